@@ -330,7 +330,10 @@ class Equipment:
         return await self.have_done(self._fleet, arrival, puzzle.order)
 
     async def have_done(self, fleet: Fleet, bids: Arrival, order: Order) -> Sent:
-        """Send a task that has no record in the run, and follow it to its end. Raises EdgoraError."""
+        """Send a task that has no record in the run, and follow it to its end. Raises EdgoraError.
+
+        `bids` supplies the kernel and the margin from which the offer's price is computed.
+        """
         self._fleet = fleet
         self._begin(TaskRecord(number=-1, ue=self.index, kernel=bids.kernel, fate="settle", at_ms=0))
         ticket = await self._submit(bids, order)

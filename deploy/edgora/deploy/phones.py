@@ -28,9 +28,9 @@ __all__ = ["choose_address", "ensure_certificate", "invite", "own_addresses", "p
 _PRIVATE_NETWORKS = [ipaddress.IPv4Network(net) for net in ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")]
 _PHYSICAL_PREFIXES = ("wl", "en", "eth")
 """Name prefixes of wireless and wired interfaces on Linux and macOS. Other interfaces are containers or tunnels."""
-_LASTS = dt.timedelta(days=397)
+_VALID_FOR = dt.timedelta(days=397)
 """The lifetime of a certificate. Apple's browsers reject a longer one."""
-_RENEWED = dt.timedelta(days=30)
+_RENEW_BEFORE = dt.timedelta(days=30)
 """A certificate is replaced when less than this is left of its lifetime."""
 
 
@@ -81,7 +81,7 @@ def ensure_certificate(folder: Path, address: str) -> Path:
     now = dt.datetime.now(dt.UTC)
     if path.exists():
         expiry = x509.load_pem_x509_certificate(path.read_bytes()).not_valid_after_utc
-        if expiry > now + _RENEWED:
+        if expiry > now + _RENEW_BEFORE:
             return path
     valid_from = now - dt.timedelta(days=1)  # the phone's clock may be behind
     key = ec.generate_private_key(ec.SECP256R1())
@@ -89,7 +89,7 @@ def ensure_certificate(folder: Path, address: str) -> Path:
     certificate = (
         x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number())
         .not_valid_before(valid_from)
-        .not_valid_after(valid_from + _LASTS)
+        .not_valid_after(valid_from + _VALID_FOR)
         .add_extension(x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address(address))]), critical=False)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)

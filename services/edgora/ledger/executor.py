@@ -72,7 +72,7 @@ class Executor:
         self._tree = StateTree(application.snapshot())
         self._lanes: dict[bytes, dict[int, int]] = {}
         """The next sequence number, by sender and then by lane number."""
-        self._outcomes: dict[int, _Results] = {0: _Results(self._tree.root, ())}
+        self._results_by_height: dict[int, _Results] = {0: _Results(self._tree.root, ())}
         """The results of recent blocks, by height."""
         self._pending_heights: dict[int, None] = {}  # heights whose results are in no header yet, ascending
         self.height = 0
@@ -112,18 +112,18 @@ class Executor:
 
     def root_after(self, height: int) -> Digest | None:
         """Return the state root after this height; None if it is not executed yet, or was dropped."""
-        results = self._outcomes.get(height)
+        results = self._results_by_height.get(height)
         return None if results is None else results.root
 
     def latest_receipts(self) -> int:
         """Return the height of the latest block whose receipts are in no header yet; 0 if there is none."""
-        return max((h for h in self._pending_heights if self._outcomes[h].leaves), default=0)
+        return max((h for h in self._pending_heights if self._results_by_height[h].leaves), default=0)
 
     def receipts_between(self, above: int, upto: int) -> tuple[Digest, int] | None:
         """Return the Merkle root and count of the receipts of blocks `above + 1` to `upto`; None if any is unknown."""
         leaves: list[bytes] = []
         for height in range(above + 1, upto + 1):
-            results = self._outcomes.get(height)
+            results = self._results_by_height.get(height)
             if results is None:
                 return None
             leaves += results.leaves
@@ -164,7 +164,7 @@ class Executor:
         self._tree.write(writes)
         self.height = header.height
         root_after = self._tree.root
-        self._outcomes[header.height] = _Results(root_after, leaves)
+        self._results_by_height[header.height] = _Results(root_after, leaves)
         substantial = bool(receipts or applied.writes or applied.events)
         unconsumed = tuple((txs[r.index].tx.sender, txs[r.index].tx.lane) for r in receipts if r.code in NOT_EXECUTED)
         return BlockResult(receipts, tuple(applied.events), root_after, substantial, unconsumed, writes)
@@ -207,8 +207,8 @@ class Executor:
 
     def forget_below(self, height: int) -> None:
         """Drop the results below this height, which no future header can refer to."""
-        for old_height in [h for h in self._outcomes if h < height]:
-            del self._outcomes[old_height]
+        for old_height in [h for h in self._results_by_height if h < height]:
+            del self._results_by_height[old_height]
 
     # ---- snapshots --------------------------------------------------------------------------------------------------
 
@@ -222,7 +222,7 @@ class Executor:
         check_version(self.upgrades.version(header.height + 1), header.height + 1)
         self._application.restore({key: value for key, value in state.items() if not key.startswith(LEDGER_KEYS)})
         self._lanes, self._pending_heights = {}, {}
-        self._outcomes = {header.exec_height: _Results(Digest(header.state_root), ())}
+        self._results_by_height = {header.exec_height: _Results(Digest(header.state_root), ())}
         self.height = header.height
         for key in sorted(key for key in state if key.startswith(LANE_PREFIX)):
             self._load_lane(key, state[key])
@@ -251,7 +251,7 @@ class Executor:
             return
         self._pending_heights[height] = None
         leaves = tuple(value[i : i + 32] for i in range(32, len(value), 32))  # skip the root before the block
-        self._outcomes[height] = _Results(Digest(root_after), leaves)
+        self._results_by_height[height] = _Results(Digest(root_after), leaves)
 
 
 def _lane_key(sender: bytes, lane: int) -> bytes:

@@ -63,5 +63,5 @@ def test_a_certificate_stays_until_it_nears_its_end(tmp_path: Path, monkeypatch:
     first = path.read_bytes()
     assert ensure_certificate(tmp_path, "192.168.1.5").read_bytes() == first
     assert ensure_certificate(tmp_path, "10.1.2.3") != path
-    monkeypatch.setattr(phones, "_RENEWED", 2 * phones._RENEWED + phones._LASTS)
+    monkeypatch.setattr(phones, "_RENEW_BEFORE", 2 * phones._RENEW_BEFORE + phones._VALID_FOR)
     assert ensure_certificate(tmp_path, "192.168.1.5").read_bytes() != first

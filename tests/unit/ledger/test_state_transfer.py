@@ -392,7 +392,7 @@ def test_memory_of_committed_blocks_is_bounded():
     for node in cluster.nodes.values():
         core = node.replica._core
         assert len(core.chain.known) < 20
-        assert len(core.executor._outcomes) < 20
+        assert len(core.executor._results_by_height) < 20
 
 
 def test_the_state_tree_and_the_application_hold_the_same_state():
