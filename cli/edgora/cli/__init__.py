@@ -91,7 +91,7 @@ class _LazyGroup(TyperGroup):
 app = typer.Typer(
     name="edgora",
     cls=_LazyGroup,
-    callback=lambda: None,
+    callback=lambda: None,  # no command is registered up front, and without a callback typer would build no group
     help="Run computations on edge servers, or operate such servers, without having to trust anyone.",
     no_args_is_help=True,
     add_completion=False,

@@ -38,6 +38,8 @@ __all__ = [
     "settings_of",
 ]
 
+_PROGRESS_INTERVAL_S = 0.5
+
 PAPERS = ", ".join(papers.names())
 ProblemName = Annotated[str, typer.Argument(metavar="PROBLEM", help=f"One of {PAPERS}.")]
 Settings = Annotated[
@@ -144,6 +146,7 @@ def solve(
             report=_progress_reporter(),
         )
         file.write(definition.dump_solution(solution))
+    # The summary leaves out the lists, which are only in the file.
     summary = {key: value for key, value in msgspec.to_builtins(solution).items() if not isinstance(value, list)}
     objective = "breaks a constraint" if summary["objective"] is None else f"objective {summary['objective']:.6f}"
     bound = "" if summary["bound"] is None else f", bound {summary['bound']:.6f}"
@@ -224,7 +227,9 @@ def progress_limiter() -> Callable[..., bool]:
 
     def is_due(*, at_once: bool = False) -> bool:
         nonlocal last_printed
-        if not progress.is_terminal or not (at_once or time.monotonic() - last_printed >= 0.5):
+        if not progress.is_terminal:
+            return False
+        if not at_once and time.monotonic() - last_printed < _PROGRESS_INTERVAL_S:
             return False
         last_printed = time.monotonic()
         return True

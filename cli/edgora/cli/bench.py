@@ -51,7 +51,7 @@ def gas(
         )
     if least_task:
         return _least_task_answer()
-    gas_by_cause: dict[str, dict[str, int]] | None = {} if profile else None
+    gas_by_cause: dict[str, dict[str, int]] | None = {} if profile else None  # the measurement fills it in
     with progress.status("measuring on anvil"):
         gas_used = measure_on_fresh_anvil(gas_by_cause)
         if compare:
@@ -61,11 +61,11 @@ def gas(
     return Answer(gas_used, grid("gas", "what | gas", [(name, f"{value:,}") for name, value in gas_used.items()]))
 
 
-def _comparison_answer(table: Mapping[str, int]) -> Answer:
+def _comparison_answer(gas_used: Mapping[str, int]) -> Answer:
     from edgora.gas.compare import compare
     from edgora.gas.paper_trading import measure_paper_trading
 
-    trades = compare(table, measure_paper_trading())
+    trades = compare(gas_used, measure_paper_trading())
     rows = [(trade.system, trade.way, f"{trade.gas:,}", trade.source) for trade in trades]
     return Answer(
         [trade._asdict() for trade in trades], grid("gas of one trade", "system | trade | gas | source", rows)
@@ -159,7 +159,7 @@ def _bench_load(clients: int, seconds: float, options: "LoadOptions") -> Answer:
 
     result = bench_load(clients, seconds, progress, options)
     nodes_cpu_ms = sum(ms for part, ms in result.cpu_ms.items() if part != "client")
-    rows = [
+    rows = [  # what, measured, goal
         ("delivered a second", f"{result.delivered_per_s:.2f}", ""),
         ("settled a second", f"{result.settled_per_s:.2f}", "100 with 64 clients"),
         ("failed", f"{result.failed} of {result.delivered + result.failed}", "0"),
@@ -239,7 +239,9 @@ def bench_ledger(
     from edgora.deploy.benchmarks.ledger import bench_ledger as measure
 
     if quick:
-        connections, seconds, runs = 40, 1.0, 1
+        connections = 40
+        seconds = 1.0
+        runs = 1
     result = measure(connections, seconds, runs, progress, against_etcd=against is not None, causes=causes)
     rates = [
         (
@@ -283,6 +285,7 @@ def bench_recovery(
     from edgora.deploy.benchmarks.recovery import bench_recovery as measure
 
     result = measure(kills, log_mib, missed, progress, against_etcd=against is not None)
+    # Each row holds: what, measured, goal.
     rows = [(f"{gap.what}: no commit, median", f"{gap.median_ms:,.0f} ms", "") for gap in result.gaps]
     if result.ratio is not None:
         rows.append(("the first to the second", f"{result.ratio:.2f}", "1.5"))
@@ -313,8 +316,8 @@ def bench_growth(
     runs = [*result.steady, result.crowd]
     columns = (
         "servers | phones | tasks/s | simulated | ratio | median ms | simulated | ratio | messages a block | simulated"
+        " | processor ms a task | simulated"
     )
-    columns += " | processor ms a task | simulated"
     comparison = [
         (
             *(run.live.servers, run.live.phones),
@@ -331,7 +334,7 @@ def bench_growth(
         )
         for scale in [*result.hosts, *result.many]
     ]
-    parts = [
+    growth_rows = [
         (part.what, part.against, " ".join(f"{size:,}: {value:,g}" for size, value in part.points), part.exponent or "")
         for part in result.growth
     ]
@@ -346,7 +349,7 @@ def bench_growth(
             "consortia | servers in each | phones | tasks/s | median ms | block ms | messages a block | KiB | cores in use",
             hosts,
         ),
-        grid("growth", "what | against | measured | exponent", parts),
+        grid("growth", "what | against | measured | exponent", growth_rows),
         *(f"{part.what}, by {part.against}: {part.gives_out}" for part in result.growth),
     )
 

@@ -51,6 +51,7 @@ def chaos(
             overrides.append(f"{name}={value}")
     result = run_chaos(load(scenario, overrides), folder, progress)
     proof = result.proof
+    equal_sums = sum(by_ledger == on_chain for by_ledger, on_chain in proof.money.checks.values())
     rows = [
         ("faults", len(result.faults)),
         ("tasks that clients wanted to send", result.tasks),
@@ -58,7 +59,7 @@ def chaos(
         ("settled", proof.settled),
         ("refunded", proof.refunded),
         ("blocks on which all nodes agree", f"{proof.blocks:,}"),
-        ("sums that are equal by ledger and chain", f"{sum(a == b for a, b in proof.money.checks.values())}"),
+        ("sums that are equal by ledger and chain", str(equal_sums)),
         ("seconds after healing until all was caught up", result.caught_up_s),
         ("losses", len(result.losses)),
     ]

@@ -73,7 +73,7 @@ def consortium_add(member: Annotated[list[Path], _MEMBER_ARGUMENT], home: _Home)
 
     They join once a quorum has approved the same change.
     """
-    return _approve_change(home, member, [])
+    return _approve_change(home, joining=member, leaving=[])
 
 
 @consortium_app.command("remove")
@@ -86,7 +86,7 @@ def consortium_remove(
 
     They leave once a quorum has approved the same change.
     """
-    return _approve_change(home, [], server)
+    return _approve_change(home, joining=[], leaving=server)
 
 
 @consortium_app.command("rotate")
@@ -97,7 +97,7 @@ def consortium_rotate(
     home: _Home,
 ) -> Answer:
     """Approve replacing a validator, for a new machine or new keys."""
-    return _approve_change(home, [member], [old])
+    return _approve_change(home, joining=[member], leaving=[old])
 
 
 @consortium_app.command("reward")

@@ -48,7 +48,8 @@ def demo(
 
         report = run_demo(scenario, settings or [], keep, progress)
         return Answer({**msgspec.structs.asdict(report), "good": report.good}, *format_report(report), good=report.good)
-    run = run_serving(scenario, settings or [], keep, progress, SERVED_PER_MINUTE if rate is None else rate, lan_host)
+    tasks_per_minute = SERVED_PER_MINUTE if rate is None else rate
+    run = run_serving(scenario, settings or [], keep, progress, tasks_per_minute, lan_host)
     states = Counter(record.state for record in run.records)
     tasks = len(run.records)
     ended = states["SETTLED"] + states["REFUNDED"]

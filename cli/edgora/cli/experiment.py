@@ -36,6 +36,7 @@ __all__ = ["app_commands"]
 
 _LOG_INTERVAL_S = 30.0
 """The minimum time between two progress lines when stderr is not a terminal."""
+_MAX_PRINTED_FAILURES = 10
 
 
 def app_commands(app: typer.Typer) -> None:
@@ -87,7 +88,8 @@ def experiment(
     require_pyarrow()
     traces = [read_trace(file) for file in data or []]
     fixed = settings_of(settings)
-    if traces and name not in papers.names():
+    is_scenario = name not in papers.names()
+    if traces and is_scenario:
         fixed |= {"fleet.arrivals": _arrivals_file(traces)}
     plan = Plan(fixed, _parse_sweep(sweep), seed_range(seeds))
     work = _select_work(name, plan, out, traces)
@@ -108,14 +110,16 @@ def experiment(
         "of": len(plan),
     }
     files = [results.write(out, metadata)]
-    lines = results.lines(show or [figure for figure in work.shown if figure in results.figures()])
+    metrics = show or [figure for figure in work.shown if figure in results.figures()]
+    lines = results.lines(metrics)  # one for each metric and combination of settings
     files += results.draw(out, name, lines)
     reused = len(outcome.pieces) - outcome.new
     summary = f"{len(outcome.pieces)} of {len(plan)} pieces" + (f", {reused} of them from earlier" if reused else "")
     if not outcome.finished:
         summary += "; the same command goes on from here"
     failed = [{"settings": point, "seed": seed, "why": why} for point, seed, why in outcome.failed]
-    problems = [f"failed: {_as_json(point)} seed={seed}: {why}" for point, seed, why in outcome.failed[:10]]
+    printed = outcome.failed[:_MAX_PRINTED_FAILURES]
+    problems = [f"failed: {_as_json(point)} seed={seed}: {why}" for point, seed, why in printed]
     if len(failed) > len(problems):
         problems.append(f"and {len(failed) - len(problems)} more")
     document = {
@@ -152,8 +156,8 @@ def _result_tables(name: str, lines: "Sequence[Line]") -> list[Table]:
     cells = []
     for row in rows.values():
         intervals = {line.figure: _format_interval(line.value) for line in row}
-        seeds = " or ".join(sorted({str(line.seeds) for line in row}, key=int))
-        cells.append([*row[0].settings.values(), *(intervals.get(figure, "-") for figure in metrics), seeds])
+        seed_counts = " or ".join(sorted({str(line.seeds) for line in row}, key=int))
+        cells.append([*row[0].settings.values(), *(intervals.get(figure, "-") for figure in metrics), seed_counts])
     return [grid(name, columns, cells)]
 
 
@@ -214,6 +218,7 @@ def _command_line(
     data: list[Path] | None,
     on: str,
 ) -> str:
+    """Return the shell command that repeats this experiment."""
     repeated = (
         ("--set", settings),
         ("--sweep", sweep),

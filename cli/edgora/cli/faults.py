@@ -53,7 +53,7 @@ def break_(
         try:
             order = msgspec.convert({"node": node, "act": act, "lie": lie}, FaultOrder)
         except msgspec.ValidationError as error:
-            sentence, _, path = str(error).partition(" - at ")
+            sentence, _, path = str(error).partition(" - at ")  # msgspec writes: SENTENCE - at `$.FIELD`
             field = path.strip("`$.") or None
             raise Refused(f"{field}: {sentence}", field=field, fix="see `edgora break --help`") from None
         states = (asyncio.run(client.act(order)),)
@@ -135,10 +135,10 @@ def node_lie(
     _require_faults_allowed(read_scenario(folder))
     if not (home / "signer.key").exists():
         raise Refused(f"{home} is not a node's folder", field="home", fix="give --home run/node0")
-    switch = LieFile(lie_file(home))
+    stored_lie = LieFile(lie_file(home))
     if word is not None:
-        switch.choose(chosen_lie(word))
-    current_lie = switch()
+        stored_lie.choose(chosen_lie(word))
+    current_lie = stored_lie()  # reads the file
     return Answer({"lie": current_lie}, current_lie or "none")
 
 

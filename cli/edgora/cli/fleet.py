@@ -77,7 +77,7 @@ def fleet(
         if rate is not None or minutes is not None:
             per_minute = 60 * ues.rate_per_s if rate is None else rate
             ues = with_duration(ues, per_minute, minutes)
-        urls = dict(enumerate(nodes_or_local(node)))
+        urls = dict(enumerate(nodes_or_local(node)))  # by server number
         async with AsyncClient(list(urls.values()), genesis_id=genesis_id, inside=inside) as client:
             positions = await until_available(partial(fetch_positions, client))
         with contextlib.closing(open_tracing("client", "fleet", from_environment(os.environ))) as spans:
@@ -97,9 +97,9 @@ def fleet(
 
     outcome = asyncio.run(run())
     ended = sum(r.state in {"SETTLED", "REFUNDED"} for r in outcome.records)
-    count, seconds = len(outcome.records), outcome.wall_ms / 1000
-    summary = f"{ended} of {count} tasks settled or refunded in {seconds:.1f} s"
-    return Answer(outcome, summary, good=ended == count)
+    tasks = len(outcome.records)
+    summary = f"{ended} of {tasks} tasks settled or refunded in {outcome.wall_ms / 1000:.1f} s"
+    return Answer(outcome, summary, good=ended == tasks)
 
 
 def app_commands(app: typer.Typer) -> None:

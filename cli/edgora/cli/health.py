@@ -12,6 +12,7 @@ from edgora.cli.output import Answer, grid, progress, verb
 __all__ = ["app_commands"]
 
 _LOCAL_PORTS = (8080, 8100, 8110, 8120, 8130, 8545)
+"""The ports of a local platform: the board, the four nodes and the chain."""
 
 
 @verb("node")
@@ -45,7 +46,9 @@ def doctor(
     engine = read_genesis(folder).engine if has_genesis else None
     members = founders(folder) if has_genesis and not node else []
     scenario = read_scenario(folder) if (folder / "scenario.json").exists() else None
-    default_ports = () if node or rpc or members else _LOCAL_PORTS
+    checks_deployment = bool(node or rpc or members)
+    default_ports = () if checks_deployment else _LOCAL_PORTS
+    top_speed = max(scenario.server(i).speed for i in range(scenario.consortium.nodes)) if scenario else 0
     with progress.status("examining"):
         findings = asyncio.run(
             examine(
@@ -56,7 +59,7 @@ def doctor(
                 chain_rpc=rpc,
                 slots=slots,
                 genesis_engine=engine,
-                advertised=max(scenario.server(i).speed for i in range(scenario.consortium.nodes)) if scenario else 0,
+                advertised=top_speed,
             )
         )
     good = all(finding.verdict != "bad" for finding in findings)

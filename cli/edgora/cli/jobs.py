@@ -34,6 +34,8 @@ _STREAM_TIMEOUT_S = 60.0
 """The read timeout of an event stream. The allocator sends a heartbeat every 15 s."""
 _PAUSE_S = 1.0
 """The delay before `_watch` reconnects."""
+_MAX_RECONNECTS = 5
+"""How often in a row `_watch` reconnects before it gives up."""
 _FINAL_STATES = frozenset({"finished", "failed", "cancelled", "interrupted"})
 
 Allocator = Annotated[
@@ -288,7 +290,7 @@ def _request(allocator: str, method: str, path: str, body: Document | None = Non
 def _response_error(allocator: str, status: int, content: bytes) -> EdgoraError:
     """Convert an error response to an exception."""
     error = error_in(status, content, allocator)
-    if status == 404 and error.field is None:
+    if status == 404 and error.field is None:  # the route itself is unknown, not just a job or a file
         fix = "start it with --jobs DIR, or name another with --allocator"
         return Refused(f"the allocator at {allocator} takes no jobs", field="--allocator", fix=fix)
     return error
@@ -322,20 +324,17 @@ def _queued_answer(job: Document, allocator: str, *, watch: bool) -> Answer:
 
 def _watch(allocator: str, job: str) -> Answer:
     """Print a job's progress to stderr until it ends, and return its final state. Reconnects after a failure."""
-    last_event_id, failures = 0, 0
+    last_event_id = 0
+    failures = 0
     while True:
         try:
             for event in _stream_events(allocator, job, last_event_id):
-                last_event_id, failures = event["id"], 0
-                step = event.get("progress")
-                if step is None:
-                    line = f"{event['state']}: {event['why']}"
-                else:
-                    line = _format_progress(step) + _format_metrics(step)
-                progress.print(line, highlight=False, soft_wrap=True)
+                last_event_id = event["id"]
+                failures = 0
+                progress.print(_format_event(event), highlight=False, soft_wrap=True)
             record = _request(allocator, "GET", f"/jobs/{job}")
         except Unavailable:
-            if failures >= 5:
+            if failures >= _MAX_RECONNECTS:
                 raise
             failures += 1
             time.sleep(_PAUSE_S)
@@ -351,6 +350,13 @@ def _stream_events(allocator: str, job: str, last_event_id: int) -> Iterator[Doc
         for line in reply.iter_lines():
             if line.startswith("data:"):
                 yield msgspec.json.decode(line.removeprefix("data:"), type=Document)
+
+
+def _format_event(event: Document) -> str:
+    step = event.get("progress")
+    if step is None:
+        return f"{event['state']}: {event['why']}"
+    return _format_progress(step) + _format_metrics(step)
 
 
 def _format_metrics(step: Document) -> str:

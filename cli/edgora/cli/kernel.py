@@ -59,7 +59,7 @@ def kernel_check(
         show(_result_document(info, result))
     else:
         _print_result(file, data, info, result)
-    if result.code:
+    if result.code:  # 0 is OK
         raise typer.Exit(1)
 
 
@@ -93,7 +93,8 @@ def _print_result(file: Path, data: Path | None, info: ModuleInfo, result: "RunR
     table(f"module {file}", "what | value", rows)
     print_log(result.reason, result.log.stderr.decode(errors="replace"))
     if not result.code:
-        fuel = -(-result.fuel_used * 5 // 4_000_000) * 1_000_000  # 25 % more, rounded up to whole Mfuel
+        mfuel = -(-result.fuel_used * 5 // 4_000_000)  # 25 % more than was used, rounded up
+        fuel = mfuel * 1_000_000
         input_argument = "" if data is None else f" {data}"
         console.print(f"have it run: edgora submit{input_argument} --module {file} --fuel-limit {fuel}", soft_wrap=True)
 

@@ -53,8 +53,8 @@ def keys_rotate(home: Annotated[Path, typer.Option("--home", help="The node's ow
     """
     from edgora.deploy.run_folder import rotate_sealing_key
 
-    key = rotate_sealing_key(home).public.kid
-    return Answer({"sealing_key": key, "home": str(home)}, f"new sealing key {key} in {home}; restart the node")
+    key_id = rotate_sealing_key(home).public.kid
+    return Answer({"sealing_key": key_id, "home": str(home)}, f"new sealing key {key_id} in {home}; restart the node")
 
 
 @keys_app.command("sign")

@@ -55,12 +55,12 @@ def train(
     """
     one_thread()
     from edgora.allocator import registry
-    from edgora.allocator.learn import card as carded
+    from edgora.allocator.learn import card as model_cards
 
     learning = registry.learning(problem)
     overrides = settings_of(settings)
     with interruptible(stoppable=True) as stop:
-        trained, card = carded.train(learning, algo, out, seed, overrides, _progress_reporter(), stop.is_set)
+        trained, card = model_cards.train(learning, algo, out, seed, overrides, _progress_reporter(), stop.is_set)
     metrics = ", ".join(f"{name} {value:.4g}" for name, value in trained.figures.items())
     if not trained.finished:
         stopped = f"{algo}: stopped after {trained.slots} slots ({metrics}); the same command goes on from here"
@@ -101,7 +101,7 @@ def evaluate(
         (name, f"{value.mean:.4f}", "" if value.low is None else f"{value.low:.4f} .. {value.high:.4f}")
         for name, value in statistics.items()
     ]
-    rows += [(name, f"{value:.4f}", "") for name, value in result.scale.items()]
+    rows += [(name, f"{value:.4f}", "") for name, value in result.scale.items()]  # the floor and the bound
     first, last = result.seeds
     table = grid(
         f"{problem} {result.policy}, seeds {first}..{last}, {result.slots} slots each, "

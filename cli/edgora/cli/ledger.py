@@ -99,13 +99,19 @@ def ledger_blocks(
             block.proposer,
             ", ".join(f"{count} {kind}" for kind, count in block.kinds.items()) or "-",
             block.refused or "-",
-            ", ".join(map(str, block.signers)) or ("by a later block" if block.certified else "not yet"),
+            _certified_by(block),
             short_hex(block.hash),
         )
         for block in page.items
     ]
     columns = "height | ago | proposer | transactions | refused | certified by | hash"
     return Answer(page, grid("blocks", columns, rows))
+
+
+def _certified_by(block: rest.BlockSummary) -> str:
+    if block.signers:
+        return ", ".join(map(str, block.signers))
+    return "by a later block" if block.certified else "not yet"
 
 
 @ledger_app.command("work")
@@ -119,7 +125,7 @@ def ledger_work(
     page = _query(node, timeout, lambda watch: watch.get(f"/v1/work?limit={last}", rest.WorkPage))
     if not page.miners:
         return Answer(page, "there are no work rounds: this consortium has none, or no batch has frozen yet")
-    rows: list[tuple[object, ...]] = [
+    miner_rows = [
         (
             miner.server,
             f"{miner.reputation:.2f}",
@@ -133,8 +139,8 @@ def ledger_work(
         for miner in page.miners
     ]
     columns = "server | reputation | hash power | wins | orphans | published | reward | its last task"
-    miners = grid("servers", columns, rows)
-    rows = [
+    miners = grid("servers", columns, miner_rows)
+    round_rows = [
         (
             work_round.round,
             ", ".join(f"{grant.server}: {grant.power}" for grant in work_round.grants),
@@ -147,7 +153,7 @@ def ledger_work(
         for work_round in page.items
     ]
     columns = "round | hash power | granted by | winner | took | orphans | published batch"
-    return Answer(page, miners, grid("work rounds", columns, rows))
+    return Answer(page, miners, grid("work rounds", columns, round_rows))
 
 
 def app_commands(app: typer.Typer) -> None:

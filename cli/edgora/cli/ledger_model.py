@@ -28,6 +28,7 @@ class ValidatorRow(msgspec.Struct, frozen=True, kw_only=True):
     heard_ms: int | None
     """The time since another validator last heard from it. Set only if it does not answer."""
     says: str
+    """The validator's own status sentence, or the reason why it is unavailable."""
 
 
 class Verdict(msgspec.Struct, frozen=True, kw_only=True):
@@ -66,6 +67,7 @@ def _validator_row(index: int, view: NodeView | None, statuses: Sequence[rest.St
             heard_ms=None,
             says=plain(status.sentence),
         )
+    # It does not answer, so use what the other validators report about it.
     sightings = [voter for status in statuses for voter in status.voters if voter.index == index]
     connected = any(voter.connected for voter in sightings)
     problem = "no address of it is known" if view is None else plain(view.problem or "no answer")
@@ -96,6 +98,7 @@ def judge(nodes: Sequence[NodeView]) -> Verdict:
     stalled = "No block can be ordered"
     if newest.pool_txs:
         stalled += f", and transactions have been waiting for {format_duration(newest.waiting_since_ms)}"
+    fix: str | None = None
     if len(voting) < quorum:
         sentence = f"{stalled}: {len(voting)} of {len(rows)} validators can vote, {quorum} are needed. {last_block}"
         fix = _suggested_fix(unreachable, alarmed, quorum - len(voting))
@@ -106,9 +109,9 @@ def judge(nodes: Sequence[NodeView]) -> Verdict:
         )
         fix = "look at the network between the nodes: each must reach the others' links, not only their REST"
     elif newest.waiting == "IDLE":
-        sentence, fix = f"Blocks can be ordered, and nothing waits for it. {last_block}", None
+        sentence = f"Blocks can be ordered, and nothing waits for it. {last_block}"
     else:
-        sentence, fix = f"Blocks can be ordered. Now: {plain(newest.sentence)}", None
+        sentence = f"Blocks can be ordered. Now: {plain(newest.sentence)}"
     chain_problems = [problem for status in statuses for problem in (status.chain_trouble, status.chain_missing)]
     return Verdict(
         commits=len(voting) >= quorum and max_links >= quorum,
@@ -128,6 +131,7 @@ def _describe_cause(row: ValidatorRow) -> str:
 
 
 def _suggested_fix(unreachable: Sequence[int], alarmed: Sequence[int], missing: int) -> str:
+    """Return how to regain a quorum, which is `missing` votes short."""
     if len(unreachable) >= missing:
         which = (
             f"validator {unreachable[0]}"

@@ -83,7 +83,8 @@ def node_run(
         faults=scenario.faults.allowed,
     )
     children = node_children(plan)
-    url = read_endpoint(home).network_url if listen.startswith(":") else f"http://{listen}"
+    on_all_addresses = listen.startswith(":")
+    url = read_endpoint(home).network_url if on_all_addresses else f"http://{listen}"
     announce_server(f"node {index}: {url}", {"node": index, "url": url}, as_json=as_json)
     raise typer.Exit(asyncio.run(run_children(children)))
 
@@ -108,7 +109,8 @@ def _find_server_number(home: Path, folder: Path, rpc: str) -> int:
         chain = RpcChain(rpc, genesis.market_address)
         query = partial(server_number, chain, genesis, signer)
         try:
-            return await until_available(query, 0 if consensus_config.exists() else math.inf)
+            has_run_before = consensus_config.exists()
+            return await until_available(query, seconds=0 if has_run_before else math.inf)
         finally:
             await chain.close()
 

@@ -63,9 +63,8 @@ def genesis(
         for option, value in (("network-url", network_url), ("public-url", public_url)):
             if value:
                 raise Refused(f"--{option} is in each member's document already", field=option, fix="leave it out")
-        return _genesis_from_members(
-            members, folder, homes, load(scenario, [*(settings or []), f"consortium.nodes={len(members)}"])
-        )
+        overrides = [*(settings or []), f"consortium.nodes={len(members)}"]
+        return _genesis_from_members(members, folder, homes, load(scenario, overrides))
     config = load(scenario, settings or [])
     network_urls = _node_urls("network-url", network_url, config)
     public_urls = _node_urls("public-url", public_url, config)
@@ -101,11 +100,10 @@ def _node_urls(option: str, values: list[str] | None, scenario: "Scenario") -> l
         raise Refused(
             f"--{option} is given {len(patterns)} times; give it once, or once for each of {count} nodes", field=option
         )
+    per_node = patterns * count if len(patterns) == 1 else patterns
+    ports = scenario.ports
     try:
-        return [
-            patterns[i if len(patterns) > 1 else 0].format(i=i, port=scenario.ports.api + i * scenario.ports.api_step)
-            for i in range(count)
-        ]
+        return [pattern.format(i=i, port=ports.api + i * ports.api_step) for i, pattern in enumerate(per_node)]
     except (KeyError, IndexError, ValueError):
         raise Refused(f"--{option} {patterns[0]}: only {{i}} and {{port}} may stand in braces", field=option) from None
 
@@ -213,8 +211,8 @@ def up(
 
     if not folder.parent.exists():
         raise Refused(f"{folder.parent} is not a folder", field="folder")
-    ready = partial(announce_server, "", as_json=True) if as_json else None
-    raise typer.Exit(run_platform(folder, scenario, settings or [], progress, ready, lan_address(lan, address)))
+    on_ready = partial(announce_server, "", as_json=True) if as_json else None  # prints the JSON document
+    raise typer.Exit(run_platform(folder, scenario, settings or [], progress, on_ready, lan_address(lan, address)))
 
 
 def app_commands(app: typer.Typer) -> None:

@@ -30,7 +30,7 @@ __all__ = [
     "parse_pairs",
 ]
 
-LOCAL_NODES = tuple(f"http://127.0.0.1:81{i}0" for i in range(4))
+LOCAL_NODES = tuple(f"http://127.0.0.1:{port}" for port in (8100, 8110, 8120, 8130))
 """The node URLs of `edgora up`, `edgora demo --serve` and Docker Compose."""
 
 Json = Annotated[bool, typer.Option("--json", help="Print one JSON document.")]
@@ -100,14 +100,15 @@ def number_range(text: str, option: str) -> range:
     match = re.fullmatch(r"(\d{1,18})(?:\.\.(\d{1,18}))?", text)
     if match is None:
         raise Refused(f"--{option} {text}: must be A..B or one integer", field=f"--{option}")
-    numbers = range(int(match[1]), int(match[2] or match[1]) + 1)
+    first, last = match.groups()
+    numbers = range(int(first), int(last or first) + 1)
     if not numbers:
         raise Refused(f"--{option} {text}: must begin with the smaller number", field=f"--{option}")
     return numbers
 
 
 def parse_pairs(given: list[str] | None, option: str, field: str) -> dict[str, str]:
-    """Parse the `key=value` pairs of a repeatable option. Raises Refused."""
+    """Parse the `key=value` pairs of the repeatable `--option`. Raises Refused, naming `field` for a malformed pair."""
     values: dict[str, str] = {}
     for pair in given or []:
         key, equals, text = pair.partition("=")

@@ -31,8 +31,10 @@ class Orders:
         max_price: int | None = None,
         deadline: float | None = None,
     ) -> None:
+        """`deadline` is in seconds after submission. A limit that is None keeps its default."""
         self._orders = orders
-        self._fuel_limit, self._max_price = fuel_limit, max_price
+        self._fuel_limit = fuel_limit
+        self._max_price = max_price
         self._patience_ms = None if deadline is None else int(1000 * deadline)
 
     @property
@@ -78,7 +80,7 @@ def build_orders(
     memory_pages: int | None,
 ) -> Orders:
     """Build the orders from the arguments of `edgora submit` or `edgora quote`. Raises Refused."""
-    if (kernel is None) == (module is None):
+    if (kernel is None) == (module is None):  # both or neither
         raise Refused("give either --kernel or --module", field="kernel", fix=f"kernels: {', '.join(names())}")
     data = b"" if file is None else read_input(file, "FILE")
     options = parse_pairs(arg, "arg", field="arg")

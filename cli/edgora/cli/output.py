@@ -64,7 +64,10 @@ class _PlainConsole(Console):
         return super().render_str(plain(text.replace("\n", " ")), **settings)
 
 
-console = _PlainConsole(width=None if sys.stdout.isatty() or "COLUMNS" in os.environ else 150)
+_PIPE_COLUMNS = 150
+"""The width of the output where no terminal and no COLUMNS variable sets one."""
+
+console = _PlainConsole(width=None if sys.stdout.isatty() or "COLUMNS" in os.environ else _PIPE_COLUMNS)
 progress = _PlainConsole(stderr=True)
 
 
@@ -97,13 +100,15 @@ def grid(title: str, columns: str | Sequence[str], rows: Iterable[Sequence[objec
     result = Table(title=title, title_justify="left", header_style="bold")
     cells = [[str(cell) for cell in row] for row in rows]
     for column, name in enumerate(columns):
-        numeric = bool(cells) and all(
-            row[column].replace(".", "").replace("-", "").replace(",", "").isdigit() for row in cells
-        )
+        numeric = bool(cells) and all(_is_number(row[column]) for row in cells)
         result.add_column(name, justify="right" if numeric else "left", overflow="fold")
     for row in cells:
         result.add_row(*row)
     return result
+
+
+def _is_number(cell: str) -> bool:
+    return cell.replace(".", "").replace("-", "").replace(",", "").isdigit()
 
 
 def table(title: str, columns: str | Sequence[str], rows: Iterable[Sequence[object]]) -> None:
@@ -115,8 +120,10 @@ class Answer:
     """The result of a command: a document for --json, and lines and tables for the terminal."""
 
     def __init__(self, document: object, *said: str | Table, good: bool = True) -> None:
-        """The command exits with 0 if `good` is true, and with 1 otherwise."""
-        self._document, self._parts, self._good = document, said, good
+        """`said` holds the lines and tables. The command exits with 0 if `good` is true, and with 1 otherwise."""
+        self._document = document
+        self._parts = said
+        self._good = good
 
     def emit(self, *, as_json: bool) -> None:
         if as_json:
@@ -149,18 +156,19 @@ def verb(extra: str = "") -> Callable[[Callable[P, Answer | None]], Callable[P, 
             except EdgoraError as error:
                 fail(error, as_json=as_json)
             except ModuleNotFoundError as error:
-                if not extra or (error.name or "edgora").startswith("edgora"):
+                is_dependency = error.name and not error.name.startswith("edgora")
+                if not (extra and is_dependency):  # a bug: no extra would install the module
                     raise
                 missing_extra(command.__name__.replace("_", " ").strip(), extra, error, as_json=as_json)
             except OSError as error:
-                if error.filename is None and error.errno != errno.ENOSPC:
+                if error.filename is None and error.errno != errno.ENOSPC:  # neither a bad path nor a full disk
                     raise
                 prefix = "" if error.filename is None else f"{error.filename}: "
                 fail(Refused(f"{prefix}{error.strerror}", fix="name another path, or make room there"), as_json=as_json)
             if answer is not None:
                 answer.emit(as_json=as_json)
 
-        if not has_json_option:
+        if not has_json_option:  # typer reads a command's options from its signature
             json_option = inspect.Parameter("as_json", inspect.Parameter.KEYWORD_ONLY, default=False, annotation=Json)
             vars(run)["__signature__"] = signature.replace(parameters=[*signature.parameters.values(), json_option])
         return run
@@ -186,7 +194,8 @@ def fail(error: EdgoraError, *, as_json: bool) -> NoReturn:
     progress.print(f"edgora: {error.detail}{where}", style="red", soft_wrap=True)
     if error.fix:
         progress.print(f"fix: {error.fix}", soft_wrap=True)
-    raise typer.Exit(2 if isinstance(error, Refused) and not isinstance(error, RuleRefused) else 1)
+    bad_input = isinstance(error, Refused) and not isinstance(error, RuleRefused)
+    raise typer.Exit(2 if bad_input else 1)
 
 
 def missing_extra(verb: str, extra: str, error: ImportError, *, as_json: bool = False) -> NoReturn:

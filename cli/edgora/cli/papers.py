@@ -73,7 +73,7 @@ def _reproduce_live(items: list[str], out: Path, setting: "Setting") -> Answer:
     parts: list[str | Table] = []
     for live in results:
         parts.append(f"{live.item}: {live.summary()}")
-        rows = [(row.at, *("-" if v is None else shown(v.mean) for v in row.values)) for row in live.rows]
+        rows = [(row.at, *("-" if value is None else shown(value.mean) for value in row.values)) for row in live.rows]
         if rows:
             parts += [grid(live.item, [live.across, *live.columns], rows), live.differs, *live.problems]
     return Answer({"items": results, "out": str(out)}, *parts, f"written to {out}")
@@ -128,7 +128,7 @@ def bench_allocator(
     )
     if not curves:
         return Answer(document, goals)
-    sizes = grid(
+    growth_table = grid(
         "CPU seconds by users x servers; growth exponent",
         "problem | solver | seconds | exponent | ended",
         [
@@ -142,7 +142,7 @@ def bench_allocator(
             for curve in curves
         ],
     )
-    return Answer(document, goals, sizes)
+    return Answer(document, goals, growth_table)
 
 
 @released_order("as_json")

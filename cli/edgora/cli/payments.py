@@ -21,7 +21,7 @@ from edgora.wire.coins import ether
 from edgora.wire.errors import Conflict, Refused
 
 if TYPE_CHECKING:
-    from edgora.adapters.purse import Paid
+    from edgora.adapters.purse import Bill, Paid
     from edgora.adapters.rpc_chain import RpcChain
 
 __all__ = ["RPC", "Rpc", "Teller", "Yes", "format_time", "open_teller", "passphrase", "read_key"]
@@ -68,9 +68,24 @@ class Teller:
     def pay(self, what: str, function: str, *arguments: object, wei: int = 0, yes: bool, keep: bool = False) -> "Paid":
         """Show the cost of a contract call, ask for confirmation, send it once, and wait until it is mined.
 
-        With `keep`, repeating the same call returns this payment instead of paying again, until `forget` is called.
+        `what` describes the call to the user, and `yes` skips the confirmation. With `keep`, repeating the same call
+        returns this payment instead of paying again, until `forget` is called.
         """
         bill = self.run(self._purse.bill(function, *arguments, wei=wei))
+        self._print_bill(what, bill, wei)
+        needs_consent = bill.sent is None or bill.dearer  # an interrupted run already had consent for the old fee
+        if not yes and needs_consent and not typer.confirm("sign and send?", err=True):
+            raise typer.Exit(1)
+        try:
+            with progress.status("waiting for the block"):
+                payment = self.run(self._purse.pay(bill, keep=keep))
+        except KeyboardInterrupt:
+            progress.print("run the same command again to go on: nothing is sent twice")
+            raise
+        _print_progress(f"{what}: in block {payment.block}, transaction 0x{payment.tx_hash.hex()}")
+        return payment
+
+    def _print_bill(self, what: str, bill: "Bill", wei: int) -> None:
         if bill.sent is not None:
             _print_progress(f"resuming transaction 0x{bill.sent.hash.hex()} of an interrupted run")
             if bill.dearer:
@@ -83,19 +98,9 @@ class Teller:
                 f"{what}: {amount}at most {ether(bill.fee)} for {bill.fields['gas']:,} gas, "
                 f"from the {ether(bill.before)} of 0x{self._purse.address.hex()}"
             )
-        needs_consent = bill.sent is None or bill.dearer
-        if not yes and needs_consent and not typer.confirm("sign and send?", err=True):
-            raise typer.Exit(1)
-        try:
-            with progress.status("waiting for the block"):
-                payment = self.run(self._purse.pay(bill, keep=keep))
-        except KeyboardInterrupt:
-            progress.print("run the same command again to go on: nothing is sent twice")
-            raise
-        _print_progress(f"{what}: in block {payment.block}, transaction 0x{payment.tx_hash.hex()}")
-        return payment
 
     def forget(self, paid: "Paid") -> None:
+        """Drop a payment that was made with `keep`, so that the same call pays again."""
         self.run(self._purse.forget(paid))
 
     def locked_error(self, what: str, until_s: int, field: str) -> Conflict:
@@ -108,8 +113,12 @@ class Teller:
         )
 
     def payment_answer(self, done: "Paid", *said: str, **more: object) -> Answer:
-        """Return an Answer with the key's balance before and after the transaction, and each change in between."""
-        other = done.after - (done.before - done.wei - done.fee + done.gained)
+        """Return an Answer with the key's balance before and after the transaction, and each change in between.
+
+        `said` adds lines for the terminal, and `more` adds fields to the JSON document.
+        """
+        expected_after = done.before - done.wei - done.fee + done.gained
+        other = done.after - expected_after
         sums = [
             ("before", done.before),
             ("from the contract", done.gained),

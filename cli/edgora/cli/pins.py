@@ -87,9 +87,9 @@ class Pins:
 @verb()
 def pins_list() -> Answer:
     """List the nodes that you have used, and the consortium pinned for each."""
-    rows = [{"node": node, "genesis_id": pin, "binding": not on_this_machine(node)} for node, pin in Pins().ids.items()]
-    lines = [(r["node"], r["genesis_id"], "refused" if r["binding"] else "taken: this machine") for r in rows]
-    return Answer({"pins": rows}, grid("pins", "node | consortium | another one is", lines))
+    pins = [{"node": node, "genesis_id": pin, "binding": not on_this_machine(node)} for node, pin in Pins().ids.items()]
+    rows = [(pin["node"], pin["genesis_id"], "refused" if pin["binding"] else "taken: this machine") for pin in pins]
+    return Answer({"pins": pins}, grid("pins", "node | consortium | another one is", rows))
 
 
 @pins_app.command("forget")

@@ -28,10 +28,12 @@ def format_report(report: Report) -> Iterator[str | Table]:
         for what, (ledger, chain) in report.money.checks.items()
     ]
     yield grid("money, wei", "what | by the ledger | on the chain | ", rows)
-    share = f"{100 * report.utility / report.optimum:.2f} % of the proven optimum" if report.optimum else "no round"
+    vs_optimum = "no round"
+    if report.optimum:
+        vs_optimum = f"{100 * report.utility / report.optimum:.2f} % of the proven optimum"
     yield (
         f"{report.tasks} tasks: {report.settled} settled, {report.refunded} refunded ({report.refunds_planned} planned), "
-        f"{report.verified} results recomputed and right; utility {report.utility} wei, {share}; "
+        f"{report.verified} results recomputed and right; utility {report.utility} wei, {vs_optimum}; "
         f"{report.gas.get('per_settled_task', 0):.0f} gas a task in {report.gas['settled_batches']:.0f} batches on {report.chain}; "
         f"{report.height} blocks, {report.wall_s} s"
     )
@@ -42,10 +44,10 @@ def _round_tables(report: Report) -> Iterator[Table]:
     rows: list[tuple[object, ...]] = []
     for r in report.rounds:
         value, greedy, optimum = (f"{wei / 1e9:.0f}" for wei in (r.value, r.greedy, r.optimum))
-        proven = optimum if r.proven else f"{optimum} (bound)"
-        share = f"{100 * r.value / r.optimum:.2f} %" if r.optimum else "-"
+        optimum_or_bound = optimum if r.proven else f"{optimum} (bound)"
+        vs_optimum = f"{100 * r.value / r.optimum:.2f} %" if r.optimum else "-"
         proposals = f"{r.proposals}, {r.refused}, {r.late}"
-        rows.append((r.round, r.tasks, r.winner, value, greedy, proven, share, proposals, r.why))
+        rows.append((r.round, r.tasks, r.winner, value, greedy, optimum_or_bound, vs_optimum, proposals, r.why))
     columns = "round | tasks | winner | Gwei | greedy | optimum | share | taken, refused, late | why"
     yield grid("rounds", columns, rows)
     skipped = [(r.round, reason) for r in report.rounds if not r.proposals for reason in r.skipped]
@@ -54,10 +56,10 @@ def _round_tables(report: Report) -> Iterator[Table]:
 
 
 def _plan_tables(report: Report) -> Iterator[Table]:
-    """Yield tables of the fleet's allocation plans, with planned and measured values for each UE."""
+    """Yield tables of the fleet's allocation plans, with planned and measured ("met") values for each UE."""
     rows: list[tuple[object, ...]] = []
     for wave in report.waves:
-        solved = (
+        objectives = (
             "-" if value is None else f"{value:.6g}" for value in (wave.objective, wave.bound, wave.planned, wave.met)
         )
         rows.append(
@@ -65,7 +67,7 @@ def _plan_tables(report: Report) -> Iterator[Table]:
                 wave.wave,
                 wave.at_ms,
                 wave.policy,
-                *solved,
+                *objectives,
                 wave.status,
                 wave.solver_s,
                 wave.ues,

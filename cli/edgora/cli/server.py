@@ -52,7 +52,7 @@ def _load_genesis(home: Path, folder: Path | None) -> "Genesis":
         return read_genesis(folder)
     with httpx2.Client(timeout=TIMEOUT_S) as http:
         info = request_json(http, f"{read_endpoint(home).network_url}/v1/info", rest.Info)
-    return Genesis.read(bytes.fromhex(info.genesis[2:]))
+    return Genesis.read(bytes.fromhex(info.genesis[2:]))  # without "0x"
 
 
 @contextmanager
@@ -114,10 +114,12 @@ def server_register(
     signer = read_signing_key(home / "signer.key", "home")
     meta_hash = _key_document_hash(home)
     owner_address = signer.address if owner is None else parse_address(owner, "owner")
-    stake = genesis.min_stake_gwei * 10**9
+    stake_wei = genesis.min_stake_gwei * 10**9
     with open_teller(rpc, genesis.market_address, genesis.chain_id, signer) as contract:
         try:
-            payment = contract.pay("register with a stake", "register", owner_address, meta_hash, wei=stake, yes=yes)
+            payment = contract.pay(
+                "register with a stake", "register", owner_address, meta_hash, wei=stake_wei, yes=yes
+            )
         except RuleRefused as refused:
             if refused.rule != "ConsortiumSignerTaken":
                 raise
@@ -219,7 +221,8 @@ def server_unbond(home: _Home, folder: _Folder = None, key: _Owner = None, rpc: 
                 field="server",
                 fix="run `edgora server stake` then",
             ) from None
-        until = (contract.run(contract.chain.server(number)) or view).unbond_at_s
+        updated_view = contract.run(contract.chain.server(number)) or view
+        until = updated_view.unbond_at_s
         return contract.payment_answer(
             payment, f"run `edgora server stake` from {format_time(until)} on", server=number, unbond_at_s=until
         )
@@ -243,7 +246,9 @@ def server_stake(home: _Home, folder: _Folder = None, key: _Owner = None, rpc: R
 
 
 def _raise_stake_error(server: _RegisteredServer, refused: RuleRefused) -> NoReturn:
-    number, until = server.id, server.view.unbond_at_s
+    """Raise an error that explains why the contract refused to pay out the stake."""
+    number = server.id
+    until = server.view.unbond_at_s  # 0 while the server is in service
     match refused.rule:
         case "ConsortiumTooEarly":
             raise server.contract.locked_error(f"the stake of server {number}", until, "server") from None

@@ -93,7 +93,7 @@ def sim(
     else:
         outcomes = _run_parallel(work, jobs or os.cpu_count() or 1)
     seconds = time.monotonic() - started
-    failures = [outcome for outcome in outcomes if outcome.rule]
+    failures = [outcome for outcome in outcomes if outcome.rule]  # `rule` names the violated property, if any
     if shrink and failures and failures[0].job.generator != "scenario":
         minimal = lab.shrink(failures[0].job, failures[0].rule, lambda line: progress.print(f"shrunk to {line}"))
         progress.print(f"smallest options that still break {failures[0].rule}: {lab.to_json(minimal)}")
@@ -127,6 +127,7 @@ def _simulate_reputation(seeds: Iterable[int]) -> Answer:
         for s in standings
     ]
     columns = "server 0 | tasks | least reputation | at the end | % of rewards | honest | working time"
+    # `reward` and `honest` are shares of the rewards; `busy` is the working time as a multiple of an honest server's.
     good = all(s.reward <= s.honest or s.busy > s.reward / s.honest for s in standings if s.conduct != "honest")
     return Answer({"reputation": standings}, grid("reputation and rewards", columns, rows), good=good)
 
@@ -135,12 +136,12 @@ def _run_parallel(work: "list[Job]", workers: int) -> "list[SeedResult]":
     from edgora.simulation import campaign as lab
 
     outcomes: list[SeedResult] = []
-    shown = 0
+    printed_failures = 0
     last_printed = time.monotonic()
     for outcome in lab.campaign(work, min(workers, len(work))):
         outcomes.append(outcome)
-        if outcome.rule and shown < _MAX_PRINTED_FAILURES:
-            shown += 1
+        if outcome.rule and printed_failures < _MAX_PRINTED_FAILURES:
+            printed_failures += 1
             _print_failure(outcome)
         if time.monotonic() - last_printed > _PROGRESS_S:
             last_printed = time.monotonic()

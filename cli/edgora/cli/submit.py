@@ -119,12 +119,15 @@ def quote(
 
 
 def _quote_table(kernel: str | None, orders: Orders, terms: Quote) -> Table:
-    rows = [
-        *([] if orders.tiles is None else [("tasks", f"{len(orders.tiles)} tiles of one picture")]),
+    rows = [] if orders.tiles is None else [("tasks", f"{len(orders.tiles)} tiles of one picture")]
+    rows += [
         ("fuel limit", f"{terms.fuel_limit:,}"),
         ("price", f"{terms.price} gwei/Mfuel, never above {terms.max_price}"),
         ("maximum cost", f"{terms.maximum / 1e18:.9f} token ({terms.maximum} wei)"),
-        *([("of that for gas", f"{terms.settling} wei; less if settled with other tasks")] if terms.settling else []),
+    ]
+    if terms.settling:
+        rows.append(("of that for gas", f"{terms.settling} wei; less if settled with other tasks"))
+    rows += [
         ("expected time", f"{terms.expected_ms / 1000:.1f} s at most, usually less; {terms.servers} servers take it"),
         ("input goes to", f"server {terms.source} at {terms.source_url}"),
         *(("not", refusal) for refusal in terms.refusals),
@@ -168,7 +171,8 @@ def submit(
 
     Encrypts and uploads the input, waits for the result, then verifies and decrypts it.
     """
-    if str(file) == "-" and not yes and not as_json:
+    must_confirm = not yes and not as_json
+    if str(file) == "-" and must_confirm:
         raise Refused(
             "standard input holds the data, so nobody can be asked before signing", field="yes", fix="add --yes"
         )
@@ -180,7 +184,7 @@ def submit(
         terms = orders.total(quotes)
         if not as_json:
             console.print(_quote_table(kernel, orders, terms))
-        if not yes and not as_json and not typer.confirm("sign and submit?", err=True):
+        if must_confirm and not typer.confirm("sign and submit?", err=True):
             raise typer.Exit(1)
         tickets = []
         wait_options = timeout_options(timeout)
@@ -205,7 +209,7 @@ def submit(
                 "settling_wei": str(sum(int(task.settling) for task in final_tasks)),
             }
     print_result(document, as_json=as_json)
-    if any(delivery.code for delivery in deliveries):
+    if any(delivery.code for delivery in deliveries):  # 0 is OK
         raise typer.Exit(1)
 
 
@@ -243,14 +247,17 @@ def write_results(
             "fuel_used": sum(result.fuel_used for result in deliveries),
             "cost_wei": str(sum(result.cost for result in deliveries)),
             "certified_height": max(result.certified.height for result in deliveries),
-            "output_octets": 0,
+            "output_octets": 0,  # set below, once the tiles are merged
             "tiles": parts,
         }
     if not failed:
         output = deliveries[0].output if tiles is None else tiles.merge([result.output for result in deliveries])
         document["output_octets"] = len(output)
         if out is not None:
-            out.write_bytes(output if raw else from_kernel_output(tickets[0].label, output)[0])
+            content = output
+            if not raw:
+                content, _suffix = from_kernel_output(tickets[0].label, output)
+            out.write_bytes(content)
             document["out"] = str(out)
     if proof is not None:
         trust, _ = client.session.known()

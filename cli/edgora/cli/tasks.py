@@ -53,7 +53,7 @@ def tasks_list(node: Nodes = None, key: Key = None, genesis_id: Pin = None) -> A
         for task, fields in client.journal.tasks().items():
             task_genesis = fields.get("genesis_id", hex0x(trust.id))
             try:
-                if task_genesis != hex0x(trust.id):
+                if task_genesis != hex0x(trust.id):  # shown below, like a task that the nodes do not know
                     raise Refused(f"sent to another consortium, {task_genesis}")
                 record = client.task(task)
                 status = {"state": record.state, "amount_wei": record.amount, "why": record.why}
@@ -70,7 +70,8 @@ def tasks_show(task: TaskId, node: Nodes = None, key: Key = None, genesis_id: Pi
     """Show a task's state and cost, what it waits for, and why it got its server."""
     with ue_client(node, key, genesis_id) as client:
         task_id = _resolve_task_id(client, task)
-        state, why = client.task(task_id), client.why(task_id)
+        state = client.task(task_id)
+        why = client.why(task_id)
     rows: list[tuple[str, object]] = [
         ("state", state.state),
         ("why", why.sentence),
@@ -117,7 +118,7 @@ def tasks_fetch(
         fields = client.journal.task(task_id)
         if fields is None:
             raise Refused(f"{task} is not in this key's journal: its result cannot be opened here", field="task")
-        client.resume()
+        client.resume()  # resends unconfirmed submissions, and notes a refusal in `fields`
         if fields["stage"] == "refused":
             raise Refused(f"the ledger refused it: {fields['why']}", field="task", fix="submit it again")
         tickets, tiles = _tickets_and_tiles(client, task_id, fields)
@@ -126,7 +127,7 @@ def tasks_fetch(
         deliveries = [client.deliver(ticket, **timeout_options(timeout)) for ticket in tickets]
         document = write_results(client, tickets, deliveries, out_path, proof, raw=raw, tiles=tiles)
     print_result(document, as_json=as_json)
-    if any(delivery.code for delivery in deliveries):
+    if any(delivery.code for delivery in deliveries):  # 0 is OK
         raise typer.Exit(1)
 
 
@@ -173,11 +174,12 @@ def verify(
     Checks that a quorum of the consortium certified this result for this task.
     """
     documents = read_documents(read_input(proof, "proof"))
-    anchor = None if genesis_id is None else unhex(genesis_id)
+    pinned = None if genesis_id is None else unhex(genesis_id)
+    # A reading is one way to interpret the --output file: an output for each document, or None to compare nothing.
     readings = [[None] * len(documents)] if output is None else _readings(documents, read_input(output, "output"))
     # Take the first reading that passes all checks or, if none does, the first reading.
     best_checks = max(
-        (_check_documents(documents, anchor, outputs) for outputs in readings),
+        (_check_documents(documents, pinned, outputs) for outputs in readings),
         key=lambda checks: all(c.ok for c in checks),
     )
     good = all(check.ok for check in best_checks)
@@ -196,21 +198,22 @@ def _readings(documents: Sequence[ProofDocument], content: bytes) -> Sequence[Se
     with suppress(EdgoraError):
         candidates += [to_kernel_output(name, content) for name in names() if load(name).digest == module]
     strips = [document.strip for document in documents if document.strip is not None]
-    if len(strips) < len(documents):
+    if len(strips) < len(documents):  # not a picture in tiles
         return [[candidate] * len(documents) for candidate in candidates]
+    raster_octets = candidates[-1]  # the decoded PNG if there is one, else the raw file
     try:
-        return [outputs_of(strips, Raster.from_octets(candidates[-1]))]
+        return [outputs_of(strips, Raster.from_octets(raster_octets))]
     except WireError:
         return [[b""] * len(strips)]  # the file is not a picture, so it matches no tile's output
 
 
 def _check_documents(
-    documents: Sequence[ProofDocument], anchor: bytes | None, outputs: Sequence[bytes | None]
+    documents: Sequence[ProofDocument], pinned: bytes | None, outputs: Sequence[bytes | None]
 ) -> Sequence[Check]:
     return [
         Check(f"tile {number}: {check.name}", ok=check.ok, sentence=check.sentence) if len(documents) > 1 else check
         for number, (document, output) in enumerate(zip(documents, outputs, strict=True), 1)
-        for check in check_document(document, anchor, output)
+        for check in check_document(document, pinned, output)
     ]
 
 

@@ -115,7 +115,7 @@ async def _run_live(watch: Watch, screen: Screen, every_s: float) -> None:
             await asyncio.wait((poller, key_reader), return_when=asyncio.FIRST_COMPLETED)
             for future in (poller, key_reader):
                 if future.done():
-                    future.result()
+                    future.result()  # raises the error that ended it, if any
         finally:
             for task in (poller, key_reader):
                 task.cancel()
@@ -183,7 +183,8 @@ def why(
     async def run() -> rest.Why:
         async with httpx2.AsyncClient() as http:
             watch = Watch(http, nodes_or_local(node), timeout)
-            return await watch.get(f"/v1/tasks/{await _resolve_task_id(watch, task.lower())}/why", rest.Why)
+            task_id = await _resolve_task_id(watch, task.lower())
+            return await watch.get(f"/v1/tasks/{task_id}/why", rest.Why)
 
     explanation = asyncio.run(run())
     lines = [f"{explanation.state}: {explanation.sentence}"]
@@ -195,7 +196,7 @@ def why(
 
 async def _resolve_task_id(watch: Watch, text: str) -> str:
     if len(text) == _TASK_ID_LENGTH:
-        unhex(text)
+        unhex(text)  # raises WireError unless it is hex
         return text
     if not text.startswith("0x") or not all(char in "0123456789abcdef" for char in text[2:]):
         raise Refused(f"{text} is not a task id", field="task", fix="give 0x and hexadecimal digits")

@@ -89,7 +89,9 @@ class Picture(msgspec.Struct, frozen=True, kw_only=True):
         view = next((view for view in self.nodes if view.url == self.node), None)
         if view is None:
             return "no status"
-        return plain(view.status.sentence if view.status is not None else view.problem or "no status")
+        if view.status is None:
+            return plain(view.problem or "no status")
+        return plain(view.status.sentence)
 
 
 # ---- formatting ------------------------------------------------------------------------------------------------------
@@ -109,7 +111,9 @@ def format_duration(ms: int) -> str:
     if ms < 60_000:
         return f"{ms / 1000:.1f}s"
     minutes = ms // 60_000
-    return f"{minutes}m{ms // 1000 % 60:02d}" if minutes < 60 else f"{minutes // 60}h{minutes % 60:02d}"
+    if minutes < 60:
+        return f"{minutes}m{ms // 1000 % 60:02d}"
+    return f"{minutes // 60}h{minutes % 60:02d}"
 
 
 def format_tokens(wei: str | int) -> str:
@@ -175,6 +179,7 @@ class RoundRow(msgspec.Struct, frozen=True, kw_only=True):
     closed_ms: int | None
     tasks: int
     placed: int
+    """The number of those tasks that got a server."""
     winner: str | None
     """The name of the winning policy. "greedy" is the built-in policy."""
     winner_validator: int | None
@@ -289,7 +294,8 @@ class ServerRow(msgspec.Struct, frozen=True, kw_only=True):
 def server_rows(servers: Iterable[rest.Server]) -> list[ServerRow]:
     rows = []
     for server in servers:
-        advert, record = server.advert, server.reputation
+        advert = server.advert
+        reputation = server.reputation
         rows.append(
             ServerRow(
                 id=server.id,
@@ -301,11 +307,11 @@ def server_rows(servers: Iterable[rest.Server]) -> list[ServerRow]:
                 ask=advert.ask if advert else None,
                 speed=advert.speed if advert else None,
                 earned_wei=server.earned,
-                score=record.score,
-                done=record.done,
-                late=record.late,
-                failed=record.failed,
-                disputed=record.disputed,
+                score=reputation.score,
+                done=reputation.done,
+                late=reputation.late,
+                failed=reputation.failed,
+                disputed=reputation.disputed,
             )
         )
     return rows
@@ -316,7 +322,8 @@ def server_rows(servers: Iterable[rest.Server]) -> list[ServerRow]:
 
 def document(picture: Picture) -> dict[str, object]:
     """Build the document of `edgora top --json`: all rows, without truncation, and exact amounts in wei."""
-    now, status = picture.info.time_ms, picture.status
+    now = picture.info.time_ms
+    status = picture.status
     return {
         "node": picture.node,
         "server": picture.info.server,

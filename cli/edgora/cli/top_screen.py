@@ -34,7 +34,11 @@ NARROW_COLUMNS = 84
 """On a terminal with fewer columns than this, each row takes two lines."""
 MIN_PANEL_LINES = 4
 """The minimum height of a truncated panel: title, header, one row, and the count of hidden lines."""
+_SHOWN_FAILOVERS = 2
+_SHOWN_ENDED_TASKS = 5
 _STATE_STYLES = {"OPEN": "yellow", "ASSIGNED": "cyan", "SETTLED": "green", "CERTIFIED": "green", "FINAL": "green"}
+
+_Lines = list[list[Segment]]
 
 
 class Screen:
@@ -50,22 +54,28 @@ class Screen:
 
     def toggle(self, panel: Panel) -> None:
         """Show or hide a panel. The last visible panel cannot be hidden."""
-        self.panels = (self.panels ^ {panel}) or self.panels
+        toggled = self.panels ^ {panel}
+        if toggled:
+            self.panels = toggled
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
-        head = console.render_lines(Group(*self._header()), options.update(height=None), pad=False)
+        def render(content: RenderableType) -> _Lines:
+            return console.render_lines(content, options.update(height=None), pad=False)
+
+        head = render(Group(*self._header()))
         visible = [panel for panel in Panel if panel in self.panels]
-        parts: list[list[list[Segment]]] = []
+        panels: list[_Lines] = []
         if self.picture is not None:
             narrow = options.max_width < NARROW_COLUMNS
             groups = [Group(*_PANELS[panel](self.picture, narrow)) for panel in visible]
-            parts = [console.render_lines(part, options.update(height=None), pad=False) for part in groups]
-        foot = [] if self.whole else console.render_lines(self._footer(), options.update(height=None), pad=False)[:1]
+            panels = [render(group) for group in groups]
+        foot = [] if self.whole else render(self._footer())[:1]
         # One blank line goes above each panel.
-        free_lines = None if self.whole else max(0, options.size.height - len(head) - len(foot) - len(parts))
+        free_lines = None if self.whole else max(0, options.size.height - len(head) - len(foot) - len(panels))
+        heights = _panel_heights([len(panel_lines) for panel_lines in panels], free_lines)
         lines = list(head)
-        for part, count in zip(parts, _panel_heights([len(part) for part in parts], free_lines), strict=True):
-            lines += [[], *_truncate(part, count)]
+        for panel_lines, height in zip(panels, heights, strict=True):
+            lines += [[], *_truncate(panel_lines, height)]
         lines += foot
         for number, line in enumerate(lines if self.whole else lines[: options.size.height]):
             if number:
@@ -85,7 +95,7 @@ class Screen:
                 style="not bold",
             )
             yield title
-            for message in list(picture.says)[-2:]:
+            for message in list(picture.says)[-_SHOWN_FAILOVERS:]:
                 yield Text(f"! {plain(message)}", style="yellow")
         if self.trouble is not None:
             yield Text(f"!! {plain(self.trouble)}", style="bold red")
@@ -114,10 +124,11 @@ def _panel_heights(wanted: Sequence[int], free_lines: int | None) -> list[int]:
     return heights
 
 
-def _truncate(part: list[list[Segment]], count: int) -> list[list[Segment]]:
-    if len(part) <= count:
-        return part
-    return [*part[: count - 1], [Segment(f"... {len(part) - count + 1} more lines")]]
+def _truncate(lines: _Lines, height: int) -> _Lines:
+    if len(lines) <= height:
+        return lines
+    shown = height - 1  # the last line counts the hidden ones
+    return [*lines[:shown], [Segment(f"... {len(lines) - shown} more lines")]]
 
 
 def _now_ms() -> int:
@@ -179,7 +190,7 @@ def _tasks_panel(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
             str(row.price),
             row.why,
         )
-        for row in [*rows, *ended[:5]]
+        for row in [*rows, *ended[:_SHOWN_ENDED_TASKS]]
     ]
     columns = "task | state | age | kernel | from>to | fuel limit | gwei/Mfuel | why"
     yield _render_rows(columns, cells, narrow, right="age gwei/Mfuel")

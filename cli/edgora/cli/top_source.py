@@ -42,11 +42,15 @@ class Watch:
 
     def __init__(self, http: httpx2.AsyncClient, nodes: Sequence[str], timeout_s: float = TIMEOUT_S) -> None:
         """`nodes` lists base URLs in the order to try them. Raises Refused for a URL that is not http(s)."""
-        self._http, self._timeout_s = http, timeout_s
+        self._http = http
+        self._timeout_s = timeout_s
         self._nodes: list[str] = list(dict.fromkeys(node_urls(nodes)))
         self._server_ids: dict[str, int] = {}
+        """The server number behind each URL, where it is known."""
         self._current: str | None = None
+        """The URL of the node that answered last."""
         self.says: deque[str] = deque(maxlen=MAX_MESSAGES)
+        """The messages about the latest failovers, oldest first."""
 
     @property
     def nodes(self) -> Sequence[str]:

@@ -46,7 +46,8 @@ def ue_client(
     wallet, path = open_wallet(key)
 
     def open_lock(step: OpenLock) -> None:
-        genesis = client.session.known()[0].genesis
+        trust, _ = client.session.known()  # `client` is bound below, before it can call this
+        genesis = trust.genesis
         with open_teller(lock_rpc, genesis.market_address, genesis.chain_id, wallet.signing) as contract:
             contract.pay("lock for this task", "open", step.offer, step.deadline_s, wei=step.wei, yes=True)
 
@@ -79,6 +80,7 @@ def ue_client(
 
 def _print_stage(pinned: str | None, update: Tell) -> None:
     """Print a progress line for one stage of the client. Skip the "trust" line if the consortium is already pinned."""
-    if update.sentence and not (update.stage == "trust" and pinned is not None and pinned in update.sentence):
+    already_pinned = update.stage == "trust" and pinned is not None and pinned in update.sentence
+    if update.sentence and not already_pinned:
         progress.print(f"{update.stage:>12}  ", style="cyan", end="")
         progress.print(update.sentence, highlight=False)

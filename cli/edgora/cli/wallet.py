@@ -39,7 +39,7 @@ def _client_and_teller(
     node: list[str] | None, key: Path | None, genesis_id: str | None, rpc: str
 ) -> Iterator[tuple[Client, Teller]]:
     with ue_client(node, key, genesis_id) as client:
-        genesis = client.session.known()[0].genesis
+        genesis = _genesis_of(client)
         with open_teller(rpc, genesis.market_address, genesis.chain_id, client.session.wallet.signing) as contract:
             yield client, contract
 
@@ -55,21 +55,28 @@ def _teller_for_exit(
     """
     try:
         with ue_client(node, key, genesis_id) as client:
-            genesis, signing = client.session.known()[0].genesis, client.session.wallet.signing
+            genesis = _genesis_of(client)
+            wallet = client.session.wallet
     except Unavailable:
         saved_genesis = Pins().genesis_of(nodes_or_local(node)[0])
         if saved_genesis is None or (genesis_id and unhex(genesis_id) != saved_genesis.id):
             raise
-        genesis, signing = saved_genesis, open_wallet(key)[0].signing
+        genesis = saved_genesis
+        wallet, _ = open_wallet(key)
         progress.print("no node answers, and none is needed: the contract is known")
-    with open_teller(rpc, genesis.market_address, genesis.chain_id, signing) as contract:
-        yield signing.address, genesis, contract
+    with open_teller(rpc, genesis.market_address, genesis.chain_id, wallet.signing) as contract:
+        yield wallet.address, genesis, contract
 
 
 def _fetch_genesis(url: str, key: Path | None) -> Genesis:
     """Fetch the genesis document from the node at `url`."""
     with ue_client([url], key, None) as client:
-        return client.session.known()[0].genesis
+        return _genesis_of(client)
+
+
+def _genesis_of(client: Client) -> Genesis:
+    trust, _ = client.session.known()
+    return trust.genesis
 
 
 @wallet_app.command("address")
@@ -104,9 +111,11 @@ def wallet_deposit(
         account = contract.run(contract.chain.account(ue))
         lag_s = client.get("/v1/info", rest.Info).chain_lag_s
         progress.print(f"it counts once its block is deep enough: on this chain after {format_duration(1000 * lag_s)}")
+        total_deposits = account.balance + account.spent
+        timeout_s = 120 + 2 * lag_s
         try:
             with progress.status("waiting until the servers know of it"):
-                client.attested(account.balance + account.spent, ue, patience_ms=120_000 + 2_000 * lag_s)
+                client.attested(total_deposits, ue, patience_ms=1000 * timeout_s)
         except KeyboardInterrupt:
             progress.print(f"the deposit is made; {_RESUME_HINT}")
             raise
@@ -221,7 +230,8 @@ def wallet_withdraw(
             if not account.exit_at_s:
                 raise Refused("no exit is under way", field="exit", fix="run `edgora wallet exit` first") from None
             raise contract.locked_error("the deposit", account.exit_at_s, "exit") from None
-        if account.balance and not payment.gained:
+        moved = account.balance and not payment.gained  # there was a deposit, but it did not come back to this key
+        if moved:
             return contract.payment_answer(payment, "the deposit is in the other region now")
         return contract.payment_answer(payment)
 

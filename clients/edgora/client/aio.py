@@ -29,6 +29,8 @@ _EVENT_TIMEOUT = httpx2.Timeout(10.0, read=60.0)
 def _client_method(
     steps: Callable[Concatenate[Session, P], Flow[T]],
 ) -> Callable[Concatenate["AsyncClient", P], Coroutine[Any, Any, T]]:
+    """Turn a flow into a method that runs it on the client's session."""
+
     async def perform(self: "AsyncClient", /, *args: P.args, **kwargs: P.kwargs) -> T:
         return await self._run(steps(self.session, *args, **kwargs))
 
@@ -37,7 +39,8 @@ def _client_method(
 
 class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
     __doc__ = Shell.__doc__
-    _http_class, _turn_class = httpx2.AsyncClient, asyncio.Lock
+    _http_class = httpx2.AsyncClient
+    _turn_class = asyncio.Lock
 
     connect = _client_method(session.connect)
     quote = _client_method(orders.quote)
@@ -84,6 +87,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
         await self.aclose()
 
     async def _run(self, steps: Flow[T]) -> T:
+        """Perform each step that the flow yields, send it the answer, and return the flow's result."""
         answer: Any = None
         events: _EventStream | None = None
         holds_turn = False
@@ -96,7 +100,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
                     return result
                 answer = None
                 match step:
-                    case Http():
+                    case Http():  # a race of one request, which enforces its timeout
                         answer = (await self._race(Race((step,))))[0]
                     case Race():
                         answer = await self._race(step)
@@ -128,10 +132,9 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
         in_flight: dict[asyncio.Task[Reply | Unreachable], int] = {}  # the index of each task's request
         try:
             while not schedule.is_over():
-                in_flight |= {
-                    asyncio.create_task(self._send(race.requests[i])): i for i in schedule.start_due(now_ms())
-                }
-                if schedule.is_over():
+                for index in schedule.start_due(now_ms()):
+                    in_flight[asyncio.create_task(self._send(race.requests[index]))] = index
+                if schedule.is_over():  # `start_due` may have found a deadline passed
                     break
                 wait_s = schedule.wait_ms(now_ms()) / 1000
                 done, _ = await asyncio.wait(in_flight, timeout=wait_s, return_when=asyncio.FIRST_COMPLETED)

@@ -27,6 +27,7 @@ _STEP_BUDGET: Final = 2_000_000
 _HEADER_OCTETS: Final = 12
 """The bytes before a picture's samples."""
 
+_PUZZLE_OUTPUT: Final = struct.Struct("<IQQ32s")
 _U64_MASK: Final = 2**64 - 1
 _LCG_MULTIPLIER = 6_364_136_223_846_793_005
 """The multiplier of the linear congruential generator in spin and cachemiss."""
@@ -91,18 +92,19 @@ def _check_sobel(values: _Values, data: bytes, output: bytes) -> bool:
     def luma(y: int) -> Sequence[int]:
         """Return row y in gray, padded by repeating its first and last pixel."""
         line: Sequence[int] = data[channels * w * y : channels * w * (y + 1)]
-        if channels == 3:
+        if channels == 3:  # the BT.601 weights, in 256ths
             line = [(77 * r + 150 * g + 29 * b) >> 8 for r, g, b in zip(line[::3], line[1::3], line[2::3], strict=True)]
         return [line[0], *line, line[-1]]
 
     def gradients(y: int) -> bytes:
         above, middle, below = luma(max(y - 1, 0)), luma(y), luma(min(y + 1, h - 1))
+        # Sobel's filters are separable: combine the rows first, then the columns. gx = q - p, gy = a + 2 b + c.
         smooth = [a + 2 * b + c for a, b, c in zip(above, middle, below, strict=True)]
         vertical = [c - a for a, c in zip(above, below, strict=True)]
         windows = zip(smooth, smooth[2:], vertical, vertical[1:], vertical[2:], strict=False)
         return bytes([min(255, math.isqrt((q - p) ** 2 + (a + 2 * b + c) ** 2)) for p, q, a, b, c in windows])
 
-    return _rows_match(output, w, gradients, w)
+    return _rows_match(output, row_octets=w, expected_row=gradients, row_steps=w)
 
 
 def _check_blur(values: _Values, data: bytes, output: bytes) -> bool:
@@ -119,13 +121,12 @@ def _check_blur(values: _Values, data: bytes, output: bytes) -> bool:
         row = bytearray(row_octets)
         for channel in range(channels):
             line = columns[channel::channels]
-            sums = list(accumulate([line[0]] * r + line + [line[-1]] * r, initial=0))
-            row[channel::channels] = bytes(
-                [(b - a + area // 2) // area for a, b in zip(sums, sums[side:], strict=False)]
-            )
+            prefix_sums = list(accumulate([line[0]] * r + line + [line[-1]] * r, initial=0))
+            windows = zip(prefix_sums, prefix_sums[side:], strict=False)
+            row[channel::channels] = bytes([(end - start + area // 2) // area for start, end in windows])  # rounded
         return bytes(row)
 
-    return _rows_match(output, row_octets, blurred_row, row_octets * (1 + r // 4))
+    return _rows_match(output, row_octets, blurred_row, row_steps=row_octets * (1 + r // 4))
 
 
 # ---- numbers ---------------------------------------------------------------------------------------------------------
@@ -133,6 +134,7 @@ def _check_blur(values: _Values, data: bytes, output: bytes) -> bool:
 
 def _check_matmul(values: _Values, data: bytes, output: bytes) -> bool:
     m, k, n = (_int_arg(values, name) for name in ("m", "k", "n"))
+    # The data holds A (m x k) and then B (k x n) as doubles. The output holds m and n, and then C.
     if output[:8] != struct.pack("<II", m, n) or len(output) != 8 + 8 * m * n:
         return False
     numbers = struct.unpack(f"<{k * (m + n)}d", data)
@@ -169,29 +171,34 @@ def _passes_freivalds(a: _Rows, b: _Rows, c: _Rows, rng: random.Random) -> bool:
     def times(rows: _Rows, vector: list[float]) -> list[float]:
         return [math.fsum(map(float.__mul__, row, vector)) for row in rows]
 
+    def absolute(rows: _Rows) -> _Rows:
+        return [tuple(map(abs, row)) for row in rows]
+
     bx = times(b, x)
-    magnitudes = times([tuple(map(abs, row)) for row in a], times([tuple(map(abs, row)) for row in b], x))
+    magnitudes = times(absolute(a), times(absolute(b), x))
     entries = zip(times(a, bx), times(c, x), magnitudes, strict=True)
     return all(abs(expected - actual) <= len(b) * 2.0**-51 * magnitude for expected, actual, magnitude in entries)
 
 
 def _check_hashpuzzle(values: _Values, data: bytes, output: bytes) -> bool:
     bits, start, max_tries = (_int_arg(values, name) for name in ("bits", "start", "max_tries"))
-    if len(output) != 52:
+    if len(output) != _PUZZLE_OUTPUT.size:
         return False
-    found, tries, nonce, digest = struct.unpack("<IQQ32s", output)
+    found, tries, nonce, digest = _PUZZLE_OUTPUT.unpack(output)
     if not 1 <= tries <= max_tries or nonce != (start + tries - 1) & _U64_MASK:
         return False
     header_hash = hashlib.sha256(data)
 
     def try_nonce(number: int) -> tuple[bool, bytes]:
+        """Return whether the nonce's hash begins with `bits` zero bits, and that hash."""
         attempt = header_hash.copy()
         attempt.update(number.to_bytes(8, "big"))
         octets = attempt.digest()
         return int.from_bytes(octets[:8], "big") < 1 << (64 - bits), octets
 
     solved, octets = try_nonce(nonce)
-    if found not in {0, 1} or octets != digest or solved != (found == 1) or (not solved and tries != max_tries):
+    gave_up_early = not solved and tries != max_tries
+    if found != int(solved) or octets != digest or gave_up_early:
         return False
     # The result is wrong if an earlier nonce solves the puzzle. Check all earlier nonces, or a sample of them.
     earlier = _sample_indices(output, tries - 1, _STEP_BUDGET // 10)
@@ -206,12 +213,14 @@ def _check_nftcheck(values: _Values, data: bytes, output: bytes) -> bool:
     node = bytes(leaf)
     well_formed = index < count
     while well_formed and count > 1:
-        if index % 2 or index + 1 < count:  # the last node of a level may have no sibling
+        is_right_child = index % 2 == 1
+        if is_right_child or index + 1 < count:  # the last node of a level may have no sibling
             if not path:
                 well_formed = False
                 break
             sibling = path.pop(0)
-            node = keccak(b"\x01" + (sibling + node if index % 2 else node + sibling))
+            children = sibling + node if is_right_child else node + sibling
+            node = keccak(b"\x01" + children)  # the prefix marks an inner node
         index, count = index // 2, (count + 1) // 2
     valid = well_formed and not path and node == _bytes_arg(values, "root")
     return output == bytes((valid,)) + metadata + leaf + node
@@ -238,7 +247,8 @@ def _check_cachemiss(values: _Values, _data: bytes, output: bytes) -> bool:
     x = _int_arg(values, "seed")
     lines = _int_arg(values, "pages") << 10  # a page has 1024 cache lines of 64 bytes
     for _ in range(_require_bounded("steps", _int_arg(values, "steps"))):
-        x = ((x + 64 * ((x >> 32) * lines >> 32)) * _LCG_MULTIPLIER + _LCG_INCREMENT) & _U64_MASK
+        line = (x >> 32) * lines >> 32  # the upper half of x, scaled to the number of lines
+        x = ((x + 64 * line) * _LCG_MULTIPLIER + _LCG_INCREMENT) & _U64_MASK
     return output == struct.pack("<Q", x)
 
 

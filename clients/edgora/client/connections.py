@@ -33,7 +33,8 @@ class Connections:
     def __init__(self, most: int = MAX_CONNECTIONS, kept: int = MAX_IDLE, kept_s: float = KEEPALIVE_S) -> None:
         """Allow `most` connections in use at once. Keep `kept` idle ones per address, for `kept_s` seconds."""
         self._capacity = asyncio.Semaphore(most)
-        self._max_idle, self._idle_s = kept, kept_s
+        self._max_idle = kept
+        self._keepalive_s = kept_s
         self._idle: defaultdict[str, list[tuple[float, _Connection]]] = defaultdict(list)
         """The idle connections of each address, with the time of their last use, newest last."""
         self._no_proxy = not getproxies()
@@ -73,7 +74,7 @@ class Connections:
         idle = self._idle[address]
         while idle:
             last_used, (reader, writer) = idle.pop()
-            if time.monotonic() - last_used < self._idle_s and not reader.at_eof() and not writer.is_closing():
+            if time.monotonic() - last_used < self._keepalive_s and not reader.at_eof() and not writer.is_closing():
                 return reader, writer
             writer.close()
         return None
@@ -114,14 +115,15 @@ async def _read_reply(reader: StreamReader, method: str) -> tuple[Reply, bool]:
         return Reply(status, await _read_chunks(reader)), keep_alive
     if "content-length" in headers:
         return Reply(status, await reader.readexactly(int(headers["content-length"]))), keep_alive
-    return Reply(status, await reader.read()), False
+    return Reply(status, await reader.read()), False  # the body ends when the connection closes
 
 
 async def _read_chunks(reader: StreamReader) -> bytes:
+    """Read a chunked body. Each chunk follows a line with its length in hex; length 0 ends the body."""
     body = bytearray()
     while length := int((await reader.readuntil(b"\r\n")).partition(b";")[0], 16):
         body += await reader.readexactly(length)
-        await reader.readexactly(2)
+        await reader.readexactly(2)  # the line break after the chunk
     while await reader.readuntil(b"\r\n") != b"\r\n":
         pass  # trailers
     return bytes(body)

@@ -82,11 +82,11 @@ def deliver(session: Session, ticket: Ticket, patience_ms: int = 600_000) -> Flo
 def _deliver(session: Session, ticket: Ticket, patience_ms: int) -> Flow[Delivery]:
     start_ms = yield Now()
     last_why = ""
-    if session.listened:
+    if session.listened:  # follow the task's events first, to report them as progress
         last_why = (yield from watch(session, ticket.task, FILED, patience_ms)).why
     path = f"/v1/tasks/{hex0x(ticket.task)}"
     end_reports = EndReports(session)
-    responders: set[int] = set()
+    responders: set[int] = set()  # node indices; after a request, `session.preferred` is the node that answered
     polls = bad_results = 0
     disputed = resubmitted = False
 
@@ -118,18 +118,19 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int) -> Flow[Deliver
             try:
                 delivery = yield from _verify_and_open(session, ticket, answer.result, answer.proofs)
                 break
-            except _Unopenable as error:
+            except _Unopenable as error:  # the executor lied: dispute once, then wait for the auditors' result
                 if disputed or ticket.secret is None:
                     raise
                 disputed = True
                 yield from _dispute(session, ticket.task, error, patience_ms)
                 continue
-            except Refused:
+            except Refused:  # this node sent a forged result, so ask the next one
                 bad_results += 1
                 if bad_results == len(session.nodes):
                     raise
         elif state.state in WITHOUT_RESULT or (state.state in FILED and not has_result(state)):
-            if end_reports.record_report():
+            believed = end_reports.record_report()  # one node's word is not enough
+            if believed:
                 fix = "nothing was charged; submit it again"
                 raise Refused(f"the task ended without a result: {last_why}", field="task", fix=fix)
         else:
@@ -164,7 +165,7 @@ def _poll_delivery(session: Session, path: str, polls: int) -> Flow[rest.TaskDel
         held_ms = _HELD_ALONE_MS
     else:
         first_ms = _FIRST_POLL_MS if session.first in session.answering else _FIRST_POLL_MS // 2
-        held_ms = min(first_ms << polls, _HELD_ALONE_MS)
+        held_ms = min(first_ms * 2**polls, _HELD_ALONE_MS)
     try:
         request = Http("GET", f"{path}/delivery?timeout_ms={held_ms}")
         answers = yield from ask_several(session, request, partial(read, kind=rest.TaskDelivery), held_ms=held_ms)
@@ -208,7 +209,8 @@ def _verify_and_open(
     if keccak(ticket.salt + int(certified.code).to_bytes(2, "big") + output) != certified.result_digest:
         raise _Unopenable(f"server {certified.executor} sealed another result than it filed", field="result")
     log = None
-    if certified.code is not ResultCode.OK or not ticket.label:  # bundled kernels log nothing on success
+    is_bundled = bool(ticket.label)
+    if certified.code is not ResultCode.OK or not is_bundled:  # bundled kernels log nothing on success
         log = yield from _fetch_log(session, ticket.task, certified.executor, context)
     return Delivery(
         task=ticket.task,

@@ -36,7 +36,8 @@ def leave(session: Session, patience_ms: int = 120_000, region: Genesis | None =
         return status
     if not int(status.deposit):
         raise Refused(f"{status.address} has no deposit", field="deposit")
-    valid_until_s = max(status.chain_time_s, (yield UnixTime()) // 1000) + _ORDER_VALIDITY_S
+    now_s = (yield UnixTime()) // 1000
+    valid_until_s = max(status.chain_time_s, now_s) + _ORDER_VALIDITY_S
     sign = session.wallet.signing.sign
     yield Tell("exit", "a node brings the signed exit to the chain")
     if destination is None:
@@ -55,8 +56,8 @@ def withdraw(session: Session, patience_ms: int = 120_000) -> Flow[rest.Exit]:
 
 def neighbour(own: Genesis, other: Genesis) -> Address:
     """Return the address of `other`'s region. Raises Refused unless it is another region of `own`'s contract."""
-    shared = isinstance(own, RegionGenesis) and isinstance(other, RegionGenesis) and own.regions == other.regions
-    if not shared or own == other:
+    same_contract = isinstance(own, RegionGenesis) and isinstance(other, RegionGenesis) and own.regions == other.regions
+    if not same_contract or own == other:
         raise Refused(
             f"consortium 0x{other.id.hex()} is not another region of this contract",
             field="region",

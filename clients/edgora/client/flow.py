@@ -54,6 +54,8 @@ _STALE_OFFER_RULES = frozenset(
 """Refusals which suggest that the offer was based on stale adverts, or on a node's wrong clock."""
 _TRANSIENT_RULES = frozenset(("LOCK_UNKNOWN", "CHAIN_NOT_SEEN", "UNKNOWN_SENDER", "VOUCHER_SHORT"))
 """Refusals that may pass: the transaction was signed from stale account data, or the refusing node is behind."""
+_DEPOSIT_RETRIES = 4
+"""How often a refusal for a short deposit is retried with refreshed account data."""
 
 
 def submit(
@@ -108,28 +110,27 @@ def _submit(
     funds = yield from ensure_funds(session, order, placed.bid, funds, patience_ms)
     retry_until_ms = (yield Now()) + patience_ms
     if order.lock:
-        retry_until_ms += yield from _lock_funds(session, placed)
+        lock_lag_ms = yield from _lock_funds(session, placed)
+        retry_until_ms += lock_lag_ms
     for attempt in count():
         seq = next_seq(funds, order.lane) if earlier is None else earlier.submission.seq
         ticket = yield from _sign_task(session, placed, remark, funds, seq)
         try:  # ask the source first: it has just answered, and it knows the account state that was used
             yield from post_submission(session, ticket.task, ticket.body, patience_ms, placed.bid.source_url)
         except RuleRefused as error:
-            refusal, rule = error, error.rule
+            refusal = error
         else:
             if not order.lock:
                 session.owed += placed.bid.maximum
             return ticket
-        if use_cache and rule in _STALE_OFFER_RULES:
+        if use_cache and refusal.rule in _STALE_OFFER_RULES:
             session.forget()
             session.prefer_next()  # in case this node's clock is wrong
             return (yield from _submit(session, order, agreed, remark, patience_ms, ticket))
-        retryable = rule == "DEPOSIT_SHORT" and attempt < 4
-        retryable = retryable or (
-            (rule in _TRANSIENT_RULES or is_seq_conflict(refusal)) and (yield Now()) < retry_until_ms
-        )
-        if earlier is not None and rule == "DUPLICATE":
-            if (yield from _resend(session, earlier.task, earlier.body)):
+        retryable = yield from _is_retryable(refusal, attempt, retry_until_ms)
+        if earlier is not None and refusal.rule == "DUPLICATE":  # `earlier` may have been executed after all
+            on_ledger = yield from _resend(session, earlier.task, earlier.body)
+            if on_ledger:
                 return earlier
             earlier = None  # its sequence number is used up, so it can never be ordered
         elif not retryable:
@@ -140,6 +141,16 @@ def _submit(
             yield Pause(250)
         funds = yield from account(session)
     raise AssertionError("the loop returns or raises")
+
+
+def _is_retryable(refusal: RuleRefused, attempt: int, until_ms: int) -> Flow[bool]:
+    """Return whether to sign again with refreshed account data. `attempt` counts from 0."""
+    if refusal.rule == "DEPOSIT_SHORT":
+        return attempt < _DEPOSIT_RETRIES
+    if refusal.rule in _TRANSIENT_RULES or is_seq_conflict(refusal):
+        now_ms: int = yield Now()
+        return now_ms < until_ms
+    return False
 
 
 def _lock_funds(session: Session, placed: Placed) -> Flow[int]:
@@ -193,7 +204,8 @@ def _sign_task(
         voucher=voucher_body,
     )
     task = OfferId(offer.digest(trust.market))
-    salt, secret = placed.key.result_salt, result_secret(placed.key)
+    salt = placed.key.result_salt
+    secret = result_secret(placed.key)
     fields: dict[str, Any] = {
         **remark,
         "label": order.label,
@@ -273,8 +285,10 @@ def resume(session: Session) -> Flow[list[Ticket]]:
         trust, _ = session.known()
         if fields.get("genesis_id", hex0x(trust.id)) != hex0x(trust.id):
             continue
-        if fields["stage"] == "signed" and not (yield from _resend(session, task, fields["submission"].encode())):
-            continue
+        if fields["stage"] == "signed":  # no node has confirmed it
+            on_ledger = yield from _resend(session, task, fields["submission"].encode())
+            if not on_ledger:
+                continue
         ticket = ticket_of(task, fields)
         if fields["stage"] != "delivered" or (yield UnixTime()) < ticket.offer.deadline_ms + _RETENTION_MS:
             tickets.append(ticket)

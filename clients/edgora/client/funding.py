@@ -96,7 +96,7 @@ def _find_faucet(session: Session) -> Flow[str | None]:
     server_urls = [url for server in listed if (url := server_url(session, server)) is not None]
     node_urls = [session.nodes[index] for index in session.in_turn()]
     urls = list(dict.fromkeys(node_urls + server_urls))
-    for timeout_ms in (PROBE_TIMEOUT_MS, 5_000):
+    for timeout_ms in (PROBE_TIMEOUT_MS, 5_000):  # a quick pass, then a slower one over the nodes that were silent
         silent = []
         for url in urls:
             reply = yield Http("GET", url + "/v1/info", timeout_ms=timeout_ms)
@@ -114,7 +114,7 @@ def voucher_for(session: Session, offer: Offer, funds: rest.Account, time_ms: in
     """Sign a voucher for everything spent and reserved so far, plus the offer's maximum cost.
 
     The voucher is valid for as long as the ledger allows, because a later voucher must not expire before an earlier
-    one.
+    one. `time_ms` is the current time on the nodes' clock.
     """
     trust, _ = session.known()
     params = trust.genesis.market

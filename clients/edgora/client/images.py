@@ -29,8 +29,11 @@ _FORMATS: Final = ("PNG", "JPEG", "GIF", "BMP", "TIFF", "WEBP", "PPM", "JPEG2000
 _HEIC_BRANDS: Final = (b"heic", b"heix", b"hevc", b"heim", b"heis", b"mif1", b"msf1")
 """The `ftyp` brands of HEIC files, which need an extra library."""
 _GRAY_MODES: Final = frozenset(("1", "L", "LA", "I", "F"))
+"""Pillow's gray modes: 1 bit, 8 bits, 8 bits with alpha, 32-bit integers and floats. "I;16..." means 16 bits."""
 _MAX_OPTIMIZED_SAMPLES: Final = 4_000_000
 """PNG size optimization is slow, so it is used only below this many samples."""
+_TIFF_SAMPLE_FORMAT_TAG: Final = 339
+_TIFF_SIGNED: Final = 2
 _HEADER: Final = struct.Struct("<III")
 _MODE_BY_CHANNELS: Final = {1: "L", 3: "RGB"}
 
@@ -54,7 +57,8 @@ class Raster:
         try:
             with Image.open(io.BytesIO(file), formats=_formats(file)) as opened:
                 gray = opened.mode in _GRAY_MODES or opened.mode.startswith("I;16")
-                count = opened.width * opened.height * (1 if gray else 3)
+                channels = 1 if gray else 3
+                count = opened.width * opened.height * channels
                 if count > most:
                     raise TooLarge(
                         f"the picture is {opened.width} x {opened.height}: {count} samples; at most {most} fit",
@@ -72,7 +76,7 @@ class Raster:
                     "the picture is truncated: its file ends early", field="FILE", fix="copy or download it again"
                 ) from None
             raise Refused(f"not a picture that can be read; {', '.join(_FORMATS)} and HEIC can", field="FILE") from None
-        return cls(image.width, image.height, 1 if gray else 3, image.tobytes())
+        return cls(image.width, image.height, channels, image.tobytes())
 
     @classmethod
     def from_octets(cls, octets: bytes) -> "Raster":
@@ -122,7 +126,8 @@ class Strips:
 
         `halo` is the number of extra rows that the kernel reads above and below a strip.
         """
-        self._picture, self._cuts = picture, cuts
+        self._picture = picture
+        self._cuts = cuts
         self._row_ranges = [(max(top - halo, 0), min(end + halo, picture.height)) for top, end in pairwise(cuts)]
 
     def __len__(self) -> int:
@@ -148,7 +153,8 @@ class Strips:
         """Join the strips' outputs, given in order. Raises WireError if their number or sizes are wrong."""
         if len(outputs) != len(self):
             raise WireError(f"{len(outputs)} results for {len(self)} parts")
-        parts = [self.result(number, output)[1] for number, output in enumerate(outputs)]
+        results = (self.result(number, output) for number, output in enumerate(outputs))
+        parts = [own_rows for _above, own_rows, _below in results]
         samples = b"".join(part.samples for part in parts)
         return Raster(self._picture.width, self._picture.height, parts[0].channels, samples).to_octets()
 
@@ -182,19 +188,20 @@ def _is_truncated(file: bytes, error: str) -> bool:
         offset = 0
         while offset + 8 <= len(file):
             size = int.from_bytes(file[offset : offset + 4], "big")
-            if size < 8:
+            if size < 8:  # no usable length; JPEG 2000 still tells by its end marker
                 return file[4:8] == b"jP  " and not file.endswith(b"\xff\xd9")
             offset += size
         return offset != len(file)
-    return file[:6] in {b"GIF87a", b"GIF89a"} and len(file) < 13
+    return file[:6] in {b"GIF87a", b"GIF89a"} and len(file) < 13  # GIF: shorter than its header
 
 
 def _is_signed(image: Image.Image) -> bool:
-    """Return whether a TIFF's integers are signed (tag SampleFormat)."""
-    return 2 in getattr(image, "tag_v2", {}).get(339, ())
+    """Return whether the image is a TIFF with signed integers."""
+    return _TIFF_SIGNED in getattr(image, "tag_v2", {}).get(_TIFF_SAMPLE_FORMAT_TAG, ())
 
 
 def _flat(image: Image.Image, gray: bool, *, signed: bool) -> Image.Image:
+    """Convert to 8-bit gray or RGB, with transparent areas on white."""
     if image.mode in {"I", "F"}:
         return _to_eight_bits(image, signed=signed)
     if image.mode.startswith("I;16"):
@@ -213,7 +220,7 @@ def _to_eight_bits(image: Image.Image, *, signed: bool) -> Image.Image:
     """
     low, high = (float(end) for end in image.getextrema())  # type: ignore[arg-type]
     if image.mode == "I" and low < 0 and not signed:  # unsigned: Pillow shows the upper half as negative
-        return Image.frombytes("L", image.size, image.tobytes()[3::4])
+        return Image.frombytes("L", image.size, image.tobytes()[3::4])  # the top byte of each sample
     if image.mode == "F" and high <= 1.0:
         factor = 255.0
     elif high < 2**8:

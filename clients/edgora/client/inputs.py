@@ -21,7 +21,7 @@ _MAX_CACHED_OCTETS = 64 * 1024 * 1024
 def upload(
     session: Session, offer: Offer, envelope: Envelope, node: str, *, timeout_ms: int, once: bool
 ) -> Flow[rest.StoredInput]:
-    """Upload a sealed input to the server at the URL `node`."""
+    """Upload a sealed input to the server at the URL `node`. With `once`, a network error is not retried."""
     body = rest.InputUpload(
         offer=offer_body(offer), envelope=envelope.to_jwe(), result_key=hex0x(session.wallet.sealing.public.spki)
     )
@@ -38,7 +38,8 @@ def cache_input(session: Session, offer: Offer, envelope: Envelope, key: Content
     trust, _ = session.known()
     session.inputs[offer.digest(trust.market)] = (offer, envelope, key)
     while sum(cached.input_octets for cached, _, _ in session.inputs.values()) > _MAX_CACHED_OCTETS:
-        del session.inputs[next(iter(session.inputs))]
+        oldest_task = next(iter(session.inputs))
+        del session.inputs[oldest_task]
 
 
 def upload_to_executor(session: Session, state: rest.Task) -> Flow[None]:

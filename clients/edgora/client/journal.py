@@ -54,7 +54,7 @@ class Journal(MemoryJournal):
         except OSError as error:
             raise Refused(f"journal {path}: {error.strerror}", field="journal") from None
         data = path.read_bytes()
-        intact_octets = data.rfind(b"\n") + 1
+        intact_octets = data.rfind(b"\n") + 1  # up to the end of the last complete line
         for number, line in enumerate(data[:intact_octets].splitlines(), 1):
             try:
                 entry = msgspec.json.decode(line, type=dict[str, Any])
@@ -79,7 +79,8 @@ class Journal(MemoryJournal):
             written = os.write(self._fd, line)
             if written == len(line):
                 return
-            os.ftruncate(self._fd, os.lseek(self._fd, 0, os.SEEK_CUR) - written)
+            line_start = os.lseek(self._fd, 0, os.SEEK_CUR) - written
+            os.ftruncate(self._fd, line_start)
             reason = "no room for a whole line"
         except OSError as error:
             reason = str(error.strerror)

@@ -104,14 +104,15 @@ def _random_matrices(manifest: Manifest, options: Mapping[str, int]) -> _Input:
     seed = sizes.pop("seed", 0)
     args = manifest.pack(sizes)
     octets = _seeded_bytes("matmul", seed, 4 * sizes["k"] * (sizes["m"] + sizes["n"]))
-    doubles = [x / 2**31 for (x,) in struct.iter_unpack("<i", octets)]
+    doubles = [x / 2**31 for (x,) in struct.iter_unpack("<i", octets)]  # four bytes make one number in [-1, 1)
     return args, struct.pack(f"<{len(doubles)}d", *doubles)
 
 
 def _puzzle_input(manifest: Manifest, file: bytes, options: Mapping[str, int]) -> _Input:
     bits = options.get("bits", 12)
     # Allow eight times the expected tries. That leaves e^-8 of the puzzles unsolved, or one in 3,000.
-    tries = 8 << max(0, min(bits, 37))
+    expected_tries = 2 ** max(0, min(bits, 37))
+    tries = 8 * expected_tries
     return manifest.pack({"max_tries": tries, **options}), file
 
 
@@ -188,24 +189,28 @@ def _seeded_bytes(label: str, seed: int, octets: int) -> bytes:
 
 
 def _demo_picture(manifest: Manifest, seed: int) -> _Input:
-    """Build an input from a 96 x 72 crop of the bundled photo."""
+    """Build an input from a small crop of the bundled photo."""
     picture = Raster.from_file(photo())
+    width, height = 96, 72
     x, y = struct.unpack("<II", _seeded_bytes("crop", seed, 8))
-    return raster_input(manifest, picture.crop(x % (picture.width - 95), y % (picture.height - 71), 96, 72), {})
+    left = x % (picture.width - width + 1)
+    top = y % (picture.height - height + 1)
+    return raster_input(manifest, picture.crop(left, top, width, height), {})
 
 
 def _demo_token(manifest: Manifest, seed: int) -> _Input:
     """Build the Merkle proof for one of 13 tokens. Every fourth seed gives forged metadata."""
-    tokens = [_seeded_bytes("token", 13 * seed + i, 52) for i in range(13)]
-    documents = [f'{{"name": "Token {i}", "seed": {seed}}}' for i in range(13)]
+    count = 13
+    tokens = [_seeded_bytes("token", count * seed + i, 32 + 20) for i in range(count)]  # an id, then its owner
+    documents = [f'{{"name": "Token {i}", "seed": {seed}}}' for i in range(count)]
     leaves = [token + keccak(document.encode()) for token, document in zip(tokens, documents, strict=True)]
-    index = seed % 13
+    index = seed % count
     claim = _TokenProof(
         root=merkle_root(leaves).hex(),
         token=tokens[index][:32].hex(),
         owner=tokens[index][32:].hex(),
         index=index,
-        count=13,
+        count=count,
         path=[sibling.hex() for sibling in merkle_path(leaves, index)],
         metadata='{"name": "forged"}' if seed % 4 == 3 else documents[index],
     )

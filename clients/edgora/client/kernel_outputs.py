@@ -63,11 +63,10 @@ def to_kernel_output(kernel: str, file: bytes) -> bytes:
         if kernel == "matmul":
             flat = [number for row in document["c"] for number in row]
             return struct.pack(f"<II{len(flat)}d", document["m"], document["n"], *flat)
-        return b"".join(
-            struct.pack(
-                f"<{struct_format}", bytes.fromhex(document[name]) if struct_format == "32s" else int(document[name])
-            )
-            for name, struct_format in _OUTPUT_FIELDS[kernel].items()
-        )
+        output = b""
+        for name, struct_format in _OUTPUT_FIELDS[kernel].items():
+            value = bytes.fromhex(document[name]) if struct_format == "32s" else int(document[name])
+            output += struct.pack(f"<{struct_format}", value)
     except (msgspec.DecodeError, KeyError, TypeError, ValueError, struct.error):
         raise Refused(f"the file is not a result of {kernel}", field="output") from None
+    return output

@@ -54,7 +54,8 @@ def order_for_kernel(kernel: str, file: bytes, options: Options) -> Order:
 def order_for_input(kernel: str, plaintext: bytes) -> Order:
     """Build an order for a bundled kernel from a packed input, with sufficient fuel, memory and output limits."""
     loaded = load(kernel)
-    task, manifest = TaskInput.unpack(plaintext), loaded.manifest
+    manifest = loaded.manifest
+    task = TaskInput.unpack(plaintext)
     values = manifest.unpack(task.args)
     data_octets = len(task.data)
     return Order(

@@ -62,7 +62,7 @@ def signing_key(path: Path, passphrase: Callable[[], str]) -> SigningKey:
         return _decrypt_key(path, _parse_keystore(path, read_private(path)), passphrase())
     try:
         return SigningKey(bytes.fromhex(read_private(path).decode().strip().removeprefix("0x")))
-    except ValueError:
+    except ValueError:  # not the plain hex of a signer.key
         return Wallet.load(path).signing
 
 
@@ -82,5 +82,6 @@ def _decrypt_key(path: Path, document: dict[str, Any], passphrase: str) -> Signi
     try:
         return SigningKey(decode_keyfile_json(document, passphrase.encode()))
     except (KeyError, TypeError, ValueError) as error:
-        reason = " with this passphrase" if "MAC" in str(error) else f": {error}"
+        wrong_passphrase = "MAC" in str(error)  # eth_keyfile reports it as a MAC mismatch
+        reason = " with this passphrase" if wrong_passphrase else f": {error}"
         raise Refused(f"key file {path} does not open{reason}", field="passphrase") from None

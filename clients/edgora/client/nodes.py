@@ -105,7 +105,9 @@ class Nodes:
 
     def prefer_next(self) -> None:
         """Make the next node the preferred one."""
-        self.preferred = [*self.in_turn(), self.preferred][1]  # a single node stays the preferred one
+        order = self.in_turn()
+        if len(order) > 1:
+            self.preferred = order[1]
 
 
 @released_keywords(session="nodes")
@@ -139,7 +141,8 @@ def ask(
     accepted = yield from ask_several(
         nodes, request, lambda reply: reply, among=among, first=first, held_ms=held_ms, once=once
     )
-    return accepted[0][1]
+    _, first_reply = accepted[0]
+    return first_reply
 
 
 def ask_several(
@@ -167,19 +170,21 @@ def ask_several(
         if first is not None:
             urls = list(dict.fromkeys((first, *urls)))
         began_ms = yield Now()
+        # The first pass of a plain GET gives up early, so that the user soon learns of silent nodes.
         short_ms = max(_SILENCE_MS, 8 * nodes.usual_ms)
         use_short = request.method == "GET" and not (attempt or held_ms or once) and short_ms < request.timeout_ms
         timed_request = request._replace(timeout_ms=short_ms) if use_short else request
         accepted, problems = yield from _run_pass(nodes, timed_request, accept, urls, enough, held_ms)
         if accepted:
             nodes.silent = False
-            if among is None and accepted[-1][0] in nodes.nodes:
-                nodes.preferred = nodes.nodes.index(accepted[-1][0])
+            last_url, _ = accepted[-1]
+            if among is None and last_url in nodes.nodes:
+                nodes.preferred = nodes.nodes.index(last_url)
             return accepted
         error = _best_error(problems)
         busy = next((problem for problem in problems if isinstance(problem, errors.TooMany)), None)
         transient = isinstance(error, errors.Unavailable | errors.TooMany)
-        may_wait = busy_ms < (_BUSY_BUDGET_MS if transient else 1)  # after another node's refusal, wait only once
+        may_wait = busy_ms < _BUSY_BUDGET_MS if transient else busy_ms <= 0  # after a refusal, wait only once
         if busy is not None and may_wait:  # the busy node may yet accept the request
             wait_ms = min(busy.retry_after_s * 1000, _BUSY_BUDGET_MS // 2 if transient else _BUSY_RETRY_MS)
             busy_ms += wait_ms
@@ -188,7 +193,8 @@ def ask_several(
         attempt += 1
         if once or not transient or attempt == _ROUNDS:
             raise error
-        if error.field == "node" and not nodes.silent and (yield Now()) - began_ms >= _SILENCE_MS:
+        unreachable = error.field == "node"
+        if unreachable and not nodes.silent and (yield Now()) - began_ms >= _SILENCE_MS:
             nodes.silent = True
             yield Tell("waiting", SILENCE)
         yield Pause(_PAUSE_MS * attempt)
@@ -208,8 +214,9 @@ def _run_pass(
         answers: Mapping[int, Reply | Unreachable | None]
         answers = yield Race(requests, min(enough - len(accepted), len(urls)), apart_ms)
         took_ms = (yield Now()) - began_ms
-        if isinstance(answers.get(0), Reply) and request.method in {"GET", "POST"} and not held_ms:
-            nodes.usual_ms = (3 * nodes.usual_ms + took_ms) // 4  # excludes uploads, long polls and dead nodes
+        first_answered = isinstance(answers.get(0), Reply)
+        if first_answered and request.method in {"GET", "POST"} and not held_ms:  # not an upload or a long poll
+            nodes.usual_ms = (3 * nodes.usual_ms + took_ms) // 4
         for index, reply in answers.items():
             base = urls[index]
             request_line = f"{request.method} {requests[index].url}"
@@ -219,7 +226,7 @@ def _run_pass(
                 problem: errors.EdgoraError = errors.Unavailable(
                     f"{request_line}: {reply.reason}", field="node", fix=_UNREACHABLE_FIX
                 )
-            elif reply.status >= 300:
+            elif reply.status >= 300:  # it refuses, but it works, so it is not demoted
                 nodes.resting.pop(base, None)
                 problems.append(error_in(reply.status, reply.body, request_line))
                 continue
@@ -297,7 +304,8 @@ def get(nodes: Nodes, path: str, kind: type[R], node: str | None = None) -> Flow
     """
     among = None if node is None else [node]
     accepted = yield from ask_several(nodes, Http("GET", path), partial(read, kind=kind), among=among)
-    return accepted[0][1]
+    _, resource = accepted[0]
+    return resource
 
 
 def read(reply: Reply, kind: type[R]) -> R:
@@ -326,6 +334,7 @@ def connect(nodes: Nodes) -> Flow[rest.Info]:
             if len(nodes.nodes) == 1:
                 nodes.nodes = all_nodes
                 raise
+            # `preferred` is the node that just answered.
             nodes.nodes = [base for i, base in enumerate(nodes.nodes) if i != nodes.preferred]
             nodes.preferred = 0
     if nodes.pinned is None:

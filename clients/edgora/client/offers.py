@@ -22,6 +22,8 @@ _RETRY_UPLOAD_MS = 60_000
 """The upload timeout after a first source has failed."""
 _FIRST_UPLOAD_MS = 500
 """The base of the upload timeout for the first source; see `_upload_options`."""
+_TOP_UP_TASKS = 10
+"""A top-up from the faucet covers at least this many tasks like the current one."""
 
 
 class BadSource(EdgoraError):
@@ -33,8 +35,10 @@ class Placed(NamedTuple):
 
     order: Order
     bid: Quote
+    """The quote that the offer is based on."""
     offer: Offer
     key: ContentKey
+    """The key that sealed the input."""
     stored: bytes
     """The source's signature that it keeps the input."""
     funds: rest.Account | None
@@ -97,10 +101,9 @@ def _upload_options(session: Session, octets: int, *, again: bool) -> dict[str, 
     The first source gets one try and a short timeout, because other sources are available. That timeout grows with
     recent latency, and by one second per megabyte.
     """
-    return {
-        "timeout_ms": _RETRY_UPLOAD_MS if again else _FIRST_UPLOAD_MS + 2 * session.usual_ms + octets // 1_000,
-        "once": not again,
-    }
+    if again:
+        return {"timeout_ms": _RETRY_UPLOAD_MS, "once": False}
+    return {"timeout_ms": _FIRST_UPLOAD_MS + 2 * session.usual_ms + octets // 1_000, "once": True}
 
 
 def _upload_module(session: Session, order: Order, bid: Quote, *, again: bool) -> Flow[None]:
@@ -130,7 +133,8 @@ def ensure_funds(
     """Return the account. If it cannot cover the order's maximum cost, first top it up from the faucet."""
     if order.lock or int(funds.free) >= bid.maximum:
         return funds
-    top_up = max(bid.maximum - int(funds.free), 10 * bid.maximum)
+    shortfall = bid.maximum - int(funds.free)
+    top_up = max(shortfall, _TOP_UP_TASKS * bid.maximum)
     return (yield from deposit(session, top_up, lambda latest: int(latest.free) >= bid.maximum, patience_ms))
 
 
@@ -142,7 +146,7 @@ def _seal_offer(session: Session, order: Order, bid: Quote) -> Flow[tuple[Offer,
         raise Refused(f"there is no server {bid.source}", field="source", fix="leave the choice to the client")
     source_key = trust.server_key(source)
     deadline_ms = bid.deadline_ms
-    if bid.patience_ms:
+    if bid.patience_ms:  # the quote may be old, so count its time limit from now
         deadline_ms = platform.time_ms((yield UnixTime())) + bid.patience_ms
     entropy = BytesIO((yield Entropy(8 + 32 + 12)))  # the nonce, the content key and its IV
     nonce = int.from_bytes(entropy.read(8), "big") >> 1  # REST integers have 63 bits

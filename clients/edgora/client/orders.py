@@ -107,13 +107,17 @@ def server_url(session: Session, server: rest.Server) -> str | None:
     return (server.keys.network_url if session.inside else server.keys.public_url).rstrip("/")
 
 
+def _ceil_div(a: int, b: int) -> int:
+    return -(-a // b)
+
+
 def _expected_ms(server: rest.Server, source: rest.Server, order: Order) -> int:
     """Return the time to forward the input, compute, and return the output (market.md 4, without the slack)."""
     assert server.advert is not None
     assert source.advert is not None
-    run_ms = -(-1000 * order.fuel_limit // server.advert.speed)
-    return_ms = -(-1000 * order.output_octets // server.advert.uplink)
-    forward_ms = 0 if server.id == source.id else -(-1000 * len(order.plaintext) // source.advert.uplink)
+    run_ms = _ceil_div(1000 * order.fuel_limit, server.advert.speed)
+    return_ms = _ceil_div(1000 * order.output_octets, server.advert.uplink)
+    forward_ms = 0 if server.id == source.id else _ceil_div(1000 * len(order.plaintext), source.advert.uplink)
     return run_ms + return_ms + forward_ms
 
 
@@ -200,16 +204,15 @@ def _choose_price(
         return order.price, order.price
 
     def total_price(ask: int, forward: int) -> int:
-        """Return an ask plus the fee for forwarding the input, in gwei per Mfuel. Both divisions round up."""
-        input_kib = -(-len(order.plaintext) // 1024)
-        return ask + -(-forward * input_kib // (1000 * order.fuel_limit))
+        """Return an ask plus the fee for forwarding the input at `forward` wei per KiB, in gwei per Mfuel."""
+        input_kib = _ceil_div(len(order.plaintext), 1024)
+        return ask + _ceil_div(forward * input_kib, 1000 * order.fuel_limit)  # 1 gwei per Mfuel is 1000 wei per fuel
 
     adverts = [s.advert for s in live if s.advert is not None]
     ceiling = order.max_price
     if ceiling is None:
-        ceiling = _MAX_PRICE_FACTOR * total_price(
-            median_low(a.ask for a in adverts), median_low(int(a.forward) for a in adverts)
-        )
+        median_price = total_price(median_low(a.ask for a in adverts), median_low(int(a.forward) for a in adverts))
+        ceiling = _MAX_PRICE_FACTOR * median_price
     assert source.advert is not None
     forward = int(source.advert.forward)
     costs = sorted(
@@ -242,11 +245,8 @@ def _find_takers(order: Order, live: Sequence[rest.Server], price: int) -> tuple
 def _check_deadline(patience_ms: int, min_ms: int, max_ms: int) -> None:
     """Raise Refused if the deadline is too far ahead, and RuleRefused if no server can meet it."""
     if patience_ms > max_ms:
-        raise Refused(
-            f"the deadline is {patience_ms} ms ahead, at most {max_ms} are allowed",
-            field="deadline",
-            fix="ask for less fuel or set an earlier deadline",
-        )
+        detail = f"the deadline is {patience_ms} ms ahead, at most {max_ms} are allowed"
+        raise Refused(detail, field="deadline", fix="ask for less fuel or set an earlier deadline")
     if patience_ms < min_ms:
         raise RuleRefused(
             f"the deadline is {patience_ms} ms ahead, the quickest server needs {min_ms} ms",
@@ -261,23 +261,22 @@ def settlement_fee(order: Order, price: int, genesis: Genesis) -> Wei:
 
     Where gas has a price, raises RuleRefused for an order that pays by lock, or that pays less than the lowest fee.
     """
-    params, founders = genesis.market, len(genesis.validators)
+    params = genesis.market
+    founders = len(genesis.validators)
     if not params.gas_price:
         return Wei(0)
     if order.lock:
-        raise RuleRefused(
-            "users pay for settling here, and a lock cannot",
-            rule="LOCK_UNPRICED",
-            field="lock",
-            fix="pay from a deposit",
-        )
-    max_pay, min_pay = amount(order.fuel_limit, price), min_task_pay(params, founders)
+        detail = "users pay for settling here, and a lock cannot"
+        raise RuleRefused(detail, rule="LOCK_UNPRICED", field="lock", fix="pay from a deposit")
+    max_pay = amount(order.fuel_limit, price)
+    min_pay = min_task_pay(params, founders)
     if max_pay < min_pay:
+        min_price = _ceil_div(min_pay, 1000 * order.fuel_limit)
         raise RuleRefused(
             f"the task pays {max_pay} wei at most, and settling it takes {min_pay} wei even in a full batch",
             rule="TASK_TOO_SMALL",
             field="price",
-            fix=f"offer at least {-(-min_pay // (1000 * order.fuel_limit))} gwei/Mfuel, or put more work into one task",
+            fix=f"offer at least {min_price} gwei/Mfuel, or put more work into one task",
         )
     return max_settlement_fee(params, founders)
 
@@ -310,13 +309,13 @@ def _check_limits(order: Order, limits: rest.Limits) -> None:
 
 def _no_taker_error(order: Order, live: Sequence[rest.Server], refusals: Sequence[str]) -> Refused:
     """Build the error that says why no server accepts the order, and what would help."""
+    detail = "no live server takes it: " + "; ".join(refusals)
     max_room = max(_room(s) for s in live)
     if order.fuel_limit > max_room:
-        field, fix = "fuel_limit", f"no price helps: ask for at most {max_room} fuel, or split the work"
-    else:
-        min_ask = min(s.advert.ask for s in live if s.advert is not None and order.fuel_limit <= _room(s))
-        field, fix = "price", f"offer at least {min_ask} gwei/Mfuel"
-    return Refused("no live server takes it: " + "; ".join(refusals), field=field, fix=fix)
+        fix = f"no price helps: ask for at most {max_room} fuel, or split the work"
+        return Refused(detail, field="fuel_limit", fix=fix)
+    min_ask = min(s.advert.ask for s in live if s.advert is not None and order.fuel_limit <= _room(s))
+    return Refused(detail, field="price", fix=f"offer at least {min_ask} gwei/Mfuel")
 
 
 def _auditor_speeds(listed: Sequence[rest.Server], info: rest.Info) -> tuple[Sequence[int], int]:
@@ -335,7 +334,7 @@ def _check_auditable(order: Order, listed: Sequence[rest.Server], info: rest.Inf
     """Raise RuleRefused unless enough servers could recompute the task within the time limit of an audit."""
     max_ms = info.params.audit_max_ms
     speeds, needed = _auditor_speeds(listed, info)
-    fast_enough = sum(-(-1000 * order.fuel_limit // speed) <= max_ms for speed in speeds)
+    fast_enough = sum(_ceil_div(1000 * order.fuel_limit, speed) <= max_ms for speed in speeds)
     if fast_enough < needed:
         raise RuleRefused(
             f"{fast_enough} servers could audit {order.fuel_limit} fuel in time, {needed} are needed",
@@ -353,22 +352,16 @@ def _choose_source(session: Session, live: Sequence[rest.Server], order: Order) 
     reachable = [s for s in live if server_url(session, s) is not None]
     if order.source is not None:
         if all(s.id != order.source for s in live):
-            raise Refused(
-                f"server {order.source} is not live or has no capacity",
-                field="source",
-                fix="leave the choice to the client",
-            )
+            detail = f"server {order.source} is not live or has no capacity"
+            raise Refused(detail, field="source", fix="leave the choice to the client")
         chosen = [s for s in reachable if s.id == order.source]
         if not chosen:
-            raise Unavailable(
-                f"the node we ask has no key document of server {order.source} yet",
-                field="source",
-                fix="ask again in a few seconds",
-            )
+            detail = f"the node we ask has no key document of server {order.source} yet"
+            raise Unavailable(detail, field="source", fix="ask again in a few seconds")
         return chosen[0]
     if not reachable:
         raise Unavailable("no live server has published its key document yet", field="source")
-    nearest = session.nodes[0].rstrip("/")
+    nearest = session.nodes[0].rstrip("/")  # the user lists the nearest node first
     urls = {s.id: server_url(session, s) or "" for s in reachable}
     ranked = sorted(reachable, key=lambda s: (urls[s.id] in session.resting, urls[s.id] != nearest, s.tasks, s.id))
     if urls[ranked[0].id] in session.answering:

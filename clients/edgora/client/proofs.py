@@ -134,20 +134,13 @@ def check_document(document: ProofDocument, pinned: bytes | None, output: bytes 
     `pinned` is the expected genesis id; None accepts any. If `output` is given, it is compared with the certified
     digest. A bad document gives a failed check, not an exception.
     """
-    checks: list[Check] = []
     try:
         trust = Trust.from_document(unhex(document.genesis), pinned)
     except EdgoraError as error:
         return [Check("genesis", ok=False, sentence=error.detail)]
     pin_note = "as pinned" if pinned is not None else "not pinned: compare it with one that you know"
-    checks.append(
-        Check(
-            "genesis",
-            ok=True,
-            sentence=f"consortium {hex0x(trust.id)} of {len(trust.validators)} validators ({pin_note})",
-        )
-    )
-    checks.append(_check_offer(trust, document))
+    consortium = f"consortium {hex0x(trust.id)} of {len(trust.validators)} validators ({pin_note})"
+    checks = [Check("genesis", ok=True, sentence=consortium), _check_offer(trust, document)]
     try:
         for handover in document.handovers:
             trust.learn(handover)
@@ -183,7 +176,7 @@ def _verify_proofs(trust: Trust, document: ProofDocument) -> dict[str, tuple[Rec
         key = (item.name, item.tx_hash)
         if item.kind == "receipt":
             receipt_proof = decode(unhex(item.proof), ReceiptProof)
-            trust.receipt(receipt_proof)
+            trust.receipt(receipt_proof)  # raises unless it is certified, as does `trust.transaction`
             receipts[key] = receipt_proof.receipt
             proven_hash = receipt_proof.receipt.tx_hash
         else:
@@ -202,7 +195,7 @@ def _verify_proofs(trust: Trust, document: ProofDocument) -> dict[str, tuple[Rec
         raise Untrusted("receipts and transactions do not come in pairs", field="proof")
     certified = {}
     for (name, tx_hash), receipt in receipts.items():
-        if receipt.code:
+        if receipt.code:  # 0 means success
             raise Untrusted(f"the {name} receipt has code {receipt.code}", field="proof")
         if name in certified:
             raise Untrusted(f"there are two proofs of {name}", field="proof")

@@ -36,7 +36,8 @@ class RaceSchedule:
         """Return the indices of the requests to send now. Requests past their deadline become Unreachable."""
         for index in [index for index, deadline_ms in self._deadlines.items() if deadline_ms <= now_ms]:
             self.record_answer(index, Unreachable(f"no whole answer within {self._race.requests[index].timeout_ms} ms"))
-        if self._missing < self._race.enough:
+        has_good_answer = self._missing < self._race.enough
+        if has_good_answer:
             self._grace_end_ms = min(self._grace_end_ms, now_ms + _GRACE_MS)
         if now_ms >= self._grace_end_ms or self.is_over():
             self._finished = True
@@ -45,8 +46,9 @@ class RaceSchedule:
             self._hedges += 1
             self._apart_ms *= 2
             self._next_hedge_ms = now_ms + self._apart_ms
-        wanted = self._missing + self._hedges - len(self._deadlines)
-        new = range(self._sent_count, min(self._sent_count + max(wanted, 0), len(self._race.requests)))
+        in_flight = len(self._deadlines)
+        wanted = max(self._missing + self._hedges - in_flight, 0)
+        new = range(self._sent_count, min(self._sent_count + wanted, len(self._race.requests)))
         self._sent_count += len(new)
         self._deadlines |= {index: now_ms + self._race.requests[index].timeout_ms for index in new}
         return new
@@ -59,6 +61,7 @@ class RaceSchedule:
         return max(0, min(deadlines) - now_ms)
 
     def record_answer(self, index: int, answer: Reply | Unreachable) -> None:
+        """Record the answer to a request in flight. One that comes after the request has timed out is ignored."""
         if self._deadlines.pop(index, None) is not None:
             self._answers[index] = answer
 
@@ -71,5 +74,6 @@ class RaceSchedule:
 
     @property
     def _missing(self) -> int:
+        """The number of good answers that are still needed."""
         good = sum(isinstance(answer, Reply) and answer.status < 300 for answer in self._answers.values())
         return self._race.enough - good

@@ -92,11 +92,12 @@ class Session(Nodes):
     brought: set[tuple[str, int]] = field(default_factory=set)
     """The pairs of task and executor for which this client uploaded the input directly."""
     ordered_ms: int = 0
-    """When the ledger last accepted one of our tasks, by this machine's clock. Quorum and funds existed then."""
+    """When the ledger last accepted one of our tasks, by this machine's clock, or 0. Quorum and funds existed then."""
 
     def forget(self) -> None:
         """Clear the cached data that may have gone stale."""
-        self.listing, self.ordered_ms = None, 0
+        self.listing = None
+        self.ordered_ms = 0
         self.modules.clear()
         self.answering.clear()
 
@@ -124,25 +125,33 @@ def listing(session: Session, max_age_ms: int = 0) -> Flow[Listing]:
     return current
 
 
+class _ListedServers(NamedTuple):
+    """One node's list of servers. A list that came without a proof has height 0."""
+
+    height: int
+    servers: Sequence[rest.Server]
+    proven: bool
+
+
 def _certified_servers(session: Session, now_ms: int) -> Flow[Sequence[rest.Server]]:
     trust, _ = session.known()
 
-    def check(reply: Reply) -> tuple[int, Sequence[rest.Server], bool]:
-        """Return the list's height, its servers, and whether a proof came with it."""
+    def check(reply: Reply) -> _ListedServers:
         listed = read(reply, rest.ServerList)
         if listed.proof is None:
-            return 0, listed.items, False
-        return listed.height, trust.servers(listed.items, trust.states(listed.proof), now_ms), True
+            return _ListedServers(0, listed.items, proven=False)
+        certified = trust.servers(listed.items, trust.states(listed.proof), now_ms)
+        return _ListedServers(listed.height, certified, proven=True)
 
     request = Http("GET", "/v1/servers?read=certified")
     replies = yield from ask_several(session, request, check, enough=honest_count(session))
-    _, listed, proven = max((answer for _, answer in replies), key=lambda answer: answer[0])
-    if proven:
-        return listed
+    newest = max((answer for _, answer in replies), key=lambda answer: answer.height)
+    if newest.proven:
+        return newest.servers
     proofs: list[StateProof] = []  # nodes of release 398c6e2 prove one value at a time
     for server in trust.genesis.servers:
         proofs += [(yield from state(session, server_key(server.id)))]
-    return trust.servers(listed, proofs, now_ms)
+    return trust.servers(newest.servers, proofs, now_ms)
 
 
 def state(session: Session, key: bytes) -> Flow[StateProof]:
@@ -173,7 +182,7 @@ def require_quorum(session: Session) -> Flow[None]:
 
 
 def _wait_message(cause: errors.Unavailable) -> str:
-    """Return the progress message that explains a wait to the user."""
+    """Return the progress message that explains a wait. It is cut before "; since N ms", which changes every time."""
     return SILENCE if cause.field == "node" else cause.detail.partition("; since ")[0]
 
 

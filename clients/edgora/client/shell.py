@@ -24,7 +24,7 @@ __all__ = ["Shell", "copy_signature", "node_urls", "now_ms", "reply_of", "reques
 
 H = TypeVar("H", httpx2.Client, httpx2.AsyncClient)
 K = TypeVar("K", threading.Lock, asyncio.Lock)
-L = TypeVar("L")
+L = TypeVar("L")  # what `open_lock` returns: None, or an awaitable in the asynchronous client
 M = TypeVar("M", bound=Callable[..., Any])
 
 _LIMITS = httpx2.Limits(
@@ -82,10 +82,12 @@ class Shell(Generic[H, K, L]):
             listened=on_progress is not None,
         )
         self.journal = journal or MemoryJournal()
-        self._on_progress, self._on_done, self._lock_opener = on_progress, on_done, open_lock
+        self._on_progress = on_progress
+        self._on_done = on_done
+        self._lock_opener = open_lock
         self._http: H = http or self._http_class(limits=_LIMITS, verify=_tls_context(), mounts=_NO_PROXY)
         self._owns_http = http is None
-        self._turn: K = self._turn_class()
+        self._turn: K = self._turn_class()  # the signing mutex; see `steps.Turn`
 
     def _open_lock(self, step: OpenLock) -> L:
         if self._lock_opener is None:
@@ -148,7 +150,7 @@ def copy_signature(method: M, flow: Callable[..., Any]) -> M:
     """Copy a flow's name, docstring and signature to the client method that runs it, so that `help` shows them."""
     signature = inspect.signature(flow)
     session, *arguments = signature.parameters.values()
-    result = get_args(signature.return_annotation)[-1]
+    result = get_args(signature.return_annotation)[-1]  # the T of Flow[T]
     method.__name__, method.__doc__ = flow.__name__, flow.__doc__
     self_parameter = session.replace(name="self", annotation=inspect.Parameter.empty)
     method_signature = signature.replace(parameters=[self_parameter, *arguments], return_annotation=result)

@@ -65,7 +65,7 @@ def _pack_input(manifest: Manifest, values: Mapping[str, Value], data: bytes) ->
 
 def _split_matmul(manifest: Manifest, values: Mapping[str, int], data: bytes, cut: int) -> Halves:
     m, k, n = values["m"], values["k"], values["n"]
-    a, b = data[: 8 * m * k], data[8 * m * k :]
+    a, b = data[: 8 * m * k], data[8 * m * k :]  # A is m x k; an entry is a double of 8 bytes
     upper, lower = a[: 8 * cut * k], a[8 * cut * k :]
 
     def merge(remote: bytes, local: bytes) -> bytes:
@@ -74,17 +74,17 @@ def _split_matmul(manifest: Manifest, values: Mapping[str, int], data: bytes, cu
         return struct.pack("<II", m, n) + body
 
     return Halves(
-        _pack_input(manifest, {**values, "m": cut}, upper + b),
-        _pack_input(manifest, {**values, "m": m - cut}, lower + b),
-        cut / m,
-        merge,
+        remote=_pack_input(manifest, {**values, "m": cut}, upper + b),
+        local=_pack_input(manifest, {**values, "m": m - cut}, lower + b),
+        share=cut / m,
+        merge=merge,
     )
 
 
 def _split_picture(manifest: Manifest, values: Mapping[str, int], data: bytes, cut: int) -> Halves:
     height = values["height"]
     picture = Raster(values["width"], height, values["channels"], data)
-    strips = Strips(picture, [0, cut, height], halo=values.get("radius", 1))
+    strips = Strips(picture, [0, cut, height], halo=values.get("radius", 1))  # sobel has no radius, and reads one row
     remote, local = (_pack_input(manifest, {**values, "height": part.height}, part.samples) for part in strips)
     return Halves(remote, local, cut / height, lambda remote, local: strips.merge([remote, local]))
 

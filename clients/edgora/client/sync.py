@@ -27,6 +27,8 @@ T = TypeVar("T")
 
 
 def _client_method(steps: Callable[Concatenate[Session, P], Flow[T]]) -> Callable[Concatenate["Client", P], T]:
+    """Turn a flow into a method that runs it on the client's session."""
+
     def perform(self: "Client", /, *args: P.args, **kwargs: P.kwargs) -> T:
         return self._run(steps(self.session, *args, **kwargs))
 
@@ -35,7 +37,8 @@ def _client_method(steps: Callable[Concatenate[Session, P], Flow[T]]) -> Callabl
 
 class Client(Shell[httpx2.Client, threading.Lock, None]):
     __doc__ = Shell.__doc__
-    _http_class, _turn_class = httpx2.Client, threading.Lock
+    _http_class = httpx2.Client
+    _turn_class = threading.Lock
 
     connect = _client_method(session.connect)
     quote = _client_method(orders.quote)
@@ -77,6 +80,7 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
         self.close()
 
     def _run(self, steps: Flow[T]) -> T:
+        """Perform each step that the flow yields, send it the answer, and return the flow's result."""
         answer: Any = None
         events: Generator[rest.Event | Unreachable | None, None, None] | None = None
         holds_turn = False
@@ -89,7 +93,7 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
                     return result
                 answer = None
                 match step:
-                    case Http():
+                    case Http():  # a race of one request, which enforces its timeout
                         answer = self._race(Race((step,)))[0]
                     case Race():
                         answer = self._race(step)
@@ -129,7 +133,7 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
             while not schedule.is_over():
                 for index in schedule.start_due(now_ms()):
                     threading.Thread(target=send, args=(index,), name="edgora request", daemon=True).start()
-                if schedule.is_over():
+                if schedule.is_over():  # `start_due` may have found a deadline passed
                     break
                 try:
                     index, answer = answers.get(timeout=schedule.wait_ms(now_ms()) / 1000)

@@ -25,6 +25,7 @@ class Ticket:
     """The salt of the result digest, needed to check an output against it. An HMAC of the input's content key."""
     tx_hash: bytes
     label: str
+    """The name of the bundled kernel. Empty for your own program."""
     fields: dict[str, Any]
     """The ticket as it is stored in the journal."""
     secret: bytes | None = None

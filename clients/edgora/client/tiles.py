@@ -42,7 +42,8 @@ class TileResults:
 
     def __init__(self, place: Place) -> None:
         """`place` may be the `Place` of any tile of the picture."""
-        self._strips = Strips(Raster(place.width, place.cuts[-1], 1, b""), place.cuts, place.halo)
+        size_only = Raster(place.width, place.cuts[-1], channels=1, samples=b"")  # merging needs no input samples
+        self._strips = Strips(size_only, place.cuts, place.halo)
 
     def __len__(self) -> int:
         return len(self._strips)
@@ -72,21 +73,26 @@ class Tiles(TileResults):
         if kernel == "blur":
             self._options.setdefault("radius", min(4, raster.width - 1, raster.height - 1))
         sizes = {"width": raster.width, "height": raster.height, "channels": raster.channels}
-        load(kernel).manifest.pack({**sizes, **self._options})
+        load(kernel).manifest.pack({**sizes, **self._options})  # called only to refuse bad options now
         self._raster = raster
         self.fit(most_fuel)
 
     def fit(self, most_fuel: int) -> None:
         """Recut the picture so that no tile needs more than `most_fuel`. Raises TooLarge if its rows are too long."""
-        raster, halo = self._raster, self._options.get("radius", 1)
-        sample = raster.rows(0, min(raster.height, 2 * halo + 64))
-        row_fuel = -(-self._order(sample).fuel_limit // sample.height)
-        max_rows = min(MAX_SAMPLES // (raster.width * raster.channels), min(most_fuel, _MAX_TILE_FUEL) // row_fuel)
-        if max_rows < raster.height and max_rows <= 2 * halo:
+        raster = self._raster
+        halo = self._options.get("radius", 1)  # sobel has no radius, and reads one row
+        sample = raster.rows(0, min(raster.height, 2 * halo + 64))  # a few rows, to estimate the fuel of one
+        row_fuel = -(-self._order(sample).fuel_limit // sample.height)  # rounded up
+        rows_by_size = MAX_SAMPLES // (raster.width * raster.channels)
+        rows_by_fuel = min(most_fuel, _MAX_TILE_FUEL) // row_fuel
+        max_rows = min(rows_by_size, rows_by_fuel)
+        own_rows = max_rows - 2 * halo  # what is left of a tile without the extra rows above and below
+        fits_whole = max_rows >= raster.height
+        if not fits_whole and own_rows <= 0:
             raise TooLarge(
                 f"a row of {raster.width} pixels is too long for tiles", field="FILE", fix="scale it down first"
             )
-        count = 1 if max_rows >= raster.height else -(-raster.height // (max_rows - 2 * halo))
+        count = 1 if fits_whole else -(-raster.height // own_rows)  # rounded up
         self._cuts = tuple(raster.height * i // count for i in range(count + 1))
         self._halo = halo
         self._strips = Strips(raster, self._cuts, halo)
@@ -109,7 +115,8 @@ def outputs_of(strips: Sequence[Strip], picture: Raster) -> Sequence[bytes]:
     """
     if sum(strip.rows for strip in strips) != picture.height:
         return [b""] * len(strips)
-    outputs, top = [], 0
+    outputs = []
+    top = 0
     for strip in strips:
         part = picture.rows(top, top + strip.rows)
         samples = strip.above + part.samples + strip.below

@@ -102,7 +102,9 @@ class Trust:
         self.genesis = genesis
         self.id = genesis.id
         self.domain = genesis.ledger_domain()
+        """The EIP-712 domain of the ledger's signatures."""
         self.market = genesis.market_domain()
+        """The EIP-712 domain of the signatures that the contract checks."""
         self.validators: tuple[bytes, ...] = genesis.addresses
         """The validators' addresses in the newest known epoch."""
         self.handovers: list[Handover] = []
@@ -163,7 +165,8 @@ class Trust:
     def _server_terms(self, server: int) -> ServerTerms | GenesisServer:
         """Return a server's newest proven terms, or else its entry in the genesis document."""
         if server in self.terms:
-            return self.terms[server][1]
+            _height, terms = self.terms[server]
+            return terms
         for entry in self.genesis.servers:
             if entry.id == server:
                 return entry
@@ -195,9 +198,11 @@ class Trust:
             proof = proven.get(server_key(number))
             if proof is None or proof.value is None:
                 raise Untrusted(f"the node does not prove what server {number} asks", field="servers")
-            if number not in self.terms or self.terms[number][0] <= proof.height:
+            known_height, _ = self.terms.get(number, (0, None))
+            if proof.height >= known_height:  # an older proof must not replace a newer one
                 self.terms[number] = proof.height, read_record(proof.value, ServerTerms)
-        return [_as_certified(server, self.terms[server.id][1], now_ms) for server in listed]
+        newest_terms = {number: terms for number, (_height, terms) in self.terms.items()}
+        return [_as_certified(server, newest_terms[server.id], now_ms) for server in listed]
 
     def check_stored(self, offer: Offer, stored: bytes) -> None:
         """Raise Untrusted unless `stored` is the source's signature that it keeps the offer's input."""
@@ -232,7 +237,8 @@ class Trust:
             self.receipt(receipt_proof)
             self.transaction(tx_proof)
             tx, receipt = tx_proof.tx.tx, receipt_proof.receipt
-            if tx.digest(self.domain) != receipt.tx_hash or receipt.code or tx.kind != Kind.RESULT_HASH:
+            succeeded = tx.digest(self.domain) == receipt.tx_hash and not receipt.code
+            if not succeeded or tx.kind != Kind.RESULT_HASH:
                 continue
             filed = decode(tx.payload, ResultHash)
             if filed.offer_id != task or filed.cipher_digest != cipher_digest:
@@ -275,26 +281,25 @@ def _verify_key_document(server: int, keys: rest.KeyDocument, certified_hash: by
 
 
 def _as_certified(server: rest.Server, terms: ServerTerms, now_ms: int) -> rest.Server:
-    advert, keys = terms.advert, server.keys
+    keys = server.keys
     if keys is not None:
         document = _verify_key_document(server.id, keys, terms.meta_hash)
         keys = replace(keys, public_url=document.public_url, network_url=document.endpoint)
-    return replace(
-        server,
-        live=terms.is_live(now_ms),
-        credit=terms.credit,
-        advert=None
-        if advert is None
-        else rest.Advert(
-            speed=advert.speed,
-            capacity=advert.capacity,
-            slots=advert.slots,
-            ask=advert.ask,
-            uplink=advert.uplink,
-            forward=str(advert.forward),
-            until_ms=advert.until_ms,
-        ),
-        keys=keys,
+    return replace(server, live=terms.is_live(now_ms), credit=terms.credit, advert=_advert_of(terms), keys=keys)
+
+
+def _advert_of(terms: ServerTerms) -> rest.Advert | None:
+    advert = terms.advert
+    if advert is None:
+        return None
+    return rest.Advert(
+        speed=advert.speed,
+        capacity=advert.capacity,
+        slots=advert.slots,
+        ask=advert.ask,
+        uplink=advert.uplink,
+        forward=str(advert.forward),
+        until_ms=advert.until_ms,
     )
 
 

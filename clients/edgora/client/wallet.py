@@ -19,7 +19,8 @@ __all__ = ["Wallet", "read_private", "write_private"]
 def read_private(path: Path) -> bytes:
     """Read a key file. Raises Refused if it is unreadable, or if other users have access to it."""
     try:
-        mode, data = path.stat().st_mode & 0o777, path.read_bytes()
+        mode = path.stat().st_mode & 0o777
+        data = path.read_bytes()
     except OSError as error:
         raise Refused(f"key file {path}: {error.strerror}", field="key") from None
     if mode & 0o077:
@@ -92,7 +93,12 @@ class Wallet:
 
     def save(self, path: Path) -> None:
         """Write a new file of mode 0600. Raises Refused if the file exists, because a lost key is a lost deposit."""
-        file = _KeyFile(1, "0x" + self.address.hex(), self.signing.secret.hex(), self.sealing.to_pem().decode())
+        file = _KeyFile(
+            version=1,
+            address="0x" + self.address.hex(),
+            signing_key=self.signing.secret.hex(),
+            sealing_key_pem=self.sealing.to_pem().decode(),
+        )
         write_private(path, msgspec.json.format(msgspec.json.encode(file), indent=1))
 
     @classmethod

@@ -35,6 +35,7 @@ class EndReports:
         self._session = session
         self._reporters: set[int] = set()
         self._uncontested = False
+        """Whether the latest answer was such a report, and not a denial."""
 
     def record_denial(self) -> None:
         """Record that a node reported the task as still in progress."""
@@ -44,7 +45,7 @@ class EndReports:
         """Record the report of the node that answered last, and return whether the reports now suffice."""
         trust, _ = self._session.known()
         node = self._session.preferred
-        unanimous = self._uncontested and node in self._reporters
+        unanimous = self._uncontested and node in self._reporters  # the nodes are asked in turn, and it has come round
         self._reporters.add(node)
         self._uncontested = True
         return unanimous or len(self._reporters) > faulty(len(trust.validators))
@@ -89,7 +90,8 @@ def watch(session: Session, task: bytes, until_states: frozenset[str], patience_
     After a second without an event another node is asked, so that no single node can hide the task's progress.
     """
     path = f"/v1/tasks/{hex0x(task)}"
-    last_event_id, last_why = 0, ""
+    last_event_id = 0
+    last_why = ""
     start_ms = yield Now()
     event_node = session.first
     end_reports = EndReports(session)
@@ -99,7 +101,10 @@ def watch(session: Session, task: bytes, until_states: frozenset[str], patience_
             last_why = state.why
             yield Tell(state.state.lower(), last_why)
         if state.state in until_states:
-            if has_result(state) or end_reports.record_report():
+            if has_result(state):
+                return state
+            believed = end_reports.record_report()  # one node's word is not enough
+            if believed:
                 return state
             session.prefer_next()
             continue
@@ -107,10 +112,10 @@ def watch(session: Session, task: bytes, until_states: frozenset[str], patience_
         if (yield Now()) - start_ms > patience_ms:
             raise timeout_error(state, patience_ms)
         yield from upload_to_executor(session, state)
-        event = yield Follow(f"{event_node}{path}/events", last_event_id, 1_000)
+        event = yield Follow(f"{event_node}{path}/events", last_event_id, wait_ms=1_000)
         if event is None or isinstance(event, Unreachable):
             session.prefer_next()
-            if event is not None or event_node in session.resting:
+            if isinstance(event, Unreachable) or event_node in session.resting:
                 event_node = session.first
                 yield Pause(200)
         else:
