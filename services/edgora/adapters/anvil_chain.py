@@ -23,6 +23,7 @@ GET_ANVIL = "npm install --no-save @foundry-rs/anvil@1.7.1"
 """The command that installs anvil where `find_anvil` looks. Run it in the folder in which Edgora is used."""
 _KEEP_STATE_SCRIPT = Path(__file__).with_name("keep_anvil.sh")
 """A wrapper script that runs anvil and keeps a complete copy of its state file, even if anvil is killed."""
+_START_ATTEMPTS = 3
 
 
 def find_anvil() -> Path | None:
@@ -89,7 +90,7 @@ def start_anvil(
         raise Unavailable("anvil was not found", fix=GET_ANVIL)
     if port is not None and not is_free(port):  # otherwise the other process would answer instead of anvil
         raise Unavailable(f"127.0.0.1:{port} is taken by {listener(port)}", field="port", fix="give another port")
-    for attempt in range(3):
+    for _ in range(_START_ATTEMPTS):
         listen_port = port or free_port()
         command = [str(executable), "--host", "127.0.0.1", "--port", str(listen_port), "--silent", *arguments]
         if block_time_s is not None:
@@ -112,7 +113,7 @@ def start_anvil(
             time.sleep(0.02)
         anvil.stop()
         error_text = process.stderr.read().decode(errors="replace").strip() if process.stderr else ""
-        # Retry: another process may have taken the free port before anvil bound it.
-        if port is not None or attempt == 2:
+        # Retry only with a port chosen here: another process may have taken it before anvil bound it.
+        if port is not None:
             break
     raise Unavailable(f"{executable} did not come up: {error_text or 'no answer'}")

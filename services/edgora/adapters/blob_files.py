@@ -79,6 +79,7 @@ class BlobFiles:
             used = sum(blob.octets for blob in self.all(room) if blob.key != key)
             if used + len(data) > self._quota[room]:
                 raise TooMany(f"the store for {room} is full ({self._quota[room]} octets)", retry_after_s=60)
+        # The key may exist in the other form, as a file or as a row. Each branch deletes that copy last.
         path = self._path(room, key)
         if len(data) <= SMALL:
             row = (room, key, time.time_ns() // 1_000_000, data)
@@ -117,10 +118,8 @@ class BlobFiles:
         self._path(room, key).unlink(missing_ok=True)
 
     def all(self, room: Room) -> Iterable[Stored]:
-        yield from (
-            Stored(*row)
-            for row in self._reader.read("SELECT key, length(data), stored_ms FROM small WHERE room = ?", room)
-        )
+        for row in self._reader.read("SELECT key, length(data), stored_ms FROM small WHERE room = ?", room):
+            yield Stored(*row)
         for file in sorted((self._folder / room).iterdir()):
             with suppress(FileNotFoundError):  # it was deleted meanwhile
                 if not file.suffix:

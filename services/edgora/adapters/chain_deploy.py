@@ -47,6 +47,7 @@ class Deployment(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     @property
     def market(self) -> bytes:
+        """The contract's address as bytes."""
         return bytes.fromhex(self.address[2:])
 
 
@@ -94,7 +95,7 @@ async def deploy_settlement(
         await check_chain(chain)
         # An interrupted run may have left a deployment pending; a second one would cost the gas again.
         await chain.quiet(deployer_key.address)
-    if await chain.code_hash(address) is None:
+    if await chain.code_hash(address) is None:  # still missing after that wait
         mined = await chain.deploy(deployer_key, initcode(parameters))
         if mined.contract == address:
             deployment = msgspec.structs.replace(deployment, block=mined.block_number)

@@ -45,7 +45,7 @@ class Interface:
     def result(self, name: str, data: bytes) -> tuple[Any, ...]:
         """Decode the return values of the function `name`. Addresses become 20 bytes."""
         outputs = get_abi_output_types(self._functions[name])
-        return tuple(map(_plain, outputs, abi_decode(outputs, data)))
+        return tuple(map(_address_to_bytes, outputs, abi_decode(outputs, data)))
 
     def refusal(self, data: bytes) -> RuleRefused:
         """Convert revert data to an exception: `rule` is the Solidity error's name, the message has its arguments."""
@@ -71,7 +71,7 @@ class Interface:
             abi_decode([kind], next(topics))[0] if in_topic else next(data_values)
             for kind, in_topic in zip(types, indexed, strict=True)
         ]
-        return entry["name"], tuple(map(_plain, types, values))
+        return entry["name"], tuple(map(_address_to_bytes, types, values))
 
 
 def _signature_hash(entry: Any) -> bytes:
@@ -82,7 +82,8 @@ def _signature_hash(entry: Any) -> bytes:
     return keccak(abi_to_signature(entry).encode())
 
 
-def _plain(kind: str, value: Any) -> Any:
+def _address_to_bytes(kind: str, value: Any) -> Any:
+    """Return a decoded value of the ABI type `kind`, with an address as bytes instead of hex text."""
     return bytes.fromhex(value[2:]) if kind == "address" else value
 
 
@@ -120,14 +121,17 @@ def facts(logs: Sequence[Log]) -> list[FoundFact]:
         name, values = interface().event(log) or ("", ())
         match name:
             case "SectionSkipped":
-                skipped_ues.append(values[1])
+                _batch_id, ue, _total = values
+                skipped_ues.append(ue)
             case "LockSkipped":
-                skipped_locks.append(values[1])
+                _batch_id, lock_key = values
+                skipped_locks.append(lock_key)
             case "BatchSettled":
                 values = (*values, tuple(skipped_ues), tuple(skipped_locks))
                 skipped_ues, skipped_locks = [], []
             case "ServerSlashed":
-                values = (values[0], values[2])  # the ledger does not need the reporter
+                server, _reporter, stake = values
+                values = (server, stake)
         if (fact := _fact(name, values)) is not None:
             chain_fact = ChainFact(log.block_hash, log.tx_index, log.log_index, fact)
             found_facts.append(FoundFact(log.block_number, chain_fact))

@@ -43,6 +43,8 @@ REFUND_GAS = 100_000
 If the address has code, that code runs at the sender's expense. Even a user's own address can have code (EIP-7702).
 Paying a plain address needs 35,000 gas, and paying a contract wallet somewhat more.
 """
+_EIP_1559_TYPE = b"\2"
+"""The first byte of a raw EIP-1559 transaction."""
 
 
 Reverted = RuleRefused  # released name
@@ -52,9 +54,10 @@ def signed_transaction(key: SigningKey, fields: Mapping[str, Any]) -> bytes:
     """Return a raw EIP-1559 transaction without an access list. If `to` is missing or None, it creates a contract."""
     names = "chainId", "nonce", "maxPriorityFeePerGas", "maxFeePerGas", "gas"
     body = [*(fields[name] for name in names), fields.get("to") or b"", fields["value"], fields["data"], []]
-    signature = key.sign(keccak(b"\2" + rlp.encode(body)))
+    signature = key.sign(keccak(_EIP_1559_TYPE + rlp.encode(body)))
     r, s, v = signature[:32], signature[32:64], signature[64]
-    return b"\2" + bytes(rlp.encode([*body, v - 27, int.from_bytes(r, "big"), int.from_bytes(s, "big")]))
+    y_parity = v - 27
+    return _EIP_1559_TYPE + bytes(rlp.encode([*body, y_parity, int.from_bytes(r, "big"), int.from_bytes(s, "big")]))
 
 
 def signed_fields(raw: bytes) -> dict[str, Any]:
@@ -79,7 +82,9 @@ class ContractChain(ABC):
         self._last_block: ChainBlock | None = None
         self._intervals_ms = deque[int](maxlen=8)
         self._sender_locks: dict[bytes, asyncio.Lock] = {}
-        self._cached_page: tuple[bytes, tuple[bytes, ...]] = (b"", ())
+        self._cached_page = b""
+        """The `HeadView.page` that `_cached_validators` were read from."""
+        self._cached_validators: tuple[bytes, ...] = ()
 
     # ---- primitives
 
@@ -112,7 +117,7 @@ class ContractChain(ABC):
         """The shortest recent block interval. The minimum ignores the one long interval that a stall causes."""
         return min(self._intervals_ms) if len(self._intervals_ms) > 1 else 0
 
-    def _saw(self, latest: ChainBlock) -> ChainBlock:
+    def _record_interval(self, latest: ChainBlock) -> ChainBlock:
         """Record the block interval since the last call, for `block_ms`. Return `latest`."""
         previous, self._last_block = self._last_block, latest
         if previous is not None and latest.number > previous.number:
@@ -211,6 +216,7 @@ class ContractChain(ABC):
         vote_a: tuple[bytes, bytes],
         vote_b: tuple[bytes, bytes],
     ) -> Mined:
+        """`vote_a` and `vote_b` are (block hash, signature)."""
         return await self.transact(key, "slash", phase, epoch, view, height, *vote_a, *vote_b)
 
     @released_call(_slash)
@@ -246,12 +252,13 @@ class ContractChain(ABC):
 
     async def validators(self) -> tuple[bytes, ...]:
         page = (await self.head()).page
-        if page != self._cached_page[0]:
+        if page != self._cached_page:
             # A page is a contract whose code is 0x00 followed by the validators' addresses. It never changes: a new
             # validator set gets a new page.
             code = await self._code(page)
-            self._cached_page = (page, tuple(code[offset : offset + 20] for offset in range(1, len(code), 20)))
-        return self._cached_page[1]
+            self._cached_page = page
+            self._cached_validators = tuple(code[offset : offset + 20] for offset in range(1, len(code), 20))
+        return self._cached_validators
 
     async def server(self, server: int) -> ServerView | None:
         try:
@@ -267,10 +274,12 @@ class ContractChain(ABC):
 
     async def id_for(self, signer: bytes, stake: int) -> int:
         call = interface().call("register", signer, bytes(32))
-        return int(interface().result("register", await self._call(call, signer, stake))[0])
+        (server,) = interface().result("register", await self._call(call, signer, stake))  # a dry run
+        return int(server)
 
     async def burnt(self) -> int:
-        return int((await self._read("counters"))[1])
+        _server_count, burnt_wei = await self._read("counters")
+        return int(burnt_wei)
 
     # ---- released names: today's callers use `transact`
 
@@ -290,4 +299,5 @@ class ContractChain(ABC):
         return await self.transact(key, "withdrawStake", server)
 
     async def server_count(self) -> int:
-        return int((await self._read("counters"))[0])
+        server_count, _burnt_wei = await self._read("counters")
+        return int(server_count)

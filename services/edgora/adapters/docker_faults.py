@@ -97,7 +97,7 @@ class DockerFaults:
         async with self._lock:
             nodes = await self._list_nodes()
             current = allowed_order(order, [fault for fault, _ in nodes.values()])
-            container = nodes[order.node][1]
+            _, container = nodes[order.node]
             match order.act:
                 case Act.KILL if current.state is not State.KILLED:
                     if current.state is State.PAUSED:  # a paused process does not receive signals
@@ -114,7 +114,8 @@ class DockerFaults:
                     await self._heal(order.node, current, container)
                 case _:
                     pass  # the order does not apply in the node's current state
-            return (await self._list_nodes())[order.node][0]
+            new_fault, _ = (await self._list_nodes())[order.node]
+            return new_fault
 
     async def _heal(self, index: int, current: NodeFault, container: _Container) -> None:
         network = await self._network()
@@ -149,7 +150,8 @@ class DockerFaults:
 
     def _fault_of(self, index: int, state: State) -> NodeFault:
         """Return a node's fault state. `since_ms` is the time at which this object first saw that state."""
-        lie, fault = self._lies.get(index), self._last_faults.get(index)
+        lie = self._lies.get(index)
+        fault = self._last_faults.get(index)
         if fault is None or (fault.state, fault.lie) != (state, lie):
             fault = NodeFault(index=index, state=state, lie=lie, since_ms=self._clock.now_ms())
             self._last_faults[index] = fault

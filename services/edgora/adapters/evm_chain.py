@@ -39,7 +39,7 @@ _FEE_WEI = 2 * 10**9
 class _WaitingTx(NamedTuple):
     sender: bytes
     raw: bytes
-    done: "asyncio.Future[Mined]"
+    mined: "asyncio.Future[Mined]"
 
 
 class EvmChain(ContractChain):
@@ -73,7 +73,7 @@ class EvmChain(ContractChain):
             self._miner.cancel()
             await asyncio.gather(self._miner, return_exceptions=True)
         for tx in self._waiting:
-            tx.done.cancel()
+            tx.mined.cancel()
 
     async def _run(self, function: Callable[P, T], *arguments: P.args, **keywords: P.kwargs) -> T:
         async with self._evm_lock:
@@ -85,7 +85,7 @@ class EvmChain(ContractChain):
         return self._chain_id
 
     async def latest(self) -> ChainBlock:
-        return self._saw(await self._run(self._mine_if_idle))
+        return self._record_interval(await self._run(self._mine_if_idle))
 
     async def block(self, number: int) -> ChainBlock | None:
         return await self._run(self._block_at, number)
@@ -125,7 +125,7 @@ class EvmChain(ContractChain):
         self._waiting.append(tx)
         if self._miner is None or self._miner.done():
             self._miner = asyncio.create_task(self._mine_waiting())
-        return tx.done
+        return tx.mined
 
     # ---- mining
 
@@ -144,18 +144,18 @@ class EvmChain(ContractChain):
                     # The transaction is not in a block, so its nonce is unused and the sender's later transactions
                     # cannot be mined. Read the nonce from the chain next time.
                     self._nonces.pop(tx.sender, None)
-                if tx.done.done():
+                if tx.mined.done():
                     continue  # the caller cancelled its wait
                 if isinstance(outcome, Mined):
-                    tx.done.set_result(outcome)
+                    tx.mined.set_result(outcome)
                 else:
-                    tx.done.set_exception(outcome)
+                    tx.mined.set_exception(outcome)
 
     def _mine_batch(self, batch: Sequence[_WaitingTx]) -> list[Mined | Refused]:
         """Mine `batch` as one block. A reverted transaction yields RuleRefused; one left out yields Refused."""
         chain = self._backend.chain
         builder = chain.get_transaction_builder()
-        applied: list[tuple[Any, int] | Refused] = []
+        applied: list[tuple[Any, int] | Refused] = []  # per transaction: (computation, gas used), or its refusal
         cumulative_gas = 0
         self._set_time()
         for tx in batch:
@@ -193,6 +193,7 @@ class EvmChain(ContractChain):
         return self._newest()
 
     def _set_time(self) -> None:
+        """Stamp the next block with the wall clock, but at least a second after the newest block."""
         self._backend.chain.set_header_timestamp(max(self._newest().time_s + 1, int(self._clock())))
 
     # ---- reads, in the EVM's thread

@@ -53,6 +53,7 @@ class HttpConnection(HttpToolsProtocol):
     held = Counter[str]()
     """The number of open connections per client, shared by all instances."""
     _head_octets = 0
+    """The bytes received since the last piece of a body, or the end of the last headers or request."""
     _header_timer: asyncio.TimerHandle | None = None
     _write_timer: asyncio.TimerHandle | None = None
 
@@ -60,7 +61,8 @@ class HttpConnection(HttpToolsProtocol):
         super().connection_made(transport)
         self._client = network_of(self.client[0]) if self.client else "127.0.0.1"
         self.held[self._client] += 1
-        if self.held[self._client] > _most_of_one() and not self._client.startswith(("127.", "::1")):
+        is_loopback = self._client.startswith(("127.", "::1"))
+        if self.held[self._client] > _most_of_one() and not is_loopback:
             transport.abort()
         else:
             self._start_header_timer()

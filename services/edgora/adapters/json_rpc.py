@@ -23,6 +23,8 @@ _FIRST_BACKOFF_S = 0.5
 _MAX_BACKOFF_S = 30.0
 _TRIES = 6
 """The default number of attempts per call, including the first."""
+_LIMIT_CODES = frozenset((-32005, -32007))
+"""The error codes of a provider's limits. Only the message tells a rate limit from other limits."""
 
 
 class Busy(Unavailable):
@@ -90,7 +92,7 @@ def _revert_data(code: object, message: str, data: object) -> bytes | None:
 def rpc_exception(method: str, error: Mapping[str, Any], status: int = 200) -> EdgoraError:
     """Convert the `error` object of a JSON-RPC response to an exception. `status` is the HTTP status."""
     code, message, data = error.get("code"), str(error.get("message", "")), error.get("data")
-    if 429 in {status, code} or (code in {-32005, -32007} and _BUSY.search(message)):
+    if 429 in {status, code} or (code in _LIMIT_CODES and _BUSY.search(message)):
         busy = Busy(f"the chain's provider limits requests: {message}")
         busy.after_s = float(data.get("backoff_seconds", 0)) if isinstance(data, Mapping) else 0.0
         return busy
@@ -111,7 +113,8 @@ class JsonRpc:
     def __init__(
         self, url: str, *, timeout_s: float = 10, sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
     ) -> None:
-        self.url, self._sleep = url, sleep
+        self.url = url
+        self._sleep = sleep
         self.name = server_of(url)
         """The URL's scheme, host and port, for error messages.
 
@@ -160,7 +163,7 @@ class JsonRpc:
         except ValueError:
             body = None
         if not isinstance(body, Mapping) or ("result" not in body and body.get("error") is None):
-            if reply.status_code in {413, 429}:
+            if reply.status_code in {413, 429}:  # too large, too many requests
                 raise rpc_exception(method, {"message": reply.reason_phrase}, reply.status_code)
             raise Unavailable(
                 f"the chain at {self.name} answers {method} with HTTP {reply.status_code} and no JSON-RPC"

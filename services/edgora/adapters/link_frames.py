@@ -27,6 +27,7 @@ EGRESS_OCTETS = 16 * 2**20
 """The size limit of one peer's send queue, in bytes, for all traffic classes together."""
 
 HEADER = struct.Struct(">IB")
+"""A frame's length and kind."""
 
 
 class Kind(IntEnum):
@@ -76,6 +77,7 @@ def parse_header(data: bytes, traffic: TrafficClass | None) -> tuple[int, int]:
     if traffic is None:
         allowed = kind in (Kind.HELLO, Kind.REFUSED)
     else:
+        # A data frame's kind is its traffic class.
         allowed = kind in (traffic, Kind.PING) or (traffic is TrafficClass.SYNC and kind in (Kind.REQUEST, Kind.ANSWER))
     if not allowed:
         raise WireError(f"a frame of kind {kind} is out of place {'before HELLO' if traffic is None else traffic.name}")
@@ -158,11 +160,12 @@ class Pacer:
         self._rate = per_second
         self._now = now
         self._tokens = float(per_second)
-        self._at = now()
+        self._refilled_at = now()
 
     def take(self, octets: int) -> float:
         """Charge `octets` to the bucket. Return how many seconds to pause before reading on."""
         now = self._now()
-        self._tokens = min(float(self._rate), self._tokens + (now - self._at) * self._rate) - octets
-        self._at = now
+        refill = (now - self._refilled_at) * self._rate
+        self._tokens = min(float(self._rate), self._tokens + refill) - octets  # negative while in debt
+        self._refilled_at = now
         return max(0.0, -self._tokens / self._rate)

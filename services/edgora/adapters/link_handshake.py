@@ -63,12 +63,14 @@ class Handshake:
 
     def __init__(self, identity: Identity, clock: Clock, boot_nonce: int) -> None:
         self._identity, self._clock, self._boot_nonce = identity, clock, boot_nonce
-        self._domain, self._genesis_id = identity.genesis.ledger_domain(), identity.genesis.id
+        self._domain = identity.genesis.ledger_domain()
+        self._genesis_id = identity.genesis.id
 
     def hello(self, traffic: TrafficClass) -> bytes:
         """Return the HELLO frame for a connection of this traffic class."""
         expires_ms = self._clock.now_ms() + _STATEMENT_LIFE_MS
-        key, epoch = self._identity.signing_key, self._identity.epoch
+        key = self._identity.signing_key
+        epoch = self._identity.epoch
         statement = SignedStatement.make(
             key, self._identity.link_key.spki, epoch=epoch, expires_ms=expires_ms, domain=self._domain
         )

@@ -80,13 +80,14 @@ async def _forward(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, d
     now = asyncio.get_running_loop().time
 
     async def read() -> None:
-        data = b"-"  # not empty, so that the loop starts
-        while data:
+        while True:
             try:
                 data = await reader.read(_CHUNK_OCTETS)
             except OSError:
                 data = b""
             await chunks.put((now(), data))
+            if not data:  # EOF, which the empty chunk passes on
+                return
 
     read_task = asyncio.create_task(read())
     try:

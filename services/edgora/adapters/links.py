@@ -18,9 +18,10 @@ import math
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Protocol
 
-from edgora.adapters.background import Background, PendingRequests
-from edgora.adapters.link_frames import HEADER, EgressQueue, Hello, Kind, LinkLimits, Pacer, frame, parse_header
+from edgora.adapters.background import Background
+from edgora.adapters.link_frames import HEADER, Hello, Kind, LinkLimits, Pacer, frame, parse_header
 from edgora.adapters.link_handshake import Handshake, HandshakeError, Identity, Stream, read_hello, refuse
+from edgora.adapters.link_peer import Connection, Peer
 from edgora.ports.clock import Clock
 from edgora.ports.transport import MAX_ANSWER, LinkView, Receiver
 from edgora.released import released_keywords
@@ -40,6 +41,12 @@ _OFFLINE_OCTETS = 2**20
 """Bytes of consensus, and bytes of gossip, that stay queued for a disconnected peer."""
 _MAX_REQUESTS = 16
 """The limit on concurrent requests from one peer."""
+_FIRST_BACKOFF_S = 0.05
+_MAX_BACKOFF_S = 1.0
+_NUMBER_OCTETS = 8
+"""The length of the request number with which a REQUEST or an ANSWER begins."""
+_STATUS_OK, _STATUS_ERROR = 0, 1
+"""The byte that follows the number in an ANSWER."""
 
 
 class Carrier(Protocol):
@@ -58,56 +65,18 @@ class Carrier(Protocol):
     async def close(self) -> None: ...
 
 
-class _Connection:
-    """A stream after its handshake."""
-
-    def __init__(self, stream: Stream, traffic: TrafficClass, now: float) -> None:
-        self.stream, self.traffic = stream, traffic
-        self.wake = asyncio.Event()
-        self.heard_at = self.said_at = now
-        self.closed = False
-
-    def close(self) -> None:
-        """Close the stream and stop the writer.
-
-        A stream to a silent peer takes a while to close, and frames written in that time would be lost.
-        """
-        self.closed = True
-        self.stream.close()
-        self.wake.set()
-
-
-class _Peer:
-    """The connections, send queue and status of one other validator."""
-
-    def __init__(self, index: int, address: bytes, link_key: bytes) -> None:
-        self.index, self.address, self.link_key = index, address, link_key
-        self.queue = EgressQueue()
-        self.connections: dict[TrafficClass, _Connection] = {}
-        self.nonce = 0
-        """The peer's boot nonce on the current connections."""
-        self.heard_at: float | None = None
-        self.refused = ""
-        self.banned_until = 0.0
-        self.calls = PendingRequests[bytes]()
-        self.asking = 0
-
-    def close(self) -> None:
-        for connection in self.connections.values():
-            connection.close()
-
-
 class Links:
     """The transport of one validator over a carrier."""
 
     def __init__(self, identity: Identity, carrier: Carrier, clock: Clock, limits: LinkLimits | None = None) -> None:
-        self._identity, self._carrier, self._clock, self._limits = identity, carrier, clock, limits or LinkLimits()
+        self._identity, self._carrier, self._clock = identity, carrier, clock
+        self._limits = limits or LinkLimits()
         founders = enumerate(identity.genesis.validators)
-        self._peers = {i: _Peer(i, v.address, v.link_key) for i, v in founders if i != identity.index}
+        self._peers = {i: Peer(i, v.address, v.link_key) for i, v in founders if i != identity.index}
         self._peer_by_key = {peer.link_key: peer for peer in self._peers.values()}
         self._background = Background()
         self._stopping = False
-        self._handshake: Handshake
+        self._handshake: Handshake  # `start` sets this and the receiver
         self._receiver: Receiver
         self._started = False
 
@@ -122,7 +91,8 @@ class Links:
     # ---- Transport ---------------------------------------------------------------------------------------------------
 
     async def start(self, receiver: Receiver, boot_nonce: int) -> None:
-        self._receiver, self._handshake = receiver, Handshake(self._identity, self._clock, boot_nonce)
+        self._receiver = receiver
+        self._handshake = Handshake(self._identity, self._clock, boot_nonce)
         await self._carrier.listen(self._accept)
         self._started = True
         self._background.start(self._watch_silence())
@@ -139,7 +109,7 @@ class Links:
             return
         peer = self._peers.get(member.server)
         if peer is None:
-            peer = self._peers[member.server] = _Peer(member.server, member.address, member.link_key)
+            peer = self._peers[member.server] = Peer(member.server, member.address, member.link_key)
             if self._started:
                 self._start_dialling(peer)
         elif peer.link_key != member.link_key:
@@ -148,7 +118,7 @@ class Links:
             peer.close()
         self._peer_by_key[member.link_key] = peer
 
-    def _start_dialling(self, peer: _Peer) -> None:
+    def _start_dialling(self, peer: Peer) -> None:
         """Start the dial loops for a peer, if this validator has the higher index."""
         if peer.index < self._identity.index:
             for traffic in TrafficClass:
@@ -167,7 +137,7 @@ class Links:
             raise Unavailable(f"server {peer} is not connected: {(remote and remote.refused) or 'no link is up'}")
 
         def send(number: int) -> None:
-            self._push(remote, TrafficClass.SYNC, frame(Kind.REQUEST, number.to_bytes(8, "big") + request))
+            self._push(remote, TrafficClass.SYNC, frame(Kind.REQUEST, number.to_bytes(_NUMBER_OCTETS, "big") + request))
 
         try:
             async with asyncio.timeout(timeout_ms / 1000):
@@ -177,18 +147,19 @@ class Links:
 
     def cut(self, peer: int, reason: str) -> None:
         remote = self._peers[peer]
-        remote.refused, remote.banned_until = reason, self._now() + self._limits.penalty_s
+        remote.refused = reason
+        remote.banned_until = self._now() + self._limits.penalty_s
         remote.close()
 
     def links(self) -> Sequence[LinkView]:
         now = self._now()
         return [
             LinkView(
-                peer.index,
-                len(peer.connections) == len(TrafficClass),
-                None if peer.heard_at is None else int((now - peer.heard_at) * 1000),
-                peer.refused,
-                peer.queue.dropped,
+                peer=peer.index,
+                connected=len(peer.connections) == len(TrafficClass),
+                heard_ms_ago=None if peer.heard_at is None else int((now - peer.heard_at) * 1000),
+                refused=peer.refused,
+                dropped_frames=peer.queue.dropped,
             )
             for peer in self._peers.values()
         ]
@@ -202,12 +173,12 @@ class Links:
 
     # ---- sending -----------------------------------------------------------------------------------------------------
 
-    def _push(self, peer: _Peer, traffic: TrafficClass, data: bytes) -> None:
+    def _push(self, peer: Peer, traffic: TrafficClass, data: bytes) -> None:
         fits = peer.queue.push(traffic, data)
         connection = peer.connections.get(traffic)
         if not peer.connections:
             peer.queue.clear(keep=_OFFLINE_OCTETS)
-        elif connection is None:
+        elif connection is None:  # only other classes are connected: the frame waits in the queue
             return
         elif fits:
             connection.wake.set()
@@ -216,20 +187,20 @@ class Links:
             peer.queue.clear()
             peer.close()
 
-    async def _write(self, peer: _Peer, connection: _Connection) -> None:
+    async def _write(self, peer: Peer, connection: Connection) -> None:
         while not connection.closed:
             batch = peer.queue.take(connection.traffic, _WRITE_OCTETS)
             if not batch:
                 connection.wake.clear()
                 await connection.wake.wait()
                 continue
-            connection.said_at = self._now()
+            connection.sent_at = self._now()
             connection.stream.write(batch)
             await connection.stream.drain()
 
     # ---- receiving ---------------------------------------------------------------------------------------------------
 
-    async def _read(self, peer: _Peer, connection: _Connection) -> None:
+    async def _read(self, peer: Peer, connection: Connection) -> None:
         traffic, stream = connection.traffic, connection.stream
         pacer = Pacer(getattr(self._limits, traffic.name.lower()), self._now)
         while True:
@@ -238,7 +209,7 @@ class Links:
                 await asyncio.sleep(pause)
             content = await stream.readexactly(length)
             connection.heard_at = peer.heard_at = self._now()
-            if kind == traffic:
+            if kind == traffic:  # a data frame
                 # Suspend the silence timeout: no frames are read while the receiver is busy.
                 connection.heard_at = math.inf
                 await self._receiver.received(peer.index, traffic, content)
@@ -248,35 +219,38 @@ class Links:
             elif kind == Kind.ANSWER:
                 self._on_answer(peer, content)
 
-    def _on_request(self, peer: _Peer, content: bytes) -> None:
-        if len(content) < 8:
+    def _on_request(self, peer: Peer, content: bytes) -> None:
+        if len(content) < _NUMBER_OCTETS:
             raise WireError("a request without its number")
-        if peer.asking >= _MAX_REQUESTS:
-            self._answer(peer, content[:8], 1, b"busy: too many requests are in progress")
+        number = content[:_NUMBER_OCTETS]
+        if peer.serving >= _MAX_REQUESTS:
+            self._answer(peer, number, _STATUS_ERROR, b"busy: too many requests are in progress")
             return
-        peer.asking += 1
-        self._background.start(self._serve_request(peer, content[:8], content[8:]))
+        peer.serving += 1
+        self._background.start(self._serve_request(peer, number, content[_NUMBER_OCTETS:]))
 
-    async def _serve_request(self, peer: _Peer, number: bytes, request: bytes) -> None:
+    async def _serve_request(self, peer: Peer, number: bytes, request: bytes) -> None:
         try:
             answer = await self._receiver.asked(peer.index, request)
             if len(answer) > MAX_ANSWER:
                 raise TooLarge(f"the answer has {len(answer)} octets")
-            self._answer(peer, number, 0, answer)
+            self._answer(peer, number, _STATUS_OK, answer)
         except EdgoraError as error:
-            self._answer(peer, number, 1, error.detail.encode())
+            self._answer(peer, number, _STATUS_ERROR, error.detail.encode())
         finally:
-            peer.asking -= 1
+            peer.serving -= 1
 
-    def _answer(self, peer: _Peer, number: bytes, code: int, answer: bytes) -> None:
-        self._push(peer, TrafficClass.SYNC, frame(Kind.ANSWER, number + bytes((code,)) + answer))
+    def _answer(self, peer: Peer, number: bytes, status: int, answer: bytes) -> None:
+        self._push(peer, TrafficClass.SYNC, frame(Kind.ANSWER, number + bytes((status,)) + answer))
 
     @staticmethod
-    def _on_answer(peer: _Peer, content: bytes) -> None:
-        if len(content) < 9:
+    def _on_answer(peer: Peer, content: bytes) -> None:
+        if len(content) < _NUMBER_OCTETS + 1:
             raise WireError("an answer without its number")
-        number, body = int.from_bytes(content[:8], "big"), content[9:]
-        if content[8] == 0:
+        number = int.from_bytes(content[:_NUMBER_OCTETS], "big")
+        status = content[_NUMBER_OCTETS]
+        body = content[_NUMBER_OCTETS + 1 :]
+        if status == _STATUS_OK:
             peer.calls.resolve(number, body)
         else:
             reason = body.decode(errors="replace")[:300]
@@ -284,8 +258,8 @@ class Links:
 
     # ---- connections -------------------------------------------------------------------------------------------------
 
-    async def _dial(self, peer: _Peer, traffic: TrafficClass) -> None:
-        backoff_s = 0.05
+    async def _dial(self, peer: Peer, traffic: TrafficClass) -> None:
+        backoff_s = _FIRST_BACKOFF_S
         while True:
             await asyncio.sleep(max(0.0, peer.banned_until - self._now()))
             try:
@@ -295,19 +269,21 @@ class Links:
                 peer.refused = str(error) or f"cannot be reached: {type(error).__name__}"
             else:
                 connected_at = self._now()
-                peer.refused = await self._serve(stream, (peer, traffic)) or peer.refused
-                if self._now() - connected_at > 1:
-                    backoff_s = 0.05
+                if failure := await self._serve(stream, (peer, traffic)):
+                    peer.refused = failure
+                if self._now() - connected_at > 1:  # it lasted a second, so it counts as a success
+                    backoff_s = _FIRST_BACKOFF_S
             await asyncio.sleep(backoff_s)
-            backoff_s = min(2 * backoff_s, 1.0)
+            backoff_s = min(2 * backoff_s, _MAX_BACKOFF_S)
 
     async def _accept(self, stream: Stream) -> None:
         if self._stopping:
             stream.close()
         else:
+            # As a background task, so that `stop` cancels it.
             await asyncio.wait([self._background.start(self._serve(stream, None))])
 
-    async def _serve(self, stream: Stream, dialled: tuple[_Peer, TrafficClass] | None) -> str:
+    async def _serve(self, stream: Stream, dialled: tuple[Peer, TrafficClass] | None) -> str:
         """Do the handshake, then read and write until the stream ends.
 
         `dialled` is None for an accepted stream. Return the reason if the handshake failed or an unexpected error
@@ -319,7 +295,7 @@ class Links:
                 handshake = self._client_handshake(stream, *dialled) if dialled else self._server_handshake(stream)
                 peer, traffic = await handshake
             connected = True
-            connection = _Connection(stream, traffic, self._now())
+            connection = Connection(stream, traffic, self._now())
             if traffic in peer.connections:
                 peer.connections[traffic].close()
             peer.connections[traffic] = connection
@@ -336,20 +312,20 @@ class Links:
             stream.close()
         return ""
 
-    async def _read_and_write(self, peer: _Peer, connection: _Connection) -> None:
+    async def _read_and_write(self, peer: Peer, connection: Connection) -> None:
         connection.wake.set()
         tasks = [asyncio.create_task(work(peer, connection)) for work in (self._read, self._write)]
         try:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             for task in done:
-                task.result()
+                task.result()  # raises the task's exception
         except WireError as error:
             self.cut(peer.index, error.detail)
         finally:
             for task in tasks:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
-            if peer.connections.get(connection.traffic) is connection:
+            if peer.connections.get(connection.traffic) is connection:  # no newer one has replaced it
                 del peer.connections[connection.traffic]
                 if connection.traffic is TrafficClass.SYNC:
                     peer.calls.fail(Unavailable(f"the link to server {peer.index} broke"))
@@ -358,7 +334,7 @@ class Links:
 
     # ---- handshake ---------------------------------------------------------------------------------------------------
 
-    async def _client_handshake(self, stream: Stream, peer: _Peer, traffic: TrafficClass) -> tuple[_Peer, TrafficClass]:
+    async def _client_handshake(self, stream: Stream, peer: Peer, traffic: TrafficClass) -> tuple[Peer, TrafficClass]:
         """Do the handshake as the side that dialled."""
         if self._peer_by_key.get(stream.peer_key) is not peer:
             raise HandshakeError(f"another validator answers at the address of validator {peer.index}")
@@ -366,7 +342,7 @@ class Links:
         self._check_hello(peer, stream.peer_key, await read_hello(stream), traffic)
         return peer, traffic
 
-    async def _server_handshake(self, stream: Stream) -> tuple[_Peer, TrafficClass]:
+    async def _server_handshake(self, stream: Stream) -> tuple[Peer, TrafficClass]:
         """Do the handshake as the side that accepted the connection."""
         hello = await read_hello(stream)
         peer = self._peer_by_key.get(stream.peer_key)
@@ -381,7 +357,8 @@ class Links:
         stream.write(self._handshake.hello(traffic))
         return peer, traffic
 
-    def _check_hello(self, peer: _Peer, key: bytes, hello: Hello, traffic: TrafficClass) -> None:
+    def _check_hello(self, peer: Peer, key: bytes, hello: Hello, traffic: TrafficClass) -> None:
+        """Record the peer's boot nonce. Raises HandshakeError for a bad HELLO, a banned peer or a second instance."""
         objection = self._handshake.objection(peer.address, key, hello, traffic)
         if self._now() < peer.banned_until:
             objection = peer.refused
@@ -402,5 +379,5 @@ class Links:
                     if now - connection.heard_at > SILENCE_S:
                         peer.refused = f"silent for {SILENCE_S:.0f} s"
                         connection.close()
-                    elif now - connection.said_at >= 1:
+                    elif now - connection.sent_at >= 1:
                         self._push(peer, connection.traffic, ping)

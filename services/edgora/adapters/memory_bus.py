@@ -30,8 +30,13 @@ class _Topic:
     entries: OrderedDict[int, tuple[float, bytes]] = field(default_factory=OrderedDict)
     """The publication time and the data of each entry, by entry number."""
     last: int = 0
+    """The number of the newest entry. Numbers start at 1."""
     groups: dict[str, _Group] = field(default_factory=dict)
     arrival: asyncio.Event = field(default_factory=asyncio.Event)
+
+    def oldest_time(self) -> float:
+        published_at, _ = next(iter(self.entries.values()))
+        return published_at
 
 
 class MemoryBus:
@@ -61,8 +66,7 @@ class MemoryBus:
         now = self._clock()
         stream.last += 1
         stream.entries[stream.last] = now, data
-        # Drop the oldest entry while there are too many, or it is too old.
-        while len(stream.entries) > self._max_entries or next(iter(stream.entries.values()))[0] < now - self._max_age_s:
+        while len(stream.entries) > self._max_entries or stream.oldest_time() < now - self._max_age_s:
             stream.entries.popitem(last=False)
         stream.arrival.set()
 

@@ -30,44 +30,45 @@ class _MemoryStream:
         """Data that arrived while either validator was held (`MemoryNetwork.hold`)."""
         self._last_arrival = 0.0
         self._unread = 0
-        self.room = asyncio.Event()
-        self.room.set()
+        self.has_space = asyncio.Event()
+        """Set while the other end may write on: at most _MAX_UNREAD bytes are unread here, or this end is closed."""
+        self.has_space.set()
         self.closed = False
 
     async def readexactly(self, count: int) -> bytes:
         data = await self._reader.readexactly(count)
         self._unread -= count
         if self._unread <= _MAX_UNREAD:
-            self.room.set()
+            self.has_space.set()
         return data
 
     def write(self, data: bytes) -> None:
-        self.other.send(data)
+        self.other.deliver(data)
 
     async def drain(self) -> None:
-        await self.other.room.wait()
+        await self.other.has_space.wait()
         if self.closed:
             raise ConnectionResetError("the stream is closed")
 
     def close(self) -> None:
         for end in (self, self.other):
-            end.end()
+            end.close_this_end()
 
     # ---- called by the other end and by the network
 
-    def end(self) -> None:
+    def close_this_end(self) -> None:
         if not self.closed:
             self.closed = True
-            self.room.set()
+            self.has_space.set()
             self._reader.feed_eof()
 
-    def send(self, data: bytes) -> None:
+    def deliver(self, data: bytes) -> None:
         """Deliver data to this end after the current delay, but never ahead of earlier data."""
         if self.closed:
             return
         self._unread += len(data)
         if self._unread > _MAX_UNREAD:
-            self.room.clear()
+            self.has_space.clear()
         loop = asyncio.get_running_loop()
         arrival = max(loop.time() + self._delay_ms() / 1000, self._last_arrival)
         if arrival <= loop.time():

@@ -23,6 +23,12 @@ from edgora.wire.units import ModuleDigest
 __all__ = ["PoolRunner"]
 
 
+def _retrieve_exception(future: asyncio.Future[RunResult]) -> None:
+    """Retrieve the exception even if the caller is gone. Otherwise asyncio logs that it was never retrieved."""
+    if not future.cancelled():
+        future.exception()
+
+
 class PoolRunner:
     """Runs up to `slots` jobs concurrently in this process. Use it from one event loop; the sandbox may be shared."""
 
@@ -65,8 +71,7 @@ class PoolRunner:
         self._running.add(stop)
         call = partial(self._sandbox.run, job.wasm, job.plaintext, job.limits, digest=job.digest, stop=stop)
         future = asyncio.get_running_loop().run_in_executor(self._pool, call)
-        # Retrieve the exception even if the caller is gone. Otherwise asyncio logs that it was never retrieved.
-        future.add_done_callback(lambda done: done.cancelled() or done.exception())
+        future.add_done_callback(_retrieve_exception)
         try:
             return await asyncio.shield(future)
         except Stopped:

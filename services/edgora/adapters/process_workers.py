@@ -30,35 +30,34 @@ class Processes:
         self.count = count
 
     def run(self, task: Callable[[Item], Result], items: Sequence[Item]) -> Iterator[tuple[Item, Result | Lost]]:
-        waiting = deque((item, 1) for item in items)
+        waiting = deque((item, 1) for item in items)  # (item, number of its next attempt)
         busy: dict[Connection, tuple[_Worker, Item, int]] = {}
         idle: list[_Worker] = []
         try:
             while waiting or busy:
                 while waiting and len(busy) < self.count:
                     worker = idle.pop() if idle else _Worker()
-                    item, tries = waiting.popleft()
-                    busy[worker.connection] = worker, item, tries
+                    item, attempt = waiting.popleft()
+                    busy[worker.connection] = worker, item, attempt
                     worker.give(task, item)
                 for ready in wait(list(busy)):
                     assert isinstance(ready, Connection)
-                    worker, item, tries = busy.pop(ready)
+                    worker, item, attempt = busy.pop(ready)
                     try:
                         result: Result = worker.answer()
                     except EOFError:
                         exit_status = worker.end()
-                        if tries < MAX_ATTEMPTS:
-                            waiting.appendleft((item, tries + 1))
+                        if attempt < MAX_ATTEMPTS:
+                            waiting.appendleft((item, attempt + 1))
                         else:
-                            detail = (
-                                f"{MAX_ATTEMPTS} processes that had this piece ended, the last one with {exit_status}"
-                            )
+                            detail = f"the worker died on all {MAX_ATTEMPTS} attempts; last exit status {exit_status}"
                             yield item, Lost(detail)
                     else:
                         idle.append(worker)
                         yield item, result
         finally:
-            for worker in (*idle, *(worker for worker, _, _ in busy.values())):
+            busy_workers = [worker for worker, _, _ in busy.values()]
+            for worker in idle + busy_workers:
                 worker.end()
 
 

@@ -53,7 +53,9 @@ class Bill(NamedTuple):
     """The cost of a transaction, in wei. `sent` is set if an interrupted run has already signed the transaction."""
 
     data: bytes
+    """The calldata."""
     wei: int
+    """The amount that the call sends to the contract."""
     fee: int
     """The maximum gas fee, which also covers a replacement at a higher gas price."""
     before: int
@@ -87,7 +89,8 @@ class Purse:
         self, chain: RpcChain, key: SigningKey, folder: Path, tell: Callable[[str], None] = lambda _: None
     ) -> None:
         """`folder` stores a transaction until it is mined. `tell` is called with a message when one is replaced."""
-        self.chain, self.address = chain, key.address
+        self.chain = chain
+        self.address = key.address
         self._key, self._folder, self._notify = key, folder, tell
 
     async def bill(self, function: str, *arguments: object, wei: int = 0) -> Bill:
@@ -104,6 +107,7 @@ class Purse:
             same_call = (sent.contract, sent.data, int(sent.wei)) == (self.chain.market, data, wei)
             if same_call and tx is None:
                 tx = await self._poll_for_tx(sent)
+            # Resume if the chain knows the transaction, or if its nonce is still unused.
             if same_call and (tx is not None or await self._nonce() == sent.nonce):
                 return await self._resume_bill(sent, tx)
             if tx is not None and tx["blockNumber"] is None:
@@ -115,12 +119,13 @@ class Purse:
             # The saved transaction is mined, or the next one reuses its nonce, so only one of the two can be mined.
             path.unlink(missing_ok=True)
         balance = await self.chain.balance(self.address)
-        self._check_balance(balance, wei, 0)
+        self._check_balance(balance, wei, fee=0)  # before the gas estimate, which needs the money to be there
         fields = await self.chain.fields(self.address, self.chain.market, data, wei)
         self._check_balance(balance, wei, fields["gas"] * fields["maxFeePerGas"])
         return Bill(data, wei, self._max_fee(fields, fields, balance - wei), balance, fields)
 
     async def _resume_bill(self, sent: _SavedTx, tx: Mapping[str, Any] | None) -> Bill:
+        """Return the bill of a saved transaction. Its fee is raised if it is unmined and no longer covers the gas."""
         fields = signed_fields(sent.raw)
         fee = int(sent.fee)
         if tx is None or tx["blockNumber"] is None:
@@ -209,10 +214,14 @@ class Purse:
             topics = tuple(bytes.fromhex(topic[2:]) for topic in log["topics"])
             data = bytes.fromhex(log["data"][2:])
             name, values = interface().event(Log(0, b"", 0, 0, topics, data)) or ("", ())  # the position is not needed
-            if name in _PAYMENT_EVENTS and values[-2] == self.address:
-                gained += values[-1]
-            elif name == "Deposited" and values[0] == self.address and int(log["address"], 16) != market:
-                gained -= values[1]  # the exit moved the money into another region, not to this address
+            if name in _PAYMENT_EVENTS:
+                *_, recipient, wei = values
+                if recipient == self.address:
+                    gained += wei
+            elif name == "Deposited":
+                ue, wei = values
+                if ue == self.address and int(log["address"], 16) != market:
+                    gained -= wei  # the exit moved the money into another region, not to this address
         return gained
 
     def _check_balance(self, balance: int, wei: int, fee: int) -> None:

@@ -122,9 +122,9 @@ def _run_with_retries(
     running: dict[Future[Result], tuple[Item, int]] = {}
     finished: SimpleQueue[Future[Result]] = SimpleQueue()
 
-    def start(item: Item, tries: int) -> None:
+    def start(item: Item, attempt: int) -> None:
         future = submit(item)
-        running[future] = item, tries
+        running[future] = item, attempt
         future.add_done_callback(finished.put)
 
     unsubmitted = iter(items)
@@ -134,12 +134,12 @@ def _run_with_retries(
         if not running:
             return
         future = finished.get()
-        item, tries = running.pop(future)
+        item, attempt = running.pop(future)
         try:
             result = future.result()
         except lost as error:
-            if tries < MAX_ATTEMPTS:
-                start(item, tries + 1)
+            if attempt < MAX_ATTEMPTS:
+                start(item, attempt + 1)
             else:
                 yield item, Lost(f"{MAX_ATTEMPTS} workers died on this piece; last error: {error}")
         else:

@@ -17,7 +17,8 @@ def server_of(url: str) -> str:
         valid = parts.scheme in {"http", "https"} and parts.hostname and parts.port != 0
     except ValueError:  # a port above 65535, say
         return ""
-    return f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}" if valid else ""
+    _credentials, _, host_and_port = parts.netloc.rpartition("@")
+    return f"{parts.scheme}://{host_and_port}" if valid else ""
 
 
 async def connect(host: str, port: int, turn: int = 0) -> socket.socket:

@@ -50,7 +50,10 @@ class RedisBus:
             )
         except ValueError as error:
             raise Refused(f"redis url: {error}", field="redis", fix="write redis://host:port/0") from error
-        self._prefix, self._max_entries, self._max_age_ms, self._stale_ms = prefix, kept, kept_ms, stale_ms
+        self._prefix = prefix
+        self._max_entries = kept
+        self._max_age_ms = kept_ms
+        self._stale_ms = stale_ms
         self._groups: set[tuple[str, str]] = set()
         self._closed = False
 
@@ -78,13 +81,14 @@ class RedisBus:
             except ResponseError as error:
                 if not str(error).startswith(("NOGROUP", "UNBLOCKED")):
                     raise
+                # Redis has lost the stream, and the group with it.
                 self._groups.discard((topic, group))
                 await self._ensure_group(topic, group)
                 return await self._take(self._key(topic), group, consumer, limit, wait_ms)
 
     async def _take(self, key: str, group: str, consumer: str, limit: int, wait_ms: int) -> list[Delivery]:
         claimed: Any = await self._redis.xautoclaim(key, group, consumer, self._stale_ms, "0-0", count=limit)
-        stale = _deliveries(claimed[1])
+        stale = _deliveries(claimed[1])  # the reply is (next cursor, entries, ...)
         if len(stale) >= limit:
             return stale
         if (task := asyncio.current_task()) is not None and task.cancelling():
@@ -114,7 +118,7 @@ class RedisBus:
         try:
             await self._redis.xgroup_create(self._key(topic), group, id="0", mkstream=True)
         except ResponseError as error:
-            if not str(error).startswith("BUSYGROUP"):
+            if not str(error).startswith("BUSYGROUP"):  # BUSYGROUP: the group exists already
                 raise
         self._groups.add((topic, group))
 

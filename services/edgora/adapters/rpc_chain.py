@@ -27,8 +27,9 @@ MOST_FEE_GWEI = 200
 """The default cap on the gas price, in gwei."""
 _MIN_TIP_WEI = 10**6
 """The smallest tip that is offered. By default, geth's block producers accept no less."""
-_NONCE_BACKOFF_S = 0.02, 1.0
-"""The first and the longest backoff after another program has used the same nonce."""
+_FIRST_NONCE_BACKOFF_S = 0.02
+_MAX_NONCE_BACKOFF_S = 1.0
+"""The longest backoff after another program has used the same nonce."""
 _MAX_LOG_WINDOW = 10_000
 """The largest number of blocks in one eth_getLogs request."""
 _MEMORY_PROBE = "0x600160005260206000f3"
@@ -89,7 +90,7 @@ class RpcChain(ContractChain):
         block = await self._block("latest")
         if block is None:
             raise Unavailable(f"the chain at {self._node.name} has no block yet")
-        return self._saw(block)
+        return self._record_interval(block)
 
     async def block(self, number: int) -> ChainBlock | None:
         return await self._block(hex(number))
@@ -102,10 +103,11 @@ class RpcChain(ContractChain):
         return block.number if block and block.number > 0 else None
 
     async def _block(self, tag: str, **options: int) -> ChainBlock | None:
-        block = await self.rpc("eth_getBlockByNumber", tag, False, **options)
+        block = await self.rpc("eth_getBlockByNumber", tag, False, **options)  # False: without transaction bodies
         if block is None:
             return None
-        number, time_s = _int(block["number"]), _int(block["timestamp"])
+        number = _int(block["number"])
+        time_s = _int(block["timestamp"])
         return ChainBlock(number, _bytes(block["hash"]), time_s, _bytes(block["parentHash"]))
 
     async def balance(self, address: bytes) -> int:
@@ -121,6 +123,7 @@ class RpcChain(ContractChain):
         return await can_run(_TRANSIENT_PROBE) or not await can_run(_MEMORY_PROBE)  # if neither runs, assume support
 
     async def nonce(self, address: bytes, which: str) -> int:
+        """Return the next nonce. `which` is "latest" to count mined transactions, "pending" to count unmined too."""
         return _int(await self.rpc("eth_getTransactionCount", _hex(address), which))
 
     # ---- primitives of ContractChain
@@ -199,7 +202,7 @@ class RpcChain(ContractChain):
 
     async def _base_fee_and_tip(self) -> tuple[int, int]:
         """Return the next block's base fee and the median tip of the last 20 blocks, in wei."""
-        history = await self.rpc("eth_feeHistory", hex(20), "latest", [50])
+        history = await self.rpc("eth_feeHistory", hex(20), "latest", [50])  # 50: each block's median tip
         base = _int(history["baseFeePerGas"][-1])  # of the next block
         tips = [_int(reward[0]) for reward in history.get("reward") or () if _int(reward[0])]
         return base, max(median_low(tips) if tips else 0, _MIN_TIP_WEI)
@@ -231,22 +234,22 @@ class RpcChain(ContractChain):
     async def _submit(
         self, key: SigningKey, to: bytes | None, data: bytes, wei: int, most_gas: int | None
     ) -> asyncio.Future[Mined]:
-        backoff_s, max_backoff_s = _NONCE_BACKOFF_S
+        backoff_s = _FIRST_NONCE_BACKOFF_S
         while True:
             sending = Sending(self, key, await self.fields(key.address, to, data, wei, most_gas))
             try:
                 await sending.send()
             except NonceTaken:  # another program used this key, and the node's nonce count lags behind
-                if backoff_s > max_backoff_s:
+                if backoff_s > _MAX_NONCE_BACKOFF_S:
                     raise
                 await self.sleep(backoff_s)
                 backoff_s *= 4
                 continue
             except Unknown:
                 pass  # if the transaction did not arrive, `Sending.wait_until_mined` sends a replacement
-            return self._background.start(self._land(sending, call_of(key.address, to, data, wei)))
+            return self._background.start(self._wait_for_outcome(sending, call_of(key.address, to, data, wei)))
 
-    async def _land(self, sending: Sending, call: Mapping[str, str]) -> Mined:
+    async def _wait_for_outcome(self, sending: Sending, call: Mapping[str, str]) -> Mined:
         return await self.outcome(await sending.wait_until_mined(), call)
 
     async def outcome(self, receipt: Mapping[str, Any], call: Mapping[str, str]) -> Mined:

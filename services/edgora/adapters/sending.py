@@ -19,6 +19,8 @@ __all__ = ["BLOCK_S", "LAG_S", "Fields", "Sending", "call_of"]
 
 _EXTRA_TIP_WEI = 10**9
 """Added to the tip when the Ethereum node rejects the first attempt as underpriced."""
+_TRANSFER_GAS = 21_000
+"""The gas of a transaction without data."""
 _FIRST_POLL_S = 0.02
 _MAX_POLL_S = 1.0
 """The interval between polls for a receipt doubles up to this limit."""
@@ -74,10 +76,11 @@ class Sending:
         If it is set, an older stuck transaction of the key is never cancelled, because it may come from the person's
         wallet.
         """
-        self.fields, self.hashes = fields, list(hashes)
+        self.fields = fields
+        self.hashes = list(hashes)
         self._chain, self._key, self._save = chain, key, keep
         self._max_fee_wei = chain.most_fee_wei if most_fee_wei is None else most_fee_wei
-        self._place = key.address, fields["nonce"]
+        self._sender_and_nonce = key.address, fields["nonce"]
 
     async def send(self) -> None:
         """Sign and send the first transaction. Raises NonceTaken, or Unknown if its arrival is not confirmed."""
@@ -104,8 +107,9 @@ class Sending:
         With `stuck`, the first replacement is sent without waiting. Raises Unknown on timeout, and Unavailable if
         another transaction has used the nonce.
         """
-        self._chain.waiting.add(self._place)
-        nonce_taken = blocked = False
+        self._chain.waiting.add(self._sender_and_nonce)
+        nonce_taken = False  # a mined transaction has our nonce: ours, if its receipt is only late, or another
+        blocked = False  # an older transaction that we may not cancel is stuck before ours
         limit_s = self._chain.block_timeout_s
         try:
             for attempt in range(math.ceil(limit_s / _STUCK_S)):
@@ -128,7 +132,7 @@ class Sending:
             if receipt := await self._poll_receipt(LAG_S):
                 return receipt
         finally:
-            self._chain.waiting.discard(self._place)
+            self._chain.waiting.discard(self._sender_and_nonce)
         address = f"0x{self._key.address.hex()}"
         if nonce_taken:
             fix = "try again, and give each program a key of its own"
@@ -156,7 +160,7 @@ class Sending:
 
     async def _cancel_older(self, nonce: int) -> None:
         """Cancel an older transaction that was abandoned, as in a restart, by replacing it with an empty one."""
-        empty = {**self.fields, "nonce": nonce, "to": self._key.address, "value": 0, "data": b"", "gas": 21_000}
+        empty = {**self.fields, "nonce": nonce, "to": self._key.address, "value": 0, "data": b"", "gas": _TRANSFER_GAS}
         with suppress(NonceTaken):
             await self._chain.broadcast(signed_transaction(self._key, await self._with_higher_fees(empty)))
 

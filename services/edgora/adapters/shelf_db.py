@@ -30,6 +30,9 @@ CREATE TABLE IF NOT EXISTS batches (number INTEGER PRIMARY KEY, key BLOB NOT NUL
 CREATE TABLE IF NOT EXISTS work_rounds (number INTEGER PRIMARY KEY, key BLOB NOT NULL UNIQUE, data BLOB NOT NULL);
 CREATE TABLE IF NOT EXISTS standing (one INTEGER PRIMARY KEY CHECK (one = 1), data BLOB NOT NULL);
 """
+"""One table for each `Room`. The only row of `standing` holds the summary."""
+_MAX_NUMBER = 2**63 - 1
+"""SQLite's largest integer."""
 
 
 _Row = tuple[int | bytes | None, ...]
@@ -79,7 +82,7 @@ class ShelfDb:
         self, room: Room, below: int | None, limit: int, labels: Mapping[str, int | bytes] = {}
     ) -> Sequence[tuple[int, bytes]]:
         conditions = ["number < ?"]
-        values: list[int | bytes] = [2**63 - 1 if below is None else below]
+        values: list[int | bytes] = [_MAX_NUMBER if below is None else below]
         for rank, label in enumerate(sorted(labels, key=_FILTER_LABELS.index)):
             columns = ("source", "executor") if label == "server" else (label,)
             plus = "+" if rank else ""  # a unary plus keeps SQLite from using a less selective label's index

@@ -126,7 +126,10 @@ class SqliteReader:
             " ORDER BY height LIMIT 1",
             height,
         )
-        return None if row is None else (row[0], decode(row[1], Certificate))
+        if row is None:
+            return None
+        certified_height, certificate = row
+        return certified_height, decode(certificate, Certificate)
 
     def place_of(self, tx_hash: bytes) -> tuple[int, int] | None:
         row = self._one("SELECT height, place FROM txs WHERE hash = ?", tx_hash)
@@ -170,7 +173,7 @@ class SqliteStore(SqliteReader):
             self._write.execute("PRAGMA synchronous = NORMAL")
             self._write.execute("PRAGMA wal_autocheckpoint = 0")  # WAL checkpoints are slow; see `save_snapshot`
             (version,) = self._write.execute("PRAGMA user_version").fetchone()
-            if version == 0:
+            if version == 0:  # a new file
                 self._write.executescript(
                     f"BEGIN IMMEDIATE; {_SCHEMA} PRAGMA user_version = {_SCHEMA_VERSION};"
                     f"INSERT INTO meta VALUES ('genesis', x'{genesis_id.hex()}'); COMMIT;"
@@ -185,7 +188,7 @@ class SqliteStore(SqliteReader):
     def close(self) -> None:
         super().close()
         self._write.close()
-        if self._wal >= 0:
+        if self._wal >= 0:  # -1 once closed
             os.close(self._wal)
             self._wal = -1
 
@@ -202,7 +205,8 @@ class SqliteStore(SqliteReader):
             raise Broken(f"block {header.height} cannot be stored: {error}") from error
 
     def _insert(self, header: Header, stored: StoredBlock, events: Sequence[bytes], writes: Writes | None) -> None:
-        height, certificate = header.height, stored.certificate
+        height = header.height
+        certificate = stored.certificate
         row = (
             height,
             header.hash,
@@ -213,7 +217,7 @@ class SqliteStore(SqliteReader):
             None if certificate is None else encode(certificate),
         )
         cursor = self._write.execute("INSERT INTO blocks VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO NOTHING", row)
-        if cursor.rowcount == 0:
+        if cursor.rowcount == 0:  # this height is stored already
             return
         self._write.executemany(
             "INSERT INTO txs VALUES (?, ?, ?, ?) ON CONFLICT (hash) DO UPDATE SET height = excluded.height,"
@@ -231,9 +235,8 @@ class SqliteStore(SqliteReader):
     def add_certificate(self, certificate: Certificate) -> None:  # released name
         """Add a commit certificate to a block that has none. Raises ValueError if it is not for a stored block."""
         vote = certificate.vote
-        if vote.phase != Phase.COMMIT or self._one("SELECT hash FROM blocks WHERE height = ?", vote.height) != (
-            vote.block_hash,
-        ):
+        hash_query = "SELECT hash FROM blocks WHERE height = ?"
+        if vote.phase != Phase.COMMIT or self._one(hash_query, vote.height) != (vote.block_hash,):
             raise ValueError(f"no stored block is committed by a certificate of height {vote.height}")
         query = "UPDATE blocks SET certificate = ? WHERE height = ? AND certificate IS NULL"
         self._write.execute(query, (encode(certificate), vote.height))

@@ -29,10 +29,10 @@ class SystemClock:
         steady = self._steady_ns()
         elapsed_ns = steady - self._read_at
         self._read_at = steady
-        wall = self._wall_ns()
-        if wall < self._now_ns + elapsed_ns:  # the system time was set back
-            wall = max(wall, self._now_ns + elapsed_ns // 2)
-        self._now_ns = wall
+        now_ns = self._wall_ns()
+        if now_ns < self._now_ns + elapsed_ns:  # the system time was set back: advance at half speed
+            now_ns = max(now_ns, self._now_ns + elapsed_ns // 2)
+        self._now_ns = now_ns
         return Millis(self._now_ns // 1_000_000)
 
     def call_at(self, deadline_ms: int, call: Callable[[], None]) -> Alarm:

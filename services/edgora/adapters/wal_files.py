@@ -58,7 +58,7 @@ class DataDirectory:
 
     def close(self) -> None:
         """Release the lock. This is idempotent."""
-        if self._lock >= 0:
+        if self._lock >= 0:  # -1 once closed
             os.close(self._lock)
             self._lock = -1
 
@@ -77,9 +77,10 @@ class WalFiles:
         """The records that the log held when it was opened, in order."""
         self._cursor = recovered.cursor
         self._segment_starts = [first for first, _ in segments]
+        """The index of each segment's first record, which is also the segment's name."""
         self._mutex = threading.Lock()  # guards _waiting, _cursor and _segment_starts; never held during disk I/O
         self._waiting: list[Write] = []
-        self._open_segment: tuple[int, int] | None = None  # (first index, descriptor) of the last segment
+        self._descriptor: int | None = None  # of the last segment, once a write has opened it
         self._unsynced = False
         """Whether the open segment has writes that no sync has covered."""
         self._failure = ""
@@ -118,9 +119,9 @@ class WalFiles:
     def append(self, records: Sequence[WalRecord], *, compacted: bool = False) -> int:
         with self._mutex:
             if compacted:
-                self._cursor.segment = None
+                self._cursor.segment = None  # makes `place` start a new segment
             for write in self._cursor.place(records):
-                if write.offset == 0:
+                if write.offset == 0:  # it starts a segment
                     self._segment_starts.append(write.segment)
                 self._waiting.append(write)
             return self._cursor.next_index
@@ -142,8 +143,8 @@ class WalFiles:
             for write in writes:
                 self._write_to_segment(write)
                 self._unsynced = True
-            if synced and self._unsynced and self._open_segment is not None:
-                sync(self._open_segment[1], only_data=True)
+            if synced and self._unsynced and self._descriptor is not None:
+                sync(self._descriptor, only_data=True)
                 self._unsynced = False
         except OSError as error:
             self._failure = str(error)
@@ -154,25 +155,23 @@ class WalFiles:
         if write.offset == 0:
             self._close_segment()
             path = self._path(write.segment)
-            descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600)
-            self._open_segment = (write.segment, descriptor)
+            descriptor = self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600)
             reserve(descriptor, max(self._segment_octets, len(write.data)))
             sync(descriptor)
             sync_directory(self._folder)
-        elif self._open_segment is None:
-            descriptor = os.open(self._path(write.segment), os.O_RDWR)
-            self._open_segment = (write.segment, descriptor)
+        elif self._descriptor is None:  # continue the segment that the previous process wrote
+            descriptor = self._descriptor = os.open(self._path(write.segment), os.O_RDWR)
         else:
-            descriptor = self._open_segment[1]
+            descriptor = self._descriptor
         written = os.pwrite(descriptor, write.data, write.offset)
         if written != len(write.data):
             raise OSError(f"{written} of {len(write.data)} octets were written")
 
     def _close_segment(self) -> None:
-        if self._open_segment is not None:
-            sync(self._open_segment[1], only_data=True)
-            os.close(self._open_segment[1])
-            self._open_segment = None
+        if self._descriptor is not None:
+            sync(self._descriptor, only_data=True)
+            os.close(self._descriptor)
+            self._descriptor = None
 
     def drop_before(self, index: int) -> None:
         with self._mutex:
@@ -186,6 +185,6 @@ class WalFiles:
 
     def close(self) -> None:
         """Close the file. Records that were appended but not flushed may be lost, as in a crash."""
-        if self._open_segment is not None:
-            os.close(self._open_segment[1])
-            self._open_segment = None
+        if self._descriptor is not None:
+            os.close(self._descriptor)
+            self._descriptor = None

@@ -18,18 +18,18 @@ def workers(on: str) -> Iterator[Workers]:
 
     `here` is this process. `local` and `local:N` are local processes. `ray` and `ray://HOST:PORT` are Ray clusters.
     """
-    kind, _, argument = on.partition(":")
+    kind, colon, argument = on.partition(":")
     if on == "here":
         yield HERE
-    elif kind == "local" and (on == kind or (argument.isdecimal() and int(argument) > 0)):
+    elif kind == "local" and (not colon or (argument.isdecimal() and int(argument) > 0)):
         yield Processes(int(argument or os.cpu_count() or 1))
-    elif kind == "ray" and (on == kind or argument.startswith("//")):
+    elif kind == "ray" and (not colon or argument.startswith("//")):
         try:
             from edgora.adapters.ray_workers import ray_workers
         except ModuleNotFoundError as error:
             detail = f"--on {on} needs the library {error.name}"
             raise Refused(detail, field="--on", fix=extras.install("ray")) from None
-        with ray_workers(None if on == kind else on) as cluster:
+        with ray_workers(on if colon else None) as cluster:
             yield cluster
     else:
         fix = "use here, local, local:N, ray or ray://HOST:PORT"

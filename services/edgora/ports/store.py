@@ -14,13 +14,16 @@ from edgora.wire.ledger import Block, Certificate, Header, Receipt
 __all__ = ["EVENTS_PER_BLOCK", "BlockReader", "BlockStore", "Changes", "StoredBlock", "StoredEvent"]
 
 EVENTS_PER_BLOCK = 65_536
+"""The most events in one block, and so the number of event ids that each height reserves."""
 
 
 class StoredBlock(NamedTuple):
     block: Block
     certificate: Certificate | None
+    """None if only a later block's certificate covers this block."""
     receipts: tuple[Receipt, ...]
     state_root: bytes
+    """The state root after this block. The header holds an earlier one."""
 
 
 class StoredEvent(NamedTuple):

@@ -44,6 +44,7 @@ U64 = Annotated[int, msgspec.Meta(ge=0)]  # MessagePack itself limits integers t
 B20 = Annotated[bytes, msgspec.Meta(min_length=20, max_length=20)]
 B32 = Annotated[bytes, msgspec.Meta(min_length=32, max_length=32)]
 B65 = Annotated[bytes, msgspec.Meta(min_length=65, max_length=65)]
+# These two are integers, but MessagePack has none so wide: see `to_u96` and `to_u128`.
 U96 = Annotated[bytes, msgspec.Meta(min_length=12, max_length=12)]
 U128 = Annotated[bytes, msgspec.Meta(min_length=16, max_length=16)]
 

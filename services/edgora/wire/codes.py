@@ -21,7 +21,8 @@ class _ReceiptCode(IntEnum):
 
     def __new__(cls, number: int, sentence: str = "") -> Self:  # a lookup passes only the number
         code = int.__new__(cls, number)
-        code._value_, code.sentence = number, sentence
+        code._value_ = number
+        code.sentence = sentence
         return code
 
 
@@ -199,7 +200,7 @@ NOT_EXECUTED = frozenset(
 
 
 def _lookup(code: int) -> LedgerCode | Code:
-    return LedgerCode(code) if code < Code.NOT_A_SERVER else Code(code)
+    return LedgerCode(code) if code < Code.NOT_A_SERVER else Code(code)  # NOT_A_SERVER is the lowest `Code`
 
 
 def code_name(code: int) -> str:

@@ -33,7 +33,9 @@ def wei_of(text: str, field: str) -> Wei:
 def ether(wei: int) -> str:
     """Format an amount in ether, without rounding."""
     whole, fraction = divmod(abs(wei), 10**18)
-    return f"{'-' if wei < 0 else ''}{whole:,}.{fraction:018}".rstrip("0").rstrip(".") + " ether"
+    sign = "-" if wei < 0 else ""
+    digits = f"{whole:,}.{fraction:018}".rstrip("0").rstrip(".")
+    return f"{sign}{digits} ether"
 
 
 def parse_address(text: str, field: str) -> Address:
@@ -43,6 +45,7 @@ def parse_address(text: str, field: str) -> Address:
         raise Refused(f"{text!r} is not an address", field=field, fix="write it as 0x and 40 hex digits")
     lower = digits.lower()
     hashed = keccak(lower.encode()).hex()
+    # EIP-55: a digit is upper case if the hash's nibble at its position is 8 or more.
     checksummed = "".join(
         digit.upper() if nibble >= "8" else digit for digit, nibble in zip(lower, hashed, strict=False)
     )

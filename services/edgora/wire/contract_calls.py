@@ -57,7 +57,7 @@ def epoch_arguments(
         certificate.vote.view,
         certificate.bitmap,
         b"".join(certificate.signatures),
-        header.height + 1,
+        header.height + 1,  # the next epoch's first height
         b"".join(validators),
         params_hash,
     )

@@ -39,7 +39,7 @@ def _word_encoder(solidity_type: str) -> _WordEncoder:
     if solidity_type == "string":
         return lambda text: keccak(text.encode())
     if solidity_type.startswith("bytes"):
-        return _fixed_encoder(int(solidity_type[5:]), pad_left=False)
+        return _fixed_encoder(int(solidity_type.removeprefix("bytes")), pad_left=False)
     raise TypeError(f"no EIP-712 word for {solidity_type}")
 
 
@@ -56,7 +56,7 @@ def _compile_packer(kind: type["Typed"]) -> Callable[["Typed"], bytes]:
     solidity_types = [field.split()[0] for field in fields]
     for name, solidity_type in zip(kind.__struct_fields__, solidity_types, strict=True):
         if solidity_type.startswith("uint"):
-            octets = int(solidity_type[4:]) // 8
+            octets = int(solidity_type.removeprefix("uint")) // 8
             namespace[f"zeros{octets}"] = bytes(32 - octets)
             expressions.append(f"zeros{octets} + s.{name}.to_bytes({octets}, 'big')")
         else:
@@ -96,11 +96,13 @@ class Domain:
 
     def __init__(self, name: str, chain_id: int, salt: bytes, verifying_contract: bytes | None = None) -> None:
         type_prefix = "EIP712Domain(string name,string version,uint256 chainId,"
-        words = [keccak(name.encode()), keccak(b"1"), chain_id.to_bytes(32, "big")]
+        version = b"1"
+        words = [keccak(name.encode()), keccak(version), chain_id.to_bytes(32, "big")]
         if verifying_contract is not None:
             type_prefix += "address verifyingContract,"
-            words.append(bytes(12) + verifying_contract)
-        self.separator = keccak(keccak((type_prefix + "bytes32 salt)").encode()) + b"".join(words) + salt)
+            words.append(bytes(12) + verifying_contract)  # an address is padded to a word
+        type_hash = keccak((type_prefix + "bytes32 salt)").encode())
+        self.separator = keccak(type_hash + b"".join(words) + salt)
 
     @classmethod
     def ledger(cls, consortium_id: int, genesis_id: bytes) -> "Domain":

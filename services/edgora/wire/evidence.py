@@ -16,6 +16,7 @@ def _is_contradictory(offence: int, first: pbft.SignedItem, second: pbft.SignedI
             same_slot = (a.phase, a.epoch, a.view, a.height) == (b.phase, b.epoch, b.view, b.height)
             return same_slot and a.block_hash != b.block_hash
         case pbft.Offence.FORGOTTEN_TIP, pbft.SignedVote(vote), pbft.SignedViewChange(body):
+            # The validator voted to commit a block, and its later view change reports only lower ranks.
             # A view change need not name a committed block as its tip, even if the commit is from an older view.
             reported_rank = max((body.tip_view, body.tip_height), (body.commit_view, body.commit_height))
             forgotten = reported_rank < vote.rank and body.commit_height < vote.height

@@ -9,7 +9,8 @@ __all__ = ["install"]
 
 def install(extra: str) -> str:
     """Return the shell command that installs `extra` into the running Python environment."""
-    python, requirement = shlex.quote(sys.executable), shlex.quote(f"edgora[{extra}]")
+    python = shlex.quote(sys.executable)
+    requirement = shlex.quote(f"edgora[{extra}]")
     if importlib.util.find_spec("pip") is None:  # uv creates environments without pip
         return f"uv pip install --python {python} {requirement}"
     return f"{python} -m pip install {requirement}"

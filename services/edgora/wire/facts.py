@@ -27,6 +27,8 @@ class _Fact(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=
 
 
 class Head(_Fact, frozen=True, tag=0):
+    """A block of the chain and its time. This is the only fact that is no event of the contract."""
+
     number: U64
     time_s: U40
 
@@ -47,6 +49,7 @@ class ServerMetaChanged(_Fact, frozen=True, tag=2):
 class ServerUnbonding(_Fact, frozen=True, tag=3):
     id: U16
     when_s: U40
+    """The chain time from which the stake can be withdrawn."""
 
 
 class ServerSlashed(_Fact, frozen=True, tag=4):
@@ -80,6 +83,7 @@ class OfferRefunded(_Fact, frozen=True, tag=8):
 class ExitRequested(_Fact, frozen=True, tag=9):
     ue: B20
     when_s: U40
+    """The chain time from which the deposit can be paid out."""
 
 
 class Exited(_Fact, frozen=True, tag=10):

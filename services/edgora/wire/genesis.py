@@ -128,6 +128,7 @@ class Genesis(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
                 genesis = decode(document, priced_class)
             except WireError:
                 raise error from None
+        # The priced class serves only for decoding. The plain one holds the same `PricedParams`.
         return plain_class(**msgspec.structs.asdict(genesis))
 
     @property
@@ -165,6 +166,7 @@ class Genesis(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
         return Domain.market(self.chain_id, self.market_address, self.id)
 
     def epoch(self) -> Epoch:
+        """Return the first epoch: number 0, which begins at height 1."""
         return Epoch(0, 1, validators_hash(self.addresses), self.params_hash)
 
 

@@ -27,7 +27,8 @@ def merkle_leaf(data: bytes) -> Digest:
 
 def _parents(row: Sequence[bytes]) -> list[bytes]:
     paired = [keccak(b"\x01" + row[i] + row[i + 1]) for i in range(0, len(row) - 1, 2)]
-    return [*paired, *row[2 * len(paired) :]]
+    unpaired = row[2 * len(paired) :]
+    return [*paired, *unpaired]
 
 
 def merkle_root(leaves: Sequence[bytes]) -> Digest:
@@ -67,13 +68,14 @@ def merkle_verify(data: bytes, index: int, count: int, path: Sequence[bytes], ro
     """Whether data is leaf `index` of `count` under this root."""
     if not 0 <= index < count:
         return False
-    node, siblings = bytes(merkle_leaf(data)), list(path)
+    node = bytes(merkle_leaf(data))
+    siblings = list(path)
     while count > 1:
-        if index % 2:
+        if index % 2:  # a right child
             if not siblings:
                 return False
             node = keccak(b"\x01" + siblings.pop(0) + node)
-        elif index + 1 < count:
+        elif index + 1 < count:  # a left child that has a sibling
             if not siblings:
                 return False
             node = keccak(b"\x01" + node + siblings.pop(0))

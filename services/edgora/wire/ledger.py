@@ -124,10 +124,14 @@ class Header(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
     tx_root: B32
     tx_count: U32
     exec_height: U64
+    """The highest block that the proposer had executed. It is below `height`, because ordering is pipelined."""
     state_root: B32
+    """The state root after block `exec_height`, not after this block."""
     receipt_root: B32
+    """The root over the receipts of the blocks after the parent's `exec_height`, up to this header's."""
     receipt_count: U32
     next_epoch: B32
+    """In the last header of an epoch, the struct hash of the next `Epoch`."""
     time_ms: U64
     proposer: B20
 

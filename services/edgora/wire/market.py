@@ -135,7 +135,10 @@ EXECUTOR_CODES = AUDITOR_CODES - {ResultCode.NO_KEY}
 
 
 class TaskState(IntEnum):
-    """The state of a task. SETTLED and REFUNDED are the two terminal states."""
+    """The state of a task. SETTLED and REFUNDED are the two terminal states.
+
+    A paid task goes from OPEN to SETTLED in order. EXPIRED to UNPAYABLE end it without pay, and lead to REFUNDED.
+    """
 
     OPEN = 0
     ASSIGNED = 1
@@ -190,6 +193,7 @@ class Offer(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
     result_key: B32
     """Digest of the RSA key that the result is sealed to."""
     key_commit: B32
+    """The commitment to the key that encrypts the input (`crypto.seal`)."""
     source: U16
     flags: U8
 
@@ -252,6 +256,7 @@ class TaskPayload(_Wire, frozen=True):
 
     offer: Offer
     stored: B65
+    """The source's signature over `Stored`."""
     voucher: "VoucherPart | None" = None
 
 
@@ -366,6 +371,7 @@ class LiveServer(msgspec.Struct, frozen=True, array_like=True):
     forward: U64
     credit: U48
     used: U64
+    """The fuel that the server's current tasks and audits take up."""
 
 
 class RoundInstance(msgspec.Struct, frozen=True, array_like=True):

@@ -136,6 +136,7 @@ class TaskOpened(_Event, frozen=True):
     offer_id: B32
     offer: Offer
     maximum: U96
+    """The wei reserved for the task: the most that it can cost its UE."""
 
 
 class RoundOpened(_Event, frozen=True):
@@ -224,6 +225,7 @@ class TaskAssigned(_Event, frozen=True):
     """The expected duration, including the transfer of input and output."""
     file_by_ms: U64
     weight: U48
+    """The fuel that the task takes of the executor's room."""
 
 
 class TaskReopened(_Event, frozen=True):

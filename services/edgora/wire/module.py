@@ -52,12 +52,16 @@ _SECTION_ORDER: Final = {
 """The required position of each known section. The data count section comes before the code section."""
 
 _EXTERNAL_KINDS: Final = ("func", "table", "memory", "global", "tag")
+"""What an import or export is, by the byte that encodes it."""
+_FUNCTION_TYPE: Final = 0x60
+"""The byte with which a function type begins."""
 _VALUE_TYPES: Final = {0x7F: "i32", 0x7E: "i64", 0x7D: "f32", 0x7C: "f64", 0x7B: "v128", 0x70: "funcref"}
 
 _MAX_ENTRIES: Final = 200_000
 """The most entries in all parsed sections together. The limit keeps parsing fast."""
 
 _Signature = tuple[tuple[str, ...], tuple[str, ...]]
+"""A function's parameter types and result types."""
 _BARE_EXPORTS: Final[dict[str, _Signature]] = {"alloc": (("i32",), ("i32",)), "run": (("i32", "i32"), ("i64",))}
 
 
@@ -147,14 +151,14 @@ class _Reader:
             raise BadModule(f"a shared or 64-bit {thing} is not supported")
         minimum = self.u32()
         if flags == 1:
-            self.u32()
+            self.u32()  # skip the maximum
         return minimum
 
 
 def _sections(wasm: bytes) -> Iterator[tuple[int, _Reader]]:
-    if wasm[:8] != _MAGIC:
+    if wasm[: len(_MAGIC)] != _MAGIC:
         raise BadModule("not a WebAssembly 1.0 binary: text and components are not supported")
-    reader = _Reader(wasm, 8, len(wasm))
+    reader = _Reader(wasm, len(_MAGIC), len(wasm))
     last_position = -1
     while reader.at < reader.end:
         kind, size = reader.octet(), reader.u32()
@@ -180,8 +184,11 @@ class _Outline:
         """Type index of each function, imported ones first."""
         self.imports: list[str] = []
         self.exports: dict[str, tuple[str, int]] = {}
+        """The kind and index of each export, by name."""
         self.memories: list[int] = []
+        """The initial pages of each memory."""
         self.tables: list[int] = []
+        """The initial elements of each table."""
         self.has_start = False
         self._entries = 0
         for kind, reader in _sections(wasm):
@@ -202,7 +209,7 @@ class _Outline:
 
     def _read_entry(self, kind: int, reader: _Reader) -> None:
         if kind == _TYPE:
-            if reader.octet() != 0x60:
+            if reader.octet() != _FUNCTION_TYPE:
                 raise BadModule("only function types are supported")
             parameters = tuple(reader.value_type() for _ in range(self._read_count(reader)))
             results = tuple(reader.value_type() for _ in range(self._read_count(reader)))
@@ -210,7 +217,8 @@ class _Outline:
         elif kind == _IMPORT:
             module, name, external_kind = reader.name(), reader.name(), reader.octet()
             allowed = (module == NAMESPACE and name in FUNCTIONS) or (module, name) == ABORT
-            if external_kind != 0 or not allowed:
+            is_function = external_kind == 0
+            if not (is_function and allowed):
                 raise BadModule(
                     f"import {module}.{name} is not offered; functions of WASI preview 1 and env.abort are",
                     fix="build it for WASI preview 1 (wasm32-wasi, wasip1), or without host functions",
@@ -244,7 +252,8 @@ def stripped(wasm: bytes) -> bytes:
     output = bytearray(_MAGIC)
     reader = _Reader(wasm, len(_MAGIC), len(wasm))
     while reader.at < reader.end:
-        start, kind = reader.at, reader.octet()
+        start = reader.at
+        kind = reader.octet()
         reader.take(reader.u32())
         if kind != _CUSTOM:
             output += wasm[start : reader.at]

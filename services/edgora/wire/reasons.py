@@ -192,6 +192,7 @@ class _Number(int):
 
 
 def _fill(template: str, reason: Reason) -> str:
+    """Format a template. Its field {rest} lists all numbers but the first."""
     try:
         return template.format(*map(_Number, reason.numbers), rest=", ".join(map(str, reason.numbers[1:])))
     except IndexError:

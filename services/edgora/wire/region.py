@@ -55,7 +55,8 @@ def region_address(shared: bytes, parameters: Parameters) -> Address:
     code = region_code(shared, parameters)
     # PUSH2 with the length, then instructions that return the code that follows them.
     initcode = b"\x61" + len(code).to_bytes(2, "big") + bytes.fromhex("3d81600a3d39f3") + code
-    return Address(keccak(b"\xff" + shared + bytes(32) + keccak(initcode))[12:])
+    salt = bytes(32)
+    return Address(keccak(b"\xff" + shared + salt + keccak(initcode))[12:])
 
 
 def shared_code(code: bytes) -> Address | None:

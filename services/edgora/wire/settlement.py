@@ -125,6 +125,7 @@ def settlement_output(batch_hash: bytes) -> bytes:
 
 
 def lock_key(ue: bytes, offer: bytes) -> Digest:
+    """Return the key of a lock in the contract: the hash of the UE's address, padded to a word, and the offer id."""
     return keccak(bytes(12) + ue + offer)
 
 
@@ -139,7 +140,7 @@ class TaskLeaf(NamedTuple):
     offer: bytes
     ue: bytes
     receiver: int
-    """Server id."""
+    """The id of the server that gets the source's share."""
     executor: int
     fuel: int
     price: int
@@ -180,7 +181,7 @@ class Line(NamedTuple):
     """One task to pay."""
 
     receiver: int
-    """An index into the server table, like `executor`."""
+    """The server that gets the source's share. Like `executor`, it is an index into the server table."""
     executor: int
     fuel: int
     price: int
@@ -245,9 +246,8 @@ def _pack(numbers: Sequence[int], widths: Sequence[int]) -> bytes:
 def encode_payload(payload: Payload) -> bytes:
     """Pack a payload for the contract. Raises ValueError or OverflowError if a field does not fit."""
     servers, sections, locks, penalties = payload
-    # `line[:2]` is the receiver and the executor, as indexes into the server table.
-    indexes = [index for section in sections for line in section.lines for index in line[:2]]
-    indexes += [index for lock in locks for index in lock.line[:2]]
+    all_lines = [line for section in sections for line in section.lines] + [lock.line for lock in locks]
+    indexes = [index for receiver, executor, _, _ in all_lines for index in (receiver, executor)]
     indexes += [penalty.beneficiary for penalty in penalties if penalty.beneficiary != BURN]
     if max(indexes, default=-1) >= len(servers):
         raise ValueError(f"place {max(indexes)} is beyond the table of {len(servers)} servers")
@@ -273,7 +273,7 @@ class _Reader:
         self.data = data
         self.at = 0
 
-    def due(self, octets: int) -> int:
+    def require(self, octets: int) -> int:
         """Return the current offset. Raises BadPayload if fewer than `octets` bytes remain."""
         remaining = len(self.data) - self.at
         if octets > remaining:
@@ -290,12 +290,13 @@ class _Reader:
     def line(self, rows: int) -> Line:
         start = self.at
         line = Line(*self.numbers(_LINE))
-        if max(line[:2]) >= rows:
-            raise BadPayload(start, f"place {max(line[:2])} of {rows} servers")
+        highest_index = max(line.receiver, line.executor)
+        if highest_index >= rows:
+            raise BadPayload(start, f"place {highest_index} of {rows} servers")
         return line
 
     def section(self, rows: int) -> Section:
-        start = self.due(_SECTION_OCTETS)
+        start = self.require(_SECTION_OCTETS)
         signature = self.octets(_SIGNATURE_OCTETS)
         cap, valid_until, count = self.numbers(_VOUCHER)
         if count * sum(_LINE) > len(self.data) - self.at:
@@ -303,11 +304,11 @@ class _Reader:
         return Section(signature, cap, valid_until, tuple(self.line(rows) for _ in range(count)))
 
     def lock(self, rows: int) -> LockLine:
-        self.due(_KEY_OCTETS + sum(_LINE))
+        self.require(_KEY_OCTETS + sum(_LINE))
         return LockLine(self.octets(_KEY_OCTETS), self.line(rows))
 
     def penalty(self, rows: int, server_count: int) -> Penalty:
-        start = self.due(sum(_PENALTY))
+        start = self.require(sum(_PENALTY))
         penalty = Penalty(*self.numbers(_PENALTY))
         if penalty.beneficiary >= rows and penalty.beneficiary != BURN:
             raise BadPayload(start, f"place {penalty.beneficiary} of {rows} servers")
@@ -323,9 +324,9 @@ def decode_payload(data: bytes, server_count: int) -> Payload:
     the server table.
     """
     reader = _Reader(data)
-    reader.due(sum(_HEAD))
+    reader.require(sum(_HEAD))
     rows, section_count, lock_count, penalty_count = reader.numbers(_HEAD)
-    table_start = reader.due(rows * sum(_SERVER))
+    table_start = reader.require(rows * sum(_SERVER))
     payload = Payload(
         tuple(ServerRow(*reader.numbers(_SERVER)) for _ in range(rows)),
         tuple(reader.section(rows) for _ in range(section_count)),

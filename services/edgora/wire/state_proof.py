@@ -21,12 +21,12 @@ DEPTH = 12
 
 def bucket_of(key: bytes) -> int:
     """Number of the bucket that a key lives in."""
-    return int.from_bytes(keccak(key)[:2], "big") >> 4
+    return int.from_bytes(keccak(key)[:2], "big") >> (16 - DEPTH)  # the first DEPTH bits
 
 
 def bucket_hash(pairs: Iterable[tuple[bytes, bytes]]) -> Digest:
     """Hash one bucket's (key, value) pairs, which must be sorted by key."""
-    parts = [b"\x02"]
+    parts = [b"\x02"]  # sets a bucket apart from an inner node, which has the prefix 0x01
     for key, value in pairs:
         parts += (len(key).to_bytes(4, "big"), key, len(value).to_bytes(4, "big"), value)
     return keccak(b"".join(parts))
@@ -51,7 +51,8 @@ class StateProof(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fi
 
     def root(self) -> bytes:
         """Compute the state root from the bucket and the path."""
-        node, index = bucket_hash(self.pairs), bucket_of(self.key)
+        node = bucket_hash(self.pairs)
+        index = bucket_of(self.key)
         for sibling in self.path:
             node = keccak(b"\x01" + (sibling + node if index % 2 else node + sibling))
             index //= 2

@@ -28,7 +28,7 @@ def text_of(data: bytes, what: str, field: str = "$") -> str:
 
     Raises Refused. In the error, `what` names the file and `field` names the argument that supplied it.
     """
-    bom, encoding = next((entry for entry in _BOMS if data.startswith(entry[0])), (b"", "utf-8"))
+    bom, encoding = next(((mark, name) for mark, name in _BOMS if data.startswith(mark)), (b"", "utf-8"))
     if not bom and data[:1] == b"\0":  # in UTF-16, one of the two bytes of an ASCII character is zero
         encoding = "utf-16-be"
     elif not bom and data[1:2] == b"\0":
@@ -47,7 +47,7 @@ def text_of(data: bytes, what: str, field: str = "$") -> str:
                 field=field,
                 fix="save it as UTF-8",
             ) from None
-    return text.replace("\r\n", "\n").replace("\r", "\n").rstrip("\0\x1a")
+    return text.replace("\r\n", "\n").replace("\r", "\n").rstrip("\0\x1a")  # 0x1a is the end-of-file mark of DOS
 
 
 def toml_of(data: bytes, what: str, field: str = "$") -> dict[str, Any]:

@@ -40,6 +40,7 @@ MAX_VALIDATORS = 64
 """The most validators, because a certificate's bitmap has 64 bits."""
 
 Links = Annotated[tuple[Header, ...], msgspec.Meta(max_length=MAX_ANSWER)]
+"""Consecutive headers that link a block to a later, certified one. They have nothing to do with network links."""
 
 
 class OfEpoch(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):

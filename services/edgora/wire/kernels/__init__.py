@@ -72,6 +72,7 @@ class Bound(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     terms: tuple[Term, ...] = ()
 
     def at(self, octets: int, values: Mapping[str, Value]) -> int:
+        """Return the bound for an input of `octets` bytes and these argument values."""
         terms = sum(term.factor * math.prod(int(values[name]) for name in term.of) for term in self.terms)
         return self.base + self.per_octet * octets + terms
 
@@ -129,18 +130,18 @@ class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def fuel_limit(self, data_octets: int, values: Mapping[str, Value]) -> Fuel:
         """Return an upper bound on the fuel for `data_octets` bytes of data and these arguments."""
-        return Fuel(self.fuel.at(self.arguments_octets + data_octets, self._all(values)))
+        return Fuel(self.fuel.at(self.arguments_octets + data_octets, self._with_defaults(values)))
 
     def output_octets(self, data_octets: int, values: Mapping[str, Value]) -> Octets:
         """Return an upper bound on the output size, in bytes."""
-        return Octets(self.output.at(self.arguments_octets + data_octets, self._all(values)))
+        return Octets(self.output.at(self.arguments_octets + data_octets, self._with_defaults(values)))
 
     def memory_pages(self, data_octets: int, values: Mapping[str, Value]) -> int:
         """Return an upper bound on the memory, in pages of 64 KiB."""
-        octets = self.memory.at(self.arguments_octets + data_octets, self._all(values))
+        octets = self.memory.at(self.arguments_octets + data_octets, self._with_defaults(values))
         return -(-octets // _PAGE_OCTETS)  # rounds up
 
-    def _all(self, values: Mapping[str, Value]) -> dict[str, Value]:
+    def _with_defaults(self, values: Mapping[str, Value]) -> dict[str, Value]:
         defaults = {argument.name: argument.default for argument in self.arguments if argument.default is not None}
         return {**defaults, **values}
 
