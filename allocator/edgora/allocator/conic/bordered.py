@@ -44,10 +44,11 @@ class Bordered(Lift):
     def coefficients(self, x: ArrayLike, product: ArrayLike, matrices: Floats | None = None) -> Floats:
         """Return the objective's coefficients. `matrices` must be a rank penalty, -tau (I - u u') with tau > 0."""
         assert matrices is not None, "without a penalty nothing bounds the border"
+        # Recover tau and u from the penalty: I - u u' has trace order - 1, and u is its null vector.
         tau = -np.trace(matrices[0]) / (self._full_order - 1)
         u = np.linalg.eigh(matrices[0])[1][:, -1]
         objective = super().coefficients(x, product)
-        objective[self._index.diagonal(axis1=1, axis2=2)[:, :-2]] -= tau  # tr S, without the constant
+        objective[self._index.diagonal(axis1=1, axis2=2)[:, :-2]] -= tau  # tr S, without constant and border
         objective[-len(u) - 1 :] = np.append(2.0 * tau * u, -tau)
         return objective
 
@@ -56,7 +57,8 @@ class Bordered(Lift):
         point = super().read(values)
         blocks = point.matrices[:, :-1, :-1]
         y = np.concatenate((point.phi, point.x.ravel(), [1.0]))
-        z, e = values["lifted"][-len(y) - 1 : -1], values["lifted"][-1]
+        z = values["lifted"][-len(y) - 1 : -1]
+        e = values["lifted"][-1]
         diagonal = np.empty_like(y)
         diagonal[self._rows] = blocks.diagonal(axis1=1, axis2=2)
         # Between users, S = y y' + q q'. Near rank one the quotient for q is only solver noise, so q is clipped.

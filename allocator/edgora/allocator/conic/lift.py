@@ -85,7 +85,10 @@ class Lift:
     def __init__(
         self, users: int, servers: int, low: ArrayLike, high: ArrayLike, kind: Kind = "blocks", tight: Tight = 1
     ) -> None:
-        self.users, self.servers, self.kind, self.tight = users, servers, kind, tight
+        self.users = users
+        self.servers = servers
+        self.kind = kind
+        self.tight = tight
         pairs = users * servers
         self._x = slice(2 * users, 2 * users + pairs)
         self._product = slice(2 * users + pairs, 2 * users + 2 * pairs)
@@ -140,7 +143,8 @@ class Lift:
 
     def read(self, values: Mapping[str, Floats]) -> Lifted:
         """Extract the relaxation's solution from `Solved.values`."""
-        entries, shape = values["lifted"], (self.users, self.servers)
+        entries = values["lifted"]
+        shape = (self.users, self.servers)
         extended = np.append(entries, 1.0)  # CONSTANT is index -1
         return Lifted(
             phi=entries[: self.users].copy(),
@@ -155,11 +159,15 @@ class Lift:
         With `blocks`, there is one matrix per user. With `full`, one matrix covers all users.
         """
         users, servers = self.users, self.servers
-        all_users, pairs = np.arange(users), users * servers
-        indices, count = [], 2 * users + 2 * pairs
-        for group in all_users[:, None] if self.kind == "blocks" else all_users[None]:
+        all_users = np.arange(users)
+        pairs = users * servers
+        indices = []
+        count = 2 * users + 2 * pairs
+        groups = all_users[:, None] if self.kind == "blocks" else all_users[None]  # the users of each matrix
+        for group in groups:
             x = (group[:, None] * servers + np.arange(servers)).ravel()
-            phi_rows, x_rows = np.arange(len(group)), len(group) + np.arange(len(x))
+            phi_rows = np.arange(len(group))
+            x_rows = len(group) + np.arange(len(x))
             owner = np.repeat(phi_rows, servers)
             index = np.full((len(group) + len(x) + 1,) * 2, _FREE)
             index[phi_rows, phi_rows] = users + group

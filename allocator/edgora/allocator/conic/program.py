@@ -112,12 +112,15 @@ class Program:
     Set `careful` for a program with many exponential cones whose variables are all near 1. Clarabel then skips
     equilibration, which loses precision in such cones, and takes shorter steps, because long ones sometimes stall. If
     it still stalls, the solve is retried with other step lengths. `Solved.attempts` counts the tries.
+
+    `refined` keeps Clarabel's iterative refinement, which is otherwise on only for a `careful` program.
     """
 
     def __init__(self, problem: cp.Problem, *, careful: bool = False, refined: bool = False) -> None:
         assert problem.is_dpp(), "the program is not disciplined in its parameters"
         self.problem: Any = problem  # cvxpy is partly typed
-        self._careful, self._refined = careful, refined
+        self._careful = careful
+        self._refined = refined
         self._parameters = {parameter.name(): parameter for parameter in problem.parameters()}
         self._lock = threading.Lock()
         """Held during a solve, because all threads share one program for instances of the same size."""
@@ -156,11 +159,12 @@ class Program:
                 solution = chain.invert(raw, inverse)
                 if solution.status != cp.SOLVER_ERROR:
                     break
-        residuals: tuple[float | None, float | None] = (None, None)
+        primal_residual: float | None = None
+        dual_residual: float | None = None
         if solver == "clarabel":
-            residuals = raw.r_prim, raw.r_dual
+            primal_residual, dual_residual = raw.r_prim, raw.r_dual
         elif solver == "scs":
-            residuals = raw["info"]["res_pri"], raw["info"]["res_dual"]
+            primal_residual, dual_residual = raw["info"]["res_pri"], raw["info"]["res_dual"]
             if raw["info"]["status_val"] == 2:  # hit a limit, which cvxpy reports as inaccurate
                 solution.status = cp.USER_LIMIT
         return Solved(
@@ -169,8 +173,8 @@ class Program:
             value=float(solution.opt_val),
             values={v.name(): np.asarray(solution.primal_vars[v.id]) for v in self.problem.variables()},
             iterations=int(solution.attr.get("num_iters", 0)),
-            primal_residual=residuals[0],
-            dual_residual=residuals[1],
+            primal_residual=primal_residual,
+            dual_residual=dual_residual,
             cpu_s=time.process_time() - start_s,
             attempts=attempts,
         )
@@ -184,13 +188,14 @@ class Program:
         options = _options("clarabel", step=_CAREFUL_STEPS[0] if self._careful else None)
         settings = chain.solver.parse_solver_opts(False, options)
         cones = dims_to_solver_cones(data["dims"])  # type: ignore[no-untyped-call]
-        sign, offset = -1.0 if isinstance(self.problem.objective, cp.Maximize) else 1.0, inverse[-1]["offset"]
+        sign = -1.0 if isinstance(self.problem.objective, cp.Maximize) else 1.0
+        offset = inverse[-1]["offset"]
         steps: list[Step] = []
 
         def record_step(info: Any) -> bool:
             primal, dual = sign * (info.cost_primal + offset), sign * (info.cost_dual + offset)
             steps.append(Step(primal, dual, info.res_primal, info.res_dual))
-            return False
+            return False  # do not terminate
 
         quadratic = sp.triu(data.get("P", sp.csc_array((data["A"].shape[1],) * 2)), format="csc")
         solver = clarabel.DefaultSolver(quadratic, data["c"], data["A"], data["b"], cones, settings)
@@ -221,11 +226,15 @@ def _options(
                 options |= {"max_step_fraction": step, "linesearch_backtrack_step": 0.9, "equilibrate_enable": False}
             else:  # refinement takes half the time with large PSD blocks, and gains nothing at tolerances above 1e-8
                 options |= {"iterative_refinement_enable": False}
-            limit_name, tolerance_names = "time_limit", ("tol_feas", "tol_gap_abs", "tol_gap_rel")
+            limit_name = "time_limit"
+            tolerance_names = ("tol_feas", "tol_gap_abs", "tol_gap_rel")
         case "scs":
-            options, limit_name, tolerance_names = {"max_iters": 100_000}, "time_limit_secs", ("eps",)
+            options = {"max_iters": 100_000}
+            limit_name = "time_limit_secs"
+            tolerance_names = ("eps",)
         case "mosek":
-            options, limit_name = {"MSK_IPAR_NUM_THREADS": 1}, "MSK_DPAR_OPTIMIZER_MAX_TIME"
+            options = {"MSK_IPAR_NUM_THREADS": 1}
+            limit_name = "MSK_DPAR_OPTIMIZER_MAX_TIME"
             tolerance_names = tuple(f"MSK_DPAR_INTPNT_CO_TOL_{gap}" for gap in ("PFEAS", "DFEAS", "REL_GAP"))
     if time_limit_s is not None:
         options[limit_name] = time_limit_s

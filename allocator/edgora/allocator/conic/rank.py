@@ -77,7 +77,7 @@ def alternate(
     rounds: int = 10,
     closed: float = 1e-4,
     still: float = 1e-6,
-    over: Callable[[], bool] = bool,
+    over: Callable[[], bool] = bool,  # bool() is False: never stop
 ) -> Alternated:
     """Solve the relaxation, then up to `rounds` penalised versions of it.
 
@@ -86,7 +86,9 @@ def alternate(
     `still`, or when `over()` returns True. Raises ProgramError.
     """
     solved, lifted, objective = relax(None)
-    solves, objectives, gaps = [solved], [objective], [rank_gap(lifted.matrices)]
+    solves = [solved]
+    objectives = [objective]
+    gaps = [rank_gap(lifted.matrices)]
     ended: Ended = "rounds"
     for _ in range(rounds):
         if gaps[-1] < closed:

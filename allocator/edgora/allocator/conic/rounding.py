@@ -91,6 +91,7 @@ def rank_one(matrices: Floats, users: int, servers: int) -> Floats:
     leading = vectors[..., -1]
     last = leading[:, -1:]
     scaled = np.divide(leading, last, out=np.zeros_like(leading), where=np.abs(last) > 1e-12)
+    # Drop the entries for phi (one in a block, N in the full matrix) and the constant.
     x = scaled[:, 1:-1] if len(matrices) == users and matrices.shape[-1] == servers + 2 else scaled[:, users:-1]
     fractions: Floats = x.reshape(users, servers)
     return fractions

@@ -180,7 +180,7 @@ class Relaxation:
 @functools.lru_cache(maxsize=32)
 def relaxation(users: int, servers: int, low: float, high: float, kind: Kind, rlt: bool) -> Relaxation:
     """Build the relaxation for one size and one range of phi."""
-    tight: Tight = 2 if rlt else 1
+    tight: Tight = 2 if rlt else 1  # the levels are listed in `conic.lift`
     penalised = _relax(Bordered(users, servers, low, high, tight)) if kind == "full" else None
     return _relax(Lift(users, servers, low, high, kind, tight), penalised)
 
@@ -217,7 +217,8 @@ def gains(
     alpha and beta are evaluated at (assoc, phi) with the resources `at`, which default to `shares`.
     """
     inst = model.instance
-    per_phi, fixed = _costs(model, shares), inst.w_t * inst.t_chain
+    per_phi = _costs(model, shares)
+    fixed = inst.w_t * inst.t_chain
     a = inst.c_s * inst.d[:, None] * phi[:, None]
     b = (per_phi if at is None else _costs(model, at)) * phi[:, None] + fixed
     alpha, beta = 1.0 / b, a / b
@@ -233,7 +234,8 @@ def _costs(model: Model, shares: Shares) -> Floats:
     """Return w_t tau + w_e e, the cost of offloading all d bits, for every pair (N,M)."""
     inst = model.instance
     g1, g2 = shares.gamma * shares.fs, (1.0 - shares.gamma) * shares.fs
-    p, d = shares.p[:, None], inst.d[:, None]
+    p = shares.p[:, None]
+    d = inst.d[:, None]
     seconds_per_bit = np.log(2.0) / (shares.b * np.log1p(model.snr_hz * p / shares.b))
     tau = d * (seconds_per_bit + inst.eta_s / g1 + inst.omega_b * inst.eta_b / g2)
     energy = d * (p * seconds_per_bit + inst.kappa_s * (inst.eta_s * g1**2 + inst.omega_b * inst.eta_b * g2**2))
@@ -250,15 +252,17 @@ def associate(
     options: StepOptions | None = None,
     *,
     rng: np.random.Generator,
-    over: Callable[[], bool] = bool,
+    over: Callable[[], bool] = bool,  # bool() is False: never stop
     at: Shares | None = None,
     **fields: Any,
 ) -> Associated:
     """One association step from the point (assoc, phi).
 
+    `shares` and `at` are as in `gains`. Without `options`, the keywords `fields` are the fields of `StepOptions`.
     Raises ProgramError, and Refused for a lift that is too large.
     """
-    inst, options = model.instance, options or StepOptions(**fields)
+    inst = model.instance
+    options = options or StepOptions(**fields)
     low, high = inst.phi_min, inst.phi_max
     affordable(inst.N, inst.M, options.lift, options.solver)
     coefficients = gains(model, assoc, phi, shares, options.weights, at=at)

@@ -129,7 +129,8 @@ def decision(model: Model, columns: Ints, b: Floats, point: Floats) -> Decision:
     inst = model.instance
     order = np.argsort(columns)  # sorts by user, because each user has exactly one pair
     users, assoc = np.divmod(columns[order], inst.M)
-    (log_snr, g1, g2), b = point[:, order], b[order]
+    log_snr, g1, g2 = point[:, order]
+    b = b[order]
     p = np.minimum(inst.p_max, np.expm1(log_snr) * b / model.snr_hz[users, assoc])
     return Decision(assoc, np.full(inst.N, inst.phi_max), g1 / (g1 + g2), b, p, model.best_fu.copy(), g1 + g2)
 
@@ -139,13 +140,19 @@ class _Newton:
 
     def __init__(self, pairs: Pairs, groups: Groups, start: Floats | None = None) -> None:
         """`start` holds the members' initial points; None starts from equal shares."""
-        self.pairs, self.groups, self.newton = pairs, groups, kernels(pairs)
-        self.rows, self.group_of = pairs.rows.take(groups.columns, axis=1), groups.members
+        self.pairs = pairs
+        self.groups = groups
+        self.newton = kernels(pairs)
+        self.rows = pairs.rows.take(groups.columns, axis=1)
+        self.group_of = groups.members
         self.budgets = pairs.budgets[:, groups.server]
         size = np.bincount(self.group_of)
         self.slack = 2.0 * size * pairs.g_star[groups.server] <= self.budgets[1]
+        """Whether each group's CPU budget lets all members run both g1 and g2 at g*."""
         self.steps = 0
-        self.reach, self.course = np.ones(len(self.group_of)), np.zeros(len(self.group_of))
+        # The state of the damping; see `newton._advance_pair`.
+        self.reach = np.ones(len(self.group_of))
+        self.course = np.zeros(len(self.group_of))
         if start is None:
             shares = (self.budgets / size)[:, self.group_of]
             root = np.sqrt(self.rows[ETA])
@@ -169,7 +176,7 @@ class _Newton:
         self.steps += 1
         probed = self.probe()
         balanced = self.newton.balance(probed, self.groups.start, self.budgets, self.slack, self.prices)
-        step = balanced[:2]
+        step = balanced[:2]  # the rows are the step of lam, the step of mu, and the residual
         self.newton.advance(
             self.rows, probed, self.point, *step.take(self.group_of, axis=1), self.reach, self.course, damped
         )
@@ -218,19 +225,23 @@ def solve_groups(pairs: Pairs, groups: Groups, start: Floats | None = None) -> S
             retry = _Newton(pairs, retry.groups)
             retry.solve_by_continuation()
         state.steps += retry.steps
-        state.point[:, unsolved], state.prices[:, ~done] = retry.point, retry.prices
+        state.point[:, unsolved] = retry.point
+        state.prices[:, ~done] = retry.prices
     return _finish(state)
 
 
 def _finish(state: _Newton) -> Solved:
     """Scale the points to meet both budgets exactly, then compute their values and certificates."""
-    group_of, start, budgets = state.group_of, state.groups.start, state.budgets
+    group_of = state.group_of
+    start = state.groups.start
+    budgets = state.budgets
     wanted = state.pairs.wanted[state.groups.columns]
     lam, mu = state.prices.take(group_of, axis=1)
     for _ in range(2):
-        probed, point = state.probe(), state.point
-        scale = budgets / np.add.reduceat(probed[:2], start, axis=1)
-        np.minimum(scale[1], 1.0, out=scale[1])
+        probed = state.probe()
+        point = state.point
+        scale = budgets / np.add.reduceat(probed[:2], start, axis=1)  # rows: bandwidth, CPU
+        np.minimum(scale[1], 1.0, out=scale[1])  # spare CPU stays unused
         scale_b, scale_f = scale.take(group_of, axis=1)
         error = np.abs(scale - 1.0)
         if error[0].max() <= _ROUNDING and error[1, ~state.slack].max(initial=0.0) <= _ROUNDING:
@@ -239,7 +250,8 @@ def _finish(state: _Newton) -> Solved:
         state.point = np.vstack((log_snr_at(probed[TAKEN_B] * scale_b, state.rows), point[1:] * scale_f))
     # The remaining scaling is within rounding error, so a first-order correction of the value is enough.
     worth, gain_b, gain_1, gain_2 = probed[WORTH : GAIN_2 + 1]
-    b, gain_f = probed[TAKEN_B], gain_1 + gain_2
+    b = probed[TAKEN_B]
+    gain_f = gain_1 + gain_2
     residuals = (gain_b - lam * b, gain_1 - mu * point[1], gain_2 - mu * point[2])
     per_member = (gain_b / b, np.maximum(gain_1 / point[1], gain_2 / point[2]), np.abs(residuals).max(axis=0), wanted)
     top_lam, top_mu, top_residual, top_wanted = np.maximum.reduceat(np.array(per_member), start, axis=1)

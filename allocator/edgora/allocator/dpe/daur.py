@@ -69,7 +69,7 @@ class _Options(StepOptions, frozen=True):
 
     def placed(self, model: Model, step: Associated, p: Floats) -> Decision:
         """Convert the result of an association step into a decision with equal resource shares."""
-        decision = model.average(step.assoc, 0.0, split(model, self.gamma))
+        decision = model.average(step.assoc, 0.0, split(model, self.gamma))  # phi is replaced next
         return dataclasses.replace(decision, phi=step.phi, p=p, fu=model.best_fu)
 
 
@@ -89,7 +89,7 @@ class _Log:
         dpe = self.model.dpe(decision)
         cpu_s = time.process_time() - self.began
         self.steps.append({"step": kind, "outer": outer, "dpe": dpe, "cpu_s": cpu_s, **details})
-        if dpe > self.worth or len(self.steps) == 1:
+        if dpe > self.worth or len(self.steps) == 1:  # the first step always replaces the start
             self.best, self.worth = decision, dpe
             self.search.keep(Found(decision), dpe)
         return dpe
@@ -155,7 +155,8 @@ class Daur(_Options, frozen=True):
         return log.found(status)
 
     def _alternate(self, model: Model, log: _Log, current: Decision, rng: np.random.Generator) -> Status:
-        search, previous = log.search, -np.inf
+        search = log.search
+        previous = -np.inf
         kinds = ("association", "resources") if self.order == "association_first" else ("resources", "association")
         for outer in range(1, self.outer + 1):
             for kind in kinds:

@@ -59,6 +59,7 @@ class ResourceResult:
 @functools.lru_cache(maxsize=32)
 def program(users: int, servers: int) -> Program:
     """Build the convex surrogate for one size. It is cached, so it is compiled only once."""
+    # The constraints make inv_y and inv_f upper bounds on 1/y and 1/f.
     b, p, f, y, inv_y, inv_f = (cp.Variable(users, name=name) for name in ("b", "p", "f", "y", "slower", "longer"))
     # The costs are air_* for the upload and clock_* for the server's CPU; *_t is delay and *_e energy.
     names = ("rate", "entropy", "noise", "signal", "air_t", "air_e", "power_e", "clock_t", "clock_e")
@@ -100,26 +101,32 @@ def allocate(
     Stops when the relative change of the sum of A/B is at most `still`, after `rounds` solves, or when `over` returns
     True. Raises ProgramError.
     """
-    inst, m = model.instance, start.assoc
+    inst = model.instance
+    m = start.assoc
     users = np.arange(inst.N)
     if not inst.c_s[users, m].any():  # all preferences are 0, so every allocation is optimal
         return ResourceResult(start, [0.0], [], [])
     surrogate = program(inst.N, inst.M)
     served = (m == np.arange(inst.M)[:, None]).astype(np.float64)
     load = sharers(m)
-    B, P, F = inst.B[m], inst.p_max, inst.fs_max[m]
+    B, P, F = inst.B[m], inst.p_max, inst.fs_max[m]  # the limits; from here on B is the bandwidth B_m, not the cost
     current = replace(start, b=B / load, p=_START_POWER * P, fs=F / load)
     snr = model.snr_hz[users, m] * P / B
     scale = np.maximum(snr, 1.0)
     offloaded = start.phi * inst.d
-    a = inst.c_s[users, m] * offloaded
-    gamma, eta_s, eta_b = start.gamma, inst.eta_s[m], inst.omega_b * inst.eta_b[m]
+    numerators = inst.c_s[users, m] * offloaded  # A of each ratio A/B
+    gamma = start.gamma
+    eta_s = inst.eta_s[m]
+    eta_b = inst.omega_b * inst.eta_b[m]
     seconds = offloaded * (eta_s / gamma + eta_b / (1.0 - gamma)) / F  # with the server's whole CPU
     joules = inst.kappa_s[m] * offloaded * (eta_s * gamma**2 + eta_b * (1.0 - gamma) ** 2) * F**2
-    best, server_parts, surrogates, solves = current, [model.server_part(current)], [], []
+    best = current
+    server_parts = [model.server_part(current)]
+    surrogates = []
+    solves = []
     for _ in range(rounds):
         terms = model.terms(current)
-        omega = a / terms.cost_s**2
+        omega = numerators / terms.cost_s**2
         omega /= math.fsum(omega * (terms.cost_s - inst.w_t * inst.t_chain[m]))  # now the surrogate is 1 at `current`
         half_energy = 0.5 * inst.w_e * omega * terms.e_ut
         solved = surrogate.solve(
@@ -150,7 +157,8 @@ def allocate(
 
 def fit_budgets(model: Model, decision: Decision) -> Decision:
     """Scale a decision's resources into the budgets and caps, which the solver meets only up to its tolerance."""
-    inst, m = model.instance, decision.assoc
+    inst = model.instance
+    m = decision.assoc
 
     def within_budgets(amount: Floats, budget: Floats) -> Floats:
         amount = np.maximum(amount, _MIN_SHARE * budget[m])

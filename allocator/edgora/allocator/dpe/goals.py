@@ -31,12 +31,13 @@ _SIZES: Sequence[Size] = ((10, 2), (20, 3), (30, 4))
 _PROOF_GAP = 1e-9
 """The relative gap between bound and objective at which a solution counts as proven optimal."""
 
-_at_most, _at_least = partial(figure, "dpe"), partial(figure, "dpe", least=True)
+_at_most = partial(figure, "dpe")
+_at_least = partial(figure, "dpe", least=True)
 _solve = partial(registry.solve, "dpe")
 
 
 def measure(note: Note) -> Iterator[Measured]:
-    _solve("priced", draw(99))
+    _solve("priced", draw(99))  # warm-up, on a seed that no goal uses
     for goal in (_exact, _proof, _fast, _scale, _continuous, _daur, _baselines):
         note(f"dpe: {goal.__name__[1:]} ...")
         yield from goal()
@@ -69,11 +70,13 @@ def _exact() -> Iterator[Measured]:
 
 def _proof() -> Iterator[Measured]:
     proven = 0
-    for size, seeds, limit in zip((*_SIZES, (100, 5)), (20, 20, 20, 5), (0.040, 0.080, 0.120, 0.5), strict=True):
+    for size, seeds, limit_s in zip((*_SIZES, (100, 5)), (20, 20, 20, 5), (0.040, 0.080, 0.120, 0.5), strict=True):
         name = f"{size[0]}x{size[1]}"
         solutions = [_solve("priced", inst) for inst in _instances(size, seeds)]
         count = sum(s.bound is not None and s.bound - s.objective <= _PROOF_GAP * s.objective for s in solutions)
-        yield _at_most(f"G2 {name}", f"mean CPU time of a proof, {seeds} instances", _mean_cpu_s(solutions), "s", limit)
+        yield _at_most(
+            f"G2 {name}", f"mean CPU time of a proof, {seeds} instances", _mean_cpu_s(solutions), "s", limit_s
+        )
         if size in _SIZES:
             proven += count
         else:
@@ -83,7 +86,7 @@ def _proof() -> Iterator[Measured]:
 
 def _fast() -> Iterator[Measured]:
     not_below = 0
-    for size, limit in zip(_SIZES, (0.010, 0.030, 0.050), strict=True):
+    for size, limit_s in zip(_SIZES, (0.010, 0.030, 0.050), strict=True):
         goal = f"G3 {size[0]}x{size[1]}"
         instances = _instances(size, 10)
         fast = [_solve("priced", inst, settings={"proof": 0}) for inst in instances]
@@ -92,20 +95,21 @@ def _fast() -> Iterator[Measured]:
         not_below += sum(a.objective >= b.objective for a, b in zip(fast, daur, strict=True))
         yield _at_most(goal, "mean gap of the fast mode, 10 instances", mean(gaps), "%", 0.005)
         yield _at_most(goal, "greatest gap of the fast mode", max(gaps), "%", 0.05)
-        yield _at_most(goal, "mean CPU time of the fast mode", _mean_cpu_s(fast), "s", limit)
+        yield _at_most(goal, "mean CPU time of the fast mode", _mean_cpu_s(fast), "s", limit_s)
     yield _at_least("G3", "instances where the fast mode is not below daur", not_below, "instances", 30)
 
 
 def _scale() -> Iterator[Measured]:
-    for size, best_known, limit in (((300, 10), 2288.5489, 0.060), ((1000, 20), 7433.6547, 0.3)):
+    for size, best_known, limit_s in (((300, 10), 2288.5489, 0.060), ((1000, 20), 7433.6547, 0.3)):
         goal = f"G4 {size[0]}x{size[1]}"
         instances = _instances(size, 2)
         fast = [_solve("priced", inst, settings={"proof": 0}) for inst in instances]
-        percent = (best_known - mean(inst.model.user_part for inst in instances)) / 100.0
-        below, above = best_known - mean(s.objective for s in fast), mean(s.bound or np.inf for s in fast) - best_known
-        yield _at_most(goal, "mean CPU time, bound included, seeds 0 and 1", _mean_cpu_s(fast), "s", limit)
-        yield _at_most(goal, "gap below the best known, mean", below / percent, "%", 0.001)
-        yield _at_most(goal, "bound above the best known, mean", above / percent, "%", 0.005)
+        one_percent = (best_known - mean(inst.model.user_part for inst in instances)) / 100.0
+        below = best_known - mean(s.objective for s in fast)
+        above = mean(s.bound or np.inf for s in fast) - best_known
+        yield _at_most(goal, "mean CPU time, bound included, seeds 0 and 1", _mean_cpu_s(fast), "s", limit_s)
+        yield _at_most(goal, "gap below the best known, mean", below / one_percent, "%", 0.001)
+        yield _at_most(goal, "bound above the best known, mean", above / one_percent, "%", 0.005)
 
 
 _VARIANTS: Sequence[Mapping[str, object]] = (
@@ -130,25 +134,27 @@ def _continuous() -> Iterator[Measured]:
     residual = max(result.residual for result in solved)
     yield _at_most("G5", "greatest relative KKT residual, 90 associations", residual, "", 1e-8)
     yield _at_most("G5", "greatest relative certificate, 90 associations", max(certificates), "", _PROOF_GAP)
-    for size, limit in (((30, 4), 0.5e-3), ((1000, 20), 4e-3)):
+    for size, limit_s in (((30, 4), 0.5e-3), ((1000, 20), 4e-3)):
         for compiled in (False, True) if COMPILED else (False,):
-            goal, form = f"G5 {size[0]}x{size[1]}", "compiled kernels" if compiled else "array kernels"
+            goal = f"G5 {size[0]}x{size[1]}"
+            form = "compiled kernels" if compiled else "array kernels"
             times = []
             for inst in _instances(size, 5):
-                pairs, assoc = Pairs.of(inst.model, compiled=compiled), inst.model.gucaa()
+                pairs = Pairs.of(inst.model, compiled=compiled)
+                assoc = inst.model.gucaa()
                 continuous(inst.model, assoc, pairs)  # compiles
                 times.append(median(timed(continuous, inst.model, assoc, pairs)[1] for _ in range(40)))
-            yield _at_most(goal, f"mean CPU time, {form}, 5 instances", mean(times), "s", limit)
+            yield _at_most(goal, f"mean CPU time, {form}, 5 instances", mean(times), "s", limit_s)
 
 
 def _daur() -> Iterator[Measured]:
-    for size, gap, limit in zip(_SIZES, (0.9, 1.0, 1.2), (0.2, 0.4, 0.8), strict=True):
+    for size, max_gap, limit_s in zip(_SIZES, (0.9, 1.0, 1.2), (0.2, 0.4, 0.8), strict=True):
         goal = f"G6 {size[0]}x{size[1]}"
         _solve("daur", draw(98, {"N": size[0], "M": size[1]}))  # compiles
         instances = _instances(size, 10)
         daur, best = ([_solve(solver, inst) for inst in instances] for solver in ("daur", "priced"))
-        yield _at_most(goal, "mean gap of daur, 10 instances", mean(_gaps(instances, daur, best)), "%", gap)
-        yield _at_most(goal, "mean CPU time of daur, compiled before", _mean_cpu_s(daur), "s", limit)
+        yield _at_most(goal, "mean gap of daur, 10 instances", mean(_gaps(instances, daur, best)), "%", max_gap)
+        yield _at_most(goal, "mean CPU time of daur, compiled before", _mean_cpu_s(daur), "s", limit_s)
     instance = draw(0)
     full = [_solve("daur", instance, settings={"lift": "full"}) for _ in range(2)][1]  # the first compiles
     deviation = abs(_relaxed_value(full) / _relaxed_value(_solve("daur", instance)) - 1.0)
@@ -156,7 +162,8 @@ def _daur() -> Iterator[Measured]:
     yield _at_most("G6 10x2 full", "relaxed value against the blocks', relative", deviation, "", 1e-6)
     larger = _solve("aauco", draw(0, {"N": 20, "M": 3}), settings={"lift": "full", "rank": "drop"})
     yield _at_most("G6 20x3 full", "CPU time of the relaxation with Clarabel", larger.cpu_s, "s", 15.0)
-    passed, total = 0, len(_SIZES) * len(_DAUR_OPTIONS)
+    passed = 0
+    total = len(_SIZES) * len(_DAUR_OPTIONS)
     for size, options in product(_SIZES, _DAUR_OPTIONS):
         (instance,) = _instances(size, 1)
         passed += _solve("daur", instance, settings={"outer": 1, **options}).objective is not None

@@ -39,6 +39,8 @@ _MAX_STEP = 0.4
 
 log mu may decrease by up to 3, because the multiplier of a slack CPU budget must approach 0.
 """
+_MAX_CERTIFY_STEPS = 60
+"""The maximum number of Newton steps that `Market.certify` spends on tightening the bounds."""
 _TANGENT_TOLERANCE = 1e-11
 """A tangent bound is tight enough if it exceeds the surplus by at most this fraction of a pair's mean value."""
 
@@ -64,29 +66,36 @@ class Market:
     """The output of `probe` in the last evaluation. `newton` names its rows."""
 
     def __init__(self, pairs: Pairs) -> None:
-        self.pairs, self.newton = pairs, kernels(pairs)
+        self.pairs = pairs
+        self.newton = kernels(pairs)
+        # Start from equal shares of the budgets, with the frequencies just below g*, where V is strictly concave.
         sharers = max(pairs.N / pairs.M, 1.0)
         self.server = np.tile(np.arange(pairs.M), pairs.N)
         budgets = pairs.budgets[:, self.server]
         root = np.sqrt(pairs.rows[ETA])
         clocks = np.minimum(root / root.sum(axis=0) * budgets[1] / sharers, 0.97 * pairs.rows[G_STAR])
         self.points = np.vstack((log_snr_at(budgets[0] / sharers, pairs.rows), clocks))
+        # The initial multipliers are the pairs' mean marginal values, which need one evaluation at zero prices.
         self.prices = np.zeros((2, pairs.M))
         self.look()
         gain = self.probed[GAIN_B : GAIN_2 + 1].reshape(3, pairs.N, pairs.M).mean(axis=1)
         self.prices = np.maximum(np.array((gain[0], gain[1] + gain[2])) * sharers / pairs.budgets, 1e-300)
         self.scale = float(self.probed[WORTH].mean())
+        """The mean value of a pair at the start. Temperatures and tolerances are relative to it."""
 
     def look(self) -> Evaluation:
         """Evaluate all pairs at the current multipliers and points."""
-        pairs, (lam, mu) = self.pairs, self.prices[:, self.server]
+        pairs = self.pairs
+        lam, mu = self.prices[:, self.server]
         self.probed = self.newton.probe(pairs.rows, pairs.w_t, self.points, lam, mu)
         surplus = self.probed[WORTH] - lam * self.probed[TAKEN_B] - mu * self.probed[TAKEN_F]
         return Evaluation(surplus.reshape(pairs.N, pairs.M), float((self.prices * pairs.budgets).sum()))
 
     def move(self, step: Floats) -> None:
         """Add `step` (2, M) to the multipliers, and move every pair's point by one Newton step. Call `look` first."""
-        reach, course = np.ones(len(self.server)), np.zeros(len(self.server))
+        # `reach` and `course` are the state of the damping (see `newton`), which is off here.
+        reach = np.ones(len(self.server))
+        course = np.zeros(len(self.server))
         self.newton.advance(self.pairs.rows, self.probed, self.points, *step[:, self.server], reach, course, False)
         self.prices = self.prices + step
 
@@ -96,12 +105,18 @@ class Market:
         A pair whose bound comes within `margin` of its user's best surplus takes further Newton steps at fixed
         multipliers, until the bound is tight up to rounding error. Each pair keeps its smallest bound.
         """
-        pairs, current = self.pairs, self.look()
+        pairs = self.pairs
+        current = self.look()
         threshold = np.repeat(current.surplus.max(axis=1), pairs.M) - margin
-        columns, rows, points, probed = np.arange(len(threshold)), pairs.rows, self.points, self.probed
+        columns = np.arange(len(threshold))
+        rows = pairs.rows
+        points = self.points
+        probed = self.probed
         upper = np.full(len(threshold), np.inf)
-        reach, course, no_step = np.ones(len(threshold)), np.zeros(len(threshold)), np.zeros(len(threshold))
-        for step in range(60):
+        reach = np.ones(len(threshold))
+        course = np.zeros(len(threshold))
+        no_step = np.zeros(len(threshold))
+        for step in range(_MAX_CERTIFY_STEPS):
             lam, mu = self.prices[:, self.server[columns]]
             upper[columns] = np.fmin(upper[columns], self._tangent_bounds(columns, points, probed))
             surplus = probed[WORTH] - lam * probed[TAKEN_B] - mu * probed[TAKEN_F]
@@ -111,7 +126,8 @@ class Market:
                 break
             columns, reach, course, lam, mu = columns[loose], reach[loose], course[loose], lam[loose], mu[loose]
             rows, points, probed = (table.take(loose, axis=1) for table in (rows, points, probed))
-            self.newton.advance(rows, probed, points, no_step[columns], no_step[columns], reach, course, step >= 10)
+            damped = step >= 10  # pairs that are still loose by now may be oscillating
+            self.newton.advance(rows, probed, points, no_step[columns], no_step[columns], reach, course, damped)
             probed = self.newton.probe(rows, pairs.w_t, points, lam, mu)
         table = upper.reshape(pairs.N, pairs.M)
         return table, current.resources + float(table.max(axis=1).sum())
@@ -121,7 +137,8 @@ class Market:
     def _tangent_bounds(self, columns: Ints, points: Floats, probed: Floats) -> Floats:
         """Bound U for the pairs in `columns`: maximise the surplus of V's tangent within the server's budgets."""
         gains = probed[GAIN_B : GAIN_2 + 1]
-        (lam, mu), (B, F) = self.prices[:, self.server[columns]], self.pairs.budgets[:, self.server[columns]]
+        lam, mu = self.prices[:, self.server[columns]]
+        B, F = self.pairs.budgets[:, self.server[columns]]
         clocks = np.minimum(F, self.pairs.rows[G_STAR, columns])
         upper = probed[WORTH] - gains.sum(axis=0) + B * np.maximum(gains[0] / probed[TAKEN_B] - lam, 0.0)
         upper += (clocks * np.maximum(gains[1:] / points[1:] - mu, 0.0)).sum(axis=0)
@@ -132,7 +149,8 @@ class Market:
 def descend(market: Market, over: Callable[[], bool] = lambda: False) -> list[float]:
     """Minimise D over the multipliers, or stop early if `over` returns True. Return the estimate of D at every step."""
     estimates: list[float] = []
-    stride, M = _MAX_STEP, market.pairs.M
+    stride = _MAX_STEP
+    M = market.pairs.M
     for heat in _TEMPERATURES:
         previous = np.inf
         for _ in range(_STEPS_PER_STAGE):
@@ -141,6 +159,7 @@ def descend(market: Market, over: Callable[[], bool] = lambda: False) -> list[fl
             current = market.look()
             estimates.append(current.bound)
             value, gradient, step = _smoothed_dual(market, current, heat * market.scale)
+            # Halve the limit on the step if the smoothed D has risen, else let it grow back.
             stride = 0.5 * stride if value > previous * (1.0 + 1e-6) else min(_MAX_STEP, 1.2 * stride)
             previous = value
             step *= min(1.0, stride / max(float(np.abs(step[:M]).max()), float(step.max()), 1e-9))
@@ -158,13 +177,15 @@ def _smoothed_dual(market: Market, current: Evaluation, heat: float) -> tuple[fl
     total = split.sum(axis=1, keepdims=True)
     split /= total
     value = current.resources + float(best.sum() + heat * np.log(total).sum())
-    M, (lam, mu) = market.pairs.M, market.prices
+    M = market.pairs.M
+    lam, mu = market.prices
     b, f, h_bb, h_bf, h_ff = market.probed[:5].reshape(5, *split.shape)  # see `newton.SUMS`
     b, f = b * lam, f * mu
     usage = np.concatenate((split * b, split * f), axis=1)
     gradient = (market.prices * market.pairs.budgets).ravel() - usage.sum(axis=0)
     hessian = np.einsum("ni,nj->ij", usage, usage) / -heat
-    servers, diagonal = np.arange(M), np.arange(2 * M)
+    servers = np.arange(M)
+    diagonal = np.arange(2 * M)
     hessian[servers, servers] += (split * (b * b / heat + h_bb * (lam * lam))).sum(axis=0)
     cross = (split * (b * f / heat + h_bf * (lam * mu))).sum(axis=0)
     hessian[servers, servers + M] += cross

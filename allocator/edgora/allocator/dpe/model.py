@@ -236,7 +236,8 @@ class Model:
     def gamma0(self) -> Floats:
         """The CPU split gamma that minimises delay alone (M,) (F6)."""
         inst = self.instance
-        processing, block = np.sqrt(inst.eta_s), np.sqrt(inst.omega_b * inst.eta_b)
+        processing = np.sqrt(inst.eta_s)
+        block = np.sqrt(inst.omega_b * inst.eta_b)
         split: Floats = processing / (processing + block)
         return split
 
@@ -259,18 +260,24 @@ class Model:
 
     def terms(self, decision: Decision) -> Terms:
         """Evaluate equations (1)-(13) and both ratios of every user. A user who offloads needs positive resources."""
-        inst, x, m = self.instance, decision, decision.assoc
+        inst = self.instance
+        x = decision
+        m = decision.assoc
         offloaded = x.phi * inst.d
         with np.errstate(all="ignore"):  # an infeasible decision may divide by 0; the audit reports it
             local = inst.d - offloaded
             g1, g2 = x.gamma * x.fs, (1.0 - x.gamma) * x.fs  # the CPU frequencies for the data and for the block
-            processing, block = offloaded * inst.eta_s[m], offloaded * inst.omega_b * inst.eta_b[m]
+            processing = offloaded * inst.eta_s[m]
+            block = offloaded * inst.omega_b * inst.eta_b[m]
             rate = self.rate(x)
-            t_up, e_up = local * inst.eta_u / x.fu, inst.kappa_u * local * inst.eta_u * x.fu**2
+            t_up = local * inst.eta_u / x.fu
+            e_up = inst.kappa_u * local * inst.eta_u * x.fu**2
             t_ut = offloaded / rate
             e_ut = x.p * t_ut
-            t_sp, e_sp = processing / g1, inst.kappa_s[m] * processing * g1**2
-            t_sg, e_sg = block / g2, inst.kappa_s[m] * block * g2**2
+            t_sp = processing / g1
+            e_sp = inst.kappa_s[m] * processing * g1**2
+            t_sg = block / g2
+            e_sg = inst.kappa_s[m] * block * g2**2
             cost_u = inst.w_t * t_up + inst.w_e * e_up
             cost_s = inst.w_t * (t_ut + t_sp + t_sg + inst.t_chain[m]) + inst.w_e * (e_ut + e_sp + e_sg)
             server = np.where(offloaded > 0.0, inst.c_s[np.arange(inst.N), m] * offloaded / cost_s, 0.0)
@@ -288,7 +295,8 @@ class Model:
 
     def audit(self, decision: Decision) -> Audit:
         """Check C3-C10 within `TOLERANCE`; NaN counts as a violation. C1 and C2 always hold by the form of `assoc`."""
-        inst, x = self.instance, decision
+        inst = self.instance
+        x = decision
         slack, violations = audited(
             ("C3", "phi of user", np.minimum(x.phi - inst.phi_min, inst.phi_max - x.phi), TOLERANCE),
             ("C4", "gamma of user", np.minimum(x.gamma, 1.0 - x.gamma), None),

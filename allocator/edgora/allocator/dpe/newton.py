@@ -105,7 +105,9 @@ def _probe_pair(rows: Any, w_t: float, point: Any, lam: Any, mu: Any, i: Any) ->
     w_b, w_1, w_2 = slope_b * inverse_b, slope_1 * inverse_1, slope_2 * inverse_2
     rank = 2.0 * q / total  # the rank-one term; the next lines invert it by the Sherman-Morrison formula
     rank = rank / np.maximum(1.0 - rank * (slope_b * w_b + slope_1 * w_1 + slope_2 * w_2), _MIN_CURVATURE)
-    s_b, s_g, s_r = b * w_b, g1 * w_1 + g2 * w_2, w_b * r_b + w_1 * r_1 + w_2 * r_2
+    s_b = b * w_b
+    s_g = g1 * w_1 + g2 * w_2
+    s_r = w_b * r_b + w_1 * r_1 + w_2 * r_2
     w_b, w_1, w_2 = w_b * rank, w_1 * rank, w_2 * rank
     b_0, b_lam, b_mu = r_b * inverse_b + w_b * s_r, b * inverse_b + w_b * s_b, w_b * s_g
     g1_0, g1_lam, g1_mu = r_1 * inverse_1 + w_1 * s_r, w_1 * s_b, g1 * inverse_1 + w_1 * s_g
@@ -120,15 +122,20 @@ def _balance_group(sums: Any, residual: Any, budgets: Any, slack: Any, prices: A
 
     `slack` is true if the group's CPU budget is not binding, so that mu stays 0.
     """
+    # The rows of `sums` are listed at SUMS. The steps solve [[h_bb, h_bf], [h_bf, h_ff]] (dlam, dmu) = (t_b, t_f).
     excess_b, excess_f = sums[0] - budgets[0], sums[1] - budgets[1]
     t_b, t_f = sums[5] + excess_b, sums[6] + excess_f
     # The added floor lets a multiplier decrease even if all members are at their lower bounds.
     h_bb = sums[2] + _MIN_CURVATURE * budgets[0] / (prices[0] + _MIN_CURVATURE**2)
     h_ff = sums[4] + _MIN_CURVATURE * budgets[1] / (prices[1] + _MIN_CURVATURE**2)
-    determinant = h_bb * h_ff - sums[3] * sums[3] + _TINY
-    dlam, dmu = (t_b * h_ff - t_f * sums[3]) / determinant, (t_f * h_bb - t_b * sums[3]) / determinant
+    h_bf = sums[3]
+    determinant = h_bb * h_ff - h_bf * h_bf + _TINY
+    dlam = (t_b * h_ff - t_f * h_bf) / determinant
+    dmu = (t_f * h_bb - t_b * h_bf) / determinant
     if any_true(slack):
-        dlam, dmu, excess_f = choose(slack, t_b / h_bb, dlam), choose(slack, 0.0, dmu), choose(slack, 0.0, excess_f)
+        dlam = choose(slack, t_b / h_bb, dlam)
+        dmu = choose(slack, 0.0, dmu)
+        excess_f = choose(slack, 0.0, excess_f)
     residual = np.maximum(residual, np.maximum(np.abs(excess_b) / budgets[0], np.abs(excess_f) / budgets[1]))
     # A multiplier changes by at most a factor of five per step.
     dlam = np.minimum(np.maximum(dlam, -0.8 * prices[0]), 4.0 * prices[0])
@@ -143,16 +150,18 @@ def _advance_pair(
     `reach` scales the limit on the step length, and `course` is the previous step of ln g1. With `damped`, `reach`
     shrinks when that step changes sign, and otherwise grows back towards 1.
     """
-    b = probed[U, i] - dlam * probed[U + 1, i] - dmu * probed[U + 2, i]
-    g1 = probed[U + 3, i] - dlam * probed[U + 4, i] - dmu * probed[U + 5, i]
-    g2 = probed[U + 6, i] - dlam * probed[U + 7, i] - dmu * probed[U + 8, i]
+    # The steps of ln b, ln g1 and ln g2.
+    step_b = probed[U, i] - dlam * probed[U + 1, i] - dmu * probed[U + 2, i]
+    step_1 = probed[U + 3, i] - dlam * probed[U + 4, i] - dmu * probed[U + 5, i]
+    step_2 = probed[U + 6, i] - dlam * probed[U + 7, i] - dmu * probed[U + 8, i]
     if damped:
-        reach, course = np.minimum(choose(g1 * course < 0.0, 0.4, 1.3) * reach, 1.0), g1
+        reach = np.minimum(choose(step_1 * course < 0.0, 0.4, 1.3) * reach, 1.0)
+        course = step_1
     low, high = -3.0 * reach, 2.0 * reach  # limits on the step of each logarithm
-    log_snr = point[0, i] * np.exp(-probed[SIGMA, i] * np.minimum(np.maximum(b, low), high) / point[0, i])
+    log_snr = point[0, i] * np.exp(-probed[SIGMA, i] * np.minimum(np.maximum(step_b, low), high) / point[0, i])
     log_snr = np.minimum(np.maximum(log_snr, rows[L_LEAST, i]), rows[L_MOST, i])
-    g1 = np.minimum(point[1, i] * np.exp(np.minimum(np.maximum(g1, low), high)), rows[G_STAR, i])
-    g2 = np.minimum(point[2, i] * np.exp(np.minimum(np.maximum(g2, low), high)), rows[G_STAR, i])
+    g1 = np.minimum(point[1, i] * np.exp(np.minimum(np.maximum(step_1, low), high)), rows[G_STAR, i])
+    g2 = np.minimum(point[2, i] * np.exp(np.minimum(np.maximum(step_2, low), high)), rows[G_STAR, i])
     slow = np.minimum(g1, g2) < rows[LEAST_CLOCK, i]
     if any_true(slow):  # clamp to the minimum frequency, with the split that minimises delay
         root_1, root_2 = np.sqrt(rows[ETA_S, i]), np.sqrt(rows[ETA_B, i])
@@ -166,7 +175,8 @@ def _probe(rows: Floats, w_t: float, point: Floats, lam: Floats, mu: Floats) -> 
 
 
 def _balance(probed: Floats, start: Ints, budgets: Floats, slack: Bools, prices: Floats) -> Floats:
-    sums, residual = np.add.reduceat(probed[SUMS], start, axis=1), np.maximum.reduceat(probed[RESIDUAL], start)
+    sums = np.add.reduceat(probed[SUMS], start, axis=1)
+    residual = np.maximum.reduceat(probed[RESIDUAL], start)
     return np.array(_balance_group(sums, residual, budgets, slack, prices))
 
 
@@ -188,9 +198,11 @@ def _probe_each(rows: Floats, w_t: float, point: Floats, lam: Floats, mu: Floats
 
 
 def _balance_each(probed: Floats, start: Ints, budgets: Floats, slack: Bools, prices: Floats) -> Floats:
-    balanced, sums = np.empty((3, len(start))), np.empty(7)
+    balanced = np.empty((3, len(start)))
+    sums = np.empty(7)
     for k in range(len(start)):
-        sums[:], residual = 0.0, 0.0
+        sums[:] = 0.0
+        residual = 0.0
         for i in range(start[k], start[k + 1] if k + 1 < len(start) else probed.shape[1]):
             residual = np.maximum(residual, probed[RESIDUAL, i])
             for row in range(7):

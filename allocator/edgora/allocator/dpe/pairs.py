@@ -127,19 +127,23 @@ class Pairs:
     @classmethod
     def of(cls, model: Model, *, compiled: bool = False) -> "Pairs":
         inst = model.instance
-        snr_hz, power, shape = model.snr_hz, inst.p_max[:, None], (inst.N, inst.M)
+        snr_hz = model.snr_hz
+        power = inst.p_max[:, None]
+        shape = (inst.N, inst.M)
         g_star = np.minimum(model.g_star, _HUGE)
         if inst.w_e > 0.0:
-            free_b, free_a = inst.w_t / inst.w_e * snr_hz, inst.w_e * _LN2 / snr_hz
+            free_b = inst.w_t / inst.w_e * snr_hz
+            free_a = inst.w_e * _LN2 / snr_hz
             l_cap = _log_snr_cap(inst.w_t / (inst.w_e * inst.p_max))
         else:  # energy is free: the power is always at its cap
             free_b, free_a, l_cap = np.zeros(shape), np.zeros(shape), np.full(inst.N, np.inf)
         preference = np.maximum(inst.c_s, max(_MIN_PREFERENCE * float(inst.c_s.max()), 1e-30))
         tau = inst.w_t * inst.t_chain / (inst.phi_max * inst.d)[:, None]
-        cap_b, cap_a = snr_hz * power, (inst.w_t + inst.w_e * power) * _LN2
+        cap_b = snr_hz * power
+        cap_a = (inst.w_t + inst.w_e * power) * _LN2
         cpu = (inst.eta_s, inst.omega_b * inst.eta_b, inst.w_e * inst.kappa_s, g_star, inst.fs_max * _MIN_CLOCK)
         rows = (cap_b, free_b, cap_a, free_a, l_cap[:, None], tau, preference, *cpu)
-        table = np.zeros((len(rows) + 2, inst.N * inst.M))
+        table = np.zeros((len(rows) + 2, inst.N * inst.M))  # the last two rows are computed from the others
         for row, values in enumerate(rows):
             table[row] = np.broadcast_to(values, shape).ravel()
         table[L_LEAST] = log_snr_at(np.tile(inst.B * _MAX_BANDWIDTH, inst.N), table)
@@ -162,8 +166,10 @@ def air(log_snr: Any, rows: Any, i: Any) -> Air:
     """Return the transmission cost and its derivatives at l = `log_snr` > 0, for the pairs in columns `i`."""
     growth = np.exp(log_snr)
     e, k = e_and_k(log_snr, growth)
-    share, b = k / log_snr, rows[CAP_B, i] / (e * growth)
-    cost, sigma = rows[CAP_A, i] / (b * log_snr), e
+    share = k / log_snr
+    b = rows[CAP_B, i] / (e * growth)
+    cost = rows[CAP_A, i] / (b * log_snr)
+    sigma = e
     free = log_snr > rows[L_CAP, i]
     if any_true(free):
         b = choose(free, rows[FREE_B, i] / (k * growth), b)
@@ -176,7 +182,8 @@ def air(log_snr: Any, rows: Any, i: Any) -> Air:
 def e_and_k(log_snr: Any, growth: Any) -> Any:
     """Return e and k, given l and exp(l). For small l, the series k = l^2/2 - l^3/6 + ... avoids cancellation."""
     e = 1.0 - 1.0 / growth
-    k, small = log_snr - e, log_snr < 0.05
+    k = log_snr - e
+    small = log_snr < 0.05
     if any_true(small):
         tail = 1.0 - log_snr / 9.0
         for j in range(8, 2, -1):
@@ -191,7 +198,8 @@ def log_snr_at(b: Floats, rows: Floats) -> Floats:
     log_snr: Floats = np.log1p(rows[CAP_B] / b)
     free = log_snr > rows[L_CAP]
     if free.any():
-        x, target = log_snr[free], np.log(rows[FREE_B][free] / b[free])
+        x = log_snr[free]
+        target = np.log(rows[FREE_B][free] / b[free])
         for _ in range(8):  # Newton on ln(k e^l), whose derivative is l / k
             _, k = e_and_k(x, np.exp(x))
             step = (np.log(k) + x - target) * k / x

@@ -19,7 +19,8 @@ class DpePlans:
     """See `radio_plan.Plans`."""
 
     def instance(self, request: PlanRequest) -> Instance:
-        costs, fleet = request.costs, PlanArrays(request)
+        costs = request.costs
+        fleet = PlanArrays(request)
         return made(
             fleet.gain,
             fleet.data,
@@ -56,9 +57,12 @@ class DpePlans:
 
         The blockchain delay is the planned one, because a task's wait for its block is not measured separately.
         """
-        costs, eta, total = request.costs, PlanArrays(request).eta, 0.0
+        costs = request.costs
+        eta = PlanArrays(request).eta
+        total = 0.0
         for means in ran:
-            share, data = means.share, means.user.fuel / eta
+            share = means.share
+            data = means.user.fuel / eta
             delay = means.seconds("upload") + means.seconds("run") + share.chain_us / 1e6
             total += means.phi * data / (costs.w_t * delay + costs.w_e * means.joules("upload", "run"))
             if "local" in means.ms and means.phi < 1.0:

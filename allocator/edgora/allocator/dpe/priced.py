@@ -5,8 +5,8 @@
    U_nm' - U_nm, and the loss of an association is the sum over its pairs. An association's value is at most D minus its
    loss. Only associations with a loss below D - best can therefore beat the best value so far (F9). `Listing`
    enumerates them by increasing loss.
-3. `GroupCache` solves each association to optimality (F5). The problem separates into groups, the users of one server (F3).
-   Similar associations share most of their groups, so `GroupCache` caches the optimum of every group.
+3. `GroupCache` solves each association to optimality (F5). The problem separates into groups, the users of one server
+   (F3). Similar associations share most of their groups, so `GroupCache` caches the optimum of every group.
 4. When no candidate is left, the best association is proven optimal. The reported bound is the largest certificate
    among the enumerated associations.
 
@@ -72,7 +72,9 @@ class Listing:
         loss = upper.max(axis=1)[:, None] - upper
         order = np.argsort(loss, axis=1, kind="stable")
         sorted_loss = np.take_along_axis(loss, order, axis=1)
-        self._servers, self._loss = order.tolist(), sorted_loss.tolist()
+        self._servers = order.tolist()
+        self._loss = sorted_loss.tolist()
+        # Rank 0 is a user's best server, so column 1 holds the loss of its first alternative.
         self._users = np.argsort(sorted_loss[:, 1], kind="stable").tolist() if upper.shape[1] > 1 else []
         self._heap: list[tuple[float, tuple[tuple[int, int], ...]]] = [(0.0, ())]
         """Each entry holds a loss and, for every moved user, its index in `_users` and the rank of its alternative."""
@@ -87,7 +89,7 @@ class Listing:
             for index, rank in moves:
                 assoc[users[index]] = self._servers[users[index]][rank]
             batch.append((total_loss, assoc))
-            index, rank = moves[-1] if moves else (-1, 0)
+            index, rank = moves[-1] if moves else (-1, 0)  # `base` has no moves: its successor moves users[0]
             if moves and rank + 1 < len(loss[users[index]]):
                 extra = loss[users[index]][rank + 1] - loss[users[index]][rank]
                 heapq.heappush(heap, (total_loss + extra, (*moves[:-1], (index, rank + 1))))
@@ -115,7 +117,8 @@ class GroupCache:
 
     def __init__(self, pairs: Pairs, points: Floats) -> None:
         """`points` (3, N M) holds the start of Newton's method for every pair."""
-        self.pairs, self._points = pairs, points
+        self.pairs = pairs
+        self._points = points
         self._optima: dict[tuple[int, bytes], _Group] = {}
         """The key is the server and the bytes of the array of its users."""
 
@@ -137,7 +140,8 @@ class GroupCache:
     def decision(self, model: Model, assoc: Ints) -> tuple[Decision, float]:
         """Return the decision and the largest KKT residual of an association that `value` has solved."""
         groups = [self._optima[key] for key in self._keys(assoc)]
-        columns, b = np.concatenate([g.columns for g in groups]), np.concatenate([g.b for g in groups])
+        columns = np.concatenate([g.columns for g in groups])
+        b = np.concatenate([g.b for g in groups])
         point = np.concatenate([g.point for g in groups], axis=1)
         return decision(model, columns, b, point), max(g.residual for g in groups)
 
@@ -151,7 +155,8 @@ class GroupCache:
             return
         members = [np.frombuffer(users, dtype=np.int64) * self.pairs.M + server for server, users in new]
         ends = np.cumsum([len(group) for group in members])
-        columns, start = np.concatenate(members), np.concatenate(([0], ends[:-1]))
+        columns = np.concatenate(members)
+        start = np.concatenate(([0], ends[:-1]))
         groups = Groups(columns, start, np.array([server for server, _ in new]))
         solved = solve_groups(self.pairs, groups, self._points.take(columns, axis=1))
         optima = zip(solved.worth.tolist(), solved.bound.tolist(), solved.residual.tolist(), strict=True)
@@ -165,7 +170,7 @@ class _Run:
 
     model: Model
     search: Search
-    book: GroupCache
+    cache: GroupCache
     best: Ints
     worth: float
     bound: float = np.inf
@@ -176,7 +181,8 @@ class _Run:
 
     def solve_listing(self, listing: Listing, dual_bound: float, limit: int) -> Status:
         """Solve associations by increasing loss until none is left, `limit` are done, or time runs out."""
-        certified, size = -np.inf, _FIRST_BATCH
+        certified = -np.inf  # the largest certificate among the solved associations
+        size = _FIRST_BATCH
         while True:
             max_loss = dual_bound - self.worth + _ROUNDING * abs(dual_bound)
             batch = listing.next(min(size, limit - self.listed), max_loss)
@@ -184,12 +190,13 @@ class _Run:
                 self.bound = min(self.bound, max(certified, self.worth))
                 return "optimal"
             before = self.worth
-            for assoc, worth, bound in self.book.value([assoc for _, assoc in batch]):
+            for assoc, worth, bound in self.cache.value([assoc for _, assoc in batch]):
                 certified = max(certified, bound)
                 if worth > self.worth:
                     self.best, self.worth = assoc, worth
             self.listed += len(batch)
-            self.bound = min(self.bound, max(certified, dual_bound - batch[-1][0]))
+            last_loss, _ = batch[-1]  # no association that is still to come loses less
+            self.bound = min(self.bound, max(certified, dual_bound - last_loss))
             self.curve.append([self.listed, self.model.user_part + self.worth, self.model.user_part + self.bound])
             if self.worth > before:
                 self.search.keep(self.found("interrupted"), self.model.user_part + self.worth)
@@ -200,7 +207,7 @@ class _Run:
             size = _BATCH
 
     def found(self, status: Status, info: dict[str, object] | None = None) -> Found:
-        plan, residual = self.book.decision(self.model, self.best)
+        plan, residual = self.cache.decision(self.model, self.best)
         bound = self.model.user_part + max(self.bound, self.worth)
         return Found(plan, bound, status, {**(info or {}), "residual": residual})
 
@@ -219,9 +226,9 @@ class Priced(Options, frozen=True):
         market = Market(pairs)
         descent = descend(market, search.over)
         evaluation = market.look()
-        book = GroupCache(pairs, market.points)
-        ((first, worth, _),) = book.value([evaluation.surplus.argmax(axis=1)])
-        run = _Run(model, search, book, first, worth)
+        cache = GroupCache(pairs, market.points)
+        ((first, worth, _),) = cache.value([evaluation.surplus.argmax(axis=1)])
+        run = _Run(model, search, cache, first, worth)
         search.keep(run.found("interrupted"), model.user_part + run.worth)
         upper, dual_bound = market.certify(evaluation.bound - worth)
         listing = Listing(upper)
@@ -232,7 +239,7 @@ class Priced(Options, frozen=True):
             "dual_bound": model.user_part + dual_bound,
             "looks": [model.user_part + estimate for estimate in descent],
             "associations": run.listed,
-            "groups": run.book.groups,
+            "groups": run.cache.groups,
             "curve": run.curve,
         }
         return run.found("optimal" if proven and status in {"optimal", "done"} else status, info)

@@ -87,11 +87,14 @@ def load(data: bytes, instance: Instance) -> Solution:
 
 def score(instance: Instance, solution: Solution) -> Score:
     """Audit the decision and check every claim of the solution."""
-    model, plan = instance.model, decision(solution)
-    audit, terms = model.audit(plan), model.terms(plan)
+    model = instance.model
+    plan = decision(solution)
+    audit = model.audit(plan)
+    terms = model.terms(plan)
     objective = terms.dpe if audit.feasible else None
     problems = [*audit.violations, *check_claim("objective", solution.objective, objective, _CLAIM_TOLERANCE)]
-    bound, gap = solution.bound, None
+    bound = solution.bound
+    gap = None
     if bound is not None:
         quick = _quick_objective(instance)
         reached = quick if objective is None else max(quick, objective)

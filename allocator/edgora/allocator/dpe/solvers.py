@@ -81,10 +81,11 @@ class Gucro(Strict, frozen=True):
 def _equal_shares(model: Model, assoc: Ints) -> Decision:
     """Return a decision with equal resource shares and an offloaded share of 1/2, clipped to its range."""
     inst = model.instance
-    return model.average(assoc, float(np.clip(0.5, inst.phi_min, inst.phi_max)), 0.5)
+    return model.average(assoc, float(np.clip(0.5, inst.phi_min, inst.phi_max)), gamma=0.5)
 
 
 MAX_USERS = 12
+"""The most users that `exact` accepts: its work grows as 3^N."""
 _CHUNK_GROUPS = 2048
 """The number of groups that are solved between two checks of the deadline."""
 
@@ -99,7 +100,8 @@ class Exact(Options, frozen=True):
         search.keep(Found(greedy.decision, status="interrupted"), model.dpe(greedy.decision))
         sets = np.arange(1, 1 << inst.N)
         member = ((sets[:, None] >> np.arange(inst.N)) & 1) == 1  # whether each set holds each user
-        values, max_gap = np.zeros((inst.M, 1 << inst.N)), 0.0
+        values = np.zeros((inst.M, 1 << inst.N))
+        max_gap = 0.0
         for m in range(inst.M):
             for offset in range(0, len(sets), _CHUNK_GROUPS):
                 if search.over():
@@ -111,6 +113,7 @@ class Exact(Options, frozen=True):
                 values[m, sets[offset : offset + _CHUNK_GROUPS]] = solved.worth
                 max_gap = max(max_gap, float((solved.bound - solved.worth).max()))
         best = continuous(model, _best_partition(values, inst.N), pairs)
+        # A partition has at most min(M, N) groups, and each is at most `max_gap` below its certificate.
         bound = model.user_part + max(best.bound, best.worth + min(inst.M, inst.N) * max_gap)
         info = {"groups": int(inst.M * len(sets)), "certificate": max_gap, "residual": best.residual}
         found = Found(best.decision, bound, "optimal", info)
@@ -120,10 +123,13 @@ class Exact(Options, frozen=True):
 
 def _best_partition(set_values: Floats, users: int) -> Ints:
     """Return the best association. set_values[m, T] is the value on server m of the set of users with bit mask T."""
-    servers, everyone = len(set_values), (1 << users) - 1
-    best, choices = set_values[0].copy(), [np.arange(everyone + 1)]
+    servers = len(set_values)
+    everyone = (1 << users) - 1
+    best = set_values[0].copy()
+    choices = [np.arange(everyone + 1)]
     for m in range(1, servers):
-        value, choice = best.copy(), np.zeros(everyone + 1, dtype=np.int64)
+        value = best.copy()
+        choice = np.zeros(everyone + 1, dtype=np.int64)
         for group in range(1, everyone + 1):
             rest = _subsets(everyone & ~group)
             union = rest | group
@@ -132,7 +138,8 @@ def _best_partition(set_values: Floats, users: int) -> Ints:
             value[union[better]], choice[union[better]] = candidate[better], group
         best = value
         choices.append(choice)
-    assoc, unassigned = np.zeros(users, dtype=np.int64), everyone
+    assoc = np.zeros(users, dtype=np.int64)
+    unassigned = everyone
     for m in range(servers - 1, -1, -1):
         group = int(choices[m][unassigned])
         assoc[((group >> np.arange(users)) & 1) == 1] = m

@@ -82,9 +82,12 @@ def ready() -> None:
     """Compile all numba functions, or load them from the cache. Solvers call this before their clock starts."""
     if not COMPILED:
         return
-    value, ones = np.array([[2.0, 1.0, 1.0], [2.0, 1.0, 0.0]]), np.ones(3, dtype=np.int64)
+    value = np.array([[2.0, 1.0, 1.0], [2.0, 1.0, 0.0]])
+    ones = np.ones(3, dtype=np.int64)
     pricing = priced(Table(value, ones, ones[:2], value > 0.0))
-    core, nu, plan = pricing.core, pricing.nu, np.array([0, REJECTED, REJECTED])
+    core = pricing.core
+    nu = pricing.nu
+    plan = np.array([0, REJECTED, REJECTED])
     build(core, nu, np.arange(2))
     RuinRecreate(core, nu, plan, candidates(core, nu, plan, 1.0, 1), 0).run(1, 1.0, _PRICE_NOISE)
     apply_exchanges(core, nu, plan)
@@ -102,9 +105,12 @@ class Anytime:
     """
 
     def __init__(self, table: Table, search: Search, rounds: int | None) -> None:
-        self.table, self._search, self.budget = table, search, Budget(search, rounds)
+        self.table = table
+        self._search = search
+        self.budget = Budget(search, rounds)
         self.plan: Plan = table.rejected()
-        self.worth, self.bound = 0.0, float(table.value.max(initial=0.0)) * table.m
+        self.worth = 0.0
+        self.bound = float(table.value.max(initial=0.0)) * table.m
         self.rounds = self.evaluations = 0
         self._build_s: float | None = None
         """Duration of the last plan construction, in seconds."""
@@ -164,12 +170,14 @@ class Anytime:
     def cool(self, until: float) -> None:
         """Repeatedly refine the prices at a lower temperature, construct a plan, and improve it by cyclic exchanges.
 
-        Does nothing unless exchanges are `exchanges_help`. Exchanges hardly change how many tasks of each weight a server
-        holds, so each pass constructs a new plan from the better prices.
+        Does nothing unless `exchanges_help`. Exchanges hardly change how many tasks of each weight a server holds,
+        so each pass constructs a new plan from the better prices.
         """
-        pricing, last_pass = self._pricing, 0.0
+        pricing = self._pricing
+        last_pass = 0.0  # the fraction of the budget that the previous pass took
         assert pricing is not None
-        hot, cold = (TEPID if pricing.sampled else COLD), _COOLING * COLD
+        hot = TEPID if pricing.sampled else COLD
+        cold = _COOLING * COLD
         while exchanges_help(pricing.core) and cold > _COLDEST and self._has_time_to_build():
             began = self.budget.share()
             if began + last_pass >= until:
@@ -182,11 +190,14 @@ class Anytime:
                 self._offer_core(
                     pricing.core, apply_exchanges(pricing.core, pricing.nu, self._last_built, self.budget.cut)
                 )
-            hot, cold, last_pass = cold, _COOLING * cold, self.budget.share() - began
+            hot = cold
+            cold = _COOLING * cold
+            last_pass = self.budget.share() - began
 
     def _adopt_prices(self, pricing: Priced) -> Priced:
         """Adopt the prices, and their bound if it is tighter."""
-        self._pricing, self.bound = pricing, min(self.bound, pricing.bound)
+        self._pricing = pricing
+        self.bound = min(self.bound, pricing.bound)
         return pricing
 
     def _build(self, pricing: Priced) -> None:
@@ -208,14 +219,15 @@ class Anytime:
             pairs = candidates(core, self._pricing.nu, plan, self._pricing.bound - self.worth, cap)
             self._improvement = RuinRecreate(core, self._pricing.nu, plan, pairs, self._search.seed)
         improvement = self._improvement
-        scale = self.worth / max(1, int((self.plan != REJECTED).sum()))
+        mean_value = self.worth / max(1, int((self.plan != REJECTED).sum()))
         hot, cold = _SMALL_CORE_TEMPERATURES if core.value.size <= _SMALL_CORE_PAIRS else _TEMPERATURES
-        begin, slices = self.budget.share(), 0
+        begin = self.budget.share()
+        slices = 0
 
-        def work(rounds: int) -> bool:
+        def anneal(rounds: int) -> bool:
             nonlocal slices
             progress = min(1.0, (self.budget.share() - begin) / max(until - begin, 1e-9))
-            improvement.run(rounds, scale * hot * (cold / hot) ** progress, _PRICE_NOISE)
+            improvement.run(rounds, mean_value * hot * (cold / hot) ** progress, _PRICE_NOISE)
             self.rounds += rounds
             slices += 1
             if slices % _SLICES_PER_OFFER == 0 or improvement.best_worth >= self.bound:
@@ -226,7 +238,7 @@ class Anytime:
             if improvement.best_worth > self.worth * (1.0 + PROOF):
                 self._offer_core(core, improvement.best)
 
-        self.budget.in_slices(until, 1, work)
+        self.budget.in_slices(until, 1, anneal)
         offer()
 
     def tighten(self, until: float) -> None:
@@ -241,7 +253,7 @@ class Anytime:
             self._relaxation = Lagrangian(core, self._pricing.nu, self.worth, self._pricing.bound), core
         lagrangian, core = self._relaxation
 
-        def work(evaluations: int) -> bool:
+        def descend(evaluations: int) -> bool:
             before = lagrangian.evaluations
             converged = lagrangian.run(evaluations, self.worth)
             self.evaluations += lagrangian.evaluations - before
@@ -249,7 +261,7 @@ class Anytime:
             tolerance = min(_GAP_TOLERANCE * (self.bound - self.worth), _BOUND_TOLERANCE * self.bound)
             return converged or self.proven or lagrangian.bundle.settled(tolerance)
 
-        self.budget.in_slices(until, _EVALUATION_COST, work)
+        self.budget.in_slices(until, _EVALUATION_COST, descend)
         if not self.over() and lagrangian.evaluations >= lagrangian.probe_after:
             lagrangian.probe(self.worth, self._search.over)
             self.budget.spend(_EVALUATION_COST * self.pairs // max(1, self.table.n))
@@ -275,13 +287,13 @@ class Anytime:
         """Search the plans near the Lagrangian bound, allowing a larger distance from the bound in each pass."""
         assert self._relaxation is not None
         lagrangian, core = self._relaxation
-        dual_value = lagrangian.at(lagrangian.best_u)[0]
+        dual_value, _ = lagrangian.at(lagrangian.best_u)
         while not self.over() and self.budget.share() < until:
             gap = dual_value - self.worth
             max_loss = min(gap, max(_FIRST_LOSS_LIMIT * gap, _LOSS_LIMIT_GROWTH * (dual_value - self.bound)))
             sets = []
             for tasks, loss in lagrangian.sets(max_loss, _MAX_SETS):
-                if not len(tasks) or self.budget.cut():
+                if not len(tasks) or self.budget.cut():  # empty means more than _MAX_SETS sets
                     return
                 sets.append((tasks, loss))
             selection = Selection(sets, lagrangian.best_u, max_loss)
@@ -291,7 +303,7 @@ class Anytime:
                 self._offer_core(core, plan)
             if selection.ended:
                 self.adopt_bound(dual_value - selection.best_loss)
-            if not selection.ended or plan is not None:
+            if not selection.ended or plan is not None:  # out of budget, or the plan is optimal
                 return
 
     def _restrict_improvement(self) -> None:
@@ -342,7 +354,7 @@ class Anytime:
 
     def _incumbent_in(self, core: CoreProblem) -> Ints:
         """Return the incumbent restricted to the core's tasks, without pairs that have no positive value there."""
-        plan = self.plan[core.tasks].copy()
+        plan = self.plan[core.tasks]
         tasks = np.flatnonzero(plan != REJECTED)
         plan[tasks[core.value[plan[tasks], tasks] <= 0.0]] = REJECTED
         return plan
@@ -351,7 +363,8 @@ class Anytime:
         """Return the core problem plus every other task that a better plan may contain; None if that is too large."""
         assert self._pricing is not None
         core, outside = self._pricing.core, self._pricing.outside
-        joining = np.flatnonzero(outside > -(self._pricing.bound - self.worth))
+        # A task joins if using it costs less than the gap.
+        joining = np.flatnonzero(outside > self.worth - self._pricing.bound)
         if (len(core.tasks) + len(joining)) * self.table.n > _MAX_LAGRANGIAN_PAIRS:
             return None
         if not len(joining):

@@ -25,7 +25,9 @@ class Budget:
     """Counts iterations if `rounds` is given, else seconds. The search's deadline applies in both cases."""
 
     def __init__(self, search: Search, rounds: int | None) -> None:
-        self._search, self._rounds, self._spent = search, rounds, 0
+        self._search = search
+        self._rounds = rounds
+        self._spent = 0
         self._began = search.clock()
         self.horizon_s = _HORIZON_S if search.deadline is None else search.left_s()
         """The whole time budget, in seconds."""
@@ -76,7 +78,8 @@ class Budget:
         k is the number of work units for that call, and each unit is charged as `cost` iterations. With a time budget,
         k adapts so that a call takes about one time slice.
         """
-        clock, slice_s = self._search.clock, min(_SLICE_FRACTION * self.horizon_s, _MAX_SLICE_S)
+        clock = self._search.clock
+        slice_s = min(_SLICE_FRACTION * self.horizon_s, _MAX_SLICE_S)
         size = 1 if self.timed else max(1, _SLICE_ITERATIONS // cost)
         while self.share() < until and not self.over():
             before = clock()

@@ -112,7 +112,7 @@ class Bundle:
             np.zeros((groups, _MAX_SETS), dtype=np.int64),
             np.ones(groups, dtype=np.int64),
             centre,
-            np.array([np.inf, max(reach, 1e-300), np.inf, 1.0, 0.0, 0.0]),
+            np.array([np.inf, max(reach, 1e-300), np.inf, 1.0, 0.0, 0.0]),  # in the order _BOUND, _REACH, ...
         )
 
     @property
@@ -133,7 +133,7 @@ class Bundle:
         return bool(self.models.state[_PREDICTED] <= fall and not self.models.state[_GROWING])
 
     def copy(self) -> "Bundle":
-        other = Bundle(0, 0, self.models.centre, 0.0)
+        other = Bundle(0, 0, self.models.centre, 0.0)  # an empty shell, whose models are replaced
         other.models = Models._make(array.copy() for array in self.models)
         return other
 
@@ -157,10 +157,11 @@ def learn(models: Models, total: float, taken: Bools, worth: Floats, u: Floats) 
     state = models.state
     state[_EVALUATIONS] += 1.0
     any_new = _add_sets(models, taken, worth)
-    if state[_BOUND] == np.inf:
+    if state[_BOUND] == np.inf:  # the first evaluation
         state[_BOUND] = total
         return False
-    decrease, predicted = state[_BOUND] - total, state[_BOUND] - state[_MODEL]
+    decrease = state[_BOUND] - total
+    predicted = state[_BOUND] - state[_MODEL]
     state[_PREDICTED] = max(0.0, predicted)
     if decrease > 0.0:
         state[_BOUND] = total
@@ -176,8 +177,10 @@ def learn(models: Models, total: float, taken: Bools, worth: Floats, u: Floats) 
 @compiled
 def _add_sets(models: Models, taken: Bools, worth: Floats) -> Any:
     """Add the chosen sets to their groups' models. Return whether any set was new."""
-    now, share = int(models.state[_EVALUATIONS]), models.share
-    tasks, any_new = np.empty(models.sets.shape[2], np.int64), False
+    now = int(models.state[_EVALUATIONS])
+    share = models.share
+    tasks = np.empty(models.sets.shape[2], np.int64)
+    any_new = False
     for g in range(len(models.set_count)):
         count = 0
         for j in range(taken.shape[1]):
@@ -200,7 +203,8 @@ def _add_sets(models: Models, taken: Bools, worth: Floats) -> Any:
         if index >= 0:
             models.sets[g, index, :count] = tasks[:count]
             models.size[g, index], models.worth[g, index] = count, worth[g]
-            share[g, index], models.last_chosen[g, index] = 0.0, now
+            share[g, index] = 0.0
+            models.last_chosen[g, index] = now
     return any_new
 
 
@@ -221,9 +225,10 @@ def _find_set(models: Models, g: int, tasks: Ints) -> Any:
 
 @compiled
 def _forget(models: Models, eliminated: Bools) -> None:
-    sets, size, worth, share, seen = models.sets, models.size, models.worth, models.share, models.last_chosen
+    sets, size, worth, share, last_chosen = models.sets, models.size, models.worth, models.share, models.last_chosen
     for g in range(len(models.set_count)):
-        kept, total_share = 1, share[g, 0]
+        kept = 1
+        total_share = share[g, 0]
         for k in range(1, models.set_count[g]):
             intact = True
             for t in range(size[g, k]):
@@ -233,7 +238,7 @@ def _forget(models: Models, eliminated: Bools) -> None:
                 continue
             sets[g, kept] = sets[g, k]
             size[g, kept], worth[g, kept] = size[g, k], worth[g, k]
-            share[g, kept], seen[g, kept] = share[g, k], seen[g, k]
+            share[g, kept], last_chosen[g, kept] = share[g, k], last_chosen[g, k]
             total_share += share[g, kept]
             kept += 1
         share[g, kept : models.set_count[g]] = 0.0
@@ -254,12 +259,14 @@ def propose(models: Models, u: Floats) -> None:
     profit at u to the set with the highest.
     """
     sets, size, worth, share = models.sets, models.size, models.worth, models.share
-    count, state = models.set_count, models.state
-    if state[_BOUND] == np.inf:
+    count = models.set_count
+    state = models.state
+    if state[_BOUND] == np.inf:  # the first evaluation
         u[:] = models.centre
         return
     tolerance = _STEP_TOLERANCE * min(state[_PREDICTED], _PREDICTION_CAP * state[_BOUND]) / max(1, len(count))
-    held, delta = np.zeros(len(u)), np.zeros(len(u), np.int64)
+    held = np.zeros(len(u))
+    delta = np.zeros(len(u), np.int64)
     for g in range(len(count)):
         for k in range(count[g]):
             if share[g, k] > 0.0:
@@ -303,8 +310,11 @@ def _move_share(
 
     `gain` is the profit difference of the two sets. `delta` is scratch space that is all zero before and after.
     """
-    sets, size, share, reach = models.sets[g], models.size[g], models.share[g], models.state[_REACH]
-    distance = 0
+    sets = models.sets[g]
+    size = models.size[g]
+    share = models.share[g]
+    reach = models.state[_REACH]
+    distance = 0  # the number of tasks that are in exactly one of the two sets
     for t in range(size[best]):
         delta[sets[best, t]] = 1
     for t in range(size[worst]):

@@ -59,13 +59,16 @@ def reachable(table: Table) -> Floats:
     tight_servers = np.flatnonzero(room <= min(_MAX_TASKS_FITTING * float(table.weight.mean()), _MAX_SUBSET_SUM))
     for i in tight_servers.tolist():
         capacity = int(table.room[i])
-        sums, mask = 1, (1 << (capacity + 1)) - 1  # bit s of `sums` is set if some subset weighs s
+        sums = 1  # bit s of `sums` is set if some subset weighs s
+        mask = (1 << (capacity + 1)) - 1
         for kind in np.flatnonzero(np.logical_or.reduceat(table.feasible[i].take(order), first)).tolist():
-            size, step = int(sizes[kind]), 1
+            size = int(sizes[kind])
+            step = 1
             left = min(int(counts[kind]), capacity // size)
             while left:  # add up to `left` tasks of this weight, by binary splitting
                 step = min(step, left)
                 sums |= (sums << (step * size)) & mask
-                left, step = left - step, 2 * step
+                left -= step
+                step *= 2
         room[i] = sums.bit_length() - 1
     return room

@@ -20,9 +20,12 @@ __all__ = ["MtaEnv"]
 
 class _TaskEpisode(Episode):
     def __init__(self, table: Table) -> None:
-        self._table, self.servers = table, table.n
+        self._table = table
+        self.servers = table.n
         self._value = np.where(table.feasible & (table.value > 0.0), table.value, 0.0)
-        self._weight, self._left, self._plan = table.weights(), table.room.copy(), table.rejected()
+        self._weight = table.weights()
+        self._left = table.room.copy()
+        self._plan = table.rejected()
         best = self._value.max(axis=0, initial=0.0)
         self._order = np.argsort(-best, kind="stable")
         self._best_value = best[self._order]
@@ -43,8 +46,11 @@ class _TaskEpisode(Episode):
         that is free, and whether the task is allowed there. The global features are the fraction of tasks still to
         come, and their demand relative to the free capacity, mapped into 0..1.
         """
-        task, fits, room = self._task, self.allowed(), np.maximum(self._table.room, 1e-9)
-        value, weight = self._value[:, task] / (self._best_value[0] or 1.0), self._weight[:, task] / room
+        task = self._task
+        fits = self.allowed()
+        room = np.maximum(self._table.room, 1e-9)
+        value = self._value[:, task] / (self._best_value[0] or 1.0)
+        weight = self._weight[:, task] / room
         per_server = np.stack((value * fits, weight * fits, self._left / room, fits), axis=1)
         remaining = self._order[self._step :]
         demand = self._weight[:, remaining].mean(axis=0).sum() / max(float(self._left.sum()), 1e-9)

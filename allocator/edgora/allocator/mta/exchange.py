@@ -45,7 +45,8 @@ def apply_exchanges(core: CoreProblem, nu: Floats, plan: Ints, over: Callable[[]
 
     `over` is checked before each weight and stops the work early.
     """
-    improved, weight = plan.copy(), core.weight[0]
+    improved = plan.copy()
+    weight = core.weight[0]
     left = core.room - np.bincount(improved[improved >= 0], weights=weight[improved >= 0], minlength=len(core.room))
     min_gain = _MIN_GAIN * float(core.value.max(axis=0, initial=0.0).mean())
     for size in np.unique(weight).tolist():
@@ -66,7 +67,7 @@ def _update_edges(
         cost[t, :n] = 0.0  # no task enters: the chain starts at a server that only gives up a task
     elif left[t] >= size:
         cost[t, n] = 0.0
-    holder = t if t < n else -1
+    holder = t if t < n else -1  # node n is the dummy node, whose tasks are unassigned
     for k in range(len(tasks)):
         j = tasks[k]
         if plan[j] != holder:
@@ -97,10 +98,13 @@ def _find_cycle(cost: Floats, dist: Floats, parent: Ints, min_gain: float) -> An
                 for u in range(nodes):
                     if dist[t] + cost[t, u] < dist[u] - min_gain:
                         dist[u] = dist[t] + cost[t, u]
-                        parent[u], next_active[u], changed = t, True, True
+                        parent[u] = t
+                        next_active[u] = True
+                        changed = True
         if not changed:
             return -1
         active[:] = next_active
+        # Follow the parents from each node. A walk that meets itself has found a cycle.
         visited_from[:] = -1
         for first in range(nodes):
             u = first
@@ -118,20 +122,27 @@ def _cancel_cycles(
 ) -> None:
     """Apply negative cycles among `tasks`, which all weigh `size`, until none is left. Updates `plan` and `left`."""
     n = len(left)
-    cost, mover = np.empty((n + 1, n + 1)), np.empty((n + 1, n + 1), np.int64)
+    cost = np.empty((n + 1, n + 1))
+    mover = np.empty((n + 1, n + 1), np.int64)
     for t in range(n + 1):
         _update_edges(value, tasks, size, plan, left, t, cost, mover)
-    dist, parent, cycle = np.empty(n + 1), np.empty(n + 1, np.int64), np.empty(n + 1, np.int64)
+    dist = np.empty(n + 1)
+    parent = np.empty(n + 1, np.int64)
+    cycle = np.empty(n + 1, np.int64)
     while True:
-        dist[:n], dist[n] = -size * nu, 0.0
+        dist[:n] = -size * nu
+        dist[n] = 0.0
         begin = _find_cycle(cost, dist, parent, min_gain)
         if begin < 0:
             return
-        count, length, u = 0, 0.0, begin
+        count = 0
+        length = 0.0
+        u = begin
         while count == 0 or u != begin:
             length += cost[parent[u], u]
             cycle[count] = u
-            count, u = count + 1, parent[u]
+            count += 1
+            u = parent[u]
         if length >= 0.0:  # the cycle was only a rounding error
             return
         for k in range(count):

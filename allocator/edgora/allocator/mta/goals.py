@@ -3,13 +3,15 @@
 Budgets are CPU seconds of this process: the search's clock is `time.process_time`. Numba functions are compiled before
 anything is timed. At 20 x 50, gaps are measured against the optimum that `exact` proves first, or against its bound if
 it finds no proof.
+
+Every label starts with "15", the number of the section that listed these goals in the original specification.
 """
 
 import math
 import subprocess
 import sys
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Generator, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
 from statistics import fmean, median
@@ -28,7 +30,8 @@ from edgora.wire.market import LiveServer, OpenTask, RoundInstance
 
 __all__ = ["live_round", "measure"]
 
-_at_most, _at_least = partial(figure, "mta"), partial(figure, "mta", least=True)
+_at_most = partial(figure, "mta")
+_at_least = partial(figure, "mta", least=True)
 
 _DEFAULT_SEEDS = range(24)
 """Seeds of the 20 x 50 instances."""
@@ -55,25 +58,26 @@ class _Timed:
     def gap(self, best: float | None = None, *, first: bool = False) -> float:
         """Return the gap in percent to `best`, or else to the run's own bound. `first` selects the first plan."""
         found = self.first if first else self.found
-        limit = best or found.bound or math.inf
-        return 100.0 * (limit - self.table.worth(found.plan)) / limit
+        reference = best or found.bound or math.inf
+        return 100.0 * (reference - self.table.worth(found.plan)) / reference
 
 
 def _run(solver: Priced | Exact, seed: int, budget_s: float, settings: Settings, table: Table | None = None) -> _Timed:
+    """Time one run on the instance that `seed` and `settings` draw, or on `table` if it is given."""
     instance = draw(seed, settings)
     clock = time.process_time
     began = clock()
     search = Search(seed, began + budget_s, clock=clock)
-    firsts: list[tuple[Found, float]] = []
+    first_report: list[tuple[Found, float]] = []  # at most one entry: the first plan and its CPU seconds
 
     def on_report(_worth: float, _bound: float | None) -> None:
-        if not firsts and search.best is not None:
-            firsts.append((search.best, clock() - began))
+        if not first_report and search.best is not None:
+            first_report.append((search.best, clock() - began))
 
     search.report = on_report
     table = instance.table if table is None else table
     found = solver.on_table(table, search)
-    return _Timed(table, found, clock() - began, *firsts[0])
+    return _Timed(table, found, clock() - began, *first_report[0])
 
 
 def _runs(solver: Priced | Exact, seeds: Iterable[int], budget_s: float, **settings: object) -> list[_Timed]:
@@ -90,46 +94,30 @@ def measure(note: Note) -> Iterator[Measured]:
 
     note("exact, 20 x 50, 24 instances")
     proofs = _runs(Exact(), _DEFAULT_SEEDS, _LIMIT_S)
-    optimum = [run.worth if run.found.status == "optimal" else float(run.found.bound or 0.0) for run in proofs]
+    optima = [run.worth if run.found.status == "optimal" else float(run.found.bound or 0.0) for run in proofs]
     proven = sum(run.found.status == "optimal" for run in proofs)
     yield _at_least("15 exact 20x50", "proven, of 24", proven, "instances", 24)
     yield _at_most("15 exact 20x50", "longest CPU time", max(run.cpu_s for run in proofs), "s", 5.0)
     yield _at_most("15 exact 20x50", "median CPU time", median(run.cpu_s for run in proofs), "s", 2.5)
 
-    for budget_s, mean, worst in ((0.03, 0.08, 0.30), (0.1, 0.04, 0.25), (1.0, 0.010, 0.10)):
-        goal = f"15 priced 20x50, {budget_s * 1000:g} ms"
-        note(f"{goal}, 24 instances")
-        runs = _runs(Priced(), _DEFAULT_SEEDS, budget_s)
-        gaps = [run.gap(best) for best, run in zip(optimum, runs, strict=True)]
-        yield _at_most(goal, "mean gap to the optimum", fmean(gaps), "%", mean)
-        yield _at_most(goal, "worst gap to the optimum", max(gaps), "%", worst)
-        if budget_s == 1.0:
-            yield _at_least(goal, "optimal, of 24", sum(gap < 1e-7 for gap in gaps), "instances", 18)
-        if budget_s == 0.03:
-            first = [run.gap(best, first=True) for best, run in zip(optimum, runs, strict=True)]
-            goal = "15 priced 20x50, first plan"
-            yield _at_most(goal, "median CPU time", median(1000.0 * run.first_s for run in runs), "ms", 4.0)
-            yield _at_most(goal, "mean gap to the optimum", fmean(first), "%", 0.45)
-            learned = sum(solve("mta", "qlearning", draw(seed), seed=seed).objective for seed in _DEFAULT_SEEDS)
-            reached, goal = sum(run.worth for run in runs), "15 against the learner"
-            yield _at_least(goal, "priced at 30 ms over qlearning, mean utilities", reached / learned, "", 1.43)
-            # The proven optima reach 1.427, so 1.43 is out of reach. The next goal compares with the optima instead.
-            yield _at_least(goal, "that as a share of what the optima reach", reached / sum(optimum), "", 0.9958)
+    yield from _priced_against_optima(note, optima)
 
-    for n, m, budget_s, limit in ((50, 500, 0.1, 0.05), (50, 500, 3.0, 0.015), (200, 2_000, 2.0, 0.08)):
+    for n, m, budget_s, max_gap in ((50, 500, 0.1, 0.05), (50, 500, 3.0, 0.015), (200, 2_000, 2.0, 0.08)):
         goal = f"15 priced {n}x{m}, {budget_s:g} s"
         note(f"{goal}, {len(_SEEDS)} instances")
         gap = _mean_gap(_runs(Priced(), _SEEDS, budget_s, n=n, m=m))
-        yield _at_most(goal, "mean gap to its own bound", gap, "%", limit)
+        yield _at_most(goal, "mean gap to its own bound", gap, "%", max_gap)
 
     note("priced 200 x 20,000")
     large = _runs(Priced(), _SEEDS, 1.0, n=200, m=20_000)
-    goal, median_s = "15 priced 200x20000", median(run.first_s for run in large)
+    goal = "15 priced 200x20000"
+    median_s = median(run.first_s for run in large)
     yield _at_most(goal, "first plan with a proven bound, median CPU time", median_s, "s", 0.3)
     gap = fmean(run.gap(first=True) for run in large)
     yield _at_most(goal, "gap of the first plan to its own bound, mean", gap, "%", 0.05)
     roomy = _runs(Priced(), _SEEDS, 6.0, n=200, m=20_000, cap_scale=40.0)
-    goal, median_s = "15 priced 200x20000, cap_scale 40", median(run.first_s for run in roomy)
+    goal = "15 priced 200x20000, cap_scale 40"
+    median_s = median(run.first_s for run in roomy)
     yield _at_most(f"{goal}, 6 s", "mean gap to its own bound", _mean_gap(roomy), "%", 0.012)
     yield _at_most(goal, "first plan, median CPU time", median_s, "s", 2.0)
 
@@ -155,9 +143,43 @@ def measure(note: Note) -> Iterator[Measured]:
     yield _at_most("15 memory 200x20000", what, _run_program(_PEAK_MEMORY), "MiB", 600)
 
 
+def _priced_against_optima(note: Note, optima: list[float]) -> Iterator[Measured]:
+    """Measure `priced` at 20 x 50 with three budgets. `optima` holds the optimum of each of `_DEFAULT_SEEDS`."""
+
+    def gaps(runs: list[_Timed], *, first: bool = False) -> list[float]:
+        return [run.gap(optimum, first=first) for optimum, run in zip(optima, runs, strict=True)]
+
+    def measure_gaps(budget_s: float, max_mean: float, max_worst: float) -> Generator[Measured, None, list[_Timed]]:
+        """Yield the mean and the worst gap at this budget, with their limits in percent. Return the runs."""
+        goal = f"15 priced 20x50, {budget_s * 1000:g} ms"
+        note(f"{goal}, 24 instances")
+        runs = _runs(Priced(), _DEFAULT_SEEDS, budget_s)
+        yield _at_most(goal, "mean gap to the optimum", fmean(gaps(runs)), "%", max_mean)
+        yield _at_most(goal, "worst gap to the optimum", max(gaps(runs)), "%", max_worst)
+        return runs
+
+    runs = yield from measure_gaps(0.03, max_mean=0.08, max_worst=0.30)
+    goal = "15 priced 20x50, first plan"
+    yield _at_most(goal, "median CPU time", median(1000.0 * run.first_s for run in runs), "ms", 4.0)
+    yield _at_most(goal, "mean gap to the optimum", fmean(gaps(runs, first=True)), "%", 0.45)
+
+    goal = "15 against the learner"
+    learner_total = sum(solve("mta", "qlearning", draw(seed), seed=seed).objective for seed in _DEFAULT_SEEDS)
+    priced_total = sum(run.worth for run in runs)
+    # The first goal is expected to fail: even the proven optima reach only 1.427. The second compares with them.
+    yield _at_least(goal, "priced at 30 ms over qlearning, mean utilities", priced_total / learner_total, "", 1.43)
+    yield _at_least(goal, "that as a share of what the optima reach", priced_total / sum(optima), "", 0.9958)
+
+    yield from measure_gaps(0.1, max_mean=0.04, max_worst=0.25)
+    runs = yield from measure_gaps(1.0, max_mean=0.010, max_worst=0.10)
+    optimal = sum(gap < 1e-7 for gap in gaps(runs))
+    yield _at_least("15 priced 20x50, 1000 ms", "optimal, of 24", optimal, "instances", 18)
+
+
 def live_round(seed: int, servers: int = 64, tasks: int = 256) -> RoundInstance:
     """Generate a full, contended market round whose prices, asks and deadlines vary like those of a busy fleet."""
-    rng, now = np.random.default_rng(seed), 1_800_000_000_000
+    rng = np.random.default_rng(seed)
+    now_ms = 1_800_000_000_000
 
     def between(low: int, high: int) -> int:
         return int(rng.integers(low, high))
@@ -186,12 +208,12 @@ def live_round(seed: int, servers: int = 64, tasks: int = 256) -> RoundInstance:
             input_octets=between(1_000, 400_000),
             output_octets=between(100, 50_000),
             desired_ms=1,
-            deadline_ms=now + between(1_000, 20_000),
+            deadline_ms=now_ms + between(1_000, 20_000),
             excluded=(),
         )
         for j in range(tasks)
     )
-    return RoundInstance(seed, now, 500, open_tasks, live)
+    return RoundInstance(seed, now_ms, 500, open_tasks, live)
 
 
 _WITHOUT_NUMBA = """

@@ -98,6 +98,7 @@ def nested(largest: Instance, n: int, m: int) -> Instance:
     number("n", n, 1, largest.n)
     number("m", m, 0, largest.m)
     rng = np.random.default_rng([largest.seed or 0, n, m])
+    # By the field's shape; "" is a scalar, which stays whole.
     slices: dict[str, Any] = {"m": slice(m), "n": slice(n), "": ...}
     values = {name: np.asarray(getattr(largest, name))[slices[rule.shape]] for name, rule in _FIELDS.items()}
     values["origin"] = _deal_origins(rng.permutation(m), n)

@@ -84,7 +84,11 @@ def pack(count: int, room: float, whole: bool, quick: bool, work: Workspace) -> 
 
     order = _by_efficiency(np.flatnonzero(w[:count] <= room), p, w)
     take[:count] = False
-    used, value, break_ratio, bound, at_break = 0.0, 0.0, 0.0, 0.0, -1
+    used = 0.0
+    value = 0.0
+    break_ratio = 0.0
+    bound = 0.0
+    at_break = -1  # the break item's position in `order`, once it is found
     for at in range(len(order)):
         t = order[at]
         if used + w[t] <= room:
@@ -92,14 +96,21 @@ def pack(count: int, room: float, whole: bool, quick: bool, work: Workspace) -> 
             value += p[t]
             take[t] = True
         elif at_break < 0:
-            at_break, break_ratio = at, p[t] / w[t]
+            at_break = at
+            break_ratio = p[t] / w[t]
             bound = value + (room - used) * break_ratio
     if bound <= value * (1.0 + _TOLERANCE):
         return value, max(value, bound)
 
     # Fix the items whose reduced cost exceeds the gap. The free items stay sorted by efficiency.
-    item, fixed, profit, weight = work.ints[0], work.ints[1], work.floats[0], work.floats[1]
-    left, free_count, fixed_profit, fixed_count = room, 0, 0.0, 0
+    item = work.ints[0]
+    fixed = work.ints[1]
+    profit = work.floats[0]
+    weight = work.floats[1]
+    left = room
+    free_count = 0
+    fixed_profit = 0.0
+    fixed_count = 0
     for at in range(len(order)):
         t = order[at]
         loss = p[t] - break_ratio * w[t]
@@ -114,7 +125,8 @@ def pack(count: int, room: float, whole: bool, quick: bool, work: Workspace) -> 
 
     cells = math.floor(left) + 1.0 if whole else math.inf
     table_fits = cells * free_count <= len(work.decisions) and cells <= work.floats.shape[1]
-    packed, done = -1, False
+    packed = -1  # the number of free items in a solution that beats the greedy one; -1 if there is none
+    done = False
     free_profit = value - fixed_profit  # the profit of the free items in the greedy solution
     if not (quick and table_fits):
         max_visits = _MAX_QUICK_VISITS if quick else _MAX_VISITS
@@ -135,7 +147,9 @@ def pack(count: int, room: float, whole: bool, quick: bool, work: Workspace) -> 
         for k in range(packed):
             take[item[work.ints[2, k]]] = True
         value = fixed_profit + free_profit
-    return value, min(bound, value * (1.0 + _TOLERANCE)) if done else max(value, bound)
+    if done:
+        return value, min(bound, value * (1.0 + _TOLERANCE))
+    return value, max(value, bound)
 
 
 @compiled
@@ -155,35 +169,42 @@ def _branch_and_bound(count: int, room: float, to_beat: float, max_visits: int, 
     Return the best profit, the number of items in that solution (-1 if nothing beats `to_beat`), and whether the search
     completed. The solution's items are written to `work.ints[2]`.
     """
-    profit, weight, lightest, gained, left = (
-        work.floats[0],
-        work.floats[1],
-        work.floats[2],
-        work.floats[3],
-        work.floats[4],
-    )
+    profit = work.floats[0]
+    weight = work.floats[1]
+    lightest = work.floats[2]  # the smallest weight from each item onwards
+    gained = work.floats[3]  # the profit of the path at each depth
+    left = work.floats[4]  # the capacity that it leaves
     best, path = work.ints[2], work.ints[3]
     lightest[count] = math.inf
     for at in range(count - 1, -1, -1):
         lightest[at] = min(lightest[at + 1], weight[at])
-    best_profit, margin, packed = to_beat, _TOLERANCE * abs(to_beat), -1
+    best_profit = to_beat
+    margin = _TOLERANCE * abs(to_beat)
+    packed = -1
     gained[0], left[0] = 0.0, room
-    depth, next_item, visits = 0, 0, 0
+    depth = 0
+    next_item = 0
+    visits = 0
     while visits <= max_visits:
         while next_item < count and lightest[next_item] <= left[depth]:
-            reach, free, at = gained[depth], left[depth], next_item
+            reach = gained[depth]
+            free = left[depth]
+            at = next_item
             while at < count and weight[at] <= free:
                 reach += profit[at]
                 free -= weight[at]
                 at += 1
             visits += at - next_item + 1
+            # Prune by Dantzig's bound: the items that fit, plus a fraction of the next one.
             if (reach if at == count else reach + free * profit[at] / weight[at]) <= best_profit + margin:
                 break
             if left[depth] < 2.0 * lightest[next_item]:  # only one more item fits, so take the best
                 visits += count - next_item
                 for t in range(next_item, count):
                     if weight[t] <= left[depth] and gained[depth] + profit[t] > best_profit:
-                        path[depth], best_profit, packed = t, gained[depth] + profit[t], depth + 1
+                        path[depth] = t
+                        best_profit = gained[depth] + profit[t]
+                        packed = depth + 1
                         best[:packed] = path[:packed]
                 break
             for t in range(next_item, at):
@@ -208,11 +229,14 @@ def _dynamic_program(count: int, cells: int, cell: float, to_beat: float, work: 
     Return the best profit and the number of items in that solution (-1 if nothing beats `to_beat`). The solution's
     items are written to `work.ints[2]`.
     """
-    profit, weight, best = work.floats[0], work.floats[1], work.ints[2]
+    profit = work.floats[0]
+    weight = work.floats[1]
+    best = work.ints[2]
     current, updated = work.floats[5], work.floats[6]
     current[:cells] = 0.0
     for at in range(count):
-        need, gain = math.ceil(weight[at] / cell), profit[at]
+        need = math.ceil(weight[at] / cell)
+        gain = profit[at]
         row = work.decisions[at * cells : (at + 1) * cells]
         updated[: min(need, cells)] = current[: min(need, cells)]
         row[: min(need, cells)] = False
@@ -224,7 +248,8 @@ def _dynamic_program(count: int, cells: int, cell: float, to_beat: float, work: 
     best_profit = current[cells - 1]
     if best_profit <= to_beat:
         return to_beat, -1
-    packed, c = 0, cells - 1
+    packed = 0
+    c = cells - 1
     for at in range(count - 1, -1, -1):
         if work.decisions[at * cells + c]:
             best[packed] = at

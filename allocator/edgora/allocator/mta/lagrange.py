@@ -59,7 +59,9 @@ class Lagrangian:
         self.work = workspace(count, float(core.room.max(initial=0.0)) if core.whole else 0.0)
         mean_best = float(core.value.max(axis=0, initial=0.0).mean()) if count else 0.0
         self.bundle = Bundle(n, _max_held(self.core), u, _INITIAL_STEP * mean_best)
-        self._servers, self._taken = np.zeros(n), np.zeros((n, count), dtype=np.bool_)  # the outputs of `evaluate`
+        # The outputs of `evaluate`: each server's knapsack value, and its chosen tasks.
+        self._knapsacks = np.zeros(n)
+        self._taken = np.zeros((n, count), dtype=np.bool_)
         self._nu = nu
 
     @property
@@ -88,7 +90,9 @@ class Lagrangian:
 
         Return whether the method has converged.
         """
-        return bool(_descend(evaluations, target, self.core, self._servers, self._taken, self.work, self.bundle.models))
+        return bool(
+            _descend(evaluations, target, self.core, self._knapsacks, self._taken, self.work, self.bundle.models)
+        )
 
     def leave_out(self, pairs: Bools) -> None:
         """Eliminate the pairs in this mask (n,c). The bound then only covers plans that use none of them."""
@@ -100,20 +104,22 @@ class Lagrangian:
     def copy(self) -> "Lagrangian":
         """Return a copy that can continue independently. The two share only read-only data and scratch space."""
         other = copy.copy(self)
-        other.core, other.bundle = self.core._replace(value=self.core.value.copy()), self.bundle.copy()
+        other.core = self.core._replace(value=self.core.value.copy())
+        other.bundle = self.bundle.copy()
         return other
 
     def give(self, plan: Ints) -> None:
         """Remove the tasks assigned in this partial plan (c,), and their servers, from the problem. Reset the bound."""
         assigned = plan != REJECTED
-        self.core.value[plan[assigned]], self.core.value[:, assigned] = -np.inf, -np.inf
+        self.core.value[plan[assigned]] = -np.inf
+        self.core.value[:, assigned] = -np.inf
         self.best_u[assigned] = 0.0
         self.bundle.forget(self.core.value == -np.inf)
         self.bundle.bound = math.inf
 
     def at(self, u: Floats) -> tuple[float, Floats]:
         """Evaluate L(u). Also return each server's knapsack value (n,), in a buffer that the next evaluation reuses."""
-        return evaluate(self.core, u, self._servers, self._taken, self.work), self._servers
+        return evaluate(self.core, u, self._knapsacks, self._taken, self.work), self._knapsacks
 
     def probe(self, worth: float, over: Callable[[], bool]) -> None:
         """Probe all pairs at the best multipliers, and eliminate those that cannot be in a plan better than `worth`.
@@ -122,12 +128,13 @@ class Lagrangian:
         """
         u = self.best_u
         gap = self.at(u)[0] - worth * (1.0 - 1e-9)
-        loss, removal = np.empty(self.core.value.shape), np.zeros(len(u))
+        loss = np.empty(self.core.value.shape)
+        removal = np.zeros(len(u))
         for i in range(len(loss)):
             if over():
                 return
             _probe_server(
-                i, gap, self.core, u, self._nu[i], self._servers[i], self._taken[i], loss[i], removal, self.work
+                i, gap, self.core, u, self._nu[i], self._knapsacks[i], self._taken[i], loss[i], removal, self.work
             )
         self.leave_out(loss + removal > gap)
 
@@ -138,7 +145,8 @@ class Lagrangian:
         value is at most L(u) minus the losses of its sets, so a set that loses more than the gap is in no better plan.
         A server with more than `most` such sets yields empty arrays.
         """
-        u, knapsacks = self.best_u, self.at(self.best_u)[1].tolist()
+        u = self.best_u
+        knapsacks = self.at(self.best_u)[1].tolist()
         for i, optimum in enumerate(knapsacks):
             weight = self.core.weight[i % len(self.core.weight)]
             sets, profits = _enumerate_sets(self.core.value[i] - u, weight, self.core.room[i], optimum - loss, most)
@@ -161,12 +169,16 @@ def _enumerate_sets(profit: Floats, weight: Floats, room: float, min_profit: flo
     Items are added in order of decreasing profit per weight. After each item, partial sets whose Dantzig bound is below
     `min_profit` are pruned. If more than `max_sets` sets remain at any point, the result is empty.
     """
-    sets, profits, left = np.zeros(2 * max_sets, np.int64), np.zeros(2 * max_sets), np.full(2 * max_sets, room)
+    sets = np.zeros(2 * max_sets, np.int64)
+    profits = np.zeros(2 * max_sets)
+    left = np.full(2 * max_sets, room)
     count = 1  # the empty set
     items = np.flatnonzero(profit > -np.inf)
     items = items[np.argsort(-profit[items] / np.maximum(weight[items], 1e-300), kind="mergesort")]
     for at in range(len(items)):
-        item, before, kept = items[at], count, 0
+        item = items[at]
+        before = count
+        kept = 0
         for k in range(before):
             if weight[item] <= left[k]:
                 sets[count], profits[count] = sets[k] | 1 << item, profits[k] + profit[item]
@@ -194,7 +206,9 @@ def _enumerate_sets(profit: Floats, weight: Floats, room: float, min_profit: flo
 @compiled
 def _load_items(core: CoreProblem, i: int, u: Floats, work: Workspace) -> Any:
     """Write the knapsack items of server i into `work`: the tasks that fit and have W_ij > u_j. Return their number."""
-    value, weight, count = core.value[i], core.weight[i % len(core.weight)], 0
+    value = core.value[i]
+    weight = core.weight[i % len(core.weight)]
+    count = 0
     for j in range(len(u)):
         if value[j] > u[j] and weight[j] <= core.room[i]:
             work.item[count], work.profit[count], work.weight[count] = j, value[j] - u[j], weight[j]
@@ -223,7 +237,9 @@ def evaluate(core: CoreProblem, u: Floats, servers: Floats, taken: Bools, work: 
 def _descend(
     evaluations: int, target: float, core: CoreProblem, servers: Floats, taken: Bools, work: Workspace, models: Models
 ) -> Any:
-    u, worth = np.empty(taken.shape[1]), np.empty(len(servers))
+    """The loop of `Lagrangian.run`. `servers` and `taken` receive the outputs of `evaluate`."""
+    u = np.empty(taken.shape[1])
+    worth = np.empty(len(servers))
     for _ in range(evaluations):
         propose(models, u)
         total = evaluate(core, u, servers, taken, work)
@@ -232,7 +248,7 @@ def _descend(
             for j in range(len(u)):
                 if taken[i, j]:
                     worth[i] += core.value[i, j]
-        if learn(models, total, taken, worth, u):
+        if learn(models, total, taken, worth, u):  # converged
             return True
         if total <= target:
             break
@@ -260,18 +276,24 @@ def _probe_server(
     For a task in the knapsack, the profit lost by forcing the task out is added to removal[j], and loss[j] is its
     negative. Once all servers are probed, assigning task j to server i therefore lowers L(u) by loss[j] + removal[j].
     """
-    value, weight, room = core.value[i], core.weight[i % len(core.weight)], core.room[i]
+    value = core.value[i]
+    weight = core.weight[i % len(core.weight)]
+    room = core.room[i]
     count = _load_items(core, i, u, work)
-    p, w, dual_bound = work.profit, work.weight, price * room
+    p = work.profit
+    w = work.weight
+    dual_bound = price * room
     for t in range(count):
         dual_bound += max(0.0, p[t] - price * w[t])
-    next_item, last_p, last_w = 0, 0.0, 0.0
+    next_item = 0  # items are in task order, so this is the index in `work` of task j, if it is an item
+    last_p, last_w = 0.0, 0.0
     for j in range(len(u)):
         loss[j] = math.inf
         if value[j] == -math.inf or weight[j] > room:
             continue
         profit = value[j] - u[j]
-        is_item, k = profit > 0.0, next_item
+        is_item = profit > 0.0
+        k = next_item
         next_item += is_item
         if not taken[j]:
             loss[j] = best - dual_bound + price * weight[j] - profit
@@ -308,13 +330,14 @@ def dive(lagrangian: Lagrangian, over: Callable[[], bool]) -> Ints:
     remaining = lagrangian.copy()
     plan = np.full(remaining.core.value.shape[1], REJECTED, dtype=np.int64)
     open_servers = np.arange(len(remaining.core.value))
-    last = False
-    while len(open_servers) and not last:
-        last, models = over(), remaining.bundle.models
+    last_pass = False
+    while len(open_servers) and not last_pass:
+        last_pass = over()
+        models = remaining.bundle.models
         top_share = models.share[open_servers].max(axis=1)
         order = np.argsort(-top_share, kind="stable")
         wanted = len(open_servers)
-        if not last:
+        if not last_pass:
             wanted = max(int((top_share >= _FIX_THRESHOLD).sum()), math.ceil(_MIN_FIXED_FRACTION * wanted))
         fixed = np.full_like(plan, REJECTED)
         fixed_servers: list[int] = []
@@ -328,7 +351,7 @@ def dive(lagrangian: Lagrangian, over: Callable[[], bool]) -> Ints:
                 fixed_servers.append(server)
         plan = np.where(fixed == REJECTED, plan, fixed)
         open_servers = np.setdiff1d(open_servers, fixed_servers)
-        if not last:
+        if not last_pass:
             remaining.give(fixed)
             remaining.run(_DIVE_EVALUATIONS)
     return plan

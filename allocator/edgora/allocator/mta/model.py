@@ -148,7 +148,8 @@ class Pairs:
     """
 
     def __init__(self, model: "Model", servers: Ints, tasks: Ints | slice) -> None:
-        self._model, self._inst = model, model.instance
+        self._model = model
+        self._inst = model.instance
         self._i, self._j = servers, tasks
 
     @cached_property
@@ -198,9 +199,9 @@ class Pairs:
         """R_ij of Algorithm 1 (mta.md 3). T_ij is computed as if j were assigned to i, that is with 1_ij = 1."""
         fee = self._inst.fee
         consolation = fee * self.payment - self._model.send_energy[self._j]
-        own = np.where(self.feasible, self.payment - self.compute_energy, consolation)
-        other = np.where(self.feasible, (1.0 - fee) * self.payment - self.compute_energy, 0.0)
-        return np.where(self.own, own, other)
+        at_origin = np.where(self.feasible, self.payment - self.compute_energy, consolation)
+        elsewhere = np.where(self.feasible, (1.0 - fee) * self.payment - self.compute_energy, 0.0)
+        return np.where(self.own, at_origin, elsewhere)
 
 
 class Model(Pairs):
@@ -236,14 +237,16 @@ class Model(Pairs):
         The table is computed a few servers at a time, so that intermediate arrays stay in the CPU cache.
         """
         inst = self.instance
-        value, feasible = np.empty((inst.n, inst.m)), np.empty((inst.n, inst.m), dtype=np.bool_)
+        value = np.empty((inst.n, inst.m))
+        feasible = np.empty((inst.n, inst.m), dtype=np.bool_)
         block_rows = max(1, _BLOCK_PAIRS // max(1, inst.m))
         for start in range(0, inst.n, block_rows):
             rows = slice(start, start + block_rows)
             block = self.pairs(self._i[rows], slice(None))
             value[rows], feasible[rows] = block.value, block.feasible
         room = inst.capacity * (1.0 + _ROOM_TOLERANCE) / inst.theta
-        if bool((inst.size == np.floor(inst.size)).all()) and math.fsum(inst.size) <= _MAX_EXACT_INTEGER:
+        integer_sizes = (inst.size == np.floor(inst.size)).all()
+        if integer_sizes and math.fsum(inst.size) <= _MAX_EXACT_INTEGER:
             total = int(inst.size.sum())
             whole = np.minimum(np.floor(room), total).astype(np.int64)  # capacity beyond the total size is never used
             return Table(value, inst.size.astype(np.int64), whole, feasible)
@@ -253,7 +256,8 @@ class Model(Pairs):
 
     def audit(self, plan: Sequence[int] | Plan) -> Audit:
         """Check length, index range, C1 and C2."""
-        inst, empty = self.instance, np.empty(0)
+        inst = self.instance
+        empty = np.empty(0)
         entries = np.asarray(plan)
         if entries.shape != (inst.m,):
             return Audit(False, empty, empty, (f"plan has shape {entries.shape}: must hold {inst.m} entries",))
@@ -264,10 +268,10 @@ class Model(Pairs):
             task = int(wrong[0])
             sentence = f"plan[{task}] is {int(entries[task])}: must be within -1..{inst.n - 1}"
             return Audit(False, empty, empty, (sentence,))
-        a = entries.astype(np.int64)
-        tasks = np.flatnonzero(a != REJECTED)
-        chosen = self.pairs(a[tasks], tasks)
-        used: Floats = np.bincount(a[tasks], weights=chosen.cycles, minlength=inst.n).astype(np.float64)
+        server_of = entries.astype(np.int64)
+        tasks = np.flatnonzero(server_of != REJECTED)
+        chosen = self.pairs(server_of[tasks], tasks)
+        used: Floats = np.bincount(server_of[tasks], weights=chosen.cycles, minlength=inst.n).astype(np.float64)
         needed = np.full(inst.m, np.nan)
         needed[tasks] = chosen.time
         overloaded = np.flatnonzero(~_within(used, inst.capacity))
@@ -275,7 +279,7 @@ class Model(Pairs):
         violations = [
             f"C1: server {i} would run {used[i]:.12g} cycles of {inst.capacity[i]:.12g}" for i in overloaded.tolist()
         ] + [
-            f"C2: task {j} would take {needed[j]:.12g} on server {a[j]}, allowed {inst.deadline[j]:.12g}"
+            f"C2: task {j} would take {needed[j]:.12g} on server {server_of[j]}, allowed {inst.deadline[j]:.12g}"
             for j in late.tolist()
         ]
         return Audit(not violations, inst.capacity - used, inst.deadline - needed, tuple(violations))
@@ -290,11 +294,12 @@ class Model(Pairs):
         An origin that does not execute its own task gets lambda p_j mu_oj - Ecomm_j, even if the task is rejected.
         """
         all_tasks = np.arange(self.instance.m)
-        at_home, chosen = self.pairs(self.instance.origin, all_tasks), self._chosen(plan)
+        at_home = self.pairs(self.instance.origin, all_tasks)
+        chosen = self._chosen(plan)
         consolation = self.instance.fee * at_home.payment - self.send_energy
         paid = np.where(chosen.own, 1.0, 1.0 - self.instance.fee) * chosen.payment - chosen.compute_energy
-        own = np.flatnonzero(plan == self.instance.origin)
-        return math.fsum(np.concatenate((consolation, paid, -consolation[own])))
+        run_at_home = np.flatnonzero(plan == self.instance.origin)
+        return math.fsum(np.concatenate((consolation, paid, -consolation[run_at_home])))
 
     def reward_sum(self, plan: Plan) -> float:
         """Return TS(a), the sum of the rewards of the plan's pairs, whether or not they are feasible."""
@@ -310,19 +315,22 @@ class Model(Pairs):
         inst = self.instance
         admitted = np.full(inst.m, REJECTED, dtype=np.int64)
         used = [0.0] * inst.n
-        chosen, tasks = self._chosen(plan), np.flatnonzero(plan != REJECTED)
+        chosen = self._chosen(plan)
+        tasks = np.flatnonzero(plan != REJECTED)
         for j, i, feasible, cycles in zip(
             tasks.tolist(), plan[tasks].tolist(), chosen.feasible.tolist(), chosen.cycles.tolist(), strict=True
         ):
             after = used[i] + cycles
             if feasible and after <= inst.capacity[i] * (1.0 + TOLERANCE):
-                admitted[j], used[i] = i, after
+                admitted[j] = i
+                used[i] = after
         return admitted
 
     def server_utility(self, plan: Plan) -> Floats:
         """Return each server's earnings after fees and energy costs (n,). They add up to the settled utility."""
         inst = self.instance
-        chosen, tasks = self._chosen(plan), np.flatnonzero(plan != REJECTED)
+        chosen = self._chosen(plan)
+        tasks = np.flatnonzero(plan != REJECTED)
         fee = np.where(chosen.own, 0.0, inst.fee * chosen.payment)
         earned = np.bincount(plan[tasks], weights=chosen.payment - fee - chosen.compute_energy, minlength=inst.n)
         sent = np.where(chosen.own, 0.0, self.send_energy[tasks])

@@ -72,28 +72,30 @@ def priced(table: Table, search: Search | None = None, cold: float = COLD) -> Pr
 
     `cold` is the final smoothing temperature. It only applies to tables that are priced without a sample.
     """
-    room, density = reachable(table), _densities(table)
+    room = reachable(table)
+    density = _densities(table)
     useful = np.flatnonzero(density > 0.0)
     if table.n * len(useful) <= _MAX_UNSAMPLED_PAIRS:
         core = core_of(table, useful, room)
+        none_outside = np.full(table.m, -np.inf)
         if not len(useful):
-            return Priced(core, np.zeros(table.n), 0.0, False, np.full(table.m, -np.inf))
+            return Priced(core, np.zeros(table.n), 0.0, sampled=False, outside=none_outside)
         nu = least(core, _initial_prices(core), HOT, search, cold)
-        return Priced(core, nu, dual(core, nu) * (1.0 + _ROUNDING), False, np.full(table.m, -np.inf))
+        return Priced(core, nu, dual(core, nu) * (1.0 + _ROUNDING), sampled=False, outside=none_outside)
     sampled, stride = _sample(table, density, room)
     sample = core_of(table, sampled, room / stride)
     nu = _reprice_undersampled(table, sample, least(sample, _initial_prices(sample), HOT, search), room)
     inside = _reduced_profits(table, nu) > -_CORE_SLACK * scale_of(sample)
     core = core_of(table, np.flatnonzero(inside & (density > 0.0)), room)
-    return _grow_core(table, core, least(core, nu, COLD, search), True, search)
+    return _grow_core(table, core, least(core, nu, COLD, search), search, sampled=True)
 
 
 def colder(table: Table, found: Priced, hot: float, cold: float, search: Search | None = None) -> Priced:
     """Refine the prices in `found`, lowering the smoothing temperature from `hot` to `cold`."""
-    return _grow_core(table, found.core, least(found.core, found.nu, hot, search, cold), False, search)
+    return _grow_core(table, found.core, least(found.core, found.nu, hot, search, cold), search, sampled=False)
 
 
-def _grow_core(table: Table, core: CoreProblem, nu: Floats, sampled: bool, search: Search | None) -> Priced:
+def _grow_core(table: Table, core: CoreProblem, nu: Floats, search: Search | None, sampled: bool) -> Priced:
     """Add profitable outside tasks to the core and reprice, until the profit left outside is negligible."""
     while True:
         outside = _reduced_profits(table, nu)
@@ -110,7 +112,8 @@ def _grow_core(table: Table, core: CoreProblem, nu: Floats, sampled: bool, searc
 
 def _densities(table: Table) -> Floats:
     """Return each task's best value per unit of weight (m,); 0 if no feasible server gives it a positive value."""
-    density, row = np.zeros(table.m), np.empty(table.m)
+    density = np.zeros(table.m)
+    row = np.empty(table.m)
     for i in range(table.n):
         np.multiply(table.value[i], table.feasible[i], out=row)
         if not table.shared_weight:
@@ -121,7 +124,8 @@ def _densities(table: Table) -> Floats:
 
 def _reduced_profits(table: Table, nu: Floats) -> Floats:
     """Return each task's best reduced profit over its feasible servers (m,). It can be negative."""
-    profits, weights = np.full(table.m, -np.inf), table.weights()
+    profits = np.full(table.m, -np.inf)
+    weights = table.weights()
     for value, weight, feasible, price in zip(table.value, weights, table.feasible, nu, strict=True):
         row = value - price * weight
         np.copyto(profits, row, where=feasible & (row > profits))

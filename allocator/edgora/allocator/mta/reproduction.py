@@ -98,7 +98,8 @@ def fig3(setting: Setting, note: Note) -> Reproduction:
     a = _sweep("a", "price scale", scales, lambda x: [draw(seed, {"price_scale": x}) for seed in seeds], note)
     b = _sweep("b", "data size scale", scales, lambda x: [draw(seed, {"size_scale": x}) for seed in seeds], note)
     price, size = a.means("priced"), b.means("priced")
-    by_price, by_size = price[-1].mean / price[0].mean, size[-1].mean / size[0].mean
+    by_price = price[-1].mean / price[0].mean
+    by_size = size[-1].mean / size[0].mean
     learned = [_format_ends(panel.means("qlearning-paper", "reward sum")) for panel in (a, b)]
     printed = [
         Printed("(a) learning, first to last point", "17,900 to 33,400, noisy", learned[0]),
@@ -130,7 +131,9 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
         "epsilon": (0.1, 0.5, 0.9),
     }
     rows: list[Sequence[Cell]] = []
-    late: dict[tuple[str, str, float], tuple[float, float]] = {}
+    # By (size, parameter, value): the mean reward sum of the first episode, and of the last fifth of the episodes.
+    early: dict[tuple[str, str, float], float] = {}
+    late: dict[tuple[str, str, float], float] = {}
     for size, options in sizes.items():
         instances = [draw(seed, options) for seed in seeds]
         for key, values in sweeps.items():
@@ -141,10 +144,11 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
                 means = [spread(of_episode) for of_episode in zip(*curves, strict=True)]
                 rows += [(size, key, value, k + 1, means[k].mean, means[k].half) for k in range(0, episodes, 5)]
                 tail = means[-episodes // 5 :]
-                late[size, key, value] = (means[0].mean, statistics.fmean(m.mean for m in tail))
+                early[size, key, value] = means[0].mean
+                late[size, key, value] = statistics.fmean(m.mean for m in tail)
 
     def late_means(size: str, key: str) -> str:
-        return ", ".join(f"{late[size, key, v][1]:,.0f} at {v:g}" for v in sweeps[key])
+        return ", ".join(f"{late[size, key, v]:,.0f} at {v:g}" for v in sweeps[key])
 
     printed = [
         Printed(what, paper, f"20x20 late mean: {late_means('20x20', key)}")
@@ -154,8 +158,9 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
             ("(b) as its program swept it: epsilon", "larger is better", "epsilon"),
         )
     ]
-    first, last = late["20x50", "rate", 0.01]
-    better = [f"{v:g}" for v in sweeps["rate"] if late["20x50", "rate", v][1] > 1.02 * last]
+    first = early["20x50", "rate", 0.01]
+    last = late["20x50", "rate", 0.01]
+    better = [f"{v:g}" for v in sweeps["rate"] if late["20x50", "rate", v] > 1.02 * last]
     paragraph = (
         f"Raw means over {len(instances)} seeds, not the polynomial fits of degree 20 and 10 that the paper draws "
         "(R10). The mean of the last fifth of the episodes at 20 x 50: by learning rate "

@@ -36,7 +36,8 @@ class Candidates(NamedTuple):
     @classmethod
     def of(cls, pairs: Bools, plan: Ints) -> "Candidates":
         """Build the candidates from the mask `pairs` (n,c), plus the pairs of `plan`."""
-        pairs, tasks = pairs.copy(), np.flatnonzero(plan != REJECTED)
+        pairs = pairs.copy()
+        tasks = np.flatnonzero(plan != REJECTED)
         pairs[plan[tasks], tasks] = True
         start = np.concatenate(([0], np.cumsum(pairs.sum(axis=1))))
         return cls(start.astype(np.int64), np.nonzero(pairs)[1].astype(np.int64))
@@ -94,7 +95,9 @@ def _opportunity_costs(core: CoreProblem, nu: Floats, order: Ints, opportunity: 
 @compiled
 def _fill_server(i: int, core: CoreProblem, opportunity: Floats, plan: Ints, work: Workspace) -> None:
     """Fill server i with unassigned tasks, by a knapsack whose profits are the values minus `opportunity`."""
-    value, weight, count = core.value[i], core.weight[i % len(core.weight)], 0
+    value = core.value[i]
+    weight = core.weight[i % len(core.weight)]
+    count = 0
     for j in range(len(value)):
         if plan[j] < 0 and value[j] > opportunity[j]:
             work.item[count], work.profit[count], work.weight[count] = j, value[j] - opportunity[j], weight[j]
@@ -109,7 +112,8 @@ class RuinRecreate:
     """The state of one local search: its current plan and its best plan so far."""
 
     def __init__(self, core: CoreProblem, nu: Floats, plan: Ints, pairs: Candidates, seed: int) -> None:
-        self._core, self._nu = core._replace(room=_safe_room(core)), nu
+        self._core = core._replace(room=_safe_room(core))
+        self._nu = nu
         self.plan, self.best = plan.copy(), plan.copy()
         self._worth = np.zeros(2)
         """The values of the current plan and of the best plan."""
@@ -119,7 +123,8 @@ class RuinRecreate:
 
     def restrict(self, pairs: Candidates) -> None:
         """Use only these pairs from now on. They must include every pair of the current plan."""
-        longest, room = int(np.diff(pairs.start).max(initial=0)), self._core.room
+        longest = int(np.diff(pairs.start).max(initial=0))
+        room = self._core.room
         self._pairs = pairs
         self._work = workspace(longest, float(room.max(initial=0.0)) if self._core.whole else 0.0)
 
@@ -127,9 +132,11 @@ class RuinRecreate:
         """Make `plan` the current plan, and also the best plan if it is better."""
         tasks = np.flatnonzero(plan >= 0)
         worth = float(self._core.value[plan[tasks], tasks].sum())
-        self.plan[:], self._worth[0] = plan, worth
+        self.plan[:] = plan
+        self._worth[0] = worth
         if worth > self._worth[1]:
-            self.best[:], self._worth[1] = plan, worth
+            self.best[:] = plan
+            self._worth[1] = worth
 
     @property
     def best_worth(self) -> float:
@@ -163,11 +170,11 @@ def _choose_servers(freed: Ints, pairs: Candidates, plan: Ints, rng: np.random.G
     unassigned, a random server is used instead.
     """
     n = len(pairs.start) - 1
-    wanted = min(n, 2 + int(rng.random() * (_MAX_FREED - 1)))
+    wanted = min(n, 2 + int(rng.random() * (_MAX_FREED - 1)))  # uniform in 2.._MAX_FREED
     freed[0] = int(rng.random() * n)
     low, high = pairs.start[freed[0]], pairs.start[freed[0] + 1]
     count = 1
-    for _ in range(4 * _MAX_FREED):
+    for _ in range(4 * _MAX_FREED):  # limited attempts, because a draw can repeat a server
         if count == wanted:
             break
         i = -1
@@ -195,9 +202,15 @@ def _iterate(
     rng: np.random.Generator,
     work: Workspace,
 ) -> None:
-    value, weights, start, tasks = core.value, core.weight, pairs.start, pairs.tasks
-    freed, price = np.empty(_MAX_FREED, np.int64), np.empty(_MAX_FREED)
-    held, bounds = np.empty(_MAX_FREED * len(work.item), np.int64), np.zeros(_MAX_FREED + 1, np.int64)
+    """The loop of `RuinRecreate.run`. `worth[0]` is the value of `plan`, and `worth[1]` that of `best`."""
+    value = core.value
+    weights = core.weight
+    start = pairs.start
+    tasks = pairs.tasks
+    freed = np.empty(_MAX_FREED, np.int64)
+    price = np.empty(_MAX_FREED)
+    held = np.empty(_MAX_FREED * len(work.item), np.int64)
+    bounds = np.zeros(_MAX_FREED + 1, np.int64)
     for _ in range(rounds):
         count = _choose_servers(freed, pairs, plan, rng)
         for k in range(count):
@@ -210,7 +223,8 @@ def _iterate(
                     freed[at - 1], freed[at] = freed[at], freed[at - 1]
                     at -= 1
         # Ruin. The tasks of server freed[k] are saved in held[bounds[k] : bounds[k + 1]], for undoing the move.
-        saved, before = 0, 0.0
+        saved = 0
+        before = 0.0
         for k in range(count):
             i = freed[k]
             for at in range(start[i], start[i + 1]):
@@ -225,7 +239,8 @@ def _iterate(
         after = 0.0
         for k in range(count):
             i = freed[k]
-            weight, items = weights[i % len(weights)], 0
+            weight = weights[i % len(weights)]
+            items = 0
             for at in range(start[i], start[i + 1]):
                 j = tasks[at]
                 if plan[j] >= 0:
@@ -250,6 +265,7 @@ def _iterate(
                 worth[1] = worth[0]
                 best[:] = plan
             continue
+        # The move is rejected: undo it.
         for k in range(count):
             i = freed[k]
             for at in range(start[i], start[i + 1]):

@@ -65,7 +65,8 @@ class Selection:
 
         `sets` holds, for each server, its candidate task sets (at least one) and their losses.
         """
-        n, orders = len(sets), [np.argsort(loss, kind="stable") for _, loss in sets]
+        n = len(sets)
+        orders = [np.argsort(loss, kind="stable") for _, loss in sets]
         self._sets = _Sets(
             np.concatenate([tasks[order] for (tasks, _), order in zip(sets, orders, strict=True)]),
             np.concatenate([loss[order] for (_, loss), order in zip(sets, orders, strict=True)]),
@@ -73,10 +74,15 @@ class Selection:
             np.array([np.bitwise_or.reduce(tasks) for tasks, _ in sets]),
         )
         server, row, held = np.zeros((3, n + 1), dtype=np.int64)
-        free, given = np.zeros((n + 1, n), dtype=np.int64), np.zeros(n, dtype=np.bool_)
+        free = np.zeros((n + 1, n), dtype=np.int64)
+        given = np.zeros(n, dtype=np.bool_)
         self._path = _Path(server, row, held, np.zeros(n + 1), np.zeros(n + 1), free, given)
         self._path.free[0] = self._sets.start[:n]
-        self._u, self._depth, self._rows = u, -1, np.full(n, -1)
+        self._u = u
+        self._depth = -1
+        """The depth at which to resume; -1 before the search starts and after it ends."""
+        self._rows = np.full(n, -1)
+        """Each server's set in the best plan, as an index into `_sets`; -1 until a plan is found."""
         self.best_loss = max_loss
         """The loss of the best plan found, or else `max_loss`. After a complete search, no plan loses less."""
         self.ended = False
@@ -109,14 +115,16 @@ def _search(sets: _Sets, u: Floats, path: _Path, depth: int, best_loss: float, b
         depth = 0
         _choose_branch(sets, u, path, 0)
     for _ in range(nodes):
-        i, k = server[depth], row[depth] + 1
+        i = server[depth]
+        k = row[depth] + 1
         while k < start[i + 1] and tasks[k] & held[depth]:
             k += 1
         row[depth] = k
         given[i] = k < start[i + 1] and lost[depth] + loss[k] + others[depth] < best_loss
         if given[i]:
             depth += 1
-            held[depth], lost[depth] = held[depth - 1] | tasks[k], lost[depth - 1] + loss[k]
+            held[depth] = held[depth - 1] | tasks[k]
+            lost[depth] = lost[depth - 1] + loss[k]
             free[depth] = free[depth - 1]
             _choose_branch(sets, u, path, depth)
             if depth < n:
@@ -139,13 +147,16 @@ def _choose_branch(sets: _Sets, u: Floats, path: _Path, depth: int) -> None:
     """
     tasks, loss, start, union = sets
     held, free = path.held[depth], path.free[depth]
-    branch, branch_loss, total, coverable = 0, 0.0, 0.0, held
+    branch = 0
+    branch_loss = 0.0
+    total = 0.0
+    coverable = held
     for i in range(len(union)):
         if path.given[i]:
             continue
         while free[i] < start[i + 1] and tasks[free[i]] & held:
             free[i] += 1
-        if free[i] == start[i + 1]:
+        if free[i] == start[i + 1]:  # no set of this server is available: a dead end
             branch, branch_loss, total = i, 0.0, np.inf
             break
         min_loss = loss[free[i]]
@@ -156,4 +167,6 @@ def _choose_branch(sets: _Sets, u: Floats, path: _Path, depth: int) -> None:
     for j in range(len(u)):
         if not coverable >> j & 1:
             total += u[j]
-    path.server[depth], path.row[depth], path.others[depth] = branch, free[branch] - 1, total - branch_loss
+    path.server[depth] = branch
+    path.row[depth] = free[branch] - 1  # `_search` advances the row before it tries a set
+    path.others[depth] = total - branch_loss

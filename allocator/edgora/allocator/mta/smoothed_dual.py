@@ -79,7 +79,8 @@ def dual(core: CoreProblem, nu: Floats) -> float:
 def least(core: CoreProblem, nu: Floats, hot: float = HOT, search: Search | None = None, cold: float = COLD) -> Floats:
     """Minimize L, starting at `nu` and cooling from `hot` to `cold`. Return the prices with the lowest L seen."""
     n, tasks = core.value.shape
-    scale, mean_weight = scale_of(core), float(core.weight.mean())
+    scale = scale_of(core)
+    mean_weight = float(core.weight.mean())
     point = _Point(
         np.empty(tasks),
         np.empty(tasks, dtype=np.int64),
@@ -92,6 +93,7 @@ def least(core: CoreProblem, nu: Floats, hot: float = HOT, search: Search | None
     lowest = float(_unsmoothed(core, best, point.top))
 
     def smoothed(at: Floats) -> float:
+        """Return the smoothed dual at the prices `at`, and remember them if their unsmoothed L is the lowest."""
         nonlocal best, lowest
         exact, value = _smoothed(core, at, temperature, point)
         if exact < lowest:
@@ -100,7 +102,8 @@ def least(core: CoreProblem, nu: Floats, hot: float = HOT, search: Search | None
 
     temperature = hot * scale
     while temperature >= min(hot, cold) * scale:
-        value, step_limit = smoothed(nu), np.full(n, _STEP_LIMIT * temperature / mean_weight)
+        value = smoothed(nu)
+        step_limit = np.full(n, _STEP_LIMIT * temperature / mean_weight)
         _derivatives(core, temperature, point, gradient, hessian)
         for steps in range(_MAX_STEPS):
             if search is not None and search.over():
@@ -112,10 +115,10 @@ def least(core: CoreProblem, nu: Floats, hot: float = HOT, search: Search | None
             while length > _MIN_STEP_LENGTH:
                 trial = np.maximum(nu + length * step, 0.0)
                 trial_value = smoothed(trial)
-                if trial_value < value + 0.1 * length * slope:
+                if trial_value < value + 0.1 * length * slope:  # Armijo's condition
                     break
                 length *= _BACKTRACK
-            else:
+            else:  # the line search failed
                 break
             nu, value = trial, trial_value
             _derivatives(core, temperature, point, gradient, hessian)
@@ -133,7 +136,9 @@ def _unsmoothed(core: CoreProblem, nu: Floats, top: Floats) -> Any:
     top[:] = 0.0
     total = 0.0
     for i in range(len(nu)):
-        price, value, weight = nu[i], core.value[i], core.weight[i % len(core.weight)]
+        price = nu[i]
+        value = core.value[i]
+        weight = core.weight[i % len(core.weight)]
         for j in range(len(top)):
             top[j] = max(top[j], value[j] - price * weight[j])
         total += price * core.room[i]
@@ -153,7 +158,9 @@ def _smoothed(core: CoreProblem, nu: Floats, temperature: float, point: _Point) 
     total = exact
     listed[:] = 0
     for i in range(len(nu)):
-        price, value, weight = nu[i], core.value[i], core.weight[i % len(core.weight)]
+        price = nu[i]
+        value = core.value[i]
+        weight = core.weight[i % len(core.weight)]
         for j in range(len(top)):
             below = value[j] - price * weight[j] - top[j]
             if below > _MIN_EXPONENT * temperature:
@@ -186,7 +193,9 @@ def _derivatives(core: CoreProblem, temperature: float, point: _Point, gradient:
     gradient[:] = core.room
     hessian[:] = 0.0
     for j in range(len(mass)):
-        servers, shares, kept = server[j], share[j], 0
+        servers = server[j]
+        shares = share[j]
+        kept = 0
         for k in range(listed[j]):
             i = servers[k]
             weight = core.weight[i if len(core.weight) > 1 else 0, j]
@@ -203,7 +212,8 @@ def _derivatives(core: CoreProblem, temperature: float, point: _Point, gradient:
                 _subtract(hessian[i, i + 1 :], dense[i], dense[i + 1 :])
         else:
             for k in range(kept):
-                row, part = hessian[servers[k]], shares[k]
+                row = hessian[servers[k]]
+                part = shares[k]
                 for k2 in range(k + 1, kept):
                     row[servers[k2]] -= part * shares[k2]
     hessian /= temperature
@@ -219,7 +229,7 @@ def _newton(gradient: Floats, hessian: Floats, nu: Floats, step_limit: Floats, s
     ridge = 0.0
     for i in range(n):
         ridge = max(ridge, hessian[i, i])
-    ridge = 1e-6 * ridge + 1e-300
+    ridge = 1e-6 * ridge + 1e-300  # added to the diagonal, to keep the Hessian positive definite
     for i in range(n):
         step[i] = -gradient[i]
         if nu[i] <= 0.0 and gradient[i] > 0.0:

@@ -60,7 +60,7 @@ class Score(claims.Score, frozen=True, kw_only=True):
 def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: float, cpu_s: float) -> Solution:
     """Audit and evaluate a solver's plan, and return it as a solution. Raises Refused if the plan is malformed."""
     audit = instance.model.audit(found.plan)
-    if not len(audit.capacity_slack):
+    if not len(audit.capacity_slack):  # the audit leaves it empty for a malformed plan
         raise Refused(f"solver {solver}: {audit.violations[0]}", field="plan")
     fields = _claims(instance, found.plan, audit)
     objective: float | None = fields["objective"]
@@ -83,7 +83,8 @@ def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: floa
 
 def _claims(instance: Instance, plan: Plan, audit: Audit) -> dict[str, Any]:
     """Compute the fields of a solution that follow from its plan."""
-    model, settled = instance.model, instance.model.settle(plan)
+    model = instance.model
+    settled = instance.model.settle(plan)
     return {
         "objective": model.settled_utility(plan) if audit.feasible else None,
         "reward_sum": model.reward_sum(plan),
@@ -104,10 +105,12 @@ def load(data: bytes, instance: Instance) -> Solution:
 
 def score(instance: Instance, solution: Solution) -> Score:
     """Audit the plan and check every claim of the solution."""
-    model, plan = instance.model, np.array(solution.plan, dtype=np.int64)
+    model = instance.model
+    plan = np.array(solution.plan, dtype=np.int64)
     audit = model.audit(plan)
     fields = _claims(instance, plan, audit)
-    objective, settlement = fields["objective"], fields.pop("settlement")
+    objective = fields["objective"]
+    settlement = fields.pop("settlement")
     gap = _gap(objective, solution.bound)
     recomputed = {**fields, "settlement": settlement, "gap": gap}
     problems = [
@@ -151,7 +154,7 @@ def _check_bound(instance: Instance, solution: Solution, objective: float | None
     if bound is None:
         return ["proven is claimed without a bound"] if solution.proven else []
     table = instance.table
-    reached = max(table.worth(table.fill(table.rejected())), objective if objective is not None else 0.0)
+    reached = max(table.worth(table.fill(table.rejected())), objective or 0.0)
     if bound < reached - _CLAIM_TOLERANCE * abs(reached):
         return [f"bound is claimed {format_value(bound)}, but a plan is worth {format_value(reached)}"]
     if solution.proven and (objective is None or bound - objective > _CLAIM_TOLERANCE * abs(bound)):

@@ -69,7 +69,8 @@ def fig4(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - the di
     axis = drawing.subplots()
     axis.set(xlim=(-0.06, 1.0), ylim=(0.08, 1.0))
     axis.set_axis_off()
-    by_name, boxes = {stage.name: stage for stage in STAGES}, {}
+    by_name = {stage.name: stage for stage in STAGES}
+    boxes = {}
     for stage in STAGES:
         box_style = {"boxstyle": "round,pad=0.45", "facecolor": "#e3f2fd", "edgecolor": "#1565c0"}
         text = f"{stage.name}: {stage.problem}\n" + "\n".join(stage.names)

@@ -89,7 +89,7 @@ def traces(model: Model) -> tuple[Sequence[Step], Sequence[Step]]:
 
 def fig6(setting: Setting, note: Note) -> Reproduction:
     warm(10, 2)
-    run("gucro", draw(0).model, resources="fp")
+    run("gucro", draw(0).model, resources="fp")  # warm-up
     curves: dict[str, list[Floats]] = {name: [] for name in ("daur", "gucro", "rucaa", "gucaa", "aauco")}
     optima: list[float] = []
     table: Rows = []
@@ -107,10 +107,11 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
             for k, (cpu_s, dpe) in enumerate(series[-1].tolist(), 1):
                 table.append(("fig6", k, name, seed, dpe, dpe - model.user_part, cpu_s))
 
+    # A curve has one row (CPU seconds, DPE) per point, so curve[-1, 1] is its final DPE.
     means = {name: mean_curve(series) for name, series in curves.items()}
     daur, gucro = means["daur"], means["gucro"]
     aauco_s, aauco = means["aauco"][0]
-    spans = spread([series[0, 1] for series in curves["aauco"]])
+    aauco_spread = spread([series[0, 1] for series in curves["aauco"]])
     baseline_s = max(means["rucaa"][0, 0], means["gucaa"][0, 0])
     solves = {name: np.mean([len(series) for series in curves[name]]) for name in ("daur", "gucro")}
     means["optimum"] = np.array([(s, np.mean(optima)) for s in (0.0, daur[-1, 0])])  # a horizontal line
@@ -138,7 +139,7 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
         ),
         figure=lines(points, "CPU time, ms", "DPE, Mbit per unit cost"),
         printed=(
-            Printed("AAUCO", "83.25 at 0.19 s", f"{spans.text} at {aauco_s:.3f} s"),
+            Printed("AAUCO", "83.25 at 0.19 s", f"{aauco_spread.text} at {aauco_s:.3f} s"),
             Printed(
                 "GUCRO (FP)",
                 "84.82, two FP rounds, 0.08 s",
@@ -254,6 +255,7 @@ def _paragraph(means: Mapping[tuple[str, str], Mapping[str, Spread]]) -> str:
     for sweep in SWEEPS:
         for tick, printed in sweep.printed.items():
             point = means.get((sweep.part, tick))
+            # The weights of the paper's value at (e) 0.6 are lost, so it cannot be compared.
             if point is not None and (sweep.part, tick) != ("e", "0.6"):
                 compared += 1
                 low, high = point["daur"].low, point["optimum"].high

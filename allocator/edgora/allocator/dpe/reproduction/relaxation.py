@@ -27,15 +27,18 @@ STARTS = 25
 
 def fig2(setting: Setting, note: Note) -> Reproduction:
     warm(10, 2)
-    networks, starts = setting.seeds(20), 5 if setting.quick else STARTS
+    networks = setting.seeds(20)
+    starts = 5 if setting.quick else STARTS
     dpes: dict[tuple[Rank, Rounding], list[float]] = {key: [] for key in product(RANKS, ROUNDINGS)}
     cpu_ms: dict[Rounding, list[float]] = {method: [] for method in ROUNDINGS}
     is_rank_one: list[bool] = []
     table: Rows = []
     for seed in networks:
         note(f"dpe.fig2: network {seed}")
-        model, rng = draw(seed).model, np.random.default_rng([seed, 1])
-        assoc, half = model.gucaa(), np.full(model.instance.N, 0.5)
+        model = draw(seed).model
+        rng = np.random.default_rng([seed, 1])
+        assoc = model.gucaa()
+        half = np.full(model.instance.N, 0.5)
         for start in range(starts):
             initial = random_start(model, assoc, rng)
             shares = nominal(model, initial.p, model.gamma0)
@@ -56,7 +59,8 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
     mean_ms = {method: float(np.mean(times)) for method, times in cpu_ms.items()}
     drop = {method: means["drop", method].mean for method in ROUNDINGS}
     best = max(drop, key=drop.__getitem__)
-    runs, rank_ones = len(is_rank_one), sum(is_rank_one)
+    runs = len(is_rank_one)
+    rank_ones = sum(is_rank_one)
     spans = [max(values) - min(values) for values in zip(*(dpes["keep", method] for method in ROUNDINGS), strict=True)]
     agreeing = sum(rank_one and span < 1e-9 for rank_one, span in zip(is_rank_one, spans, strict=True))
     averages = f"Hungarian {means['keep', 'hungarian'].mean:.2f}, rank-1 {means['keep', 'rank1'].mean:.2f}"
@@ -107,7 +111,9 @@ def random_start(model: Model, assoc: Ints, rng: np.random.Generator) -> Shares:
         amounts: Floats = budget[assoc] * fractions / np.bincount(assoc, weights=fractions, minlength=inst.M)[assoc]
         return np.broadcast_to(amounts[:, None], (inst.N, inst.M))
 
-    b, p, fs = split_randomly(inst.B), inst.p_max * (1.0 - rng.random(inst.N)), split_randomly(inst.fs_max)
+    b = split_randomly(inst.B)
+    p = inst.p_max * (1.0 - rng.random(inst.N))
+    fs = split_randomly(inst.fs_max)
     return Shares(b, fs, p, model.gamma0)
 
 
@@ -143,7 +149,7 @@ def fig3(setting: Setting, note: Note) -> Reproduction:
 
     means = [float(np.mean(gaps[tau])) for tau in WEIGHTS]
     gains = ", ".join(f"{np.mean(loss['drop']) - np.mean(loss['keep']):.1f}" for loss in losses.values())
-    higher_rank = sum(gap > 1e-3 for gap in gaps[175.0])
+    higher_rank = sum(gap > 1e-3 for gap in gaps[175.0])  # at the default weight
     points: Points = [
         ("rank gap over the penalty's weight tau_w", "mean", at) for at in zip(WEIGHTS, means, strict=True)
     ]

@@ -48,7 +48,11 @@ def table2(setting: Setting, note: Note) -> Reproduction:
     table: Rows = []
     printed: list[Printed] = []
     points: Points = []
-    networks, times, gaps, outer = [], [], [], 0.0
+    # Formatted for the text, one entry per size.
+    networks = []
+    times = []
+    gaps = []
+    outer = 0.0
     for users, servers in SIZES:
         size = f"{users} x {servers}"
         note(f"dpe.table2: blocks at {size}")
@@ -56,7 +60,8 @@ def table2(setting: Setting, note: Note) -> Reproduction:
         costs, losses = [], []
         for seed in setting.seeds(20 if users == 10 else 10):
             model = draw(seed, {"N": users, "M": servers}).model
-            daur, best = run("daur", model), run_optimum(model)
+            daur = run("daur", model)
+            best = run_optimum(model)
             table += rows("table2", f"{users}x{servers}", seed, {"daur": daur, "optimum": best})
             costs.append(cost(daur))
             losses.append(daur.below(best))
@@ -137,6 +142,6 @@ def one_relaxation(model: Model, solver: Any, *, full: bool = True) -> tuple[flo
     program = relaxation(inst.N, inst.M, inst.phi_min, inst.phi_max, "full" if full else "blocks", False)
     shares = nominal(model, inst.p_max, model.gamma0)
     pair_gains = gains(model, model.gucaa(), np.full(inst.N, 0.5), shares, "user")
-    limits = (1e-4, SCS_S) if solver == "scs" else ()
+    limits = (1e-4, SCS_S) if solver == "scs" else ()  # tolerance and time limit
     solved, _, value = program.solve(pair_gains, shares, model, None, solver, *limits)
     return value, solved.cpu_s

@@ -78,17 +78,21 @@ class _Program:
     def __init__(self, table: Table) -> None:
         self.table = table
         self.servers, self.tasks = np.nonzero(table.feasible & (table.value > 0.0))
-        value, weights = table.value[self.servers, self.tasks], table.weights()
+        value = table.value[self.servers, self.tasks]
+        weights = table.weights()
         self.scale = _OBJECTIVE_SCALE / 2.0 ** math.frexp(float(value.max(initial=1.0)))[1]
         self._sums, sum_bounds = _sums(table, self.servers, self.tasks, value)
+        # The rows: one server per task, then the capacity of each server, then the definition of each sum.
         served, row = np.unique(self.tasks, return_inverse=True)
-        rows, room = [sp.eye_array(len(served), format="csr")[:, row]], []
+        rows = [sp.eye_array(len(served), format="csr")[:, row]]
+        room = []
         for i in np.unique(self.servers).tolist():
             columns = np.flatnonzero(self.servers == i)
             weight, limit = _capacity_row(weights[i, self.tasks[columns]], table.room[i])
             rows.append(sp.csr_array((weight, (np.zeros_like(columns), columns)), (1, len(value))))
             room.append(limit)
-        inequalities, zeros = sp.vstack(rows), np.zeros(len(sum_bounds))
+        inequalities = sp.vstack(rows)
+        zeros = np.zeros(len(sum_bounds))
         self.rows = sp.block_array([[inequalities, None], [self._sums, -sp.eye_array(len(sum_bounds))]], format="csc")
         self.upper = np.concatenate((np.ones(inequalities.shape[0] - len(room)), room, zeros))
         self.lower = np.append(np.full(inequalities.shape[0], -np.inf), zeros)
@@ -102,20 +106,26 @@ class _Program:
 
     def plan(self, columns: Floats) -> Plan:
         """Convert column values to a plan, repair it if it is infeasible, and fill it up greedily."""
-        plan, chosen = self.table.rejected(), columns[: len(self.tasks)] > 0.5
+        plan = self.table.rejected()
+        chosen = columns[: len(self.tasks)] > 0.5  # binary only up to the tolerance of HiGHS
         plan[self.tasks[chosen]] = self.servers[chosen]
         return self.table.fill(plan if self.table.allows(plan) else self.table.without_overload(plan))
 
     def model(self, highspy: Any) -> Any:
         """Return the program as a `HighsLp`."""
-        lp, matrix = highspy.HighsLp(), self.rows
+        lp = highspy.HighsLp()
+        matrix = self.rows
         lp.num_row_, lp.num_col_ = matrix.shape
         lp.sense_ = highspy.ObjSense.kMaximize
-        lp.col_cost_, lp.col_lower_, lp.col_upper_ = self.cost, np.zeros(len(self.cost)), self.col_upper
+        lp.col_cost_ = self.cost
+        lp.col_lower_ = np.zeros(len(self.cost))
+        lp.col_upper_ = self.col_upper
         lp.integrality_ = [highspy.HighsVarType.kInteger] * len(self.cost)
         lp.row_lower_, lp.row_upper_ = self.lower, self.upper
         lp.a_matrix_.format_ = highspy.MatrixFormat.kColwise
-        lp.a_matrix_.start_, lp.a_matrix_.index_, lp.a_matrix_.value_ = matrix.indptr, matrix.indices, matrix.data
+        lp.a_matrix_.start_ = matrix.indptr
+        lp.a_matrix_.index_ = matrix.indices
+        lp.a_matrix_.value_ = matrix.data
         return lp
 
 
@@ -126,9 +136,11 @@ def _sums(table: Table, servers: Ints, tasks: Ints, value: Floats) -> tuple[Any,
     one of its best servers. HiGHS can branch on them. Branching on a single pair achieves little, because another pair
     of nearly the same value takes its place.
     """
-    pairs, bounds = [np.zeros(0, dtype=np.int64)], []
+    pairs = [np.zeros(0, dtype=np.int64)]  # the pairs of each sum; this empty entry makes `ends` start at 0
+    bounds = []
     if len(value) <= _MAX_PAIRS_WITH_SUMS:
-        weights, max_held = table.weights(), np.zeros(table.n)
+        weights = table.weights()
+        max_held = np.zeros(table.n)
         for i in range(table.n):
             load = np.cumsum(np.sort(weights[i, tasks[servers == i]]))
             max_held[i] = np.searchsorted(load, table.room[i] * (1.0 + _ROUNDING), side="right")
@@ -175,8 +187,12 @@ class _Run:
     """
 
     def __init__(self, anytime: Anytime, search: Search) -> None:
-        self._anytime, self._search = anytime, search
-        self.best, self.worth, self.bound, self.nodes = anytime.plan, anytime.worth, anytime.bound, 0
+        self._anytime = anytime
+        self._search = search
+        self.best = anytime.plan
+        self.worth = anytime.worth
+        self.bound = anytime.bound
+        self.nodes = 0
         self.status: Status = "time_limit"
         self._abandoned = False
 
@@ -206,7 +222,8 @@ class _Run:
 
         highspy: Any = library  # partly typed
         if not len(program.tasks):  # all pairs were eliminated, so the incumbent is optimal
-            self.bound, self.status = self.worth, "optimal"
+            self.bound = self.worth
+            self.status = "optimal"
             return
 
         def offer(columns: object) -> None:
@@ -272,10 +289,11 @@ class Exact(Options, frozen=True):
         anytime.offer(run.best)
         anytime.adopt_bound(run.bound)
         found = anytime.found()
-        unproven: Status = (
-            "numerical" if run.status == "optimal" else run.status
-        )  # HiGHS says optimal, but a gap remains
-        status: Status = "optimal" if anytime.proven else unproven
+        status: Status = run.status
+        if anytime.proven:
+            status = "optimal"
+        elif status == "optimal":  # HiGHS says optimal, but a gap remains
+            status = "numerical"
         return dataclasses.replace(found, status=status, info={**found.info, "highs_nodes": run.nodes})
 
     @staticmethod

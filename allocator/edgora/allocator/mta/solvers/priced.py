@@ -16,6 +16,8 @@ from edgora.allocator.table import Table
 
 __all__ = ["Priced"]
 
+_COOL_UNTIL = 0.9
+"""Refining the prices ends at this fraction of the whole budget, at the latest."""
 _IMPROVE_UNTIL = 0.4
 """The first run of ruin and recreate ends at this fraction of the budget that remains when that run starts."""
 _TIGHTEN_UNTIL = 0.55
@@ -43,14 +45,14 @@ class Priced(Strict, frozen=True):
         anytime = Anytime(table, search, self.rounds)
         budget = anytime.budget
         anytime.first()
-        anytime.cool(0.9)
+        anytime.cool(_COOL_UNTIL)
         if anytime.scarce:
             anytime.tighten(budget.after(_DIVE_AT))
             anytime.dive()
-        improved, tightened, selected = map(budget.after, (_IMPROVE_UNTIL, _TIGHTEN_UNTIL, _SELECT_UNTIL))
-        anytime.improve(improved)
-        anytime.tighten(tightened)
+        improve_until, tighten_until, select_until = map(budget.after, (_IMPROVE_UNTIL, _TIGHTEN_UNTIL, _SELECT_UNTIL))
+        anytime.improve(improve_until)
+        anytime.tighten(tighten_until)
         if anytime.can_select:
-            anytime.select(selected)
+            anytime.select(select_until)
         anytime.improve(1.0)
         return anytime.found()

@@ -2,7 +2,9 @@
 
 The state is the task, in arrival order, and the action is a server. The table Q (m,n) starts at 0.
 
-    Q[j,i] += rate * (R_ij + discount * max over base(j+1) of Q[j+1,.] - Q[j,i]),   base(j) = {i : R_ij != 0}
+    Q[j,i] += rate * (R_ij + discount * max Q[j+1,.] - Q[j,i])
+
+The maximum covers only the *rewarded* servers of a task: those whose reward R is not 0.
 
 The printed version may break C1, or choose a task's origin although the origin cannot run it. With the printed
 parameters it does not learn: all rewards are positive and Q starts at 0, so the first action tried in a state wins
@@ -49,15 +51,17 @@ class _State(NamedTuple):
     discount: float
     epsilon: float
     reward: Any
-    base: Any
+    rewarded: Any
+    """Whether the pair's reward is not 0."""
     q: Any
-    ahead: Any
-    """Max over base(j) of Q[j,.]; 0 after the last task, and where base(j) is empty."""
+    max_q: Any
+    """The highest Q among each task's rewarded servers (m+1,); 0 if it has none, and after the last task."""
     best: Any
     """The plan of the best episode."""
     best_worth: Any
-    """The score of the best episode (1,)."""
+    """The score of the best episode, in a container of length 1 so that the loops can update it."""
     plan: Any
+    """The plan of the current episode."""
     open: Any
     """Scratch space: the servers that a task may choose."""
 
@@ -68,15 +72,16 @@ class Learner:
     def __init__(self, reward: Floats, worth: Floats, parameters: Parameters, seed: int) -> None:
         """`reward` (n,m) is the reward R. `worth` (n,m) holds the values by which `feasible` scores its episodes."""
         n, m = reward.shape
-        self._rng, self._worth = np.random.default_rng(seed), _rows(worth)
+        self._rng = np.random.default_rng(seed)
+        self._worth = _rows(worth)
         self._state = _State(
             parameters.rate,
             parameters.discount,
             parameters.epsilon,
             reward=_rows(reward),
-            base=_rows(reward != 0.0),
+            rewarded=_rows(reward != 0.0),
             q=_container(np.zeros((m, n))),
-            ahead=_container(np.zeros(m + 1)),
+            max_q=_container(np.zeros(m + 1)),
             best=_container(np.full(m, REJECTED, dtype=np.int64)),
             best_worth=_container(np.full(1, -np.inf)),
             plan=_container(np.full(m, REJECTED, dtype=np.int64)),
@@ -124,11 +129,11 @@ def ready() -> None:
     """Compile the numba functions, or load them from the cache, before a solver's clock starts."""
     if COMPILED:
         one = np.ones((1, 1))
-        fixed = np.ones(1)
-        fixed.flags.writeable = False  # like an instance's arrays, so that numba compiles the same signature
+        read_only = np.ones(1)
+        read_only.flags.writeable = False  # like an instance's arrays, so that numba compiles the same signature
         learner = Learner(one, one, Parameters(0.5, 0.5, 0.5), 0)
         learner.feasible(1, one > 0.0, one, np.ones(1))
-        learner.paper(1, one, fixed, fixed, fixed)
+        learner.paper(1, one, read_only, read_only, read_only)
 
 
 @compiled
@@ -159,20 +164,21 @@ def _choose(rng: np.random.Generator, state: _State, j: int) -> int:
 
 @compiled
 def _learn(state: _State, j: int, i: int) -> None:
-    base, q, ahead = state.base[j], state.q[j], state.ahead
+    """Update Q after task j has chosen server i, and keep `max_q[j]` up to date."""
+    rewarded, q, max_q = state.rewarded[j], state.q[j], state.max_q
     old = q[i]
-    new = old + state.rate * (state.reward[j][i] + state.discount * ahead[j + 1] - old)
+    new = old + state.rate * (state.reward[j][i] + state.discount * max_q[j + 1] - old)
     q[i] = new
-    if base[i]:
-        best_q = ahead[j]
+    if rewarded[i]:
+        best_q = max_q[j]
         if new >= best_q:
-            ahead[j] = new
-        elif old == best_q:
+            max_q[j] = new
+        elif old == best_q:  # the maximum itself has decreased, so search for the new one
             best_q = -math.inf
             for k in range(len(q)):
-                if base[k] and q[k] > best_q:
+                if rewarded[k] and q[k] > best_q:
                     best_q = q[k]
-            ahead[j] = best_q
+            max_q[j] = best_q
 
 
 @compiled
@@ -189,7 +195,8 @@ def _feasible_episodes(
 ) -> None:
     plan, open_ = state.plan, state.open
     for k in range(len(curve)):
-        left, total = room.copy(), 0.0
+        left = room.copy()
+        total = 0.0
         for j in range(len(plan)):
             load, allowed = weight[j], candidates[j]
             any_open = False
@@ -199,7 +206,7 @@ def _feasible_episodes(
                 if fits:
                     any_open = True
             if not any_open:
-                plan[j] = -1
+                plan[j] = REJECTED
                 continue
             i = _choose(rng, state, j)
             _learn(state, j, i)
@@ -214,28 +221,33 @@ def _feasible_episodes(
 def _paper_episodes(
     rng: np.random.Generator, state: _State, curve: Any, cycles: Any, capacity: Any, freq: Any, deadline: Any
 ) -> None:
-    plan, open_, base = state.plan, state.open, state.base
+    plan, open_, rewarded = state.plan, state.open, state.rewarded
     for k in range(len(curve)):
-        charged, total = freq.copy(), 0.0
+        total = 0.0
+        # The cycles assigned to each server. Copying `freq` gives a container of the right length and kind.
+        used = freq.copy()
         for i in range(len(freq)):
-            charged[i] = 0.0
+            used[i] = 0.0
         for j in range(len(plan)):
-            plan[j] = -1
+            plan[j] = REJECTED
             count = 0
             for i in range(len(freq)):
-                open_[i] = base[j][i]
+                open_[i] = rewarded[j][i]
                 if open_[i]:
                     count += 1
             if count == 0:
                 continue
             i = _choose(rng, state, j)
-            if charged[i] > 0.0 and (charged[i] > capacity[i] or (capacity[i] - charged[i]) / freq[i] < deadline[j]):
+            # As printed: choose again if the server is already in use, and is over capacity or has less time left than
+            # the task's deadline. The second choice is not checked.
+            time_left = (capacity[i] - used[i]) / freq[i]
+            if used[i] > 0.0 and (used[i] > capacity[i] or time_left < deadline[j]):
                 open_[i] = False
                 if count == 1:
                     continue
                 i = _choose(rng, state, j)
             _learn(state, j, i)
-            charged[i] += cycles[j][i]
+            used[i] += cycles[j][i]
             plan[j] = i
             total += state.reward[j][i]
         curve[k] = total
@@ -266,12 +278,13 @@ class QLearningPaper(Learning, frozen=True):
     """Q-learning exactly as printed in the paper. Its plan may break C1."""
 
     def on_paper(self, model: Model, search: Search) -> Found:
-        inst, learner = model.instance, self.learner(model.reward, model.reward, search)
+        inst = model.instance
+        learner = self.learner(model.reward, model.reward, search)
 
-        def work(episodes: int) -> None:
+        def run_episodes(episodes: int) -> None:
             learner.paper(episodes, model.cycles, inst.capacity, inst.freq, inst.deadline)
 
-        return train(learner, self.episodes, search, work, model.reward_sum)
+        return train(learner, self.episodes, search, run_episodes, model.reward_sum)
 
 
 class QLearning(Learning, frozen=True):
@@ -288,23 +301,27 @@ class QLearning(Learning, frozen=True):
         return self._learn(table, table.value, search)
 
     def _learn(self, table: Table, reward: Floats, search: Search) -> Found:
-        learner, candidates = self.learner(reward, table.value, search), table.feasible & (table.value > 0.0)
+        learner = self.learner(reward, table.value, search)
+        candidates = table.feasible & (table.value > 0.0)
         weight, room = table.weights().astype(np.float64), table.room.astype(np.float64)
 
-        def work(episodes: int) -> None:
+        def run_episodes(episodes: int) -> None:
             learner.feasible(episodes, candidates, weight, room)
 
-        return train(learner, self.episodes, search, work, table.worth)
+        return train(learner, self.episodes, search, run_episodes, table.worth)
 
 
 def train(
     learner: Learner, episodes: int, search: Search, work: Callable[[int], None], worth: Callable[[Plan], float]
 ) -> Found:
-    """Run episodes in batches until all are done or the search is over. Return the best plan and the learning curve."""
+    """Run episodes in batches until all are done or the search is over. Return the best plan and the learning curve.
+
+    `work(k)` runs k episodes of `learner`. `worth(plan)` is the score under which an improved plan is reported.
+    """
     while len(learner.curve) < episodes:
-        before = learner.best_worth
+        previous_best = learner.best_worth
         work(min(_BATCH_EPISODES, episodes - len(learner.curve)))
-        if learner.best_worth > before:
+        if learner.best_worth > previous_best:
             search.keep(Found(learner.best.copy(), status="interrupted"), worth(learner.best))
         if search.over():
             break
