@@ -44,6 +44,7 @@ LARGEST = 1e15
 Seed = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
 Count = Annotated[int, msgspec.Meta(ge=1, le=10**9)]
 CountOrNone = Annotated[int, msgspec.Meta(ge=0, le=10**9)]
+"""A count that may be 0. It is never None."""
 Share = Annotated[float, msgspec.Meta(ge=0, le=1)]
 Discount = Annotated[float, msgspec.Meta(ge=0, lt=1)]
 Positive = Annotated[float, msgspec.Meta(ge=SMALLEST, le=LARGEST)]
@@ -114,7 +115,8 @@ def read_decision(kind: type[T], source: object, users: int, servers: int) -> T:
     Each field is an array with one entry per user. `assoc` must hold valid server indices, and all other fields finite
     numbers. Raises Refused.
     """
-    arrays, rules = {}, {"assoc": Field("N", 0, servers - 1, whole=True)}
+    arrays = {}
+    rules = {"assoc": Field("N", 0, servers - 1, whole=True)}
     for name in (field.name for field in fields(kind)):  # type: ignore[arg-type]  # kind is a dataclass
         arrays[name] = checked(name, part(source, name), rules.get(name, _FINITE), {"N": users})
     return kind(**{**arrays, "assoc": arrays["assoc"].astype(np.int64)})

@@ -83,7 +83,8 @@ def checked_bound(found: Found, objective: float | None, tolerance: float) -> tu
     raised to the objective. Otherwise it is wrong, as a user policy's bound may be: it is dropped and recorded in
     `info["bound_dropped"]`.
     """
-    bound, info = found.bound, {"status": found.status, **found.info}
+    bound = found.bound
+    info = {"status": found.status, **found.info}
     if bound is None or objective is None or bound >= objective:
         return bound, info
     if bound < objective - tolerance * abs(objective):

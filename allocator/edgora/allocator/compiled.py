@@ -52,7 +52,8 @@ def _ignore_literal_values(dispatcher: Any) -> None:
 
     By default, numba compiles a separate version for each literal value that a compiled caller passes.
     """
-    original, unliteral = dispatcher.get_call_template, _numba.types.unliteral
+    original = dispatcher.get_call_template
+    unliteral = _numba.types.unliteral
 
     def template(arguments: Any, keywords: Any) -> Any:
         return original(tuple(map(unliteral, arguments)), {name: unliteral(kind) for name, kind in keywords.items()})

@@ -47,6 +47,7 @@ class Resources:
 
 class DecisionProblem(PaperProblem):
     decision: type[Any]
+    """The dataclass of the paper's plans, as `read_decision` takes it."""
 
     def search(self, solver: Solver, instance: object, search: Search) -> Found:
         return solver.solve(self.own(instance), search)
@@ -56,8 +57,9 @@ class DecisionProblem(PaperProblem):
 
         The answer may be a decision, a Solution, a mapping of arrays, or anything with `plan` and `bound`.
         """
-        checked, (plan, bound) = self.own(instance), plan_and_bound(answer)
-        plan = read_decision(self.decision, plan, checked.N, checked.M)
+        own_instance = self.own(instance)
+        plan, bound = plan_and_bound(answer)
+        plan = read_decision(self.decision, plan, own_instance.N, own_instance.M)
         return replace(answer, plan=plan) if isinstance(answer, Found) else Found(plan, bound)
 
 
@@ -74,7 +76,8 @@ def read_solution(data: bytes, kind: type[T], what: str, decision: type[Any], in
 
 def spread(gain: Floats) -> Ints:
     """Return GUCAA's association: in index order, each user joins the least loaded server; ties go to higher gain."""
-    loads, assoc = np.zeros(gain.shape[1], dtype=np.int64), np.empty(len(gain), dtype=np.int64)
+    loads = np.zeros(gain.shape[1], dtype=np.int64)
+    assoc = np.empty(len(gain), dtype=np.int64)
     for n, user_gains in enumerate(gain):
         least_loaded = np.flatnonzero(loads == loads.min())
         assoc[n] = least_loaded[np.argmax(user_gains[least_loaded])]

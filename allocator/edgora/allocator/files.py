@@ -55,7 +55,7 @@ def read_json(data: bytes, kind: type[T], what: str) -> T:
         raise _refusal(str(error), what) from None
     except (msgspec.DecodeError, RecursionError, UnicodeError) as error:
         detail = f"{what} is not a JSON document: {line_of(text, str(error))}"
-        raise Refused(_line(detail), field="$") from None
+        raise Refused(_safe_line(detail), field="$") from None
 
 
 def read_instance(data: bytes, kind: type[T], what: str, sizes: Mapping[str, str] | None = None) -> T:
@@ -63,8 +63,8 @@ def read_instance(data: bytes, kind: type[T], what: str, sizes: Mapping[str, str
 
     `sizes` maps a field of `params` to the list whose length it holds. A CSV or Parquet table may omit these fields.
     """
-    text = parquet_rows(data, what) if data[:4] == b"PAR1" else text_of(data, what)
-    if text.lstrip()[:1] in {"{", "[", ""}:
+    text = parquet_rows(data, what) if data[:4] == b"PAR1" else text_of(data, what)  # Parquet's magic number
+    if text.lstrip()[:1] in {"{", "[", ""}:  # JSON, or an empty file, which `read_json` refuses
         return read_json(data, kind, what)
     document = read_table(text, kind, what)
     for name, list_name in (sizes or {}).items():
@@ -89,7 +89,9 @@ class Format:
 
     def __init__(self, problem: str, params: Any, fields: Mapping[str, Field], **sizes: str) -> None:
         """`sizes` is passed to `read_instance`."""
-        self._problem, self._fields, self._sizes = problem, fields, sizes
+        self._problem = problem
+        self._fields = fields
+        self._sizes = sizes
         head = [("problem", Literal[problem]), ("version", Literal[1]), ("seed", Seed | None), ("params", params)]
         body = [(name, _JSON_TYPES[rule.whole, len(rule.shape)]) for name, rule in fields.items()]
         self._kind: Any = msgspec.defstruct("InstanceFile", [*head, *body], frozen=True, forbid_unknown_fields=True)
@@ -201,10 +203,10 @@ def _refusal(message: str, what: str, hint: str = "") -> Refused:
     if field_match:
         field = f"{field}.{field_match['name']}" if field else field_match["name"]
     sentence = f"{what}: {field or 'document'}: {detail[:1].lower()}{detail[1:]}{hint}"
-    return Refused(_line(sentence), field=_line(field) or "$")
+    return Refused(_safe_line(sentence), field=_safe_line(field) or "$")
 
 
-def _line(text: str) -> str:
+def _safe_line(text: str) -> str:
     """Replace unprintable characters and truncate the text, because a message may quote untrusted file contents."""
     return "".join(c if c.isprintable() else "?" for c in text)[:400]
 

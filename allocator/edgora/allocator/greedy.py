@@ -35,8 +35,11 @@ class Associated(Options, frozen=True):
 
 def in_order(table: Table, allowed: Bools, choose: Callable[[int, Ints], int]) -> Plan:
     """Assign tasks in order of arrival. `choose(task, servers)` picks among the allowed servers that have room."""
-    plan, room = table.rejected(), table.room.copy()
-    allowed, weights = np.ascontiguousarray(allowed.T), table.weights().T
+    plan = table.rejected()
+    room = table.room.copy()
+    # Both arrays are transposed to (m,n), so that row j belongs to task j.
+    allowed = np.ascontiguousarray(allowed.T)
+    weights = table.weights().T
     for j in range(table.m):
         candidates = np.flatnonzero(allowed[j] & (weights[j] <= room))
         if len(candidates):

@@ -58,7 +58,8 @@ def measure_growth(problems: Sequence[str], note: Callable[[str], None]) -> list
 def _measure_curve(problem: str, growth: Growth, solver: str, note: Callable[[str], None]) -> Curve:
     points: list[Point] = []
     cause = ""
-    paper_problem, limit_s = registry.problem(problem), growth.limited.get(solver)
+    paper_problem = registry.problem(problem)
+    limit_s = growth.limited.get(solver)
     for users, servers in growth.sizes:
         instance = paper_problem.draw(0, {growth.users: users, growth.servers: servers})
         try:
@@ -93,6 +94,7 @@ def draw_growth(curves: Sequence[Curve], out: Path) -> list[str]:
     points = []
     for curve in curves:
         label = curve.solver + ("" if curve.exponent is None else f" ({curve.exponent:g})")
+        # A logarithmic axis cannot show 0, so times are raised to 1e-5 s.
         points += [(curve.problem, label, (p.users * p.servers, max(p.cpu_s, 1e-5))) for p in curve.points]
     units = "seconds (ours: CPU, one thread); growth exponents"
     drawing = lines(points, "users x servers", units, xscale="log", yscale="log")

@@ -85,10 +85,12 @@ class LiveRound:
         """Fuel each server can still take on (n,); negative after a loss of credit."""
         self.home: Plan = np.array([index.get(task.source, REJECTED) for task in tasks], dtype=np.int64)
         """The server that holds each task's input (m,), or REJECTED if that server is not in the round."""
-        source_live, is_source = self.home != REJECTED, np.arange(len(servers))[:, None] == self.home
+        source_live = self.home != REJECTED
+        is_source = np.arange(len(servers))[:, None] == self.home
         forward_ms = np.zeros(len(tasks), dtype=np.int64)
         forward_ms[source_live] = _ceil_div(1000 * inputs[source_live], uplink[self.home[source_live], 0])
-        run_ms, output_ms = _ceil_div(1000 * fuel, speed), _ceil_div(1000 * outputs, uplink)
+        run_ms = _ceil_div(1000 * fuel, speed)
+        output_ms = _ceil_div(1000 * outputs, uplink)
         self.time_ms: Ints = run_ms + np.where(is_source, 0, forward_ms) + output_ms
         """T_ij (n,m). It omits the forwarding time if the task's source is not live."""
         in_time = instance.now_ms + self.time_ms + instance.slack_ms <= deadline
@@ -178,6 +180,7 @@ def propose(
     if 0 < floor - value <= floor // _RESOLUTION:  # the shortfall is within float rounding error
         plan, value = live.greedy, floor
     if value * 10_000 < floor * floor_bps:
+        # The value and the required minimum, both in millionths of the greedy plan's value.
         return Reason("BELOW_FLOOR", policy.name, (instance.round, value * 1_000_000 // floor, floor_bps * 100))
     return Allocation(
         round=instance.round,
@@ -186,7 +189,7 @@ def propose(
         value=to_u128(value),
         bound=None if found.bound is None else to_u128(live.bound(found.bound, value)),
         policy=policy.name,
-        solver_ms=min(int((time.monotonic() - started) * 1000.0), 2**32 - 1),
+        solver_ms=min(int((time.monotonic() - started) * 1000.0), 2**32 - 1),  # the field is a u32
     )
 
 
@@ -204,13 +207,13 @@ def propose_grants(instance: GrantsInstance, policy: LivePolicy, budget_s: float
 
     Raises Refused if the policy does not produce grants, or if the ledger would refuse them.
     """
-    wanted = policy.propose(instance, budget_s).plan
-    if not isinstance(wanted, tuple):
+    requested = policy.propose(instance, budget_s).plan
+    if not isinstance(requested, tuple):
         raise Refused(f"{policy.name} grants no hash power")
     miners = instance.trusted
     powers = tuple(
         (server, min(power, grants.limit(instance.params, trust)))  # rounding can add 1
-        for power, (server, trust) in zip(wanted, miners, strict=True)
+        for power, (server, trust) in zip(requested, miners, strict=True)
     )
     proposal = GrantsPayload(instance.round, powers, policy.name)
     try:

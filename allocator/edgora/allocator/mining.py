@@ -54,6 +54,8 @@ class Miner(Protocol):
 
 
 class Miners(Protocol):
+    """A paper's factory of miners."""
+
     @property
     def compared(self) -> tuple[str, ...]:
         """The names of the baseline policies that a run's policy is compared with."""

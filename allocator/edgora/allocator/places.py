@@ -40,8 +40,9 @@ class Places:
         centre = self.stations[rng.integers(len(self.stations))]
         all_stations = _to_metres(self.stations, centre)
         all_users = None if self.users is None else _to_metres(self.users, centre)
-        while len(_inside(all_stations, side_m)) < stations or (
-            all_users is not None and len(_inside(all_users, side_m)) < users
+        # Grow the square until it holds enough stations and, if there is a trace of users, enough users.
+        while len(_indices_inside(all_stations, side_m)) < stations or (
+            all_users is not None and len(_indices_inside(all_users, side_m)) < users
         ):
             side_m *= 2.0
         chosen_stations = _sample(rng, all_stations, stations, side_m)
@@ -82,11 +83,11 @@ def _to_metres(degrees: Floats, centre: Floats) -> Floats:
     return _EARTH_RADIUS_M * np.stack((east * np.cos(np.deg2rad(centre[0])), north), axis=1)
 
 
-def _inside(places: Floats, side_m: float) -> Ints:
+def _indices_inside(places: Floats, side_m: float) -> Ints:
     """Return the indices of the places inside the square around the origin."""
     return np.flatnonzero(np.abs(places).max(axis=1) <= side_m / 2.0)
 
 
 def _sample(rng: np.random.Generator, places: Floats, count: int, side_m: float) -> Floats:
-    chosen: Floats = places[rng.choice(_inside(places, side_m), count, replace=False)]
+    chosen: Floats = places[rng.choice(_indices_inside(places, side_m), count, replace=False)]
     return chosen

@@ -23,7 +23,10 @@ __all__ = ["Floats", "PlanArrays", "chain_s"]
 
 
 class PlanArrays:
-    """The request's numbers as arrays over n users and m servers, in the request's order."""
+    """The request's numbers as arrays over n users and m servers, in the request's order.
+
+    `clock`, `power`, `kappa` and `bandwidth` belong to the servers (m,); `data` and `user_*` belong to the users (n,).
+    """
 
     def __init__(self, request: PlanRequest) -> None:
         users, servers, radio = request.users, request.servers, request.radio
@@ -34,9 +37,11 @@ class PlanArrays:
         self.eta = sum(u.fuel for u in users) / sum(u.bits for u in users)
         """The fleet's mean fuel per bit."""
         self.data = _column(users, "fuel") / self.eta
-        self.user_clock, self.user_power = _column(users, "clock"), _column(users, "power_w")
+        self.user_clock = _column(users, "clock")
+        self.user_power = _column(users, "power_w")
         self.user_kappa = _column(users, "compute_w") / self.user_clock**3
-        self.clock, self.power = _column(servers, "clock"), _column(servers, "power_w")
+        self.clock = _column(servers, "clock")
+        self.power = _column(servers, "power_w")
         self.kappa = _column(servers, "compute_w") / self.clock**3
         self.bandwidth = _column(servers, "bandwidth_hz")
         uplink = 8.0 * _column(servers, "uplink")

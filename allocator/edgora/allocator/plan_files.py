@@ -34,6 +34,7 @@ __all__ = [
 
 MAX_USERS, MAX_SERVERS = 256, 64
 PPM = 1_000_000
+"""Parts per million: the value of `UeShare.phi_ppm` for a whole task."""
 
 Metres = Annotated[float, msgspec.Meta(ge=-1e6, le=1e6)]
 Fuel = Annotated[int, msgspec.Meta(ge=1, le=2**48 - 1)]
@@ -237,6 +238,6 @@ def policies_of(allocation: str) -> tuple[str, ...]:
 def read_request(data: bytes) -> PlanRequest:
     """Decode a plan request from JSON. Raises Refused naming the first invalid field."""
     request = read_json(data, PlanRequest, "plan request")
-    if not all(request.policy.partition(":")):
+    if not all(request.policy.partition(":")):  # the paper, the colon and the solver must all be there
         raise Refused(f"policy is {request.policy!r}: must be PAPER:SOLVER, as tcr:priced", field="policy")
     return request

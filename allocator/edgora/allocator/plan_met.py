@@ -46,5 +46,5 @@ def reached(request: PlanRequest, ran: Sequence[TaskMeans]) -> float | None:
         plans = papers.part(request.policy.partition(":")[0], "plans", "policy")
     except EdgoraError:  # the plan was then a fallback, which already reports the error
         return None
-    objective = getattr(plans, "reached", None)
-    return None if objective is None or not ran else float(objective(request, ran))
+    compute_objective = getattr(plans, "reached", None)
+    return None if compute_objective is None or not ran else float(compute_objective(request, ran))

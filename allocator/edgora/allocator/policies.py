@@ -57,7 +57,7 @@ def live_policy(name: str, *, seed: int = 0) -> LivePolicy:
     if name in _BUILT_IN:
         return Chosen(_BuiltInSolvers(), name, seed, {}, None)
     paper, unprefixed = papers.split(name, _DEFAULT_PAPER)
-    if ":" in name and unprefixed == name:
+    if ":" in name and unprefixed == name:  # module:object, without a paper
         return Chosen(_BuiltInSolvers(), name, seed, {}, user_policy(name))
     if paper not in papers.names():
         return _UnavailablePolicy(name, f"{paper} is not installed")

@@ -62,6 +62,7 @@ def solve_plan(request: PlanRequest) -> RadioPlan:
     except papers.Unusable as error:
         return nearest_equal(request, error.detail)
     instance = plans.instance(request)
+    # Called only for its errors: an unknown solver or setting is refused, and gets no fallback plan.
     registry.policy(problem, solver, seed=request.seed, settings=request.settings)
     try:
         solution = registry.solve(
@@ -87,15 +88,17 @@ def solve_plan(request: PlanRequest) -> RadioPlan:
 
 def nearest_equal(request: PlanRequest, reason: str, wall_s: float = 0.0) -> RadioPlan:
     """Return the fallback plan: each UE uses its nearest server (ties by id), whose resources are shared equally."""
-    arrays, costs = PlanArrays(request), request.costs
+    arrays = PlanArrays(request)
+    costs = request.costs
     by_id = np.argsort([s.id for s in request.servers], kind="stable")
     assoc = by_id[np.argmin(arrays.distance[:, by_id], axis=1)]
-    users, load = len(assoc), sharers(assoc)
+    users = len(assoc)
+    load = sharers(assoc)
     # This split of a server's clock between data and blocks minimises the sum of the two times.
     gamma = 1.0 / (1.0 + np.sqrt(costs.omega_b * costs.eta_b / arrays.eta))
     shares = Resources(
         assoc=assoc,
-        phi=np.full(users, min(max(0.5, request.phi_min), request.phi_max)),
+        phi=np.full(users, min(max(0.5, request.phi_min), request.phi_max)),  # half, as far as the range allows
         gamma=np.full(users, gamma),
         b=arrays.bandwidth[assoc] / load,
         pu=arrays.user_power,
@@ -122,14 +125,17 @@ def _shares(request: PlanRequest, arrays: PlanArrays, resources: Resources) -> t
 
 
 def _share(request: PlanRequest, arrays: PlanArrays, plan: Resources, n: int) -> UeShare:
-    user, m = request.users[n], int(plan.assoc[n])
-    server, gain = request.servers[m], float(arrays.gain[n, m])
+    user = request.users[n]
+    m = int(plan.assoc[n])
+    server = request.servers[m]
+    gain = float(arrays.gain[n, m])
     reasons: list[str] = []
     phi_ppm = min(max(round(float(plan.phi[n]) * PPM), 0), PPM)
     if not user.splittable and phi_ppm < PPM:
         reasons.append(f"phi {plan.phi[n]:.3f} becomes 1: its tasks cannot be split")
         phi_ppm = PPM
-    data_speed, block_speed = plan.gamma[n] * plan.fs[n], (1.0 - plan.gamma[n]) * plan.fs[n]
+    data_speed = plan.gamma[n] * plan.fs[n]
+    block_speed = (1.0 - plan.gamma[n]) * plan.fs[n]
     speed = max(1, int(data_speed))
     if speed > server.speed:
         reasons.append(f"its share of {speed:,} fuel/s is more than a slot of server {server.id} gives")
@@ -152,7 +158,7 @@ def _share(request: PlanRequest, arrays: PlanArrays, plan: Resources, n: int) ->
         clock=int(plan.fs[n]),
         chain_us=round(_MICRO * (float(arrays.chain_s[m]) + bits * costs.omega_b * costs.eta_b / float(block_speed))),
         reasons=tuple(reasons),
-        expected_ms=Delays(0.0, 0.0, 0.0, 0.0, 0.0),
+        expected_ms=Delays(0.0, 0.0, 0.0, 0.0, 0.0),  # replaced below, once `share.delays` can be called
     )
     return msgspec.structs.replace(share, expected_ms=share.delays(user.bits, user.fuel, user.output_bits))
 

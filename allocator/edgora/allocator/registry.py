@@ -110,7 +110,9 @@ class Chosen:
 
     def __init__(self, room: Solvers, name: str, seed: int, settings: Settings, user: Policy | None) -> None:
         """`room` is the problem's `Solvers` (released name). If `user` is None, `name` selects one of its solvers."""
-        self._solvers, self._seed, self._user = room, seed, user
+        self._solvers = room
+        self._seed = seed
+        self._user = user
         self.name = name
         self._solver: Solver | None = None
         if user is None:
@@ -125,6 +127,7 @@ class Chosen:
         return self._solver is not None
 
     def limit_s(self, asked: float | None) -> float | None:
+        """Return the time limit `asked` for, or the policy's default. None means no limit."""
         if asked is not None:
             return asked
         return self._solver.default_limit_s if self._solver else FOREIGN_BUDGET_S
@@ -161,7 +164,8 @@ def policy(problem_name: str, name: str, *, seed: int = 0, settings: Settings | 
     With a `PAPER:` prefix, as in `baas:exact`, the name refers to that paper's policies for live rounds.
     """
     paper, unprefixed = papers.split(name, problem_name)
-    solvers: Solvers = problem(problem_name) if unprefixed == name else papers.part(paper, "rounds")
+    has_prefix = unprefixed != name
+    solvers: Solvers = papers.part(paper, "rounds") if has_prefix else problem(problem_name)
     return Chosen(solvers, name, seed, settings or {}, user_policy(unprefixed) if ":" in unprefixed else None)
 
 
@@ -195,7 +199,8 @@ def solve(
         chosen = Chosen(paper_problem, name, seed, settings or {}, solver)
     limit_s = chosen.limit_s(time_limit_s)
     search = Search(seed, None if limit_s is None else time.monotonic() + limit_s)
-    search.stopped, search.report = stopped or search.stopped, report or search.report
+    search.stopped = stopped or search.stopped
+    search.report = report or search.report
     wall, cpu = time.perf_counter(), time.process_time()
     try:
         found = chosen.search(instance, search)
@@ -212,7 +217,7 @@ def draw(paper_problem: Problem, seed: int, settings: Settings, places: Places |
     """Draw an instance, with stations and users at real places if they are given. Raises Refused."""
     if places is None:
         return paper_problem.draw(seed, settings)
-    if not getattr(paper_problem, "mapped", False):
+    if not getattr(paper_problem, "mapped", False):  # see `PaperProblem.mapped`
         names = " or ".join(name for name in papers.names() if getattr(problem(name), "mapped", False))
         raise Refused(f"{paper_problem.name} has no places", field="--data", fix=f"use {names}")
     return paper_problem.draw(seed, settings, places)  # type: ignore[call-arg]  # mapped problems only

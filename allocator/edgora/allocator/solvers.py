@@ -234,6 +234,7 @@ def table_answer(answer: object, table: Table) -> Found:
     if isinstance(answer, Found):
         return answer
     plan, bound = plan_and_bound(answer)
+    # The range is wide on purpose: whether the servers exist is checked later, with the rest of the plan.
     return Found(indices("plan", plan, table.m, -(10**15), 10**15), bound)
 
 

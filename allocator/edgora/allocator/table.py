@@ -129,7 +129,8 @@ def completed(plan: Plan, value: NDArray[Any], weight: Weights, left: Weights, c
     have shape (n,m). `left` is the room that the plan leaves, and is updated in place. Comparisons use the arrays' own
     types, so integers of any size are compared exactly (market.md 4).
     """
-    filled, fits = plan.copy(), candidates & (plan == REJECTED) & (weight <= left[:, None])
+    filled = plan.copy()
+    fits = candidates & (plan == REJECTED) & (weight <= left[:, None])
     open_tasks = np.flatnonzero(fits.any(axis=0))  # few, if the plan is nearly full
     positions, servers = np.nonzero(fits.T[open_tasks])  # by task, then by server: the stable sort keeps this for ties
     tasks = open_tasks[positions]
@@ -149,4 +150,5 @@ def fill_servers(value: Floats, most: int) -> Plan:
     """Give each user a server, by decreasing `value` (users, servers), with at most `most` users on a server."""
     users, servers = value.shape
     ones = np.ones((servers, users), dtype=np.int64)
+    # Each user weighs 1 on every server, and every pair is a candidate.
     return completed(np.full(users, REJECTED), value.T, ones, np.full(servers, most), ones > 0)

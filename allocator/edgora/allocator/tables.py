@@ -60,11 +60,15 @@ def read_table(text: str, kind: type[Any], what: str) -> dict[str, Any]:
         detail = f"{what} is neither a JSON document nor a table: no line names its columns"
         raise Refused(detail, field="$", fix=f"name them as the fields: {', '.join(kinds)}")
     document: dict[str, Any] = {"seed": None, "params": {}}
+    # A field with only one allowed value needs no column.
     document |= {name: info.values[0] for name, info in kinds.items() if isinstance(info, msgspec.inspect.LiteralType)}
-    where, seen = f"{what}, line {rows[heading_row][0]}", set()
-    for position, heading in sorted(enumerate(rows[heading_row][1]), key=lambda column: _matrix_column(column[1]) or 0):
+    heading_line, headings = rows[heading_row]
+    where = f"{what}, line {heading_line}"
+    seen = set()
+    # The columns of a matrix are appended to its rows, so they are taken in the order of their indices.
+    for position, heading in sorted(enumerate(headings), key=lambda column: _matrix_column(column[1]) or 0):
         column = [(line, cells[position] if position < len(cells) else "") for line, cells in rows[heading_row + 1 :]]
-        while column and not column[-1][1]:
+        while column and not column[-1][1]:  # drop the empty cells at the end
             column.pop()
         if not column:
             continue
@@ -91,7 +95,9 @@ def read_table(text: str, kind: type[Any], what: str) -> dict[str, Any]:
 
 def _parse_heading(heading: str, kinds: Mapping[str, msgspec.inspect.Type], where: str) -> tuple[str, str, int | None]:
     """Parse a heading into (field, name within `params` or "", matrix column index or None). Raises Refused."""
-    prefix, param, matrix_column = _field_name(heading), heading.partition(".")[2], _matrix_column(heading)
+    prefix = _field_name(heading)
+    param = heading.partition(".")[2]
+    matrix_column = _matrix_column(heading)
     name = _match_name(prefix, kinds)
     if name is not None:
         kind = kinds[name]
@@ -157,6 +163,7 @@ def _match_name(heading: str, names: Collection[str]) -> str | None:
 
 
 def _is_heading(cells: Sequence[str], names: Collection[str]) -> bool:
+    """Whether more than half of the row's non-empty cells name a field."""
     filled = [cell for cell in cells if cell]
     return 2 * sum(_match_name(_field_name(cell), names) is not None for cell in filled) > len(filled)
 
@@ -187,7 +194,7 @@ def _parse_cell(cell: str, separator: str, where: str, heading: str) -> int | fl
         return cell
     if text.lstrip("+-").isdecimal() and abs(number) <= 2**63:
         return int(text)  # exact: a long seed has more digits than a float
-    return int(number) if number.is_integer() and abs(number) < 2**53 else number
+    return int(number) if number.is_integer() and abs(number) < 2**53 else number  # floats are exact below 2^53
 
 
 def with_point(cell: str, separator: str) -> str:

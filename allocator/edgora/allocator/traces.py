@@ -49,11 +49,11 @@ def _parse_time(text: str) -> float:
 class _Column(NamedTuple):
     name: str
     read: Callable[[str], float]
-    most: float = math.inf
+    max_abs: float = math.inf
     """The largest allowed absolute value."""
 
 
-def _place(latitude: str, longitude: str) -> tuple[_Column, ...]:
+def _position_columns(latitude: str, longitude: str) -> tuple[_Column, ...]:
     return _Column(latitude, float, 90.0), _Column(longitude, float, 180.0)
 
 
@@ -72,9 +72,9 @@ _OPENCELLID_COLUMNS += ["changeable", "created", "updated", "averagesignal"]
 """The column names of OpenCelliD. Its per-country files have the same columns, but no heading line."""
 _RADIOS = {"GSM", "UMTS", "LTE", "NR", "CDMA"}
 LAYOUTS = (
-    Layout("stations", _place("latitude", "longitude"), "site_id"),
-    Layout("stations", _place("lat", "lon"), "radio"),
-    Layout("users", _place("latitude", "longitude")),
+    Layout("stations", _position_columns("latitude", "longitude"), "site_id"),
+    Layout("stations", _position_columns("lat", "lon"), "radio"),
+    Layout("users", _position_columns("latitude", "longitude")),
     Layout("arrivals", (_Column("timestamp", _parse_time),), "contexttokens"),
     Layout("arrivals", (_Column("end_timestamp", _parse_time), _Column("duration", float))),
 )
@@ -106,6 +106,7 @@ def read_trace(path: Path, field: str = "--data") -> Trace:
     except (OSError, ValueError, EOFError, zlib.error, csv.Error) as error:
         raise Refused(f"{path} cannot be read: {error}", field=field, fix="name a CSV file, or one in .gz") from None
     if layout.kind == "arrivals":
+        # A layout with two columns gives the end and the duration.
         starts = values[:, 0] - values[:, 1] if values.shape[1] == 2 else values[:, 0]
         values = np.sort(starts)
     return Trace(Source(file=str(path), sha256=digest, kind=layout.kind, rows=len(values)), values)
@@ -113,11 +114,11 @@ def read_trace(path: Path, field: str = "--data") -> Trace:
 
 def _read_values(file: BinaryIO, what: str, field: str) -> tuple[Layout, Floats]:
     """Return the file's layout and the values of the layout's columns, with shape (rows, columns)."""
-    gzipped = file.read(2) == b"\x1f\x8b"
+    gzipped = file.read(2) == b"\x1f\x8b"  # gzip's magic number
     file.seek(0)
     plain = gzip.GzipFile(fileobj=file) if gzipped else file
     buffered = io.BufferedReader(cast("io.RawIOBase", plain))
-    encoding = "utf-16" if buffered.peek(2)[:2] in {b"\xff\xfe", b"\xfe\xff"} else "utf-8-sig"
+    encoding = "utf-16" if buffered.peek(2)[:2] in {b"\xff\xfe", b"\xfe\xff"} else "utf-8-sig"  # byte order marks
     # Text columns are ignored, so decoding errors in them do no harm.
     text = io.TextIOWrapper(buffered, encoding, errors="replace", newline="")
     lines = iter(partial(text.readline, _MAX_LINE_LENGTH), "")
@@ -125,7 +126,8 @@ def _read_values(file: BinaryIO, what: str, field: str) -> tuple[Layout, Floats]
     separator = separator_of("".join(head))
     rows = csv.reader(chain(head, lines), delimiter=separator)
     layout, indices = _detect_layout(head, separator, rows, what, field)
-    values, count = array("d"), 0
+    values = array("d")
+    count = 0
     for cells in rows:
         selected = [cells[index].strip() if index < len(cells) else "" for index in indices]
         if not any(selected):
@@ -150,7 +152,7 @@ def _detect_layout(
         names = _OPENCELLID_COLUMNS if headless else [cell.strip().casefold() for cell in cells]
         for layout in LAYOUTS:
             needed = [column.name for column in layout.columns]
-            if {*needed, layout.beside or needed[0]} <= {*names}:
+            if set(needed) <= set(names) and (not layout.beside or layout.beside in names):
                 for _ in range(index if headless else index + 1):
                     next(rows)
                 return layout, [names.index(name) for name in needed]
@@ -166,9 +168,9 @@ def _parse_cell(column: _Column, cell: str, separator: str, where: str, field: s
         value = column.read(with_point(cell, separator))
     except ValueError:
         value = math.nan
-    if abs(value) <= column.most and math.isfinite(value):
+    if abs(value) <= column.max_abs and math.isfinite(value):
         return value
     expected = "a time" if column.read is _parse_time else "a number"
-    expected += "" if math.isinf(column.most) else f" within -{column.most:g}..{column.most:g}"
+    expected += "" if math.isinf(column.max_abs) else f" within -{column.max_abs:g}..{column.max_abs:g}"
     detail = f"{where}: {column.name} is {cell[:40]!r}, which is not {expected}"
     raise Refused(detail, field=field, fix="fix or remove this line")

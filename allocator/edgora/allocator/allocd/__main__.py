@@ -68,7 +68,8 @@ def _parse_arguments(arguments: list[str]) -> argparse.Namespace:
     )
     settings = parser.parse_args(arguments)
     node_options = [settings.redis is not None, settings.node is not None, settings.policy is not None]
-    if not (all(node_options) or (settings.jobs is not None and not any(node_options))):
+    jobs_only = settings.jobs is not None and not any(node_options)
+    if not (all(node_options) or jobs_only):
         parser.error("give --redis, --node and --policy to serve a node, or --jobs alone to take jobs")
     if settings.jobs_running < 1 or settings.jobs_memory_mb < LEAST_MEMORY_MB:
         parser.error(f"--jobs-running must be at least 1, --jobs-memory-mb at least {LEAST_MEMORY_MB}")

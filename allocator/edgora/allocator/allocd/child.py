@@ -2,6 +2,8 @@
 
 The child runs one function call at a time. It reads pickled calls from stdin and writes length-prefixed pickled replies
 to stdout. Anything that libraries print is redirected to stderr.
+
+A reply is (kind, value). The kinds "returned" and "raised" end a call; "told" is an interim message.
 """
 
 import asyncio
@@ -35,7 +37,9 @@ class Child:
     def __init__(self, process: Process) -> None:
         assert process.stdin is not None
         assert process.stdout is not None
-        self._process, self._calls, self._replies = process, process.stdin, process.stdout
+        self._process = process
+        self._calls = process.stdin
+        self._replies = process.stdout
 
     @classmethod
     async def start(cls, name: str, **options: Any) -> Self:
@@ -85,7 +89,7 @@ class Child:
 
 
 @cache
-def _stdout() -> BinaryIO:
+def _reply_stream() -> BinaryIO:
     """Return the stream for replies, a duplicate of the original stdout. The first call redirects stdout to stderr."""
     stream = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)
@@ -96,14 +100,14 @@ def send_to_parent(value: object, kind: str = "told") -> None:
     """Send a value to the parent. By default it is an interim message for the `hear` callback of `Child.call`."""
     data = pickle.dumps((kind, value))
     with contextlib.suppress(BrokenPipeError):  # the parent is gone, so stdin is closed too and `serve` will return
-        _stdout().write(_LENGTH.pack(len(data)) + data)
-        _stdout().flush()
+        _reply_stream().write(_LENGTH.pack(len(data)) + data)
+        _reply_stream().flush()
 
 
 def serve() -> None:
     """Answer calls until stdin ends."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent handles Ctrl-C
-    _stdout()
+    _reply_stream()  # redirect stdout before any call can print
     while True:
         try:
             function, arguments = pickle.load(sys.stdin.buffer)  # noqa: S301 - our own service

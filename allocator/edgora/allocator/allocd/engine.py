@@ -83,7 +83,8 @@ class ThreadEngine:
 
     def __init__(self, policy: LivePolicy, *, floor_bps: int = 10_000) -> None:
         self.policy = policy.name
-        self._policy, self._floor_bps = policy, floor_bps
+        self._policy = policy
+        self._floor_bps = floor_bps
         self._busy_since: float | None = None
 
     async def start(self) -> None:
@@ -120,11 +121,14 @@ class ProcessEngine:
 
     def __init__(self, policy: str, *, seed: int = 0, floor_bps: int = 10_000, grace_ms: int = 1_000) -> None:
         self.policy = policy
-        self._seed, self._floor_bps, self._grace_ms = seed, floor_bps, grace_ms
+        self._seed = seed
+        self._floor_bps = floor_bps
+        self._grace_ms = grace_ms
         self._child: Child | None = None
         self._solve_task: asyncio.Task[Proposed | None] | None = None
         self._restart_task: asyncio.Task[None] | None = None
         self._busy_since: float | None = time.monotonic()
+        """None while the engine is free. It also counts as busy until `start` has succeeded."""
         self.lost = 0
         """Number of child processes that died or timed out while the engine was open."""
 
@@ -178,7 +182,7 @@ class ProcessEngine:
     async def _restart(self, child: Child) -> None:
         """Kill the child and start a new one, retrying until that succeeds. The engine stays busy meanwhile."""
         await child.end()
-        while self._busy_since is not None:
+        while self._busy_since is not None:  # a successful `start` clears it
             try:
                 await self.start()
             except (Refused, OSError):  # the policy started before, so the cause may be temporary, like low memory

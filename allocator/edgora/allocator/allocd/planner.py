@@ -58,7 +58,9 @@ class Planner:
         The format is that of `fleet.allocation`, such as `tcr:module:object`. Running such a policy imports its module,
         so a service must take the allowed names from its operator, not from a request.
         """
-        self._bus, self._solve, self._allowed = bus, solve, own
+        self._bus = bus
+        self._solve = solve
+        self._allowed = own
         self._now_ms = now_ms or (lambda: time.time_ns() // 1_000_000)
         self._busy = asyncio.Lock()
         self.plans = 0
@@ -95,6 +97,7 @@ class Planner:
         now = self._now_ms()
         until = now + int(1000 * request.valid_s)
         for server in request.servers:
+            # The bus carries an address as bytes, without its prefix 0x.
             shares = tuple(Share(bytes.fromhex(share.ue[2:]), share.speed) for share in plan.at(server.id))
             message = Shares(server.id, now, until, shares)
             await self._bus.publish(shares_topic(server.id), encode(message))

@@ -99,9 +99,14 @@ class AllocatorWorker:
         tracing: Tracing = NO_TRACING,
     ) -> None:
         """`solve_ms` caps the time budget of each round. `observe` is called with every published round answer."""
-        self._bus, self._node, self._engine = bus, node, engine
-        self._solve_ms, self._consumer, self._now_ms = solve_ms, consumer, now_ms
-        self._observe, self._tracing = observe, tracing
+        self._bus = bus
+        self._node = node
+        self._engine = engine
+        self._solve_ms = solve_ms
+        self._consumer = consumer
+        self._now_ms = now_ms
+        self._observe = observe
+        self._tracing = tracing
         self.status = WorkerStatus(engine.policy, node)
         self._stopped = False
 
@@ -119,6 +124,7 @@ class AllocatorWorker:
         try:
             while not self._stopped:
                 try:
+                    # The policy's name is the consumer group, so every policy gets every round.
                     deliveries = await self._bus.take(
                         topic, self._engine.policy, self._consumer, limit=_BATCH_SIZE, wait_ms=_WAIT_MS
                     )
@@ -133,6 +139,7 @@ class AllocatorWorker:
             await self._engine.close()
 
     async def _serve(self, deliveries: Sequence[Delivery]) -> None:
+        """Answer each round and acknowledge each entry. Of the work rounds, only the last one is answered."""
         requests = [(delivery, self._decode(delivery)) for delivery in deliveries]
         rounds = [request for _, request in requests if isinstance(request, RoundRequest)]
         work_rounds = [request for _, request in requests if isinstance(request, GrantsRequest)]
@@ -172,7 +179,9 @@ class AllocatorWorker:
             return None
 
     async def _answer(self, request: RoundRequest, newer_round: int | None) -> Allocation | Reason:
-        name, number = self._engine.policy, request.instance.round
+        """Run the policy on a round. `newer_round` is the number of the round that supersedes it, if there is one."""
+        name = self._engine.policy
+        number = request.instance.round
         self.status.rounds += 1
         self.status.last_round = number
         budget_ms = request.budget_ms if self._solve_ms is None else min(request.budget_ms, self._solve_ms)
@@ -198,7 +207,8 @@ class AllocatorWorker:
         """Record the policy's answer as a span in the trace of each task of the round."""
         if not self._tracing.on:
             return
-        now, number = self._now_ms(), request.instance.round
+        now = self._now_ms()
+        number = request.instance.round
         executors = {}
         if isinstance(answer, Allocation):
             executors = {request.instance.tasks[index].offer_id: server for index, server in answer.pairs}

@@ -26,7 +26,7 @@ class Measured(msgspec.Struct, frozen=True, kw_only=True):
 
     problem: str
     goal: str
-    """The goal's label, for example "15 priced 20x50, 30 ms"."""
+    """A number that groups the paper's related measurements, then any details, as in "15 priced 20x50, 30 ms"."""
     what: str
     """A description of the value, for example "mean gap to the proven optimum, 24 instances"."""
     value: float
@@ -58,6 +58,7 @@ class GoalsResult(msgspec.Struct, kw_only=True):
     machine: str
     figures: list[Measured]
     reached: int
+    """The number of figures that meet their limit."""
     cpu_s: float
 
 

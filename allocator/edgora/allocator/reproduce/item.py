@@ -124,9 +124,9 @@ def all_items() -> list[str]:
 
 def items(asked: str) -> list[str]:
     """Expand a name such as "mta.fig2", "mta", "mta.all" or "all" into item names. Raises NotFound."""
-    paper = asked.partition(".")[0]
     if asked == "all":
         return all_items()
+    paper = asked.partition(".")[0]
     paper_items = [f"{paper}.{name}" for name in papers.paper(paper, "item").items] if paper in papers.names() else []
     chosen = [item for item in paper_items if asked in {item, paper, f"{paper}.all"}]
     if not chosen:
@@ -321,11 +321,11 @@ def lines(points: Iterable[tuple[str, str, Sequence[Any]]], xlabel: str, ylabel:
         panels.setdefault(title, {}).setdefault(name, []).append(point)
     rows = 2 if len(panels) > 3 and len(panels) % 2 == 0 else 1
     columns = len(panels) // rows
-    drawing, axes = figure(columns, 4.2, rows, min(5.2, 16.0 / columns))
+    drawing, axes = figure(columns, height=4.2, rows_count=rows, width=min(5.2, 16.0 / columns))
     for axis, (title, series) in zip(axes, panels.items(), strict=True):
         for name, data in list(series.items())[:12]:
             axis.errorbar(*zip(*data, strict=True), marker=".", capsize=2, lw=1, color=COLORS.get(name), label=name)
-            if isinstance(data[0][0], str):
+            if isinstance(data[0][0], str):  # the x values are names
                 axis.tick_params(axis="x", rotation=20)
         axis.set(title=title, xlabel=xlabel, ylabel=ylabel, **scales)
         axis.legend(fontsize=7, frameon=False)

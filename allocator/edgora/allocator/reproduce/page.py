@@ -38,7 +38,8 @@ def page(results: Path) -> str:
     """Return the page as Markdown. Items without a committed result are listed as missing at the end."""
     index, sections, missing = [], [], []
     for item in all_items():
-        path, live_path = results / f"{item}.json", results / f"{item}.live.json"
+        path = results / f"{item}.json"
+        live_path = results / f"{item}.live.json"
         if not path.exists():
             missing.append(item)
             continue

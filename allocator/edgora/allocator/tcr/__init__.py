@@ -11,7 +11,8 @@ paper        the entry points that the platform uses
 The platform's own solvers (section 4), lowest layer first:
 
 terms        delays, energies and trust with their derivatives
-resources    an interior-point method for the resources of a fixed association (a server for each user)
+interior     a batched primal-dual interior-point method
+resources    the best resources of a fixed association (a server for each user), found by that method
 climb        local search over associations, guided by Lagrange multipliers
 closed       the closed-form optimum when nothing is offloaded
 pairs        upper bounds on the Lagrangian subproblem of one user on one server

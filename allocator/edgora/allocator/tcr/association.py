@@ -56,7 +56,8 @@ class Pairs:
     @classmethod
     def nominal(cls, inst: Instance) -> "Pairs":
         """Give every pair 1/L of its server's budgets, with L = ceil(N/M). pu and fu are at their caps."""
-        share, rows = 1.0 / crowd(inst.N, inst.M), np.ones((inst.N, 1))
+        share = 1.0 / crowd(inst.N, inst.M)
+        rows = np.ones((inst.N, 1))  # repeats a per-server array for every user
         return cls(
             rows * (inst.B * share),
             np.outer(inst.pu_max, np.ones(inst.M)),
@@ -109,7 +110,8 @@ class Coefficients:
     @classmethod
     def of(cls, e: Instance, pairs: Pairs) -> "Coefficients":
         p = e.params
-        d, fu = e.d[:, None], pairs.fu
+        d = e.d[:, None]
+        fu = pairs.fu
         snr = e.gain / (p.N0 * pairs.b)
         upload = d / shannon(pairs.b, snr * pairs.pu)
         download = p.omega_r * d / shannon(pairs.b, snr * pairs.ps)
@@ -117,7 +119,8 @@ class Coefficients:
         block_cycles = p.omega_b * e.eta_b
         energy = pairs.pu * upload + pairs.ps * download + e.kappa_s * d * (e.eta_s * data**2 + block_cycles * block**2)
         server_extra = (1 - p.ut_on_user) * upload + p.fin_on_server * (p.omega_r * e.d * e.eta_r / fu)[:, None]
-        c0, c1 = e.d * e.eta_u / fu, e.d * (e.eta_u - p.omega_r * e.eta_r) / fu
+        c0 = e.d * e.eta_u / fu
+        c1 = e.d * (e.eta_u - p.omega_r * e.eta_r) / fu
         share = pairs.b / e.B + pairs.ps / e.ps_max + pairs.fs / e.fs_max + e.score
         return cls(
             e=energy,
@@ -149,8 +152,10 @@ class Association:
 
     def __init__(self, instance: Instance, lift: Kind = "blocks", tight: Tight = 1) -> None:
         compilable(instance.N, instance.M)
-        self.instance, p = instance, instance.params
+        self.instance = instance
+        p = instance.params
         self.low = max(p.phi_min, min(LEAST_PHI, p.phi_max))
+        """The lower limit of phi."""
         self.lift, self.program = _build_program(instance.N, instance.M, self.low, p.phi_max, lift, tight)
 
     def relax(self, y: float, k: Coefficients, pairs: Pairs, solver: Solver = "clarabel", **options: Any) -> Solved:
@@ -158,7 +163,8 @@ class Association:
 
         The value omits the local energy at phi = 0, which is constant. Subtract y w_e sum(e0) to get V - y C.
         """
-        inst, p = self.instance, self.instance.params
+        inst = self.instance
+        p = inst.params
         return self.program.solve(
             solver,
             delay=y * p.w_t,
@@ -189,14 +195,16 @@ class Association:
 @functools.lru_cache(maxsize=8)
 def _build_program(users: int, servers: int, low: float, high: float, kind: Kind, tight: Tight) -> tuple[Lift, Program]:
     """Build the relaxation for one size and one range of phi. It is compiled on its first solve."""
-    lift, shape = Lift(users, servers, low, high, kind, tight), (users, servers)
+    lift = Lift(users, servers, low, high, kind, tight)
+    shape = users, servers
     delay = cp.Variable(name="T")
     energy, trust, t_user, t_server = (
         cp.Parameter(shape, name=name) for name in ("energy", "trust", "t_user", "t_server")
     )
     saved, c0, c1 = (cp.Parameter(users, name=name) for name in ("saved", "c0", "c1"))
     shares = [cp.Parameter(shape, name=name) for name in ("b", "ps", "fs")]
-    weight, t_chain = cp.Parameter(name="delay", nonneg=True), cp.Parameter(servers, name="t_chain")
+    weight = cp.Parameter(name="delay", nonneg=True)
+    t_chain = cp.Parameter(servers, name="t_chain")
     phi, x, product = lift.phi, lift.x, lift.product
     objective = cp.sum(cp.multiply(trust, x)) - cp.sum(cp.multiply(energy, product)) + saved @ phi - weight * delay
     local_delay = c0 - cp.multiply(c1, phi)
@@ -211,9 +219,12 @@ def _build_program(users: int, servers: int, low: float, high: float, kind: Kind
 
 def offload(e: Instance, y: float, k: Coefficients, assoc: Ints, low: float) -> Floats:
     """Return the optimal phi of every user for a fixed association, from a linear program in (phi, T)."""
-    p, index = e.params, (np.arange(e.N), assoc)
+    p = e.params
+    index = np.arange(e.N), assoc
+    # The variables are phi of each user, then T. Each row keeps one user-side or server-side delay within T.
     cost = np.append(y * p.w_e * (k.e[index] - k.e1), y * p.w_t)
-    user, server = k.t_user[index] - k.c1, k.t_server[index]
+    user = k.t_user[index] - k.c1
+    server = k.t_server[index]
     rows = np.column_stack((np.vstack((np.diag(user), np.diag(server))), np.full(2 * e.N, -1.0)))
     limits = np.concatenate((-k.c0, -e.model.t_chain[assoc]))
     bounds = [(low, p.phi_max)] * e.N + [(0.0, None)]

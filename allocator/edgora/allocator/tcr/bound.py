@@ -58,18 +58,19 @@ def upper_bound(instance: Instance, incumbent: Decision, search: Search) -> floa
 
 class _Proof:
     def __init__(self, instance: Instance, incumbent: Decision, search: Search) -> None:
-        self.instance, self.search = instance, search
+        self.instance = instance
+        self.search = search
         N, M = instance.N, instance.M
         self.terms = instance.model.terms(incumbent)
         self.prices = settle(instance, incumbent.assoc[None], variables(instance, incumbent), mu=7e-5).prices[0]
-        self.close = _TOLERANCE * self.terms.trust / N
+        self.tolerance = _TOLERANCE * self.terms.trust / N
         step = max(1, _BATCH_PAIRS // M)
         batches = (np.arange(n, min(n + step, N)) for n in range(0, N, step))
         self.pairs = [Pairs(instance, np.repeat(users, M), np.tile(np.arange(M), len(users))) for users in batches]
 
     def _bounds(self, T: float, y: float, prices: Floats, looseness: float, upto: float) -> tuple[Leaves, Places]:
-        """Bound the subproblems of all users, at `looseness` times the usual tolerance."""
-        tolerance = looseness * self.close
+        """Bound the subproblems of all users, at `looseness` times the usual tolerance (see `Pairs.bounds`)."""
+        tolerance = looseness * self.tolerance
         results = [
             pairs.bounds(T, y, prices, tolerance=tolerance, upto=upto, over=self.search.over) for pairs in self.pairs
         ]
@@ -78,24 +79,31 @@ class _Proof:
 
     def seek_prices(self) -> float:
         """Minimise D over the multipliers at the incumbent's T and TCR. Return the smallest D found, at least 0."""
-        inst, y, T = self.instance, self.terms.tcr, self.terms.T
-        delay = y * inst.params.w_t * T
+        inst = self.instance
+        y = self.terms.tcr
+        T = self.terms.T
+        delay_cost = y * inst.params.w_t * T
         seen: list[Places] = []
-        prices, best, radius = self.prices, np.inf, 0.15  # the trust-region radius is relative
+        prices = self.prices
+        best = np.inf
+        radius = 0.15  # of the trust region, relative to the multipliers
         for _ in range(_MAX_ITERATIONS):
             if self.search.over():
                 break
             leaves, points = self._bounds(T, y, prices, 2.0, T)
-            dual = float(prices.sum() + leaves.most(inst.N).sum() - delay)
+            dual = float(prices.sum() + leaves.most(inst.N).sum() - delay_cost)
             seen.append(_best_points(points, prices, inst.N))
             if dual < best:
-                best, self.prices, radius = dual, prices, 1.5 * radius
+                best = dual
+                self.prices = prices
+                radius *= 1.5
             else:
                 radius *= 0.4
             if best < _TARGET_GAP * self.terms.trust:
                 break
             prices, master_value = _best_prices(seen, self.prices, radius, inst.N)
-            if best - (master_value - delay) < 0.05 * best:
+            # Stop if the linear program promises less than 5 % improvement.
+            if best - (master_value - delay_cost) < 0.05 * best:
                 break
         return max(best, 0.0)
 
@@ -104,8 +112,10 @@ class _Proof:
 
         y starts at the incumbent's TCR plus gap / C, and rises only as far as needed.
         """
-        inst, p, incumbent = self.instance, self.instance.params, self.terms
-        y = incumbent.tcr + max(gap, 0.5 * self.close) / incumbent.C
+        inst = self.instance
+        p = inst.params
+        incumbent = self.terms
+        y = incumbent.tcr + max(gap, 0.5 * self.tolerance) / incumbent.C
         # T is at least `shortest`, even if each user has the whole CPU of its fastest server. A decision with T above
         # `longest` cannot beat the incumbent.
         min_cycles = p.phi_min * inst.d[:, None] * (inst.eta_s + p.omega_b * inst.eta_b)
@@ -114,8 +124,10 @@ class _Proof:
         coarse = np.geomspace(shortest, max(longest, 2.0 * incumbent.T), 150)
         fine = incumbent.T * np.linspace(0.8, 1.25, 181)
         grid = np.unique(np.concatenate((coarse, fine[fine >= shortest])))
-        open_ = np.ones(len(grid) - 1, dtype=bool)
-        T, upto, target = incumbent.T, 1.03 * incumbent.T, None
+        open_ = np.ones(len(grid) - 1, dtype=bool)  # the intervals between grid points that are not yet excluded
+        T = incumbent.T
+        upto = 1.03 * incumbent.T
+        target = None
         for _ in range(_MAX_EXCLUSIONS):
             if self.search.over():
                 break
@@ -133,6 +145,7 @@ class _Proof:
     def _thresholds(self, T: float, upto: float, y: float, grid: Floats) -> Floats:
         """Evaluate at T. Return for each grid point the smallest y that excludes it; infinity above `upto`."""
         inst = self.instance
+        # A T that is far from the incumbent's is bounded at ten times the usual tolerance.
         leaves, _ = self._bounds(T, y, self.prices, 10.0 if abs(T / self.terms.T - 1.0) > 0.15 else 1.0, upto)
         user, bound, slope = picked(leaves, np.argsort(leaves.user, kind="stable"))
         in_range = grid <= upto
@@ -161,10 +174,13 @@ def _best_prices(seen: list[Places], centre: Floats, radius: float, users: int) 
     The program minimises the sum of the multipliers plus each user's best value over the points in `seen`.
     """
     user, server, values, shares = joined(seen)
-    M, L = centre.shape[1], len(user)
+    M = centre.shape[1]
+    L = len(user)
+    # The variables are the 3 M multipliers, then one value per user. There is one row per point.
     columns = np.concatenate((server, M + server, 2 * M + server, 3 * M + user))
     matrix = csr_array((np.append(-shares, np.full(L, -1.0)), (np.tile(np.arange(L), 4), columns)), (L, 3 * M + users))
-    flat, unbounded = centre.ravel(), np.full(users, np.inf)
+    flat = centre.ravel()
+    unbounded = np.full(users, np.inf)
     low = np.append(np.maximum(0.0, flat * (1.0 - radius)), -unbounded)
     high = np.append(flat * (1.0 + radius) + 0.02 * radius * flat.max(), unbounded)
     limits = np.stack((low, high), axis=1)

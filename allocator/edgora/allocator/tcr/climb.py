@@ -58,16 +58,20 @@ class Climb:
         """Keep a decision if it is feasible and better than the best so far."""
         audit = self.instance.model.audit(chosen)
         if audit.feasible and audit.terms.tcr > self.value:
-            self.best, self.value = chosen, audit.terms.tcr
+            self.best = chosen
+            self.value = audit.terms.tcr
             self.objectives.append(self.value)
+            # The status applies only if the search ends here.
             self.search.keep(Found(chosen, status="interrupted"), self.value)
 
     def optimise(self, assoc: Ints, x: Floats | None = None, *, mu: float = COLD, final: float = _TRIAL_MU) -> Points:
         """Optimise the resources of the associations in batches, and offer the best point of each batch.
 
-        If time runs out, the result holds only the batches that were started. The first batch always runs.
+        `x`, `mu` and `final` are as for `settle`. If time runs out, the result holds only the batches that were
+        started. The first batch always runs.
         """
-        batch, results = max(1, _BATCH_USERS // assoc.shape[1]), []
+        batch = max(1, _BATCH_USERS // assoc.shape[1])
+        results = []
         for first in range(0, len(assoc), batch):
             rows = slice(first, first + batch)
             start = None if x is None else x[rows]
@@ -91,7 +95,7 @@ class Climb:
     def climb(self, point: Points) -> Points:
         """Improve `point`, which holds one association, until no move helps or time runs out."""
         while not self.search.over():
-            trials = self._moves(point.assoc[0], self._gains(point))
+            trials = self._moves(point.assoc[0], self._move_benefits(point))
             better = self._improvement(point, self.optimise(trials)) if len(trials) else None
             if better is None:
                 break
@@ -103,20 +107,26 @@ class Climb:
         best = others.best()
         return others.pick(best) if others.value[best] > point.value[0] * (1.0 + _MIN_IMPROVEMENT) else None
 
-    def _gains(self, point: Points) -> Floats:
+    def _move_benefits(self, point: Points) -> Floats:
         """Estimate the benefit of moving each user to each server (N, M).
 
         The entry is -inf for the user's current server and for servers that are not candidates.
         """
-        inst, assoc = self.instance, point.assoc[0]
+        inst = self.instance
+        assoc = point.assoc[0]
+        # Each user gets one subproblem per candidate server, and a last one for its current server.
         servers = np.concatenate((self._candidates, assoc[:, None]), axis=1)
         users = np.repeat(np.arange(inst.N), servers.shape[1])
         x = np.repeat(point.x[0], servers.shape[1], axis=1)
         moved = servers.ravel() != assoc[users]
+        # Start from the incumbent, a little below the users' caps. A user on a new server gets fixed start values. All
+        # are logarithms (`terms`).
         x[FU : PU + 1] = np.minimum(x[FU : PU + 1], -0.01)
         for row, value in ((FU, -0.05), (PU, -0.05), (G1, -1.2), (G2, -1.2), (B, -0.7), (PS, -2.3)):
             x[row, moved] = value
-        tau, y, prices = float(point.tau[0]) + _SLACK, float(point.value[0]), point.prices[0][:, servers.ravel()]
+        tau = float(point.tau[0]) + _SLACK
+        y = float(point.value[0])
+        prices = point.prices[0][:, servers.ravel()]
         values = solve_subproblems(inst, users, servers.ravel(), x, tau=tau, y=y, rent=prices, mu=0.02, final=1e-3)
         values = values.reshape(servers.shape)
         gains = np.full((inst.N, inst.M), -np.inf)
@@ -128,12 +138,15 @@ class Climb:
         """Return the neighbours of `assoc` to try: bundles, single moves and swaps."""
         inst = self.instance
         trials: list[Ints] = []
-        target, best_gain = gains.argmax(axis=1), gains.max(axis=1)
+        target = gains.argmax(axis=1)
+        best_gain = gains.max(axis=1)
         gainers = np.argsort(-best_gain, kind="stable")[: int((best_gain > 0.0).sum())].tolist()
-        limit, all_moved = 1, False
+        limit = 1
+        all_moved = False
         while not all_moved:  # bundles: at most `limit` users into and out of each server
             into, out = np.zeros(inst.M, dtype=np.int64), np.zeros(inst.M, dtype=np.int64)
-            trial, all_moved = assoc.copy(), True
+            trial = assoc.copy()
+            all_moved = True
             for n in gainers:
                 m = target[n]
                 if into[m] < limit and out[assoc[n]] < limit:
@@ -171,12 +184,14 @@ class Climb:
 
     def _mode_starts(self, point: Points) -> Floats:
         """Return strictly feasible starts (A, 7, N). Each gives most of one server's power to a different user."""
-        assoc, interior = point.assoc[0], inside(point.x, 0.02)[0]
+        assoc = point.assoc[0]
+        interior = inside(point.x, 0.02)[0]
         starts = []
         for n in range(len(assoc)):
             sharers = np.flatnonzero(assoc == assoc[n])
             if n != sharers[interior[PS, sharers].argmax()]:
                 x = interior.copy()
+                # User n gets 85 % of the power, and the others at most 12 % together.
                 x[PS, sharers] = np.minimum(x[PS, sharers], np.log(0.12 / (len(sharers) - 1)))
                 x[PS, n] = np.log(0.85)
                 starts.append(x)

@@ -21,24 +21,24 @@ __all__ = ["local_only"]
 
 def local_only(instance: Instance) -> Decision | None:
     """Return the best decision with phi = 0 for all users, or None if phi_min forbids that."""
-    inst = instance
-    if inst.params.phi_min > 0.0:
+    if instance.params.phi_min > 0.0:
         return None
     decisions = []
-    for limit in np.unique(inst.model.t_chain).tolist():
-        servers = np.flatnonzero(inst.model.t_chain <= limit)
-        decisions.append(_local_decision(inst, np.repeat(servers, _best_loads(inst, servers)), limit))
-    return max(decisions, key=lambda decision: inst.model.terms(decision).tcr)
+    for limit in np.unique(instance.model.t_chain).tolist():
+        servers = np.flatnonzero(instance.model.t_chain <= limit)
+        decisions.append(_local_decision(instance, np.repeat(servers, _best_loads(instance, servers)), limit))
+    return max(decisions, key=lambda decision: instance.model.terms(decision).tcr)
 
 
 def _best_loads(inst: Instance, servers: Ints) -> Ints:
     """Return the number of users on each of `servers` that maximises total trust."""
-    p, k = inst.params, np.arange(1, inst.N + 1)
+    p = inst.params
+    k = np.arange(1, inst.N + 1)
     trust = np.zeros((len(servers), inst.N + 1))
     trust[:, 1:] = k * p.v1 * np.log1p(p.v2 * (3.0 / k + inst.score[servers, None]))
     increments = np.diff(trust, axis=1).ravel()
     largest = np.argsort(-increments, kind="stable")[: inst.N]
-    return np.bincount(largest // inst.N, minlength=len(servers))
+    return np.bincount(largest // inst.N, minlength=len(servers))  # count the chosen increments in each row
 
 
 def _local_decision(inst: Instance, assoc: Ints, chain_s: float) -> Decision:

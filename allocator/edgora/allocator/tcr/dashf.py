@@ -40,7 +40,8 @@ class Best:
 
     def __init__(self, instance: Instance, search: Search, first: Decision) -> None:
         self._instance, self._search = instance, search
-        self.decision, self.tcr = first, instance.model.terms(first).tcr
+        self.decision = first
+        self.tcr = instance.model.terms(first).tcr
         search.keep(Found(first, status="interrupted"), self.tcr)
 
     def offer(self, decision: Decision) -> float:
@@ -78,19 +79,22 @@ class _Loop(Strict, metaclass=ReleasedFields, frozen=True, kw_only=True):
 
         `iterate(y)` runs one iteration. It returns a decision and its record for `info`, or None if time has run out.
         """
-        y, converged = best.tcr, False
+        y = best.tcr
+        converged = False
         records: list[dict[str, Any]] = []
         while len(records) < self.outer and not converged and not search.over():
             result = iterate(y)
             if result is None:
                 break
-            v = best.offer(result[0])
-            records.append({"y": y, "tcr": v, **result[1]})
+            decision, record = result
+            v = best.offer(decision)
+            records.append({"y": y, "tcr": v, **record})
             converged = abs(v - y) <= self.tol * abs(v)
             y = self.next_y(y, v)
         return best.found("done", {"converged": converged, "rounds": records})
 
     def next_y(self, y: float, v: float) -> float:
+        """Return the next Dinkelbach parameter, after an iteration at `y` has reached the TCR `v`."""
         return max(y, v)
 
 
@@ -110,8 +114,9 @@ class Dashf(_Loop, frozen=True):
     def solve(self, instance: Instance, search: Search) -> Found:
         require(self.solver)
         affordable(instance.N, instance.M, self.lift, self.solver)
-        best = Best(instance, search, instance.model.even(instance.model.spread()))
-        association, powers = Association(instance, self.lift, self.tight), Powers(instance)
+        best = Best(instance, search, instance.model.baseline())
+        association = Association(instance, self.lift, self.tight)
+        powers = Powers(instance)
         nominal = pairs = Pairs.nominal(instance)
 
         def iterate(y: float) -> tuple[Decision, dict[str, Any]] | None:
@@ -135,7 +140,8 @@ class Aauco(_Loop, frozen=True):
     def solve(self, instance: Instance, search: Search) -> Found:
         require(self.solver)
         affordable(instance.N, instance.M, self.lift, self.solver)
-        model, nominal = instance.model, Pairs.nominal(instance)
+        model = instance.model
+        nominal = Pairs.nominal(instance)
         association = Association(instance, self.lift, self.tight)
 
         def iterate(y: float) -> tuple[Decision, dict[str, Any]]:
@@ -144,7 +150,7 @@ class Aauco(_Loop, frozen=True):
             phi = offload(instance, y, coefficients, placed.assoc, association.low)
             return model.even(placed.assoc, phi), {"part1": place_record(placed)}
 
-        return self.rounds(Best(instance, search, model.even(model.spread())), search, iterate)
+        return self.rounds(Best(instance, search, model.baseline()), search, iterate)
 
     def next_y(self, y: float, v: float) -> float:  # noqa: ARG002 - use the last TCR even if it decreased
         return v
@@ -156,9 +162,11 @@ class Gucro(_Loop, frozen=True):
     def solve(self, instance: Instance, search: Search) -> Found:
         """Repeat part 2, each time from the previous result."""
         require(self.solver)
-        baseline = instance.model.even(instance.model.spread())
-        best, powers, nominal = Best(instance, search, baseline), Powers(instance), Pairs.nominal(instance)
-        pairs, phi = nominal, np.maximum(baseline.phi, min(LEAST_PHI, instance.params.phi_max))
+        baseline = instance.model.baseline()
+        best = Best(instance, search, baseline)
+        powers = Powers(instance)
+        nominal = pairs = Pairs.nominal(instance)
+        phi = np.maximum(baseline.phi, min(LEAST_PHI, instance.params.phi_max))
 
         def iterate(y: float) -> tuple[Decision, dict[str, Any]]:
             nonlocal pairs

@@ -2,6 +2,9 @@
 
 Instances use the profile `delegate` unless a goal says otherwise. A size is users x servers. Objective values come from
 the model's audit. Times are CPU seconds of one thread, without imports. The first solve in a process is not timed.
+
+The arguments of `_at_most` and `_at_least` are the goal's label (`Measured.goal`), a description, the measured value,
+its unit, and the limit.
 """
 
 import math
@@ -26,7 +29,8 @@ from edgora.wire.errors import EdgoraError
 
 __all__ = ["measure"]
 
-_at_most, _at_least = partial(figure, "tcr"), partial(figure, "tcr", least=True)
+_at_most = partial(figure, "tcr")
+_at_least = partial(figure, "tcr", least=True)
 _solve = partial(registry.solve, "tcr")
 
 Size = tuple[int, int]
@@ -129,9 +133,9 @@ def _worked_example() -> float:
 def _model_goals() -> Iterator[Measured]:
     error = _relative_error(_worked_example(), 0.294767972861)
     yield _at_most("1", "relative error of the worked example", error, "", 1e-9)
-    small, paper = _draw(6, 2), _draw(6, 2, profile="paper")
-    error = _relative_error(small.gain[0, 0], 2.240323204967e-12)
+    error = _relative_error(_draw(6, 2).gain[0, 0], 2.240323204967e-12)
     yield _at_most("1", "relative error of a drawn gain", error, "", 1e-12)
+    paper = _draw(6, 2, profile="paper")
     local = local_only(paper)
     reached = paper.model.terms(local).tcr if local else 0.0
     yield _at_most("1", "relative error of the closed form, 6x2", _relative_error(reached, _LOCAL_OPTIMUM), "", 1e-6)
@@ -168,9 +172,9 @@ def _baseline_goals(note: Note, baselines: dict[str, dict[Size, list[float]]]) -
     differences = []
     for instance in (_draw(6, 2), _draw(10, 2)):
         pairs = Pairs.nominal(instance)
-        reference = Coefficients.of(instance, pairs)
+        coefficients = Coefficients.of(instance, pairs)
         full, blocks = (
-            Association(instance, lift, 1).relax(1.0, reference, pairs).value for lift in ("full", "blocks")
+            Association(instance, lift, 1).relax(1.0, coefficients, pairs).value for lift in ("full", "blocks")
         )
         differences.append(abs(full - blocks) / max(abs(full), 1.0))
     yield _at_most("2", "greatest relative difference of the two lifts, 6x2 and 10x2", max(differences), "", 1e-5)
@@ -213,7 +217,7 @@ def _priced_goals(baselines: Mapping[str, Values]) -> Iterator[Measured]:
         reached[size] = [_objective(s) for s in runs]
         median_s = median(s.cpu_s for s in runs)
         yield _at_most(f"6 {name}", "median CPU time of priced, 5 instances", median_s, "s", solve_s)
-        quick = [_improvements(instance, quick_s)[-1][1] for instance in instances]
+        quick = [_improvements(instance, quick_s)[-1][1] for instance in instances]  # the TCR of the last improvement
         quick_wins += sum(tcr >= reference for tcr, reference in zip(quick, _DASHF[size], strict=True))
         times = []
         for instance, solution, best in zip(instances, runs, _BEST_KNOWN[size], strict=True):
@@ -236,7 +240,7 @@ def _priced_goals(baselines: Mapping[str, Values]) -> Iterator[Measured]:
 
 
 def _scale_goals() -> Iterator[Measured]:
-    for size, goals in (
+    for size, goals in (  # each goal is (CPU seconds, the TCR to reach by then)
         ((100, 5), ((4.0, 6.45),)),
         ((300, 10), ((4.0, 15.0),)),
         ((1000, 20), ((10.0, 28.0), (30.0, 29.5))),
@@ -253,8 +257,8 @@ def _warm_goals() -> Iterator[Measured]:
     errors = []
     for seed, instance in enumerate(_draw_instances((20, 3))):
         before = decision(_solve("priced", instance), instance)
-        up = np.random.default_rng(seed).random(instance.gain.shape) < 0.5
-        changed = _with_arrays(instance, gain=instance.gain * np.where(up, 1.05, 0.95))
+        increased = np.random.default_rng(seed).random(instance.gain.shape) < 0.5
+        changed = _with_arrays(instance, gain=instance.gain * np.where(increased, 1.05, 0.95))
         times += [timed(resettle, changed, before)[1] for _ in range(3)]
         cold = float(settle(changed, before.assoc[None]).value[0])
         errors.append(1.0 - changed.model.terms(resettle(changed, before)).tcr / cold)
@@ -263,7 +267,8 @@ def _warm_goals() -> Iterator[Measured]:
 
 
 def _profile_goals() -> Iterator[Measured]:
-    problem, failed = registry.problem("tcr"), 0
+    problem = registry.problem("tcr")
+    failed = 0
     for profile in ("paper", "chain"):
         instance = _draw(6, 2, profile=profile)
         failed += sum(not problem.score(instance, _solve(solver, instance)).holds for solver in problem.solvers)

@@ -104,12 +104,13 @@ def draw(seed: int, settings: Settings | None = None, places: Places | None = No
     else:
         pos_s, pos_u = places.choose(rng, M, N, config.side)
     fading = rng.exponential(size=(N, M))
-    sizes, scores = rng.random(N), rng.random(M)
+    size_fractions = rng.random(N)
+    score_fractions = rng.random(M)
     loss = LogDistance(config.pl0, config.pl1, nearest_m=config.d_min)
     arrays: dict[str, object] = {
         "gain": loss.gain(distances(pos_u, pos_s)) * fading,
-        "d": (config.d_lo + (config.d_hi - config.d_lo) * sizes) * config.kb_bits,
-        "score": config.score_hi * scores,
+        "d": (config.d_lo + (config.d_hi - config.d_lo) * size_fractions) * config.kb_bits,
+        "score": config.score_hi * score_fractions,
         "wire": np.where(np.eye(M, dtype=bool), 0.0, config.wire),
         "pos_u": pos_u,
         "pos_s": pos_s,
@@ -135,5 +136,5 @@ def _params(config: DrawSettings) -> Params:
         elif values[name] != default:
             values["profile"] = "custom"
     if config.N0 is None:
-        values["N0"] = 10.0 ** ((config.n0_dbm_hz - 30.0) / 10.0)
+        values["N0"] = 10.0 ** ((config.n0_dbm_hz - 30.0) / 10.0)  # dBm to watts
     return Params(**values)

@@ -275,34 +275,45 @@ class Model:
 
     def terms(self, decision: Decision) -> Terms:
         """Delays, energies, trust and TCR of a decision whose resources are positive."""
-        inst, p, a = self.instance, self.instance.params, decision.assoc
+        inst = self.instance
+        p = inst.params
+        a = decision.assoc
         users = np.arange(inst.N)
-        h, phi, gamma = inst.gain[users, a], decision.phi, decision.gamma
+        h = inst.gain[users, a]
+        phi = decision.phi
+        gamma = decision.gamma
         b, pu, ps, fu, fs = decision.b, decision.pu, decision.ps, decision.fu, decision.fs
         with np.errstate(all="ignore"):  # the audit reports values that are out of range
-            D = phi * inst.d
-            R = p.omega_r * D
+            D = phi * inst.d  # offloaded bits
+            R = p.omega_r * D  # returned bits
             Ru, Rd = shannon(b, h * pu / (p.N0 * b)), shannon(b, h * ps / (p.N0 * b))
             t_ut, t_st = _duration(D, Ru), _duration(R, Rd)
-            local, result = (1.0 - phi) * inst.d * inst.eta_u, R * inst.eta_r
-            t_up, t_fin = _duration(local, fu), _duration(result, fu)
+            local_cycles = (1.0 - phi) * inst.d * inst.eta_u
+            result_cycles = R * inst.eta_r
+            t_up, t_fin = _duration(local_cycles, fu), _duration(result_cycles, fu)
             g1, g2 = gamma * fs, (1.0 - gamma) * fs
-            data, block = D * inst.eta_s[a], D * p.omega_b * inst.eta_b[a]
-            t_sp, t_sg = _duration(data, g1), _duration(block, g2)
+            data_cycles = D * inst.eta_s[a]
+            block_cycles = D * p.omega_b * inst.eta_b[a]
+            t_sp, t_sg = _duration(data_cycles, g1), _duration(block_cycles, g2)
             t_chain = self.t_chain[a]
             T_u = t_up + t_fin + p.ut_on_user * t_ut
             T_s = t_sp + t_sg + t_st + t_chain + (1 - p.ut_on_user) * t_ut + p.fin_on_server * t_fin
-            E_u = pu * t_ut + inst.kappa_u * fu**2 * (local + result)
-            E_s = ps * t_st + inst.kappa_s[a] * (data * g1**2 + block * g2**2)
+            E_u = pu * t_ut + inst.kappa_u * fu**2 * (local_cycles + result_cycles)
+            E_s = ps * t_st + inst.kappa_s[a] * (data_cycles * g1**2 + block_cycles * g2**2)
             V = p.v1 * np.log1p(p.v2 * (b / inst.B[a] + ps / inst.ps_max[a] + fs / inst.fs_max[a] + inst.score[a]))
-            T, E, trust = float(np.max(np.maximum(T_u, T_s))), float(np.sum(E_u + E_s)), float(V.sum())
+            T = float(np.max(np.maximum(T_u, T_s)))
+            E = float(np.sum(E_u + E_s))
+            trust = float(V.sum())
             C = p.w_t * T + p.w_e * E
             tcr = float(np.float64(trust) / C)
         return Terms(Ru, Rd, t_ut, t_st, t_up, t_fin, t_sp, t_sg, t_chain, T_u, T_s, E_u, E_s, V, T, E, trust, C, tcr)
 
     def audit(self, decision: Decision) -> Audit:
         """Check C3-C11. C1 and C2 always hold, because `assoc` gives each user exactly one server."""
-        inst, p, x, a = self.instance, self.instance.params, decision, decision.assoc
+        inst = self.instance
+        p = inst.params
+        x = decision
+        a = decision.assoc
         terms = self.terms(x)
         slack, violations = audited(
             ("C3", "phi of user", np.minimum(x.phi - p.phi_min, p.phi_max - x.phi), _PHI_TOLERANCE),
@@ -326,7 +337,8 @@ class Model:
         Each server splits its budgets equally among its users, pu and fu are at their caps, and gamma is 1/2. phi
         defaults to 1/2, clipped to its range.
         """
-        inst, p = self.instance, self.instance.params
+        inst = self.instance
+        p = inst.params
         load = sharers(assoc)
         default_phi = np.full(inst.N, min(max(0.5, p.phi_min), p.phi_max))
         return Decision(
@@ -343,6 +355,10 @@ class Model:
     def spread(self) -> Ints:
         """Return GUCAA's association: each user in turn takes the least loaded server. The larger gain wins ties."""
         return spread(self.instance.gain)
+
+    def baseline(self) -> Decision:
+        """Return GUCAA's decision: the association of `spread` with the equal shares of `even`."""
+        return self.even(self.spread())
 
 
 def _duration(work: Floats, speed: Floats) -> Floats:

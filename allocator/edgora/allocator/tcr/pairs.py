@@ -17,7 +17,8 @@ The server's CPU budget is imposed on the data and the block separately, not on 
 bound valid.
 
 A box's bound is affine in T, with slope zu + zs, so boxes computed for one T also give bounds for other T. In array
-shapes, L is the number of boxes or points.
+shapes, L is the number of boxes or points. In `Links.air`, `snr` and `power`, row 0 is the upload and row 1 the
+download.
 """
 
 from collections.abc import Callable
@@ -77,12 +78,14 @@ class _Boxes(NamedTuple):
 
     def halves(self, at: Ints, side: Ints) -> "_Boxes":
         """Split the boxes `at` along the axes `side`. phi is split near its lower end, where the optimum usually is."""
-        parents, columns = picked(self, at), np.arange(len(at))
+        parents = picked(self, at)
+        columns = np.arange(len(at))
         low, high = parents.low[side, columns], parents.high[side, columns]
         cut = low + np.where(side == 0, 0.25, 0.5) * (high - low)
-        upper, lower = parents.low.copy(), parents.high.copy()
-        upper[side, columns], lower[side, columns] = cut, cut
-        return joined((parents._replace(high=lower), parents._replace(low=upper, z=parents.z.copy())))
+        upper_low = parents.low.copy()
+        lower_high = parents.high.copy()
+        upper_low[side, columns] = lower_high[side, columns] = cut
+        return joined((parents._replace(high=lower_high), parents._replace(low=upper_low, z=parents.z.copy())))
 
 
 class _BoxBounds(NamedTuple):
@@ -120,12 +123,16 @@ class Pairs:
         Points that cannot meet `upto` are pruned. If `over` returns True, branching stops and the bounds are valid but
         looser. phi_min, omega_r, w_t and w_e must be positive.
         """
-        rent, boxes, iterations = prices[:, self.servers], self._initial_boxes(upto, y), _FIT_ITERATIONS[0]
+        rent = prices[:, self.servers]
+        boxes = self._initial_boxes(upto, y)
+        iterations = _FIT_ITERATIONS[0]
         leaves, points = [], []
-        best, evaluated = np.full(self.instance.N, -np.inf), 0
+        best = np.full(self.instance.N, -np.inf)
+        evaluated = 0
         while len(boxes.pair):
             result = self._bound_boxes(boxes, T, y, rent, iterations, upto)
-            evaluated, iterations = evaluated + len(boxes.pair), _FIT_ITERATIONS[1]
+            evaluated += len(boxes.pair)
+            iterations = _FIT_ITERATIONS[1]
             user = self.users[boxes.pair]
             np.maximum.at(best, user, result.value)
             open_ = result.bound > best[user] + tolerance  # branch only on boxes that may beat the user's best point
@@ -141,7 +148,8 @@ class Pairs:
 
     def _initial_boxes(self, upto: float, y: float) -> _Boxes:
         """Return initial boxes that cover all points at which download and block propagation end before `upto`."""
-        p, k = self.instance.params, self.links
+        p = self.instance.params
+        k = self.links
         left_s = upto - k.chain
         with np.errstate(all="ignore"):
             min_nats = p.phi_min * k.air[1] / left_s  # the required nat/s/Hz over the whole band
@@ -152,7 +160,8 @@ class Pairs:
             middle = 0.5 * (low + high)
             enough = np.exp(middle) * np.log1p(k.snr[1, viable] * np.exp(-middle)) >= min_nats[viable]
             low, high = np.where(enough, low, middle), np.where(enough, middle, high)
-        corner, ones = np.array((low, np.log(min_power[viable]))), np.ones(len(viable))
+        corner = np.array((low, np.log(min_power[viable])))
+        ones = np.ones(len(viable))
         price = 0.1 * y * delay_weight(self.instance) * ones
         z = np.array((price, price, p.v1 * p.v2 / (k.credit[viable] + 0.5 * p.v2)))
         parts = []
@@ -163,9 +172,14 @@ class Pairs:
         return joined(parts)
 
     def _bound_boxes(self, boxes: _Boxes, T: float, y: float, rent: Floats, iterations: int, upto: float) -> _BoxBounds:
-        """Bound each box. Updates the boxes' zu, zs and s in place."""
-        p, z = self.instance.params, boxes.z
-        k, r = picked(self.links, boxes.pair), rent[:, boxes.pair]
+        """Bound each box. Updates the boxes' zu, zs and s in place.
+
+        `rent` (3, pairs) holds the multipliers of the budgets of b, ps and fs on each pair's server.
+        """
+        p = self.instance.params
+        z = boxes.z
+        k = picked(self.links, boxes.pair)
+        r = rent[:, boxes.pair]
         on_user, on_server = p.ut_on_user, p.fin_on_server
 
         # Compute the download at the centre of each box, and the terms that do not depend on phi.
@@ -191,11 +205,14 @@ class Pairs:
             return _Choice(np.clip(unclipped, 1e-9, max_nats), np.clip(fu, 1e-12, 1.0), g)
 
         # Fit zu, zs and s at the centre, or at the fastest corner if the centre cannot meet T.
-        phi_low, min_work = boxes.low[0], k.work.sum(axis=0)
+        phi_low = boxes.low[0]
+        min_work = k.work.sum(axis=0)
         b_max, ps_max = np.exp(boxes.high[1:])
         min_down = k.air[1] / (b_max * np.log1p(k.snr[1] * ps_max / b_max))
         late = phi_low * (min_work + down) > 0.98 * left
-        fit_b, fit_ps, fit_down = np.where(late, b_max, b), np.where(late, ps_max, ps), np.where(late, min_down, down)
+        fit_b = np.where(late, b_max, b)
+        fit_ps = np.where(late, ps_max, ps)
+        fit_down = np.where(late, min_down, down)
         max_z = 1.5 * y * delay_weight(self.instance)  # at the best T, zu + zs of all users add up to y w_t
         for _ in range(iterations):
             nats, fu, g = optimum(phi_low, fit_b)
@@ -223,10 +240,12 @@ class Pairs:
             clocks = (zu * k.local * local + zs * on_server * phi * k.result) / fu + y * k.local_energy * local * fu**2
             data = ((s - r[2]) * g - zs * phi * k.work / g - y * phi * k.work_energy * g * g).sum(axis=0)
             upload = phi * k.air[0] * (upload_energy * np.expm1(nats) / nats + z_upload / (b * nats))
-            energy, time = y * phi * k.power[1] * ps * down, zs * phi * down
+            energy = y * phi * k.power[1] * ps * down
+            time = zs * phi * down
             base = constant - clocks + data - upload - energy - time
             slope_b = phi * k.air[0] * z_upload / (b * nats) + (1.0 - elasticity) * (energy + time)
             slope_ps = elasticity * time - (1.0 - elasticity) * energy
+            # Each of `lines` is (value at the centre, slope).
             rise = 0.5 * (np.abs(slope_b + lines[0][1]) * width[1] + np.abs(slope_ps + lines[1][1]) * width[2])
             bound = base + lines[0][0] + lines[1][0] + rise
             return bound, base + margin[0] * b + margin[1] * ps, g.sum(axis=0), upload + energy + time
@@ -249,7 +268,9 @@ def _upper_line(k: Floats, low: Floats, high: Floats) -> tuple[Floats, Floats]:
 
     The line is the chord if k > 0, and the tangent at the midpoint otherwise.
     """
-    exp_low, exp_high, tangent = np.exp(low), np.exp(high), k * np.exp(0.5 * (low + high))
+    exp_low = np.exp(low)
+    exp_high = np.exp(high)
+    tangent = k * np.exp(0.5 * (low + high))
     value = np.where(k > 0.0, k * 0.5 * (exp_high + exp_low), tangent)
     return value, np.where(k > 0.0, k * (exp_high - exp_low) / (high - low), tangent)
 

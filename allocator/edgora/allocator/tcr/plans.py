@@ -23,8 +23,12 @@ class TcrPlans:
     """See `radio_plan.Plans`."""
 
     def instance(self, request: PlanRequest) -> Instance:
-        costs, profile, fleet = request.costs, PROFILES["chain"], PlanArrays(request)
-        users, servers, eta = len(request.users), len(request.servers), fleet.eta
+        costs = request.costs
+        profile = PROFILES["chain"]
+        fleet = PlanArrays(request)
+        users = len(request.users)
+        servers = len(request.servers)
+        eta = fleet.eta
         omega_r = sum(user.output_bits for user in request.users) / sum(user.bits for user in request.users)
         params = Params(
             profile="chain" if profile.phi_min == request.phi_min else "custom",
@@ -53,6 +57,7 @@ class TcrPlans:
             "pu_max": fleet.user_power,
             "fu_max": fleet.user_clock,
             "eta_u": np.full(users, eta),
+            # `make` requires omega_r * eta_r <= eta_u.
             "eta_r": np.full(users, min(_ETA_R, eta / max(omega_r, 1.0))),
             "eta_s": np.full(servers, eta),
             "eta_b": np.full(servers, costs.eta_b),
@@ -70,7 +75,8 @@ class TcrPlans:
 
     def reached(self, request: PlanRequest, ran: Sequence[TaskMeans]) -> float:
         """Return the TCR that a run achieved, from the UEs' shares, the longest delay and the total energy."""
-        costs, trust = request.costs, 0.0
+        costs = request.costs
+        trust = 0.0
         for _, server, share, *_ in ran:
             radio = share.bandwidth_hz / server.bandwidth_hz + share.power_down_uw / 1e6 / server.power_w
             trust += costs.v1 * math.log1p(costs.v2 * (radio + share.clock / server.clock + server.score))

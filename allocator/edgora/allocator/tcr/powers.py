@@ -65,7 +65,8 @@ class Powers:
 
     def __init__(self, instance: Instance) -> None:
         compilable(instance.N, instance.M)
-        self.instance, p = instance, instance.params
+        self.instance = instance
+        p = instance.params
         self.program = _build_program(instance.N, instance.M, bool(p.ut_on_user), bool(p.fin_on_server))
 
     def climb(
@@ -82,7 +83,9 @@ class Powers:
         Stops when the relative change of the surrogate's value is at most `tol`, or when `over` returns True. Raises
         the errors of `Program.solve`.
         """
-        inst, v1, accuracy = self.instance, self.instance.params.v1, _ACCURACY if solver == "clarabel" else None
+        inst = self.instance
+        v1 = inst.params.v1
+        accuracy = _ACCURACY if solver == "clarabel" else None
         decision = replace(start, ps=start.ps * _START_POWER)
         surrogate: list[float] = []
         objectives: list[float] = []
@@ -95,28 +98,31 @@ class Powers:
             value = terms.trust - y * terms.C
             inexact = solved.status == "almost solved" or solver == "scs"
             slack = _SLACK * (10.0 if inexact else 1.0) * (v1 + terms.trust)
-            last = (surrogate[-1], objectives[-1]) if objectives else (-np.inf, -np.inf)
+            last_surrogate, last_value = (surrogate[-1], objectives[-1]) if objectives else (-np.inf, -np.inf)
             for lower, higher, violation in (
                 (solved.value, value, "the surrogate is above V - yC"),
-                (last[0], solved.value, "the surrogate fell"),
-                (last[1], value, "V - yC fell"),
+                (last_surrogate, solved.value, "the surrogate fell"),
+                (last_value, value, "V - yC fell"),
             ):
-                if not higher >= lower - slack:
+                if not higher >= lower - slack:  # written with `not`, so that NaN fails too
                     detail = f"{solver} ended with: {solved.status}, but {violation}: {lower} against {higher}"
                     raise ProgramFailed(detail, solver=solver, solver_status=solved.status)
             decision = point
             surrogate.append(solved.value)
             objectives.append(value)
             results.append(solved)
-            if abs(solved.value - last[0]) <= tol * abs(solved.value) or over():
+            if abs(solved.value - last_surrogate) <= tol * abs(solved.value) or over():
                 break
         return Climb(decision, surrogate, objectives, results)
 
     def _parameters_at(self, at: Decision, y: float) -> dict[str, Any]:
         """Return the parameters of the surrogate at the iterate `at`. `y` is already divided by the trust factor v1."""
-        inst, p, a, users = self.instance, self.instance.params, at.assoc, np.arange(self.instance.N)
+        inst = self.instance
+        p = inst.params
+        a = at.assoc
+        users = np.arange(inst.N)
         terms = inst.model.terms(at)
-        unit = terms.T
+        unit = terms.T  # delays are scaled by the current system delay
         snr_up, snr_down = (inst.gain[users, a] * power / (p.N0 * at.b) for power in (at.pu, at.ps))
         data, block = at.gamma * at.fs, (1.0 - at.gamma) * at.fs
         bits = at.phi * inst.d
@@ -157,7 +163,8 @@ class Powers:
 
         The raw solution may exceed them by the solver's tolerance.
         """
-        inst, a = self.instance, at.assoc
+        inst = self.instance
+        a = at.assoc
         amounts = {}
         for name, budget in (("b", inst.B), ("ps", inst.ps_max), ("fs", inst.fs_max)):
             amount = np.maximum(solved.values[name] * getattr(at, name), budget[a] * _MIN_SHARE)
@@ -207,7 +214,7 @@ def _build_program(users: int, servers: int, ut_on_user: bool, fin_on_server: bo
     ]
     for power, direction in (("pu", "up"), ("ps", "down")):
         received = cp.multiply(k[f"noise_{direction}"], v["b"]) + cp.multiply(k[f"signal_{direction}"], v[power])
-        # Writing the cone b exp(x / b) <= heard directly saves the variable that rel_entr would add.
+        # Writing the cone b exp(x / b) <= received directly saves the variable that rel_entr would add.
         constraints.append(cp.ExpCone(cp.multiply(k[f"rho_{direction}"], v[direction] - v["b"]), v["b"], received))
     squares = (
         ("e_up", v["pu"]),

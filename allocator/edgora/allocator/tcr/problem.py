@@ -24,14 +24,15 @@ SOLVERS: Mapping[str, str] = {
 
 
 class TcrProblem(DecisionProblem):
-    name, places, decision = "tcr", SOLVERS, Decision
+    name = "tcr"
+    places = SOLVERS
+    decision = Decision
     instances, solutions = instances, solutions
     mapped = True
 
     def nothing(self, instance: object) -> Found:
         """Return the fallback answer: GUCAA's greedy association with equal shares."""
-        model = self.own(instance).model
-        return Found(model.even(model.spread()), status="interrupted")
+        return Found(self.own(instance).model.baseline(), status="interrupted")
 
 
 TCR = TcrProblem()

@@ -1,16 +1,7 @@
 """Optimise the resources of fixed associations with a batched primal-dual interior-point method (tcr.md 4).
 
-Once each user has a server, the rest is a smooth problem in the variables x of `terms`. The objective is y = V / C,
-where V is the total trust and the cost C = w_t T + w_e E weighs the system delay T and the energy E. The method
-maximises V - y C with a log barrier of weight mu on all constraints, and updates y in every step (Dinkelbach). Every
-iterate is feasible, so an interrupted solve still has an answer.
-
-Users are coupled only through T and their server's three budgets: bandwidth b, power ps and CPU frequency fs. `prices`
-are the Lagrange multipliers of these budgets. A Newton step first eliminates the seven variables of each user, then the
-three multipliers of each server. One unknown per association remains: the step of tau = log T.
-
-Array shapes end in (A, N) or (A, M), for A associations, N users and M servers. A quantity with one value per
-association has shape (A, 1).
+The objective is TCR = V / C, trust over cost. The variables x are those of `terms`. `interior` holds the method, whose
+barrier weight is mu. In array shapes, A is the number of associations, N of users and M of servers.
 """
 
 from collections.abc import Callable
@@ -18,8 +9,9 @@ from typing import NamedTuple
 
 import numpy as np
 
+from edgora.allocator.tcr.interior import Batch, Fixed, budget_shares, log_phi_range
 from edgora.allocator.tcr.model import Decision, Instance
-from edgora.allocator.tcr.terms import FU, G1, G2, PHI, PS, PU, B, Floats, Ints, Point, Terms, delay_weight
+from edgora.allocator.tcr.terms import FU, G1, G2, PHI, PS, PU, B, Floats, Ints, Terms, delay_weight
 
 __all__ = ["Points", "decision", "inside", "resettle", "settle", "solve_subproblems", "start", "variables"]
 
@@ -28,21 +20,8 @@ COLD = 0.03
 FINAL = 1e-8
 """The final mu. The objective is then within about 1e-8 of its limit."""
 
-_MIN_PHI = 1e-4
-"""Minimum offloaded share phi, as a fraction of phi_max. It keeps log phi usable; `closed` handles phi = 0."""
-_MAX_STEPS = 150
-"""The maximum number of Newton steps."""
-_TO_BOUNDARY = 0.995
-"""Fraction-to-boundary rule: a step covers at most this fraction of the distance to the nearest constraint."""
 _CONVERGED_FRACTION = 0.75
 """`solve_subproblems` stops when this fraction of the users has converged. The last few would double the number of steps."""
-_MAX_MOVE = 3.0
-"""The maximum change of any variable in one step."""
-_CENTRED = 0.4
-"""mu is reduced when the predicted decrease of the merit function is at most this fraction of mu per user."""
-
-_BUDGET = [2, 2, 0, 1]
-"""The budget that each of G1, G2, B and PS uses, as an index into (b, ps, fs)."""
 
 
 class Points(NamedTuple):
@@ -69,21 +48,29 @@ class Points(NamedTuple):
 
 def decision(instance: Instance, points: Points, at: int) -> Decision:
     """Convert point `at` into a decision in SI units."""
-    inst, a = instance, points.assoc[at]
+    a = points.assoc[at]
     phi, fu, pu, g1, g2, b, ps = np.exp(points.x[at])
-    gamma, fs = g1 / (g1 + g2), inst.fs_max[a] * (g1 + g2)
-    return Decision(a.copy(), phi, gamma, inst.B[a] * b, inst.pu_max * pu, inst.ps_max[a] * ps, inst.fu_max * fu, fs)
+    gamma = g1 / (g1 + g2)
+    fs = instance.fs_max[a] * (g1 + g2)
+    return Decision(
+        a.copy(), phi, gamma, instance.B[a] * b, instance.pu_max * pu, instance.ps_max[a] * ps, instance.fu_max * fu, fs
+    )
 
 
 def variables(instance: Instance, chosen: Decision) -> Floats:
     """Return a decision's variables (1, 7, N), moved strictly inside the constraints for a warm start."""
-    inst, a, c = instance, chosen.assoc, chosen
-    clock = c.fs / inst.fs_max[a]
-    user = c.fu / inst.fu_max, c.pu / inst.pu_max
-    server = c.gamma * clock, (1.0 - c.gamma) * clock, c.b / inst.B[a], c.ps / inst.ps_max[a]
-    low, high = _phi_range(inst)
+    a = chosen.assoc
+    clock = chosen.fs / instance.fs_max[a]
+    user = chosen.fu / instance.fu_max, chosen.pu / instance.pu_max
+    server = (
+        chosen.gamma * clock,
+        (1.0 - chosen.gamma) * clock,
+        chosen.b / instance.B[a],
+        chosen.ps / instance.ps_max[a],
+    )
+    low, high = log_phi_range(instance)
     margin = 2e-3 * (high - low)
-    x = np.log(np.array((np.maximum(c.phi, np.exp(low)), *user, *server)))
+    x = np.log(np.array((np.maximum(chosen.phi, np.exp(low)), *user, *server)))
     x[PHI] = np.clip(x[PHI], low + margin, high - margin)
     return inside(x[None])
 
@@ -105,7 +92,7 @@ def start(instance: Instance, assoc: Ints) -> Floats:
     A, N = assoc.shape
     bins = np.arange(A)[:, None] * instance.M + assoc
     load = np.bincount(bins.ravel())[bins]
-    low, high = _phi_range(instance)
+    low, high = log_phi_range(instance)
     x = np.empty((A, 7, N))
     x[:, PHI] = low + 0.05 * (high - low)
     x[:, FU : PU + 1] = -0.2
@@ -131,7 +118,7 @@ def settle(
     assoc = np.ascontiguousarray(assoc, dtype=np.int64)
     terms = Terms.of(instance, np.broadcast_to(np.arange(instance.N), assoc.shape), assoc)
     x0 = np.moveaxis(start(instance, assoc) if x is None else x, 1, 0)
-    batch = _Batch(terms, assoc, instance.M, x0, mu, final)
+    batch = Batch(terms, assoc, instance.M, x0, mu, final)
     batch.run(over)
     point = batch.value.point
     T = point.delay.max(axis=(0, 2))
@@ -167,240 +154,16 @@ def solve_subproblems(
     """
     values = np.full(len(users), -np.inf)
     point = Terms.of(instance, users, servers).at(x)
-    valid = np.flatnonzero((np.log(point.delay) < tau).all(axis=0) & (_budget_shares(point.shares) < 1.0).all(axis=0))
+    valid = np.flatnonzero((np.log(point.delay) < tau).all(axis=0) & (budget_shares(point.shares) < 1.0).all(axis=0))
     if len(valid):
-        fixed = _Fixed(tau, y, rent[:, valid, None])
+        fixed = Fixed(tau, y, rent[:, valid, None])
         terms = Terms.of(instance, users[valid, None], servers[valid, None])
-        batch = _Batch(terms, np.zeros((len(valid), 1), dtype=np.int64), 1, x[:, valid, None], mu, final, fixed)
+        batch = Batch(terms, np.zeros((len(valid), 1), dtype=np.int64), 1, x[:, valid, None], mu, final, fixed)
         batch.run(bool, enough=_CONVERGED_FRACTION)
         point = batch.value.point
-        paid = (fixed.rent * _budget_shares(point.shares)).sum(axis=0)
+        paid = (fixed.rent * budget_shares(point.shares)).sum(axis=0)
         values[valid] = (point.trust - y * point.energy - paid)[:, 0]
     return values
-
-
-def _phi_range(instance: Instance) -> tuple[float, float]:
-    p = instance.params
-    return float(np.log(max(p.phi_min, _MIN_PHI * p.phi_max))), float(np.log(p.phi_max))
-
-
-def _budget_shares(shares: Floats) -> Floats:
-    """Convert shares in the order G1, G2, B, PS into shares of the budgets of b, ps and fs."""
-    return np.array((shares[2], shares[3], shares[0] + shares[1]))
-
-
-class _Fixed(NamedTuple):
-    """The quantities that `solve_subproblems` holds fixed: log T, y, and the multipliers of the budgets (3, A, 1)."""
-
-    tau: float
-    y: float
-    rent: Floats
-
-
-class _Value(NamedTuple):
-    """The function values at an iterate. The method maximises trust - y cost + mu logs."""
-
-    point: Point
-    slack: Floats
-    """Slack of the two delays, of the caps of fu and pu, and of the lower and upper bound of phi (6, A, N)."""
-    spare: Floats
-    """The unused fraction of each budget (3, A, M)."""
-    cost: Floats
-    trust: Floats
-    """Total trust. In `solve_subproblems`, rent * shares is subtracted."""
-    logs: Floats
-    """The log barrier: the sum of the logarithms of slack and spare. NaN where a constraint is violated."""
-
-
-class _Direction(NamedTuple):
-    """A Newton direction: the change of each quantity in a full step."""
-
-    x: Floats
-    tau: Floats
-    slack: Floats
-    used: Floats
-    """The change of the used fraction of each budget (3, A, M)."""
-    z: Floats
-    """The change of the multipliers of `_Value.slack`."""
-    prices: Floats
-    merit_slope: Floats
-    """The directional derivative of the merit function, which is minimised (A, 1)."""
-
-
-class _Batch:
-    """The state of the interior-point method for a batch of associations."""
-
-    def __init__(
-        self, terms: Terms, assoc: Ints, servers: int, x: Floats, mu: float, final: float, fixed: _Fixed | None = None
-    ) -> None:
-        """`assoc` (A, N) holds the server of each user, and `servers` is the number of servers."""
-        inst, p = terms.instance, terms.instance.params
-        self.terms, self.assoc, self.servers, self.x, self.fixed = terms, assoc, servers, np.ascontiguousarray(x), fixed
-        self.unit = p.v1 * float(np.log1p(p.v2 * (inst.score.mean() + 3.0 * min(1.0, inst.M / inst.N))))
-        self.final, self.w_t, self.phi_range = final * self.unit, delay_weight(inst), _phi_range(inst)
-        if fixed is None:  # start T above the largest delay; a small mu needs a small slack
-            self.tau = np.log(terms.at(self.x).delay.max(axis=(0, 2)))[:, None] + min(0.2, 14.0 * mu)
-        else:
-            self.tau = np.full((len(assoc), 1), fixed.tau)
-        self.mu = np.full((len(assoc), 1), mu * self.unit)
-        self.value = self._evaluate(self.x, self.tau)
-        self.z, self.prices = self.mu / self.value.slack, self.mu / self.value.spare
-
-    def run(self, over: Callable[[], bool], enough: float = 1.0) -> None:
-        """Iterate until the fraction `enough` of the associations has converged, or a step or time limit is hit."""
-        with np.errstate(all="ignore"):  # the line search rejects a trial point with NaN
-            for _ in range(_MAX_STEPS):
-                if self._step() >= enough or over():
-                    break
-
-    def _by_server(self, rows: Floats) -> Floats:
-        """Sums over the users of each server (.., A, M)."""
-        A, N = self.assoc.shape
-        bins = (np.arange(A)[:, None] * self.servers + self.assoc).ravel()
-        sums = [np.bincount(bins, row, A * self.servers) for row in rows.reshape(-1, A * N)]
-        return np.array(sums, dtype=np.float64).reshape(*rows.shape[:-1], self.servers)
-
-    def _at_users(self, rows: Floats) -> Floats:
-        """Map values per server (.., A, M) to values per user (.., A, N)."""
-        return rows[..., np.arange(len(self.assoc))[:, None], self.assoc]
-
-    def _evaluate(self, x: Floats, tau: Floats) -> _Value:
-        point = self.terms.at(x)
-        low, high = self.phi_range
-        slack = np.array((*(tau - np.log(point.delay)), -x[FU], -x[PU], x[PHI] - low, high - x[PHI]))
-        used = _budget_shares(point.shares)
-        spare = 1.0 - self._by_server(used)
-        trust = point.trust if self.fixed is None else point.trust - (self.fixed.rent * used).sum(axis=0)
-        logs = np.log(slack).sum(axis=(0, 2)) + np.log(spare).sum(axis=(0, 2))
-        cost = self.w_t * np.exp(tau) + point.energy.sum(axis=1, keepdims=True)
-        return _Value(point, slack, spare, cost, trust.sum(axis=1, keepdims=True), logs[:, None])
-
-    def _step(self) -> float:
-        """Take one Newton step in every association. Return the fraction of associations that have converged."""
-        v, mu = self.value, self.mu
-        y = v.trust / v.cost if self.fixed is None else self.fixed.y
-        step = self._direction(y)
-
-        # Limit the step lengths so that all slacks and multipliers stay positive.
-        slack_decay = np.maximum(
-            _max_per_assoc(-step.slack[2:] / v.slack[2:]),
-            np.maximum(_max_per_assoc(-step.x[G1:]) / 0.95, _max_per_assoc(step.used / v.spare)),
-        )
-        alpha = np.minimum(
-            _TO_BOUNDARY / np.maximum(slack_decay, _TO_BOUNDARY),
-            _MAX_MOVE / np.maximum(_max_per_assoc(np.abs(step.x)), _MAX_MOVE),
-        )
-        dual_decay = np.maximum(_max_per_assoc(-step.z / self.z), _max_per_assoc(-step.prices / self.prices))
-        self._line_search(step, alpha, y)
-        dual_alpha = _TO_BOUNDARY / np.maximum(dual_decay, _TO_BOUNDARY)
-        self.z = self.z + dual_alpha * step.z
-        self.prices = self.prices + dual_alpha * step.prices
-
-        # Reduce mu only after centring is complete: reducing it earlier leads to worse local optima.
-        centred = -step.merit_slope <= _CENTRED * mu * self.assoc.shape[1]
-        next_mu = np.maximum(0.99 * self.final, mu * np.minimum(0.2, np.sqrt(mu / self.unit)))
-        self.mu = np.where(centred, next_mu, mu)
-        return float((centred & (mu <= self.final)).mean())
-
-    def _direction(self, y: Floats | float) -> _Direction:
-        """Compute the Newton direction by block elimination: users, then the servers' multipliers, then log T."""
-        v, mu, z = self.value, self.mu, self.z
-        shares, p = v.point.shares, self.terms.instance.params
-        weights = np.array((*(z[:2] / v.point.delay), np.broadcast_to(y, shares.shape[1:])))
-        gradients, hessian = self.terms.derivatives(v.point, weights)
-        log_delay_grad = gradients[:2] / v.point.delay[:, None]  # derivatives of log T_u and log T_s
-        trust_grad = p.v1 * p.v2 * shares / (self.terms.credit + p.v2 * shares.sum(axis=0))
-        rent = 0.0 if self.fixed is None else self.fixed.rent[_BUDGET]
-
-        def slope(z: Floats, paid: Floats | float) -> Floats:
-            """Return the Lagrangian's gradient, with multipliers `z` of the slacks and `paid` of the budgets."""
-            total: Floats = y * gradients[2] + z[0] * log_delay_grad[0] + z[1] * log_delay_grad[1]
-            total[FU : PU + 1] += z[2:4]
-            total[PHI] += z[5] - z[4]
-            total[G1:] += (paid + rent) * shares - trust_grad
-            return total
-
-        # Solve each user's 7 x 7 block. Adding the magnitude of the Lagrangian's gradient to the diagonal keeps steps
-        # below about one. This regularisation vanishes at the solution.
-        paid, curvature = self._at_users(self.prices)[_BUDGET], z / v.slack
-        gradient = slope(mu / v.slack, 0.0)
-        diagonal = np.abs(slope(z, paid))
-        diagonal[FU : PU + 1] += curvature[2:4]
-        diagonal[PHI] += curvature[4] + curvature[5]
-        diagonal[G1:] += (paid + rent) * shares - trust_grad
-        hessian += np.einsum("fi...,fj...->ij...", (curvature[:2] - z[:2])[:, None] * log_delay_grad, log_delay_grad)
-        hessian[G1:, G1:] += trust_grad[:, None] * trust_grad / p.v1
-        hessian[range(7), range(7)] += diagonal
-        sides = np.zeros((7, 5, *self.assoc.shape))  # right-hand sides: gradient, log T, budgets of b, ps, fs
-        tau_coupling = -(curvature[:2, None] * log_delay_grad).sum(axis=0)
-        sides[:, 0], sides[:, 1] = gradient, tau_coupling
-        sides[range(G1, 7), [2 + k for k in _BUDGET]] = shares
-        moves = _solve_blocks(hessian, sides)
-
-        # Solve for the multipliers of each server, then for the step of log T.
-        by_server = self._by_server(_budget_shares(shares[:, None] * moves[G1:])).transpose(2, 3, 0, 1)
-        prices, spare = self.prices.transpose(1, 2, 0), v.spare.transpose(1, 2, 0)
-        block = by_server[..., 2:] + (spare / prices)[..., None] * np.eye(3)
-        right = np.stack((mu[..., None] / prices - by_server[..., 0], by_server[..., 1]), axis=-1)
-        solved = np.linalg.solve(block, right)
-        dtau = slope_tau = np.zeros_like(mu)
-        if self.fixed is None:
-            delay = y * self.w_t * np.exp(self.tau)
-            slope_tau = delay - (mu / v.slack[:2]).sum(axis=(0, 2))[:, None]
-            user_part = (tau_coupling[:, None] * moves[:, :2]).sum(axis=(0, 3))
-            server_part = (by_server[..., 1, None] * solved).sum(axis=(1, 2)).T
-            tau_curvature = delay + curvature[:2].sum(axis=(0, 2))[:, None] + (server_part[1] - user_part[1])[:, None]
-            dtau = ((user_part[0] + server_part[0])[:, None] - slope_tau) / np.maximum(np.abs(tau_curvature), 1e-12)
-        dprices = (solved[..., 0] - solved[..., 1] * dtau[..., None]).transpose(2, 0, 1) - self.prices
-        dx = -moves[:, 0] - moves[:, 1] * dtau - (moves[:, 2:] * self._at_users(self.prices + dprices)).sum(axis=1)
-
-        dslack = np.array((*(dtau - (log_delay_grad * dx).sum(axis=1)), -dx[FU], -dx[PU], dx[PHI], -dx[PHI]))
-        dz = (mu - z * dslack) / v.slack - z
-        dused = self._by_server(_budget_shares(shares * dx[G1:]))
-        promised = (gradient * dx).sum(axis=(0, 2))[:, None] + slope_tau * dtau
-        promised += (mu / v.spare * dused).sum(axis=(0, 2))[:, None]
-        return _Direction(dx, dtau, dslack, dused, dz, dprices, promised)
-
-    def _line_search(self, step: _Direction, alpha: Floats, y: Floats | float) -> None:
-        """Take a step by backtracking line search on the merit function.
-
-        Shares move linearly, not in their logarithms, because the budget constraints are linear in the shares.
-        """
-        v, mu = self.value, self.mu
-        merit = y * v.cost - v.trust - mu * v.logs + 1e-11 * np.abs(v.trust)
-        for halvings in range(21):
-            x, tau = self.x + alpha * step.x, self.tau + alpha * step.tau
-            x[G1:] = self.x[G1:] + np.log1p(alpha * step.x[G1:])
-            trial = self._evaluate(x, tau)
-            rejected = ~(y * trial.cost - trial.trust - mu * trial.logs <= merit + 1e-4 * alpha * step.merit_slope)
-            if not rejected.any():
-                break
-            alpha = np.where(rejected, 0.5 * alpha if halvings < 19 else 0.0, alpha)
-        self.x, self.tau, self.value = x, tau, trial
-
-
-def _max_per_assoc(rows: Floats) -> Floats:
-    """Return the maximum within each association (A, 1)."""
-    greatest: Floats = rows.max(axis=(0, 2))[:, None]
-    return greatest
-
-
-def _solve_blocks(matrix: Floats, sides: Floats) -> Floats:
-    """Solve symmetric linear systems (7, 7, ..) by Gaussian elimination. Overwrites both arguments.
-
-    A non-positive pivot is replaced by its magnitude, so the result is always a descent direction. The problem can be
-    non-convex in B and PS. They are eliminated last, so their pivots are the curvatures with the other variables
-    optimised.
-    """
-    size = len(matrix)
-    for i in range(size):
-        matrix[i, i] = np.maximum(np.abs(matrix[i, i]), 1e-14)
-        factor = matrix[i + 1 :, i] / matrix[i, i]
-        matrix[i + 1 :, i + 1 :] -= factor[:, None] * matrix[i, i + 1 :]
-        sides[i + 1 :] -= factor[:, None] * sides[i]
-    for i in reversed(range(size)):
-        sides[i] = (sides[i] - (matrix[i, i + 1 :, None] * sides[i + 1 :]).sum(axis=0)) / matrix[i, i]
-    return sides
 
 
 alone = solve_subproblems  # released name

@@ -88,7 +88,7 @@ def score(instance: Instance, solution: Solution) -> Score:
     objective = terms.tcr if audit.feasible else None
     problems = [*audit.violations, *check_claim("objective", solution.objective, objective, _CLAIM)]
     if solution.bound is not None:  # a valid bound is at least the TCR of this decision and of GUCAA's
-        reached = max(model.terms(model.even(model.spread())).tcr, 0.0 if objective is None else objective)
+        reached = max(model.terms(model.baseline()).tcr, 0.0 if objective is None else objective)
         if solution.bound < reached * (1.0 - _CLAIM):
             problems.append(
                 f"bound is claimed {format_value(solution.bound)}, but a decision reaches {format_value(reached)}"

@@ -42,7 +42,7 @@ class Gucaa(Options, frozen=True):
     """Assign each user in turn to the server with the fewest users so far. The larger gain wins ties."""
 
     def solve(self, instance: Instance, search: Search) -> Found:  # noqa: ARG002 - needs no seed and no deadline
-        return Found(instance.model.even(instance.model.spread()))
+        return Found(instance.model.baseline())
 
 
 class Priced(Options, frozen=True):
@@ -75,9 +75,9 @@ class GucroExact(Options, frozen=True):
 
     def solve(self, instance: Instance, search: Search) -> Found:
         climb = Climb(instance, search)
-        even = instance.model.even(instance.model.spread())
-        climb.offer(even)
-        climb.finish(climb.modes(climb.optimise(even.assoc[None])))
+        baseline = instance.model.baseline()
+        climb.offer(baseline)
+        climb.finish(climb.modes(climb.optimise(baseline.assoc[None])))
         return _found(climb, search)
 
 
@@ -89,7 +89,7 @@ class Exact(Options, frozen=True):
         associations, every other user is also tried in that role.
         """
         N, M = instance.N, instance.M
-        if M > 1 and N * np.log(M) > np.log(MAX_ASSOCIATIONS + 0.5):
+        if M > 1 and N * np.log(M) > np.log(MAX_ASSOCIATIONS + 0.5):  # M^N > MAX_ASSOCIATIONS; the 0.5 absorbs rounding
             detail = (
                 f"exact enumerates M^N associations, at most {MAX_ASSOCIATIONS}: N = {N}, M = {M} has more; use priced"
             )
@@ -111,7 +111,7 @@ class Exact(Options, frozen=True):
 def _initial_climb(instance: Instance, search: Search) -> Climb:
     """Return a search that starts with GUCAA's decision, or with offloading nothing if that is allowed and better."""
     climb = Climb(instance, search)
-    for start in (instance.model.even(instance.model.spread()), local_only(instance)):
+    for start in (instance.model.baseline(), local_only(instance)):
         if start is not None:
             climb.offer(start)
     return climb

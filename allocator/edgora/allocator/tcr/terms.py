@@ -122,7 +122,9 @@ class Links(NamedTuple):
     @classmethod
     def of(cls, e: Instance, users: Ints, servers: Ints) -> "Links":
         """Return the constants of the pairs in `users` and `servers`, two index arrays of the same shape."""
-        p, d, F = e.params, e.d[users], e.fs_max[servers]
+        p = e.params
+        d = e.d[users]
+        F = e.fs_max[servers]
         bits = np.array((d, p.omega_r * d))
         powers = np.array((e.pu_max[users], e.ps_max[servers]))
         cycles = np.array((d * e.eta_s[servers], d * p.omega_b * e.eta_b[servers]))
@@ -146,6 +148,7 @@ class Point(NamedTuple):
     """The function values at one x. The trailing axes index the users."""
 
     terms: Floats
+    """The value of each term, in the order of `_EXPONENTS`."""
     snr: Floats
     delay: Floats
     """T_u and T_s, s."""
@@ -169,13 +172,17 @@ class Terms:
 
     @classmethod
     def of(cls, instance: Instance, users: Ints, servers: Ints) -> "Terms":
-        k, p = Links.of(instance, users, servers), instance.params
-        local, local_energy = k.local, k.local_energy
-        times = (local, -k.saved * local, k.result, *k.work, k.chain)
-        energies = (local_energy, -k.saved * local_energy, *k.work_energy)
+        k = Links.of(instance, users, servers)
+        p = instance.params
+        times = (k.local, -k.saved * k.local, k.result, *k.work, k.chain)
+        energies = (k.local_energy, -k.saved * k.local_energy, *k.work_energy)
         parts = np.zeros((3, len(_EXPONENTS)))
-        parts[0, [0, 1]] = parts[1, [3, 4, 5, 11]] = parts[2, [6, 7, 8, 9, 12, 13]] = 1.0
-        parts[0 if p.ut_on_user else 1, 10], parts[1, 2] = 1.0, p.fin_on_server
+        # The second index is a row of `_EXPONENTS`.
+        parts[0, [0, 1]] = 1.0  # T_u
+        parts[1, [3, 4, 5, 11]] = 1.0  # T_s
+        parts[2, [6, 7, 8, 9, 12, 13]] = 1.0  # w_e E
+        parts[0 if p.ut_on_user else 1, 10] = 1.0  # the upload counts in one of the two delays
+        parts[1, 2] = p.fin_on_server
         return cls(instance, np.array((*times, *energies, *k.air, *(k.air * k.power))), k.snr, k.credit, parts)
 
     def at(self, x: Floats) -> Point:
@@ -199,6 +206,7 @@ class Terms:
         weighted = np.einsum("ft,f...->t...", self.parts, weights) * point.terms
         curvature = elasticity * (1.0 / one_plus_snr - elasticity) * (weighted[_TIMES] + weighted[_ENERGIES])
         for direction, power in enumerate((PU, PS)):
+            # Rows 10 and 12 are the upload's time and energy, rows 11 and 13 the download's.
             exponents[10 + direction :: 2, power] -= elasticity[direction]
             exponents[10 + direction :: 2, B] += elasticity[direction]
         gradients = np.einsum("ft,t...,ti...->fi...", self.parts, point.terms, exponents)

@@ -66,6 +66,7 @@ class Folder:
             raise Broken(f"job {self.id} has no record that can be read: {error}") from None
         progress = job.progress
         for event in events:
+            # Keep the latest progress, but forget it when the job is queued again.
             progress = event.progress or (None if event.state == "queued" else progress)
         return msgspec.structs.replace(job, event=events[-1].id if events else 0, progress=progress)
 

@@ -94,11 +94,11 @@ async def run(
     try:
         await asyncio.wait((working, stopping), return_when=asyncio.FIRST_COMPLETED)
         child.stop()
-        async with asyncio.timeout(GRACE_S + 5.0):
+        async with asyncio.timeout(GRACE_S + 5.0):  # after GRACE_S, the process should have exited by itself
             outcome: Ended = await working
             return outcome
     except TimeoutError:
-        raise Lost("signal 9") from None
+        raise Lost("signal 9") from None  # `child.end` below kills it
     finally:
         working.cancel()
         stopping.cancel()
@@ -132,7 +132,8 @@ def verify(request: JobRequest, root: Path) -> None:
         case TrainJob():
             # Training validates all its inputs before the first time slot, so start it and stop it at once.
             with tempfile.TemporaryDirectory() as folder, _field_prefix("settings", settings):
-                learning, out = registry.learning(request.problem), Path(folder) / "run"
+                learning = registry.learning(request.problem)
+                out = Path(folder) / "run"
                 learning.train(request.algo, out, request.seed, settings, silent, lambda: True)
         case EvaluateJob():
             learning = registry.learning(request.problem)
@@ -201,7 +202,8 @@ def _watch_stdin(stop: threading.Event) -> None:
 
 
 def _train(request: TrainJob, folder: Path, note: Note, stopped: Stopped) -> Ended:
-    learning, settings = registry.learning(request.problem), _resolve_settings(request.settings, folder.parent)
+    learning = registry.learning(request.problem)
+    settings = _resolve_settings(request.settings, folder.parent)
     trained, _ = train(learning, request.algo, folder / "files", request.seed, settings, note, stopped)
     policy = "policy.npz" if trained.finished else None
     return Ended(trained.finished, {**document(trained), "policy": policy})
@@ -213,8 +215,10 @@ def _evaluate(request: EvaluateJob, folder: Path, note: Note, stopped: Stopped) 
             raise _Stopped
         note(progress)
 
-    learning, settings = registry.learning(request.problem), _resolve_settings(request.settings, folder.parent)
-    policy, files = str(_policy_path(request.policy, folder.parent, "policy")), folder / "files"
+    learning = registry.learning(request.problem)
+    settings = _resolve_settings(request.settings, folder.parent)
+    policy = str(_policy_path(request.policy, folder.parent, "policy"))
+    files = folder / "files"
     trace = files / "trace.npz" if request.trace else None
     try:
         evaluation = learning.evaluate(policy, _seeds(request), settings, trace, note_or_stop)
@@ -226,8 +230,10 @@ def _evaluate(request: EvaluateJob, folder: Path, note: Note, stopped: Stopped) 
 
 
 def _solve(request: SolveJob, folder: Path, note: Note, stopped: Stopped) -> Ended:
-    problem, files = registry.problem(request.problem), folder / "files"
-    instance_file, improvements = files / "instance.json", count(1)
+    problem = registry.problem(request.problem)
+    files = folder / "files"
+    instance_file = files / "instance.json"
+    improvements = count(1)
     if request.instance is None:
         write_whole(instance_file, problem.dump_instance(problem.draw(request.draw_seed, request.draw)))
     settings = _resolve_settings(request.settings, folder.parent)
@@ -236,7 +242,7 @@ def _solve(request: SolveJob, folder: Path, note: Note, stopped: Stopped) -> End
 
     def report(objective: float, bound: float | None) -> None:
         metrics = {"objective": objective} if bound is None else {"objective": objective, "bound": bound}
-        note(Progress(next(improvements), 0, metrics))
+        note(Progress(next(improvements), 0, metrics))  # a total of 0 means unknown
 
     solution = registry.solve(
         request.problem,

@@ -83,25 +83,30 @@ class _JobEntry:
     task: asyncio.Task[None] | None = None
     """The task that supervises the job's process; None unless the job is running."""
     stop: asyncio.Event = field(default_factory=asyncio.Event)
-    end: JobState = "interrupted"
+    stop_state: JobState = "interrupted"
     """The state that the job enters if `stop` ends it."""
     changed: asyncio.Condition = field(default_factory=asyncio.Condition)
     last_milestone: int = -1
-    """The progress step of the last progress event (see `Jobs._progress`)."""
+    """The progress step of the last progress event (see `Jobs._record_progress`)."""
 
     def update(self, **fields: Any) -> None:
         self.job = msgspec.structs.replace(self.job, **fields)
 
 
 class Jobs:
-    """The queue of all jobs stored under one root folder. Call `open` first and `close` last."""
+    """The queue of all jobs stored under one root folder. Call `open` first and `close` last.
+
+    The parameter `name` of its methods is a job's id.
+    """
 
     def __init__(self, root: Path, limits: Limits | None = None, *, now_ms: Callable[[], int] | None = None) -> None:
-        self._root, self.limits = root.resolve(), limits or Limits()
+        self._root = root.resolve()
+        self.limits = limits or Limits()
         self._now_ms = now_ms or (lambda: time.time_ns() // 1_000_000)
-        self._held: dict[str, _JobEntry] = {}
-        self._check_lock, self._pending_checks = asyncio.Lock(), 0
-        self._lock = ExitStack()
+        self._entries: dict[str, _JobEntry] = {}
+        self._check_lock = asyncio.Lock()
+        self._pending_checks = 0
+        self._root_lock = ExitStack()
         self._closing = False
         self._streams = 0
 
@@ -112,7 +117,7 @@ class Jobs:
         """
         try:
             self._root.mkdir(parents=True, exist_ok=True)
-            self._lock.enter_context(exclusive(self._root / "lock", wait=False))
+            self._root_lock.enter_context(exclusive(self._root / "lock", wait=False))
         except OSError as error:
             raise Refused(f"--jobs {self._root} cannot be used: {error}", field="--jobs") from None
         for folder in folders(self._root):
@@ -121,29 +126,29 @@ class Jobs:
             except Broken as error:
                 _log.warning("passed over: %s", error.detail)
                 continue
-            entry = self._held[folder.id] = _JobEntry(folder, job)
+            entry = self._entries[folder.id] = _JobEntry(folder, job)
             if job.state == "running":
                 await self._set_state(entry, "interrupted", "the allocator ended while it ran: it can be resumed")
-            elif folder.newest_state() != job.state:
+            elif folder.newest_state() != job.state:  # a crash came between saving the record and logging its event
                 await self._emit(entry, state=job.state, why=job.why, error=job.error)
-        self._start()
+        self._start_queued()
 
     async def close(self) -> None:
         """Stop the running jobs, letting them save a checkpoint, and mark them interrupted. Queued jobs stay queued."""
         self._closing = True
-        tasks = [entry.task for entry in self._held.values() if entry.task is not None]
-        for entry in self._held.values():
+        tasks = [entry.task for entry in self._entries.values() if entry.task is not None]
+        for entry in self._entries.values():
             entry.stop.set()
             async with entry.changed:
                 entry.changed.notify_all()
         await asyncio.gather(*tasks, return_exceptions=True)
-        self._lock.close()
+        self._root_lock.close()
 
     # ---- client requests ----
 
     async def submit(self, request: JobRequest) -> Job:
         """Validate a request and queue it. Raises Refused naming the field, TooMany, Conflict, Unavailable."""
-        self._admit()
+        self._check_limits()
         if self._pending_checks >= _MAX_CHECKS:
             raise TooMany(f"{self._pending_checks} requests are being checked", retry_after_s=5, field="job")
         self._pending_checks += 1
@@ -152,7 +157,7 @@ class Jobs:
                 await check(request, self._root, self.limits.memory_mb)
         finally:
             self._pending_checks -= 1
-        self._admit()
+        self._check_limits()  # again, because other jobs may have been submitted during the check
         folder = Folder.make(self._root)
         try:
             if isinstance(request, SolveJob) and request.instance is not None:
@@ -160,10 +165,10 @@ class Jobs:
                 request = msgspec.structs.replace(request, instance={"file": "instance.json"})
             now = self._now_ms()
             job = Job(id=folder.id, request=request, state="queued", why="", submitted_ms=now, queued_ms=now)
-            entry = self._held[folder.id] = _JobEntry(folder, job)
+            entry = self._entries[folder.id] = _JobEntry(folder, job)
             return await self._enqueue(entry)
         except OSError as error:
-            self._held.pop(folder.id, None)
+            self._entries.pop(folder.id, None)
             folder.remove()
             raise Unavailable(f"the job cannot be stored: {error}") from None
 
@@ -173,7 +178,7 @@ class Jobs:
 
     def listing(self, state: JobState | None = None) -> JobList:
         """All jobs, or those in a state; newest first."""
-        jobs = [self._describe(entry) for entry in self._held.values() if state in {None, entry.job.state}]
+        jobs = [self._describe(entry) for entry in self._entries.values() if state in {None, entry.job.state}]
         jobs.sort(key=lambda job: (job.submitted_ms, job.id), reverse=True)
         return JobList(tuple(jobs), self._running, len(self._queue), self.limits.running, self.limits.kept)
 
@@ -183,7 +188,7 @@ class Jobs:
         if entry in self._queue:
             await self._set_state(entry, "cancelled", "cancelled before it was started: it can be resumed")
         elif entry.task is not None:
-            entry.end = "cancelled"
+            entry.stop_state = "cancelled"
             entry.stop.set()
             await asyncio.shield(entry.task)
         else:
@@ -196,7 +201,7 @@ class Jobs:
         if entry.job.state not in ENDED or entry.job.state == "finished":
             fix = "watch it" if entry.job.state != "finished" else "its files hold the result; submit a new job"
             raise Conflict(f"job {name} is {entry.job.state}: nothing to resume", field="path.id", fix=fix)
-        self._admit_to_queue()
+        self._check_queue_limit()
         entry.update(queued_ms=self._now_ms(), ended_ms=None, error=None, result=None, progress=None)
         return await self._enqueue(entry)
 
@@ -205,7 +210,7 @@ class Jobs:
         entry = self._find(name)
         if entry.job.state not in ENDED:
             raise Conflict(f"job {name} is {entry.job.state}: cancel it first", field="path.id")
-        del self._held[name]
+        del self._entries[name]
         entry.folder.remove()
 
     def file(self, name: str, file: str) -> Path:
@@ -234,21 +239,21 @@ class Jobs:
         self._streams += 1
         try:
             offset = last_id = 0
-            while name in self._held:
+            while name in self._entries:
                 events, offset = entry.folder.events(offset)
                 for event in events:
                     last_id = event.id
                     if last_id > after:
                         yield event
                 async with entry.changed:
-                    if entry.job.event > last_id:
+                    if entry.job.event > last_id:  # more events were written since the read
                         continue
                     if entry.job.state in ENDED or self._closing:
                         return
                     with contextlib.suppress(TimeoutError):
                         async with asyncio.timeout(_KEEPALIVE_S):
                             await entry.changed.wait()
-                        continue
+                        continue  # woken by a change; a timeout skips this line
                 yield None
         finally:
             self._streams -= 1
@@ -257,18 +262,20 @@ class Jobs:
 
     @property
     def _running(self) -> int:
-        return sum(entry.task is not None for entry in self._held.values())
+        return sum(entry.task is not None for entry in self._entries.values())
 
     @property
     def _queue(self) -> list[_JobEntry]:
         """The queued jobs, in the order in which they will start."""
-        waiting = (entry for entry in self._held.values() if entry.job.state == "queued" and entry.task is None)
+        waiting = (entry for entry in self._entries.values() if entry.job.state == "queued" and entry.task is None)
         return sorted(waiting, key=lambda entry: entry.job.queued_ms)
 
-    def _start(self) -> None:
+    def _start_queued(self) -> None:
         while self._queue and self._running < self.limits.running and not self._closing:
             entry = self._queue[0]
-            entry.stop, entry.end, entry.last_milestone = asyncio.Event(), "interrupted", -1
+            entry.stop = asyncio.Event()
+            entry.stop_state = "interrupted"
+            entry.last_milestone = -1
             entry.task = asyncio.create_task(self._run(entry), name=f"job {entry.folder.id}")
 
     async def _run(self, entry: _JobEntry) -> None:
@@ -282,58 +289,61 @@ class Jobs:
                 await self._set_state(entry, "interrupted", f"internal error: {error}"[:300])
         finally:
             entry.task = None
-            self._start()
+            self._start_queued()
 
     async def _run_process(self, entry: _JobEntry) -> tuple[JobState, str]:
         """Run a job, and return its final state and the reason for that state."""
         try:
-            result = await run(entry.folder, self.limits.memory_mb, entry.stop, lambda s: self._progress(entry, s))
+            ended = await run(
+                entry.folder, self.limits.memory_mb, entry.stop, lambda s: self._record_progress(entry, s)
+            )
         except Lost as error:
             last_line = entry.folder.last_log_line()
             why = f"its process ended with {error.detail}" + (f": {last_line}" if last_line else "")
-            return (entry.end if entry.stop.is_set() else "interrupted"), f"{why}; it can be resumed"
+            return (entry.stop_state if entry.stop.is_set() else "interrupted"), f"{why}; it can be resumed"
         except EdgoraError as error:
             entry.update(error=problem_of(error))
             return "failed", error.detail
-        entry.update(result=result.result)
-        if result.finished:
+        entry.update(result=ended.result)
+        if ended.finished:
             return "finished", _summary(entry.job)
-        cause = "cancelled" if entry.end == "cancelled" else "the allocator was stopped"
-        return entry.end, f"{cause}{_progress_text(entry.job)}: it can be resumed"
+        cause = "cancelled" if entry.stop_state == "cancelled" else "the allocator was stopped"
+        return entry.stop_state, f"{cause}{_progress_text(entry.job)}: it can be resumed"
 
     # ---- records and events ----
 
     def _find(self, name: str) -> _JobEntry:
-        if name not in self._held:
+        if name not in self._entries:
             raise NotFound(f"no job {name}", field="path.id", fix="see GET /jobs")
-        return self._held[name]
+        return self._entries[name]
 
     def _describe(self, entry: _JobEntry) -> Job:
-        why, queue = entry.job.why, self._queue
+        why = entry.job.why
+        queue = self._queue
         if entry in queue:
             why = f"waits for {self._running} running and {queue.index(entry)} queued before it; "
             why += f"{self.limits.running} run at a time"
         return msgspec.structs.replace(entry.job, why=why, files=entry.folder.listing())
 
-    def _admit(self) -> None:
+    def _check_limits(self) -> None:
         """Check that another job may be submitted. Raises TooMany, Conflict, Unavailable."""
         if self._closing:
             raise Unavailable("the allocator is stopping")
-        self._admit_to_queue()
+        self._check_queue_limit()
         fix = "DELETE /jobs/{id} of some that have ended"
-        if len(self._held) >= self.limits.kept:
-            raise Conflict(f"{len(self._held)} jobs are kept already", field="job", fix=fix)
-        octets = sum(file.octets for entry in self._held.values() for file in entry.folder.listing())
+        if len(self._entries) >= self.limits.kept:
+            raise Conflict(f"{len(self._entries)} jobs are kept already", field="job", fix=fix)
+        octets = sum(file.octets for entry in self._entries.values() for file in entry.folder.listing())
         if octets >= self.limits.kept_octets:
             raise Conflict(f"the jobs' files have {octets} octets already", field="job", fix=fix)
 
-    def _admit_to_queue(self) -> None:
+    def _check_queue_limit(self) -> None:
         if len(self._queue) >= self.limits.waiting:
             raise TooMany(f"{len(self._queue)} jobs are already queued", retry_after_s=30, field="job")
 
     async def _enqueue(self, entry: _JobEntry) -> Job:
         await self._set_state(entry, "queued", "waits to be started")
-        self._start()
+        self._start_queued()
         return self._describe(entry)
 
     async def _set_state(self, entry: _JobEntry, state: JobState, why: str) -> None:
@@ -343,7 +353,7 @@ class Jobs:
         entry.folder.save(entry.job)
         await self._emit(entry, state=state, why=why, error=entry.job.error)
 
-    async def _progress(self, entry: _JobEntry, step: Step) -> None:
+    async def _record_progress(self, entry: _JobEntry, step: Step) -> None:
         entry.update(progress=step)
         # A solver run has no known length, so it emits an event each time its number of improvements doubles.
         milestone = step.done * _PROGRESS_STEPS // step.total if step.total else step.done.bit_length()

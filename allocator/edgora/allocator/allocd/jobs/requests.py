@@ -179,6 +179,7 @@ def read_job(data: bytes) -> JobRequest:
     try:
         request: JobRequest = read_json(data, cast("type[JobRequest]", JobRequest), "job")
     except Refused as error:
+        # msgspec gives no field for an error of `EvaluateJob.__post_init__`, so it is recognised by its text.
         about_seeds = error.field == "$" and "seeds are" in error.detail
         field = "seeds" if about_seeds else (error.field or "$").removesuffix("[...]")
         raise Refused(error.detail, field=field) from None

@@ -124,12 +124,13 @@ def jobs_router(jobs: Jobs) -> APIRouter:
         after: Annotated[int | None, Query(ge=0, le=2**62)] = None,
     ) -> Response:
         """Stream a job's events, starting after the given event id, or from the beginning if none is given."""
-        name, start = check_id(id), resume_from(last_event_id, after) or 0
-        if jobs.is_drained(name, start):
+        job_id = check_id(id)
+        start = resume_from(last_event_id, after) or 0
+        if jobs.is_drained(job_id, start):
             return Response(status_code=204)
-        jobs.admit_stream(name)
+        jobs.admit_stream(job_id)
         headers = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}
-        return StreamingResponse(_frames(jobs.events(name, start)), media_type=MEDIA, headers=headers)
+        return StreamingResponse(_frames(jobs.events(job_id, start)), media_type=MEDIA, headers=headers)
 
     @router.post("/jobs/{id}/cancel", responses=_responses(200, _JOB, *_JOB_ID_ERRORS, 409))
     async def cancel(id: str) -> Response:
@@ -200,7 +201,7 @@ def install_problems(app: FastAPI) -> None:
 async def _frames(events: AsyncIterator[JobEvent | None]) -> AsyncIterator[bytes]:
     async for event in events:
         if event is None:
-            yield b": still here\n\n"
+            yield b": still here\n\n"  # an SSE comment, as a keepalive
         else:
             yield b"id: %d\nevent: %s\ndata: %s\n\n" % (event.id, event.type.encode(), msgspec.json.encode(event))
 

@@ -46,8 +46,9 @@ def fig3(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - the ma
     points: Points = []
     for name, result in runs.items():
         for user, m in zip(inst.pos_u, assocs[name], strict=True):
-            links = (f"{LABELS[name]}: TCR {result.tcr:.3f}", f"server {m}")
-            points += [(*links, user), (*links, inst.pos_s[m])]  # back to the server: one polyline draws a star
+            panel_and_line = (f"{LABELS[name]}: TCR {result.tcr:.3f}", f"server {m}")
+            # The line returns to the server after each user, so that one polyline draws a star.
+            points += [(*panel_and_line, user), (*panel_and_line, inst.pos_s[m])]
     nearest = np.linalg.norm(inst.pos_u[:, None] - inst.pos_s, axis=2).argmin(axis=1)
     near = {name: int((assoc == nearest).sum()) for name, assoc in assocs.items()}
     loads = {name: ", ".join(map(str, np.bincount(assoc, minlength=inst.M))) for name, assoc in assocs.items()}
@@ -85,15 +86,15 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
             runs.append({**compare(seed, settings), "priced": bound(seed, settings)})
             table += rows("fig6", profile, "20x3", seed, runs[-1])
     means = {
-        (profile, field): {name: spread([getattr(one[name], field) for one in runs]) for name in METHODS}
+        (profile, field): {name: spread([getattr(by_method[name], field) for by_method in runs]) for name in METHODS}
         for profile, runs in results.items()
         for field in PANELS
     }
-    upper = [one["priced"].found.bound or np.inf for one in results["delegate"]]
+    upper = [by_method["priced"].found.bound or np.inf for by_method in results["delegate"]]
     points = [
-        (f"{profile}: {PANELS[field]}", "mean", (name, one.mean, one.half))
+        (f"{profile}: {PANELS[field]}", "mean", (name, summary.mean, summary.half))
         for (profile, field), by_name in means.items()
-        for name, one in by_name.items()
+        for name, summary in by_name.items()
     ]
     printed = []
     for name in METHODS:
@@ -215,6 +216,7 @@ class Sweep(NamedTuple):
 
 
 def sweep(item: str, points: Mapping[float, tuple[tuple[str, object], ...]], setting: Setting, note: Note) -> Sweep:
+    """Run all methods at each point. `points` maps a value on the x axis to the draw settings that it changes."""
     warm()
     by_profile: dict[str, dict[float, list[Mapping[str, Run]]]] = {profile: {} for profile in profiles(setting)}
     table: Rows = []

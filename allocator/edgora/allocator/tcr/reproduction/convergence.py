@@ -39,7 +39,7 @@ def first_round(inst: Instance) -> tuple[list[tuple[float, float]], Sequence[flo
     Return the relaxation's primal and dual V - y C at each solver iteration, and part 2's surrogate after each solve.
     """
     model = inst.model
-    y = model.terms(model.even(model.spread())).tcr
+    y = model.terms(model.baseline()).tcr
     pairs = Pairs.nominal(inst)
     part1 = Association(inst)
     constant = y * inst.params.w_e * float(Coefficients.of(inst, pairs).e0.sum())
@@ -52,22 +52,29 @@ def first_round(inst: Instance) -> tuple[list[tuple[float, float]], Sequence[flo
 def stops(surrogate: Sequence[float]) -> str:
     """Return, as text, the number of solves until the surrogate's relative change is at most 1e-4."""
     change = np.abs(np.diff(surrogate)) <= 1e-4 * np.abs(surrogate[1:])
+    # `change[0]` belongs to the second solve.
     return str(int(np.argmax(change)) + 2) if change.any() else f"not within {LONG}"
 
 
 def fig4(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - it takes only seconds, so it has no quick mode
     table: Rows = []
     points: Points = []
-    iterations, settles, stop_counts, gains = {}, [], {}, []
+    iterations = {}
+    settles = []
+    stop_counts = {}
+    gains = []
     for n, m in SIZES:
         size = f"{n} x {m}"
         note(f"tcr.fig4: {size}")
         part1, part2 = first_round(sized(n, m))
         table += [("fig4a", f"{n}x{m}", k, *primal_dual) for k, primal_dual in enumerate(part1)]
         table += [("fig4b", f"{n}x{m}", k, value, None) for k, value in enumerate(part2, 1)]
-        points += [("part 1: V - yC of the relaxation, by iteration", size, (k, at)) for k, (at, _) in enumerate(part1)]
-        points += [("part 2: surrogate of V - yC, by solve", size, at) for at in enumerate(part2, 1)]
-        iterations[size], stop_counts[size] = len(part1) - 1, stops(part2)
+        points += [
+            ("part 1: V - yC of the relaxation, by iteration", size, (k, primal)) for k, (primal, _) in enumerate(part1)
+        ]
+        points += [("part 2: surrogate of V - yC, by solve", size, point) for point in enumerate(part2, 1)]
+        iterations[size] = len(part1) - 1
+        stop_counts[size] = stops(part2)
         settles.append(str(convergence_index([primal for primal, _ in part1])))
         gains.append(f"{part2[-1] - part2[CAP - 1]:.2f}")
     return Reproduction(
@@ -97,7 +104,9 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
     table: Rows = []
     points: Points = []
     counts: dict[str, list[int]] = {}
-    converged, ratios, fell = 0, [], []
+    converged = 0
+    ratios = []
+    fell = []
     for n, m in SIZES:
         size = f"{n} x {m}"
         counts[size] = []
@@ -113,7 +122,8 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
             table += [("fig5", f"{n}x{m}", seed, k, value) for k, value in enumerate(values, 1)]
             points += [(size, f"seed {seed}", point) for point in enumerate(values, 1)]
     rounds = [k for size_counts in counts.values() for k in size_counts]
-    runs, within = len(rounds), sum(k <= CAP for k in rounds)
+    runs = len(rounds)
+    within = sum(k <= CAP for k in rounds)
     drops = f"it fell in {len(fell)} of {runs} runs ({'; '.join(fell)})" if fell else f"it fell in none of {runs} runs"
     return Reproduction(
         title="DASHF round by round",

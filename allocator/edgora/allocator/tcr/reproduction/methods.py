@@ -110,7 +110,7 @@ def warm() -> None:
 
 
 def seeds(setting: Setting) -> range:
-    return setting.seeds(5, 1)
+    return setting.seeds(full=5, quick=1)
 
 
 def profiles(setting: Setting) -> tuple[str, ...]:

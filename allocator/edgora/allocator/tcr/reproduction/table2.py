@@ -26,9 +26,11 @@ def table2(setting: Setting, note: Note) -> Reproduction:
     printed: list[Printed] = []
     points: Points = []
     cpu: dict[str, dict[tuple[int, int], float]] = {"dashf": {}, "priced": {}}
-    full, gains = dict[str, str](), []
+    full: dict[str, str] = {}
+    gains = []
     for n, m in SIZES:
-        size, runs = f"{n} x {m}", []
+        size = f"{n} x {m}"
+        runs = []
         for seed in seeds(setting):
             note(f"tcr.table2: {size}, seed {seed}")
             runs.append({name: run(name, sized(n, m, seed)) for name in cpu})
@@ -38,11 +40,12 @@ def table2(setting: Setting, note: Note) -> Reproduction:
         if not setting.quick or n == 10:
             note(f"tcr.table2: full lift at {size}")
             full[size], full_s = full_lift((n, m))
+            # Of the measured columns, only cpu_s is filled.
             table.append(("table2 full", "delegate", f"{n}x{m}", "full", 0, *(None,) * 6, full_s, None))
         timings = []
         for name, by_size in cpu.items():
-            by_size[n, m] = statistics.median(each[name].cpu_s for each in runs)
-            wall_s = statistics.median(each[name].wall_s for each in runs)
+            by_size[n, m] = statistics.median(by_method[name].cpu_s for by_method in runs)
+            wall_s = statistics.median(by_method[name].wall_s for by_method in runs)
             timings.append(f"{name} {by_size[n, m]:.2f} s CPU ({wall_s:.2f} s wall)")
         printed.append(Printed(size, f"{PAPER[n, m]:g} s", f"{', '.join(timings)}; full lift: {full[size]}"))
         seconds = {
@@ -68,7 +71,7 @@ def table2(setting: Setting, note: Note) -> Reproduction:
             f"users makes them grow with the power {growth['paper']} of the users; one block of order M + 2 a user is "
             f"the same relaxation with the same value, and the whole of DASHF then takes {times['dashf']} s and grows "
             f"with the power {growth['dashf']}. The full lift explodes here as it did there: "
-            f"{'; '.join(f'{size}: {each}' for size, each in full.items())}. Our solver takes {times['priced']} s and "
+            f"{'; '.join(f'{size}: {text}' for size, text in full.items())}. Our solver takes {times['priced']} s and "
             f"ends {100 * np.mean(gains):.1f} % above DASHF."
         ),
         figure=lines(points, "users x servers", "seconds (ours: CPU)", yscale="log"),
@@ -77,13 +80,16 @@ def table2(setting: Setting, note: Note) -> Reproduction:
 
 
 def full_lift(size: tuple[int, int]) -> tuple[str, float | None]:
-    """Time the full lift, a single matrix over all users, on seed 0. Return a description and the CPU seconds."""
-    n, _ = size
+    """Time the full lift, a single matrix over all users, on seed 0. Return a description and the CPU seconds.
+
+    With 10 users, the whole of DASHF is timed. Larger sizes time one relaxation: by Clarabel at 20 users, else by SCS.
+    """
+    users, _ = size
     inst = sized(*size)
-    if n == 10:
+    if users == 10:
         result = run("dashf", inst, lift="full")
         return f"whole run {result.cpu_s:.2f} s, TCR {result.tcr:.4f}", result.cpu_s
-    solver: Solver = "clarabel" if n == 20 else "scs"
+    solver: Solver = "clarabel" if users == 20 else "scs"
     try:
         value, cpu_s = one_relaxation(size, "full", solver)
     except ProgramFailed as error:
@@ -95,7 +101,7 @@ def full_lift(size: tuple[int, int]) -> tuple[str, float | None]:
 def one_relaxation(size: tuple[int, int], lift: Kind, solver: Solver) -> tuple[float, float]:
     """Return the value and the CPU seconds of DASHF's first relaxation on seed 0."""
     inst = sized(*size)
-    y = inst.model.terms(inst.model.even(inst.model.spread())).tcr
+    y = inst.model.terms(inst.model.baseline()).tcr
     pairs = Pairs.nominal(inst)
     coefficients = Coefficients.of(inst, pairs)
     limits = {"tolerance": SCS_TOLERANCE, "time_limit_s": SCS_S} if solver == "scs" else {}
