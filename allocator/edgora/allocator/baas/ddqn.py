@@ -72,7 +72,8 @@ def network(params: Params, hidden: Sequence[int], rng: np.random.Generator) -> 
 
 class DeepQ(Learner):
     def start(self) -> None:
-        options, params = self.options, self.params
+        options = self.options
+        params = self.params
         self._double = self.algo.startswith("ddqn")
         self._ablation = self.algo.partition("dqn-")[2]  # "no-alloc", "no-select" or ""
         trained_for = {name: getattr(params, name) for name in ("U", "M", "profile", "obs")}
@@ -107,13 +108,15 @@ class DeepQ(Learner):
             assign, level = greedy_heads(selector_heads, batch.after, self._ablation, self.rng)
             next_value = self._q_value(target_heads, self._head_mask(assign, level))
             target = self._scale_rewards(batch.reward) + options.gamma * next_value
-            x, mask = flat_features(batch.slots), self._head_mask(batch.assign, np.searchsorted(LEVELS, batch.power))
+            x = flat_features(batch.slots)
+            mask = self._head_mask(batch.assign, np.searchsorted(LEVELS, batch.power))
             predicted = self._q_value(self._network(x), mask)
-            slope = 2.0 * (predicted - target) / options.batch
+            error = predicted - target
+            slope = 2.0 * error / options.batch
             if options.output == "sigmoid":
-                slope *= predicted * (1.0 - predicted)
+                slope *= predicted * (1.0 - predicted)  # the derivative of the sigmoid
             self._network.descend(x, slope[:, None] * mask, options.rate)
-            self.note(loss=np.square(predicted - target))
+            self.note(loss=np.square(error))
             self.updates += 1
 
     def _head_mask(self, assign: Ints, level: Ints) -> Floats32:

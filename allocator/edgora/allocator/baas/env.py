@@ -54,11 +54,13 @@ class BaaSVectorEnv(VectorEnv[Observation, Action, NDArray[Any]]):
 
     def __init__(self, num_envs: int = 1, action: Form = "dict", **settings: object) -> None:
         """`settings` are fields of `Params`. Raises Refused for an invalid setting."""
-        self.params, self.num_envs = read_params(settings, ID), num_envs
+        self.params = read_params(settings, ID)
+        self.num_envs = num_envs
         space = _observation_space(self.params)
-        self.single_observation_space, self._observation_keys = space, tuple(space)
+        self.single_observation_space = space
+        self._observation_keys = tuple(space)
         self.single_action_space = _action_space(self.params, action)
-        self.observation_space = batch_space(self.single_observation_space, num_envs)
+        self.observation_space = batch_space(space, num_envs)
         self.action_space = batch_space(self.single_action_space, num_envs)
         self._batch: Batch | None = None
 
@@ -107,7 +109,7 @@ class BaaSVectorEnv(VectorEnv[Observation, Action, NDArray[Any]]):
             levels = entries[:, M:]
             if levels.min() < 0 or levels.max() >= len(LEVELS):
                 raise Refused(f"a level must be within 0..{len(LEVELS) - 1}", field="action")
-            choice = Choice(entries[:, :M] - 1, np.asarray(LEVELS)[levels])
+            choice = Choice(entries[:, :M] - 1, np.asarray(LEVELS)[levels])  # entry 0 becomes IDLE
         low, high = choice.assign.min(), choice.assign.max()
         if low < IDLE or high >= U:
             detail = f"users are {low}..{high}: must be within 0..{U - 1}, or {IDLE} for an idle server"
@@ -126,20 +128,20 @@ class BaaSEnv(gymnasium.Env[Observation, Action]):
         `render_mode` has no effect. It is accepted because some libraries pass it to every environment.
         """
         self.render_mode = render_mode
-        self._one = BaaSVectorEnv(1, action, **settings)
-        self.params = self._one.params
-        self.observation_space: spaces.Space[Any] = self._one.single_observation_space
-        self.action_space = self._one.single_action_space
+        self._vector_env = BaaSVectorEnv(1, action, **settings)
+        self.params = self._vector_env.params
+        self.observation_space: spaces.Space[Any] = self._vector_env.single_observation_space
+        self.action_space = self._vector_env.single_action_space
 
     def reset(
         self, *, seed: int | None = None, options: dict[str, Any] | None = None
     ) -> tuple[Observation, dict[str, Any]]:
         super().reset(seed=seed, options=options)
-        observation, _ = self._one.reset(seed=seed)
+        observation, _ = self._vector_env.reset(seed=seed)
         return _unbatch(observation), {}
 
     def step(self, action: Action) -> tuple[Observation, float, bool, bool, dict[str, Any]]:
-        observation, reward, _, truncated, info = self._one.step(action)
+        observation, reward, _, truncated, info = self._vector_env.step(action)
         if truncated[0]:
             observation = {name: values[None] for name, values in info.pop("final_obs")[0].items()}
             del info["_final_obs"]
@@ -148,7 +150,7 @@ class BaaSEnv(gymnasium.Env[Observation, Action]):
 
 def _observation_space(params: Params) -> spaces.Dict:
     """Build the observation space. Its keys are attribute names of `Slots`."""
-    U, M = (params.U,), (params.M,)
+    U, M = (params.U,), (params.M,)  # shapes, so U + M is the shape per pair
     boxes = {
         "d": (params.d_lo, params.d_hi, U),
         "xi": (params.xi_lo, params.xi_hi, U),

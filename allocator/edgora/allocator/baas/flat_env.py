@@ -32,10 +32,12 @@ class _BaaSEpisode(Episode):
     """One episode: goes through the slots of an instance, and through the users of each slot."""
 
     def __init__(self, instance: Instance) -> None:
-        self._instance, self.servers = instance, instance.params.M
+        self._instance = instance
+        self.servers = instance.params.M
         shape = (instance.T, self.servers)
         self._plan = Plan(np.full(shape, IDLE), np.zeros(shape))
-        self._slot, self._history = 0, (instance.A, instance.B)
+        self._slot_index = 0
+        self._history = (instance.A, instance.B)
         self._start_slot()
 
     def _start_slot(self) -> None:
@@ -44,18 +46,20 @@ class _BaaSEpisode(Episode):
         Sort the users by the worth of their best server, highest first. Compute the optimal hash power, and the share
         of the mining income that each step earns.
         """
-        self._slots = self._instance.slot(self._slot, *self._history)
-        self._worth, self._seconds = worth(self._slots)[0], latency(self._slots)[0]
-        self._order, self._position = np.argsort(-self._worth.max(axis=1), kind="stable"), 0
-        params = self._slots.params
-        value = mining_value(params, self._slots.b)
-        power = fill(value, self._slots.cap, params.H)
-        self._plan.request[self._slot] = power[0]
+        self._state = self._instance.slot(self._slot_index, *self._history)
+        self._worth = worth(self._state)[0]
+        self._seconds = latency(self._state)[0]
+        self._order = np.argsort(-self._worth.max(axis=1), kind="stable")
+        self._position = 0
+        params = self._state.params
+        value = mining_value(params, self._state.b)
+        power = fill(value, self._state.cap, params.H)
+        self._plan.request[self._slot_index] = power[0]
         self._mining_per_step = float((value * power).sum()) / params.H / params.U
 
     @property
     def over(self) -> bool:
-        return self._slot >= self._instance.T
+        return self._slot_index >= self._instance.T
 
     def figures(self) -> tuple[Floats, Floats]:
         """Return the observation for the current user as two arrays.
@@ -69,15 +73,16 @@ class _BaaSEpisode(Episode):
 
         The second array has the fraction of users already decided and the fraction of servers still free.
         """
-        user, free = self._order[self._position], self.allowed()
-        desired = self._slots.tau[0, user]
+        user = self._order[self._position]
+        free = self.allowed()
+        desired = self._state.tau[0, user]
         slack = (desired - self._seconds[user]) / (desired + self._seconds[user])
         value = self._worth[user] / max(self._worth.max(), _MIN_WORTH_SCALE)
-        per_server = np.stack((value * free, slack * free, self._slots.Y[0] / 2.0, free), axis=1)
+        per_server = np.stack((value * free, slack * free, self._state.Y[0] / 2.0, free), axis=1)
         return per_server, np.array((self._position / len(self._order), free.mean()))
 
     def allowed(self) -> Bools:
-        free: Bools = self._plan.assign[self._slot] == IDLE
+        free: Bools = self._plan.assign[self._slot_index] == IDLE
         return free
 
     def give(self, server: int | None) -> float:
@@ -85,14 +90,17 @@ class _BaaSEpisode(Episode):
 
         After the last user of a slot, update the reputation history and start the next slot.
         """
-        user, reward, t = self._order[self._position], self._mining_per_step, self._slot
+        user = self._order[self._position]
+        reward = self._mining_per_step
+        t = self._slot_index
         if server is not None:
             self._plan.assign[t, server] = user
             reward += float(self._worth[user, server])
         self._position += 1
         if self._position == len(self._order):
-            outcome = settle(self._slots, Choice(self._plan.assign[t : t + 1], self._plan.request[t : t + 1]))
-            self._history, self._slot = (outcome.A[0], outcome.B[0]), t + 1
+            outcome = settle(self._state, Choice(self._plan.assign[t : t + 1], self._plan.request[t : t + 1]))
+            self._history = (outcome.A[0], outcome.B[0])
+            self._slot_index = t + 1
             if not self.over:
                 self._start_slot()
         return reward / self._instance.T

@@ -17,6 +17,7 @@ from edgora.allocator.learn.problem import never, silent
 
 __all__ = ["measure"]
 
+_SMALL = Params()
 _MEDIUM = Params(U=100)
 _LARGE = Params(U=1000, M=100)
 _figure = partial(figure, "baas")
@@ -26,7 +27,8 @@ def measure(note: Note) -> Iterator[Measured]:
     """Measure every goal, the cheapest first."""
     note("baas: exact, priced")
     exact, priced = (SOLVERS[name]().policy(0) for name in ("exact", "priced"))
-    exact_score, priced_score = _worst_score([exact]), _worst_score([priced])
+    exact_score = _worst_score([exact])
+    priced_score = _worst_score([priced])
     yield _figure("2 exact", "score, hetero 20 x 10", exact_score, "", 0.955, least=True)
     yield _figure("2 priced", "score, hetero 20 x 10", priced_score, "", 0.962, least=True)
     yield _figure("2 priced", "score above exact's", priced_score - exact_score, "", 0.004, least=True)
@@ -54,18 +56,19 @@ def measure(note: Note) -> Iterator[Measured]:
 
 def _train_policies(algo: str, slots: int, note: Note) -> tuple[list[Policy], float]:
     """Train with five seeds. Return the policies and the longest CPU time."""
-    policies, times = list[Policy](), list[float]()
+    policies: list[Policy] = []
+    times = []
     for seed in range(5):
         with tempfile.TemporaryDirectory() as folder:
-            times.append(timed(LEARNING.train, algo, Path(folder), seed, {"slots": slots}, silent, never)[1])
+            _, cpu_s = timed(LEARNING.train, algo, Path(folder), seed, {"slots": slots}, silent, never)
+            times.append(cpu_s)
             policies.append(load_policy(Path(folder) / "policy.npz"))
-        note(f"baas {algo} {slots} slots, seed {seed}: {times[-1]:.1f} s CPU")
+        note(f"baas {algo} {slots} slots, seed {seed}: {cpu_s:.1f} s CPU")
     return policies, max(times)
 
 
 def _worst_score(
-    policies: Sequence[Policy], params: Params | None = None, seeds: range = SCORE_SEEDS, slots: int = 200
+    policies: Sequence[Policy], params: Params = _SMALL, seeds: range = SCORE_SEEDS, slots: int = 200
 ) -> float:
     """Return the lowest score among the policies."""
-    params = params or Params()
     return min(scale(params, seeds, slots).score(play(params, policy, seeds, slots)).mean for policy in policies)

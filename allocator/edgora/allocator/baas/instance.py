@@ -81,7 +81,8 @@ class Stream:
 
     def layout(self) -> Layout:
         """Draw server speeds and the positions of servers and UEs. The uplink rates follow from the distances."""
-        params, B = self.params, self.copies
+        params = self.params
+        B = self.copies
         f = self.rng.uniform(params.f_lo, params.f_hi, (B, params.M))
         servers = self.rng.uniform(0.0, SIDE_M, (B, 1, params.M, 2))
         ues = self.rng.uniform(0.0, SIDE_M, (B, params.U, 1, 2))
@@ -91,7 +92,8 @@ class Stream:
         return Layout(f, shannon(params.B_w, PowerLaw(params.snr_100, REFERENCE_M, params.a, NEAREST_M).gain(distance)))
 
     def slot(self) -> Drawn:
-        params, uniform = self.params, self.rng.uniform
+        params = self.params
+        uniform = self.rng.uniform
         per_ue, per_server = (self.copies, params.U), (self.copies, params.M)
         return Drawn(
             uniform(params.d_lo, params.d_hi, per_ue),
@@ -105,7 +107,8 @@ class Streams:
     """Draws layouts and slots with a separate generator for each copy. Evaluation uses it, with one seed per copy."""
 
     def __init__(self, params: Params, seeds: Sequence[int]) -> None:
-        self.params, self.copies = params, len(seeds)
+        self.params = params
+        self.copies = len(seeds)
         self._streams = [Stream(params, np.random.default_rng(seed), 1) for seed in seeds]
 
     def layout(self) -> Layout:
@@ -126,7 +129,7 @@ class Batch:
     slots: Slots
     """The current state, which awaits a decision."""
     clock: Ints
-    """Number of slots played in this episode."""
+    """Number of slots played in this episode. It is a 0-d array, so that a checkpoint can restore it in place."""
     final: Slots | None
     """The state after the last slot of an episode. It is None except directly after that slot.
 
@@ -134,7 +137,8 @@ class Batch:
     """
 
     def __init__(self, source: Source) -> None:
-        self.source, self.params = source, source.params
+        self.source = source
+        self.params = source.params
         self.reset()
 
     @property
@@ -144,7 +148,8 @@ class Batch:
 
     def reset(self) -> Slots:
         """Start an episode with a new layout and no reputation history."""
-        self.clock, self.final = np.zeros((), np.int64), None
+        self.clock = np.zeros((), np.int64)
+        self.final = None
         A, B = np.zeros((2, self.source.copies, self.params.M))
         self.slots = self._draw_slots(self.source.layout(), A, B)
         return self.slots
@@ -152,7 +157,8 @@ class Batch:
     def step(self, choice: Choice) -> SlotResult:
         """Play one slot. If that ends the episode, reset: `slots` is then the first slot of the next episode."""
         outcome = settle(self.slots, choice)
-        self.clock, self.final = np.asarray(self.clock + 1), None
+        self.clock = np.asarray(self.clock + 1)
+        self.final = None
         self.slots = self._draw_slots(Layout(self.slots.f, self.slots.rate), outcome.A, outcome.B)
         if self.clock == self.params.horizon:
             final = self.slots
@@ -184,12 +190,12 @@ _ARRAYS: Mapping[str, Field] = {
 }
 """The arrays of a slot, in the order of the JSON document (baas.md 2)."""
 
-_slot: list[Any] = [
+_slot_fields: list[Any] = [
     (name, (list[float] if len(rule.shape) == 1 else list[list[float]]) | None, None) for name, rule in _ARRAYS.items()
 ]
 _struct_options: Any = {"frozen": True, "forbid_unknown_fields": True, "omit_defaults": True}
-_SlotFile: Any = msgspec.defstruct("SlotFile", _slot, **_struct_options)
-_head: list[Any] = [
+_SlotFile: Any = msgspec.defstruct("SlotFile", _slot_fields, **_struct_options)
+_header_fields: list[Any] = [
     ("problem", Literal["baas"]),
     ("version", Literal[1]),
     ("seed", Seed | None),
@@ -197,7 +203,7 @@ _head: list[Any] = [
     ("params", Params),  # only the values that differ from the defaults
 ]
 _InstanceFile: Any = msgspec.defstruct(
-    "InstanceFile", [*_head, *_slot, ("slots", list[_SlotFile] | None, None)], **_struct_options
+    "InstanceFile", [*_header_fields, *_slot_fields, ("slots", list[_SlotFile] | None, None)], **_struct_options
 )
 """The JSON document. It holds either the arrays of one slot or a list `slots`."""
 
@@ -327,12 +333,14 @@ def load(data: bytes) -> Instance:
 
 def _read_arrays(entry: Any, params: Params, t: int, prefix: str) -> dict[str, Floats]:
     """Validate and return the arrays of slot t. Error messages put `prefix` before field names."""
-    sizes, arrays = {"U": params.U, "M": params.M}, dict[str, Floats]()
+    sizes = {"U": params.U, "M": params.M}
+    arrays = {}
     unwanted = {"A": "only slot 0 carries a history", "B": "only slot 0 carries a history"} if t else {}
     if params.profile == "paper":
         unwanted["rate"] = "profile paper has no rates"
     for name, rule in _ARRAYS.items():
-        values, path = getattr(entry, name), f"{prefix}{name}"
+        values = getattr(entry, name)
+        path = f"{prefix}{name}"
         if name in unwanted:
             if values is not None:
                 raise Refused(f"{path}: {unwanted[name]}", field=path)
@@ -345,11 +353,9 @@ def _read_arrays(entry: Any, params: Params, t: int, prefix: str) -> dict[str, F
 
 def dump(instance: Instance) -> bytes:
     """Serialise the instance to JSON. `load` restores bit-identical values."""
-    rows = []
-    for t in range(instance.T):
-        names = [name for name in ("d", "xi", "tau", "b", "f", "rate") if getattr(instance, name) is not None]
-        row = {name: getattr(instance, name)[t].tolist() for name in names}
-        rows.append(row if t else {**row, "A": instance.A.tolist(), "B": instance.B.tolist()})
+    names = [name for name in ("d", "xi", "tau", "b", "f", "rate") if getattr(instance, name) is not None]
+    rows = [{name: getattr(instance, name)[t].tolist() for name in names} for t in range(instance.T)]
+    rows[0] |= {"A": instance.A.tolist(), "B": instance.B.tolist()}
     params = msgspec.structs.replace(instance.params, profile="hetero")  # omitted: the file has its own field
     body = {"slots": [_SlotFile(**row) for row in rows]} if instance.listed else rows[0]
     return write_json(_InstanceFile("baas", 1, instance.seed, instance.params.profile, params, **body))

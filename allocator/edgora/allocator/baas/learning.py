@@ -99,13 +99,15 @@ def play(
     progress: Callable[[int], None] = lambda _done: None,
 ) -> Rollout:
     """Play `slots` slots for each seed. `progress` is called with the total number of slots played so far."""
-    groups: list[dict[str, NDArray[Any]]] = []
-    cpu_s, done = 0.0, 0
+    groups = []
+    cpu_s = 0.0
+    done = 0
     for group in _seed_groups(params, seeds):
         batch = Batch(Streams(params, group))
         rows = []
         for _ in range(slots):
-            state, episode_start = batch.slots, batch.clock == 0
+            state = batch.slots
+            episode_start = batch.clock == 0
             began = time.process_time()
             choice = policy.decide(state)
             cpu_s += time.process_time() - began
@@ -130,18 +132,22 @@ def play(
 @cache
 def scale(params: Params, seeds: range, slots: int) -> Scale:
     """Compute the rewards for score 0 and score 1, on the same slots that `play` uses."""
-    policy, floors, bounds = Random(1), [], []
+    policy = Random(1)
+    floors = []
+    bounds = []
     for group in _seed_groups(params, seeds):
-        batch, floor, ceiling = Batch(Streams(params, group)), np.zeros(len(group)), np.zeros(len(group))
+        batch = Batch(Streams(params, group))
+        floor, ceiling = np.zeros((2, len(group)))
         copy_index = np.tile(np.arange(len(group)), REPLAYS)  # actions do not affect draws, so all replays share them
         for _ in range(slots):
-            if batch.clock == 0:
+            if batch.clock == 0:  # each replay has its own reputation history, which a new episode clears
                 A = B = np.zeros((len(copy_index), params.M))
             ceiling += bound(batch.slots)
             replays = replace(batch.slots.select(copy_index), A=A, B=B)
             outcome = settle(replays, policy.decide(replays))
             A, B = outcome.A, outcome.B
             floor += outcome.reward.reshape(REPLAYS, -1).mean(axis=0)
+            # Any choice advances the draws; take that of the first replay.
             batch.step(Choice(outcome.assign[: len(group)], outcome.hash[: len(group)]))
         floors.append(floor / slots)
         bounds.append(ceiling / slots)
@@ -233,7 +239,8 @@ def _prepare_evaluation(policy: str | Proposer, seeds: range, settings: Settings
         raise Refused(f"seeds are {seeds.start}..{seeds.stop - 1}: must be a range of integers >= 0", field="--seeds")
     slots = options.slots or params.horizon
     if not isinstance(policy, str):
-        return params, slots, f"{type(policy).__module__}:{type(policy).__qualname__}", UserPolicy(policy, lambda: 1.0)
+        name = f"{type(policy).__module__}:{type(policy).__qualname__}"
+        return params, slots, name, UserPolicy(policy, budget_s=lambda: 1.0)
     if policy in SOLVERS:
         return params, slots, policy, SOLVERS[policy]().policy(options.policy_seed)
     path = Path(policy)

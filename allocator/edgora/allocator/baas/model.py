@@ -261,7 +261,8 @@ def worth(slots: Slots, theta: float = 0.0) -> Floats:
 
     W_u = d_u xi_u is the work of the task. `theta` is a bonus for each second that the task finishes early.
     """
-    params, seconds = slots.params, latency(slots)
+    params = slots.params
+    seconds = latency(slots)
     pairs = (params.mu * (slots.d * slots.xi))[:, :, None] - params.k_T * seconds
     if theta:
         pairs += theta * (slots.tau[:, :, None] - seconds)
@@ -292,6 +293,7 @@ def grant(params: Params, request: Floats, cap: Floats) -> Floats:
     """
     extra: Floats = np.minimum(np.maximum(request, P_MIN), cap) - P_MIN
     max_extra = params.H - P_MIN * params.M
+    # The factor is at most 1. 1e-300 avoids 0 / 0 when the chain has nothing above the minimum.
     extra *= (max_extra / np.maximum(_sum(extra), max(max_extra, 1e-300)))[..., None]
     return P_MIN + extra
 
@@ -315,6 +317,7 @@ def settle(slots: Slots, choice: Choice) -> SlotResult:
     params = slots.params
     assign = execute(choice.assign)
     served = assign != IDLE
+    # Indices into the flattened (B,U) arrays. An idle server reads UE 0, and `served` then zeroes the values.
     task_index = np.maximum(assign, 0) + params.U * np.arange(slots.copies)[:, None]
     data = slots.d.take(task_index) * served
     work = slots.xi.take(task_index) * data

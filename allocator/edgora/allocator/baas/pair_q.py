@@ -61,18 +61,20 @@ class PairQ(Learner):
     def start(self) -> None:
         expect_full(self.algo, self.params)
         self.header = {"form": "pair", "algo": self.algo, "theta": self.params.theta}
-        options, float32 = self.options, np.float32
-        self._networks, self._outcomes = dict[str, Trainable](), dict[str, Replay]()
+        options = self.options
+        self._networks: dict[str, Trainable] = {}
+        self._examples: dict[str, Replay] = {}
         for name, inputs, outputs in (("pair", PAIR_FEATURES, 2), ("block", BLOCK_FEATURES, 1)):
             self._networks[name] = Trainable(initial_weights(self.rng, inputs, options.units, outputs, skip=True))
-            fields = {"x": ((inputs,), float32), "y": ((outputs,), float32)}
-            self._outcomes[name] = Replay(min(options.memory, options.slots * self.params.M), fields)
-            self.parts |= {name: self._networks[name], f"{name}.outcomes": self._outcomes[name]}
+            fields = {"x": ((inputs,), np.float32), "y": ((outputs,), np.float32)}
+            self._examples[name] = Replay(min(options.memory, options.slots * self.params.M), fields)
+            self.parts |= {name: self._networks[name], f"{name}.outcomes": self._examples[name]}
         self._block_stats = self.tables["unit"] = np.zeros(2)
         """Mean and standard deviation of the block values in the first step, used to standardise the labels."""
 
     def learned(self) -> Arrays:
         pair, block = (network.weights for network in self._networks.values())
+        # Undo LABEL_SCALES, so that the saved network predicts token and seconds.
         output_layer = {name: (pair[name].T * LABEL_SCALES).T for name in ("1.weight", "1.bias", "skip")}
         return with_prefix("pair", {**pair, **output_layer}) | with_prefix("block", block)
 
@@ -80,21 +82,24 @@ class PairQ(Learner):
         return epsilon_greedy(slots, PairPolicy(self.learned(), self.header).decide(slots), rng, epsilon)
 
     def learn(self, step: Step) -> None:
-        options, slots, outcome = self.options, step.slots, step.outcome
+        options = self.options
+        slots = step.slots
+        outcome = step.outcome
         copies, servers = np.nonzero(outcome.assign >= 0)
         served_features = pair_features(slots)[copies, outcome.assign[copies, servers], servers]
         labels = np.stack((outcome.worth, outcome.seconds), axis=-1)[copies, servers] / LABEL_SCALES
-        self._outcomes["pair"].add(x=served_features, y=labels)
+        self._examples["pair"].add(x=served_features, y=labels)
         values = (outcome.income * slots.params.H / outcome.hash).reshape(-1, 1)
-        if not self._block_stats.any():
+        if not self._block_stats.any():  # the first step
             self._block_stats[:] = values.mean(), max(float(values.std()), 1e-9)
         blocks = block_features(slots).reshape(-1, BLOCK_FEATURES)
-        self._outcomes["block"].add(x=blocks, y=(values - self._block_stats[0]) / self._block_stats[1])
+        mean, std = self._block_stats
+        self._examples["block"].add(x=blocks, y=(values - mean) / std)
         rate = options.rate * (1.0 - 0.9 * (step.before / options.slots))
         for _ in range(step.updates_due(options.updates_per_slot)):
             for name, network in self._networks.items():
-                if len(self._outcomes[name]):  # nobody may have been served yet
-                    sample = self._outcomes[name].sample(self.rng, options.batch)
+                if len(self._examples[name]):  # nobody may have been served yet
+                    sample = self._examples[name].sample(self.rng, options.batch)
                     error = network(sample["x"]) - sample["y"]
                     network.descend(sample["x"], 2.0 * error / options.batch, rate)
                     if name == "pair":

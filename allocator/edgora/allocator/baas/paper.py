@@ -4,7 +4,8 @@ from edgora.allocator.papers import Environment, Paper
 
 __all__ = ["PAPER"]
 
-_ENV, _MODULE = "edgora/BaaS-v0", "edgora.allocator.baas.env"
+_ENV = "edgora/BaaS-v0"
+_MODULE = "edgora.allocator.baas.env"
 
 PAPER = Paper(
     problem="edgora.allocator.baas.problem:BAAS",

@@ -66,7 +66,8 @@ def pair_features(slots: Slots) -> Floats32:
     """Return the features of every pair (B,U,M,7).
 
     The features are the UE's work, data size and desired time, the server's speed and reputation, the computing time
-    and the upload time. Each feature is contiguous in memory, which halves the networks' run time for many pairs.
+    and the upload time. The divisors bring typical values near 1. Each feature is contiguous in memory, which halves
+    the networks' run time for many pairs.
     """
     work = slots.d * slots.xi
     rate = np.inf if slots.rate is None else slots.rate
@@ -96,7 +97,9 @@ def flat_features(slots: Slots) -> Floats32:
     params = slots.params
 
     def centred(name: str) -> Floats:
-        values, low, high = getattr(slots, name), getattr(params, f"{name}_lo"), getattr(params, f"{name}_hi")
+        values = getattr(slots, name)
+        low = getattr(params, f"{name}_lo")
+        high = getattr(params, f"{name}_hi")
         scaled: Floats = (2.0 * values - low - high) / max(high - low, 1e-9)
         return scaled
 
@@ -149,7 +152,8 @@ class PairPolicy:
     """
 
     def __init__(self, arrays: Arrays, header: Mapping[str, Any], _seed: int = 0) -> None:
-        self.name, self.theta = str(header["algo"]), float(header["theta"])
+        self.name = str(header["algo"])
+        self.theta = float(header["theta"])
         arrays = _from_old_format(arrays) if "pair.ue" in arrays else arrays
         self.pairs, self.blocks = (Perceptron.of(arrays, name) for name in ("pair", "block"))
         sizes = (self.pairs.inputs, self.blocks.inputs, self.blocks.outputs)
@@ -160,7 +164,7 @@ class PairPolicy:
         expect_full(self.name, slots.params)
         scores = self.pairs(pair_features(slots))
         worth = scores[..., 0]
-        if scores.shape[-1] == 2 and self.theta:
+        if scores.shape[-1] == 2 and self.theta:  # the second output is the latency
             worth = worth + self.theta * (slots.tau[:, :, None] - scores[..., 1])
         value = self.blocks(block_features(slots))[..., 0]
         return Choice(match(worth), fill(value.astype(np.float64), slots.cap, slots.params.H))
@@ -171,7 +175,8 @@ def _from_old_format(arrays: Arrays) -> Arrays:
     converted: dict[str, NDArray[Any]] = {}
     for name, parts in (("pair", ("ue", "server", "pair")), ("block", ("in",))):
         stacked = np.concatenate([arrays[f"{name}.{part}"] for part in parts], axis=1)
-        bias, weight1 = arrays[f"{name}.bias"], arrays[f"{name}.out"]
+        bias = arrays[f"{name}.bias"]
+        weight1 = arrays[f"{name}.out"]
         (weight0, skip), (bias0, bias1) = (np.split(array, [weight1.shape[1]]) for array in (stacked, bias))
         layers = {"0.weight": weight0, "0.bias": bias0, "1.weight": weight1, "1.bias": bias1, "skip": skip}
         converted |= {f"{name}.{key}": array for key, array in layers.items()}
@@ -186,7 +191,8 @@ class FlatPolicy:
 
     def __init__(self, arrays: Arrays, header: Mapping[str, Any], seed: int = 0) -> None:
         """`seed` seeds the random matching of the `no-select` ablation."""
-        self.name, self._ablation = str(header["algo"]), str(header["ablation"])
+        self.name = str(header["algo"])
+        self._ablation = str(header["ablation"])
         self._trained_for = (int(header["U"]), int(header["M"]), str(header["profile"]), str(header["obs"]))
         self.network = Perceptron.of(arrays, "net")
         U, M = self._trained_for[:2]
@@ -198,8 +204,7 @@ class FlatPolicy:
         params = slots.params
         if (params.U, params.M, params.profile, params.obs) != self._trained_for:
             trained = "U={} M={} profile={} obs={}".format(*self._trained_for)
-            detail = f"{self.name} was trained for {trained}: a flat network fits no other"
-            raise Refused(detail, field="policy")
+            raise Refused(f"{self.name} was trained for {trained}: a flat network fits no other", field="policy")
         heads = self.network(flat_features(slots))
         assign, level = greedy_heads(heads, slots, self._ablation, self._rng)
         return Choice(assign, np.asarray(LEVELS)[level])
@@ -239,7 +244,8 @@ def table_states(slots: Slots) -> Ints:
         share = (values - low) / (high - low) if high > low else np.zeros_like(values)
         return np.clip(share * bins, 0, bins - 1).astype(np.int64)
 
-    block, speed = binned(slots.b, params.b_lo, params.b_hi, 4), binned(slots.f, params.f_lo, params.f_hi, 3)
+    block = binned(slots.b, params.b_lo, params.b_hi, 4)
+    speed = binned(slots.f, params.f_lo, params.f_hi, 3)
     return (np.digitize(slots.Y, (0.9, 1.3)) * 4 + block) * 3 + speed
 
 
@@ -266,7 +272,8 @@ class TablePolicy:
     """Each server takes the greedy action from a Q-table that all servers share."""
 
     def __init__(self, arrays: Arrays, header: Mapping[str, Any], _seed: int = 0) -> None:
-        self.name, self._table = str(header["algo"]), arrays["table"]
+        self.name = str(header["algo"])
+        self._table = arrays["table"]
         if self._table.shape != (STATES, ACTIONS) or not np.isfinite(self._table).all():
             raise ValueError(f"table must be {STATES} x {ACTIONS} finite numbers")
 

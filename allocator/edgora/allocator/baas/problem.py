@@ -42,28 +42,33 @@ class UserPolicy:
         plans = []
         for copy in range(slots.copies):
             instance = of_slots(slots.select(copy), self.seed)
-            plans.append(plan(plan_and_bound(self.policy.propose(instance, self.budget_s()))[0], instance))
+            raw_plan, _ = plan_and_bound(self.policy.propose(instance, self.budget_s()))
+            plans.append(plan(raw_plan, instance))
         return Choice(np.concatenate([p.assign for p in plans]), np.concatenate([p.request for p in plans]))
 
 
 class BaasProblem(TracedProblem):
-    name, places = "baas", SOLVERS
-    instances, solutions = instances, solutions
+    name = "baas"
+    places = SOLVERS
+    instances = instances
+    solutions = solutions
 
     def search(self, solver: Traced, instance: object, search: Search) -> Found:
         """Decide the slots in order, carrying reputation over. If time runs out, the remaining slots stay idle."""
         baas: Instance = self.own(instance)
-        policy, plan = solver.solver.policy(search.seed), _idle_plan(baas)
+        policy = solver.solver.policy(search.seed)
+        plan = _idle_plan(baas)
         status: Status = "done"
-        for t, _ in enumerate(_play_and_record(baas, plan, policy.decide), start=1):
-            if t < baas.T and search.over():
+        for played, _ in enumerate(_play_and_record(baas, plan, policy.decide), start=1):
+            if played < baas.T and search.over():
                 status = search.status()
                 break
         bound = None
         if isinstance(solver.solver, ExactSolver) and status == "done":
             max_reward = optimum if baas.T == 1 else slot_bound  # with several slots, the bound holds for any history
             bound = sum(float(max_reward(baas.slot(t, baas.A, baas.B))[0]) for t in range(baas.T)) / baas.T
-            status = "optimal" if baas.T == 1 else "done"
+            if baas.T == 1:
+                status = "optimal"
         info: dict[str, object] = {}
         if solver.trace is not None:
             _trace_plan(baas, plan, solver.trace)
@@ -82,7 +87,7 @@ class BaasProblem(TracedProblem):
 
         plan = _idle_plan(baas)
         for _ in _play_and_record(baas, plan, UserPolicy(policy, lambda: budget_s / baas.T, baas.seed).decide):
-            pass
+            pass  # each iteration records one slot in `plan`
         return plan
 
     def foreign(self, answer: object, instance: object) -> Found:
@@ -107,7 +112,8 @@ def _play_and_record(instance: Instance, plan: Plan, decide: Callable[[Slots], C
 
     def decide_and_record(t: int, slots: Slots) -> Choice:
         choice = decide(slots)
-        plan.assign[t], plan.request[t] = choice.assign[0], choice.request[0]
+        plan.assign[t] = choice.assign[0]
+        plan.request[t] = choice.request[0]
         return choice
 
     return instance.play(decide_and_record)

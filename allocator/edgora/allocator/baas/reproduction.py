@@ -51,7 +51,8 @@ class Row(NamedTuple):
 def fig4(setting: Setting, note: Note) -> Reproduction:
     """Fig. 4: utility against the number of training slots."""
     slots, seeds = (400, range(1)) if setting.quick else (2_000, range(5))
-    params, rows = Params(profile="paper"), []
+    params = Params(profile="paper")
+    rows = []
     for scheme in ("qlearning", "dqn", "ddqn", "pair-q"):
         warm_up = {"warm_slots": 128} if "dqn" in scheme else {}
         settings = {"profile": "paper", "copies": 1, "log_slots": _WINDOW_SLOTS, "slots": slots} | warm_up
@@ -209,10 +210,11 @@ def _evaluate_schemes(
             else:
                 policy = SOLVERS[scheme]().policy(0)
             statistics = play(params, policy, range(2000, 2000 + seeds), slots).statistics()
-            cpu_s, utility = time.process_time() - began, statistics["utility"]
+            cpu_s = time.process_time() - began
+            utility = statistics["utility"]
             half_width = utility.mean - (utility.low or utility.mean)
-            means = (utility.mean, half_width, statistics["ecl"].mean, statistics["served"].mean)
-            rows.append(Row(params.profile, point, scheme, *means, cpu_s))
+            ecl, served = statistics["ecl"].mean, statistics["served"].mean
+            rows.append(Row(params.profile, point, scheme, utility.mean, half_width, ecl, served, cpu_s))
     return rows
 
 
@@ -278,8 +280,10 @@ def table3(setting: Setting, note: Note) -> Reproduction:
 
     plain_gas = dict(zip(_PAPER_COSTS, measure_paper_trading(), strict=True))
     table = gas_table() if setting.quick else measure_on_fresh_anvil()
-    paper_total, plain_total = sum(gas for gas, _ in _PAPER_COSTS.values()), sum(plain_gas.values())
-    lock, voucher = table["open"] + table["settle_100_locks"] / 100, table["settle_1000x10"] / 1000
+    paper_total = sum(gas for gas, _ in _PAPER_COSTS.values())
+    plain_total = sum(plain_gas.values())
+    lock = table["open"] + table["settle_100_locks"] / 100
+    voucher = table["settle_1000x10"] / 1000
     trades = {
         **{f"{name}, printed": gas for name, (gas, _) in _PAPER_COSTS.items()},
         "total, printed": paper_total,
@@ -292,7 +296,7 @@ def table3(setting: Setting, note: Note) -> Reproduction:
     }
     figure = Figure(figsize=(8, 4.2), layout="constrained")
     axis: Any = figure.subplots()
-    bars = {name: gas for name, gas in trades.items() if name.partition(",")[0] not in _PAPER_COSTS}
+    bars = {name: gas for name, gas in trades.items() if name.partition(",")[0] not in _PAPER_COSTS}  # whole trades
     axis.barh(list(bars), list(bars.values()), color="tab:blue")
     axis.set(xscale="log", xlabel="gas of a trade")
     axis.invert_yaxis()

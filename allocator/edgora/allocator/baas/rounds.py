@@ -81,7 +81,8 @@ class BaasRounds:
 def _build_plan(live: LiveRound, policy: Policy, search: Search) -> tuple[Plan, Status]:
     """Build a plan slot by slot. Return the plan and the reason for stopping."""
     table = live.table
-    plan, room = table.rejected(), table.room.copy()
+    plan = table.rejected()
+    room = table.room.copy()
     weight = table.weights()
     while True:
         fits = table.feasible & (weight <= room[:, None])
@@ -92,18 +93,21 @@ def _build_plan(live: LiveRound, policy: Policy, search: Search) -> tuple[Plan, 
             return plan, search.status()
         added = 0
         for server, ue in enumerate(policy.decide(slot_of(live, tasks, fits)).assign[0].tolist()):
-            if ue == IDLE or plan[tasks[ue]] != REJECTED or not fits[server, tasks[ue]]:
+            if ue == IDLE:
                 continue
-            plan[tasks[ue]] = server
-            room[server] -= weight[server, tasks[ue]]
-            added += 1
+            task = tasks[ue]
+            if plan[task] == REJECTED and fits[server, task]:
+                plan[task] = server
+                room[server] -= weight[server, task]
+                added += 1
         if not added:
             return plan, "done"
 
 
 def slot_of(live: LiveRound, tasks: Ints, fits: Bools) -> Slots:
     """Convert `tasks` and all servers to one slot. A pair that `fits` excludes gets a very long upload time."""
-    open_tasks, servers = [live.instance.tasks[j] for j in tasks], live.instance.servers
+    open_tasks = [live.instance.tasks[j] for j in tasks]
+    servers = live.instance.servers
     fuel = np.maximum([task.fuel_limit for task in open_tasks], 1.0)
     octets = np.maximum([task.input_octets for task in open_tasks], 1.0)
     speed = np.maximum([server.speed for server in servers], 1.0)
@@ -147,10 +151,11 @@ def work_slot(instance: GrantsInstance) -> Slots:
     """Convert a work round to a slot. The slot has one dummy UE, which no server would profit from serving."""
     params = instance.params
     Y = np.array([[trust / PPM for _, trust in instance.trusted]])
-    share = (params.mean - params.least) / max(params.greatest - params.least, 1)
-    p_mean = P_MIN + (P_MAX - P_MIN) * share
+    mean_in_range = (params.mean - params.least) / max(params.greatest - params.least, 1)  # 0..1
+    p_mean = P_MIN + (P_MAX - P_MIN) * mean_in_range
+    # The huge latency penalty k_T makes the dummy task unprofitable. Its size and the speeds are placeholders.
     model = Params(profile="paper", U=1, M=Y.shape[1], k_T=1e6, p_mean=p_mean, Y_star=params.best_ppm / PPM)
-    c = model.c_r
+    c = model.c_r  # the prior of the reputation
     ones = np.ones((1, 1))
     return Slots(
         params=model,
@@ -167,8 +172,10 @@ def work_slot(instance: GrantsInstance) -> Slots:
 
 def powers(instance: GrantsInstance, policy: Policy) -> tuple[int, ...]:
     """Return the hash power that the policy grants each server, as integers within the ledger's limits."""
-    params, slots = instance.params, work_slot(instance)
+    params = instance.params
+    slots = work_slot(instance)
     granted = grant(slots.params, policy.decide(slots).request, slots.cap)[0]
-    share = (granted - P_MIN) / (P_MAX - P_MIN)
-    extras = np.floor(share * (params.greatest - params.least) + 1e-6).astype(np.int64)
+    grant_in_range = (granted - P_MIN) / (P_MAX - P_MIN)  # 0..1
+    # 1e-6 keeps a rounding error from costing a whole unit.
+    extras = np.floor(grant_in_range * (params.greatest - params.least) + 1e-6).astype(np.int64)
     return tuple(params.least + extra for extra in extras.tolist())

@@ -48,7 +48,10 @@ class SlotSolution(Strict, frozen=True):
 
 
 class Solution(claims.Solution[Literal["baas"]], frozen=True, kw_only=True):
-    """The JSON document of a solution. Its objective is the mean reward per slot, in token."""
+    """The JSON document of a solution. Its objective is the mean reward per slot, in token.
+
+    It has `slots` if the instance lists slots, and otherwise the fields of one `SlotSolution`.
+    """
 
     assign: Sequence[int] | None = None
     request: Sequence[float] | None = None
@@ -93,9 +96,12 @@ def plan(source: object, instance: Instance) -> Plan:
 
     Each array must be (T,M) if the instance has a list of slots or `source` is a `Plan`, and (M,) otherwise.
     """
-    T, M, users = instance.T, instance.params.M, instance.params.U
+    T, M = instance.T, instance.params.M
     shape = "TM" if instance.listed or isinstance(source, Plan) else "M"
-    rules = {"assign": Field(shape, IDLE, users - 1, whole=True), "request": Field(shape, -LARGEST, LARGEST)}
+    rules = {
+        "assign": Field(shape, IDLE, instance.params.U - 1, whole=True),
+        "request": Field(shape, -LARGEST, LARGEST),
+    }
     assign, request = (
         checked(name, part(source, name), rule, {"T": T, "M": M}).reshape(T, M) for name, rule in rules.items()
     )
@@ -104,7 +110,8 @@ def plan(source: object, instance: Instance) -> Plan:
 
 def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: float, cpu_s: float) -> Solution:
     """Play the plan and return a solution that records the results."""
-    outcomes, request = play(instance, found.plan), found.plan.request
+    outcomes = play(instance, found.plan)
+    request = found.plan.request
     in_range = ((request >= P_MIN) & (request <= P_MAX)).all()
     objective = float(np.mean([outcome.reward for outcome in outcomes])) if in_range else None
     bound, info = checked_bound(found, objective, _TOLERANCE)
@@ -124,13 +131,14 @@ def load(data: bytes, instance: Instance) -> Solution:
             raise Refused(f"baas solution: {name} {complaint}, the instance {form}", field=name)
     if solution.slots is not None and len(solution.slots) != instance.T:
         raise Refused(f"slots has {len(solution.slots)} entries: must have {instance.T}", field="slots")
-    _read_plan(solution, instance)
+    _read_plan(solution, instance)  # only to validate it
     return solution
 
 
 def score(instance: Instance, solution: Solution) -> Score:
     """Play the plan again and check every constraint and claim."""
-    stored_plan, params = _read_plan(solution, instance), instance.params
+    stored_plan = _read_plan(solution, instance)
+    params = instance.params
     outcomes = play(instance, stored_plan)
     names = ("assign", "hash", "rep", "reward", "revenue", "mining", "ecl", "served")
     results = {name: np.concatenate([getattr(outcome, name) for outcome in outcomes]) for name in names}

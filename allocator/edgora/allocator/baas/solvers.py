@@ -123,7 +123,8 @@ class Greedy:
     """
 
     def decide(self, slots: Slots) -> Choice:
-        params, Y = slots.params, slots.Y
+        params = slots.params
+        Y = slots.Y
         free_worth = worth(slots)
         assign = np.full((slots.copies, params.M), IDLE)
         rows = np.arange(slots.copies)
@@ -177,7 +178,9 @@ class Genetic:
         self._population, self._generations, self._mutation = population, generations, mutation
 
     def decide(self, slots: Slots) -> Choice:
-        rng, copies, M = self._rng, np.arange(slots.copies)[:, None], slots.params.M
+        rng = self._rng
+        M = slots.params.M
+        copies = np.arange(slots.copies)[:, None]
         repeated_slots = slots.select(copies.repeat(self._population))
         shape = (slots.copies, self._population, M, 2)  # a UE and a level for each server
         low, high = (IDLE, 0), (slots.params.U, len(LEVELS))
@@ -186,7 +189,7 @@ class Genetic:
             ue, level = np.moveaxis(genes.reshape(-1, M, 2), 2, 0)
             fitness = settle(repeated_slots, Choice(ue, np.asarray(LEVELS)[level])).reward.reshape(shape[:2])
             fittest = genes[copies, fitness.argmax(axis=1)[:, None]]
-            if generation < self._generations:
+            if generation < self._generations:  # the last generation is only evaluated
                 mother, father = (genes[copies, self._tournament(fitness)] for _ in range(2))
                 genes = np.where(rng.random(shape) < 0.5, mother, father)
                 genes = np.where(rng.random(shape) < self._mutation, rng.integers(low, high, shape), genes)

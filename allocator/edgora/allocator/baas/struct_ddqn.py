@@ -100,7 +100,7 @@ class StructQ(Learner):
     def learn(self, step: Step) -> None:
         options = self.options
         self._memory.remember(step.slots, step.outcome, step.outcome.hash, step.after)
-        if not self._centre:
+        if not self._centre:  # the first step
             self._centre[...] = step.outcome.reward.mean()
         if step.done < options.warm_slots:
             return
@@ -123,7 +123,10 @@ class StructQ(Learner):
 
 
 def _network_inputs(slots: Slots, assign: Ints) -> dict[str, Floats32]:
-    """Return the input of each network: features of the served pairs, of the servers, and of the whole slot."""
+    """Return the input of each network: features of the served pairs, of the servers, and of the whole slot.
+
+    An idle server gets the features of the last UE, so callers must mask it.
+    """
     pairs = pair_features(slots)
     copies, servers = np.ogrid[: len(assign), : slots.params.M]
     summary = np.concatenate((pairs.mean((1, 2)), pairs.std((1, 2))), axis=1)

@@ -68,7 +68,8 @@ class Learner(Agent):
         self.algo, self.params, self.options = algo, params, options
         stream = Stream(params, np.random.default_rng(seed), min(options.copies, options.slots))
         self._play_rng, self.rng = (np.random.default_rng(part) for part in np.random.SeedSequence(seed).spawn(2))
-        self._batch, self.tables = Batch(stream), Tables()
+        self._batch = Batch(stream)
+        self.tables = Tables()
         generators = (stream.rng, self._play_rng, self.rng)
         super().__init__(stream.copies, *generators, environment=self._batch, tables=self.tables)
         self._epsilon = Linear(options.epsilon, options.epsilon_last, options.epsilon_share * options.slots)
@@ -77,7 +78,8 @@ class Learner(Agent):
         self.start()
 
     def step(self, slot: int) -> None:
-        slots, epsilon = self._batch.slots, self._epsilon.at(slot)
+        slots = self._batch.slots
+        epsilon = self._epsilon.at(slot)
         choice = self.decide(slots, epsilon, self._play_rng)
         outcome = self._batch.step(choice)
         self.note(reward=outcome.reward, epsilon=epsilon)
@@ -133,7 +135,8 @@ class Memory(Replay):
     """
 
     def __init__(self, params: Params, capacity: int) -> None:
-        self._params, U, M = params, (params.U,), (params.M,)
+        self._params = params
+        U, M = (params.U,), (params.M,)  # shapes, so U + M is the shape per pair
         self._slot_shapes = {"d": U, "xi": U, "tau": U, "b": M, "A": M, "B": M}
         self._layout_shapes = {"f": M} | ({"rate": U + M} if params.profile == "hetero" else {})
         next_shapes = {f"next.{name}": shape for name, shape in self._slot_shapes.items()}

@@ -137,7 +137,8 @@ class AllocationEnv(gymnasium.Env[Floats32, Any], ABC):
         return mask
 
     def _apply_action(self, episode: Episode, action: Any) -> float:
-        mask, chosen = self._action_mask(episode), int(action)
+        mask = self._action_mask(episode)
+        chosen = int(action)
         if not 0 <= chosen < self._action_count:
             raise Refused(f"action is {chosen}: must be within 0..{self._action_count - 1}", field="action")
         if not mask[chosen]:
@@ -148,6 +149,7 @@ class AllocationEnv(gymnasium.Env[Floats32, Any], ABC):
         observation = np.zeros(self.observation_space.shape or (), dtype=np.float32)
         if not episode.over:
             per_server, general = episode.figures()
+            # Servers that the instance lacks leave zeros between the two parts.
             observation[: per_server.size] = per_server.ravel()
             observation[len(observation) - general.size :] = general
         return np.clip(observation, -1.0, 1.0, out=observation)

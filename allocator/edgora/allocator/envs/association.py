@@ -35,13 +35,16 @@ class Radio(NamedTuple):
 
 class _AssociationEpisode(Episode):
     def __init__(self, env: "AssociationEnv", instance: Any) -> None:
-        self._env, self._instance, radio = env, instance, env.radio(instance)
+        self._env, self._instance = env, instance
+        radio = env.radio(instance)
         N, self.servers = radio.snr.shape
         self._position = 0
-        self._efficiency, self._data = np.log2(1.0 + radio.snr) / _EFFICIENCY_SCALE, radio.data / radio.data.sum()
+        self._efficiency = np.log2(1.0 + radio.snr) / _EFFICIENCY_SCALE
+        self._data_share_of = radio.data / radio.data.sum()
         columns = (radio.band / radio.band.max(), radio.clock / radio.clock.max(), radio.trust)
         self._server_features = np.stack(columns, axis=1)
-        self._order, self._assoc = np.argsort(-radio.data, kind="stable"), np.full(N, -1)
+        self._order = np.argsort(-radio.data, kind="stable")
+        self._server_of = np.full(N, -1)
 
     @property
     def over(self) -> bool:
@@ -53,23 +56,24 @@ class _AssociationEpisode(Episode):
         Per server: the link's spectral efficiency, the shares of all users and of all data assigned to it so far, its
         bandwidth, clock rate and trust. For the user: its relative data size, and the share of users already assigned.
         """
-        user, assigned = self._order[self._position], self._order[: self._position]
-        their_servers = self._assoc[assigned]
+        user = self._order[self._position]
+        assigned = self._order[: self._position]
+        their_servers = self._server_of[assigned]
         user_share = np.bincount(their_servers, minlength=self.servers) / len(self._order)
-        data_share = np.bincount(their_servers, self._data[assigned], self.servers)
+        data_share = np.bincount(their_servers, self._data_share_of[assigned], self.servers)
         per_server = np.column_stack((self._efficiency[user], user_share, data_share, self._server_features))
-        size = len(self._order) * self._data[user]
+        size = len(self._order) * self._data_share_of[user]  # 1 for a user with the mean data size
         return per_server, np.array((size / (1.0 + size), self._position / len(self._order)))
 
     def allowed(self) -> Bools:
         return np.ones(self.servers, dtype=np.bool_)
 
     def give(self, server: int | None) -> float:
-        self._assoc[self._order[self._position]] = server
+        self._server_of[self._order[self._position]] = server
         self._position += 1
         if not self.over:
             return 0.0
-        self._plan, objective = self._env.shared(self._instance, self._assoc)
+        self._plan, objective = self._env.shared(self._instance, self._server_of)
         return objective
 
     def plan(self) -> Any:

@@ -168,10 +168,10 @@ def run(
     _verified_keys.update(keys)
     store = _PieceStore(out)
     completed = {
-        (index, seed): msgspec.structs.replace(store.found[f"{key}-{seed}"], settings=points[index])
+        (index, seed): msgspec.structs.replace(stored, settings=points[index])
         for index, key in enumerate(keys)
         for seed in plan.seeds
-        if f"{key}-{seed}" in store.found
+        if (stored := store.pieces.get(f"{key}-{seed}")) is not None
     }
     pending = [
         _PendingPiece(index, seed, point, keys[index])
@@ -179,18 +179,19 @@ def run(
         for index, point in enumerate(points)
         if (index, seed) not in completed
     ]
-    failed: dict[tuple[int, int], str] = {}
-    stored_count, finished = len(completed), False
-    took_s = sum(stored.took_s for stored in completed.values())
+    failed: dict[tuple[int, int], str] = {}  # by (seed, index), which is the order of the report
+    stored_count = len(completed)
+    finished = False
+    took_s = sum(piece.took_s for piece in completed.values())
     try:
         for (index, seed, _, _), result in workers.run(partial(_run_piece, work), pending):
-            piece, piece_s = (result.detail, 0.0) if isinstance(result, Lost) else result
+            piece_or_error, piece_s = (result.detail, 0.0) if isinstance(result, Lost) else result
             took_s += piece_s
-            if isinstance(piece, Piece):
-                store.add(piece)
-                completed[index, seed] = piece
+            if isinstance(piece_or_error, Piece):
+                store.add(piece_or_error)
+                completed[index, seed] = piece_or_error
             else:
-                failed[seed, index] = piece
+                failed[seed, index] = piece_or_error
             done = len(completed) + len(failed)
             note(SweepProgress(done, len(plan), took_s / done * (len(plan) - done) / workers.count))
         finished = True
@@ -216,7 +217,7 @@ def _run_piece(work: Work, pending: _PendingPiece) -> tuple[Piece | str, float]:
             if key_of(work.given(pending.settings)) != pending.key:
                 raise Refused(f"files that these settings name are not the same at {socket.gethostname()}")
             _verified_keys.add(pending.key)
-            began = time.perf_counter()
+            began = time.perf_counter()  # the check does not count as the piece's time
         metrics = dict(work.run(pending.settings, pending.seed))
     except Exception as error:  # one failed piece must not end the whole sweep
         message = error.detail if isinstance(error, EdgoraError) else f"{type(error).__name__}: {error}"
@@ -250,11 +251,11 @@ class _PieceStore:
                     file.write(b"\n")
         except OSError as error:
             raise Refused(f"--out {out} cannot be written: {error}", field="--out", fix="name another folder") from None
-        self.found: dict[str, Piece] = {}
+        self.pieces: dict[str, Piece] = {}
         for line in lines:
             with suppress(msgspec.DecodeError):
                 piece = msgspec.json.decode(line, type=Piece)
-                self.found[piece.key] = piece
+                self.pieces[piece.key] = piece
 
     def add(self, piece: Piece) -> None:
         with self._path.open("ab", buffering=0) as file:

@@ -57,18 +57,25 @@ class ProblemWork:
         return registry.problem(self.name)
 
     def given(self, settings: Settings) -> object:
-        solver, options, limit_s, draw = _split_solver_settings(self._problem, settings)
+        solver, options, limit_s, draw_settings = _split_solver_settings(self._problem, settings)
         registry.policy(self.name, solver, settings=options)
-        registry.draw(self._problem, 0, draw, self._places)
-        inputs = {"problem": self.name, "solver": solver, "own": options, "time_limit_s": limit_s, "draw": draw}
+        registry.draw(self._problem, 0, draw_settings, self._places)
+        inputs = {
+            "problem": self.name,
+            "solver": solver,
+            "own": options,
+            "time_limit_s": limit_s,
+            "draw": draw_settings,
+        }
         return inputs if self._places is None else {**inputs, "data": [file.sha256 for file in self._places.sources]}
 
     def run(self, settings: Settings, seed: int) -> Mapping[str, Cell]:
-        solver, options, limit_s, draw = _split_solver_settings(self._problem, settings)
-        instance = registry.draw(self._problem, seed, draw, self._places)
+        solver, options, limit_s, draw_settings = _split_solver_settings(self._problem, settings)
+        instance = registry.draw(self._problem, seed, draw_settings, self._places)
         solution = registry.solve(self.name, solver, instance, seed=seed, time_limit_s=limit_s, settings=options)
         document = msgspec.to_builtins(solution)
-        fields = {"status": None, **(document.pop("info", None) or {}), **document}
+        info = document.pop("info", None) or {}
+        fields = {"status": None, **info, **document}
         return {name: value for name, value in fields.items() if name not in _INPUT_FIELDS and _is_cell(name, value)}
 
 
@@ -81,15 +88,18 @@ def _split_solver_settings(
     problem: registry.Problem, settings: Settings
 ) -> tuple[str, dict[str, object], float | None, dict[str, object]]:
     """Split the settings into the solver's name, its options, its time limit, and the instance's settings."""
-    draw = dict(settings)
-    solver, limit_s = draw.pop("solver", None), draw.pop("time_limit_s", None)
+    draw_settings = dict(settings)
+    solver = draw_settings.pop("solver", None)
+    limit_s = draw_settings.pop("time_limit_s", None)
     if not isinstance(solver, str):
         fix = f"--set solver=NAME or --sweep solver=A,B; there are {', '.join(problem.solvers)}, and module:object"
         raise Refused("no solver is named" if solver is None else f"solver is {solver!r}", field="solver", fix=fix)
     if limit_s is not None and (isinstance(limit_s, bool) or not isinstance(limit_s, int | float) or limit_s <= 0):
         raise Refused(f"time_limit_s is {limit_s!r}", field="time_limit_s", fix="give seconds above 0")
-    options = {key.removeprefix(_SOLVER_PREFIX): draw.pop(key) for key in settings if key.startswith(_SOLVER_PREFIX)}
-    return solver, options, limit_s, draw
+    options = {
+        key.removeprefix(_SOLVER_PREFIX): draw_settings.pop(key) for key in settings if key.startswith(_SOLVER_PREFIX)
+    }
+    return solver, options, limit_s, draw_settings
 
 
 EVALUATION_SEEDS = range(2000, 2016)

@@ -58,8 +58,8 @@ class Results:
 
     def figures(self) -> list[str]:
         """Names of all figures that are numbers."""
-        names = {name: None for piece in self._pieces for name, value in piece.figures.items() if _is_number(value)}
-        return list(names)
+        names = (name for piece in self._pieces for name, value in piece.figures.items() if _is_number(value))
+        return list(dict.fromkeys(names))
 
     def lines(self, shown: Sequence[str]) -> list[Line]:
         """Return the means of the `shown` figures with 95 % confidence intervals, in the plan's order.
@@ -85,19 +85,19 @@ class Results:
     def write(self, out: Path, metadata: Mapping[str, object]) -> str:
         """Write `results.parquet` into `out` and return its name. `metadata` is stored in the file as JSON."""
         arrow = require_pyarrow()
-        names = dict.fromkeys(name for piece in self._pieces for name in piece.figures)
-        settings = [*self._plan.swept, *self._plan.fixed]
-        columns = {name: [piece.settings[name] for piece in self._pieces] for name in settings}
+        figure_names = dict.fromkeys(name for piece in self._pieces for name in piece.figures)
+        setting_names = [*self._plan.swept, *self._plan.fixed]
+        columns = {name: [piece.settings[name] for piece in self._pieces] for name in setting_names}
         columns["seed"] = [piece.seed for piece in self._pieces]
-        for name in names:
+        for name in figure_names:
             column = f"result.{name}" if name in columns else name
             columns[column] = [piece.figures.get(name) for piece in self._pieces]
         for name in ("took_s", "ended", "version", "commit", "machine"):
             columns[name] = [getattr(piece, name) for piece in self._pieces]
         table = arrow.table({name: _column(arrow, values) for name, values in columns.items()})
-        schema_metadata = {b"edgora": msgspec.json.encode(metadata)}
+        table = table.replace_schema_metadata({b"edgora": msgspec.json.encode(metadata)})
         with atomic_file(out / TABLE) as file:
-            arrow.parquet.write_table(table.replace_schema_metadata(schema_metadata), file)
+            arrow.parquet.write_table(table, file)
         return TABLE
 
     def draw(self, out: Path, name: str, lines: Sequence[Line]) -> list[str]:
@@ -109,7 +109,8 @@ class Results:
 
         The x axis is the first swept setting that has several values, all of them numbers.
         """
-        x_setting, points = self._x_setting(), []
+        x_setting = self._x_setting()
+        points = []
         for line in lines:
             low = line.value.mean if line.value.low is None else line.value.low
             label = _legend_label({key: value for key, value in line.settings.items() if key != x_setting})

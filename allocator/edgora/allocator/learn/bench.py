@@ -56,12 +56,15 @@ def _measure_rate(env: Any) -> float:
     env.reset(seed=0)
     env.action_space.seed(0)
     actions = [env.action_space.sample() for _ in range(ACTIONS)]
-    env.step(actions[0])
+    env.step(actions[0])  # warm-up
     best_rate = 0.0
     for _ in range(BURSTS):
-        began, spent_s, steps = time.process_time(), 0.0, 0
+        began = time.process_time()
+        spent_s = 0.0
+        steps = 0
         while spent_s < BURST_S:
             env.step(actions[steps % ACTIONS])
-            steps, spent_s = steps + 1, time.process_time() - began
+            steps += 1
+            spent_s = time.process_time() - began
         best_rate = max(best_rate, steps * env.num_envs / spent_s)
     return best_rate

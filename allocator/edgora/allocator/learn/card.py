@@ -72,7 +72,8 @@ def train(
 
 def card_of(policy: Path) -> Card:
     """Read the card of a policy file. Raises Refused if the card is missing, unreadable, or has another digest."""
-    path, fix = _card_path(policy), "rerun the training command: it writes the card without training again"
+    path = _card_path(policy)
+    fix = "rerun the training command: it writes the card without training again"
     try:
         digest = hashlib.sha256(policy.read_bytes()).hexdigest()
     except OSError as error:
@@ -94,7 +95,8 @@ def _card_path(policy: Path) -> Path:
 
 
 def _build_card(learning: Learning, trained: Trained, policy: Path, settings: Settings, stopped: Stopped) -> Card:
-    trial, out = learning.trial(settings), policy.parent.name
+    trial = learning.trial(settings)
+    out = policy.parent.name
     return Card(
         problem=trained.problem,
         algo=trained.algo,
@@ -119,10 +121,11 @@ def _run_trial(
         if stopped():
             raise _Aborted
 
-    results, seeds = [], f"{trial.seeds[0]}..{trial.seeds[-1]}"
-    policies = {
+    results = []
+    seeds = f"{trial.seeds[0]}..{trial.seeds[-1]}"
+    policies = {  # for each name, the policy as `evaluate` takes it and as the card's command spells it
         trained.algo: (str(policy), f"{policy.parent.name}/{policy.name}"),
-        trial.baseline: (trial.baseline,) * 2,
+        trial.baseline: (trial.baseline, trial.baseline),
     }
     try:
         for name, (source, argument) in policies.items():

@@ -173,7 +173,8 @@ class Trainable(Perceptron):
     def __init__(self, weights: Weights, polyak: float = 1.0) -> None:
         """At each step, the target network moves the fraction `polyak` of the way to the current weights."""
         super().__init__(weights)
-        self._polyak, self._steps = polyak, np.zeros((), np.int64)
+        self._polyak = polyak
+        self._steps = np.zeros((), np.int64)
         self.target = Perceptron({name: weight.copy() for name, weight in weights.items()})
         self._mean, self._square = ({name: np.zeros_like(w) for name, w in weights.items()} for _ in range(2))
 
@@ -184,7 +185,7 @@ class Trainable(Perceptron):
         for name, gradient in self.gradient(x, slope).items():
             mean, square = self._mean[name], self._square[name]
             weight, target = self.weights[name], self.target.weights[name]
-            mean += 0.1 * (gradient - mean)
+            mean += 0.1 * (gradient - mean)  # 0.1 and 0.001 are 1 - decay
             square += 0.001 * (gradient * gradient - square)
             weight -= rate / mean_correction * mean / (np.sqrt(square / square_correction) + 1e-8)
             target += self._polyak * (weight - target)

@@ -67,10 +67,14 @@ class Run:
 
         Raises Refused if the folder is not writable or holds another run.
         """
-        self.total, self._out, self._note, self._stopped = total, out, note, stopped
+        self.total = total
+        self._out = out
+        self._note = note
+        self._stopped = stopped
         self._checkpoint_s = checkpoint_s
         self._identity = {"problem": problem, "algo": algo, "seed": seed, "settings": dict(settings)}
         self._record: dict[str, Any] = {"done": 0, "updates": 0, "figures": {}, "log": 0, "cpu_s": 0.0}
+        """The progress that a checkpoint stores. `done` counts slots, and `log` is the log's length in bytes."""
         self.finished = False
         self.checkpoint: Checkpoint | None = None
         try:
@@ -90,7 +94,8 @@ class Run:
         self._began_s: float = self._saved_s - self._record["cpu_s"]
 
     def _resume_from(self, checkpoint: Checkpoint) -> None:
-        identity, record = json.loads(json.dumps(self._identity)), checkpoint.state.get("run", {})
+        identity = json.loads(json.dumps(self._identity))  # as a checkpoint would hold it: tuples become lists
+        record = checkpoint.state.get("run", {})
         stored = record.get("identity", {})
         if stored != identity:
             settings = stored.get("settings", {})
@@ -99,7 +104,8 @@ class Run:
             if changed:
                 detail += f" and other settings ({', '.join(changed)})"
             raise Refused(f"{detail}: choose another folder", field="--out")
-        self.checkpoint, self._record = checkpoint, record
+        self.checkpoint = checkpoint
+        self._record = record
         self.finished = bool(record["finished"]) and (self._out / "policy.npz").exists()
 
     def log(self, done: int, updates: int, figures: Mapping[str, float]) -> None:
@@ -263,7 +269,8 @@ def play(agent: Agent, run: Run, log_every: int, header: Mapping[str, object]) -
     if run.checkpoint is not None:
         saved, state = run.checkpoint
         try:
-            for name, array in save()[0].items():
+            live_arrays, _ = save()  # the agent's own arrays, not copies
+            for name, array in live_arrays.items():
                 array[...] = saved[name]
             slot, agent.updates, agent.sums = (state[name] for name in ("slot", "updates", "sums"))
         except KeyError as missing:
@@ -273,7 +280,8 @@ def play(agent: Agent, run: Run, log_every: int, header: Mapping[str, object]) -
             rng.bit_generator.state = rng_state
     while slot < run.total and not run.should_stop(max(slot, 0), agent.updates, save):
         agent.step(slot)
-        before, slot = slot, slot + agent.copies
+        before = slot
+        slot += agent.copies
         if slot > 0 and (slot // log_every > before // log_every or slot >= run.total):
             run.log(slot, agent.updates, agent.figures(before, slot))
     if slot >= run.total:

@@ -1,5 +1,6 @@
 """Privacy-aware offloading of mining tasks (privacy.md).
 
+slot        the state before a slot, the decisions, and the result
 model       constants, instances and their files; the energy, latency, privacy and reward of a slot (sections 1 and 2)
 evaluation  simulates batches of systems, and evaluates a policy exactly or by simulation (section 6)
 solution    builds a solution from a policy and scores it against its instance

@@ -40,16 +40,17 @@ class _Agent(Agent):
     def start(self) -> None:
         self._policy = Policy(self.instance, np.zeros((self.instance.constants.buffers, 2, 3)))
         self._visits = np.zeros((2, 3))
-        self._x = self._policy.act(self.simulation.state)
+        self._next_action = self._policy.act(self.simulation.state)
         """The action for the next step. It is chosen before W is updated from the preceding slot."""
-        self.tables |= {"W": self._policy.W, "visits": self._visits, "x": self._x}
+        self.tables |= {"W": self._policy.W, "visits": self._visits, "x": self._next_action}
 
     def step(self, _slot: int) -> None:
-        before, W = self.simulation.state, self._policy.W
-        self.play(self._x)
-        self._x[...] = self._policy.act(self.simulation.state)
-        values = self._values_by_fill(self.simulation.state, self._x)
-        for g, level in np.ndindex(2, 3):
+        before = self.simulation.state
+        W = self._policy.W
+        self.play(self._next_action)
+        self._next_action[...] = self._policy.act(self.simulation.state)
+        values = self._values_by_fill(self.simulation.state, self._next_action)
+        for g, level in np.ndindex(self._visits.shape):
             visited = (before.g == g) & (before.level == level)[:, None]  # (B,N)
             if visited.any():
                 self._visits[g, level] += 1
@@ -65,9 +66,12 @@ class _Agent(Agent):
 
         The actions `x` of the other streams stay fixed.
         """
-        c, model, W = self.instance.constants, self.instance.model, self._policy.W
+        c = self.instance.constants
+        model = self.instance.model
+        W = self._policy.W
         kb = state.D0 + state.D1
-        other_work, other_bits = sum_of_others(model.work(kb) * x, 1, 2), sum_of_others(1000.0 * kb * ~x, 2)
+        other_work = sum_of_others(model.work(kb) * x, 1, 2)
+        other_bits = sum_of_others(1000.0 * kb * ~x, 2)
         # Repeat each system once per buffer fill, and give that fill to all of its streams.
         B = len(state.level)
         rows = np.tile(np.arange(B), c.buffers)
@@ -79,6 +83,7 @@ class _Agent(Agent):
         device_wait = 0.5 * terms.device_price * (other_bits + terms.bits.reshape(shape) * sum_of_others(~x, 2))
         server_wait = 0.5 * terms.wait_price * (other_work + terms.work.reshape(shape) * sum_of_others(x, 1, 2))
         stay, gain = terms.stay.reshape(shape), terms.gain.reshape(shape)
+        # The two lines of v_j in the module's docstring: keep the stream, or offload it.
         values: Floats = np.maximum(stay - device_wait + W[fill, g, level], stay + gain - server_wait + W[0, g, level])
         return values
 

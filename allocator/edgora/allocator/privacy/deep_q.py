@@ -50,11 +50,14 @@ class DeepAgent(Agent):
     """An agent with a Q-network and a replay buffer."""
 
     def build_network(self, outputs: int, **fields: tuple[tuple[int, ...], DTypeLike]) -> None:
-        """Create the network with `outputs` outputs, and a replay buffer whose transitions have these `fields`."""
+        """Create the network with `outputs` outputs, and a replay buffer whose transitions have these `fields`.
+
+        The field `seen` is the observation, and `after` the next one.
+        """
         weights = initial_weights(self.rng, width(self.instance), *self.options.hidden, outputs)
         self.network = Trainable(weights, self.options.polyak)
-        rows = (self.slots + self.copies) * self.instance.N
-        self.memory = Replay(min(self.options.replay, rows), fields)
+        max_transitions = (self.slots + self.copies) * self.instance.N
+        self.memory = Replay(min(self.options.replay, max_transitions), fields)
         self.parts |= {"network": self.network, "memory": self.memory}
 
     def epsilon_greedy(self, values: Floats, slot: int) -> Ints:
@@ -79,9 +82,11 @@ class DeepAgent(Agent):
 
 class _Drlo(DeepAgent):
     def start(self) -> None:
-        M, observation = self.instance.M, ((width(self.instance),), np.float32)
+        M = self.instance.M
+        observation = ((width(self.instance),), np.float32)
         self._heads, self._choices = (1, 1 << M) if M <= MAX_JOINT else (M, 2)
-        action, reward = ((self._heads, 1), np.int64), ((), np.float32)
+        action = ((self._heads, 1), np.int64)
+        reward = ((), np.float32)
         self.build_network(
             self._heads * self._choices, seen=observation, action=action, reward=reward, after=observation
         )
@@ -105,7 +110,8 @@ class _Drlo(DeepAgent):
         target = batch["reward"][:, None, None] + self.instance.constants.gamma * next_value
         values = self._q_values(self.network, batch["seen"])
         error = np.take_along_axis(values, batch["action"], axis=2) - target
-        clipped, slope = np.clip(error, -1.0, 1.0), np.zeros_like(values)
+        clipped = np.clip(error, -1.0, 1.0)
+        slope = np.zeros_like(values)
         np.put_along_axis(slope, batch["action"], clipped / error.size, axis=2)
         return clipped * (error - 0.5 * clipped), slope.reshape(len(slope), -1)
 
@@ -144,27 +150,32 @@ class Drlo(DeepLearner, frozen=True):
 
 class _DdqnVec(DeepAgent):
     def start(self) -> None:
-        M, inputs, float32 = self.instance.M, width(self.instance), np.float32
+        M = self.instance.M
+        inputs = width(self.instance)
         if M > MAX_JOINT:
             detail = f"M is {M}: ddqn-vec enumerates decisions of at most {MAX_JOINT} streams; use afterstate or DRLO"
             raise Refused(detail, field="M")
-        n = 2**M
-        next_observations, known_rewards = ((n, inputs), float32), ((n, n), float32)
-        self.build_network(
-            n, seen=((inputs,), float32), rest=((n,), float32), after=next_observations, known=known_rewards
+        actions = 2**M
+        self.build_network(  # `_store_transitions` describes the fields
+            actions,
+            seen=((inputs,), np.float32),
+            rest=((actions,), np.float32),
+            after=((actions, inputs), np.float32),
+            known=((actions, actions), np.float32),
         )
-        self._centre = self.tables["centre"] = np.zeros((), float32)
+        self._centre = self.tables["centre"] = np.zeros((), np.float32)
         """Moving average of the scaled reward. It is subtracted from the targets."""
 
     def step(self, slot: int) -> None:
         # Act epsilon-greedily in all copies, and store the transitions.
-        before, scale = self.simulation.state, self.options.reward_scale
+        before = self.simulation.state
+        scale = self.options.reward_scale
         values = self.network(features(before, self.instance)) + scale * known_rewards(before, self.instance)
         x = actions_to_bits(self.epsilon_greedy(values, slot), self.instance.M)
         reward = self.play(x).reward.mean()
         self._store_transitions(before, x, self.simulation.state)
-        self._centre += 0.02 * (scale * reward - self._centre)
-        # Make `ratio` updates per slot played.
+        self._centre += 0.02 * (scale * reward - self._centre)  # averages over about 50 steps
+        # Make `ratio` updates per slot played. The learning rate decays to 2 %.
         slot += self.copies
         rate = self.options.lr * max(0.02, 1.0 - slot / self.slots)
         while self.updates < int(self.options.ratio * slot) and len(self.memory) >= self.options.batch:
@@ -181,28 +192,32 @@ class _DdqnVec(DeepAgent):
             after    for each action, the next observation
             known    for each action, the known rewards of all actions in the next state
         """
-        instance, model, scale = self.instance, self.instance.model, self.options.reward_scale
+        instance = self.instance
+        model = self.instance.model
+        scale = self.options.reward_scale
         random_D0 = self.rng.uniform(0.0, instance.constants.B, before.D0.shape)
         redrawn = self.rng.random(x.shape[:2]) < self.options.anew
         state = replace(before, D0=np.where(redrawn[:, :, None], random_D0, before.D0))
         kb = state.D0 + state.D1
-        work, left = model.work(kb), model.buffer_after(kb)
-        n_others, W_others = sum_of_others(x.sum(axis=2), 1), sum_of_others((work * x).sum(axis=2), 1)
+        work = model.work(kb)
+        buffered = model.buffer_after(kb)
+        other_streams = sum_of_others(x.sum(axis=2), 1)  # what the other miners have at the server
+        other_work = sum_of_others((work * x).sum(axis=2), 1)
         penalties, next_obs, rewards = [], [], []
         for bits in actions_to_bits(np.arange(2**instance.M), instance.M):
-            waits = W_others * bits.sum()
+            waits = other_work * bits.sum()
             if not self.options.own:
-                waits = waits + n_others * (work * bits).sum(axis=2)
+                waits = waits + other_streams * (work * bits).sum(axis=2)  # the waiting that this miner causes
             penalties.append(-0.5 * scale * model.wait_price * waits)
-            next_state = replace(after, D0=np.where(bits, 0.0, left))
+            next_state = replace(after, D0=np.where(bits, 0.0, buffered))
             next_obs.append(self._features(next_state, after))
             rewards.append(scale * known_rewards(next_state, instance))
         rows = {
             "rest": np.stack(penalties, axis=2),
             "after": np.stack(next_obs, axis=2),
             "known": np.stack(rewards, axis=2),
+            "seen": self._features(state, before),
         }
-        rows["seen"] = self._features(state, before)
         self.memory.add(**{name: array.reshape(-1, *array.shape[2:]) for name, array in rows.items()})
 
     def _features(self, state: State, real_state: State) -> Floats32:

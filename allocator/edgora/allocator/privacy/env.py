@@ -181,9 +181,9 @@ class MinersEnv(ParallelEnv):  # type: ignore[misc]  # pettingzoo publishes no t
         seed: int | None = None,
         options: dict[str, Any] | None = None,  # noqa: ARG002  # none are known
     ) -> tuple[dict[str, Any], ...]:
-        simulation = self._simulation
-        simulation.reset(int(simulation.rng.integers(_MAX_SEED)) if seed is None else seed)
-        self.agents, self._slots_played = list(self.possible_agents), 0
+        self._simulation.reset(int(self._simulation.rng.integers(_MAX_SEED)) if seed is None else seed)
+        self.agents = list(self.possible_agents)
+        self._slots_played = 0
         return self._observe(), {agent: {} for agent in self.agents}
 
     def step(self, actions: Mapping[str, Any]) -> tuple[dict[str, Any], ...]:
@@ -209,13 +209,13 @@ def _spaces(instance: Instance) -> tuple[spaces.Space[Any], spaces.Space[Any]]:
     N, M = instance.N, instance.M
     if N == 1:
         return _box(instance), _miner_actions(M)
-    return _box(instance, N), spaces.MultiDiscrete([2**M] * N) if M <= MAX_JOINT else spaces.MultiBinary([N, M])
+    actions = spaces.MultiDiscrete([2**M] * N) if M <= MAX_JOINT else spaces.MultiBinary([N, M])
+    return _box(instance, N), actions
 
 
 def _box(instance: Instance, *rows: int) -> spaces.Box:
     """Return the observation space of one miner, or of `rows` miners."""
-    low, high = bounds(instance)
-    return spaces.Box(low, high, (*rows, width(instance)))
+    return spaces.Box(*bounds(instance), (*rows, width(instance)))
 
 
 def _miner_actions(M: int) -> spaces.Space[Any]:

@@ -39,7 +39,7 @@ __all__ = [
 Seed = int | Sequence[int]
 """A seed for `default_rng`. Learners train on the seed (seed, 2), which no evaluation uses."""
 
-_UP_TO_LEVEL_0, _UP_TO_LEVEL_1 = np.cumsum(np.array(LOAD_TRANSITIONS), axis=1)[:, :2].T.copy()
+_UP_TO_LEVEL_0, _UP_TO_LEVEL_1 = np.cumsum(LOAD_TRANSITIONS, axis=1)[:, :2].T.copy()
 """Cumulative transition probabilities, indexed by the current load level.
 
 The next level is the number of these two thresholds that a uniform random number reaches.
@@ -90,13 +90,14 @@ class TableSimulation:
     """A fast `Simulation` for one miner with one stream, with the same random numbers and the same results.
 
     The state of a system is an index into the tables of `exact.Miner`. A slot then costs a few lookups instead of about
-    sixty array operations.
+    sixty array operations. The index is the sum of three parts: new data * afterstates, buffer * 6, and 3 g + level.
     """
 
     def __init__(self, tables: Miner, batch: int, seed: int) -> None:
-        self.batch, self._constants = batch, tables.instance.constants
+        self.batch = batch
+        self._constants = tables.instance.constants
         self._data_stride = tables.afterstates
-        self._left = tables.after // 6 * 6  # the buffer's part of each afterstate index, without 3 g + level
+        self._buffer_offset = tables.after // 6 * 6  # the buffer's part of each afterstate index
         self.index = self.reset(seed)
 
     def reset(self, seed: int) -> Ints:
@@ -112,7 +113,7 @@ class TableSimulation:
         cell = 2 * self.index + actions
         data_offset = self._rng.integers(0, self._constants.K, self.batch) * self._data_stride
         self._g, self._level = _next_channel_and_level(self._rng, self._constants.sigma, self._g, self._level)
-        self.index = data_offset + self._left.take(cell) + 3 * self._g + self._level
+        self.index = data_offset + self._buffer_offset.take(cell) + 3 * self._g + self._level
         return cell
 
 
@@ -145,8 +146,12 @@ class SimulationResult:
 
     def shown(self) -> dict[str, float]:
         """Return the metrics that an evaluation reports in addition to the averages."""
-        counts = {"late": float(self.late), "backlogged": self.backlogged}
-        return {"power_w": self.power, "table_cost": self.table_cost, **counts}
+        return {
+            "power_w": self.power,
+            "table_cost": self.table_cost,
+            "late": float(self.late),
+            "backlogged": self.backlogged,
+        }
 
     def error(self) -> float:
         """Standard error of the mean reward."""
@@ -157,7 +162,7 @@ def is_exact(instance: Instance) -> bool:
     """Whether policies are evaluated without sampling."""
     if instance.N * instance.M == 1:
         with suppress(Refused):
-            return bool(miner(instance))
+            return bool(miner(instance))  # true unless the tables cannot be built
     return False
 
 
@@ -196,17 +201,19 @@ def play(
     simulation = Simulation(instance, copies, seed)
     for _ in range(settling):
         simulation.step(checked_action(policy, simulation.state))
-    late, backlog_share, rows = 0, 0.0, []
+    late = 0
+    backlogged_slots = 0.0
+    rows = []
     for _ in range(slots):
         outcome = simulation.step(checked_action(policy, simulation.state))
         rows.append(outcome.means())
         late += int(outcome.late.sum())
-        backlog_share += float((outcome.backlog > 0.0).mean())
+        backlogged_slots += float((outcome.backlog > 0.0).mean())
     averages = Averages(**{name: float(np.mean([row[name] for row in rows])) for name in rows[0]})
     power = averages.energy * instance.N / instance.constants.L_0
     table_cost = instance.beta * power + (1.0 - instance.beta) * 1e3 * averages.latency
     copy_rewards = np.mean([row["reward"] for row in rows], axis=0)
-    return SimulationResult(averages, power, late, copy_rewards, backlog_share / slots, table_cost)
+    return SimulationResult(averages, power, late, copy_rewards, backlogged_slots / slots, table_cost)
 
 
 def score(instance: Instance, seed: int, **size: int) -> tuple[float, float]:
@@ -214,9 +221,9 @@ def score(instance: Instance, seed: int, **size: int) -> tuple[float, float]:
 
     `size` is passed to `play`. Raises Refused if lookahead cannot be computed for the instance.
     """
-    best = lookahead(instance)
-    low, high = (evaluate_policy(policy, instance, seed, **size)[0] for policy in (Uniform(seed), best))
-    return low.reward, high.reward
+    references = Uniform(seed), lookahead(instance)
+    low, high = (evaluate_policy(policy, instance, seed, **size)[0].reward for policy in references)
+    return low, high
 
 
 def evaluate_policy(
@@ -231,7 +238,7 @@ def evaluate_policy(
 
 def trace(policy: Policy, instance: Instance, seed: int, slots: int, path: Path) -> None:
     """Play `slots` slots of one system and write them to `path` in the trace format of privacy.md 2."""
-    arrays = _slots(lambda state: checked_action(policy, state), instance, seed, slots)
+    arrays = _trace_columns(lambda state: checked_action(policy, state), instance, seed, slots)
     system = {"N": float(instance.N), "M": float(instance.M), "beta": instance.beta, "wP": instance.w_P}
     write_arrays(path, **system, **arrays)
 
@@ -240,16 +247,17 @@ def verify_trace(path: Path, instance: Instance) -> float:
     """Replay a trace's actions with the instance's seed. Return the largest difference from the recorded values."""
     try:
         with np.load(path, allow_pickle=False) as file:
-            actions = iter(file["x"][:, None] > 0.5)
-            replayed = _slots(lambda _: next(actions), instance, instance.seed or 0, len(file["x"]))
+            actions = iter(file["x"][:, None] > 0.5)  # a trace stores bits as floats
+            replayed = _trace_columns(lambda _: next(actions), instance, instance.seed or 0, len(file["x"]))
             return float(max(np.abs(file[name] - array).max() for name, array in replayed.items()))
     except (OSError, ValueError, IndexError, KeyError, zipfile.BadZipFile) as error:
         raise Refused(f"trace {path} cannot be read: {error}", field="trace") from None
 
 
-def _slots(decide: Callable[[State], Bits], instance: Instance, seed: int, count: int) -> dict[str, Floats]:
+def _trace_columns(decide: Callable[[State], Bits], instance: Instance, seed: int, count: int) -> dict[str, Floats]:
     """Play `count` slots of one system and return the columns of the trace."""
-    simulation, rows = Simulation(instance, 1, seed), []
+    simulation = Simulation(instance, 1, seed)
+    rows = []
     for _ in range(count):
         state = simulation.state
         x = decide(state)

@@ -20,7 +20,7 @@ work, so that it never has a backlog. `Miner` checks both conditions.
 Array shapes use S for states, A for actions and U for afterstates. M is the number of streams.
 """
 
-from dataclasses import astuple, dataclass, replace
+from dataclasses import dataclass, replace
 from functools import cached_property, lru_cache
 
 import numpy as np
@@ -54,15 +54,20 @@ class Averages:
 
     def shown(self) -> dict[str, float]:
         """Return the averages with the names and units used in solutions and evaluations."""
-        reward, privacy, cost, energy, latency = astuple(self)
-        unscaled = {"reward": reward, "privacy": privacy, "cost": cost}
-        return {**unscaled, "energy_mj": 1e3 * energy, "latency_ms": 1e3 * latency}
+        return {
+            "reward": self.reward,
+            "privacy": self.privacy,
+            "cost": self.cost,
+            "energy_mj": 1e3 * self.energy,
+            "latency_ms": 1e3 * self.latency,
+        }
 
 
 class Miner:
     """The reward and transition tables of one miner with M streams.
 
-    States are indexed by the axes D1 (one per stream), D0 (one per stream), g and level.
+    States are indexed by the axes D1 (one per stream), D0 (one per stream), g and level. Afterstates lack the axes D1.
+    The last two axes have 6 combinations, numbered 3 g + level.
     """
 
     def __init__(self, instance: Instance) -> None:
@@ -70,17 +75,20 @@ class Miner:
         if not instance.tabular:
             detail = f"grid is {c.grid:g}: the exact solver needs D1_lo ({c.D1_lo:g}), C ({c.C:g}) and B ({c.B:g}) to be multiples of it"
             raise Refused(detail, field="grid")
-        self.instance, self.M = instance, instance.M
+        self.instance = instance
+        self.M = instance.M
         self.shape = (c.K,) * self.M + (c.buffers,) * self.M + (2, 3)
         states = float(c.K * c.buffers) ** self.M * 6.0
-        if states * 2.0**self.M > MAX_STATES:
-            max_states = MAX_STATES / 2**self.M
+        max_states = MAX_STATES / 2.0**self.M
+        if states > max_states:
             detail = f"M is {self.M}: exact tables would have {states:.3g} states; the limit is {max_states:.3g}"
             raise Refused(detail, field="M")
-        if self.M * 1000.0 * (c.D1_hi + c.B) * c.X > c.F:
+        if self.M * 1000.0 * (c.D1_hi + c.B) * c.X > c.F:  # the most cycles that one slot can bring
             detail = f"F is {c.F:g}: the exact solver needs a server that finishes the work of every slot"
             raise Refused(detail, field="F")
-        self.buffers, self.actions, self.afterstates = c.buffers, 2**self.M, 6 * c.buffers**self.M
+        self.buffers = c.buffers
+        self.actions = 2**self.M
+        self.afterstates = 6 * c.buffers**self.M
         self.bits = actions_to_bits(np.arange(self.actions), self.M)
 
         # Enumerate all states as one batch of single-miner systems.
@@ -132,7 +140,8 @@ class Miner:
         """Run relative value iteration. Return the best long-run average reward and the afterstate values U.
 
         The average exceeds the optimum by at most the tolerance. U is relative to the first afterstate.
-        With a discount below 1, U is the expected discounted return instead; ignore the average then.
+        With a discount below 1, U is the expected discounted return instead; ignore the average then. `precision` is
+        the tolerance relative to the largest reward; 0 selects the default that `discounted` describes.
         """
         sigma = self.instance.constants.sigma
         if sigma == discount == 1.0:
@@ -148,7 +157,10 @@ class Miner:
             U += damping * change
             if discount == 1.0:
                 U -= U[0]
-            if (high - low if discount == 1.0 else max(high, -low)) <= tolerance:
+                residual = high - low
+            else:
+                residual = max(high, -low)
+            if residual <= tolerance:
                 return high, U
         raise Refused("value iteration does not converge: the chain may have several recurrent classes", field="sigma")
 
@@ -160,17 +172,17 @@ class Miner:
         flat = policy.ravel()
         if flat.dtype.kind == "f":
             return np.stack([1.0 - flat, flat], axis=1)
-        return np.eye(2**self.M)[flat.astype(np.int64)]
+        return np.eye(self.actions)[flat.astype(np.int64)]
 
     def occupancy(self, table: Floats) -> Floats:
         """Return the long-run fraction of slots spent in each state (S,), for action probabilities `table` (S,A)."""
-        K, count = self.instance.constants.K**self.M, self.afterstates
+        K = self.instance.constants.K**self.M  # combinations of new data, all equally likely
         after = self.after.ravel()
-        initial = np.zeros(count)
+        initial = np.zeros(self.afterstates)
         initial[[0, 3]] = 0.5  # start: empty buffers, level 0, either channel state equally likely
         states = np.tile(initial / K, K)
         for _ in range(100_000):
-            afterstates = np.bincount(after, (states[:, None] * table).ravel(), count)
+            afterstates = np.bincount(after, (states[:, None] * table).ravel(), self.afterstates)
             next_states = np.tile((afterstates.reshape(-1, 6) @ self.moves).ravel() / K, K)
             # Damping by a half makes a periodic chain converge too, to its time average.
             change = 0.5 * (next_states - states)

@@ -64,7 +64,7 @@ def planners() -> Iterator[Measured]:
         errors += [best_average(instance) - average, reward - average]
     tables = miner(make())
     values = tables.discounted(0.85)[0].reshape(tables.shape)
-    errors += (values[5, 0, :, 0] - DISCOUNTED).tolist()
+    errors += (values[5, 0, :, 0] - DISCOUNTED).tolist()  # index 5 is 100 kb of new data
     yield _figure("VI and RVI exact", "greatest error of six exact values", max(map(abs, errors)), "", 1e-6)
 
 
@@ -79,7 +79,10 @@ def best_of_environment(note: Note) -> Iterator[Measured]:
 def one_miner(
     learner: str, slots: int, name: str, least: float, limit_s: float | None, note: Note
 ) -> Iterator[Measured]:
-    """Measure a learner on a single miner: its worst score over all seeds and betas, and its longest training."""
+    """Measure a learner on a single miner: its worst score over all seeds and betas, and its longest training.
+
+    The goals are a score of at least `least` and, unless `limit_s` is None, a training of at most `limit_s` seconds.
+    """
     worst_score, longest_s = _measure_learner(learner, slots, (1,), 1, note)
     yield _figure(f"N=1 {name}", f"worst score of {len(SEEDS)} seeds, both beta", worst_score, "", least, least=True)
     if limit_s is not None:
@@ -92,7 +95,7 @@ def many_miners(note: Note) -> Iterator[Measured]:
     goal = "N = 5, 10: ddqn-vec at 40,000 slots"
     yield _figure(goal, "worst score against lookahead", worst_score, "", 0.93, least=True)
     yield _figure(goal, "longest training", longest_s, "s", 30.0)
-    gains = []
+    gains, significances = [], []
     for beta in BETAS:
         instance = make(N=5, M=2, beta=beta)
         myopic, best = (play(policy, instance, EVALUATION_SEED) for policy in (Myopic(instance), lookahead(instance)))
@@ -100,11 +103,12 @@ def many_miners(note: Note) -> Iterator[Measured]:
             policy = solve_policy("afterstate", instance, {"slots": 20_000, "copies": 20}, seed)
             result = play(policy, instance, EVALUATION_SEED)
             gain, error = _paired_gain(result, myopic)
-            gains.append((gain / error, gain))
+            gains.append(gain)
+            significances.append(gain / error)
             comparison = f"myopic + {gain:.3f} (error {error:.3f}), lookahead {_paired_gain(result, best)[0]:+.3f}"
             note(f"afterstate, N=5, beta {beta:g}, seed {seed}: {comparison}")
-    label = f"least gain in reward, {min(gain for _, gain in gains):.3f}, in standard errors"
-    yield _figure("N=5 afterstate beats myopic", label, min(gains)[0], "", 2.0, least=True)
+    label = f"least gain in reward, {min(gains):.3f}, in standard errors"
+    yield _figure("N=5 afterstate beats myopic", label, min(significances), "", 2.0, least=True)
 
 
 def _measure_learner(learner: str, slots: int, sizes: tuple[int, ...], streams: int, note: Note) -> tuple[float, float]:

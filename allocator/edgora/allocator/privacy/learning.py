@@ -66,7 +66,7 @@ class PrivacyLearning:
         if "slots" in instance_settings:  # it also sets the length of the run
             options["slots"] = instance_settings["slots"]
         learner: Learner = solver_of("privacy", LEARNERS, algo, options)
-        total = learner.slots or learner.default_slots[instance.N > 1]
+        total = learner.slots or learner.default_slots[instance.N > 1]  # for one miner, or for several
         learner = msgspec.structs.replace(learner, slots=total)
         all_settings = {**_describe_instance(instance), **msgspec.to_builtins(learner)}
         run = Run(out, "privacy", algo, seed, all_settings, total, note, stopped, tensorboard=tensorboard)
@@ -80,20 +80,22 @@ class PrivacyLearning:
         began = time.process_time()
         instance, options, requested_slots = _prepare_evaluation(seeds, settings)
         name, player = _resolve_policy(policy, instance)
-        copies, slots = options.copies or copies_of(instance), requested_slots or evaluation.SLOTS
+        copies = options.copies or copies_of(instance)
+        slots = requested_slots or evaluation.SLOTS
         size = {"copies": copies, "slots": slots, "settling": options.settling}
         rows = []
-        scale = []
+        references = []  # per seed, the rewards of score 0 and score 1; empty if lookahead cannot be computed
         exact = is_exact(instance)
         for seed in seeds[:1] if exact else seeds:
-            averages, run = evaluate_policy(player, instance, seed, **size)
-            rows.append({**averages.shown(), **({} if run is None else run.shown())})
+            averages, simulated = evaluate_policy(player, instance, seed, **size)
+            rows.append(averages.shown() | ({} if simulated is None else simulated.shown()))
             with suppress(Refused):
-                scale.append(score(instance, seed, **size))
+                references.append(score(instance, seed, **size))
             note(Progress(len(rows), len(seeds), {"reward": averages.reward}))
         metrics = {key: [row[key] for row in rows] for key in rows[0]}
         initial_state = Simulation(instance, 1, seeds[0]).state
-        low, high = np.array(scale).reshape(-1, 2).T
+        low, high = np.array(references).reshape(-1, 2).T
+        high_name = "best" if exact else "lookahead"
         if trace is not None:
             evaluation.trace(player, instance, seeds[0], requested_slots or 1000, trace)
         return Evaluation(
@@ -103,8 +105,8 @@ class PrivacyLearning:
             slots=0 if exact else slots * copies,
             settings={**_describe_instance(instance), "copies": copies, "settling": options.settling},
             metrics={key: mean(values) for key, values in metrics.items()},
-            score=ratio(np.array(metrics["reward"]) - low, high - low) if scale else None,
-            scale={"random": float(low.mean()), "best" if exact else "lookahead": float(high.mean())} if scale else {},
+            score=ratio(np.array(metrics["reward"]) - low, high - low) if references else None,
+            scale={"random": float(low.mean()), high_name: float(high.mean())} if references else {},
             decision_ms=1e3 * timeit(lambda: player.act(initial_state), timer=time.process_time, number=50) / 50,
             cpu_s=round(time.process_time() - began, 3),
             trace=None if trace is None else str(trace),

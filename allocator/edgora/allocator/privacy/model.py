@@ -5,7 +5,7 @@ stream to the server (x = 1) or processes it on its own device (x = 0). `Model.s
 latency, privacy and reward, and the data left in the buffers.
 
 It does so for a batch of B independent systems. Arrays are (B,N,M) per stream, (B,N) per miner and (B,) per system.
-Data sizes are in kb; results are in joules, seconds and cycles.
+Data sizes are in kb; results are in joules, seconds and cycles. The module `slot` has `State` and `SlotResult`.
 
 The server processes streams in random order, so on average a stream waits for half of every other stream's work. The
 same holds on the device. This waiting is the only coupling between streams.
@@ -19,8 +19,9 @@ from typing import Annotated, Any, Literal
 import msgspec
 import numpy as np
 
-from edgora.allocator.arrays import Bools, Count, Floats, Ints, NotNegative, Positive, Seed, Settings, Share, Strict
-from edgora.allocator.files import number, read_instance, read_settings, write_json
+from edgora.allocator.arrays import Count, Floats, Ints, NotNegative, Positive, Seed, Settings, Share, Strict
+from edgora.allocator.files import check_seed, read_instance, read_settings, write_json
+from edgora.allocator.privacy.slot import Bits, SlotResult, State, actions_to_bits, sum_of_others
 from edgora.released import ReleasedFields, released_order
 from edgora.wire.errors import Refused
 
@@ -46,19 +47,6 @@ __all__ = [
     "make",
     "sum_of_others",
 ]
-
-Bits = Bools
-
-
-def actions_to_bits(actions: Ints, M: int) -> Bits:
-    """Unpack integer actions into offload decisions (..., M). Bit m of an action is the decision for stream m."""
-    return (actions[..., None] >> np.arange(M) & 1).astype(np.bool_)
-
-
-def sum_of_others(values: Floats | Ints | Bits, *axes: int) -> Floats:
-    """For each entry, return the sum of all other entries along `axes`."""
-    sums: Floats = values.sum(axis=axes, keepdims=True) - values
-    return sums
 
 
 class Constants(Strict, metaclass=ReleasedFields, frozen=True, kw_only=True, rename={"lambda_": "lambda"}):
@@ -186,54 +174,6 @@ class Instance:
         return all(is_multiple(getattr(self.constants, name), self.constants.grid) for name in ("C", "B", "D1_lo"))
 
 
-@dataclass(frozen=True, slots=True)
-class State:
-    """The state at the start of a slot, before the decision."""
-
-    D1: Floats
-    """New data, kb (B,N,M)."""
-    D0: Floats
-    """Data buffered on the device, kb (B,N,M)."""
-    g: Ints
-    """Channel state: 0 is bad, 1 is good (B,N)."""
-    level: Ints
-    """Level 0..2 of the server's background work (B,)."""
-    backlog: Floats
-    """Offloaded work from earlier slots that the server has not finished, cycles (B,)."""
-
-
-@dataclass(frozen=True, slots=True)
-class SlotResult:
-    """The result of one slot's decision."""
-
-    E: Floats
-    """Energy of each stream, J (B,N,M)."""
-    L: Floats
-    """Latency of each stream, s (B,N,M)."""
-    P: Floats
-    """Privacy of each miner (B,N)."""
-    cost: Floats
-    """Cost of each miner (B,N)."""
-    reward: Floats
-    """Reward of each miner (B,N)."""
-    D0: Floats
-    """Data buffered on the device after the slot, kb (B,N,M)."""
-    backlog: Floats
-    """Work that the server did not finish in this slot, cycle (B,)."""
-    late: Ints
-    """Number of streams that missed the deadline (B,)."""
-
-    def means(self) -> dict[str, Floats]:
-        """Average over the miners of each system (B,). Energy is summed over a miner's streams; latency is averaged."""
-        return {
-            "reward": self.reward.mean(axis=1),
-            "privacy": self.P.mean(axis=1),
-            "cost": self.cost.mean(axis=1),
-            "energy": self.E.sum(axis=2).mean(axis=1),
-            "latency": self.L.mean(axis=(1, 2)),
-        }
-
-
 Outcome = SlotResult  # released name
 
 
@@ -242,7 +182,9 @@ class Model:
 
     def __init__(self, instance: Instance) -> None:
         self.constants = c = instance.constants
-        self.instance, self.beta, self.w_P = instance, instance.beta, instance.w_P
+        self.instance = instance
+        self.beta = instance.beta
+        self.w_P = instance.w_P
         self.energy_price = c.S * instance.beta / c.E_0
         """Cost per joule that a miner uses."""
         self.latency_price = c.S * (1.0 - instance.beta) / c.L_0 / instance.M
@@ -270,14 +212,14 @@ class Model:
 
     def slot(self, state: State, x: Bits | Ints) -> SlotResult:
         """Compute the result of offloading the streams where x is 1."""
-        c, offloaded = self.constants, np.asarray(x, dtype=np.bool_)
+        c = self.constants
+        offloaded = np.asarray(x, dtype=np.bool_)
         kb = state.D0 + state.D1
         bits = 1000.0 * kb
-        good = state.g == 1
         # Server: upload, wait in random order, processing.
         work = np.where(offloaded, bits * c.X, 0.0)
         wait = (self.queued_work(state)[:, None, None] + 0.5 * sum_of_others(work, 1, 2)) / c.F
-        upload = bits / np.where(good, c.r_1, c.r_0)[:, :, None]
+        upload = bits / np.where(state.g == 1, c.r_1, c.r_0)[:, :, None]
         processing = bits * (c.X / c.F)
         # Device: data that overflow the buffer are processed at once, so nothing is lost.
         buffered = np.where(offloaded, 0.0, self.buffer_after(kb))
@@ -286,8 +228,8 @@ class Model:
         L = np.where(offloaded, upload + wait + processing, (bits + 0.5 * sum_of_others(local_bits, 2)) * c.t_l)
         P = self.privacy(state, offloaded)
         cost = self.energy_price * E.sum(axis=2) + self.latency_price * L.sum(axis=2)
-        total_work = work.sum(axis=(1, 2))
-        reward, backlog = self.instance.w_P * P - cost, np.maximum(0.0, state.backlog + total_work - c.F)
+        reward = self.instance.w_P * P - cost
+        backlog = np.maximum(0.0, state.backlog + work.sum(axis=(1, 2)) - c.F)  # the server does F cycles in a slot
         return SlotResult(E, L, P, cost, reward, buffered, backlog, late=(c.tau < L).sum(axis=(1, 2)))
 
     def imposed_cost(self, state: State, x: Bits | Ints) -> Floats:
@@ -300,7 +242,10 @@ class Model:
     caused = imposed_cost  # released name
 
     def privacy(self, state: State, off: Bits) -> Floats:
-        """Return each miner's privacy (B,N): usage privacy on a good channel, location privacy on a bad one."""
+        """Return each miner's privacy (B,N): usage privacy on a good channel, location privacy on a bad one.
+
+        `off` is true for the offloaded streams.
+        """
         c = self.constants
         kb = state.D0 + state.D1
         generated = state.D1 if c.usage == "text" else state.D0
@@ -370,7 +315,8 @@ class Params(dict[str, Any]):
 
 def make(seed: int | None = None, *, params: Mapping[str, object] | None = None, **fields: object) -> Instance:
     """Validate the values and build an instance. `fields` are fields of `System`. Raises Refused, naming the field."""
-    system, overrides = read_settings(fields, System, "privacy instance"), params or {}
+    system = read_settings(fields, System, "privacy instance")
+    overrides = params or {}
     if system.N * system.M > MAX_STREAMS:
         raise Refused(f"N x M is {system.N} x {system.M}: at most {MAX_STREAMS} streams", field="N")
     sizes = {name: kb / min(system.M, 2) for name, kb in _DEFAULT_SIZES_KB.items()}
@@ -386,7 +332,7 @@ def make(seed: int | None = None, *, params: Mapping[str, object] | None = None,
 
 def draw(seed: int, settings: Settings | None = None) -> Instance:
     """Build the instance that the settings describe, with `seed` for its data. Raises Refused, naming the setting."""
-    number("seed", seed, 0, 2**63 - 1)
+    check_seed(seed)
     params = dict(settings or {})
     system = {name: params.pop(name) for name in System.__struct_fields__ if name in params}
     return make(seed, params=params, **system)

@@ -4,7 +4,8 @@ from edgora.allocator.papers import Environment, Paper
 
 __all__ = ["PAPER"]
 
-_ENV, _MODULE = "edgora/Privacy-v0", "edgora.allocator.privacy.env"
+_ENV = "edgora/Privacy-v0"
+_MODULE = "edgora.allocator.privacy.env"
 
 PAPER = Paper(
     problem="edgora.allocator.privacy.problem:PRIVACY",

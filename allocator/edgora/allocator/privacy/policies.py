@@ -99,21 +99,23 @@ class Stakes:
         wait_cost = 0.5 * (self.wait_price * server_wait + self.device_price * device_wait)
         value: Floats = np.vecdot(self.gain, x) - wait_cost
         if self.joint is not None:
-            actions = x @ (1 << np.arange(x.shape[2]))
+            actions = x @ (1 << np.arange(x.shape[2]))  # the inverse of `actions_to_bits`
             value += self.joint[np.arange(len(x))[:, None], np.arange(x.shape[1]), actions]
         return value
 
 
 def stakes(model: Model, state: State) -> Stakes:
     """Compute the exact reward terms of this slot. They do not include the value of future slots."""
-    shape, kb = state.D1.shape, state.D0 + state.D1
-    _, N, M = shape
+    kb = state.D0 + state.D1
+    _, N, M = state.D1.shape
     # Treat each stream as a separate system, so that it waits for no other. Evaluate it twice: local, then offloaded.
-    g, level, backlog = state.g.repeat(M), state.level.repeat(N * M), state.backlog.repeat(N * M)
+    g = state.g.repeat(M)
+    level = state.level.repeat(N * M)
+    backlog = state.backlog.repeat(N * M)
     streams: Any = (state.D1.reshape(-1, 1, 1), state.D0.reshape(-1, 1, 1), g[:, None], level, backlog)
     offloaded = np.arange(2).repeat(kb.size)[:, None, None]
     result = model.slot(State(*(np.concatenate((values, values)) for values in streams)), offloaded)
-    stay, offload = result.reward.reshape(2, *shape)
+    stay, offload = result.reward.reshape(2, *state.D1.shape)
     device_price = model.latency_price * model.constants.t_l
     return Stakes(stay, offload - stay, model.work(kb), 1000.0 * kb, model.wait_price, device_price)
 
@@ -136,17 +138,21 @@ def best_response(slot: Stakes) -> Bits:
     for _ in range(SWEEPS):
         before = x.copy()
         for i in range(N):
-            own_stakes, own_x = slot.for_miner(i), x[:, i : i + 1].copy()
-            x[:, i] = False
-            others_load = x.sum(axis=(1, 2))[:, None], (slot.work * x).sum(axis=(1, 2))[:, None]
+            own_stakes = slot.for_miner(i)
+            own_x = x[:, i : i + 1].copy()
+            x[:, i] = False  # so that the sums count only the other miners
+            other_streams = x.sum(axis=(1, 2))[:, None]
+            other_work = (slot.work * x).sum(axis=(1, 2))[:, None]
             for first in range(0, M, MAX_JOINT):
-                group, best_value = range(first, min(first + MAX_JOINT, M)), np.full((len(x), 1), -np.inf)
+                group = range(first, min(first + MAX_JOINT, M))
+                best_value = np.full((len(x), 1), -np.inf)
                 for bits in actions_to_bits(np.arange(2 ** len(group)), len(group)):
                     candidate = own_x.copy()
                     candidate[:, :, group] = bits
-                    value = own_stakes.worth(candidate, *others_load)
+                    value = own_stakes.worth(candidate, other_streams, other_work)
                     better = value > best_value + _MIN_GAIN
-                    own_x[better], best_value = candidate[better], np.where(better, value, best_value)
+                    own_x[better] = candidate[better]
+                    best_value = np.where(better, value, best_value)
             x[:, i] = own_x[:, 0]
         if N == 1 or (x == before).all():
             break
@@ -231,9 +237,10 @@ class Planned:
         self._U = U.reshape((instance.constants.buffers,) * instance.M + (2, 3))
 
     def act(self, state: State) -> Bits:
-        M, model = self._instance.M, self._instance.model
+        M = self._instance.M
+        model = self._instance.model
         next_fill = self._instance.constants.steps(model.buffer_after(state.D0 + state.D1))
-        joint = [
+        joint = [  # for each action, U at the buffer fills that it leaves: an offloaded stream leaves 0
             self._U[(*np.moveaxis(np.where(x, 0, next_fill), 2, 0), state.g, state.level[:, None])]
             for x in actions_to_bits(np.arange(2**M), M)
         ]
@@ -242,7 +249,8 @@ class Planned:
 
 def lookahead(instance: Instance) -> Planned:
     """Return the policy that values afterstates by relative value iteration for a single miner."""
-    return Planned(instance, miner(instance).best[1])
+    _, U = miner(instance).best
+    return Planned(instance, U)
 
 
 class Table(Uniform):
@@ -254,7 +262,8 @@ class Table(Uniform):
     def __init__(self, instance: Instance, table: Floats, seed: int = 0) -> None:
         """`table` (K, buffers, 2, 3) holds probabilities of offloading. Entries of 0 and 1 are deterministic."""
         super().__init__(seed)
-        self._constants, self._table = instance.constants, table
+        self._constants = instance.constants
+        self._table = table
 
     @classmethod
     def of(cls, table: object, instance: Instance) -> "Table":
@@ -299,7 +308,8 @@ def _best_average(instance: Instance, _seed: int) -> Policy:
 def _best_discounted(instance: Instance, _seed: int) -> Policy:
     """Return the policy with the best discounted return for a single miner, by value iteration with `gamma`."""
     gamma = _expect_one_miner(instance, "VI").constants.gamma
-    return Planned(instance, gamma * miner(instance).discounted(gamma)[1])
+    _, U = miner(instance).discounted(gamma)
+    return Planned(instance, gamma * U)
 
 
 def _expect_one_miner(instance: Instance, name: str) -> Instance:

@@ -33,8 +33,10 @@ Solver = Rule  # released name
 
 
 class PrivacyProblem(TracedProblem):
-    name, places = "privacy", SOLVERS
-    instances, solutions = model, solutions
+    name = "privacy"
+    places = SOLVERS
+    instances = model
+    solutions = solutions
 
     def search(self, solver: Traced, instance: object, search: Search) -> Found:
         system: Instance = self.own(instance)

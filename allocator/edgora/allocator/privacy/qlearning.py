@@ -55,15 +55,18 @@ class QAgent(Agent):
         self.tables["Q"] = self.table.Q
 
     def step(self, slot: int) -> None:
-        c, Q, state = self.instance.constants, self.table.Q, self.simulation.state
+        c = self.instance.constants
+        Q = self.table.Q
+        state = self.simulation.state
         # Observe, choose epsilon-greedily, and play the slot.
-        index, x = self.table.indices(state), self.table.act(state)
+        index = self.table.indices(state)
+        x = self.table.act(state)
         explores = self.rng.random(x.shape) < self.epsilon(slot)
         x = np.where(explores, self.rng.random(x.shape) < 0.5, x)
         outcome = self.play(x)
         # Update each stream's cell, using its miner's reward / M.
         max_q = Q[self.table.indices(self.simulation.state)].max(axis=-1)
-        next_value = self.bootstrap_value(max_q, (c.steps(outcome.D0), index[2]))
+        next_value = self.bootstrap_value(max_q, (c.steps(outcome.D0), state.g[:, :, None]))
         target = self.training_reward(outcome)[:, :, None] / self.instance.M + c.gamma * next_value
         cell = (*index, x.astype(np.int64))
         np.add.at(Q, cell, self.options.alpha * (target - Q[cell]))
@@ -115,7 +118,7 @@ class _RlPrivacyAgent(QAgent):
     def step(self, slot: int) -> None:
         self.simulation.instance = self._past_instance if slot < 0 else self.instance
         if slot == 0 and self.first:  # pretraining is over
-            self.simulation.reset((self.seed, 4))
+            self.simulation.reset((self.seed, 4))  # fresh random numbers: `Agent` uses 2 and 3
             self.generators = (self.simulation.rng, self.rng)
             self.sums.clear()
         super().step(slot)
@@ -194,7 +197,7 @@ def default_floor(instance: Instance) -> float:
         detail = f"floor is not given, and its default cannot be computed: {error.detail}"
         raise Refused(detail, field="floor", fix="give the least average privacy, as --set floor=0.3") from None
     gamma = instance.constants.gamma
-    U = tables.discounted(gamma)[1]
+    _, U = tables.discounted(gamma)
     return FLOOR_SHARE * tables.averages(tables.table(tables.greedy(U, gamma))).privacy
 
 
@@ -217,7 +220,8 @@ def cheapest(tables: Miner, floor: float) -> tuple[Floats, float, float]:
     from scipy.sparse import block_array, coo_array, eye_array, kron
 
     cost, privacy = tables.metrics["cost"], tables.metrics["privacy"]
-    states, K = len(cost), tables.instance.constants.K
+    states = len(cost)
+    K = tables.instance.constants.K
     sum_actions = kron(eye_array(states), np.ones((1, 2)))  # sum_x o(s,x)
     coordinates = (tables.after.ravel(), np.arange(2 * states))
     to_afterstate = coo_array((np.ones(2 * states), coordinates), shape=(tables.afterstates, 2 * states))
@@ -226,10 +230,10 @@ def cheapest(tables: Miner, floor: float) -> tuple[Floats, float, float]:
     balance: Any = block_array(blocks)
     y_zeros = np.zeros(tables.afterstates)  # zero coefficients for the y variables
     result: Any = linprog(
-        np.concatenate([cost.ravel(), y_zeros]),
-        A_ub=-np.concatenate([privacy.ravel(), y_zeros])[None],
+        np.append(cost, y_zeros),
+        A_ub=-np.append(privacy, y_zeros)[None],
         b_ub=[-floor],
-        A_eq=block_array([[balance], [coo_array(np.concatenate([np.ones(2 * states), y_zeros])[None])]]),
+        A_eq=block_array([[balance], [coo_array(np.append(np.ones(2 * states), y_zeros)[None])]]),
         b_eq=np.append(np.zeros(balance.shape[0]), 1.0),
         method="highs-ds",
     )

@@ -65,7 +65,7 @@ class Row(NamedTuple):
     """Energy of the whole system per slot, divided by the reference busy time of 47.5 ms."""
     latency_ms: float
     table_cost: float
-    """The weighted sum of power and latency that is compared with the paper's tables; see `Played.table_cost`."""
+    """The weighted sum of power and latency that is compared with the paper's tables; see `SimulationResult`."""
     cost_c: float
     """The model's cost c per slot and miner (privacy.md 1)."""
 
@@ -75,15 +75,16 @@ def _evaluate_algorithms(item: str, systems: Iterable[Instance], setting: Settin
     slots = 400 if setting.quick else 10_000
     rows = []
     for instance in systems:
-        for name in ("DRLO", "RLO", "EO", "NO", "afterstate", *(["lookahead"] if instance.M <= 2 else [])):
+        lookahead = ["lookahead"] if instance.M <= 2 else []  # with more streams its tables are too large
+        size = (32, 60, 60) if setting.quick else (128, 250 if instance.N > 1 else 800, 100)  # copies, slots, settling
+        for name in ("DRLO", "RLO", "EO", "NO", "afterstate", *lookahead):
             note(f"privacy.{item}: N = {instance.N}, M = {instance.M}, {name}")
             options = {"slots": slots, "log_every": slots} if name in LEARNING.algorithms else {}
             if name == "afterstate":
                 options["copies"] = 20
-            size = (32, 60, 60) if setting.quick else (128, 250 if instance.N > 1 else 800, 100)
             run = play(solve_policy(name, instance, options), instance, 1_000, *size)  # no training uses this seed
-            means = (run.power, 1e3 * run.averages.latency, run.table_cost, run.averages.cost)
-            rows.append(Row(instance.N, instance.M, name, *means))
+            latency_ms = 1e3 * run.averages.latency
+            rows.append(Row(instance.N, instance.M, name, run.power, latency_ms, run.table_cost, run.averages.cost))
     return rows
 
 
@@ -115,7 +116,7 @@ def _comparison(
     )
 
 
-def _streams(item: str, beta: float, setting: Setting, note: Note) -> Reproduction:
+def _streams_figure(item: str, beta: float, setting: Setting, note: Note) -> Reproduction:
     """Fig. 5 or 6: cost against the number of streams."""
     stream_counts = (2, 12) if setting.quick else (2, 4, 6, 8, 10, 12)
     rows = _evaluate_algorithms(item, (make(M=streams, beta=beta, w_P=0.0) for streams in stream_counts), setting, note)
@@ -142,8 +143,8 @@ def _streams(item: str, beta: float, setting: Setting, note: Note) -> Reproducti
     )
 
 
-fig5 = partial(_streams, "fig5", 0.5)
-fig6 = partial(_streams, "fig6", 0.8)
+fig5 = partial(_streams_figure, "fig5", 0.5)
+fig6 = partial(_streams_figure, "fig6", 0.8)
 
 
 TABLES = {
@@ -201,7 +202,7 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
     sizes = (10, 100) if setting.quick else tuple(range(10, 101, 10))
     slots = 600 if setting.quick else 10_000
     rows: Rows = []
-    curves: dict[str, list[tuple[float, float]]] = {}
+    curves: dict[str, list[tuple[float, float]]] = {}  # the points (kb, privacy) of each algorithm
     for kb in sizes:
         instance = make(params=Params(D1_lo=kb / 2, D1_hi=3 * kb / 2, C=100.0, B=300.0, grid=5.0))
         tables = miner(instance)
@@ -214,6 +215,7 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
         for name, result in averages.items():
             rows.append((kb, name, result.privacy, result.cost, result.reward))
             curves.setdefault(name, []).append((kb, result.privacy))
+    # The paper's gaps between DRLO and the others, at the first (0) and the last (-1) size.
     paper = {(0, "RL-privacy"): "5.2 %", (0, "CMDP"): "12.7 %", (-1, "RL-privacy"): "5.5 %", (-1, "CMDP"): "13.4 %"}
     points = (("beta = 0.5, w_P = 50", name, point) for name, curve in curves.items() for point in curve)
     return Reproduction(

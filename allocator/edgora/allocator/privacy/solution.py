@@ -73,7 +73,9 @@ def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: floa
     plan = found.plan
     if not isinstance(plan, Plan):
         raise Refused(f"a solution of privacy is made from a Plan, not from a {type(plan).__name__}")
-    info, policy, table = dict(found.info), plan.policy, None
+    info = dict(found.info)
+    policy = plan.policy
+    table = None
     if is_exact(instance):
         table = decisions(policy, instance)
         policy = Table(instance, table)
@@ -111,7 +113,7 @@ def score(instance: Instance, solution: Solution) -> Score:
     policy = _restore_policy(instance, solution)
     metrics = {} if policy is None else _evaluate(instance, policy)[0]
     no_policy = "objective cannot be recomputed: the solution holds neither table nor weights of its policy"
-    problems = [] if policy else [no_policy]
+    problems = [no_policy] if policy is None else []
     recomputed = metrics if solution.bound is None else {**metrics, "bound": _bound(instance)}
     for name, value in recomputed.items():
         problems += check_claim(name, getattr(solution, name), value, _TOLERANCE, absolute=_TOLERANCE)
@@ -134,7 +136,8 @@ def score(instance: Instance, solution: Solution) -> Score:
 
 def _evaluate(instance: Instance, policy: Policy) -> tuple[dict[str, float | None], dict[str, object]]:
     """Evaluate the policy. Return the numbers for the solution, and a description of the evaluation method."""
-    seed, copies = instance.seed or 0, copies_of(instance)
+    seed = instance.seed or 0
+    copies = copies_of(instance)
     averages, simulation = evaluate_policy(policy, instance, seed, copies=copies)
     method: dict[str, object] = {"method": "exact"}
     if simulation is not None:

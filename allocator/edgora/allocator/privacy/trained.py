@@ -63,15 +63,16 @@ def width(instance: Instance) -> int:
 
 def features(state: State, instance: Instance) -> Floats32:
     """Return the observation of every miner (B,N,width)."""
-    (B, N), mean = state.g.shape, np.float32(instance.constants.mean_kb)
+    B, N = state.g.shape
+    mean_kb = np.float32(instance.constants.mean_kb)
     parts = [
-        (state.D1 / mean).astype(np.float32) - np.float32(1.0),
-        state.D0 / mean,
+        (state.D1 / mean_kb).astype(np.float32) - np.float32(1.0),
+        state.D0 / mean_kb,
         2 * state.g[:, :, None] - 1,
         np.broadcast_to((state.level[:, None] == np.arange(3))[:, None], (B, N, 3)),
     ]
     if N > 1:
-        shared = np.stack([state.g.mean(axis=1), state.D0.mean(axis=(1, 2)) / mean], axis=1)
+        shared = np.stack([state.g.mean(axis=1), state.D0.mean(axis=(1, 2)) / mean_kb], axis=1)
         parts.append(np.broadcast_to(shared[:, None], (B, N, 2)))
     return np.concatenate(parts, axis=2, dtype=np.float32, casting="same_kind")
 
@@ -90,14 +91,17 @@ class Network:
 
     def __init__(self, instance: Instance, perceptron: Perceptron, scale: float = 0.0) -> None:
         M = instance.M
-        needed = (width(instance), 2**M if M <= MAX_JOINT or scale else 2 * M)
-        if (perceptron.inputs, perceptron.outputs) != needed:
+        inputs = width(instance)
+        outputs = 2**M if M <= MAX_JOINT or scale else 2 * M
+        if (perceptron.inputs, perceptron.outputs) != (inputs, outputs):
             detail = (
                 f"policy: maps {perceptron.inputs} features to {perceptron.outputs} values, {instance.N} miners of"
-                f" {M} streams need {needed[0]} to {needed[1]}"
+                f" {M} streams need {inputs} to {outputs}"
             )
             raise Refused(detail, field="policy")
-        self._instance, self._perceptron, self._scale = instance, perceptron, np.float32(scale)
+        self._instance = instance
+        self._perceptron = perceptron
+        self._scale = np.float32(scale)
 
     def act(self, state: State) -> Bits:
         M = self._instance.M
@@ -127,7 +131,8 @@ class Streams:
 
     def indices(self, state: State) -> tuple[Ints, Ints, Ints, Ints]:
         """Return each stream's index into the Q-table."""
-        c, level = self._constants, state.level if self.Q.shape[3] == 3 else np.zeros_like(state.level)
+        c = self._constants
+        level = state.level if self.Q.shape[3] == 3 else np.zeros_like(state.level)  # the table may ignore the level
         return c.steps(state.D1 - c.D1_lo), c.steps(state.D0), state.g[:, :, None], level[:, None, None]
 
     places = indices  # released name
@@ -141,15 +146,16 @@ class Afterstate:
     """Maximises the exact reward of the slot plus the learned value of each stream's remaining buffer."""
 
     def __init__(self, instance: Instance, W: Floats | None) -> None:
-        self._instance, self.W = instance, _checked_table(instance, W, (instance.constants.buffers, 2, 3))
+        self._instance = instance
+        self.W = _checked_table(instance, W, (instance.constants.buffers, 2, 3))
 
     def act(self, state: State) -> Bits:
         model = self._instance.model
         next_fill = self._instance.constants.steps(model.buffer_after(state.D0 + state.D1))
         g, level = state.g[:, :, None], state.level[:, None, None]
         slot = stakes(model, state)
-        slot = replace(slot, gain=slot.gain + self.W[0, g, level] - self.W[next_fill, g, level])
-        return best_response(slot)
+        # Offloading leaves an empty buffer instead of `next_fill`.
+        return best_response(replace(slot, gain=slot.gain + self.W[0, g, level] - self.W[next_fill, g, level]))
 
 
 def _checked_table(instance: Instance, table: Floats | None, *shapes: tuple[int, ...]) -> Floats:
@@ -179,7 +185,8 @@ def build_policy(arrays: Arrays, head: Mapping[str, object], instance: Instance)
     """Build the policy from a file's arrays and header. Raises Refused if it does not fit the instance."""
     if head.get("problem") != "privacy":
         raise Refused(f"policy: is of problem {head.get('problem')!r}, not of privacy", field="policy")
-    kind, grid = head.get("kind"), header("", instance)["grid"]
+    kind = head.get("kind")
+    grid = header("", instance)["grid"]
     if kind in {"streams", "afterstate"}:
         if head.get("grid") != grid:
             detail = f"policy: is a table for {head.get('grid')} kb (D1_lo, D1_hi, B, grid), the instance has {grid}"

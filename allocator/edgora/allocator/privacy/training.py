@@ -40,7 +40,9 @@ class Agent(training.Agent):
         """
         self.options, self.instance, self.seed, self.slots = options, instance, seed, slots
         copies = min(getattr(options, "copies", 1), slots)
-        self.simulation, self.tables = Simulation(instance, copies, (seed, 2)), Tables()
+        # The suffixes 2 and 3 keep these random numbers apart from each other and from those of any evaluation.
+        self.simulation = Simulation(instance, copies, (seed, 2))
+        self.tables = Tables()
         self.rng = np.random.default_rng([seed, 3])
         super().__init__(copies, self.simulation.rng, self.rng, environment=self.simulation, tables=self.tables)
         self.start()
@@ -65,9 +67,8 @@ class Agent(training.Agent):
     def figures(self, before: int, slot: int) -> dict[str, float]:
         metrics = super().figures(before, slot)
         if slot // EVALUATION_INTERVAL > before // EVALUATION_INTERVAL:
-            metrics |= evaluate_greedy(
-                build_policy(self.learned(), self.options.head(self.instance), self.instance), self.instance
-            )
+            policy = build_policy(self.learned(), self.options.head(self.instance), self.instance)
+            metrics |= evaluate_greedy(policy, self.instance)
         return metrics
 
 
@@ -106,16 +107,15 @@ class Learner(Options, metaclass=ReleasedFields, frozen=True):
             search.report(progress.figures.get("greedy", progress.figures["reward"]), None)
 
         with tempfile.TemporaryDirectory() as folder:
-            total, never = self.slots or instance.slots, float("inf")
+            total = self.slots or instance.slots
+            never = np.inf
             run = Run(Path(folder), "privacy", self.algo, search.seed, {}, total, note, search.over, checkpoint_s=never)
             arrays = self.learn(instance, search.seed, run)
             trained = run.trained()
         policy_header = {**self.head(instance), "algo": self.algo}
-        info = {"slots": trained.slots, "updates": trained.updates}
         status: Status = "done" if run.finished else search.status()
-        return Found(
-            Plan(build_policy(arrays, policy_header, instance), arrays, policy_header), status=status, info=info
-        )
+        plan = Plan(build_policy(arrays, policy_header, instance), arrays, policy_header)
+        return Found(plan, status=status, info={"slots": trained.slots, "updates": trained.updates})
 
 
 class Explorer(Learner, frozen=True):
