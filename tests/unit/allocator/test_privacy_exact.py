@@ -197,7 +197,13 @@ def test_scores_are_zero_for_random_and_one_for_the_best() -> None:
 
 @pytest.mark.parametrize(
     ("settings", "field"),
-    [({"N": 2}, "N"), ({"M": 3}, "M"), ({"params": Params(C=33.0)}, "grid"), ({"params": Params(F=1e8)}, "F")],
+    [
+        ({"N": 2}, "N"),
+        ({"M": 3}, "M"),
+        ({"M": 200}, "M"),
+        ({"params": Params(C=33.0)}, "grid"),
+        ({"params": Params(F=1e8)}, "F"),
+    ],
 )
 def test_tables_are_refused_where_they_would_not_be_exact(settings: dict[str, object], field: str) -> None:
     with pytest.raises(Refused) as refused:

@@ -78,10 +78,10 @@ class Miner:
         self.instance = instance
         self.M = instance.M
         self.shape = (c.K,) * self.M + (c.buffers,) * self.M + (2, 3)
-        states = float(c.K * c.buffers) ** self.M * 6.0
-        max_states = MAX_STATES / 2.0**self.M
-        if states > max_states:
-            detail = f"M is {self.M}: exact tables would have {states:.3g} states; the limit is {max_states:.3g}"
+        per_stream = c.K * c.buffers
+        max_states = MAX_STATES * 0.5**self.M
+        if 6 * per_stream**self.M > max_states:  # in integers, because a float would overflow with many streams
+            detail = f"M is {self.M}: exact tables would have 6 x {per_stream}^{self.M} states; the limit is {max_states:.3g}"
             raise Refused(detail, field="M")
         if self.M * 1000.0 * (c.D1_hi + c.B) * c.X > c.F:  # the most cycles that one slot can bring
             detail = f"F is {c.F:g}: the exact solver needs a server that finishes the work of every slot"
@@ -105,7 +105,7 @@ class Miner:
         self.metrics = {name: np.stack([means[name] for means in metrics], axis=1) for name in metrics[0]}
         """The reward, privacy, cost, energy and latency of every state and action, each (S,A)."""
         self.reward = self.metrics["reward"]
-        self.metric = self.metrics.__getitem__  # released name
+        self.metric = self.metrics.__getitem__  # backward compatibility
         self.after = np.stack(after, axis=1)
         """Index of the afterstate of every state and action (S,A)."""
         self.moves = np.kron([[c.sigma, 1.0 - c.sigma], [1.0 - c.sigma, c.sigma]], LOAD_TRANSITIONS)
