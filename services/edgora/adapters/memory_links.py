@@ -5,6 +5,7 @@ one `MemoryNetwork`. Its methods `cut`, `mend`, `delay`, `hold` and `release` in
 """
 
 import asyncio
+from collections import deque
 from collections.abc import Awaitable, Callable
 
 from edgora.adapters.background import Background
@@ -28,7 +29,7 @@ class _MemoryStream:
         self._reader = asyncio.StreamReader()
         self._backlog: list[bytes] = []
         """Data that arrived while either validator was held (`MemoryNetwork.hold`)."""
-        self._last_arrival = 0.0
+        self._in_flight = deque[bytes]()
         self._unread = 0
         self.has_space = asyncio.Event()
         """Set while the other end may write on: at most _MAX_UNREAD bytes are unread here, or this end is closed."""
@@ -69,13 +70,13 @@ class _MemoryStream:
         self._unread += len(data)
         if self._unread > _MAX_UNREAD:
             self.has_space.clear()
-        loop = asyncio.get_running_loop()
-        arrival = max(loop.time() + self._delay_ms() / 1000, self._last_arrival)
-        if arrival <= loop.time():
+        delay_ms = self._delay_ms()
+        if not delay_ms and not self._in_flight:
             self._arrive(data)
-        else:
-            self._last_arrival = arrival
-            loop.call_at(arrival, self._arrive, data)
+            return
+        # Each timer delivers the oldest data, so the order holds even if the delay has changed.
+        self._in_flight.append(data)
+        asyncio.get_running_loop().call_later(delay_ms / 1000, lambda: self._arrive(self._in_flight.popleft()))
 
     def _arrive(self, data: bytes) -> None:
         if self._held() or self._backlog:
