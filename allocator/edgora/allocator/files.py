@@ -211,4 +211,4 @@ def _safe_line(text: str) -> str:
     return "".join(c if c.isprintable() else "?" for c in text)[:400]
 
 
-written_later = check_writable  # released name
+written_later = check_writable  # backward compatibility

@@ -170,6 +170,6 @@ def _rate(band: float, snr: float) -> int:
 if not TYPE_CHECKING:
 
     def __getattr__(name: str) -> object:
-        if name == "PROBLEMS":  # released name
+        if name == "PROBLEMS":  # backward compatibility
             return papers.offering("plans")
         raise AttributeError(name)

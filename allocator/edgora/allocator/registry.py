@@ -44,7 +44,7 @@ __all__ = [
     "versions",
 ]
 
-PROBLEMS = papers.names()  # released name
+PROBLEMS = papers.names()  # backward compatibility
 
 FOREIGN_BUDGET_S = 60.0
 """The `budget_s` that a user's policy gets when no time limit is given."""
@@ -109,7 +109,7 @@ class Chosen:
     """Wraps a configured solver or a user's policy as a `Policy` that returns a `Found`."""
 
     def __init__(self, room: Solvers, name: str, seed: int, settings: Settings, user: Policy | None) -> None:
-        """`room` is the problem's `Solvers` (released name). If `user` is None, `name` selects one of its solvers."""
+        """`room` is the problem's `Solvers` (kept for backward compatibility). If `user` is None, `name` selects one of its solvers."""
         self._solvers = room
         self._seed = seed
         self._user = user

@@ -159,7 +159,7 @@ class TracedProblem(PaperProblem):
         return traced_of(self.name, self.places, name, settings)
 
     @property
-    def learning(self) -> Any:  # released name
+    def learning(self) -> Any:  # backward compatibility
         return papers.part(self.name, "learners")
 
 
@@ -238,4 +238,4 @@ def table_answer(answer: object, table: Table) -> Found:
     return Found(indices("plan", plan, table.m, -(10**15), 10**15), bound)
 
 
-answered = plan_and_bound  # released name
+answered = plan_and_bound  # backward compatibility

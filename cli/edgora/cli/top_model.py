@@ -367,6 +367,6 @@ def document(picture: Picture) -> dict[str, object]:
     }
 
 
-span = format_duration  # released name
-token = format_tokens  # released name
-short = short_hex  # released name
+span = format_duration  # backward compatibility
+token = format_tokens  # backward compatibility
+short = short_hex  # backward compatibility

@@ -62,7 +62,7 @@ class Watch:
         picture = await self._with_failover(self._fetch_picture)
         return msgspec.structs.replace(picture, says=tuple(self.says))  # includes a failover during this poll
 
-    look = poll  # released name
+    look = poll  # backward compatibility
 
     async def get(self, path: str, kind: type[T]) -> T:
         """Fetch a resource from the first node that answers. Raises that node's error on HTTP 400, 404 or 422."""

@@ -43,7 +43,7 @@ class BoardKernel:
     title: str
     summary: str
     file: FileKind
-    args_octets: int  # released name
+    args_octets: int  # backward compatibility
     """The length of the kernel's packed arguments."""
     options: list[KernelOption]
 

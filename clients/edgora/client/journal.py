@@ -90,4 +90,4 @@ class Journal(MemoryJournal):
         os.close(self._fd)
 
 
-ENDED = FINAL_STAGES  # released name
+ENDED = FINAL_STAGES  # backward compatibility

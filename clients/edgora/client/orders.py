@@ -392,4 +392,4 @@ def module_name(order: Order) -> str:
     return hex0x(module_digest(order))
 
 
-reach = server_url  # released name
+reach = server_url  # backward compatibility

@@ -85,7 +85,7 @@ class Equipment:
     This class also implements `miner.Site`.
     """
 
-    def _without_fleet(  # released arguments: the fleet comes with each task
+    def _without_fleet(  # old signature: the fleet comes with each task
         self,
         index: int,
         wallet: Wallet,
@@ -178,7 +178,7 @@ class Equipment:
             active.record.ledger_ms.setdefault(progress.event.type, progress.event.time_ms)
             active.record_stage(progress.event.type)
 
-    async def _play_in(  # released arguments
+    async def _play_in(  # old signature
         self,
         fleet: Fleet,
         arrival: Arrival,

@@ -39,7 +39,7 @@ class Parts:
         self.followed.local_fuel = local_run.fuel_used
         return self.halves.merge(remote, local_run.output)
 
-    whole = merge  # released name
+    whole = merge  # backward compatibility
 
     async def cancel_local(self) -> None:
         """Cancel the UE's part if it is still running."""
@@ -47,7 +47,7 @@ class Parts:
             self.local.cancel()
             await asyncio.gather(self.local, return_exceptions=True)
 
-    give_up = cancel_local  # released name
+    give_up = cancel_local  # backward compatibility
 
 
 def follow(work: DrawnTask, record: TaskRecord, wave: int, share: UeShare, device: "Device | None") -> Parts:

@@ -48,7 +48,7 @@ _OCTETS_PER_KB = 125
 _DEFAULT_PAPER = "privacy"
 """The paper that is assumed when a policy's name has no `PAPER:` prefix."""
 
-Prepared = Miner  # released name
+Prepared = Miner  # backward compatibility
 
 
 class MinedSlot(msgspec.Struct, kw_only=True):
@@ -276,10 +276,10 @@ def _means(policy: str, slots: Sequence[MinedSlot]) -> Means:
 if not TYPE_CHECKING:
 
     def __getattr__(name: str) -> object:
-        if name == "BESIDE":  # released name
+        if name == "BESIDE":  # backward compatibility
             return _find_miners("")[0].compared
         raise AttributeError(name)
 
 
-prepared = load_miner  # released name
-beside = compare_policies  # released name
+prepared = load_miner  # backward compatibility
+beside = compare_policies  # backward compatibility

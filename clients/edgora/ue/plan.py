@@ -225,4 +225,4 @@ def nearest(place: tuple[float, float], servers: Mapping[int, tuple[float, float
     return sorted(servers, key=lambda s: (math.dist(place, servers[s]), s))
 
 
-lasting = with_duration  # released name
+lasting = with_duration  # backward compatibility

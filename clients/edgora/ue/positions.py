@@ -61,4 +61,4 @@ async def _send_reports(http: httpx2.AsyncClient, url: str, reports: Sequence[by
     return True
 
 
-AGAIN_S = REPORT_INTERVAL_S  # released name
+AGAIN_S = REPORT_INTERVAL_S  # backward compatibility

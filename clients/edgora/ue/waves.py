@@ -99,7 +99,7 @@ class TaskCache:
             self._drawn[number] = asyncio.ensure_future(asyncio.to_thread(draw_work, arrival.kernel, arrival.seed))
         return await asyncio.shield(self._drawn[number])
 
-    of = get  # released name
+    of = get  # backward compatibility
 
     def forget(self, number: int) -> None:
         """Drop a finished task from the cache."""
@@ -268,4 +268,4 @@ def _punctuality(server: rest.Server) -> float:
     return 0.5 if score is None else score
 
 
-Works = TaskCache  # released name
+Works = TaskCache  # backward compatibility

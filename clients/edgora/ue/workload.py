@@ -35,4 +35,4 @@ def draw_work(kernel: str, seed: int) -> DrawnTask:
     return DrawnTask(kernel, order_for_input(kernel, plaintext), check)
 
 
-Work = DrawnTask  # released name
+Work = DrawnTask  # backward compatibility

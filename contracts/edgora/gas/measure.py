@@ -287,4 +287,4 @@ def gas_json(table: Mapping[str, int]) -> str:
     return json.dumps(dict(table), indent=1) + "\n"
 
 
-MUST = BUDGETS  # released name
+MUST = BUDGETS  # backward compatibility

@@ -139,11 +139,11 @@ class Cluster:
         return EmbeddedFaults(self.network, self.scenario.consortium.nodes, kill, restart, SystemClock())
 
     @property
-    def running_ground(self) -> Setup:  # released name
+    def running_ground(self) -> Setup:  # backward compatibility
         return self.setup
 
     @property
-    def ground(self) -> Setup | None:  # released name
+    def ground(self) -> Setup | None:  # backward compatibility
         return getattr(self, "setup", None)
 
     @property

@@ -57,7 +57,7 @@ class Gate:
 class EmbeddedFaults:
     """Injects and heals faults one at a time, in the cluster's event loop."""
 
-    def _from_cluster(self, cluster: Any, clock: Clock) -> None:  # released arguments
+    def _from_cluster(self, cluster: Any, clock: Clock) -> None:  # old signature
         async def restart(index: int) -> None:
             cluster.nodes[index] = await cluster.start_node(index)
 
@@ -105,7 +105,7 @@ class EmbeddedFaults:
             gate.release()
             self._network.release(index)
 
-    let_go = resume_all  # released name
+    let_go = resume_all  # backward compatibility
 
     def _current_lie(self, index: int) -> Lie | None:
         fault = self._nodes.get(index)

@@ -157,7 +157,7 @@ def make_genesis(
     return in_region(genesis, shared_contract)
 
 
-Ground, draw_ground = Setup, draw_setup  # released names
+Ground, draw_ground = Setup, draw_setup  # backward compatibility
 
 
 _IDENTITY_FIELDS = ("name", "seed", "consortium", "chain")
@@ -328,7 +328,7 @@ def read_setup(folder: Path, homes: Path | None = None) -> Setup:
     return Setup(genesis, scenario, deployer, tuple(read_node_keys(home) for home in node_homes), endpoints)
 
 
-read_ground = read_setup  # released name
+read_ground = read_setup  # backward compatibility
 
 
 def _readable(genesis: Genesis) -> dict[str, object]:

@@ -17,7 +17,7 @@ from edgora.wire.errors import Unavailable
 
 __all__ = ["GET_ANVIL", "Anvil", "AnvilChain", "find_anvil", "start_anvil"]
 
-AnvilChain = RpcChain  # released name
+AnvilChain = RpcChain  # backward compatibility
 
 GET_ANVIL = "npm install --no-save @foundry-rs/anvil@1.7.1"
 """The command that installs anvil where `find_anvil` looks. Run it in the folder in which Edgora is used."""

@@ -60,7 +60,7 @@ class BlobFiles:
     """`ports.blobs.Blobs` in a folder. Any thread may read while one thread writes."""
 
     def __init__(self, folder: Path, quota: Mapping[Room, int] | None = None) -> None:
-        """With a `quota` (released name), `put` raises TooMany for a full room. A node counts its own quota."""
+        """With a `quota` (kept for backward compatibility), `put` raises TooMany for a full room. A node counts its own quota."""
         self._folder, self._quota = folder, quota
         for room in Room:
             room_folder = folder / room

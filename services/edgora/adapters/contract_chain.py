@@ -47,7 +47,7 @@ _EIP_1559_TYPE = b"\2"
 """The first byte of a raw EIP-1559 transaction."""
 
 
-Reverted = RuleRefused  # released name
+Reverted = RuleRefused  # backward compatibility
 
 
 def signed_transaction(key: SigningKey, fields: Mapping[str, Any]) -> bytes:

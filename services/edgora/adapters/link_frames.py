@@ -54,7 +54,7 @@ class Hello(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=
     statement: SignedStatement
 
     @property
-    def lane(self) -> int:  # released name
+    def lane(self) -> int:  # backward compatibility
         return self.traffic
 
 
@@ -149,7 +149,7 @@ class LinkLimits(msgspec.Struct, frozen=True):
     penalty_s: float = 5.0
     """How long a peer that broke the protocol stays cut off."""
 
-    def of(self, lane: TrafficClass) -> int:  # released name
+    def of(self, lane: TrafficClass) -> int:  # backward compatibility
         return int(getattr(self, lane.name.lower()))
 
 

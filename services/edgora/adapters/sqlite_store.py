@@ -157,7 +157,7 @@ class SqliteReader:
         row = self._one("SELECT image FROM snapshots ORDER BY height DESC LIMIT 1")
         return None if row is None else decode_snapshot(row[0])
 
-    def snapshot(self) -> tuple[int, Mapping[bytes, bytes]] | None:  # released name
+    def snapshot(self) -> tuple[int, Mapping[bytes, bytes]] | None:  # backward compatibility
         newest = self.newest_snapshot()
         return None if newest is None else (newest.height, newest.state)
 
@@ -232,7 +232,7 @@ class SqliteStore(SqliteReader):
         if writes is not None:
             self._write.execute("INSERT INTO writes VALUES (?, ?)", (height, encode(writes)))
 
-    def add_certificate(self, certificate: Certificate) -> None:  # released name
+    def add_certificate(self, certificate: Certificate) -> None:  # backward compatibility
         """Add a commit certificate to a block that has none. Raises ValueError if it is not for a stored block."""
         vote = certificate.vote
         hash_query = "SELECT hash FROM blocks WHERE height = ?"

@@ -81,7 +81,7 @@ class Stop:
                 engine.increment_epoch()
 
 
-Ended = RunResult  # released name
+Ended = RunResult  # backward compatibility
 
 
 def execute(artifact: Artifact, digest: ModuleDigest, task: TaskInput, limits: Limits, stop: Stop) -> RunResult:

@@ -78,4 +78,4 @@ class RunResult:
     """A digest of the final memory. It is deterministic, and can only be learnt by running the module."""
 
 
-Outcome = RunResult  # released name
+Outcome = RunResult  # backward compatibility

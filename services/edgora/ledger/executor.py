@@ -28,7 +28,7 @@ from edgora.wire.versions import check_version
 
 __all__ = ["PREFIX", "BlockResult", "Executor", "Lane"]
 
-PREFIX = LEDGER_KEYS  # released name
+PREFIX = LEDGER_KEYS  # backward compatibility
 LANE_PREFIX = LEDGER_KEYS + b"lane/"
 """Followed by the sender and the lane number (4 bytes). The value is the lane's next sequence number."""
 RESULT_PREFIX = LEDGER_KEYS + b"result/"

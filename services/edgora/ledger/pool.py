@@ -115,7 +115,7 @@ class Pool:
         entry = self._by_signature.get(signed.signature)
         return entry if entry is not None and entry.tx == signed.tx else None
 
-    same = find_identical  # released name
+    same = find_identical  # backward compatibility
 
     def at(self, lane: Lane, seq: int) -> Entry | None:
         return self._lanes.get(lane, {}).get(seq)

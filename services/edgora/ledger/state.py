@@ -394,4 +394,4 @@ class ReplicaState:
         self.votes.prune(height - self.params.window, view.view - 1)
 
 
-Core = ReplicaState  # released name
+Core = ReplicaState  # backward compatibility

@@ -211,4 +211,4 @@ def clock_leapt(core: ReplicaState, by_ms: int) -> None:
     update(core)
 
 
-duties = has_pending_work  # released name
+duties = has_pending_work  # backward compatibility

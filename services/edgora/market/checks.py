@@ -278,4 +278,4 @@ def settlement(core: Execution, sender: bytes, payload: SettlementPayload) -> No
         raise Refusal(Code.BATCH_CERTIFIED, batch.id)
 
 
-Admission = CheckedOffer  # released name
+Admission = CheckedOffer  # backward compatibility

@@ -24,7 +24,7 @@ FORGIVE_MS = 600_000
 BAN_MS = 600_000
 """For this long, a server gets no tasks from a source from which it failed to fetch an input."""
 U48_MAX = 2**48 - 1
-ServerKey = GenesisServer  # released name
+ServerKey = GenesisServer  # backward compatibility
 
 
 def check_params(params: MarketParams, validators: int) -> None:
@@ -257,4 +257,4 @@ class Execution:
         )
 
 
-Core = Execution  # released name
+Core = Execution  # backward compatibility

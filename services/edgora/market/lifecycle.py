@@ -369,4 +369,4 @@ def forget(core: Execution) -> None:
         core.emit(events.TaskForgotten(offer_id))
 
 
-not_live = mark_not_live  # released name
+not_live = mark_not_live  # backward compatibility

@@ -45,7 +45,7 @@ def by_lock(offer: Offer) -> bool:
     return bool(offer.flags & OfferFlag.BY_LOCK)
 
 
-lock_lane = by_lock  # released name
+lock_lane = by_lock  # backward compatibility
 
 
 def gwei_down(wei: int) -> int:

@@ -49,7 +49,7 @@ from edgora.wire.settlement import (
 
 __all__ = ["FULL_QUEUE", "batch_leaves", "certify_batch", "close_batch", "freeze", "freeze_at_ms", "task_leaf"]
 
-FULL_QUEUE = FULL_BATCH  # released name
+FULL_QUEUE = FULL_BATCH  # backward compatibility
 _LATENCY_LIMIT = 2**31
 """In one payload, a server's sums of desired and of actual ms must stay below this."""
 _MAX_COUNT = 0xFFFF

@@ -162,7 +162,7 @@ def main(arguments: list[str] | None = None) -> int:
     return exit_status(serve)
 
 
-no_more = no_extra_duties  # released name
+no_more = no_extra_duties  # backward compatibility
 
 
 if __name__ == "__main__":

@@ -142,7 +142,7 @@ async def run(
         await wait_until_stopped(stop, node.failed())
 
 
-market = Market.from_genesis  # released name
+market = Market.from_genesis  # backward compatibility
 
 
 def main(

@@ -58,7 +58,7 @@ class ConsensusNode:
     consensus: LocalConsensus
     store: SqliteStore
 
-    def _from_keys(  # released arguments
+    def _from_keys(  # old signature
         self,
         genesis: Genesis,
         index: int,

@@ -58,7 +58,7 @@ class Positions:
             self._parts[part.paper] = part
         return self.list()
 
-    tell = update  # released name
+    tell = update  # backward compatibility
 
     def list(self) -> rest.PositionList:
         return rest.PositionList(

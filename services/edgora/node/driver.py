@@ -388,4 +388,4 @@ def _admission_reason(answer: Answer) -> str:
     return "LANE_GAP" if code == "GAP" else code
 
 
-Core = StateMachine  # released name
+Core = StateMachine  # backward compatibility

@@ -100,4 +100,4 @@ class Health:
         return rest.Health(ok=True, detail=f"height {height}")
 
 
-Standing = Health  # released name
+Standing = Health  # backward compatibility

@@ -155,4 +155,4 @@ class Outbox:
             self._newly_signed.clear()
 
 
-Lanes = Outbox  # released name
+Lanes = Outbox  # backward compatibility

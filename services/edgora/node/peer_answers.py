@@ -186,4 +186,4 @@ class PeerAnswers:
         return peer.ResultAnswer(len(sealed), sealed[request.offset : request.offset + peer.CHUNK], code, digest)
 
 
-Holds = PeerAnswers  # released name
+Holds = PeerAnswers  # backward compatibility

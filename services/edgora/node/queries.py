@@ -97,7 +97,7 @@ class Queries:
         return "; ".join(map(sentence, self._reasons(record))) or f"the task is {record.state.name}"
 
 
-Explainer = Queries  # released name
+Explainer = Queries  # backward compatibility
 
 
 def account_of(member: Member, ue: bytes) -> rest.Account:

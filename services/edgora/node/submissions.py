@@ -202,4 +202,4 @@ def _require_accepted(ordered: Ordered) -> Receipt:
     return ordered.receipt
 
 
-Service = Submissions  # released name
+Service = Submissions  # backward compatibility

@@ -91,5 +91,5 @@ class TaskRunner:
         return seal_result(output, digest, result_secret(key), offer_id, owner_key, context)
 
 
-Workbench = TaskRunner  # released name
-Ran = RunOutcome  # released name
+Workbench = TaskRunner  # backward compatibility
+Ran = RunOutcome  # backward compatibility

@@ -67,7 +67,7 @@ class SeedResult(Figures, frozen=True, kw_only=True):
     """The schedule as JSON if the run failed, and empty otherwise."""
 
 
-Outcome = SeedResult  # released name
+Outcome = SeedResult  # backward compatibility
 
 
 class Summary(msgspec.Struct, frozen=True, kw_only=True):
@@ -206,4 +206,4 @@ def _simplifications(options: Options) -> Iterator[Options]:
         yield replace(options, safety_ms=options.safety_ms // 2)
 
 
-described = to_json  # released name
+described = to_json  # backward compatibility

@@ -105,4 +105,4 @@ def _longest_timeout_ms(world: Environment) -> int:
     return max(world.options.timeout_ms, *(host.status().timeout_ms for host in world.live))
 
 
-check_together = check_same_view  # released name
+check_together = check_same_view  # backward compatibility

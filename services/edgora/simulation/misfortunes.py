@@ -45,7 +45,7 @@ class Misfortunes:
             case _:
                 pass
 
-    hear = on_send  # released name
+    hear = on_send  # backward compatibility
 
     def releasing(self, host: Host, effects: Effects) -> None:
         """Trigger a nemesis that waits for the gap between persisting a step and sending its messages."""

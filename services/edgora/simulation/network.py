@@ -95,4 +95,4 @@ class Network:
             return (delay, delay + rng.randint(0, 300))
         return (delay,)
 
-    fates = draw_delays  # released name
+    fates = draw_delays  # backward compatibility

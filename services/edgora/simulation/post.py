@@ -35,7 +35,7 @@ class Envelope(NamedTuple):
             return cls(data, None)
 
 
-Gate = Environment  # released name
+Gate = Environment  # backward compatibility
 
 
 def on_side(sides: int, twin: Host, other: Host) -> bool:

@@ -39,7 +39,7 @@ class Registry:
         return recover(digest, signature)
 
 
-RealRegistry = Registry  # released name
+RealRegistry = Registry  # backward compatibility
 
 
 @dataclass(frozen=True)

@@ -80,7 +80,7 @@ class Report(Figures, frozen=True, kw_only=True):
     virtual_ms: int
 
     @property
-    def violation(self) -> Violation | None:  # released name
+    def violation(self) -> Violation | None:  # backward compatibility
         return Violation(self.rule, self.detail) if self.rule else None
 
 
@@ -188,7 +188,7 @@ class World(Environment):
     # ---- the run -----------------------------------------------------------------------------------------------------------
 
     @property
-    def tell(self) -> Callable[[str], None] | None:  # released name
+    def tell(self) -> Callable[[str], None] | None:  # backward compatibility
         return self.log
 
     @tell.setter

@@ -172,7 +172,7 @@ class NodeMetrics:
         for name, value in figures.items():
             self._gauges[name].set(value)
 
-    standing = set_gauges  # released name
+    standing = set_gauges  # backward compatibility
 
     def status(self, status: ConsensusStatus, *, running: int, streams: int) -> None:
         """Set the gauges of the consensus half. Called before each exposition."""

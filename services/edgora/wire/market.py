@@ -159,7 +159,7 @@ class OfferFlag(IntFlag):
     AUDITABLE = 1
     BY_LOCK = 2
     """The task is paid by lock. Without this flag, it is paid by voucher."""
-    LOCK_LANE = BY_LOCK  # released name
+    LOCK_LANE = BY_LOCK  # backward compatibility
 
 
 class _Wire(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -385,7 +385,7 @@ class RoundInstance(msgspec.Struct, frozen=True, array_like=True):
     servers: tuple[LiveServer, ...]
 
 
-Instance = RoundInstance  # released name
+Instance = RoundInstance  # backward compatibility
 
 
 class MarketParams(_Wire, frozen=True):

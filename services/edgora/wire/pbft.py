@@ -315,8 +315,8 @@ def traffic_class(message: Message) -> TrafficClass:
     return TrafficClass.GOSSIP if isinstance(message, _GOSSIP) else TrafficClass.CONSENSUS
 
 
-Lane = TrafficClass  # released name
-lane_of = traffic_class  # released name
+Lane = TrafficClass  # backward compatibility
+lane_of = traffic_class  # backward compatibility
 
 
 def view_changes_hash(view_changes: tuple[ViewChange, ...], domain: Domain) -> Digest:

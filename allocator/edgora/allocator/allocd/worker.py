@@ -110,7 +110,7 @@ class AllocatorWorker:
         self.status = WorkerStatus(engine.policy, node)
         self._stopped = False
 
-    def stop(self) -> None:  # released name
+    def stop(self) -> None:  # backward compatibility
         self._stopped = True
 
     async def run(self) -> None:

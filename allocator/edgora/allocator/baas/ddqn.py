@@ -61,7 +61,7 @@ class Arguments(Options, frozen=True):
     """Capacity of the replay buffer, in transitions."""
 
 
-ARGUMENTS = Arguments  # released name
+ARGUMENTS = Arguments  # backward compatibility
 
 
 def network(params: Params, hidden: Sequence[int], rng: np.random.Generator) -> Weights:

@@ -159,7 +159,7 @@ def _seed_groups(params: Params, seeds: range) -> list[range]:
     return [seeds[start : start + size] for start in range(0, len(seeds), size)]
 
 
-ALGORITHMS = LEARNERS  # released name
+ALGORITHMS = LEARNERS  # backward compatibility
 
 
 class EvaluateSettings(Strict, frozen=True):

@@ -200,7 +200,7 @@ class Slots:
         arrays = {name: getattr(self, name)[chosen] for name in ("d", "xi", "tau", "b", "f", "A", "B")}
         return replace(self, rate=None if self.rate is None else self.rate[chosen], **arrays)
 
-    of = select  # released name
+    of = select  # backward compatibility
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -245,7 +245,7 @@ class SlotResult:
     """`Slots.B` for the next slot (B,M)."""
 
 
-Outcome = SlotResult  # released name
+Outcome = SlotResult  # backward compatibility
 
 
 def latency(slots: Slots) -> Floats:

@@ -54,7 +54,7 @@ class Arguments(Options, frozen=True):
     """Capacity of each network's replay buffer, in examples."""
 
 
-ARGUMENTS = Arguments  # released name
+ARGUMENTS = Arguments  # backward compatibility
 
 
 class PairQ(Learner):

@@ -33,7 +33,7 @@ class Arguments(Options, frozen=True):
     """Discount factor."""
 
 
-ARGUMENTS = Arguments  # released name
+ARGUMENTS = Arguments  # backward compatibility
 
 
 class TableQ(Learner):

@@ -204,5 +204,5 @@ class Genetic:
         return fitter
 
 
-explored = epsilon_greedy  # released name
-best = best_choice  # released name
+explored = epsilon_greedy  # backward compatibility
+best = best_choice  # backward compatibility

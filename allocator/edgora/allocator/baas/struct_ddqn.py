@@ -68,7 +68,7 @@ class Arguments(Options, frozen=True):
     """Whether to remove the noise of the next slot's random tasks and blocks from the target."""
 
 
-ARGUMENTS = Arguments  # released name
+ARGUMENTS = Arguments  # backward compatibility
 
 
 class StructQ(Learner):

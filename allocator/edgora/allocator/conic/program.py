@@ -125,7 +125,7 @@ class Program:
         self._lock = threading.Lock()
         """Held during a solve, because all threads share one program for instances of the same size."""
 
-    def compile(self, solver: Solver = "clarabel") -> None:  # released name
+    def compile(self, solver: Solver = "clarabel") -> None:  # backward compatibility
         require(solver)  # the first solve compiles
 
     def solve(

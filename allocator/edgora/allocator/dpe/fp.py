@@ -172,5 +172,5 @@ def fit_budgets(model: Model, decision: Decision) -> Decision:
     )
 
 
-within = fit_budgets  # released name
-Resourced = ResourceResult  # released name
+within = fit_budgets  # backward compatibility
+Resourced = ResourceResult  # backward compatibility

@@ -132,7 +132,7 @@ class Market:
         table = upper.reshape(pairs.N, pairs.M)
         return table, current.resources + float(table.max(axis=1).sum())
 
-    certified = certify  # released name
+    certified = certify  # backward compatibility
 
     def _tangent_bounds(self, columns: Ints, points: Floats, probed: Floats) -> Floats:
         """Bound U for the pairs in `columns`: maximise the surplus of V's tangent within the server's budgets."""
@@ -195,4 +195,4 @@ def _smoothed_dual(market: Market, current: Evaluation, heat: float) -> tuple[fl
     return value, gradient, np.maximum(np.linalg.solve(hessian, -gradient), -3.0)
 
 
-Look = Evaluation  # released name
+Look = Evaluation  # backward compatibility

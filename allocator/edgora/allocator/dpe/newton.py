@@ -246,4 +246,4 @@ def kernels(all_pairs: Pairs) -> Kernels:
     return loops() if all_pairs.compiled else ARRAYS
 
 
-OFF = RESIDUAL  # released name
+OFF = RESIDUAL  # backward compatibility

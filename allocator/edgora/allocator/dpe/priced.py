@@ -245,4 +245,4 @@ class Priced(Options, frozen=True):
         return run.found("optimal" if proven and status in {"optimal", "done"} else status, info)
 
 
-Book = GroupCache  # released name
+Book = GroupCache  # backward compatibility

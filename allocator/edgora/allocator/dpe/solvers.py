@@ -157,4 +157,4 @@ def _subsets(mask: int) -> Ints:
     return subsets
 
 
-MOST_USERS = MAX_USERS  # released name
+MOST_USERS = MAX_USERS  # backward compatibility

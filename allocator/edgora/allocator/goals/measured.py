@@ -12,7 +12,7 @@ from edgora.allocator import papers
 
 __all__ = ["PROBLEMS", "GoalsResult", "Measure", "Measured", "Note", "figure", "run_goals", "timed"]
 
-PROBLEMS = papers.names()  # released name
+PROBLEMS = papers.names()  # backward compatibility
 
 T = TypeVar("T")
 Note = Callable[[str], None]
@@ -26,7 +26,7 @@ class Measured(msgspec.Struct, frozen=True, kw_only=True):
 
     problem: str
     goal: str
-    """A number that groups the paper's related measurements, then any details, as in "15 priced 20x50, 30 ms"."""
+    """A label that groups related measurements, as in "G6 10x2" or "priced 20x50, 30 ms"."""
     what: str
     """A description of the value, for example "mean gap to the proven optimum, 24 instances"."""
     value: float

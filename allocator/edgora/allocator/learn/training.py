@@ -129,7 +129,7 @@ class Run:
             self._save(save)
         return stopped
 
-    over = should_stop  # released name
+    over = should_stop  # backward compatibility
 
     def finish(self, done: int, updates: int, arrays: Arrays, header: Mapping[str, object], save: Save) -> Trained:
         """Write the final checkpoint, then the policy, whose header records the run that produced it.

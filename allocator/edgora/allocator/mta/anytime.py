@@ -350,7 +350,7 @@ class Anytime:
         """
         self.bound = max(self.worth, min(self.bound, bound))
 
-    bounded = adopt_bound  # released name
+    bounded = adopt_bound  # backward compatibility
 
     def _incumbent_in(self, core: CoreProblem) -> Ints:
         """Return the incumbent restricted to the core's tasks, without pairs that have no positive value there."""

@@ -159,5 +159,5 @@ def _cancel_cycles(
             _update_edges(value, tasks, size, plan, left, cycle[k], cost, mover)
 
 
-exchanged = apply_exchanges  # released name
-worthwhile = exchanges_help  # released name
+exchanged = apply_exchanges  # backward compatibility
+worthwhile = exchanges_help  # backward compatibility

@@ -3,8 +3,6 @@
 Budgets are CPU seconds of this process: the search's clock is `time.process_time`. Numba functions are compiled before
 anything is timed. At 20 x 50, gaps are measured against the optimum that `exact` proves first, or against its bound if
 it finds no proof.
-
-Every label starts with "15", the number of the section that listed these goals in the original specification.
 """
 
 import math
@@ -96,51 +94,51 @@ def measure(note: Note) -> Iterator[Measured]:
     proofs = _runs(Exact(), _DEFAULT_SEEDS, _LIMIT_S)
     optima = [run.worth if run.found.status == "optimal" else float(run.found.bound or 0.0) for run in proofs]
     proven = sum(run.found.status == "optimal" for run in proofs)
-    yield _at_least("15 exact 20x50", "proven, of 24", proven, "instances", 24)
-    yield _at_most("15 exact 20x50", "longest CPU time", max(run.cpu_s for run in proofs), "s", 5.0)
-    yield _at_most("15 exact 20x50", "median CPU time", median(run.cpu_s for run in proofs), "s", 2.5)
+    yield _at_least("exact 20x50", "proven, of 24", proven, "instances", 24)
+    yield _at_most("exact 20x50", "longest CPU time", max(run.cpu_s for run in proofs), "s", 5.0)
+    yield _at_most("exact 20x50", "median CPU time", median(run.cpu_s for run in proofs), "s", 2.5)
 
     yield from _priced_against_optima(note, optima)
 
     for n, m, budget_s, max_gap in ((50, 500, 0.1, 0.05), (50, 500, 3.0, 0.015), (200, 2_000, 2.0, 0.08)):
-        goal = f"15 priced {n}x{m}, {budget_s:g} s"
+        goal = f"priced {n}x{m}, {budget_s:g} s"
         note(f"{goal}, {len(_SEEDS)} instances")
         gap = _mean_gap(_runs(Priced(), _SEEDS, budget_s, n=n, m=m))
         yield _at_most(goal, "mean gap to its own bound", gap, "%", max_gap)
 
     note("priced 200 x 20,000")
     large = _runs(Priced(), _SEEDS, 1.0, n=200, m=20_000)
-    goal = "15 priced 200x20000"
+    goal = "priced 200x20000"
     median_s = median(run.first_s for run in large)
     yield _at_most(goal, "first plan with a proven bound, median CPU time", median_s, "s", 0.3)
     gap = fmean(run.gap(first=True) for run in large)
     yield _at_most(goal, "gap of the first plan to its own bound, mean", gap, "%", 0.05)
     roomy = _runs(Priced(), _SEEDS, 6.0, n=200, m=20_000, cap_scale=40.0)
-    goal = "15 priced 200x20000, cap_scale 40"
+    goal = "priced 200x20000, cap_scale 40"
     median_s = median(run.first_s for run in roomy)
     yield _at_most(f"{goal}, 6 s", "mean gap to its own bound", _mean_gap(roomy), "%", 0.012)
     yield _at_most(goal, "first plan, median CPU time", median_s, "s", 2.0)
 
     for n, m in ((50, 500), (20, 200)):
-        goal = f"15 exact {n}x{m}, 60 s"
+        goal = f"exact {n}x{m}, 60 s"
         note(f"{goal}, {len(_SEEDS)} instances")
         yield _at_most(goal, "mean gap", _mean_gap(_runs(Exact(), _SEEDS, _LIMIT_S, n=n, m=m)), "%", 0.02)
 
     note("qlearning 20 x 50, K = 500")
-    goal = "15 qlearning 20x50, K = 500"
+    goal = "qlearning 20x50, K = 500"
     median_s = median(solve("mta", "qlearning", draw(seed), seed=seed).cpu_s for seed in _SEEDS)
     yield _at_most(goal, "median CPU time, compiled", median_s, "s", 0.05)
     yield _at_most(goal, "median CPU time, without numba", _run_program(_WITHOUT_NUMBA), "s", 0.15)
 
     note("priced, real draws and live tables, 100 ms")
     gap = _mean_gap(_runs(Priced(), _DEFAULT_SEEDS, 0.1, draw="real"))
-    yield _at_most("15 priced real 20x50, 100 ms", "mean gap to its own bound", gap, "%", 0.1)
+    yield _at_most("priced real 20x50, 100 ms", "mean gap to its own bound", gap, "%", 0.1)
     gap = _mean_gap(_run(Priced(), seed, 0.1, {}, LiveRound(live_round(seed)).table) for seed in _SEEDS)
-    yield _at_most("15 priced live 64x256, 100 ms", "mean gap to its own bound", gap, "%", 0.1)
+    yield _at_most("priced live 64x256, 100 ms", "mean gap to its own bound", gap, "%", 0.1)
 
     note("memory at 200 x 20,000")
     what = "greatest resident size of a solving process"
-    yield _at_most("15 memory 200x20000", what, _run_program(_PEAK_MEMORY), "MiB", 600)
+    yield _at_most("memory 200x20000", what, _run_program(_PEAK_MEMORY), "MiB", 600)
 
 
 def _priced_against_optima(note: Note, optima: list[float]) -> Iterator[Measured]:
@@ -151,7 +149,7 @@ def _priced_against_optima(note: Note, optima: list[float]) -> Iterator[Measured
 
     def measure_gaps(budget_s: float, max_mean: float, max_worst: float) -> Generator[Measured, None, list[_Timed]]:
         """Yield the mean and the worst gap at this budget, with their limits in percent. Return the runs."""
-        goal = f"15 priced 20x50, {budget_s * 1000:g} ms"
+        goal = f"priced 20x50, {budget_s * 1000:g} ms"
         note(f"{goal}, 24 instances")
         runs = _runs(Priced(), _DEFAULT_SEEDS, budget_s)
         yield _at_most(goal, "mean gap to the optimum", fmean(gaps(runs)), "%", max_mean)
@@ -159,11 +157,11 @@ def _priced_against_optima(note: Note, optima: list[float]) -> Iterator[Measured
         return runs
 
     runs = yield from measure_gaps(0.03, max_mean=0.08, max_worst=0.30)
-    goal = "15 priced 20x50, first plan"
+    goal = "priced 20x50, first plan"
     yield _at_most(goal, "median CPU time", median(1000.0 * run.first_s for run in runs), "ms", 4.0)
     yield _at_most(goal, "mean gap to the optimum", fmean(gaps(runs, first=True)), "%", 0.45)
 
-    goal = "15 against the learner"
+    goal = "against the learner"
     learner_total = sum(solve("mta", "qlearning", draw(seed), seed=seed).objective for seed in _DEFAULT_SEEDS)
     priced_total = sum(run.worth for run in runs)
     # The first goal is expected to fail: even the proven optima reach only 1.427. The second compares with them.
@@ -173,7 +171,7 @@ def _priced_against_optima(note: Note, optima: list[float]) -> Iterator[Measured
     yield from measure_gaps(0.1, max_mean=0.04, max_worst=0.25)
     runs = yield from measure_gaps(1.0, max_mean=0.010, max_worst=0.10)
     optimal = sum(gap < 1e-7 for gap in gaps(runs))
-    yield _at_least("15 priced 20x50, 1000 ms", "optimal, of 24", optimal, "instances", 18)
+    yield _at_least("priced 20x50, 1000 ms", "optimal, of 24", optimal, "instances", 18)
 
 
 def live_round(seed: int, servers: int = 64, tasks: int = 256) -> RoundInstance:

@@ -258,4 +258,4 @@ def _dynamic_program(count: int, cells: int, cell: float, to_beat: float, work: 
     return best_profit, packed
 
 
-Work = Workspace  # released name
+Work = Workspace  # backward compatibility

@@ -83,7 +83,7 @@ class Lagrangian:
         """The number of evaluations after which the bound should be tight enough for probing to pay off."""
         return max(_MIN_EVALUATIONS_TO_PROBE, int((self.core.value > 0.0).sum()) // (4 * max(1, len(self._nu))))
 
-    probing = probe_after  # released name
+    probing = probe_after  # backward compatibility
 
     def run(self, evaluations: int, target: float = -math.inf) -> bool:
         """Run up to `evaluations` bundle steps, stopping early if the bound reaches `target`.

@@ -50,7 +50,7 @@ _WARM = 1e-3
 _ROUNDING = 1e-12
 """Relative margin added to the bound. It exceeds the rounding error of the sums."""
 
-Core = CoreProblem  # released name
+Core = CoreProblem  # backward compatibility
 
 
 @dataclass(frozen=True, eq=False)

@@ -159,7 +159,7 @@ class RuinRecreate:
         )
 
 
-Rebuilder = RuinRecreate  # released name
+Rebuilder = RuinRecreate  # backward compatibility
 
 
 @compiled

@@ -266,5 +266,5 @@ def _trace_columns(decide: Callable[[State], Bits], instance: Instance, seed: in
     return {name: np.concatenate(values).astype(np.float64) for name, values in columns}
 
 
-exactly = exact_averages  # released name
-Played = SimulationResult  # released name
+exactly = exact_averages  # backward compatibility
+Played = SimulationResult  # backward compatibility

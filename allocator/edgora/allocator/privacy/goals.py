@@ -131,4 +131,4 @@ def _paired_gain(result: SimulationResult, baseline: SimulationResult) -> tuple[
     return float(gain.mean()), float(gain.std(ddof=1) / len(gain) ** 0.5)
 
 
-many = many_miners  # released name
+many = many_miners  # backward compatibility

@@ -174,7 +174,7 @@ class Instance:
         return all(is_multiple(getattr(self.constants, name), self.constants.grid) for name in ("C", "B", "D1_lo"))
 
 
-Outcome = SlotResult  # released name
+Outcome = SlotResult  # backward compatibility
 
 
 class Model:
@@ -201,14 +201,14 @@ class Model:
         """Return the work already queued at the server when the slot starts, cycles (B,)."""
         return self._Q[state.level] + state.backlog
 
-    waiting = queued_work  # released name
+    waiting = queued_work  # backward compatibility
 
     def buffer_after(self, kb: Floats) -> Floats:
         """Return the data that stay in the buffer if the device processes a stream of `kb` itself, kb."""
         c = self.constants
         return kb - np.maximum(np.minimum(kb, c.C), kb - c.B)
 
-    left = buffer_after  # released name
+    left = buffer_after  # backward compatibility
 
     def slot(self, state: State, x: Bits | Ints) -> SlotResult:
         """Compute the result of offloading the streams where x is 1."""
@@ -239,7 +239,7 @@ class Model:
         cost: Floats = 0.5 * self.wait_price * own_work * sum_of_others(offloaded.sum(axis=2), 1)
         return cost
 
-    caused = imposed_cost  # released name
+    caused = imposed_cost  # backward compatibility
 
     def privacy(self, state: State, off: Bits) -> Floats:
         """Return each miner's privacy (B,N): usage privacy on a good channel, location privacy on a bad one.
@@ -351,4 +351,4 @@ def dump(instance: Instance) -> bytes:
     return write_json({"problem": "privacy", "version": 1, **system})
 
 
-CHAIN = LOAD_TRANSITIONS  # released name
+CHAIN = LOAD_TRANSITIONS  # backward compatibility

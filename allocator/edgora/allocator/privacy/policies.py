@@ -340,4 +340,4 @@ RULES: Mapping[str, type[Rule]] = {
 """The solvers that need no training, by name. They compute their policy from the instance."""
 
 
-flips = best_response  # released name
+flips = best_response  # backward compatibility

@@ -29,7 +29,7 @@ SOLVERS: Mapping[str, str | type[Any]] = {**RULES, **LEARNERS}
 """Maps each solver's name to its class, or to a `module:class` path that is imported on demand."""
 
 
-Solver = Rule  # released name
+Solver = Rule  # backward compatibility
 
 
 class PrivacyProblem(TracedProblem):
@@ -90,4 +90,4 @@ def policy_of(found: Found) -> Policy:
 PRIVACY = PrivacyProblem()
 
 
-planned = policy_of  # released name
+planned = policy_of  # backward compatibility

@@ -114,7 +114,7 @@ class Network:
         return actions_to_bits(values.argmax(axis=2), M)
 
 
-Residual = Network  # released name
+Residual = Network  # backward compatibility
 
 
 def known_rewards(state: State, instance: Instance) -> Floats32:
@@ -135,7 +135,7 @@ class Streams:
         level = state.level if self.Q.shape[3] == 3 else np.zeros_like(state.level)  # the table may ignore the level
         return c.steps(state.D1 - c.D1_lo), c.steps(state.D0), state.g[:, :, None], level[:, None, None]
 
-    places = indices  # released name
+    places = indices  # backward compatibility
 
     def act(self, state: State) -> Bits:
         values = self.Q[self.indices(state)]
@@ -224,5 +224,5 @@ def unpacked(text: str, instance: Instance) -> Policy:
     return build_policy(*network.unpacked(text, "info.weights"), instance)
 
 
-known = known_rewards  # released name
-of = build_policy  # released name
+known = known_rewards  # backward compatibility
+of = build_policy  # backward compatibility

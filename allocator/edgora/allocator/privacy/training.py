@@ -127,7 +127,7 @@ class Explorer(Learner, frozen=True):
     """Fraction of the run over which epsilon decays."""
 
 
-learned = Learner.solve  # released name
+learned = Learner.solve  # backward compatibility
 
 
 def evaluate_greedy(policy: Policy, instance: Instance) -> dict[str, float]:
@@ -135,5 +135,5 @@ def evaluate_greedy(policy: Policy, instance: Instance) -> dict[str, float]:
     return {"greedy": exact_averages(decisions(policy, instance), instance).reward} if is_exact(instance) else {}
 
 
-WATCHED = EVALUATION_INTERVAL  # released name
-watch = evaluate_greedy  # released name
+WATCHED = EVALUATION_INTERVAL  # backward compatibility
+watch = evaluate_greedy  # backward compatibility

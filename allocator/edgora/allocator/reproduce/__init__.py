@@ -15,7 +15,7 @@ __all__ = ["Make", "Printed", "Reproduction", "Setting", "all_items", "items", "
 if not TYPE_CHECKING:
 
     def __getattr__(name: str) -> object:
-        if name == "ITEMS":  # released name
+        if name == "ITEMS":  # backward compatibility
             from edgora.allocator.reproduce import item
 
             return item.ITEMS

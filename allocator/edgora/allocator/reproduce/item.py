@@ -226,7 +226,7 @@ def save_figure(out: Path, name: str, figure: Any) -> list[str]:
 if not TYPE_CHECKING:
 
     def __getattr__(name: str) -> object:
-        if name == "ITEMS":  # released name
+        if name == "ITEMS":  # backward compatibility
             return {paper: papers.paper(paper).items for paper in papers.offering("items")}
         raise AttributeError(name)
 

@@ -85,7 +85,7 @@ class Climb:
                 break
         return joined(results, 0)
 
-    settled = optimise  # released name
+    settled = optimise  # backward compatibility
 
     def start(self) -> Ints:
         """Return an initial association: assign users greedily by gain, with a cap on the users per server."""

@@ -166,4 +166,4 @@ def solve_subproblems(
     return values
 
 
-alone = solve_subproblems  # released name
+alone = solve_subproblems  # backward compatibility

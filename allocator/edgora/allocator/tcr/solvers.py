@@ -121,4 +121,4 @@ def _found(climb: Climb, search: Search, bound: float | None = None) -> Found:
     return Found(climb.best, bound, search.status(), {"trials": climb.trials, "objectives": climb.objectives})
 
 
-MOST = MAX_ASSOCIATIONS  # released name
+MOST = MAX_ASSOCIATIONS  # backward compatibility

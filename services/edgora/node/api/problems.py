@@ -154,4 +154,4 @@ def install(app: FastAPI) -> None:
         app.add_exception_handler(kind, _handle_error)
 
 
-also = extra_response  # released name
+also = extra_response  # backward compatibility

@@ -48,5 +48,5 @@ __all__ = [
 ]
 
 
-CallAnswer = SubmitAnswer = StatusIs = Answer  # released names
-FromApi = FromConsensus = Message  # released names
+CallAnswer = SubmitAnswer = StatusIs = Answer  # backward compatibility
+FromApi = FromConsensus = Message  # backward compatibility

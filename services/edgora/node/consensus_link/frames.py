@@ -84,7 +84,7 @@ Message = Asked | Answer | Serve | Stored
 _encoder = msgspec.msgpack.Encoder()
 _decoder: msgspec.msgpack.Decoder[Message] = msgspec.msgpack.Decoder(Message)
 
-FROM_API = _decoder  # released name
+FROM_API = _decoder  # backward compatibility
 
 
 async def read_frame(reader: asyncio.StreamReader) -> Message:

@@ -28,7 +28,7 @@ BUS_TAKE = 16
 """The maximum number of messages per read."""
 BUS_RETRY_S = 1.0
 """The delay before a retry when the bus is unreachable."""
-Post = Member  # released name
+Post = Member  # backward compatibility
 
 
 class Duty(Protocol):
@@ -76,4 +76,4 @@ async def consume(duty: Duty, bus: Bus, topic: str, node: int, on_message: Calla
             await asyncio.sleep(BUS_RETRY_S)
 
 
-keep = supervise  # released name
+keep = supervise  # backward compatibility

@@ -123,7 +123,7 @@ class Folder:
             return lines[-1][:300] if lines else ""
         return ""
 
-    complaint = last_log_line  # released name
+    complaint = last_log_line  # backward compatibility
 
     def remove(self) -> None:
         shutil.rmtree(self.path)

@@ -222,7 +222,7 @@ class Jobs:
         entry = self._find(name)
         return entry.job.state in ENDED and entry.job.event <= after
 
-    over = is_drained  # released name
+    over = is_drained  # backward compatibility
 
     def admit_stream(self, name: str) -> None:
         """Check that another event stream may be opened. Raises NotFound, TooMany."""

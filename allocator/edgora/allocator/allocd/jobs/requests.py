@@ -18,7 +18,7 @@ from edgora.allocator import papers
 from edgora.allocator.arrays import Seed, Strict
 from edgora.allocator.files import read_json
 from edgora.wire.errors import Refused
-from edgora.wire.problems import problem_of  # released name
+from edgora.wire.problems import problem_of  # backward compatibility
 from edgora.wire.rest import Problem
 
 __all__ = [

@@ -11,7 +11,14 @@ from typing import Any
 from edgora.allocator.dpe import Decision, Model, draw
 from edgora.allocator.dpe.problem import DPE
 from edgora.allocator.goals.measured import timed
-from edgora.allocator.reproduce.item import COLORS, SIZES, Cell, Spread, figure, spread  # released here
+from edgora.allocator.reproduce.item import (
+    COLORS,
+    SIZES,
+    Cell,
+    Spread,
+    figure,
+    spread,
+)  # also for backward compatibility
 from edgora.allocator.solvers import Found, Search
 
 __all__ = [
@@ -94,4 +101,4 @@ def rows(item: str, x: Cell, seed: int, runs: Mapping[str, Run]) -> Iterator[tup
         yield item, x, method, seed, result.dpe, result.server_part, result.cpu_s
 
 
-ours = run_optimum  # released name
+ours = run_optimum  # backward compatibility

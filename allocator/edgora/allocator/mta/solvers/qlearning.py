@@ -328,4 +328,4 @@ def train(
     return Found(learner.best, status=search.status(), info={"episodes": len(learner.curve), "curve": learner.curve})
 
 
-learned = train  # released name
+learned = train  # backward compatibility

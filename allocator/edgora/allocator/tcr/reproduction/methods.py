@@ -10,7 +10,14 @@ from dataclasses import dataclass
 from functools import lru_cache, partial
 
 from edgora.allocator.reproduce import item
-from edgora.allocator.reproduce.item import COLORS, SIZES, Cell, Setting, Spread, figure  # released here
+from edgora.allocator.reproduce.item import (
+    COLORS,
+    SIZES,
+    Cell,
+    Setting,
+    Spread,
+    figure,
+)  # also for backward compatibility
 from edgora.allocator.solvers import Found, Search
 from edgora.allocator.tcr import Decision, Instance, draw
 from edgora.allocator.tcr.problem import TCR
