@@ -16,7 +16,7 @@ from edgora import __version__, cli
 
 START = {"edgora", "edgora.cli", "edgora.renamed"}
 MESSAGES = START | {"edgora.wire"}
-CLIENT = MESSAGES | {"edgora.client", "edgora.crypto", "edgora.ports", "edgora.telemetry"}
+CLIENT = MESSAGES | {"edgora.client", "edgora.crypto", "edgora.ports", "edgora.telemetry", "edgora.released"}
 
 LIST = """
 import atexit, sys
