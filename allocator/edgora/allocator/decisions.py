@@ -50,6 +50,7 @@ class DecisionProblem(PaperProblem):
     """The dataclass of the paper's plans, as `read_decision` takes it."""
 
     def search(self, solver: Solver, instance: object, search: Search) -> Found:
+        """Run the solver. `own` refuses an instance of another problem."""
         return solver.solve(self.own(instance), search)
 
     def foreign(self, answer: object, instance: object) -> Found:
@@ -64,7 +65,10 @@ class DecisionProblem(PaperProblem):
 
 
 def read_solution(data: bytes, kind: type[T], what: str, decision: type[Any], instance: Any) -> T:
-    """Parse a solution. Raises Refused for an unknown or missing field, a wrong shape, or a value out of range."""
+    """Parse a solution. Raises Refused for an unknown or missing field, a wrong shape, or a value out of range.
+
+    `kind` is the solution's class, `what` names the file in messages, and `decision` is the dataclass of its plan.
+    """
     solution = read_json(data, kind, what)
     read_decision(decision, solution, instance.N, instance.M)
     for name in ("objective", "bound"):
@@ -75,7 +79,10 @@ def read_solution(data: bytes, kind: type[T], what: str, decision: type[Any], in
 
 
 def spread(gain: Floats) -> Ints:
-    """Return GUCAA's association: in index order, each user joins the least loaded server; ties go to higher gain."""
+    """Return the association of the papers' greedy baseline, GUCAA.
+
+    In index order, each user joins the least loaded server. Ties go to the server with the higher channel gain.
+    """
     loads = np.zeros(gain.shape[1], dtype=np.int64)
     assoc = np.empty(len(gain), dtype=np.int64)
     for n, user_gains in enumerate(gain):

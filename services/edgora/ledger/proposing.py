@@ -20,6 +20,8 @@ from edgora.wire.ledger import Block, Header, Phase, SignedTx, Vote, tx_leaves
 
 __all__ = ["advance_propose", "pre_prepare", "seal_due"]
 
+_LATENCY_FACTOR = 4
+"""The gap between two blocks, as a multiple of the last commit latency."""
 _MAX_GAP_FACTOR = 4
 """The next block waits at most this many times `block_gap_ms`, even if validators far apart take long to commit."""
 
@@ -27,8 +29,8 @@ _MAX_GAP_FACTOR = 4
 def seal_due(core: ReplicaState, above: Header) -> int | None:
     """Return the time at which an empty block is due, or None if none is needed.
 
-    An empty block is needed to certify results that are in no header up to `above`, or to reach the height of a decided
-    validator change.
+    `above` is the header that the empty block would follow. The block is needed to certify results which that header
+    does not cover yet, or to reach the height of a decided validator change.
     """
     if core.chain.results_height <= above.exec_height and core.executor.members.upcoming is None:
         return None
@@ -42,7 +44,7 @@ def advance_propose(core: ReplicaState) -> bool:
     if not view.active or not core.may_sign or not core.is_primary or core.chain.best_height > head.height:
         core.set_timer("propose", None)
         return False
-    if view.pending_base is not None:
+    if view.pending_base is not None:  # after a view change, first propose the carried-over block again
         core.set_timer("propose", None)
         base = core.chain.known.get(view.pending_base.hash)
         if base is None or not normal.base_ready(core, base):
@@ -55,7 +57,7 @@ def advance_propose(core: ReplicaState) -> bool:
     if parent is None or not in_window or normal.too_far_ahead(core, height) or normal.ends_epoch(core, parent):
         core.set_timer("propose", None)
         return False
-    if parent.exec_height > head.height:
+    if parent.exec_height > head.height:  # the parent certifies results of blocks that we have yet to commit
         return False
     if view.selection is None:
         view.selection = Selection(core.pool, core.executor, core.params, _uncommitted_txs(core))
@@ -87,15 +89,16 @@ def _next_block_due(core: ReplicaState, selection: Selection, parent: Header) ->
         return core.now
     earliest_ms = view.proposed_ms + _min_gap_ms(core)
     # Under light load, nothing is gained by a pause between blocks.
-    last_batch_size = view.filled
     none_in_flight = view.last_height == core.chain.head.height
-    light_load = last_batch_size <= 1 and none_in_flight
+    light_load = view.last_batch_size <= 1 and none_in_flight
     due_times: list[int] = []
     if view.batch_since is not None:
         batch_due = view.batch_since + params.batch_delay_ms
-        due_times.append(batch_due if light_load else max(batch_due, view.filled_ms + _min_gap_ms(core)))
+        gap_end = view.last_batch_ms + _min_gap_ms(core)
+        due_times.append(batch_due if light_load else max(batch_due, gap_end))
     elif (seal_ms := seal_due(core, parent)) is not None:
-        due_times.append(core.chain.results_since + params.batch_delay_ms if light_load else max(seal_ms, earliest_ms))
+        early_seal_ms = core.chain.results_since + params.batch_delay_ms  # as soon as a transaction would be proposed
+        due_times.append(early_seal_ms if light_load else max(seal_ms, earliest_ms))
     wake_at = core.chain.wake_at
     if wake_at is not None and parent.time_ms < wake_at:
         wake_ms = wake_at + core.shift  # from the wall clock to the clock of `core.now`
@@ -106,11 +109,11 @@ def _next_block_due(core: ReplicaState, selection: Selection, parent: Header) ->
 def _min_gap_ms(core: ReplicaState) -> int:
     """Return the minimum gap in ms before the next block, unless that block is full.
 
-    The gap is four times the last commit latency, within limits. A high latency means that the CPUs are busy, and then
+    The gap grows with the last commit latency, within limits. A high latency means that the CPUs are busy, and then
     fewer, larger blocks give more throughput.
     """
     gap = core.params.block_gap_ms
-    return min(max(4 * core.chain.took_ms, gap), _MAX_GAP_FACTOR * gap)
+    return min(max(_LATENCY_FACTOR * core.chain.took_ms, gap), _MAX_GAP_FACTOR * gap)
 
 
 def _build_block(core: ReplicaState, selection: Selection, parent: Header) -> Known:
@@ -158,4 +161,4 @@ def _propose(core: ReplicaState, known: Known) -> None:
     core.send(ALL, message)
     view.proposed_ms = core.timers.heartbeat_ms = core.now
     if known.hashes:
-        view.filled, view.filled_ms = len(known.hashes), core.now
+        view.last_batch_size, view.last_batch_ms = len(known.hashes), core.now

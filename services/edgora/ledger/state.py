@@ -121,9 +121,9 @@ class ViewState:
     """When the next batch got its first transaction; None while it is empty."""
     proposed_ms: int = 0
     """When we last proposed a block."""
-    filled: int = 0
+    last_batch_size: int = 0
     """The number of transactions in the last non-empty block that we proposed."""
-    filled_ms: int = 0
+    last_batch_ms: int = 0
     """When we last proposed a non-empty block."""
 
 

@@ -57,7 +57,7 @@ class Kind(IntEnum):
     DRAW = 10
     CANCEL = 11
     DISPUTE = 12
-    """This kind and all later ones exist from version 2 of the rules on."""
+    """Added in version 2 of the rules, as were all kinds below."""
     WORK = 13
     """A proof of work."""
     GRANTS = 14
@@ -97,7 +97,7 @@ class Tx(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
 
 
 class Upgrade(msgspec.Struct, frozen=True, array_like=True, tag=True, forbid_unknown_fields=True):
-    """Payload of RECONFIG: a validator approves a version of the rules. The approval counts from this height on."""
+    """Payload of RECONFIG: a validator approves a version of the rules. The approval counts from `height` onwards."""
 
     version: U8
     height: U64
@@ -285,7 +285,10 @@ def tx_leaves(txs: Iterable[SignedTx], hashes: Iterable[bytes]) -> list[bytes]:
 
 
 def follow(headers: Iterable[Header], parent: bytes, height: int) -> bytes | None:
-    """Return the hash of the last header if `headers` extend block `parent` at `height`. Otherwise return None."""
+    """Return the hash of the last header if `headers` form an unbroken chain, else None.
+
+    The chain must start right after the block that has the hash `parent` and the height `height`.
+    """
     for header in headers:
         height += 1
         if header.parent != parent or header.height != height:

@@ -13,13 +13,15 @@ There are U UEs and M servers. With `obs=full` the observation has these arrays,
 With `obs=paper` it has only xi and Y. A policy then sees neither the demand nor the block sizes, so it cannot match
 hash power to the blocks.
 
-The action is a dict. `assign` has a UE or -1 (idle) for each server, and `request` has its hash power in MHash/s. With
-`action="levels"` the action is one MultiDiscrete: M entries that choose idle (0) or a UE (1..U), then M entries that
-choose one of the five hash power levels. `flat_env` offers a Discrete action space, which any library accepts.
+The action is a dict. `assign` has a UE or -1 (idle) for each server, and `request` has the hash power that each
+server asks for, in MHash/s. With `action="levels"` the action is one MultiDiscrete: M entries that choose idle (0) or a
+UE (1..U), then M entries that choose one of the five hash power levels. `flat_env` offers a Discrete action space,
+which any library accepts.
 
 An episode is truncated after `horizon` slots (200 by default) and never terminates. The vectorised form resets in the
-same step and returns the observation to bootstrap from in `infos["final_obs"]`. A single seed gives one random
-generator that all copies share (baas.md 2).
+same step and returns the observation to bootstrap from in `infos["final_obs"]`. An integer seed gives one random
+generator that all copies share (baas.md 2). `info` holds the slot's `revenue` from computing, its `mining` income, the
+summed task latency `ecl`, the number of tasks `served`, and the `assign` and `hash` that took effect.
 """
 
 from typing import Any, Literal
@@ -150,16 +152,16 @@ class BaaSEnv(gymnasium.Env[Observation, Action]):
 
 def _observation_space(params: Params) -> spaces.Dict:
     """Build the observation space. Its keys are attribute names of `Slots`."""
-    U, M = (params.U,), (params.M,)  # shapes, so U + M is the shape per pair
+    per_ue, per_server = (params.U,), (params.M,)
     boxes = {
-        "d": (params.d_lo, params.d_hi, U),
-        "xi": (params.xi_lo, params.xi_hi, U),
-        "tau": (params.tau_lo, params.tau_hi, U),
-        "Y": (0.0, np.inf, M),
-        "cap": (P_MIN, P_MAX, M),
-        "b": (params.b_lo, params.b_hi, M),
-        "f": (0.0, np.inf, M),
-        "rate": (0.0, np.inf, U + M),
+        "d": (params.d_lo, params.d_hi, per_ue),
+        "xi": (params.xi_lo, params.xi_hi, per_ue),
+        "tau": (params.tau_lo, params.tau_hi, per_ue),
+        "Y": (0.0, np.inf, per_server),
+        "cap": (P_MIN, P_MAX, per_server),
+        "b": (params.b_lo, params.b_hi, per_server),
+        "f": (0.0, np.inf, per_server),
+        "rate": (0.0, np.inf, (params.U, params.M)),
     }
     if params.profile == "paper":
         del boxes["rate"]

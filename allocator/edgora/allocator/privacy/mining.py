@@ -1,4 +1,7 @@
-"""Adapts the privacy model to a UE that mines. The UE is one miner with one stream."""
+"""Adapts the privacy model to a UE that mines.
+
+The UE is one miner with one stream of data, so each of the model's axes (systems, miners, streams) has length 1.
+"""
 
 import numpy as np
 
@@ -21,12 +24,14 @@ class PrivacyMiner:
     def __init__(self, instance: Instance, policy: Policy) -> None:
         self.instance, self.policy = instance, policy
         self.bad_rate = instance.constants.r_0 / instance.constants.r_1
+        """The radio's rate on a bad channel, as a fraction of its rate on a good one."""
 
     def new_kb(self, rng: np.random.Generator) -> float:
         c = self.instance.constants
         return c.D1_lo + c.grid * float(rng.integers(0, c.K))
 
     def turns(self, rng: np.random.Generator) -> bool:
+        """Draw whether the channel flips between good and bad. `sigma` is the probability that it stays."""
         return bool(rng.random() >= self.instance.constants.sigma)
 
     def sends(self, seen: Seen) -> bool:
@@ -35,10 +40,10 @@ class PrivacyMiner:
     def outcome(self, seen: Seen, *, sent: bool) -> Payoff:
         result = self.instance.model.slot(_to_state(seen), np.full((1, 1, 1), sent))
         return Payoff(
-            result.D0.item(),
-            result.P.item(),
-            result.cost.item(),
-            result.reward.item(),
+            left_kb=result.D0.item(),
+            privacy=result.P.item(),
+            cost=result.cost.item(),
+            reward=result.reward.item(),
             energy_mj=1000.0 * result.E.item(),
             latency_ms=1000.0 * result.L.item(),
         )
@@ -52,8 +57,8 @@ class PrivacyMiners:
     def miner(self, policy: str, beta: float) -> PrivacyMiner:
         """Create a miner with the named policy. `beta` is the weight of energy against latency.
 
-        A learner uses the weights that ship with the package, if there are any. Otherwise the solver or `module:object`
-        computes or trains its policy during this call.
+        `policy` is a solver's name or an import path, `module:object`. A learner uses the weights that ship with the
+        package, if there are any. Otherwise the policy is computed or trained during this call.
         """
         instance = draw(0, {"beta": beta})
         pretrained = shipped(policy, instance) if policy in LEARNERS else None
