@@ -13,7 +13,7 @@ import httpx2
 
 from api.world import Platform
 from edgora.adapters.loopback import free_port
-from edgora.deploy.web import WebServer
+from edgora.deploy.web_server import WebServer
 from edgora.node.settings import LimitSettings
 from edgora.ports.blobs import Room
 

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from api.devices import sealing_key
 from api.world import PARAMS, Platform
-from edgora.adapters.shelf_db import ShelfDb
+from edgora.adapters.archive_db import ShelfDb
 from edgora.client import Trust
 from edgora.ledger.effects import SnapshotImage
 from edgora.node.follower import COMPARE_EVERY, Follower

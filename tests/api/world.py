@@ -35,9 +35,9 @@ from edgora.ports.faults import Lie
 from edgora.simulation.market_actors import Consortium
 from edgora.wire.genesis import ConsensusParams, Genesis, GenesisServer, GenesisValidator, with_work
 from edgora.wire.hashing import keccak
+from edgora.wire.key_document import ServerMetadata
 from edgora.wire.ledger import Kind, Receipt, SignedTx
 from edgora.wire.market import MarketParams
-from edgora.wire.metadata import ServerMetadata
 from edgora.wire.versions import NEWEST
 from edgora.wire.work import WorkParams
 

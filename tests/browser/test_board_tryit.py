@@ -16,8 +16,8 @@ from board_platform import BoardPlatform
 from edgora.allocator.mining import Seen
 from edgora.allocator.privacy.mining import MINERS
 from edgora.client import Wallet
-from edgora.client.checks import verify_output
 from edgora.client.images import Raster, photo
+from edgora.client.kernel_checks import verify_output
 from edgora.client.kernels import to_kernel_input
 from embedded import ECHO, binary
 

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Iterator
 import pytest
 
 from edgora.adapters.anvil_chain import find_anvil, start_anvil
-from edgora.adapters.node_db import NodeDb
+from edgora.adapters.journal_db import NodeDb
 from edgora.adapters.rpc_chain import RpcChain
 from edgora.node.chain_memory import ChainMemory
 from edgora.ports.chain import ChainBlock, FoundFact

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from chain.slow_chain import PAYER
-from edgora.adapters.node_db import NodeDb
+from edgora.adapters.journal_db import NodeDb
 from edgora.adapters.rpc_chain import RpcChain
 from edgora.node.chain_rollback import FactLog
 from edgora.node.duties.chain_facts import ChainFacts

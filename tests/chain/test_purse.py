@@ -8,7 +8,7 @@ import pytest
 from chain.slow_chain import PAYER, Hours, gas_costs, until_sent
 from chain.slow_chain import PAYER_WEI as MONEY
 from edgora.adapters.contract_chain import signed_transaction
-from edgora.adapters.purse import Paid, Purse
+from edgora.adapters.payments import Paid, Purse
 from edgora.adapters.rpc_chain import RpcChain
 from edgora.wire.errors import Conflict, Refused, RuleRefused, Unavailable, Unknown
 

@@ -8,7 +8,7 @@ from types import ModuleType
 
 import pytest
 
-from edgora.gas.least_task import least_tasks
+from edgora.gas.break_even import least_tasks
 
 ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]

@@ -27,8 +27,8 @@ from e2e.stack import (
     until,
     volumes_tell,
 )
-from edgora.client.checks import verify_output
 from edgora.client.images import photo
+from edgora.client.kernel_checks import verify_output
 from edgora.client.kernels import order_for_kernel, order_for_module
 from edgora.wire import rest
 

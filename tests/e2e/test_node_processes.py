@@ -26,7 +26,7 @@ from edgora.client import AsyncClient
 from edgora.client.kernels import order_for_kernel
 from edgora.deploy.benchmarks.nodes import NodeProcesses, node_processes
 from edgora.deploy.benchmarks.transactions import UNLIMITED
-from edgora.deploy.members import read_member
+from edgora.deploy.founding import read_member
 from edgora.deploy.scenario import load
 
 pytestmark = [

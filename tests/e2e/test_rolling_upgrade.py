@@ -25,7 +25,7 @@ from edgora.adapters.anvil_chain import find_anvil, start_anvil
 from edgora.adapters.child_group import own_group
 from edgora.adapters.loopback import free_port
 from edgora.deploy.benchmarks.nodes import NodeProcesses
-from edgora.deploy.chaos.proof import prove, until_caught_up
+from edgora.deploy.chaos.checks import prove, until_caught_up
 from edgora.deploy.processes import Services, node_plans
 from edgora.deploy.reports.ledger_events import of_kind, read_events
 from edgora.deploy.run_folder import read_setup

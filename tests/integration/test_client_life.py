@@ -14,9 +14,9 @@ import msgspec
 import pytest
 
 from edgora.client import Delivery, Journal, MemoryJournal, Order, Ticket, Wallet
-from edgora.client.checks import verify_output
 from edgora.client.flow import ticket_of
 from edgora.client.images import Raster, photo
+from edgora.client.kernel_checks import verify_output
 from edgora.client.kernels import demo_input, from_kernel_output, order_for_input, order_for_kernel
 from edgora.wire import rest
 from edgora.wire.errors import NotFound, Refused, RuleRefused, Unavailable, Unknown

@@ -22,7 +22,7 @@ from edgora.crypto.keys import SealingKey
 from edgora.wire import rest
 from edgora.wire.codec import decode, encode
 from edgora.wire.errors import EdgoraError, Refused
-from edgora.wire.metadata import ServerMetadata
+from edgora.wire.key_document import ServerMetadata
 from embedded import Embedded, sealing_key, spin
 
 Change = Callable[[dict[str, Any]], None]

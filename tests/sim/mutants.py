@@ -20,7 +20,7 @@ from planted import JOBS, hunt_all, plant
 from sim.mutations import MUTANTS, Mutant
 
 if TYPE_CHECKING:
-    from edgora.simulation.options import Options
+    from edgora.simulation.schedules import Options
 
 SEED, SCENARIO, MEMBERS = "seed", "scenario", "members"
 
@@ -39,7 +39,7 @@ def schedules(mutant: Mutant) -> list[tuple[str, int]]:
 
     Validators change only for a bug that needs it.
     """
-    from edgora.simulation.options import expand
+    from edgora.simulation.schedules import expand
 
     def order() -> Iterator[tuple[str, int]]:
         for low, high, first, last in ((0, 300, 0, 40), (300, 10_000, 40, 2_000)):

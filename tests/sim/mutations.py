@@ -78,7 +78,7 @@ MUTANTS = (
                 "        view.last_height, view.last_hash, view.pending_base = base.height - 1, tip_header.parent, base\n",
             ),
             Edit(
-                L + "normal",
+                L + "normal_case",
                 "        view.pending_base = None\n        for block_hash in chain.ancestry",
                 "        view.pending_base = view.rebase.pop(0) if view.rebase else None\n        for block_hash in chain.ancestry",
             ),
@@ -87,7 +87,7 @@ MUTANTS = (
     Mutant(
         "parent_unchecked",
         "a proposal may hang on any parent",
-        (Edit(L + "normal", "(linked and header.parent == core.view.last_hash, ", "(linked, "),),
+        (Edit(L + "normal_case", "(linked and header.parent == core.view.last_hash, ", "(linked, "),),
         "seed",
         "bad_blocks",
     ),
@@ -96,7 +96,7 @@ MUTANTS = (
         "PREPARE leaves before its record is on the disk",
         (
             Edit(
-                L + "normal",
+                L + "normal_case",
                 "    core.persist(record, sync=True)\n    known.accepted_view",
                 "    core.persist(record)\n    known.accepted_view",
             ),
@@ -108,7 +108,7 @@ MUTANTS = (
         "votes of another view count towards a certificate",
         (
             Edit(
-                L + "normal",
+                L + "normal_case",
                 "    slot = (message.PHASE, message.view, message.height)\n",
                 "    slot = (message.PHASE, core.view.view, message.height)\n",
             ),
@@ -164,7 +164,7 @@ MUTANTS = (
     Mutant(
         "tx_signature_unchecked",
         "a proposal's transaction signatures are believed",
-        (Edit(L + "normal", "    if all(ok):\n", "    if ok is not None:\n"),),
+        (Edit(L + "normal_case", "    if all(ok):\n", "    if ok is not None:\n"),),
         "seed",
         "bad_blocks",
     ),
@@ -173,7 +173,7 @@ MUTANTS = (
         "a PREPARE counts as COMMIT",
         (
             Edit(
-                L + "normal",
+                L + "normal_case",
                 "    slot = (message.PHASE, message.view, message.height)\n",
                 "    slot = (Phase.COMMIT, message.view, message.height)\n",
             ),
@@ -198,7 +198,7 @@ MUTANTS = (
         "blocks are ordered above the last one of an epoch",
         (
             Edit(
-                L + "normal",
+                L + "normal_case",
                 "return header.epoch == core.config.epoch and header.next_epoch != bytes(32)",
                 "return False",
             ),

@@ -14,7 +14,7 @@ from edgora.ledger.effects import Boot, DurableState
 from edgora.ledger.replica import Replica
 from edgora.ledger.wal import LogCursor, frame, scan
 from edgora.simulation.load import CounterLoad
-from edgora.simulation.options import Fault, Options
+from edgora.simulation.schedules import Fault, Options
 from edgora.simulation.world import EPOCH_MS, World
 from edgora.wire.errors import Broken
 from edgora.wire.pbft import (

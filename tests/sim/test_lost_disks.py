@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from edgora.simulation.options import Fault, Options
+from edgora.simulation.schedules import Fault, Options
 from edgora.simulation.world import World
 
 

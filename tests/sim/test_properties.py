@@ -9,7 +9,7 @@ import pytest
 
 from edgora.simulation.history import check_proofs
 from edgora.simulation.host import Host
-from edgora.simulation.options import Fault, Options
+from edgora.simulation.schedules import Fault, Options
 from edgora.simulation.violation import Violation
 from edgora.simulation.world import World
 

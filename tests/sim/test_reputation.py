@@ -2,9 +2,9 @@
 
 import pytest
 
-from edgora.market import work
-from edgora.simulation.races import Race, predict
+from edgora.market import work_rounds
 from edgora.simulation.reputation import simulate_conducts
+from edgora.simulation.work_rounds import Race, predict
 from edgora.wire.work import WorkParams
 
 
@@ -30,7 +30,7 @@ def test_a_liar_does_not_profit(standings):
 
 def test_predicted_races_take_their_pace_and_are_won_by_hash_power():
     params = WorkParams()
-    race = Race(work.first_base(params, 4), ((0, 20), (1, 60), (2, 60), (3, 100)), params.tries_per_s, 7)
+    race = Race(work_rounds.first_base(params, 4), ((0, 20), (1, 60), (2, 60), (3, 100)), params.tries_per_s, 7)
     found = predict([race] * 20, order_ms=0, runs=400)
     assert found["round ms"].mean == pytest.approx(params.pace_ms, rel=0.05)
     assert found["wins 3"].mean == pytest.approx(20 * 100 / 240, rel=0.05)

@@ -5,15 +5,15 @@ import random
 import pytest
 
 from edgora.ledger.effects import SnapshotImage
-from edgora.ledger.tree import StateTree
-from edgora.simulation.conduct import Conduct, Frontier
+from edgora.ledger.state_tree import StateTree
 from edgora.simulation.disk import Disk
 from edgora.simulation.history import Operation, check_history
 from edgora.simulation.host import Clock
+from edgora.simulation.message_checks import Conduct, Frontier
 from edgora.simulation.network import Network
-from edgora.simulation.options import Options, expand
 from edgora.simulation.reference import state_root_of
-from edgora.simulation.registry import Registry, StubRegistry
+from edgora.simulation.schedules import Options, expand
+from edgora.simulation.signatures import Registry, StubRegistry
 from edgora.simulation.violation import Violation
 from edgora.wire.ledger import Certificate, Header, Phase, Receipt, SignedTx, Tx, Vote, faulty
 from edgora.wire.pbft import (

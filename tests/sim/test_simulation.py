@@ -9,7 +9,7 @@ import pytest
 import typer
 
 from edgora.simulation import campaign
-from edgora.simulation.options import BEHAVIOURS, FAULT_KINDS, NEMESES, Options, expand
+from edgora.simulation.schedules import BEHAVIOURS, FAULT_KINDS, NEMESES, Options, expand
 from edgora.simulation.world import World
 
 

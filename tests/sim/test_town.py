@@ -3,8 +3,8 @@
 import msgspec
 import pytest
 
+from edgora.simulation.performance import Measurement, Plan, Town
 from edgora.simulation.processors import Prices
-from edgora.simulation.town import Measurement, Plan, Town
 from edgora.wire.ledger import faulty
 from edgora.wire.market import MarketParams
 

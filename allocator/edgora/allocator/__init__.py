@@ -8,13 +8,13 @@
 
     live, policies          a live round as an assignment table; looking up its policy by name
     radio_plan              plans for fleets: servers, bandwidth, transmit powers, clock rates
-    plan_files, plan_arrays, plan_met    a fleet plan's JSON types, its request as arrays, its measured objective
+    plan_messages, plan_arrays, measured_objective  a fleet plan's JSON types, its request as arrays, its measured objective
     mining                  the interface between a mining UE and a paper
     allocd                  the service
 
-    arrays, files, tables   range-checked numbers; instances and solutions as JSON; instances as CSV or Parquet
+    arrays, files, spreadsheets range-checked numbers; instances and solutions as JSON; instances as CSV or Parquet
     claims                  checking a solution's claimed numbers against recomputed ones
-    radio, places, traces   rates and path loss; real positions of stations and users; public trace files
+    radio, neighbourhoods, traces rates and path loss; real positions of stations and users; public trace files
     learn, envs             reinforcement learning; the problems as Gymnasium environments
     experiment              sweeps over settings and seeds
     goals, reproduce, growth    measuring the papers' goals, figures and solver times

@@ -18,7 +18,7 @@ import msgspec
 import numpy as np
 
 from edgora.allocator.arrays import LARGEST, SMALLEST, Field, Floats, Ints, Seed, Settings, checked
-from edgora.allocator.tables import parquet_rows, read_table
+from edgora.allocator.spreadsheets import parquet_rows, read_table
 from edgora.wire.errors import Refused
 from edgora.wire.text import line_of, text_of
 
@@ -59,7 +59,7 @@ def read_json(data: bytes, kind: type[T], what: str) -> T:
 
 
 def read_instance(data: bytes, kind: type[T], what: str, sizes: Mapping[str, str] | None = None) -> T:
-    """Decode an instance from JSON, CSV or Parquet (see `tables`). `what` names it in error messages.
+    """Decode an instance from JSON, CSV or Parquet (see `spreadsheets`). `what` names it in error messages.
 
     `sizes` maps a field of `params` to the list whose length it holds. A CSV or Parquet table may omit these fields.
     """

@@ -16,7 +16,7 @@ from collections.abc import Sequence
 import numpy as np
 
 from edgora.allocator.arrays import Floats
-from edgora.allocator.plan_files import PlanRequest
+from edgora.allocator.plan_messages import PlanRequest
 from edgora.allocator.radio import LogDistance, distances
 
 __all__ = ["Floats", "PlanArrays", "chain_s"]

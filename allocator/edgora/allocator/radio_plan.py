@@ -1,6 +1,6 @@
 """Plans a fleet: each UE's server, offloaded share, bandwidth, transmit powers and clock rates.
 
-The request and the plan are plain data (`plan_files`). The request names a policy as `PAPER:SOLVER`. The paper's
+The request and the plan are plain data (`plan_messages`). The request names a policy as `PAPER:SOLVER`. The paper's
 `Plans` converts the request to an instance, the registry solves it, and the problem's `score` checks the solution.
 
 If the policy fails or its solution breaks a constraint, each UE is assigned to its nearest server, and each server's
@@ -16,7 +16,7 @@ import numpy as np
 from edgora.allocator import papers, registry
 from edgora.allocator.decisions import Resources, sharers
 from edgora.allocator.plan_arrays import PlanArrays
-from edgora.allocator.plan_files import PPM, Delays, PlanRequest, RadioPlan, UeShare
+from edgora.allocator.plan_messages import PPM, Delays, PlanRequest, RadioPlan, UeShare
 from edgora.allocator.radio import shannon
 from edgora.wire.errors import EdgoraError
 
@@ -36,7 +36,7 @@ class Plans(Protocol):
         """Convert a solution of that instance to the resources of each UE."""
         ...
 
-    # An optional method `reached(request, ran)` returns the objective that finished tasks achieved (`plan_met`).
+    # An optional method `reached(request, ran)` returns the objective that finished tasks achieved (`measured_objective`).
 
 
 def instance_of(request: PlanRequest) -> Any:

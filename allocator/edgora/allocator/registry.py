@@ -22,7 +22,7 @@ from edgora.allocator import papers
 from edgora.allocator.arrays import Settings
 from edgora.allocator.files import check_writable
 from edgora.allocator.learn.problem import Evaluation, Learning, Note, silent
-from edgora.allocator.places import Places
+from edgora.allocator.neighbourhoods import Places
 from edgora.allocator.solvers import Found, Search, Solver
 from edgora.wire.errors import EdgoraError, NotFound, Refused
 

@@ -23,7 +23,7 @@ import msgspec
 import numpy as np
 
 from edgora.allocator.arrays import Floats
-from edgora.allocator.tables import separator_of, with_point
+from edgora.allocator.spreadsheets import separator_of, with_point
 from edgora.wire.errors import Refused
 
 __all__ = ["LAYOUTS", "MOST_ROWS", "Kind", "Layout", "Source", "Trace", "read_trace"]

@@ -77,7 +77,7 @@ def draw(problem: ProblemName, out: OutFile, seed: Seed = 0, settings: Settings 
     Writes JSON, or a table for spreadsheets if the name of --out ends in .csv.
     """
     from edgora.allocator import files, registry
-    from edgora.allocator.places import places_of
+    from edgora.allocator.neighbourhoods import places_of
     from edgora.allocator.traces import read_trace
 
     files.check_writable(out, "--out")
@@ -86,7 +86,7 @@ def draw(problem: ProblemName, out: OutFile, seed: Seed = 0, settings: Settings 
     places = places_of([read_trace(file) for file in data]) if data else None
     document = definition.dump_instance(registry.draw(definition, seed, overrides, places))
     if out.suffix.lower() == ".csv":
-        from edgora.allocator.tables import write_table
+        from edgora.allocator.spreadsheets import write_table
 
         document = write_table(msgspec.json.decode(document)).encode()
     files.write_whole(out, document)

@@ -73,7 +73,7 @@ def _comparison_answer(gas_used: Mapping[str, int]) -> Answer:
 
 
 def _least_task_answer() -> Answer:
-    from edgora.gas.least_task import COINS, least_tasks
+    from edgora.gas.break_even import COINS, least_tasks
 
     minimums = list(least_tasks())
     columns = ("gas costs", "a task pays at least", *(f"coin at ${coin:,}" for coin in COINS), "and for gas, alone")

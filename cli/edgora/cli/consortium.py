@@ -126,7 +126,7 @@ def consortium_reward(
 
 
 def _approve_change(home: Path, joining: Iterable[Path], leaving: Sequence[int]) -> Answer:
-    from edgora.deploy.members import read_member
+    from edgora.deploy.founding import read_member
     from edgora.deploy.membership import approve
 
     documents = [read_member(path) for path in joining]

@@ -182,7 +182,7 @@ def _select_work(name: str, plan: "Plan", out: Path, traces: "Sequence[Trace]") 
     """
     if name in papers.names():
         from edgora.allocator.experiment import ProblemWork, TrainingWork
-        from edgora.allocator.places import places_of
+        from edgora.allocator.neighbourhoods import places_of
 
         if "algo" not in {*plan.fixed, *plan.swept}:
             return ProblemWork(name, places_of(traces) if traces else None)

@@ -55,7 +55,7 @@ def fleet(
     from edgora.ue.fleet import run_fleet, until_interrupted
     from edgora.ue.plan import draw_arrivals, with_duration
     from edgora.ue.records import FleetRun, TaskRecord
-    from edgora.ue.waves import PlanService
+    from edgora.ue.replanning import PlanService
 
     def print_record(record: TaskRecord) -> None:
         if record.done:

@@ -39,7 +39,7 @@ def doctor(
     Checks ports, disk, clocks, chain and WASM engine, and measures the speed that a node here can advertise.
     """
     from edgora.deploy.doctor import examine
-    from edgora.deploy.members import founders
+    from edgora.deploy.founding import founders
     from edgora.deploy.run_folder import read_genesis, read_scenario
 
     has_genesis = (folder / "genesis.bin").exists()

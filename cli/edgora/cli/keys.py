@@ -35,7 +35,7 @@ def keys_new(
     Give member.json to the other members: it holds the node's public keys and addresses. The secret keys stay in
     --home.
     """
-    from edgora.deploy.members import draw_member
+    from edgora.deploy.founding import draw_member
     from edgora.deploy.run_folder import Endpoint
 
     member = draw_member(home, Endpoint(url, public_url or url), links)
@@ -73,7 +73,7 @@ def keys_sign(
     This applies to a genesis document that was created from member.json files. Read genesis.json in --folder first: by
     signing, you agree to everything in it.
     """
-    from edgora.deploy.members import read_signatures, sign
+    from edgora.deploy.founding import read_signatures, sign
 
     index = None if home is None else sign(home, folder)
     signatures = read_signatures(folder)

@@ -59,7 +59,7 @@ def node_run(
     as_json: Json = False,
 ) -> None:
     """Run a node until it is interrupted."""
-    from edgora.deploy.members import links_of, listens_of
+    from edgora.deploy.founding import links_of, listens_of
     from edgora.deploy.run_folder import read_endpoint, read_scenario
     from edgora.deploy.supervise import NodePlan, node_children, run_children
 

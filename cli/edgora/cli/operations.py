@@ -82,7 +82,7 @@ def genesis(
 
 
 def _genesis_from_members(members: list[Path], folder: Path, homes: Path | None, scenario: "Scenario") -> Answer:
-    from edgora.deploy.members import found_consortium
+    from edgora.deploy.founding import found_consortium
 
     if homes is None:
         raise Refused("the deployer's key needs a folder of its own, since all members get --folder", field="homes")

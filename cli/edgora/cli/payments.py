@@ -21,7 +21,7 @@ from edgora.wire.coins import ether
 from edgora.wire.errors import Conflict, Refused
 
 if TYPE_CHECKING:
-    from edgora.adapters.purse import Bill, Paid
+    from edgora.adapters.payments import Bill, Paid
     from edgora.adapters.rpc_chain import RpcChain
 
 __all__ = ["RPC", "Rpc", "Teller", "Yes", "format_time", "open_teller", "passphrase", "read_key"]
@@ -56,7 +56,7 @@ class Teller:
     """A blocking, interactive interface to the contract for one key."""
 
     def __init__(self, runner: asyncio.Runner, chain: "RpcChain", key: SigningKey) -> None:
-        from edgora.adapters.purse import Purse
+        from edgora.adapters.payments import Purse
 
         self._runner = runner
         self.chain = chain

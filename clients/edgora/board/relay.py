@@ -1,7 +1,7 @@
 """A reverse proxy under /nodes, through which phones reach the nodes.
 
 Phones cannot connect directly: nodes listen on loopback, and a phone accepts the board's certificate for one origin
-only. The proxy forwards only the requests that `wire.rest.pages` allows. That excludes metrics, health checks, position
+only. The proxy forwards only the requests that `wire.rest.cors` allows. That excludes metrics, health checks, position
 reports, and transactions other than those of UEs.
 """
 
@@ -14,7 +14,7 @@ from starlette.types import Receive, Scope, Send
 from edgora.adapters.http_relay import HttpRelay
 from edgora.board.nodes import BoardNodes
 from edgora.board.settings import CLIENT_HEADER
-from edgora.wire.rest.pages import open_to_pages
+from edgora.wire.rest.cors import open_to_pages
 
 __all__ = ["relay_route"]
 

@@ -16,7 +16,7 @@ client (`../js`) has the same layout.
     trust, proofs     verifying what nodes say; verifying a saved proof offline
     wallet, journal   the keys; the records that must survive a crash
     kernels, images   converting files to inputs, and results to files
-    checks, split     recomputing results without WASM; splitting one kernel call into two
+    kernel_checks, split recomputing results without WASM; splitting one kernel call into two
 """
 
 from edgora.client.aio import AsyncClient

@@ -12,8 +12,8 @@ import msgspec
 from edgora.client import exits, flow, funding, orders, session
 from edgora.client.connections import Connections
 from edgora.client.flow import Delivery
+from edgora.client.hedging import RaceSchedule
 from edgora.client.orders import Order
-from edgora.client.race import RaceSchedule
 from edgora.client.session import Session
 from edgora.client.shell import Shell, copy_signature, node_urls, now_ms, reply_of, request_of
 from edgora.client.steps import Flow, Follow, Http, OpenLock, Pause, Race, Reply, Turn, Unreachable

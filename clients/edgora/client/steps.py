@@ -62,13 +62,13 @@ class Unreachable(NamedTuple):
 
 
 class Race(NamedTuple):
-    """Send a hedged request to several nodes. Answer: the mapping from `race.RaceSchedule.answers`.
+    """Send a hedged request to several nodes. Answer: the mapping from `hedging.RaceSchedule.answers`.
 
     The first `enough` requests are sent at once, and one more for each that fails. While replies are late, more
     requests are sent: the first after `apart_ms`, and the later ones at doubling intervals.
 
     A reply is good if its status is below 300. The race ends with `enough` good replies, or half a second after the
-    first good reply, or when all requests have ended. `race.RaceSchedule` implements this schedule.
+    first good reply, or when all requests have ended. `hedging.RaceSchedule` implements this schedule.
     """
 
     requests: Sequence[Http]

@@ -13,8 +13,8 @@ import msgspec
 
 from edgora.client import exits, flow, funding, orders, session
 from edgora.client.flow import Delivery
+from edgora.client.hedging import RaceSchedule
 from edgora.client.orders import Order
-from edgora.client.race import RaceSchedule
 from edgora.client.session import Session
 from edgora.client.shell import Shell, copy_signature, now_ms, request_of
 from edgora.client.steps import Flow, Follow, Http, OpenLock, Pause, Race, Reply, Turn, Unreachable

@@ -27,10 +27,10 @@ from edgora.wire.codec import decode
 from edgora.wire.eip712 import Domain
 from edgora.wire.errors import BadSignature, Refused, WireError
 from edgora.wire.genesis import Genesis, GenesisServer
+from edgora.wire.key_document import ServerMetadata
 from edgora.wire.ledger import Certificate, Kind, ReceiptProof, TxProof
 from edgora.wire.market import Offer, ResultCode, ResultHash, Stored
 from edgora.wire.members import Handover
-from edgora.wire.metadata import ServerMetadata
 from edgora.wire.state_proof import StateProof, StateProofs
 from edgora.wire.state_records import ServerTerms, read_record, server_key
 from edgora.wire.units import OfferId

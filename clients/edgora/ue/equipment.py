@@ -18,16 +18,16 @@ from typing import TYPE_CHECKING, TypeVar
 
 import httpx2
 
-from edgora.allocator.plan_files import UeShare
+from edgora.allocator.plan_messages import UeShare
 from edgora.client import AsyncClient, Done, Order, Tell, Ticket, Wallet
 from edgora.client.trust import hex0x, unhex
 from edgora.released import released_call
-from edgora.ue.follow import Parts, follow, measure
 from edgora.ue.miner import KERNEL, Puzzle, Sent
+from edgora.ue.offloading import Parts, follow, measure
 from edgora.ue.plan import Arrival, Fleet
 from edgora.ue.radio import RadioTransport
 from edgora.ue.records import TaskRecord
-from edgora.ue.waves import TaskCache
+from edgora.ue.replanning import TaskCache
 from edgora.wire import rest
 from edgora.wire.errors import Conflict, EdgoraError, Refused, RuleRefused, TooMany, Unavailable
 from edgora.wire.gas import max_settlement_fee

@@ -3,7 +3,7 @@
 The fleet places its UEs on a map, gives each UE a radio link and a deposit, and starts every task at its arrival time.
 It returns a record of each task. `equipment` handles the individual task.
 
-A fleet can also plan which server each UE sends to (`waves`), let some UEs mine (`miner`), and report the UEs'
+A fleet can also plan which server each UE sends to (`replanning`), let some UEs mine (`miner`), and report the UEs'
 positions to the nodes, for the map on the web page (`positions`).
 """
 
@@ -23,12 +23,12 @@ from edgora.client import Done, Wallet
 from edgora.client.trust import hex0x
 from edgora.ue.equipment import Equipment
 from edgora.ue.miner import KERNEL, MinedSlot, load_miner, mine
-from edgora.ue.parts import fleet_parts
+from edgora.ue.paper_activity import fleet_parts
 from edgora.ue.plan import Arrival, Fleet, draw_positions, nearest
 from edgora.ue.positions import tell_positions
 from edgora.ue.radio import draw_fading, rates
 from edgora.ue.records import FleetRun, TaskRecord
-from edgora.ue.waves import Planner, TaskCache, Waves
+from edgora.ue.replanning import Planner, TaskCache, Waves
 from edgora.wire.errors import Refused
 
 if TYPE_CHECKING:

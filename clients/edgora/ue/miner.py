@@ -22,7 +22,7 @@ import numpy as np
 from edgora.allocator import papers
 from edgora.allocator.mining import Miner, Miners, Seen
 from edgora.client import Order
-from edgora.client.checks import verify_output
+from edgora.client.kernel_checks import verify_output
 from edgora.client.kernels import order_for_kernel
 from edgora.released import released_keywords
 from edgora.ue.plan import Mining

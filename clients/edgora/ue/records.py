@@ -3,7 +3,7 @@
 import msgspec
 
 from edgora.ue.miner import MinedSlot
-from edgora.ue.waves import Wave
+from edgora.ue.replanning import Wave
 
 __all__ = ["FleetRun", "Followed", "TaskRecord"]
 

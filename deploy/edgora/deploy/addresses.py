@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 
 from edgora.wire.errors import Refused
 from edgora.wire.genesis import LinkEndpoint
-from edgora.wire.member import MemberDocument
+from edgora.wire.member_document import MemberDocument
 
 __all__ = ["LOCAL", "Listens", "check_links", "check_reachable", "default_link_address", "listens"]
 

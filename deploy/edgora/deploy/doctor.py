@@ -12,9 +12,9 @@ import httpx2
 import msgspec
 
 from edgora.adapters.anvil_chain import GET_ANVIL, find_anvil
+from edgora.adapters.dial import connect
 from edgora.adapters.durable import durability, sync
 from edgora.adapters.loopback import is_free, listener
-from edgora.adapters.reach import connect
 from edgora.adapters.rpc_chain import RpcChain
 from edgora.compute.engine import ENGINE
 from edgora.compute.meter import local_speed

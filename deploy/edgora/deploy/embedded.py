@@ -34,7 +34,7 @@ from edgora.deploy.chain import EVM_CHAIN_ID, RunningChain, chain_kind, open_cha
 from edgora.deploy.phones import ensure_certificate, phones_url
 from edgora.deploy.run_folder import Endpoint, Setup, draw_setup
 from edgora.deploy.scenario import Scenario
-from edgora.deploy.web import Uvicorn, WebServer
+from edgora.deploy.web_server import Uvicorn, WebServer
 from edgora.market.machine import Market
 from edgora.node.api_node import ApiNode, MakeTaskRunner, MoreDuties, Ports, no_extra_duties
 from edgora.node.consensus_node import ConsensusNode

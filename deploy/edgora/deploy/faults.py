@@ -18,7 +18,7 @@ from msgspec.structs import replace
 
 from edgora.adapters.links import Identity
 from edgora.adapters.memory_links import MemoryNetwork
-from edgora.deploy.web import App, Message, Receive, Send
+from edgora.deploy.web_server import App, Message, Receive, Send
 from edgora.node.api_node import MakeTaskRunner, MoreDuties
 from edgora.node.lies import EquivocatingLinks, FalseAllocations, FalseSeals, FalsifyingRunner
 from edgora.ports.clock import Clock

@@ -17,7 +17,7 @@ from edgora.node.process import read_signing_key
 from edgora.wire import rest
 from edgora.wire.errors import Refused
 from edgora.wire.ledger import faulty
-from edgora.wire.member import MemberDocument
+from edgora.wire.member_document import MemberDocument
 from edgora.wire.members import MIN_MEMBERS, Member, NextMembers
 
 __all__ = ["Validators", "approve", "next_validators", "validators"]

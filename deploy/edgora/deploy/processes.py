@@ -39,7 +39,7 @@ from edgora.deploy.supervise import (
     run_until_one_ends,
     until_signal,
 )
-from edgora.deploy.web import bind_socket
+from edgora.deploy.web_server import bind_socket
 from edgora.released import released_keywords
 from edgora.wire.errors import Unavailable
 from edgora.wire.ledger import quorum

@@ -37,7 +37,7 @@ from edgora.wire.genesis import (
     with_work,
     work_params,
 )
-from edgora.wire.metadata import ServerMetadata
+from edgora.wire.key_document import ServerMetadata
 from edgora.wire.settlement import market_address
 from edgora.wire.units import Address
 from edgora.wire.versions import NEWEST

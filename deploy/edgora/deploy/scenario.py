@@ -10,7 +10,7 @@ from typing import Annotated, Any, Literal, TypeVar
 
 import msgspec
 
-from edgora.market.core import check_params, check_work
+from edgora.market.execution import check_params, check_work
 from edgora.ue.plan import Fleet, Refunds
 from edgora.wire.coins import parse_address
 from edgora.wire.errors import Refused

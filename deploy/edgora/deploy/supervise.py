@@ -18,7 +18,7 @@ import msgspec
 import tomlkit
 
 from edgora.adapters.child_group import ChildGroup, own_group
-from edgora.deploy.members import check_agreed
+from edgora.deploy.founding import check_agreed
 from edgora.deploy.run_folder import read_endpoint
 from edgora.deploy.scenario import Scenario
 from edgora.node.backup import OBSERVER

@@ -5,7 +5,7 @@ from typing import TypeVar
 import httpx2
 import msgspec
 
-from edgora.adapters.reach import server_of
+from edgora.adapters.dial import server_of
 from edgora.ports.faults import FaultList, FaultOrder, NodeFault
 from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.problems import error_of

@@ -14,7 +14,7 @@ from typing import Any, cast
 import httpx2
 
 from edgora.adapters.contract_abi import interface
-from edgora.adapters.reach import server_of
+from edgora.adapters.dial import server_of
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
 
 __all__ = ["Behind", "Busy", "JsonRpc", "NonceTaken", "Underpriced", "rpc_exception"]

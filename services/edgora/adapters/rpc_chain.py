@@ -1,6 +1,6 @@
 """An EVM chain behind JSON-RPC, such as anvil, geth, Besu or a hosted provider.
 
-Transactions are signed locally, so the Ethereum node holds no key. `adapters.sending` gets them into a block.
+Transactions are signed locally, so the Ethereum node holds no key. `adapters.tx_sender` gets them into a block.
 """
 
 import asyncio
@@ -14,7 +14,7 @@ from edgora.adapters.background import Background
 from edgora.adapters.contract_abi import Log, interface
 from edgora.adapters.contract_chain import ContractChain
 from edgora.adapters.json_rpc import Behind, JsonRpc, NonceTaken
-from edgora.adapters.sending import BLOCK_S, Fields, Sending, call_of
+from edgora.adapters.tx_sender import BLOCK_S, Fields, Sending, call_of
 from edgora.crypto.sign import SigningKey
 from edgora.ports.chain import ChainBlock, Mined
 from edgora.wire.errors import Refused, Unavailable, Unknown

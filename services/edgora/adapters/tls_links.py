@@ -13,8 +13,8 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 
+from edgora.adapters.dial import connect
 from edgora.adapters.links import Identity, LinkLimits, Links, Stream
-from edgora.adapters.reach import connect
 from edgora.crypto.links import LinkKey, anchor_pem, certified_key
 from edgora.ports.clock import Clock
 from edgora.wire.genesis import LinkEndpoint

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from functools import cache
 from typing import Final
 
-from edgora.compute import slowest
+from edgora.compute import worst_case
 from edgora.compute.engine import compile_module
 from edgora.compute.limits import MAX_FUEL, MAX_MEMORY_PAGES, MAX_WALL_MS, Limits
 from edgora.compute.sandbox import Sandbox
@@ -53,7 +53,7 @@ def calibrate(
     to the number of cores that this process may use. If there are more slots than cores, the slots share the cores.
     `steps` is about how often each module executes its slow instruction in the measured run.
     """
-    digests = {wasm: sandbox.prepare(wasm) for wasm in map(slowest.module, slowest.MIXES)}
+    digests = {wasm: sandbox.prepare(wasm) for wasm in map(worst_case.module, worst_case.MIXES)}
     speeds: list[float] = []
 
     def run(wasm: bytes, rounds: int) -> tuple[int, float]:

@@ -8,7 +8,7 @@ again, so a restart never makes it vote for two different blocks.
 from edgora.ledger import chain, checkpoints, epochs, views
 from edgora.ledger.blocks import ChainState
 from edgora.ledger.effects import ALL, DurableState, SnapshotImage
-from edgora.ledger.normal import catch_up
+from edgora.ledger.normal_case import catch_up
 from edgora.ledger.proposing import pre_prepare
 from edgora.ledger.state import Accepted, ReplicaState, VotingStatus
 from edgora.ledger.sync import own_status

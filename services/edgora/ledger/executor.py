@@ -16,7 +16,7 @@ import msgspec
 
 from edgora.ledger.config import Params
 from edgora.ledger.members import Electorate
-from edgora.ledger.tree import FrozenState, StateTree
+from edgora.ledger.state_tree import FrozenState, StateTree
 from edgora.ledger.upgrades import Upgrades
 from edgora.wire.application import LEDGER_KEYS, Application, Applied, Outcome, Writes
 from edgora.wire.codes import NOT_EXECUTED

@@ -7,7 +7,7 @@ signs the last header.
 from collections.abc import Iterable, Sequence
 from functools import lru_cache
 
-from edgora.ledger.tree import FrozenState, bucket_of
+from edgora.ledger.state_tree import FrozenState, bucket_of
 from edgora.wire.hashing import merkle_path
 from edgora.wire.ledger import Block, Certificate, Header, Receipt, ReceiptProof, TxProof, tx_leaves
 from edgora.wire.state_proof import StateProof, StateProofs

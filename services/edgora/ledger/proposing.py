@@ -8,7 +8,7 @@ application's `wake_at`, or to reach the height of a decided validator change. U
 transaction, because a client may be waiting for the certificate.
 """
 
-from edgora.ledger import chain, normal
+from edgora.ledger import chain, normal_case
 from edgora.ledger.blocks import Known
 from edgora.ledger.effects import ALL
 from edgora.ledger.pool import Selection
@@ -39,7 +39,7 @@ def seal_due(core: ReplicaState, above: Header) -> int | None:
 
 def advance_propose(core: ReplicaState) -> bool:
     """Propose a block if we are the primary and one is due. Return True if we did."""
-    normal.catch_up(core)
+    normal_case.catch_up(core)
     view, head = core.view, core.chain.head
     if not view.active or not core.may_sign or not core.is_primary or core.chain.best_height > head.height:
         core.set_timer("propose", None)
@@ -47,14 +47,19 @@ def advance_propose(core: ReplicaState) -> bool:
     if view.pending_base is not None:  # after a view change, first propose the carried-over block again
         core.set_timer("propose", None)
         base = core.chain.known.get(view.pending_base.hash)
-        if base is None or not normal.base_ready(core, base):
+        if base is None or not normal_case.base_ready(core, base):
             return False
         _propose(core, base)
         return True
     height = view.last_height + 1
     parent = core.chain.header(view.last_hash)
     in_window = head.height < height <= head.height + core.params.window
-    if parent is None or not in_window or normal.too_far_ahead(core, height) or normal.ends_epoch(core, parent):
+    if (
+        parent is None
+        or not in_window
+        or normal_case.too_far_ahead(core, height)
+        or normal_case.ends_epoch(core, parent)
+    ):
         core.set_timer("propose", None)
         return False
     if parent.exec_height > head.height:  # the parent certifies results of blocks that we have yet to commit
@@ -157,7 +162,7 @@ def _propose(core: ReplicaState, known: Known) -> None:
     view = core.view
     signature = core.sign(Vote(Phase.PREPARE, core.config.epoch, view.view, known.header.height, known.hash))
     message = pre_prepare(core, known, signature)
-    normal.accept(core, known, message, signature)
+    normal_case.accept(core, known, message, signature)
     core.send(ALL, message)
     view.proposed_ms = core.timers.heartbeat_ms = core.now
     if known.hashes:

@@ -14,8 +14,8 @@ from edgora.ledger import (
     evidence,
     first_start,
     gossip,
-    normal,
-    outsiders,
+    normal_case,
+    other_epochs,
     proposing,
     sync,
     timers,
@@ -91,13 +91,13 @@ class Replica:
         core = self._core
         if peer not in core.peers or message.epoch != core.config.epoch:
             if peer >= GUEST or peer in core.peers:  # unknown nodes are ignored
-                outsiders.on_outsider(core, peer, message)
+                other_epochs.on_outsider(core, peer, message)
             return
         match message:
             case pbft.Prepare() | pbft.Commit():
-                normal.on_vote(core, peer, message)
+                normal_case.on_vote(core, peer, message)
             case pbft.PrePrepare():
-                normal.on_pre_prepare(core, peer, message)
+                normal_case.on_pre_prepare(core, peer, message)
             case pbft.TxGossip():
                 gossip.on_gossip(core, peer, message)
             case pbft.Status():
@@ -131,12 +131,12 @@ class Replica:
             case pbft.PutChunk():
                 transfer.on_put_chunk(core, peer, message)
             case pbft.PutHandovers():
-                outsiders.on_put_handovers(core, peer, message)
+                other_epochs.on_put_handovers(core, peer, message)
 
     def _on_verified(self, token: int, ok: tuple[bool, ...]) -> None:
         work = self._core.verifying.pop(token, None)
         if isinstance(work, Proposal):
-            normal.on_verified(self._core, work, ok)
+            normal_case.on_verified(self._core, work, ok)
         elif work is not None:
             peer, txs = work
             gossip.on_gossip_verified(self._core, peer, txs, ok)
@@ -148,12 +148,12 @@ class Replica:
         core = self._core
         progressed = True
         while progressed:
-            progressed = normal.advance_votes(core)
+            progressed = normal_case.advance_votes(core)
             progressed |= chain.advance_commits(core)
             progressed |= epochs.advance_epoch(core)
             progressed |= first_start.advance_first_start(core)
             progressed |= views.advance_views(core)
-            progressed |= normal.advance_accept(core)
+            progressed |= normal_case.advance_accept(core)
             progressed |= proposing.advance_propose(core)
         sync.advance_sync(core)
         gossip.flush(core)

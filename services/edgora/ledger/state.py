@@ -15,7 +15,7 @@ from edgora.ledger.effects import ALL, Answer, ClientTx, Effects, Fault, Send, S
 from edgora.ledger.executor import Executor
 from edgora.ledger.pool import Admission, Entry, Pool, Selection
 from edgora.ledger.quorum import CertificateCheck, VoteBook
-from edgora.ledger.tree import FrozenState
+from edgora.ledger.state_tree import FrozenState
 from edgora.wire import pbft
 from edgora.wire.application import Application
 from edgora.wire.eip712 import Typed

@@ -11,7 +11,7 @@ from edgora.ledger import chain, checkpoints, epochs
 from edgora.ledger.blocks import ChainState
 from edgora.ledger.effects import SnapshotImage
 from edgora.ledger.state import Fetch, ReplicaState, SnapshotFetch
-from edgora.ledger.tree import bucket_hash, fold
+from edgora.ledger.state_tree import bucket_hash, fold
 from edgora.wire import pbft
 from edgora.wire.codec import encode
 from edgora.wire.ledger import Phase, follow

@@ -1,7 +1,7 @@
 """Derive a replica's status, and the reason why it waits, from its state."""
 
 from edgora.ledger import sync, timers
-from edgora.ledger.normal import too_far_ahead
+from edgora.ledger.normal_case import too_far_ahead
 from edgora.ledger.state import ReplicaState, VotingStatus
 from edgora.ledger.status import PeerStatus, ReplicaStatus, VoteStatus, WaitReason
 from edgora.wire import pbft

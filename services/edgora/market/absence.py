@@ -6,7 +6,7 @@ once. The server loses no credit, because it may only have lost its network conn
 """
 
 from edgora.market import lifecycle
-from edgora.market.core import Execution
+from edgora.market.execution import Execution
 from edgora.market.records import Absence, Server, Task
 from edgora.market.rules import require
 from edgora.wire.market import Code

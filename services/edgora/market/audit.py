@@ -34,8 +34,8 @@ from msgspec.structs import replace
 from edgora.market import checks, lifecycle, stakes
 from edgora.market.auditors import draw_auditors, number_of, witness_of
 from edgora.market.checks import ExecutorFiling
-from edgora.market.core import BAN_MS, Execution
-from edgora.market.receipts import auditable
+from edgora.market.costs import auditable
+from edgora.market.execution import BAN_MS, Execution
 from edgora.market.records import Audit, DisputeRecord, Filing, Result, RunProof, Server, Task
 from edgora.market.rules import BASIS_POINTS
 from edgora.market.verdicts import close_auditors, conclude, file_audit, no_verdict

@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from edgora.market.checks import audit_time_ms
-from edgora.market.core import Execution
+from edgora.market.execution import Execution
 from edgora.market.records import Audit, Auditor, Server, Task
 from edgora.market.rules import pair_weight, run_ms
 from edgora.wire import market_events as events

@@ -7,7 +7,7 @@ is the most expensive step. The checks of a TASK are in `offer_checks`.
 from typing import NamedTuple
 
 from edgora.crypto.sign import recover
-from edgora.market.core import Execution
+from edgora.market.execution import Execution
 from edgora.market.offer_checks import CheckedOffer, task
 from edgora.market.records import Auditor, Server, Task
 from edgora.market.rules import Refusal, require, run_ms

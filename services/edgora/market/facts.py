@@ -10,9 +10,9 @@ leaves the account with a shortfall. A `Head` needs no quorum: the state keeps e
 
 from msgspec.structs import replace
 
-from edgora.market.core import Execution
+from edgora.market.costs import MAX_WEI
+from edgora.market.execution import Execution
 from edgora.market.lifecycle import lock_refunded
-from edgora.market.receipts import MAX_WEI
 from edgora.market.records import ENDED_UNPAID, Account, Attestation, FactRecord, HeadSeen, Lock, Server
 from edgora.market.rules import Refusal, require
 from edgora.market.settlement import close_batch

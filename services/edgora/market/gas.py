@@ -7,8 +7,8 @@ rule for it. Where gas is free, nothing is charged.
 
 from collections.abc import Sequence
 
-from edgora.market.core import Execution
-from edgora.market.receipts import by_lock, gwei_down, gwei_up, maximum
+from edgora.market.costs import by_lock, gwei_down, gwei_up, maximum
+from edgora.market.execution import Execution
 from edgora.market.records import Settling
 from edgora.market.rules import ceil_div, require
 from edgora.wire.gas import max_settlement_fee, min_task_pay, task_gas

@@ -13,9 +13,9 @@ built-in grants, which are proportional to reputation, count as the first propos
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from edgora.market.core import Execution
+from edgora.market.execution import Execution
+from edgora.market.reputation import miner_of, trust_ppm
 from edgora.market.rules import MAX_POLICY_OCTETS, Refusal, require
-from edgora.market.trust import miner_of, trust_ppm
 from edgora.market.work_records import ProposedGrants
 from edgora.wire.codec import from_u128, to_u128
 from edgora.wire.market import Code

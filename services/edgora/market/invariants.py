@@ -2,7 +2,7 @@
 
 `check` looks at one state. `Watch` also compares with earlier blocks: task transitions, account changes, the values of
 rounds, and payments. Both return one sentence per violation. They use none of the market's own formulas (see
-`restated`).
+`reference_rules`).
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -11,7 +11,7 @@ import msgspec
 
 from edgora.market.machine import Market
 from edgora.market.records import Account, Server, Task
-from edgora.market.restated import evaluate_plan, greedy_value, least_ms, max_gas_cost, maximum
+from edgora.market.reference_rules import evaluate_plan, greedy_value, least_ms, max_gas_cost, maximum
 from edgora.wire import market_events as events
 from edgora.wire.application import Applied
 from edgora.wire.codec import decode, from_u96, from_u128

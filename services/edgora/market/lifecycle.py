@@ -13,11 +13,11 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from edgora.market import gas
-from edgora.market.core import FORGIVE_MS, U48_MAX, Execution
-from edgora.market.receipts import by_lock, price_of, split
+from edgora.market.costs import by_lock, price_of, split
+from edgora.market.execution import FORGIVE_MS, U48_MAX, Execution
 from edgora.market.records import DisputeRecord, Entry, Server, Task
+from edgora.market.reputation import count_task
 from edgora.market.rules import pair_ok, room_of
-from edgora.market.trust import count_task
 from edgora.market.work_records import Mark
 from edgora.wire import market_events as events
 from edgora.wire.codec import to_u96

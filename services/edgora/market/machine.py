@@ -7,7 +7,7 @@ reached it.
 A block is executed in this order: restore credits and lift expired bans, execute the transactions, handle task
 timeouts, close the open round, open the next round, freeze a batch, delete old tasks.
 
-The read-only queries are in `views`.
+The read-only queries are in `queries`.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -15,11 +15,23 @@ from typing import Self, TypeVar
 
 from msgspec.structs import replace
 
-from edgora.market import absence, audit, checks, facts, grants, lifecycle, rewards, rounds, settlement, stakes, work
-from edgora.market.core import FORGIVE_MS, Execution
+from edgora.market import (
+    absence,
+    audit,
+    checks,
+    facts,
+    grants,
+    lifecycle,
+    rewards,
+    rounds,
+    settlement,
+    stakes,
+    work_rounds,
+)
+from edgora.market.execution import FORGIVE_MS, Execution
+from edgora.market.queries import BatchView, MarketView, RoundView
 from edgora.market.records import Guilt, Task
 from edgora.market.rules import Refusal
-from edgora.market.views import BatchView, MarketView, RoundView
 from edgora.wire import market_events as events
 from edgora.wire.application import Applied, Outcome, Writes
 from edgora.wire.codec import decode, encode
@@ -269,7 +281,7 @@ class Market(MarketView):
         return b""
 
     def _work(self, sender: bytes, proof: WorkPayload, dry: bool) -> bytes:
-        work.prove(self.core, checks.sender_validator(self.core, sender).id, proof, dry=dry)
+        work_rounds.prove(self.core, checks.sender_validator(self.core, sender).id, proof, dry=dry)
         return b""
 
     def _grants(self, sender: bytes, proposal: GrantsPayload, dry: bool) -> bytes:

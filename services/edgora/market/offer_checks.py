@@ -7,8 +7,8 @@ from typing import NamedTuple
 
 from edgora.crypto.sign import recover
 from edgora.market import gas
-from edgora.market.core import Execution
-from edgora.market.receipts import MAX_WEI, auditable, by_lock, gwei_down, gwei_up, maximum
+from edgora.market.costs import MAX_WEI, auditable, by_lock, gwei_down, gwei_up, maximum
+from edgora.market.execution import Execution
 from edgora.market.rules import Refusal, ceil_div, require, run_ms
 from edgora.wire.codec import from_u96
 from edgora.wire.market import (

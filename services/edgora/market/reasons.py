@@ -5,8 +5,8 @@ Reasons are values (market.md 7). `wire.reasons` turns them into sentences.
 
 from collections.abc import Iterator
 
+from edgora.market.costs import GWEI
 from edgora.market.machine import Market
-from edgora.market.receipts import GWEI
 from edgora.market.records import Server, Task
 from edgora.market.rules import exclusion, pair_value, room_of
 from edgora.market.settlement import freeze_at_ms

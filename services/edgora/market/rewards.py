@@ -8,12 +8,12 @@ contract needs no rule for it. If the pool cannot cover the reward, the batch pa
 from typing import NamedTuple
 
 from edgora.crypto.sign import recover
-from edgora.market import work
-from edgora.market.core import Execution
-from edgora.market.receipts import MAX_WEI, gwei_down, gwei_up
+from edgora.market import work_rounds
+from edgora.market.costs import MAX_WEI, gwei_down, gwei_up
+from edgora.market.execution import Execution
 from edgora.market.records import Account
+from edgora.market.reputation import miner_of
 from edgora.market.rules import Refusal, require
-from edgora.market.trust import miner_of
 from edgora.wire.codec import from_u96, to_u96
 from edgora.wire.market import Code, VoucherPart
 from edgora.wire.settlement import Line, Section, Voucher
@@ -60,7 +60,7 @@ def fund(core: Execution, sender: bytes, voucher: VoucherPart, *, dry: bool) -> 
 def due(core: Execution, tasks: int) -> Reward | None:
     """The reward for a batch that freezes now and pays `tasks` tasks; None if there is no winner or no money."""
     params = core.work
-    winner = work.publisher(core)
+    winner = work_rounds.publisher(core)
     pool = _pool(core)
     if params is None or winner is None or pool.voucher is None or pool.exit_at_s:
         return None

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from edgora.market import rules
-from edgora.market.core import Execution
+from edgora.market.execution import Execution
 from edgora.market.lifecycle import assign
 from edgora.market.records import RoundRecord, Task, Voter
 from edgora.wire import market_events as events

@@ -17,9 +17,9 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from edgora.market import gas, lifecycle, rewards, work
-from edgora.market.core import Execution
-from edgora.market.receipts import by_lock
+from edgora.market import gas, lifecycle, rewards, work_rounds
+from edgora.market.costs import by_lock
+from edgora.market.execution import Execution
 from edgora.market.records import BatchRecord, Entry, Settling, Task
 from edgora.market.rules import Refusal
 from edgora.wire import market_events as events
@@ -150,7 +150,7 @@ def _latency_sums(entries: Sequence[Entry], payees: Sequence[int | None]) -> dic
 
 def _settler(core: Execution) -> int:
     """The server that UEs pay for settling the next batch: the work round's winner, or else the validator in turn."""
-    winner = work.publisher(core)
+    winner = work_rounds.publisher(core)
     return gas.payee(core, core.state.meta.last_batch + 1) if winner is None else winner
 
 
@@ -252,7 +252,7 @@ def freeze(core: Execution) -> int | None:
     core.state.meta = replace(core.state.meta, last_batch=batch_id)
     batch_gas = payload_gas(draft.payload, core.validators)
     core.emit(events.BatchFrozen(batch_id, digest, root, len(draft.lines), len(data), batch_gas, reason))
-    work.batch_frozen(core, batch_id, digest, draft.reward)
+    work_rounds.batch_frozen(core, batch_id, digest, draft.reward)
     return None
 
 

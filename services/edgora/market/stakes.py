@@ -7,8 +7,8 @@ more of the server's results are audited.
 
 from collections.abc import Sequence
 
-from edgora.market.core import Execution
-from edgora.market.receipts import MAX_WEI, maximum, penalty_shares, price_of
+from edgora.market.costs import MAX_WEI, maximum, penalty_shares, price_of
+from edgora.market.execution import Execution
 from edgora.market.records import Server, Task
 from edgora.market.rules import BASIS_POINTS
 from edgora.wire import market_events as events

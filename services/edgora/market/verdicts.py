@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from edgora.market import lifecycle, stakes
 from edgora.market.auditors import draw_auditors
 from edgora.market.checks import AuditFiling
-from edgora.market.core import Execution
+from edgora.market.execution import Execution
 from edgora.market.records import Audit, Filing, Task
 from edgora.wire import market_events as events
 from edgora.wire.hashing import keccak

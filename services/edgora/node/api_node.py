@@ -13,18 +13,18 @@ from functools import partial
 
 from fastapi import FastAPI
 
+from edgora.adapters.archive_db import ShelfDb
 from edgora.adapters.background import Background
 from edgora.adapters.blob_files import DEFAULT_QUOTA, BlobFiles
-from edgora.adapters.node_db import NodeDb
-from edgora.adapters.shelf_db import ShelfDb
+from edgora.adapters.journal_db import NodeDb
 from edgora.compute.meter import local_speed
 from edgora.crypto.sign import SigningKey
 from edgora.node.api import bulk as routes_of_bulk
 from edgora.node.api import events, ledger, market, operations, tasks, tx
 from edgora.node.api import work as work_rounds
 from edgora.node.api.app import build_app, prepare_schemas
-from edgora.node.api.edge import RateLimits
-from edgora.node.api.shortcuts import FastPath
+from edgora.node.api.fast_path import FastPath
+from edgora.node.api.ingress import RateLimits
 from edgora.node.api.uploaders import Uploaders
 from edgora.node.audit_chain import AuditChains
 from edgora.node.bulk import Bulk
@@ -40,11 +40,11 @@ from edgora.node.duties.cleanup import Cleanup
 from edgora.node.duties.duty import Duty, supervise
 from edgora.node.duties.epochs import Epochs
 from edgora.node.duties.evidence import EvidenceDuty
-from edgora.node.duties.mine import Mine
+from edgora.node.duties.mining import Mine
 from edgora.node.duties.old_keys import OldKeys
 from edgora.node.duties.pacing import Pace, Pacing
-from edgora.node.duties.pool import Pool
 from edgora.node.duties.registration import Registration
+from edgora.node.duties.reward_pool import Pool
 from edgora.node.duties.rounds import Rounds
 from edgora.node.duties.runs import Runs
 from edgora.node.duties.settle import Settle
@@ -52,7 +52,7 @@ from edgora.node.exits import MIN_WEI, Exits
 from edgora.node.follower import Follower, Step
 from edgora.node.gateway import Gateway
 from edgora.node.health import Health
-from edgora.node.load import Load
+from edgora.node.load_shedding import Load
 from edgora.node.member import Member
 from edgora.node.outbox import Outbox, lane_of
 from edgora.node.peer_answers import PeerAnswers
@@ -77,8 +77,8 @@ from edgora.telemetry.task_log import TaskLog
 from edgora.telemetry.tracing import LedgerSpans, TraceSettings, open_tracing
 from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.genesis import Genesis, work_params
+from edgora.wire.key_document import ServerMetadata
 from edgora.wire.ledger import Kind
-from edgora.wire.metadata import ServerMetadata
 
 __all__ = ["ApiNode", "MakeTaskRunner", "MoreDuties", "Ports", "no_extra_duties"]
 

@@ -15,8 +15,8 @@ from typing import TypeVar
 
 import msgspec
 
+from edgora.market.costs import price_of
 from edgora.market.machine import Market
-from edgora.market.receipts import price_of
 from edgora.market.records import Task
 from edgora.node.archive_records import (
     ArchivedEvent,
@@ -28,7 +28,7 @@ from edgora.node.archive_records import (
     WorkRoundRecord,
 )
 from edgora.node.records_by_key import RecordsByKey
-from edgora.ports.shelf import Room, Shelf
+from edgora.ports.archive_store import Room, Shelf
 from edgora.ports.store import StoredBlock, StoredEvent
 from edgora.wire import market_events as events
 from edgora.wire.codec import decode, from_u96

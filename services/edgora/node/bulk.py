@@ -10,9 +10,9 @@ from itertools import islice
 from typing import TypeVar
 
 from edgora.crypto.seal import Envelope
-from edgora.node.holdings import Owner
 from edgora.node.member import Member
 from edgora.node.peers import Peers
+from edgora.node.quota import Owner
 from edgora.node.records import InputRecord, ResultRecord
 from edgora.node.storage import Storage
 from edgora.node.threads import SMALL

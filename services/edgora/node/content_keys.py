@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.seal import ContentKey, content_key, wrapped_for
-from edgora.node.latest import Latest
+from edgora.node.bounded_map import Latest
 from edgora.node.records import InputRecord
 
 __all__ = ["ContentKeys"]

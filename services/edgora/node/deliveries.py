@@ -3,11 +3,11 @@
 import asyncio
 import contextlib
 
-from edgora.node import views
+from edgora.node import resources
 from edgora.node.archive import TaskRecord
+from edgora.node.bounded_map import Latest
 from edgora.node.bulk import Bulk
 from edgora.node.follower import Follower, Step
-from edgora.node.latest import Latest
 from edgora.node.member import within
 from edgora.node.proofs import Proofs
 from edgora.node.queries import Queries
@@ -53,7 +53,7 @@ class Deliveries:
             raise NotFound(f"there is no result: {why}", field="id", fix="wait for the ResultFiled event of the task")
         servers = [*filed.holders, filed.executor]
         envelope, server = await self._bulk.sealed_result(record.offer_id, filed.code, filed.cipher_digest, servers)
-        return views.like(
+        return resources.like(
             rest.SealedResult,
             filed,
             task=record.offer_id,
@@ -77,7 +77,7 @@ class Deliveries:
                     else:
                         await self._wait_for_change(offer_id)
                     record = archive.task(offer_id)
-        proofs = self._proofs.of_task(views.hex_of(offer_id))
+        proofs = self._proofs.of_task(resources.hex_of(offer_id))
         result = None
         if any(proof.name == "RESULT_HASH" for proof in proofs.items):
             with contextlib.suppress(Conflict, NotFound, Unavailable):  # the client asks another node

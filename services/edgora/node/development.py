@@ -3,9 +3,9 @@
 from collections.abc import Callable
 
 from edgora.crypto.sign import SigningKey
-from edgora.node.latest import Latest
-from edgora.node.rates import Buckets
-from edgora.node.views import hex_of, unhex
+from edgora.node.bounded_map import Latest
+from edgora.node.rate_limits import Buckets
+from edgora.node.resources import hex_of, unhex
 from edgora.ports.chain import Chain
 from edgora.wire import rest
 from edgora.wire.errors import Refused

@@ -14,7 +14,7 @@ from edgora.node.peers import Peers
 from edgora.wire.codec import decode
 from edgora.wire.errors import EdgoraError, Unavailable
 from edgora.wire.hashing import keccak
-from edgora.wire.metadata import ServerMetadata
+from edgora.wire.key_document import ServerMetadata
 
 __all__ = ["Directory"]
 

@@ -6,8 +6,8 @@ The user signs the exit. This node sends the chain transaction and pays the gas.
 from collections.abc import Callable
 
 from edgora.crypto.sign import SigningKey
-from edgora.node.rates import Buckets
-from edgora.node.views import unhex
+from edgora.node.rate_limits import Buckets
+from edgora.node.resources import unhex
 from edgora.ports.chain import Chain
 from edgora.wire import rest
 from edgora.wire.errors import Conflict, Refused, RuleRefused

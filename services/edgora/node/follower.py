@@ -20,15 +20,15 @@ from itertools import groupby
 from typing import NamedTuple, cast
 
 from edgora.ledger.config import params_of
-from edgora.ledger.following import FollowingExecutor
-from edgora.ledger.tree import FrozenState
+from edgora.ledger.mirror import FollowingExecutor
+from edgora.ledger.state_tree import FrozenState
 from edgora.market.machine import Market
 from edgora.market.records import Server
 from edgora.node.archive import Archive, ArchivedEvent, decode_event
-from edgora.node.latest import Latest
+from edgora.node.bounded_map import Latest
 from edgora.node.recent_blocks import RecentBlocks
+from edgora.ports.archive_store import Shelf
 from edgora.ports.consensus import Consensus
-from edgora.ports.shelf import Shelf
 from edgora.ports.store import EVENTS_PER_BLOCK, BlockReader, StoredBlock, StoredEvent
 from edgora.wire.application import LEDGER_KEYS, Outcome
 from edgora.wire.codes import NOT_EXECUTED

@@ -10,7 +10,7 @@ from typing import Literal, NamedTuple
 
 from edgora.crypto.sign import recover
 from edgora.node.follower import Follower
-from edgora.node.rates import Buckets
+from edgora.node.rate_limits import Buckets
 from edgora.ports.consensus import Admission, Consensus
 from edgora.wire.codec import encode
 from edgora.wire.codes import code_name, refusal_numbers, refusal_sentence

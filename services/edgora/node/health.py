@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator, Sequence
 
 from edgora.market.reasons import sentence
-from edgora.node import views
+from edgora.node import resources
 from edgora.node.chain_memory import ChainMemory
 from edgora.node.duties.chain_facts import ChainFacts
 from edgora.node.duties.duty import Duty
@@ -36,7 +36,7 @@ class Health:
         round_ = market.round_state()
         trouble = self._chain_trouble()
         missing_deposits = self._missing_deposits()
-        return views.like(
+        return resources.like(
             rest.Status,
             status,
             sentence=consensus_sentence(status),
@@ -50,7 +50,7 @@ class Health:
             running=self._running(),
             round=None if round_ is None else round_.instance.round,
             duties={duty.name: duty.says for duty in self._duties},
-            voters=[views.like(rest.Voter, voter) for voter in status.voters],
+            voters=[resources.like(rest.Voter, voter) for voter in status.voters],
         )
 
     def chain_lag_s(self) -> int:

@@ -26,9 +26,9 @@ from edgora.compute.limits import RunResult
 from edgora.crypto.seal import ContentKey, Envelope
 from edgora.crypto.sign import SigningKey
 from edgora.market.rules import Pairs, Table, greedy, instance_digest, plan_value, round_table
+from edgora.node.bounded_map import Latest
 from edgora.node.content_keys import ContentKeys
 from edgora.node.follower import Step
-from edgora.node.latest import Latest
 from edgora.node.member import Member
 from edgora.node.records import InputRecord
 from edgora.node.task_run import TaskRunner

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from edgora.ledger.executor import Executor
-from edgora.node import views
+from edgora.node import resources
 from edgora.wire import rest
 from edgora.wire.genesis import Genesis
 from edgora.wire.members import Member, NextMembers
@@ -40,4 +40,4 @@ def _next_validators(
 
 
 def _validators(members: Sequence[Member]) -> list[rest.Validator]:
-    return [views.like(rest.Validator, member, link_key=views.hex_of(member.link_key)) for member in members]
+    return [resources.like(rest.Validator, member, link_key=resources.hex_of(member.link_key)) for member in members]

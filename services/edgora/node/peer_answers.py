@@ -15,10 +15,10 @@ import msgspec
 
 from edgora.crypto.seal import Envelope, SealError, SharedKey, reseal_with
 from edgora.market import duties
+from edgora.node.bounded_map import Latest
 from edgora.node.bulk import Bulk
 from edgora.node.content_keys import ContentKeys
 from edgora.node.directory import Directory
-from edgora.node.latest import Latest
 from edgora.node.member import Member
 from edgora.node.peers import MAX_SEALED_RESULT, decode_request
 from edgora.node.records import InputRecord, ResultRecord

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from edgora.crypto.keys import BadKey, SealingKey
 from edgora.crypto.sign import SigningKey
-from edgora.node.garbage import short_gc_pauses
+from edgora.node.gc_tuning import short_gc_pauses
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.genesis import Genesis
 

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 from edgora.ledger.proofs import prove_receipt, prove_tx
-from edgora.node import views
+from edgora.node import resources
 from edgora.node.follower import Follower
 from edgora.ports.store import StoredBlock
 from edgora.wire import rest
@@ -38,7 +38,7 @@ class Proofs:
 
     def tx(self, tx_hash: str, name: ProofName = "TX") -> rest.Proof:
         """Prove that a certified block contains the transaction."""
-        digest = views.unhex(tx_hash, "hash")
+        digest = resources.unhex(tx_hash, "hash")
         stored, index = self._locate(digest)
         signed = self.follower.signed_from(stored.block.header.height)
         if signed is None:
@@ -48,7 +48,7 @@ class Proofs:
 
     def receipt(self, tx_hash: str, name: ProofName = "RECEIPT") -> rest.Proof:
         """Prove that a certified header commits to the transaction's receipt."""
-        proof = self.receipt_proof(views.unhex(tx_hash, "hash"))
+        proof = self.receipt_proof(resources.unhex(tx_hash, "hash"))
         return _proof_body(name, "receipt", proof, proof.receipt)
 
     def receipt_proof(self, tx_hash: bytes) -> ReceiptProof:
@@ -81,7 +81,7 @@ class Proofs:
         shows its content.
         """
         archive = self.follower.archive
-        task = archive.task(views.unhex(task_id, "id"))
+        task = archive.task(resources.unhex(task_id, "id"))
         live_task = self.follower.market.task(task.offer_id)
         live_batch = live_task.batch if live_task else 0
         batch = archive.batches.get(live_batch or task.batch or 0)  # 0 stands for no batch
@@ -93,18 +93,18 @@ class Proofs:
         items: list[rest.Proof] = []
         for name, digest in tx_hashes.items():
             if digest is not None:
-                tx_hash = views.hex_of(digest)
+                tx_hash = resources.hex_of(digest)
                 try:
                     items += [self.receipt(tx_hash, name), self.tx(tx_hash, name)]
                 except (NotFound, Unavailable):
                     continue  # not certified yet, or its block is older than this node's store
         members = self.follower.executor.members
         validators = members.addresses_in(items[-1].epoch if items else members.epoch)
-        return views.like(rest.TaskProofs, task=task_id, validators=validators, items=items)
+        return resources.like(rest.TaskProofs, task=task_id, validators=validators, items=items)
 
 
 def _proof_body(name: ProofName, kind: str, proof: ReceiptProof | TxProof, receipt: Receipt) -> rest.Proof:
-    return views.like(
+    return resources.like(
         rest.Proof,
         receipt,
         name=name,
@@ -112,7 +112,7 @@ def _proof_body(name: ProofName, kind: str, proof: ReceiptProof | TxProof, recei
         certified_height=proof.headers[-1].height,
         epoch=proof.headers[-1].epoch,
         proof=encode(proof),
-        receipt=views.receipt(receipt),
+        receipt=resources.receipt(receipt),
     )
 
 

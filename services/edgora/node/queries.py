@@ -10,7 +10,7 @@ from typing import TypeVar
 
 from edgora.market.reasons import sentence, why
 from edgora.market.records import FINISHED
-from edgora.node import views
+from edgora.node import resources
 from edgora.node.archive import TaskRecord
 from edgora.node.member import Member
 from edgora.ports.consensus import ConsensusStatus
@@ -50,16 +50,16 @@ class Queries:
     def task(self, record: TaskRecord) -> rest.Task:
         task = self._member.market.task(record.offer_id)
         filed = record.result
-        return views.like(
+        return resources.like(
             rest.Task,
             record,
             id=record.offer_id,
-            offer=views.offer_body(record.offer),
+            offer=resources.offer_body(record.offer),
             state=self.state(record),
             maximum=str(record.maximum),
             amount=str(record.amount if record.cause is None else 0),
             settling=str(record.settling),
-            result=filed and views.like(rest.Result, filed, code=ResultCode(filed.code)),
+            result=filed and resources.like(rest.Result, filed, code=ResultCode(filed.code)),
             batch=task.batch if task is not None and task.batch else record.batch,
             why=self._sentence(record),
             trace_id=record.offer_id[:16].hex(),
@@ -72,11 +72,11 @@ class Queries:
         since = {TaskState.OPEN: record.opened_ms, TaskState.ASSIGNED: record.assigned_ms}
         default_since_ms = record.ended_ms if state in FINISHED else record.done_ms
         return rest.Why(
-            task=views.hex_of(record.offer_id),
-            state=views.state_name(state),
+            task=resources.hex_of(record.offer_id),
+            state=resources.state_name(state),
             sentence=self._sentence(record),
-            reasons=[views.reason(reason) for reason in self._reasons(record)],
-            choice=None if record.choice is None else views.choice(record.choice),
+            reasons=[resources.reason(reason) for reason in self._reasons(record)],
+            choice=None if record.choice is None else resources.choice(record.choice),
             since_ms=since.get(state, default_since_ms),
             height=self._follower.height,
             time_ms=self._follower.header_time_ms,
@@ -106,13 +106,13 @@ def account_of(member: Member, ue: bytes) -> rest.Account:
     account = member.market.account(ue)
     balance, spent, reserved = (account.balance, account.spent, account.reserved) if account else (0, 0, 0)
     return rest.Account(
-        address=views.hex_of(ue),
+        address=resources.hex_of(ue),
         known=follower.executor.knows(ue),
         balance=str(balance),
         spent=str(spent),
         reserved=str(reserved),
         free=str(max(0, balance - reserved)),
-        voucher=views.like(rest.Voucher, account.voucher) if account and account.voucher else None,
+        voucher=resources.like(rest.Voucher, account.voucher) if account and account.voucher else None,
         exit_at_ms=account.exit_at_s * 1000 if account and account.exit_at_s else None,
         unfinished=account.unfinished if account else 0,
         lanes=[rest.Lane(lane=lane, next_seq=seq) for lane, seq in follower.lanes_of(ue)],

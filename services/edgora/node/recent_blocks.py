@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from edgora.ledger.effects import SnapshotImage
-from edgora.node.latest import Latest
+from edgora.node.bounded_map import Latest
 from edgora.ports.store import BlockReader, Changes, StoredBlock, StoredEvent
 from edgora.wire.codes import NOT_EXECUTED
 from edgora.wire.ledger import Certificate, Header

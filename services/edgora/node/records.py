@@ -11,8 +11,8 @@ from edgora.crypto.sign import SigningKey
 from edgora.wire.codec import B32, U8
 from edgora.wire.errors import Refused
 from edgora.wire.genesis import Genesis
+from edgora.wire.key_document import ServerMetadata
 from edgora.wire.market import Offer
-from edgora.wire.metadata import ServerMetadata
 
 __all__ = ["InputRecord", "NodeKeys", "ResultRecord", "context_of"]
 

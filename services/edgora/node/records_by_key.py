@@ -6,7 +6,7 @@ from typing import Generic, TypeVar
 
 import msgspec
 
-from edgora.ports.shelf import Room, Shelf, ShelfRecord
+from edgora.ports.archive_store import Room, Shelf, ShelfRecord
 
 __all__ = ["RecordsByKey"]
 

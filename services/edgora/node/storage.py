@@ -11,8 +11,8 @@ from collections.abc import Mapping
 
 from edgora.market.records import FINISHED, UNFINISHED
 from edgora.node.follower import Step
-from edgora.node.holdings import Holdings, Owner
 from edgora.node.member import Member
+from edgora.node.quota import Holdings, Owner
 from edgora.node.threads import run_by_size
 from edgora.ports.blobs import Blobs, Room
 from edgora.wire.errors import TooMany

@@ -10,11 +10,11 @@ from collections.abc import AsyncIterator
 import msgspec
 
 from edgora.market.records import FINISHED
-from edgora.node import views
+from edgora.node import resources
 from edgora.node.archive import ArchivedEvent, decode_event
+from edgora.node.bounded_map import Latest
+from edgora.node.fair_share import Shares
 from edgora.node.follower import Follower
-from edgora.node.latest import Latest
-from edgora.node.shares import Shares
 from edgora.ports.store import StoredEvent
 
 __all__ = ["EventStreams"]
@@ -96,7 +96,7 @@ class EventStreams:
     def _frame(self, item: StoredEvent) -> bytes:
         frame = self._encoded.get(item.id)
         if frame is None:
-            body = views.event(ArchivedEvent(item.id, item.height, item.time_ms, decode_event(item.data)))
+            body = resources.event(ArchivedEvent(item.id, item.height, item.time_ms, decode_event(item.data)))
             frame = b"id: %d\nevent: %s\ndata: %s\n\n" % (item.id, body.type.encode(), _encoder.encode(body))
             self._encoded[item.id] = frame
         return frame

@@ -11,10 +11,10 @@ import msgspec
 
 from edgora.crypto.sign import recover
 from edgora.market.reasons import sentence
-from edgora.node import views
+from edgora.node import resources
+from edgora.node.bounded_map import Latest
 from edgora.node.gateway import Gateway, Ordered, rule_refused
-from edgora.node.latest import Latest
-from edgora.node.load import Load
+from edgora.node.load_shedding import Load
 from edgora.node.member import Member
 from edgora.node.queries import Queries, consensus_sentence
 from edgora.node.uploads import result_key
@@ -62,7 +62,7 @@ class Submissions:
 
     async def why(self, task_id: str) -> rest.Why:
         """Explain why a task waits, even if it is not ordered yet."""
-        offer_id, follower = views.unhex(task_id, "id"), self._member.follower
+        offer_id, follower = resources.unhex(task_id, "id"), self._member.follower
         arrived_ms = self._unordered.get(offer_id)
         if arrived_ms is None or offer_id in follower.archive.tasks:
             return self._queries.why(follower.archive.task(offer_id))
@@ -72,7 +72,7 @@ class Submissions:
             task=task_id,
             state="UNORDERED",
             sentence=f"{sentence(reason)}; {consensus_sentence(status)}",
-            reasons=[views.reason(reason)],
+            reasons=[resources.reason(reason)],
             choice=None,
             since_ms=arrived_ms,
             height=follower.height,
@@ -87,10 +87,10 @@ class Submissions:
             return await self._open_task(body, timeout_ms, key)
 
     async def _open_task(self, body: rest.TaskSubmission, timeout_ms: int, key: str | None) -> rest.TaskAccepted:
-        member, offer = self._member, views.offer_of(body.offer)
+        member, offer = self._member, resources.offer_of(body.offer)
         result_key(body.result_key, offer)  # only to validate it
-        stored = views.unhex(body.stored, "stored")
-        voucher = None if body.voucher is None else views.voucher_of(body.voucher)
+        stored = resources.unhex(body.stored, "stored")
+        voucher = None if body.voucher is None else resources.voucher_of(body.voucher)
         signed = _signed_tx(Kind.TASK, offer.ue, body, encode(TaskPayload(offer, stored, voucher)))
         tx_hash = self._gateway.check(signed)
         offer_id = offer.digest(member.genesis.market_domain())
@@ -112,12 +112,12 @@ class Submissions:
         finally:
             self._unordered.pop(offer_id, None)
             self._member.record_span(offer_id, Stage.ORDER, start_ms, member.index, error=failure, node=member.index)
-        return views.like(
+        return resources.like(
             rest.TaskAccepted,
             height=_require_accepted(ordered).height,
             task=self._queries.task(member.follower.archive.task(offer_id)),
             tx_hash=tx_hash,
-            location=f"/v1/tasks/{views.hex_of(offer_id)}",
+            location=f"/v1/tasks/{resources.hex_of(offer_id)}",
         )
 
     def _check_stored(self, offer: Offer, stored: bytes) -> None:
@@ -179,7 +179,7 @@ class Submissions:
     async def _cancel_or_dispute(
         self, kind: Kind, payload_type: type[Cancel | Dispute], task_id: str, order: rest.CancelOrder, timeout_ms: int
     ) -> rest.Task:
-        task = self._member.follower.archive.task(views.unhex(task_id, "id"))
+        task = self._member.follower.archive.task(resources.unhex(task_id, "id"))
         signed = _signed_tx(kind, task.offer.ue, order, encode(payload_type(task.offer_id)))
         tx_hash = self._gateway.check(signed)
         if self._member.follower.receipt(tx_hash) is None:
@@ -191,7 +191,7 @@ class Submissions:
 def _signed_tx(kind: Kind, ue: bytes, order: rest.TaskSubmission | rest.CancelOrder, payload: bytes) -> SignedTx:
     """Rebuild the transaction that a UE signed."""
     tx = Tx(int(kind), ue, order.lane, order.seq, order.valid_until_height, payload)
-    return SignedTx(tx, views.unhex(order.signature, "signature"))
+    return SignedTx(tx, resources.unhex(order.signature, "signature"))
 
 
 def _require_accepted(ordered: Ordered) -> Receipt:

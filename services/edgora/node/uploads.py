@@ -10,13 +10,13 @@ from collections.abc import Callable
 from edgora.crypto.keys import SealingPublicKey, public_key
 from edgora.crypto.seal import Envelope, SealError
 from edgora.market.duties import may_fetch_input
-from edgora.node import views
+from edgora.node import resources
 from edgora.node.bulk import Bulk
 from edgora.node.content_keys import ContentKeys
-from edgora.node.holdings import Owner
-from edgora.node.load import Load
+from edgora.node.load_shedding import Load
 from edgora.node.member import Member
 from edgora.node.queries import account_of
+from edgora.node.quota import Owner
 from edgora.node.records import InputRecord, context_of
 from edgora.ports.blobs import Room
 from edgora.ports.tracing import Stage
@@ -31,7 +31,7 @@ __all__ = ["Uploads", "checked_input", "result_key"]
 def result_key(spki: str, offer: Offer) -> SealingPublicKey:
     """Parse the public key that a task's result is sealed to. Raises Refused unless the offer names this key."""
     try:
-        key = public_key(views.unhex(spki, "result_key"))
+        key = public_key(resources.unhex(spki, "result_key"))
     except EdgoraError as error:
         raise Refused(error.detail, field="result_key", fix="send the SPKI DER of an RSA-3072 key") from None
     if key.digest != offer.result_key:
@@ -45,7 +45,7 @@ def result_key(spki: str, offer: Offer) -> SealingPublicKey:
 
 def checked_input(member: Member, digest: str, upload: rest.InputUpload) -> InputRecord:
     """Validate an upload to /v1/inputs/{digest} and return the record to store. Raises Refused."""
-    offer = views.offer_of(upload.offer)
+    offer = resources.offer_of(upload.offer)
     _check_offer(member, digest, offer)
     try:
         envelope = Envelope.from_jwe(upload.envelope)
@@ -58,7 +58,7 @@ def checked_input(member: Member, digest: str, upload: rest.InputUpload) -> Inpu
 
 def _check_offer(member: Member, digest: str, offer: Offer) -> None:
     now = member.clock.now_ms()
-    if views.unhex(digest, "digest") != offer.input_digest:
+    if resources.unhex(digest, "digest") != offer.input_digest:
         raise Refused(
             "the path names another digest than the offer",
             field="offer.input_digest",
@@ -146,7 +146,7 @@ class Uploads:
         member.record_span(
             offer_id, Stage.STORE, start_ms, source=member.index, input_octets=offer.input_octets, fresh=is_new
         )
-        stored = views.like(
+        stored = resources.like(
             rest.StoredInput,
             task=offer_id,
             server=member.index,

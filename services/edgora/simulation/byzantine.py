@@ -13,8 +13,8 @@ from msgspec.structs import replace
 
 from edgora.ledger.effects import ALL, Send
 from edgora.simulation.host import Host
-from edgora.simulation.options import Options
-from edgora.simulation.registry import Signer
+from edgora.simulation.schedules import Options
+from edgora.simulation.signatures import Signer
 from edgora.wire import pbft
 from edgora.wire.eip712 import Domain
 from edgora.wire.hashing import merkle_root

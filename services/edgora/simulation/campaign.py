@@ -12,9 +12,9 @@ import msgspec
 
 from edgora.adapters.process_workers import Processes
 from edgora.ports.workers import HERE, Lost
-from edgora.simulation.options import App, Options, expand, expand_members
-from edgora.simulation.registry import Registry, StubRegistry
 from edgora.simulation.scenarios import Scenario, ScenarioWorld, draw
+from edgora.simulation.schedules import App, Options, expand, expand_members
+from edgora.simulation.signatures import Registry, StubRegistry
 from edgora.simulation.world import Figures, World
 
 __all__ = [

@@ -9,9 +9,9 @@ from edgora.ledger.config import Params
 from edgora.simulation.agreement import Agreement
 from edgora.simulation.host import Host
 from edgora.simulation.network import Network
-from edgora.simulation.options import Options
 from edgora.simulation.reference import Reference
-from edgora.simulation.registry import Registry
+from edgora.simulation.schedules import Options
+from edgora.simulation.signatures import Registry
 from edgora.wire import pbft
 from edgora.wire.eip712 import Domain
 
@@ -80,7 +80,7 @@ class Environment:
         return True
 
     def sides(self) -> int:
-        """Return the mask of the peers that each twin talks to (see `post.on_side`). It changes every two seconds."""
+        """Return the mask of the peers that each twin talks to (see `transport.on_side`). It changes every two seconds."""
         return random.Random(f"twins:{self.options.seed}:{self.now // 2_000}").getrandbits(2 * self.options.n)
 
     @property

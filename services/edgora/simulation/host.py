@@ -26,10 +26,10 @@ from edgora.ledger.effects import (
 )
 from edgora.ledger.replica import Replica
 from edgora.ledger.status import ReplicaStatus
-from edgora.simulation.conduct import Conduct
 from edgora.simulation.disk import Disk
-from edgora.simulation.options import Options
-from edgora.simulation.registry import Registry, Signer
+from edgora.simulation.message_checks import Conduct
+from edgora.simulation.schedules import Options
+from edgora.simulation.signatures import Registry, Signer
 from edgora.wire import pbft
 from edgora.wire.application import Application
 from edgora.wire.ledger import SignedTx

@@ -13,7 +13,7 @@ from edgora.simulation.counter import CounterApp, CounterOp, Do
 from edgora.simulation.environment import Environment
 from edgora.simulation.history import Operation
 from edgora.simulation.host import Host
-from edgora.simulation.registry import Signer
+from edgora.simulation.signatures import Signer
 from edgora.wire.application import Application, Applied
 from edgora.wire.codec import encode
 from edgora.wire.ledger import Kind, LedgerCode, OrderedTx, Receipt, SignedTx, Tx, Upgrade

@@ -14,8 +14,8 @@ from edgora.simulation.history import Operation
 from edgora.simulation.load import RETRY_MS, Load
 from edgora.simulation.market_actors import Consortium
 from edgora.simulation.market_load import MarketLoad, Order
-from edgora.simulation.options import Options
-from edgora.simulation.registry import Registry
+from edgora.simulation.schedules import Options
+from edgora.simulation.signatures import Registry
 from edgora.simulation.violation import Violation
 from edgora.wire.application import Application, Applied
 from edgora.wire.codes import NOT_EXECUTED

@@ -16,8 +16,8 @@ from msgspec.structs import replace
 
 from edgora.crypto.sign import SigningKey
 from edgora.market import duties
+from edgora.market.costs import auditable, by_lock, maximum
 from edgora.market.machine import Market
-from edgora.market.receipts import auditable, by_lock, maximum
 from edgora.market.rules import Refusal, check_plan, plan_value
 from edgora.simulation.market_actors import Consortium, DevChain, Seller, Ue
 from edgora.wire.codec import encode, to_u96

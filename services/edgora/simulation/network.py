@@ -7,7 +7,7 @@
 import random
 from collections.abc import Callable
 
-from edgora.simulation.options import Options
+from edgora.simulation.schedules import Options
 from edgora.wire import pbft
 
 __all__ = ["Filter", "Network"]

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from edgora.market import grants, trust
+from edgora.market import grants, reputation
 from edgora.market.work_records import Miner
 from edgora.wire.work import PPM, WorkParams
 
@@ -46,7 +46,7 @@ CONDUCTS = (
 )
 AUDITED = 0.05
 """The share of results that are audited."""
-OWN_MS = trust.MAX_WEIGHT_MS * 2 // 3
+OWN_MS = reputation.MAX_WEIGHT_MS * 2 // 3
 """The time that a server spends on a task ordered from itself. This value raises its reputation most."""
 _OWN_DESIRED_MS = 3_600_000
 """The desired time that the server states for such a task."""
@@ -94,12 +94,12 @@ def _simulate(conduct: Conduct, tasks: int, seed: int, honest_reward: float) -> 
             is_caught = audit_draw < conduct.wrong * AUDITED
             if in_outage or is_caught:
                 latency_ms = LATE * DESIRED_MS
-        miners[server] = trust.add_latency(params, miners[server], DESIRED_MS, int(latency_ms))
+        miners[server] = reputation.add_latency(params, miners[server], DESIRED_MS, int(latency_ms))
         if conduct.own and server == 0:
-            miners[0] = trust.add_latency(params, miners[0], _OWN_DESIRED_MS, OWN_MS)
-        scores.append(trust.trust_ppm(miners[0]) / PPM)
+            miners[0] = reputation.add_latency(params, miners[0], _OWN_DESIRED_MS, OWN_MS)
+        scores.append(reputation.trust_ppm(miners[0]) / PPM)
         if task % TASKS_PER_BATCH == 0:
-            reputations = [(i, trust.trust_ppm(miner)) for i, miner in enumerate(miners)]
+            reputations = [(i, reputation.trust_ppm(miner)) for i, miner in enumerate(miners)]
             powers = [power for _, power in grants.built_in(params, reputations)]
             shares.append(powers[0] / sum(powers))
     # An honest task takes 0.7 of the desired time on average.

@@ -13,9 +13,9 @@ import msgspec
 from edgora.ledger.config import Params
 from edgora.simulation.host import Host
 from edgora.simulation.load import CounterLoad
-from edgora.simulation.options import Options
-from edgora.simulation.post import Envelope
-from edgora.simulation.registry import Registry, StubRegistry
+from edgora.simulation.schedules import Options
+from edgora.simulation.signatures import Registry, StubRegistry
+from edgora.simulation.transport import Envelope
 from edgora.simulation.violation import Violation
 from edgora.simulation.world import Report, World
 from edgora.wire import pbft
@@ -60,7 +60,7 @@ class Stage(msgspec.Struct, frozen=True, array_like=True):
     restart: int
     """The replicas that crash and restart when the next view starts."""
     twin_sides: int
-    """The mask of the peers that each twin talks to (see `post.on_side`)."""
+    """The mask of the peers that each twin talks to (see `transport.on_side`)."""
 
 
 class Scenario(msgspec.Struct, frozen=True, kw_only=True):

@@ -3,7 +3,7 @@
 A run has two phases. In the safety phase, the faults in the options occur and the replicas must stay safe. Then all
 faults end, and the replicas must make progress and answer every client. The first `Violation` ends the run.
 
-`post` and `network` carry messages, and `misfortunes` injects faults. `agreement`, `conduct` and `liveness` hold the
+`transport` and `network` carry messages, and `fault_injection` injects faults. `agreement`, `message_checks` and `liveness` hold the
 checks.
 """
 
@@ -18,8 +18,8 @@ from edgora.ledger.config import LedgerConfig, Params, genesis_header
 from edgora.ledger.effects import Effects, Executed, Send, SnapshotImage
 from edgora.simulation.agreement import Agreement
 from edgora.simulation.byzantine import Byzantine
-from edgora.simulation.conduct import Conduct, Frontier
 from edgora.simulation.environment import EPOCH_MS, GENESIS_ID, LEDGER_DOMAIN, Environment
+from edgora.simulation.fault_injection import Misfortunes
 from edgora.simulation.history import check_history, check_proofs
 from edgora.simulation.host import Host
 from edgora.simulation.liveness import (
@@ -32,11 +32,11 @@ from edgora.simulation.liveness import (
 )
 from edgora.simulation.load import VALID_BLOCKS, CounterLoad, Load
 from edgora.simulation.membership import Membership
-from edgora.simulation.misfortunes import Misfortunes
-from edgora.simulation.options import Options
-from edgora.simulation.post import Post
+from edgora.simulation.message_checks import Conduct, Frontier
 from edgora.simulation.reference import Reference
-from edgora.simulation.registry import Registry, Signer, StubRegistry
+from edgora.simulation.schedules import Options
+from edgora.simulation.signatures import Registry, Signer, StubRegistry
+from edgora.simulation.transport import Post
 from edgora.simulation.violation import Violation
 from edgora.wire.ledger import Upgrade
 from edgora.wire.versions import NEWEST

@@ -78,7 +78,7 @@ class GenesisServer(msgspec.Struct, frozen=True, array_like=True, forbid_unknown
     id: U16
     signer: B20
     meta_hash: B32
-    """The hash of the server's `metadata.ServerMetadata`."""
+    """The hash of the server's `key_document.ServerMetadata`."""
 
 
 class LinkEndpoint(msgspec.Struct, frozen=True, array_like=True):

@@ -11,7 +11,7 @@ from uvicorn.server import ServerState
 from edgora.adapters import http_connections
 from edgora.adapters.http_connections import HEAD_OCTETS, HttpConnection
 from edgora.adapters.loopback import free_port
-from edgora.deploy.web import WebServer
+from edgora.deploy.web_server import WebServer
 
 HEAD = b"POST / HTTP/1.1\r\nHost: node\r\n"
 
@@ -89,7 +89,7 @@ async def test_who_does_not_read_an_answer_is_cut_off(monkeypatch: pytest.Monkey
         while more and (await receive())["type"] != "http.disconnect":
             pass
 
-    monkeypatch.setattr("edgora.deploy.web.HttpConnection", Told)
+    monkeypatch.setattr("edgora.deploy.web_server.HttpConnection", Told)
     port = free_port()
     server = await WebServer.start(port, large)
     _, idle = await asyncio.open_connection("127.0.0.1", port)

@@ -11,7 +11,7 @@ from scipy import optimize
 
 from edgora.allocator.dpe import Decision, draw, made
 from edgora.allocator.dpe.continuous import Groups, continuous, solve_groups
-from edgora.allocator.dpe.market import Market, descend
+from edgora.allocator.dpe.dual import Market, descend
 from edgora.allocator.dpe.pairs import FREE_B, L_CAP, Pairs, air, log_snr_at
 
 VARIATIONS = [

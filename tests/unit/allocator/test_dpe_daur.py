@@ -9,7 +9,7 @@ import pytest
 from edgora.allocator import solve
 from edgora.allocator.conic.lift import Lift
 from edgora.allocator.conic.program import Program, ProgramFailed
-from edgora.allocator.dpe import association, draw, fp, made
+from edgora.allocator.dpe import association, draw, fractional, made
 from edgora.allocator.dpe.association import gains, nominal, share_range
 from edgora.allocator.dpe.daur import Aauco, Daur, split
 from edgora.allocator.dpe.model import Decision
@@ -275,7 +275,7 @@ def test_a_point_beyond_the_budgets_is_scaled_into_them():
     at = model.average(np.array([0, 0, 0, 1]), 1.0, 0.5)
     beyond = Decision(at.assoc, at.phi, at.gamma, at.b * 1.5, at.p * 1.1, at.fu, at.fs * [2, 1, 1, 0])
     assert not model.audit(beyond).feasible
-    inside = fp.fit_budgets(model, beyond)
+    inside = fractional.fit_budgets(model, beyond)
     assert model.audit(inside).feasible
     assert np.bincount(inside.assoc, weights=inside.b) == pytest.approx(e.B)
     assert inside.fs[:3] / inside.fs[1] == pytest.approx([2, 1, 1])
@@ -339,7 +339,7 @@ def test_a_failed_solve_is_an_error_before_there_is_an_answer_and_named_after(mo
 
     e = draw(0, {"N": 6})
     with monkeypatch.context() as patch:
-        patch.setattr(fp, "allocate", failing)
+        patch.setattr(fractional, "allocate", failing)
         solution = solve("dpe", "daur", e)
         assert solution.info["status"] == "numerical"
         assert solution.info["failure"] == "clarabel ended with: numerical error"

@@ -9,7 +9,7 @@ from pyarrow import csv, parquet
 from typer.testing import CliRunner
 
 from edgora.allocator import papers, registry
-from edgora.allocator.tables import read_table, write_table
+from edgora.allocator.spreadsheets import read_table, write_table
 from edgora.cli import app
 from edgora.wire.errors import Refused
 

@@ -7,9 +7,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from edgora.allocator.mta.branch_and_bound import Selection
 from edgora.allocator.mta.core_problem import core_of
 from edgora.allocator.mta.lagrange import Lagrangian
-from edgora.allocator.mta.selection import Selection
 from unit.allocator.mta_tables import optimum, sets_of, small
 
 

@@ -10,7 +10,7 @@ from fastapi.testclient import TestClient
 from edgora.adapters.memory_bus import MemoryBus
 from edgora.allocator.allocd import Planner, WorkerStatus, planner, solve_in_child, solve_in_thread
 from edgora.allocator.allocd.app import MAX_REQUEST_OCTETS, Metrics, create_app
-from edgora.allocator.plan_files import PlanRequest, RadioPlan
+from edgora.allocator.plan_messages import PlanRequest, RadioPlan
 from edgora.allocator.radio_plan import nearest_equal, solve_plan
 from edgora.ports.bus import Shares, shares_topic
 from edgora.wire.codec import decode

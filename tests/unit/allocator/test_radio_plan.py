@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edgora.allocator import registry
-from edgora.allocator.plan_files import PlanRequest, RadioPlan, read_request
-from edgora.allocator.plan_met import TaskMeans, reached
+from edgora.allocator.measured_objective import TaskMeans, reached
+from edgora.allocator.plan_messages import PlanRequest, RadioPlan, read_request
 from edgora.allocator.radio_plan import instance_of, nearest_equal, solve_plan
 from edgora.wire.errors import NotFound, Refused
 from unit.allocator.plan_world import address, request, server, user

@@ -15,7 +15,7 @@ from edgora.allocator import registry
 from edgora.allocator.solvers import Search
 from edgora.allocator.tcr import Instance, draw
 from edgora.allocator.tcr.bound import upper_bound
-from edgora.allocator.tcr.closed import local_only
+from edgora.allocator.tcr.closed_form import local_only
 from edgora.allocator.tcr.instance import make
 from edgora.allocator.tcr.pairs import Pairs
 from edgora.allocator.tcr.resources import decision, settle, solve_subproblems, variables

@@ -12,7 +12,7 @@ from pyarrow import parquet
 from typer.testing import CliRunner
 
 from edgora.allocator import registry
-from edgora.allocator.places import places_of
+from edgora.allocator.neighbourhoods import places_of
 from edgora.allocator.radio import distances
 from edgora.allocator.traces import read_trace
 from edgora.cli import app

@@ -6,7 +6,7 @@ from consortium import Consortium
 from edgora.client.trust import hex0x, unhex
 from edgora.crypto.sign import SigningKey
 from edgora.ledger.proofs import prove_value, prove_values
-from edgora.ledger.tree import FrozenState, StateTree
+from edgora.ledger.state_tree import FrozenState, StateTree
 from edgora.market.records import Account, Server
 from edgora.wire import rest
 from edgora.wire.codec import encode

@@ -7,8 +7,8 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from edgora.client.hedging import RaceSchedule
 from edgora.client.journal import MemoryJournal
-from edgora.client.race import RaceSchedule
 from edgora.client.steps import (
     Entropy,
     Flow,

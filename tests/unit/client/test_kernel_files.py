@@ -10,8 +10,8 @@ import pytest
 from PIL import Image
 
 from edgora.client import images, tiles
-from edgora.client.checks import verify_output
 from edgora.client.images import MAX_SAMPLES, Raster, photo
+from edgora.client.kernel_checks import verify_output
 from edgora.client.kernels import (
     demo_input,
     from_kernel_output,

@@ -17,7 +17,7 @@ from edgora.wire import rest
 from edgora.wire.codec import encode
 from edgora.wire.errors import Refused, RuleRefused, Unavailable
 from edgora.wire.gas import PricedParams
-from edgora.wire.metadata import ServerMetadata
+from edgora.wire.key_document import ServerMetadata
 from unit.client.certified import WORLD, listed, state_of, value
 from unit.client.scripted import Nodes, Played, play, status
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edgora.client.checks import verify_output
+from edgora.client.kernel_checks import verify_output
 from edgora.client.kernels import demo_input, order_for_input
 from edgora.client.split import SplitRefused, split, splittable
 from edgora.compute.limits import Limits

@@ -4,11 +4,11 @@ import asyncio
 
 import pytest
 
-from edgora.adapters.reach import connect
+from edgora.adapters.dial import connect
 from edgora.crypto.sign import SigningKey
 from edgora.deploy.addresses import check_links, check_reachable, default_link_address, listens
 from edgora.wire.errors import Refused
-from edgora.wire.member import MemberDocument
+from edgora.wire.member_document import MemberDocument
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ from rich.console import Console
 
 from edgora.adapters.loopback import free_port
 from edgora.adapters.sqlite_store import SqliteStore
-from edgora.deploy.chaos.proof import contradictions, forks, lost_tasks
+from edgora.deploy.chaos.checks import contradictions, forks, lost_tasks
 from edgora.deploy.chaos.run import CHAOS_SETTINGS, run_chaos
 from edgora.deploy.chaos.schedule import plan_faults, replay_toml
 from edgora.deploy.reports.ledger_events import TimedEvent

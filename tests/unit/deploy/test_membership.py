@@ -9,7 +9,7 @@ from edgora.crypto.sign import SigningKey
 from edgora.deploy.membership import Validators, next_validators, validators
 from edgora.wire import rest
 from edgora.wire.errors import Refused, Unavailable
-from edgora.wire.member import MemberDocument
+from edgora.wire.member_document import MemberDocument
 
 
 def document(server: int) -> MemberDocument:

@@ -2,12 +2,12 @@
 
 import msgspec
 
-from edgora.allocator.plan_met import TaskMeans, reached
+from edgora.allocator.measured_objective import TaskMeans, reached
 from edgora.allocator.radio_plan import nearest_equal, solve_plan
 from edgora.deploy.reports.plans import plan_lines, wave_lines
 from edgora.node.duties.pacing import Pace
 from edgora.ue.records import FleetRun, Followed, TaskRecord
-from edgora.ue.waves import Wave
+from edgora.ue.replanning import Wave
 from unit.allocator.plan_world import address, request
 
 

@@ -4,7 +4,7 @@ import pytest
 
 from edgora.deploy.reports.ledger_events import TimedEvent
 from edgora.deploy.reports.work_rounds import compare_predictions, miner_lines
-from edgora.market.work import first_base
+from edgora.market.work_rounds import first_base
 from edgora.wire.codec import to_u96, to_u128
 from edgora.wire.market_events import TaskAssigned
 from edgora.wire.work import (

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from edgora.ledger.tree import StateTree
+from edgora.ledger.state_tree import StateTree
 from edgora.wire.hashing import EMPTY_ROOT, merkle_root
 from edgora.wire.ledger import Certificate, Header, Phase, SignedTx, Vote, quorum
 from edgora.wire.pbft import (

@@ -8,7 +8,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 from edgora.crypto.sign import SigningKey
 from edgora.ledger.config import Params
 from edgora.ledger.executor import Executor
-from edgora.ledger.following import FollowingExecutor
+from edgora.ledger.mirror import FollowingExecutor
 from edgora.wire.application import LEDGER_KEYS, Applied, Outcome
 from edgora.wire.codec import encode
 from edgora.wire.errors import Broken, Refused

@@ -3,7 +3,7 @@
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from edgora.ledger.tree import StateTree, bucket_hash, bucket_of, fold
+from edgora.ledger.state_tree import StateTree, bucket_hash, bucket_of, fold
 from edgora.wire.hashing import keccak
 
 KEYS = st.binary(max_size=6)

@@ -16,7 +16,7 @@ from edgora.ledger import proofs, status
 from edgora.ledger.config import Params
 from edgora.ledger.effects import ClientTx, Recv, ViewEntered, ViewLeft
 from edgora.ledger.executor import Executor
-from edgora.ledger.tree import StateTree
+from edgora.ledger.state_tree import StateTree
 from edgora.wire.codec import encode
 from edgora.wire.ledger import Phase
 from edgora.wire.pbft import (

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from edgora.ledger.effects import Recv
-from edgora.ledger.tree import StateTree
+from edgora.ledger.state_tree import StateTree
 from edgora.wire.ledger import Block, CheckpointBody, Phase
 from edgora.wire.pbft import (
     BUCKETS,

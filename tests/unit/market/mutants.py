@@ -39,7 +39,7 @@ MUTANTS = {
         "return Wei(fee), Wei(wei * (BASIS_POINTS - lambda_bps) // BASIS_POINTS)",
     ),
     "expired left open": Edit(
-        "edgora.market.core", "return max(0, offer.deadline_ms - self.params.slack_ms - least) + 1", "return None"
+        "edgora.market.execution", "return max(0, offer.deadline_ms - self.params.slack_ms - least) + 1", "return None"
     ),
     "one Held enough": Edit("edgora.market.checks", "require(len(seen) > core.f, ", "require(len(seen) > 0, "),
     "batch not frozen": Edit("edgora.market.settlement", "    if reason is None:\n", "    if True:\n"),

@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from edgora.crypto.sign import SigningKey
-from edgora.market.receipts import maximum
+from edgora.market.costs import maximum
 from edgora.market.records import Server, Task
 from edgora.market.state import account_key, lock_record_key, server_key, task_key
 from edgora.simulation.market_actors import ordered

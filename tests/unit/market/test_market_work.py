@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import asdict, replace
 
 from edgora.crypto.sign import SigningKey
-from edgora.market import grants, work
+from edgora.market import grants, work_rounds
 from edgora.market.duties import settlement_duty
 from edgora.market.machine import Market
 from edgora.market.work_records import WorkRound
@@ -57,7 +57,7 @@ def tries(w: World, server: int, wins: bool = True, start: int = 0) -> WorkPaylo
     """The server's first proof from this try on that is below its target, or the first that is not."""
     round_ = opened(w)
     empty = WorkPayload(round_.number, round_.previous, round_.batch, server, 0)
-    allowed = work.target(round_, server)
+    allowed = work_rounds.target(round_, server)
     return next(
         proof
         for nonce in range(start, 1_000_000)
@@ -127,7 +127,9 @@ def test_a_servers_target_is_the_base_times_its_grant(world):
     round_ = opened(world)
     base = int.from_bytes(round_.base, "big")
     assert dict(round_.grants).keys() == {0, 1, 2, 3}
-    assert [work.target(round_, server) for server in range(5)] == [base * power for _, power in round_.grants] + [0]
+    assert [work_rounds.target(round_, server) for server in range(5)] == [
+        base * power for _, power in round_.grants
+    ] + [0]
 
 
 def test_a_winner_that_does_not_publish_delays_a_batch_no_more_than_any_other():
@@ -153,20 +155,22 @@ def test_a_winner_that_does_not_publish_delays_a_batch_no_more_than_any_other():
 @pytest.mark.parametrize(("took", "factor"), [(10_000, 1.0), (5_000, 0.5), (20_000, 2.0), (1, 0.25), (10**9, 4.0)])
 def test_the_base_target_follows_the_stated_pace(took, factor):
     params = WorkParams()
-    base = work.first_base(params, 4)
-    assert work.retargeted(params, base, work.RETARGET_ROUNDS * took) / base == pytest.approx(factor)
+    base = work_rounds.first_base(params, 4)
+    assert work_rounds.retargeted(params, base, work_rounds.RETARGET_ROUNDS * took) / base == pytest.approx(factor)
 
 
 def test_the_base_target_is_set_anew_after_64_rounds(world):
     batch(world)
     before = opened(world).base
     state = world.market.core.state
-    state.work_round = replace(opened(world), number=work.RETARGET_ROUNDS, spent_ms=work.RETARGET_ROUNDS * 500)
+    state.work_round = replace(
+        opened(world), number=work_rounds.RETARGET_ROUNDS, spent_ms=work_rounds.RETARGET_ROUNDS * 500
+    )
     state.drain()
     send(world, 0, tries(world, 0), after_ms=10_000)
     batch(world)
     after = opened(world)
-    assert after.number == work.RETARGET_ROUNDS + 1
+    assert after.number == work_rounds.RETARGET_ROUNDS + 1
     assert after.spent_ms == 0
     assert int.from_bytes(after.base, "big") < int.from_bytes(before, "big"), "they were faster than the pace"
 

@@ -13,9 +13,9 @@ from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace
 
+from edgora.market.costs import maximum
 from edgora.market.invariants import Watch
 from edgora.market.machine import Market
-from edgora.market.receipts import maximum
 from edgora.market.records import Server, Task
 from edgora.simulation.market_actors import Consortium, DevChain, Seller, Ue, ordered
 from edgora.wire.application import Applied, Outcome

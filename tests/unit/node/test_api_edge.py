@@ -10,13 +10,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edgora.adapters.loopback import free_port
-from edgora.deploy.web import WebServer
-from edgora.node.api import edge, traffic
-from edgora.node.api.edge import BodyRule, Edge
-from edgora.node.api.shortcuts import FastPath, Shortcuts
+from edgora.deploy.web_server import WebServer
+from edgora.node.api import ingress, traffic
+from edgora.node.api.fast_path import FastPath, Shortcuts
+from edgora.node.api.ingress import BodyRule, Edge
 from edgora.node.api.traffic import Traffic
 from edgora.node.api.uploaders import Uploaders
-from edgora.node.rates import MAX_KEYS, Buckets
+from edgora.node.rate_limits import MAX_KEYS, Buckets
 from edgora.node.threads import SMALL
 from edgora.wire.errors import TooMany
 
@@ -136,7 +136,7 @@ async def call(
 )
 def test_a_client_is_the_address_that_the_proxy_added_without_its_port(value: str, client: str | None) -> None:
     header = b"x-forwarded-for"
-    assert edge._named_client({"headers": [(header, b"forged"), (header, value.encode())]}, header) == client
+    assert ingress._named_client({"headers": [(header, b"forged"), (header, value.encode())]}, header) == client
 
 
 async def test_bodies_are_bounded_by_what_is_declared_and_by_what_arrives() -> None:
@@ -203,7 +203,7 @@ async def test_nothing_more_is_done_for_a_delivery_whose_client_has_left() -> No
 
 async def test_a_body_that_drips_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(traffic, "BASE_TIMEOUT_S", 0.01)
-    monkeypatch.setattr(edge, "LINGER_S", 0.01)
+    monkeypatch.setattr(ingress, "LINGER_S", 0.01)
     app = behind_edge(Echo())
     sent: list[Any] = []
 

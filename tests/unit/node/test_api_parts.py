@@ -12,9 +12,9 @@ from typing import Any, get_args
 import pytest
 
 from edgora.adapters.blob_files import BlobFiles
-from edgora.adapters.node_db import NodeDb
+from edgora.adapters.journal_db import NodeDb
 from edgora.market.reasons import sentence
-from edgora.node import views
+from edgora.node import resources
 from edgora.node.app import main
 from edgora.node.audit_chain import AuditChains
 from edgora.node.duties.adverts import Adverts
@@ -232,18 +232,18 @@ def test_rest_names_every_task_state() -> None:
 
 def test_wide_integers_are_decimal_and_octets_are_hex() -> None:
     changed = AccountChanged(b"\1" * 20, to_u96(10**20), to_u96(0), to_u96(0), to_u96(5), 9, 0)
-    found = views.plain(changed)
+    found = resources.plain(changed)
     assert (found["type"], found["balance"], found["ue"]) == ("AccountChanged", str(10**20), "0x" + "01" * 20)
     reason = Reason("ASK_ABOVE_PRICE", "", (60, 50))
-    assert views.plain(reason)["sentence"] == sentence(reason)
+    assert resources.plain(reason)["sentence"] == sentence(reason)
     closed = RoundClosed(1, None, "greedy", to_u128(2**100), to_u128(1), None, 0, (), (), ())
-    assert views.plain(closed)["value"] == str(2**100)
+    assert resources.plain(closed)["value"] == str(2**100)
 
 
 @pytest.mark.parametrize("text", ["", "0x1", "0xAB", "ab", "0x zz", "0x ab"])
 def test_hex_has_one_form(text: str) -> None:
     with pytest.raises(Refused) as refused:
-        views.unhex(text, "here")
+        resources.unhex(text, "here")
     assert refused.value.field == "here"
 
 
@@ -357,4 +357,4 @@ def test_metrics_are_a_nodes_own_and_their_labels_bounded() -> None:
 @pytest.mark.parametrize("length", [0, 11, 12, 16])
 def test_payloads_of_any_length_are_shown_in_hex(length: int) -> None:
     signed = SignedTx(Tx(Kind.TASK, bytes(20), 0, 0, 1, bytes(length)), bytes(65))
-    assert views.tx(signed, bytes(32)).payload == "0x" + "00" * length
+    assert resources.tx(signed, bytes(32)).payload == "0x" + "00" * length

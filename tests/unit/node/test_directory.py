@@ -10,7 +10,7 @@ from edgora.node import directory
 from edgora.node.directory import Directory
 from edgora.wire.codec import encode
 from edgora.wire.errors import Unavailable
-from edgora.wire.metadata import ServerMetadata
+from edgora.wire.key_document import ServerMetadata
 from edgora.wire.peer import Description
 
 DOCUMENTS = [ServerMetadata(f"http://node{i}", f"http://node{i}", b"rsa", b"link %d" % i) for i in range(4)]

@@ -6,7 +6,7 @@ from typing import Any, NamedTuple, cast
 
 import pytest
 
-from edgora.adapters.node_db import NodeDb
+from edgora.adapters.journal_db import NodeDb
 from edgora.crypto.sign import SigningKey
 from edgora.market.duties import AuditDuty
 from edgora.node.bulk import Bulk

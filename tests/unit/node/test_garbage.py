@@ -7,7 +7,7 @@ import pytest
 
 _LOOK = """
 import gc, sys, weakref
-from edgora.node.garbage import short_gc_pauses
+from edgora.node.gc_tuning import short_gc_pauses
 
 class Circle:
     def __init__(self): self.own = self

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edgora.node.holdings import BLOCK, Holdings
+from edgora.node.quota import BLOCK, Holdings
 from edgora.wire.errors import TooMany
 
 ROOM = 40

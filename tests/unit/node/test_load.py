@@ -8,8 +8,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from edgora.node import load
-from edgora.node.load import Load
+from edgora.node import load_shedding
+from edgora.node.load_shedding import Load
 from edgora.wire.errors import TooMany
 from edgora.wire.market_events import TaskAssigned, TaskOpened
 
@@ -32,7 +32,7 @@ def test_many_requests_of_which_one_is_old_are_too_many(clock: Clock) -> None:
         first = ExitStack()
         first.enter_context(node.track_request())
         clock.now += 5
-        for _ in range(load.SHED_THRESHOLD - 1):
+        for _ in range(load_shedding.SHED_THRESHOLD - 1):
             in_hand.enter_context(node.track_request())
         with pytest.raises(TooMany) as refused, node.track_request():
             pass
@@ -45,7 +45,7 @@ def test_many_requests_of_which_one_is_old_are_too_many(clock: Clock) -> None:
 def test_there_is_a_most_however_fast_they_come(clock: Clock) -> None:
     node = Load(clock, 0)
     with ExitStack() as in_hand:
-        for _ in range(load.MAX_REQUESTS):
+        for _ in range(load_shedding.MAX_REQUESTS):
             in_hand.enter_context(node.track_request())
         with pytest.raises(TooMany), node.track_request():
             pass
@@ -103,7 +103,7 @@ def test_who_comes_too_early_is_told_when_there_will_be_room(clock: Clock) -> No
     # 60 tasks wait, and 20 a second get a server, 5 of them ours. As they wait for 3 s, we take fewer than that.
     assert told[0] == 4
     assert told == sorted(told)
-    assert told[-1] == load.MAX_RETRY_S
+    assert told[-1] == load_shedding.MAX_RETRY_S
 
 
 @pytest.mark.parametrize("times", [1.3, 3, 10])
@@ -127,4 +127,4 @@ def test_under_too_many_tasks_servers_are_never_idle_and_the_queue_stays_short(c
         if tenth > 100:
             idle, longest = idle + 7 - len(taken), max(longest, len(queue))
     assert idle == 0
-    assert longest < 2 * 70 * load.SLOW_S
+    assert longest < 2 * 70 * load_shedding.SLOW_S

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from edgora.adapters.shelf_db import ShelfDb
+from edgora.adapters.archive_db import ShelfDb
 from edgora.node.records_by_key import RecordsByKey
-from edgora.ports.shelf import Room
+from edgora.ports.archive_store import Room
 from edgora.wire.errors import Broken
 
 

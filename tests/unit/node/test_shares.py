@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edgora.node.shares import Shares
+from edgora.node.fair_share import Shares
 from edgora.wire.errors import TooMany
 
 

@@ -7,12 +7,12 @@ import httpx2
 import msgspec
 import pytest
 
-from edgora.allocator.plan_files import PlanRequest, RadioPlan
+from edgora.allocator.plan_messages import PlanRequest, RadioPlan
 from edgora.allocator.radio_plan import nearest_equal, solve_plan
 from edgora.client.kernels import order_for_input
 from edgora.ue.plan import Arrival, Fleet, Planning
 from edgora.ue.radio import draw_fading
-from edgora.ue.waves import PlanService, TaskCache, Waves
+from edgora.ue.replanning import PlanService, TaskCache, Waves
 from edgora.ue.workload import air_bits, draw_work
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, NotFound, Refused, TooMany, Unavailable

@@ -2,7 +2,7 @@
 
 import pytest
 
-from edgora.wire.rest.pages import open_to_pages
+from edgora.wire.rest.cors import open_to_pages
 
 ACCOUNT = "/accounts/0x" + "11" * 20
 

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable
 import msgspec
 
 from edgora.allocator.allocd.child import Child, Lost
-from edgora.allocator.plan_files import PlanRequest, RadioPlan, policies_of
+from edgora.allocator.plan_messages import PlanRequest, RadioPlan, policies_of
 from edgora.allocator.radio_plan import nearest_equal, solve_plan
 from edgora.ports.bus import Bus, Share, Shares, shares_topic
 from edgora.wire.codec import encode

@@ -13,14 +13,14 @@ The platform's own solvers, lowest layer first. F1 to F10 are the facts that dpe
 pairs        constants and the transmission cost of every user-server pair
 newton       Newton steps for the resources of many pairs, in NumPy or compiled by numba
 continuous   the optimal resources of a fixed association (a server for each user), with a certificate (F3-F6)
-market       the Lagrangian dual bound and its minimisation (F7)
+dual         the Lagrangian dual bound and its minimisation (F7)
 priced       enumeration of the associations that the dual bound does not exclude (F9)
 solvers      exact, for up to 12 users (F8), and the paper's baselines rucaa, gucaa and gucro
 
 The paper's algorithms:
 
 association  the association step: a semidefinite relaxation and its roundings
-fp           the resource step: fractional programming
+fractional   the resource step: fractional programming
 daur         daur alternates both steps; aauco runs one association step
 """
 

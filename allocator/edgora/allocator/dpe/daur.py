@@ -8,7 +8,7 @@ energy. The paper transforms the problem twice, using the multipliers alpha and 
     P3   maximise sum alpha (A - beta B); at a KKT point alpha = 1/B, beta = A/B (Lemma 2)       (17)-(20)
 
 P3 is solved by alternating optimisation, by default for at most three iterations. The association step (`association`)
-fixes the resources, and the resource step (`fp`) fixes the association. The terms for local processing are left out of
+fixes the resources, and the resource step (`fractional`) fixes the association. The terms for local processing are left out of
 P3: they vanish for every offloaded share, and alpha would be 1/0 for a user who offloads everything. The epigraph
 variables of the delays are replaced by the delays themselves.
 
@@ -26,7 +26,7 @@ import numpy as np
 
 from edgora.allocator.arrays import Count, Floats
 from edgora.allocator.conic.program import ProgramError
-from edgora.allocator.dpe import association, fp
+from edgora.allocator.dpe import association, fractional
 from edgora.allocator.dpe.association import Associated, StepOptions
 from edgora.allocator.dpe.model import Decision, Model
 from edgora.allocator.solvers import Found, Search, Status
@@ -106,7 +106,7 @@ class _Log:
             solves=[solve.record() for solve in rounds.solves],
         )
 
-    def record_resources(self, step: fp.ResourceResult, outer: int) -> None:
+    def record_resources(self, step: fractional.ResourceResult, outer: int) -> None:
         self.record(
             "resources",
             outer,
@@ -175,8 +175,8 @@ class Daur(_Options, frozen=True):
             previous = log.worth
         return "done"
 
-    def _allocate(self, model: Model, start: Decision, search: Search) -> fp.ResourceResult:
-        return fp.allocate(
+    def _allocate(self, model: Model, start: Decision, search: Search) -> fractional.ResourceResult:
+        return fractional.allocate(
             model, start, solver=self.solver, tolerance=self.accuracy, rounds=self.fp_iters, over=search.over
         )
 

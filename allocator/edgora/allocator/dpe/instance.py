@@ -16,7 +16,7 @@ from numpy.typing import ArrayLike
 from edgora.allocator.arrays import Field, Settings, checked
 from edgora.allocator.dpe.model import DrawSettings, Instance
 from edgora.allocator.files import Format, check_seed, read_settings
-from edgora.allocator.places import Places
+from edgora.allocator.neighbourhoods import Places
 from edgora.allocator.radio import LogDistance, RayleighFading, distances, uniform_disc
 from edgora.wire.errors import Refused
 

@@ -7,9 +7,9 @@ import numpy as np
 
 from edgora.allocator.decisions import sharers
 from edgora.allocator.dpe.instance import Instance, made
+from edgora.allocator.measured_objective import TaskMeans
 from edgora.allocator.plan_arrays import PlanArrays
-from edgora.allocator.plan_files import PlanRequest
-from edgora.allocator.plan_met import TaskMeans
+from edgora.allocator.plan_messages import PlanRequest
 from edgora.allocator.radio_plan import Resources
 
 __all__ = ["DPE_PLANS", "DpePlans"]

@@ -1,6 +1,6 @@
 """The platform's own DPE solver: minimise the Lagrangian dual, then solve the associations that it does not exclude.
 
-1. `market.descend` finds multipliers that minimise the dual bound D (dpe.md F7), in about a dozen Newton steps.
+1. `dual.descend` finds multipliers that minimise the dual bound D (dpe.md F7), in about a dozen Newton steps.
 2. Let U_nm be the surplus of user n on server m at these multipliers. The loss of a pair is its reduced cost, max_m'
    U_nm' - U_nm, and the loss of an association is the sum over its pairs. An association's value is at most D minus its
    loss. Only associations with a loss below D - best can therefore beat the best value so far (F9). `Listing`
@@ -23,7 +23,7 @@ import numpy as np
 
 from edgora.allocator.arrays import Count, Floats, Ints, Switch
 from edgora.allocator.dpe.continuous import Groups, decision, solve_groups
-from edgora.allocator.dpe.market import Market, descend
+from edgora.allocator.dpe.dual import Market, descend
 from edgora.allocator.dpe.model import Decision, Model
 from edgora.allocator.dpe.pairs import Pairs
 from edgora.allocator.solvers import Found, Options, Search, Status

@@ -70,10 +70,10 @@ class Gucro(Strict, frozen=True):
         if self.resources == "exact":
             solved = continuous(model, assoc)
             return Found(solved.decision, info={"kkt_residual": solved.residual, "newton_steps": solved.steps})
-        from edgora.allocator.dpe import fp  # only this needs a convex solver
+        from edgora.allocator.dpe import fractional  # only this needs a convex solver
 
         start = dataclasses.replace(model.average(assoc, model.instance.phi_max, model.gamma0), fu=model.best_fu)
-        step = fp.allocate(model, start, solver=self.solver, tolerance=None, over=search.over)
+        step = fractional.allocate(model, start, solver=self.solver, tolerance=None, over=search.over)
         info = {"server_parts": step.server_parts, "solves": [solve.record() for solve in step.solves]}
         return Found(step.decision, status=search.status(), info=info)
 

@@ -10,7 +10,7 @@ from edgora.allocator import registry
 from edgora.allocator.experiment.pieces import Cell, Plan, Settings, Value, key_of, run
 from edgora.allocator.experiment.results import Results
 from edgora.allocator.learn.problem import never, silent
-from edgora.allocator.places import Places
+from edgora.allocator.neighbourhoods import Places
 from edgora.ports.workers import HERE, Workers
 from edgora.wire.errors import Refused
 

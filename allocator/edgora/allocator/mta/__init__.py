@@ -20,7 +20,7 @@ knapsack        the 0-1 knapsack problem of one server
 exchange        cyclic exchanges between tasks of equal weight
 lagrange        a tighter bound by Lagrangian relaxation, and a diving heuristic
 bundle          the bundle method that minimizes the Lagrangian bound
-selection       branch and bound over the plans near the Lagrangian bound
+branch_and_bound branch and bound over the plans near the Lagrangian bound
 
 These modules maximize, so every bound is an upper bound. They use these terms:
 

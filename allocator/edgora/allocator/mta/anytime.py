@@ -18,13 +18,13 @@ import numpy as np
 
 from edgora.allocator.arrays import Ints
 from edgora.allocator.compiled import COMPILED
+from edgora.allocator.mta.branch_and_bound import Selection
 from edgora.allocator.mta.budget import Budget
 from edgora.allocator.mta.core_problem import CoreProblem, core_of
 from edgora.allocator.mta.exchange import apply_exchanges, exchanges_help
 from edgora.allocator.mta.lagrange import MAX_SET_TASKS, Lagrangian, dive
 from edgora.allocator.mta.prices import COLD, TEPID, Priced, colder, priced
 from edgora.allocator.mta.ruin_recreate import Candidates, RuinRecreate, build, candidates
-from edgora.allocator.mta.selection import Selection
 from edgora.allocator.solvers import Found, Search, Status
 from edgora.allocator.table import REJECTED, Plan, Table
 

@@ -13,8 +13,8 @@ The platform's own solvers (section 4), lowest layer first:
 terms        delays, energies and trust with their derivatives
 interior     a batched primal-dual interior-point method
 resources    the best resources of a fixed association (a server for each user), found by that method
-climb        local search over associations, guided by Lagrange multipliers
-closed       the closed-form optimum when nothing is offloaded
+local_search local search over associations, guided by Lagrange multipliers
+closed_form  the closed-form optimum when nothing is offloaded
 pairs        upper bounds on the Lagrangian subproblem of one user on one server
 bound        a proven upper bound on TCR, built from the bounds of `pairs`
 solvers      priced, exact and gucro-exact, and the paper's baselines rucaa and gucaa

@@ -20,7 +20,7 @@ from edgora.allocator.goals.measured import Measured, Note, figure, timed
 from edgora.allocator.solvers import Search
 from edgora.allocator.tcr import Instance, Solution, draw
 from edgora.allocator.tcr.bound import upper_bound
-from edgora.allocator.tcr.closed import local_only
+from edgora.allocator.tcr.closed_form import local_only
 from edgora.allocator.tcr.instance import make
 from edgora.allocator.tcr.resources import resettle, settle
 from edgora.allocator.tcr.solution import decision

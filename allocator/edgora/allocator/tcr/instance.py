@@ -14,7 +14,7 @@ import numpy as np
 
 from edgora.allocator.arrays import Field, Settings, checked
 from edgora.allocator.files import LARGEST, SMALLEST, Format, check_seed, number, read_settings
-from edgora.allocator.places import Places
+from edgora.allocator.neighbourhoods import Places
 from edgora.allocator.radio import LogDistance, distances, uniform_square
 from edgora.allocator.tcr.model import PROFILES, DrawSettings, Instance, Params, Profile
 from edgora.wire.errors import Refused

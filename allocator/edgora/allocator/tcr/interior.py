@@ -24,7 +24,7 @@ from edgora.allocator.tcr.terms import FU, G1, PHI, PU, Floats, Ints, Point, Ter
 __all__ = ["Batch", "Fixed", "budget_shares", "log_phi_range"]
 
 _MIN_PHI = 1e-4
-"""Minimum offloaded share phi, as a fraction of phi_max. It keeps log phi usable; `closed` handles phi = 0."""
+"""Minimum offloaded share phi, as a fraction of phi_max. It keeps log phi usable; `closed_form` handles phi = 0."""
 _MAX_STEPS = 150
 """The maximum number of Newton steps."""
 _TO_BOUNDARY = 0.995

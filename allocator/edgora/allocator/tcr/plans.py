@@ -8,9 +8,9 @@ import numpy as np
 
 from edgora.allocator.arrays import read_decision
 from edgora.allocator.decisions import Resources
+from edgora.allocator.measured_objective import TaskMeans
 from edgora.allocator.plan_arrays import PlanArrays
-from edgora.allocator.plan_files import PlanRequest
-from edgora.allocator.plan_met import TaskMeans
+from edgora.allocator.plan_messages import PlanRequest
 from edgora.allocator.tcr.instance import PROFILES, Instance, Params, make
 
 __all__ = ["TCR_PLANS", "TcrPlans"]

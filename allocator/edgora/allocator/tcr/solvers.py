@@ -15,9 +15,9 @@ import numpy as np
 
 from edgora.allocator.arrays import Count, CountOrNone, Switch
 from edgora.allocator.solvers import Found, Options, Search
-from edgora.allocator.tcr.climb import Climb
-from edgora.allocator.tcr.closed import local_only
+from edgora.allocator.tcr.closed_form import local_only
 from edgora.allocator.tcr.instance import Instance
+from edgora.allocator.tcr.local_search import Climb
 from edgora.wire.errors import Refused
 
 __all__ = ["MAX_ASSOCIATIONS", "Exact", "Gucaa", "GucroExact", "Priced", "Rucaa"]

@@ -8,7 +8,7 @@ The modules behind the verbs:
     ledger          the transactions per second that four nodes order
     recovery        the outage after the primary is killed, and how fast a node catches up
     history         the CPU time and storage that a node needs after many tasks
-    growth          scaling with servers and phones; uses `growth_live`, `growth_parts` and `growth_prices`
+    growth          scaling with servers and phones; uses `growth_live`, `growth_limits` and `growth_cpu_costs`
 
 Shared modules:
 

@@ -1,8 +1,8 @@
 """`edgora bench growth`: how the platform scales with servers and phones.
 
 The benchmark runs live consortia as large as this machine allows, and simulates larger ones. The simulation runs the
-real ledger and the real market in virtual time (`simulation.town`). Each simulated operation takes the CPU time that
-was measured on this machine; `growth_prices` calls that time its "price".
+real ledger and the real market in virtual time (`simulation.performance`). Each simulated operation takes the CPU time that
+was measured on this machine; `growth_cpu_costs` calls that time its "price".
 
 The simulation first repeats the live runs with all servers on one core, as they ran live. That comparison shows how
 accurate the simulation is. Then it gives each server its own host.
@@ -18,13 +18,13 @@ import psutil
 from msgspec.structs import replace
 from rich.console import Console
 
+from edgora.deploy.benchmarks.growth_cpu_costs import live_prices, measure_prices, plan, sync_ms
+from edgora.deploy.benchmarks.growth_limits import Growth, allocation, exponent_of, gas
 from edgora.deploy.benchmarks.growth_live import Live, live_town
-from edgora.deploy.benchmarks.growth_parts import Growth, allocation, exponent_of, gas
-from edgora.deploy.benchmarks.growth_prices import live_prices, measure_prices, plan, sync_ms
 from edgora.deploy.benchmarks.machine import Machine
 from edgora.deploy.reports.run import percentile
+from edgora.simulation.performance import Town
 from edgora.simulation.processors import Prices
-from edgora.simulation.town import Town
 from edgora.wire.errors import Refused
 from edgora.wire.genesis import ConsensusParams
 from edgora.wire.settlement import MAX_VALIDATORS

@@ -33,7 +33,7 @@ from edgora.deploy.benchmarks.load import picture
 from edgora.deploy.embedded import Cluster
 from edgora.deploy.reports.run import percentile
 from edgora.deploy.scenario import Scenario, load
-from edgora.node.garbage import short_gc_pauses
+from edgora.node.gc_tuning import short_gc_pauses
 from edgora.ports.clock import Clock
 from edgora.wire.errors import EdgoraError, Unavailable
 from edgora.wire.ledger import faulty

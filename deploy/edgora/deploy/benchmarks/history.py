@@ -18,7 +18,7 @@ import msgspec
 import psutil
 from rich.console import Console
 
-from edgora.adapters.shelf_db import ShelfDb
+from edgora.adapters.archive_db import ShelfDb
 from edgora.adapters.sqlite_store import SqliteStore
 from edgora.crypto.sign import SigningKey
 from edgora.deploy.benchmarks.machine import Machine
@@ -28,7 +28,7 @@ from edgora.ledger.executor import Executor
 from edgora.market import duties
 from edgora.market.machine import Market
 from edgora.node.follower import Follower
-from edgora.node.garbage import short_gc_pauses
+from edgora.node.gc_tuning import short_gc_pauses
 from edgora.ports.store import StoredBlock
 from edgora.simulation.market_actors import Consortium, DevChain, Seller
 from edgora.wire.codec import encode

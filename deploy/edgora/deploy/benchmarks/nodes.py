@@ -20,11 +20,11 @@ from edgora.adapters.background import Background
 from edgora.adapters.loopback import free_port
 from edgora.adapters.sqlite_store import SqliteReader
 from edgora.deploy.demo import wait_live
+from edgora.deploy.link_relays import Wires
 from edgora.deploy.processes import Services, lay_out_local, start_services
 from edgora.deploy.run_folder import Setup
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.supervise import start_children, stop_children
-from edgora.deploy.wires import Wires
 from edgora.wire import rest
 from edgora.wire.errors import Unavailable
 

@@ -1,7 +1,7 @@
 """`edgora chaos`: injects scheduled faults into a multi-process platform under load, then checks that nothing was lost.
 
 schedule   generates the faults from a seed, and writes the file that replays them
-injury     applies faults to processes, links, disks and clocks
-proof      checks the invariants after all faults are healed
+fault_injection  applies faults to processes, links, disks and clocks
+checks     checks the invariants after all faults are healed
 run        runs these three steps in order
 """

@@ -15,11 +15,11 @@ from rich.console import Console
 from edgora.client import Wallet
 from edgora.deploy.benchmarks.machine import Machine
 from edgora.deploy.benchmarks.nodes import node_processes
-from edgora.deploy.chaos.injury import FaultInjector
-from edgora.deploy.chaos.proof import Proof, check_new_task, prove, until_caught_up
+from edgora.deploy.chaos.checks import Proof, check_new_task, prove, until_caught_up
+from edgora.deploy.chaos.fault_injection import FaultInjector
 from edgora.deploy.chaos.schedule import describe_fault, plan_faults, replay_toml
+from edgora.deploy.link_relays import Wires
 from edgora.deploy.scenario import Chaos, PlannedFault, Scenario
-from edgora.deploy.wires import Wires
 from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import draw_arrivals, with_duration
 from edgora.ue.records import TaskRecord

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from edgora.allocator import papers
 from edgora.deploy.reports.rounds import RoundLine
 from edgora.deploy.reports.work_rounds import MinerLine
-from edgora.ue.parts import fleet_parts
+from edgora.ue.paper_activity import fleet_parts
 from edgora.ue.records import FleetRun
 
 __all__ = ["paper_parts"]

@@ -9,10 +9,10 @@ from collections.abc import Iterable, Mapping, Sequence
 
 import msgspec
 
-from edgora.allocator.plan_met import TaskMeans, reached
+from edgora.allocator.measured_objective import TaskMeans, reached
 from edgora.node.duties.pacing import Pace
 from edgora.ue.records import FleetRun, TaskRecord
-from edgora.ue.waves import Wave
+from edgora.ue.replanning import Wave
 
 __all__ = ["PARTS", "PlanLine", "WaveLine", "plan_lines", "wave_lines"]
 

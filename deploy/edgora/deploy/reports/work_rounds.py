@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import msgspec
 
 from edgora.deploy.reports.ledger_events import TimedEvent, of_kind
-from edgora.simulation.races import Prediction, Race, predict
+from edgora.simulation.work_rounds import Prediction, Race, predict
 from edgora.wire.codec import from_u96
 from edgora.wire.market_events import TaskAssigned
 from edgora.wire.work import (

@@ -8,7 +8,7 @@ writes the binary next to its manifest in wire/kernels/, and records the digest 
     python -m edgora.compute.kernels measure   print the fuel and speed of each kernel on this machine
 """
 
-from edgora.compute.kernels.recipe import check, source, write
+from edgora.compute.kernels.builder import check, source, write
 from edgora.wire.kernels import Kernel, load, names
 
 __all__ = ["Kernel", "check", "load", "names", "source", "write"]

@@ -2,7 +2,7 @@
 
 import sys
 
-from edgora.compute.kernels.recipe import check, write
+from edgora.compute.kernels.builder import check, write
 
 
 def main(arguments: list[str]) -> int:

@@ -11,14 +11,14 @@ from fastapi import APIRouter, FastAPI
 from fastapi.openapi.utils import get_openapi
 from pydantic import TypeAdapter
 
-from edgora.node.api.edge import Edge
-from edgora.node.api.pages import Pages
-from edgora.node.api.paths import Paths
+from edgora.node.api.cors import Pages
+from edgora.node.api.fast_path import FastPath, Shortcuts
+from edgora.node.api.http_methods import Paths
+from edgora.node.api.ingress import Edge
 from edgora.node.api.problems import errors, install
-from edgora.node.api.shortcuts import FastPath, Shortcuts
 from edgora.node.api.traffic import BodyRule, Traffic
 from edgora.node.api.uploaders import Uploaders
-from edgora.node.rates import Buckets
+from edgora.node.rate_limits import Buckets
 from edgora.node.settings import LimitSettings
 from edgora.wire import rest
 from edgora.wire.market import MAX_MODULE

@@ -4,7 +4,7 @@ from typing import Any
 
 from fastapi import APIRouter, Request, Response
 
-from edgora.node import views
+from edgora.node import resources
 from edgora.node.api.parameters import DEFAULT_TIMEOUT_MS, Hash, TimeoutMs
 from edgora.node.api.problems import errors, extra_response
 from edgora.node.api.uploaders import PROOF, uploader_of
@@ -50,7 +50,7 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
     @routes.get("/tasks/{id}/result", responses=errors(404, 409))
     async def get_result(id: Hash) -> rest.SealedResult:
         """The sealed result, from this node or another holder. Check its digest against the certified receipt."""
-        return await deliveries.result(member.follower.archive.task(views.unhex(id, "id")))
+        return await deliveries.result(member.follower.archive.task(resources.unhex(id, "id")))
 
     @routes.get("/tasks/{id}/delivery", responses=errors(404))
     async def get_delivery(id: Hash, timeout_ms: TimeoutMs = DEFAULT_TIMEOUT_MS) -> rest.TaskDelivery:
@@ -58,12 +58,12 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
 
         The request waits until the result is certified, the task ends without a result, or the timeout expires.
         """
-        return await deliveries.of_task(views.unhex(id, "id"), timeout_ms)
+        return await deliveries.of_task(resources.unhex(id, "id"), timeout_ms)
 
     @routes.get("/tasks/{id}/log", responses=errors(404))
     async def get_log(id: Hash) -> rest.JweEnvelope:
         """The log of the task's run on this server, sealed to the task's owner: end reason, exit status and stderr."""
-        log = await bulk.log(views.unhex(id, "id"))
+        log = await bulk.log(resources.unhex(id, "id"))
         if log is None:
             raise NotFound("no run of this task left a log on this server", field="id", fix="ask its executor")
         return log.to_jwe()
@@ -78,7 +78,7 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
     async def put_module(digest: Hash, request: Request, response: Response) -> rest.Module:
         """Upload a WASM module. The node validates and stores it, and compiles it if a known account signed."""
         wasm = await request.body()
-        expected = views.unhex(digest, "digest")
+        expected = resources.unhex(digest, "digest")
         owner = uploader_of(request.scope).owner_of(expected)
         if (actual := keccak(wasm)) != expected:
             raise Refused(
@@ -94,12 +94,12 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
             raise
         is_new = await bulk.keep(Room.MODULES, expected, wasm, owner)
         response.status_code = 201 if is_new else 200
-        return views.like(rest.Module, info, digest=digest)
+        return resources.like(rest.Module, info, digest=digest)
 
     @routes.get("/modules/{digest}", responses=_WASM_RESPONSES | errors(404), response_class=Response)
     async def get_module(digest: Hash, request: Request) -> Response:
         """Download a module. Modules never change, so a request with the digest in If-None-Match gets a 304."""
-        key = views.unhex(digest, "digest")
+        key = resources.unhex(digest, "digest")
         if digest in request.headers.get("if-none-match", "") and bulk.has(Room.MODULES, key):
             return Response(status_code=304, headers={"ETag": f'"{digest}"'})
         wasm = await bulk.get(Room.MODULES, key)
@@ -110,7 +110,7 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
     @routes.head("/modules/{digest}", responses={200: {"description": "stored"}, 404: {"description": "not stored"}})
     async def head_module(digest: Hash) -> Response:
         """Whether this node has a module."""
-        octets = bulk.octets(Room.MODULES, views.unhex(digest, "digest"))
+        octets = bulk.octets(Room.MODULES, resources.unhex(digest, "digest"))
         if octets is None:
             raise _no_module(digest)
         return Response(media_type=WASM, headers={"ETag": f'"{digest}"', "Content-Length": str(octets)})

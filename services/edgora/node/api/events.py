@@ -7,7 +7,7 @@ from fastapi import APIRouter, Header, Query, Response
 from starlette.responses import StreamingResponse
 from starlette.types import Receive, Scope, Send
 
-from edgora.node.api.edge import source_of
+from edgora.node.api.ingress import source_of
 from edgora.node.stream import EventStreams
 from edgora.wire.errors import Refused
 

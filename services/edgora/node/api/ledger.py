@@ -7,7 +7,7 @@ from typing import Annotated, Literal
 from fastapi import APIRouter, Path, Query
 
 from edgora.ledger.proofs import prove_value
-from edgora.node import views
+from edgora.node import resources
 from edgora.node.api.parameters import DEFAULT_LIMIT, Cursor, Hash, Height, Limit
 from edgora.node.api.problems import errors
 from edgora.node.follower import Follower
@@ -41,17 +41,17 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
     @routes.get("/tx/{hash}")
     async def get_tx(hash: Hash) -> rest.TxStatus:
         """The status of a transaction. Its level is UNKNOWN if no block on this node contains it."""
-        location = follower.executed(views.unhex(hash, "hash"))
+        location = follower.executed(resources.unhex(hash, "hash"))
         if location is None:
             return rest.TxStatus(tx_hash=hash, level="UNKNOWN", height=None, index=None, tx=None, receipt=None)
         stored, index = location
         receipt = stored.receipts[index]
-        return views.like(
+        return resources.like(
             rest.TxStatus,
             receipt,
             level="COMMITTED" if follower.certified_by(receipt.height) is None else "CERTIFIED",
-            tx=views.tx(stored.block.txs[index], receipt.tx_hash),
-            receipt=views.receipt(receipt),
+            tx=resources.tx(stored.block.txs[index], receipt.tx_hash),
+            receipt=resources.receipt(receipt),
         )
 
     @routes.get("/tx/{hash}/proof", responses=errors(404, 503))
@@ -78,8 +78,8 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
                 certified = certified or store.certificate_from(height) is not None  # implies all lower blocks
                 header, certificate = stored.block.header, stored.certificate
                 validators = follower.executor.members.addresses_in(header.epoch)
-                kinds = Counter(views.kind_name(signed.tx.kind) for signed in stored.block.txs)
-                summary = views.like(
+                kinds = Counter(resources.kind_name(signed.tx.kind) for signed in stored.block.txs)
+                summary = resources.like(
                     rest.BlockSummary,
                     header,
                     proposer=validators.index(header.proposer) if header.proposer in validators else -1,
@@ -102,7 +102,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
                 field="height",
                 fix="ask another node for older blocks, down to 1, or wait for newer ones",
             )
-        return views.block(stored, certified=store.certificate_from(height) is not None)
+        return resources.block(stored, certified=store.certificate_from(height) is not None)
 
     @routes.get("/headers")
     async def list_headers(
@@ -115,7 +115,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
                 field="query.to",
                 fix=f"ask for at most {MAX_HEADERS} at a time, from <= to",
             )
-        return rest.HeaderList(items=[views.header(h) for h in store.headers(from_, min(to, follower.height))])
+        return rest.HeaderList(items=[resources.header(h) for h in store.headers(from_, min(to, follower.height))])
 
     @routes.get("/epochs/{epoch}", responses=errors(404, 503))
     async def get_epoch(epoch: Height) -> rest.EpochInfo:
@@ -141,13 +141,13 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
         key: StateKey, read: Annotated[Literal["local", "certified", "linear"], Query()] = "local"
     ) -> rest.StateValue:
         """A value of the replicated state. With `read=certified` the value has a proof."""
-        raw_key = views.unhex(key, "key")
+        raw_key = resources.unhex(key, "key")
         proof = None
         if read == "certified":
             certified = follower.certified_state()
             proven = prove_value(certified.state, raw_key, certified.headers, certified.certificate)
             value = proven.value
-            proof = views.hex_of(encode(proven))
+            proof = resources.hex_of(encode(proven))
             height, root, time_ms = certified.height, certified.state.root, certified.headers[-1].time_ms
         else:
             if read == "linear":
@@ -157,11 +157,11 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
             time_ms = follower.header_time_ms
         return rest.StateValue(
             key=key,
-            value=None if value is None else views.hex_of(value),
+            value=None if value is None else resources.hex_of(value),
             read=read,
             height=height,
             age_ms=max(0, clock.now_ms() - time_ms),
-            state_root=views.hex_of(root),
+            state_root=resources.hex_of(root),
             proof=proof,
         )
 
@@ -186,7 +186,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
         except Unavailable:
             held = ()
         items = [
-            views.like(rest.EvidenceItem, item, payload=views.hex_of(item.payload))
+            resources.like(rest.EvidenceItem, item, payload=resources.hex_of(item.payload))
             for item in follower.archive.evidence
         ]
         return rest.EvidenceList(items=items, held=[_held_evidence(item) for item in held])
@@ -196,7 +196,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
         """The views that this validator entered or left, with the reasons for leaving, newest first."""
         status = await consensus.status()
         steps = [_view_step(step) for step in reversed(status.steps)]
-        return views.like(rest.ViewHistory, status, server=status.own_index, items=steps)
+        return resources.like(rest.ViewHistory, status, server=status.own_index, items=steps)
 
     @routes.get("/checkpoints", responses=errors(503))
     async def list_checkpoints() -> rest.CheckpointList:
@@ -208,7 +208,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
             every=every,
             stable=status.stable_checkpoint,
             next=(status.executed_height // every + 1) * every,
-            items=[views.like(rest.Checkpoint, c, stable_ms=c.at_ms) for c in reversed(status.checkpoints)],
+            items=[resources.like(rest.Checkpoint, c, stable_ms=c.at_ms) for c in reversed(status.checkpoints)],
         )
 
     return routes
@@ -216,7 +216,9 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
 
 def _epoch_info(epoch: Epoch, validators: Sequence[bytes], proof: Handover | None) -> rest.EpochInfo:
     handover = None if proof is None else encode(proof)
-    return views.like(rest.EpochInfo, epoch, validators=validators, quorum=quorum(len(validators)), handover=handover)
+    return resources.like(
+        rest.EpochInfo, epoch, validators=validators, quorum=quorum(len(validators)), handover=handover
+    )
 
 
 _OFFENCE_SENTENCES = {
@@ -228,7 +230,7 @@ _OFFENCE_SENTENCES = {
 
 def _held_evidence(item: EvidenceView) -> rest.HeldEvidence:
     offence = Offence(item.offence)
-    return views.like(
+    return resources.like(
         rest.HeldEvidence, item, offence=offence, sentence=_OFFENCE_SENTENCES[offence].format(item.accused)
     )
 
@@ -238,6 +240,6 @@ def _view_step(step: ViewStep) -> rest.ViewStep:
         sentence = f"view {step.view} began with primary {step.primary}; asked for by {', '.join(map(str, step.asked))}"
     else:
         sentence = f"left view {step.left} and asked for view {step.view} with primary {step.primary}: {step.why}"
-    return views.like(
+    return resources.like(
         rest.ViewStep, step, step="ENTERED" if step.entered else "LEFT", reason=step.why, sentence=sentence
     )

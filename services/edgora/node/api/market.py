@@ -10,7 +10,7 @@ from edgora.ledger.proofs import prove_values
 from edgora.ledger.upgrades import Upgrades
 from edgora.market.reasons import skipped_sentence, verdict
 from edgora.market.records import Server
-from edgora.node import views
+from edgora.node import resources
 from edgora.node.api.parameters import DEFAULT_LIMIT, Cursor, Height, Limit
 from edgora.node.api.problems import errors
 from edgora.node.api.tx import MAX_TXS
@@ -62,7 +62,7 @@ def router(
         now = member.clock.now_ms()
         executor = follower.executor
         validators = executor.members.addresses
-        return views.like(
+        return resources.like(
             rest.Info,
             genesis,
             version=version,
@@ -77,8 +77,8 @@ def router(
             quorum=quorum(len(validators)),
             chain_seen=follower.chain_seen(now),
             development=development,
-            params=views.like(rest.MarketParams, genesis.market, audit_pay=str(genesis.market.audit_pay)),
-            consensus=views.like(rest.ConsensusParams, genesis.consensus),
+            params=resources.like(rest.MarketParams, genesis.market, audit_pay=str(genesis.market.audit_pay)),
+            consensus=resources.like(rest.ConsensusParams, genesis.consensus),
             limits=rest.Limits(
                 fuel=market.MAX_FUEL,
                 desired_ms=market.MAX_DESIRED_MS,
@@ -112,7 +112,7 @@ def router(
         if document is not None and document.hash != server.meta_hash:
             document = None  # the server is replacing its key document
         score = server.desired_ms / server.actual_ms if server.actual_ms else None
-        keys = document and views.like(
+        keys = document and resources.like(
             rest.KeyDocument,
             document,
             document=encode(document),
@@ -120,15 +120,15 @@ def router(
             signer=server.signer,
             network_url=document.endpoint,
         )
-        return views.like(
+        return resources.like(
             rest.Server,
             server,
             live=follower.is_live(server, member.clock.now_ms()),
             bonded=server.registered and not server.leaving,
-            advert=advert and views.like(rest.Advert, advert, forward=str(advert.forward)),
+            advert=advert and resources.like(rest.Advert, advert, forward=str(advert.forward)),
             tasks=sum(task.executor == server.id for task in member.market.tasks(TaskState.ASSIGNED)),
             earned=str(archive.earned.get(server.id, 0)),
-            reputation=views.like(rest.Reputation, server, score=score),
+            reputation=resources.like(rest.Reputation, server, score=score),
             keys=keys,
             position_m=position_mm and [mm / 1000 for mm in position_mm],
         )
@@ -145,7 +145,7 @@ def router(
             proofs = prove_values(certified.state, keys, certified.headers, certified.certificate)
             servers = [decode(entry.value, Server) for entry in proofs.each() if entry.value is not None]
             height, time_ms = certified.height, certified.headers[-1].time_ms
-            proof = views.hex_of(encode(proofs))
+            proof = resources.hex_of(encode(proofs))
         return rest.ServerList(items=list(map(server_of, servers)), height=height, time_ms=time_ms, proof=proof)
 
     @routes.get("/servers/{id}", responses=errors(404))
@@ -162,26 +162,28 @@ def router(
         closed, instance = record.closed, record.instance
         id_by_signer = {server.signer: server.id for server in member.market.servers()}
         late = [_refused_proposal(id_by_signer.get(item.sender, 0), item) for item in record.late]
-        return views.like(
+        return resources.like(
             rest.Allocation,
             record,
             round=instance.round,
             tasks=len(instance.tasks),
             servers=len(instance.servers),
-            instance=views.instance(instance) if with_instance else None,
+            instance=resources.instance(instance) if with_instance else None,
             winner=closed and closed.policy,
             winner_validator=closed and closed.winner,
             value=closed and closed.value,
             greedy_value=closed and closed.greedy,
             bound=closed and closed.bound,
             verdict=closed and verdict(closed, len(late), genesis.market.prefer),
-            pairs=[rest.Pair(task=views.hex_of(a.offer_id), server=a.executor) for a in record.assigned],
+            pairs=[rest.Pair(task=resources.hex_of(a.offer_id), server=a.executor) for a in record.assigned],
             proposals=[*map(_proposal, record.proposals), *late],
             skipped=[
-                rest.SkippedRound(policy=item.policy, reason=views.reason(item.reason, skipped_sentence(item.reason)))
+                rest.SkippedRound(
+                    policy=item.policy, reason=resources.reason(item.reason, skipped_sentence(item.reason))
+                )
                 for item in skipped.get(instance.round, ())
             ],
-            choices=[views.choice(choice) for choice in closed.choices] if closed else [],
+            choices=[resources.choice(choice) for choice in closed.choices] if closed else [],
         )
 
     @routes.get("/allocations")
@@ -203,7 +205,7 @@ def router(
     def batch_of(record: BatchRecord) -> rest.Batch:
         frozen, fact = record.frozen, record.fact
         unsettled_state = "CERTIFIED" if record.certified else "FROZEN"
-        return views.like(
+        return resources.like(
             rest.Batch,
             record,
             id=frozen.batch_id,
@@ -244,9 +246,10 @@ def _rules(upgrades: Upgrades, height: int, members: Electorate) -> rest.Rules:
     return rest.Rules(
         version=upgrades.version(height),
         newest=NEWEST,
-        upcoming=views.like(rest.Upgrade, upcoming[0], server=None) if upcoming else None,
+        upcoming=resources.like(rest.Upgrade, upcoming[0], server=None) if upcoming else None,
         approvals=[
-            views.like(rest.Upgrade, upgrade, server=server_of[voter]) for voter, upgrade in upgrades.approvals.items()
+            resources.like(rest.Upgrade, upgrade, server=server_of[voter])
+            for voter, upgrade in upgrades.approvals.items()
         ],
     )
 
@@ -254,8 +257,8 @@ def _rules(upgrades: Upgrades, height: int, members: Electorate) -> rest.Rules:
 def _proposal(item: ProposalAccepted | ProposalRefused) -> rest.Proposal:
     if isinstance(item, ProposalRefused):
         return _refused_proposal(item.server, item)
-    return views.like(rest.Proposal, item, validator=item.server, accepted=True, reason=None)
+    return resources.like(rest.Proposal, item, validator=item.server, accepted=True, reason=None)
 
 
 def _refused_proposal(validator: int, item: ProposalRefused | LateProposal) -> rest.Proposal:
-    return views.like(rest.Proposal, item, validator=validator, accepted=False, value="0", bound=None, solver_ms=0)
+    return resources.like(rest.Proposal, item, validator=validator, accepted=False, value="0", bound=None, solver_ms=0)

@@ -4,16 +4,16 @@ from typing import Annotated
 
 from fastapi import APIRouter, Header, Query, Request, Response
 
-from edgora.node import views
-from edgora.node.api.edge import source_of
+from edgora.node import resources
 from edgora.node.api.events import EVENT_STREAM, event_stream, resume_from
+from edgora.node.api.ingress import source_of
 from edgora.node.api.parameters import DEFAULT_LIMIT, DEFAULT_TIMEOUT_MS, Address, Cursor, Hash, Limit, TimeoutMs
 from edgora.node.api.problems import errors
 from edgora.node.exits import Exits
 from edgora.node.member import Member
 from edgora.node.proofs import Proofs
 from edgora.node.queries import Queries, account_of, page
-from edgora.node.rates import Buckets
+from edgora.node.rate_limits import Buckets
 from edgora.node.stream import EventStreams
 from edgora.node.submissions import Submissions
 from edgora.wire import rest
@@ -72,9 +72,9 @@ def router(
         """Tasks that this node knows, newest first."""
         labels: dict[str, int | bytes] = {}
         if ue is not None:
-            labels["ue"] = views.unhex(ue, "query.ue")
+            labels["ue"] = resources.unhex(ue, "query.ue")
         if kernel is not None:
-            labels["kernel"] = views.unhex(kernel, "query.kernel")
+            labels["kernel"] = resources.unhex(kernel, "query.kernel")
         if server is not None:
             labels["server"] = server
         if state is not None:  # the archive keeps CERTIFIED tasks as FINAL: certification has no event per task
@@ -90,7 +90,7 @@ def router(
     @routes.get("/tasks/{id}", responses=errors(404))
     async def get_task(id: Hash) -> rest.Task:
         """A task as of this node's height."""
-        return queries.task(archive.task(views.unhex(id, "id")))
+        return queries.task(archive.task(resources.unhex(id, "id")))
 
     @routes.get("/tasks/{id}/why", responses=errors(404))
     async def get_why(id: Hash) -> rest.Why:
@@ -104,7 +104,7 @@ def router(
         after: Annotated[int | None, Query(ge=0, le=2**62)] = None,
     ) -> Response:
         """Stream the task's events from the start, or after the given event id. The stream ends when the task ends."""
-        offer_id = views.unhex(id, "id")
+        offer_id = resources.unhex(id, "id")
         archive.task(offer_id)  # raises NotFound before the stream begins
         start = resume_from(last_event_id, after)
         return event_stream(streams, streams.of_task(offer_id, 0 if start is None else start))
@@ -133,7 +133,7 @@ def router(
     @routes.get("/accounts/{address}")
     async def get_account(address: Address) -> rest.Account:
         """An account's deposit, reservations, stored voucher and lanes. An unknown address has zero amounts."""
-        return account_of(member, views.unhex(address, "address"))
+        return account_of(member, resources.unhex(address, "address"))
 
     @routes.get("/accounts/{address}/exit", responses=errors(503))
     async def get_exit(address: Address) -> rest.Exit:

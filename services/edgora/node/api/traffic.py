@@ -17,7 +17,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from edgora.node.api.problems import problem, problem_response
 from edgora.node.api.uploaders import Uploader
-from edgora.node.shares import Shares
+from edgora.node.fair_share import Shares
 from edgora.node.threads import SMALL
 from edgora.wire.errors import Refused, TooLarge, TooMany
 

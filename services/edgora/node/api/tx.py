@@ -15,11 +15,11 @@ from starlette.responses import Response
 from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
-from edgora.node import views
-from edgora.node.api.edge import source_of
+from edgora.node import resources
+from edgora.node.api.ingress import source_of
 from edgora.node.api.problems import errors, extra_response, from_validation, problem, problem_response
 from edgora.node.gateway import Gateway, Level, Ordered
-from edgora.node.rates import Buckets
+from edgora.node.rate_limits import Buckets
 from edgora.wire import rest
 from edgora.wire.codec import decode
 from edgora.wire.errors import EdgoraError, TooLarge, WireError
@@ -53,14 +53,14 @@ def _parse_wait(query: bytes) -> Wait:
 
 
 def _outcome(ordered: Ordered) -> rest.TxOutcome:
-    tx_hash, receipt = views.hex_of(ordered.tx_hash), ordered.receipt
+    tx_hash, receipt = resources.hex_of(ordered.tx_hash), ordered.receipt
     if receipt is None:
         return rest.TxOutcome(tx_hash=tx_hash, level="ADMITTED", height=None, receipt=None)
     return rest.TxOutcome(
         tx_hash=tx_hash,
         level="CERTIFIED" if ordered.certified else "COMMITTED",
         height=receipt.height,
-        receipt=views.receipt(receipt),
+        receipt=resources.receipt(receipt),
     )
 
 
@@ -97,7 +97,7 @@ class PostTx(_Handler):
     async def _answer(self, request: Request) -> Response:
         wait = _parse_wait(request.scope["query_string"])
         body = await request.body()
-        signed = decode(body, SignedTx) if _is_binary(request) else views.tx_of(_tx_validator.validate_json(body))
+        signed = decode(body, SignedTx) if _is_binary(request) else resources.tx_of(_tx_validator.validate_json(body))
         self._txs.take(source_of(request.scope))
         tx_hash = self._gateway.check(signed)
         ordered = await self._gateway.order(signed, tx_hash, wait.wait, wait.timeout_ms)
@@ -114,7 +114,7 @@ class PostTxs(_Handler):
         if _is_binary(request):
             orders = list(decode(body, tuple[SignedTx, ...]))
         else:
-            orders = [views.tx_of(order) for order in _txs_validator.validate_json(body).txs]
+            orders = [resources.tx_of(order) for order in _txs_validator.validate_json(body).txs]
         if len(orders) > MAX_TXS:
             raise TooLarge(f"{len(orders)} transactions in one request", field="txs", fix=f"send at most {MAX_TXS}")
         self._txs.take(source_of(request.scope), len(orders))
@@ -127,7 +127,7 @@ class PostTxs(_Handler):
             return _outcome(await self._gateway.order(signed, tx_hash, wait.wait, wait.timeout_ms))
         except EdgoraError as error:
             return rest.TxOutcome(
-                tx_hash=views.hex_of(self._gateway.hash_of(signed)),
+                tx_hash=resources.hex_of(self._gateway.hash_of(signed)),
                 level="UNKNOWN",
                 height=None,
                 receipt=None,

@@ -14,7 +14,7 @@ from starlette.types import Scope
 
 from edgora.crypto.sign import recover
 from edgora.node.follower import Follower
-from edgora.node.holdings import Owner
+from edgora.node.quota import Owner
 from edgora.wire.eip712 import Domain
 from edgora.wire.market import Upload
 

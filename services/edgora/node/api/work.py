@@ -3,9 +3,9 @@
 from fastapi import APIRouter
 
 from edgora.market.grants import limit as power_limit
-from edgora.market.trust import miner_of, trust_ppm
+from edgora.market.reputation import miner_of, trust_ppm
 from edgora.market.work_records import Mark
-from edgora.node import views
+from edgora.node import resources
 from edgora.node.api.parameters import DEFAULT_LIMIT, Cursor, Limit
 from edgora.node.archive_records import WorkRoundRecord
 from edgora.node.member import Member
@@ -41,7 +41,7 @@ def router(member: Member) -> APIRouter:
                     orphans=miner.orphans,
                     published=miner.published,
                     reward=str(miner.reward),
-                    reasons=[views.reason(_reason(mark)) for mark in miner.marks],
+                    reasons=[resources.reason(_reason(mark)) for mark in miner.marks],
                 )
             )
         return items
@@ -62,7 +62,7 @@ def _reason(mark: Mark) -> Reason:
 
 def _work_round(record: WorkRoundRecord) -> rest.WorkRound:
     opened, won, published = record.opened, record.won, record.published
-    return views.like(
+    return resources.like(
         rest.WorkRound,
         opened,
         opened_height=record.opened_height,
@@ -70,7 +70,7 @@ def _work_round(record: WorkRoundRecord) -> rest.WorkRound:
         batch_hash=opened.batch,
         target=opened.base,
         grants=[rest.Grant(server=server, power=power) for server, power in opened.grants],
-        proposals=[views.like(rest.GrantsProposal, item, validator=item.server) for item in record.proposals],
+        proposals=[resources.like(rest.GrantsProposal, item, validator=item.server) for item in record.proposals],
         winner=won and won.server,
         nonce=won and won.nonce,
         proof=won and won.proof,

@@ -14,8 +14,8 @@ import logging
 from dataclasses import dataclass
 
 from edgora.market.duties import RunDuty
+from edgora.node.bounded_map import Latest
 from edgora.node.duties.duty import consume
-from edgora.node.latest import Latest
 from edgora.node.member import Member
 from edgora.ports.bus import Bus, Shares, shares_topic
 from edgora.wire.codec import decode

@@ -12,9 +12,9 @@ import logging
 import msgspec
 
 from edgora.market.reasons import skipped_sentence
+from edgora.node.bounded_map import Latest
 from edgora.node.duties.duty import consume
 from edgora.node.follower import Step
-from edgora.node.latest import Latest
 from edgora.node.member import Member
 from edgora.ports.bus import Answer, Bus, Proposed, RoundRequest, Skipped, answers_topic, rounds_topic
 from edgora.wire.codec import encode

@@ -15,9 +15,9 @@ from contextlib import suppress
 from edgora.market.duties import SettlementDuty, refundable_locks, settlement_duty
 from edgora.market.records import BatchRecord, Lock
 from edgora.node.archive import BATCHES
+from edgora.node.bounded_map import Latest
 from edgora.node.duties.chain_facts import ChainFacts
 from edgora.node.duties.turns import Turns
-from edgora.node.latest import Latest
 from edgora.node.member import Member, within
 from edgora.node.proofs import Proofs
 from edgora.ports.chain import Chain

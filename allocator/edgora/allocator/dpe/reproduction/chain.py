@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from edgora.allocator.conic import lift, rank, rounding
-from edgora.allocator.dpe import association, daur, fp
+from edgora.allocator.dpe import association, daur, fractional
 from edgora.allocator.dpe.model import Model
 from edgora.allocator.reproduce.item import Note, Printed, Reproduction, Setting
 
@@ -42,7 +42,7 @@ STAGES = (
     Stage(
         "resources",
         "x, phi held: transfer energy\nby its tangent form (Lemma 3)",
-        (fp.allocate, fp.program),
+        (fractional.allocate, fractional.program),
         0.82,
         0.37,
     ),

@@ -12,7 +12,7 @@ import numpy as np
 
 from edgora.allocator.arrays import Floats
 from edgora.allocator.conic.program import Step
-from edgora.allocator.dpe import Model, draw, fp
+from edgora.allocator.dpe import Model, draw, fractional
 from edgora.allocator.dpe.association import relaxation
 from edgora.allocator.dpe.reproduction.methods import COLUMNS, LABELS, METHODS, PAPER, compare, rows, run, warm
 from edgora.allocator.reproduce.item import (
@@ -84,7 +84,7 @@ def traces(model: Model) -> tuple[Sequence[Step], Sequence[Step]]:
     lifted = relaxation(inst.N, inst.M, inst.phi_min, inst.phi_max, "blocks", False)
     qcqp = lifted.program.steps()  # the cached program still holds the parameters of that run
     run("daur", model, outer=1, fp_iters=1)
-    return qcqp, fp.program(inst.N, inst.M).steps()
+    return qcqp, fractional.program(inst.N, inst.M).steps()
 
 
 def fig6(setting: Setting, note: Note) -> Reproduction:

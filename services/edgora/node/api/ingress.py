@@ -10,7 +10,7 @@ from edgora.adapters.http_connections import network_of
 from edgora.node.api.problems import problem, problem_response
 from edgora.node.api.traffic import BodyRule, Traffic
 from edgora.node.api.uploaders import Uploaders
-from edgora.node.rates import Buckets
+from edgora.node.rate_limits import Buckets
 from edgora.node.settings import LimitSettings
 from edgora.wire.errors import EdgoraError
 

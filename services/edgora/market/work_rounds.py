@@ -13,9 +13,9 @@ The second rule gives all miners the same hash rate. Without it, faster hardware
 from msgspec.structs import replace
 
 from edgora.market import grants
-from edgora.market.core import Execution
+from edgora.market.execution import Execution
+from edgora.market.reputation import miner_of
 from edgora.market.rules import Refusal, ceil_div, require
-from edgora.market.trust import miner_of
 from edgora.market.work_records import Publisher, WorkRound
 from edgora.wire.codec import to_u96, to_u128
 from edgora.wire.market import Code

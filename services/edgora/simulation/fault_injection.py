@@ -7,7 +7,7 @@ between persisting and sending. It then crashes or cuts off the correct machine 
 from edgora.ledger.effects import Effects
 from edgora.simulation.environment import Environment
 from edgora.simulation.host import Host
-from edgora.simulation.options import Fault
+from edgora.simulation.schedules import Fault
 from edgora.wire import pbft
 from edgora.wire.ledger import quorum
 

@@ -13,8 +13,8 @@ from typing import NamedTuple
 from edgora.ledger.effects import ALL, Recv, Send
 from edgora.simulation.byzantine import TICK_MS, Byzantine
 from edgora.simulation.environment import Environment
+from edgora.simulation.fault_injection import Misfortunes
 from edgora.simulation.host import Host
-from edgora.simulation.misfortunes import Misfortunes
 from edgora.wire import pbft
 from edgora.wire.errors import WireError
 

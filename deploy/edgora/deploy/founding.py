@@ -1,6 +1,6 @@
 """Founding a consortium without sharing secrets: each member generates its own keys, and all sign the genesis document.
 
-    <home>/member.json                     the public member document from `edgora keys new` (`wire.member`)
+    <home>/member.json                     the public member document from `edgora keys new` (`wire.member_document`)
     <genesis folder>/members/<i>.json      the member documents that the genesis document was made from
     <genesis folder>/agreed/<i>.txt        each member's signature of the genesis document, in hex
 
@@ -31,7 +31,7 @@ from edgora.deploy.run_folder import (
 from edgora.deploy.scenario import Scenario
 from edgora.wire.errors import Refused
 from edgora.wire.genesis import Genesis, LinkEndpoint
-from edgora.wire.member import Agreement, MemberDocument
+from edgora.wire.member_document import Agreement, MemberDocument
 
 __all__ = [
     "Signed",

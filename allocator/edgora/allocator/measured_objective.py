@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from edgora.allocator import papers
-from edgora.allocator.plan_files import PlanRequest, PlanServer, PlanUser, UeShare
+from edgora.allocator.plan_messages import PlanRequest, PlanServer, PlanUser, UeShare
 from edgora.wire.errors import EdgoraError
 
 __all__ = ["TaskMeans", "reached"]

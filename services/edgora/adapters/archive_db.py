@@ -1,4 +1,4 @@
-"""`ports.shelf.Shelf` in SQLite, for a single caller in a single thread.
+"""`ports.archive_store.Shelf` in SQLite, for a single caller in a single thread.
 
 All of its content can be rebuilt from the stored blocks. Saves are therefore not fsynced, and a damaged file is
 recreated.
@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
-from edgora.ports.shelf import Room, ShelfRecord
+from edgora.ports.archive_store import Room, ShelfRecord
 from edgora.wire.errors import Broken
 
 __all__ = ["ShelfDb"]

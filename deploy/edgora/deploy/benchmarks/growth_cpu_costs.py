@@ -31,8 +31,8 @@ from edgora.deploy.benchmarks.growth_live import SLOTS, Live, consortium
 from edgora.deploy.benchmarks.history import Scribe
 from edgora.deploy.run_folder import Endpoint, draw_setup
 from edgora.ledger.effects import Effects, Input, Recv
+from edgora.simulation.performance import Plan, Town
 from edgora.simulation.processors import Prices
-from edgora.simulation.town import Plan, Town
 from edgora.wire.genesis import LinkEndpoint
 from edgora.wire.hashing import keccak
 from edgora.wire.pbft import TrafficClass

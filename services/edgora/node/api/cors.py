@@ -1,6 +1,6 @@
 """CORS (WHATWG Fetch) for the board's origin and for the origins that the operator configures.
 
-Web pages from these origins may read all of /v1, and may write to the paths that a UE writes to (`wire.rest.pages`).
+Web pages from these origins may read all of /v1, and may write to the paths that a UE writes to (`wire.rest.cors`).
 Other origins get no CORS headers, so browsers hide the response from their pages.
 """
 
@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from starlette.middleware.cors import CORSMiddleware
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from edgora.wire.rest.pages import written_by_ues
+from edgora.wire.rest.cors import written_by_ues
 
 __all__ = ["Pages"]
 

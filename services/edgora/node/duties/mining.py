@@ -8,7 +8,7 @@ import asyncio
 import logging
 from typing import TypeVar
 
-from edgora.market import work
+from edgora.market import work_rounds
 from edgora.market.work_records import WorkRound
 from edgora.node.duties.duty import consume
 from edgora.node.follower import Step
@@ -81,7 +81,7 @@ class Mine:
         while True:
             self._alarm.clear()
             round_ = self._member.market.core.state.work_round
-            target = 0 if round_ is None else work.target(round_, self._member.index)
+            target = 0 if round_ is None else work_rounds.target(round_, self._member.index)
             if round_ is not None and round_.winner is not None:
                 self.says = f"work round {round_.number} was won by server {round_.winner}; a batch opens the next one"
             if round_ is None or round_.winner is not None or not target:

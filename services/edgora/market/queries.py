@@ -4,8 +4,8 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from edgora.market import facts, gas, lifecycle, rounds, settlement
-from edgora.market.core import Execution
-from edgora.market.receipts import price_of
+from edgora.market.costs import price_of
+from edgora.market.execution import Execution
 from edgora.market.records import Account, BatchRecord, Entry, Guilt, HeadSeen, Lock, Meta, Server, Task, Voter
 from edgora.wire.market import ChainFact, MarketParams, Offer, RoundInstance, TaskState
 from edgora.wire.settlement import TaskLeaf, lock_key

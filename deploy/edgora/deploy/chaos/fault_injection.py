@@ -20,9 +20,9 @@ from itertools import permutations
 from pathlib import Path
 
 from edgora.deploy.benchmarks.nodes import NodeProcesses
+from edgora.deploy.link_relays import Wires
 from edgora.deploy.scenario import PlannedFault
 from edgora.deploy.supervise import describe_exit, lie_file
-from edgora.deploy.wires import Wires
 from edgora.node.lies import set_clock
 
 __all__ = ["FaultInjector"]

@@ -5,7 +5,7 @@ Only the buckets of the MAX_KEYS most recently used keys are kept. The caller su
 
 from collections.abc import Callable
 
-from edgora.node.latest import Latest
+from edgora.node.bounded_map import Latest
 from edgora.wire.errors import TooMany
 
 __all__ = ["MAX_KEYS", "Buckets"]

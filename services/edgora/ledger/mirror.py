@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from edgora.ledger.config import Params
 from edgora.ledger.executor import LANE_PREFIX, RESULT_PREFIX, BlockResult, Executor
-from edgora.ledger.tree import FrozenState
+from edgora.ledger.state_tree import FrozenState
 from edgora.wire.application import LEDGER_KEYS, Application, Writes
 from edgora.wire.ledger import BlockContext, Header, SignedTx
 from edgora.wire.units import Digest

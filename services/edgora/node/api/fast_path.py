@@ -15,13 +15,13 @@ from pydantic import TypeAdapter, ValidationError
 from starlette.responses import Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from edgora.node.api.edge import source_of
+from edgora.node.api.ingress import source_of
 from edgora.node.api.parameters import DEFAULT_TIMEOUT_MS, MAX_TIMEOUT_MS
 from edgora.node.api.problems import error_response
 from edgora.node.api.tasks import open_task_of
 from edgora.node.api.uploaders import Uploader, uploader_of
 from edgora.node.deliveries import Deliveries
-from edgora.node.rates import Buckets
+from edgora.node.rate_limits import Buckets
 from edgora.node.submissions import Submissions
 from edgora.node.uploads import Uploads
 from edgora.wire import rest

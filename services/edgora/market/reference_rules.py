@@ -1,6 +1,6 @@
 """An independent second implementation of the formulas in market.md 2 and 4, for `invariants`.
 
-It shares no code with `rules` and `receipts`, so a mistake in those modules shows up as a mismatch.
+It shares no code with `rules` and `costs`, so a mistake in those modules shows up as a mismatch.
 """
 
 from collections.abc import Iterable

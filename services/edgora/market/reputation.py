@@ -9,7 +9,7 @@ reputation Y*, and its weight at ten seconds. Such tasks then raise the reputati
 work does. The contract keeps separate, plain sums that never decay.
 """
 
-from edgora.market.core import Execution
+from edgora.market.execution import Execution
 from edgora.market.work_records import Mark, Miner
 from edgora.wire.work import PPM, TrustChanged, WorkParams
 

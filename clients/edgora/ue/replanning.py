@@ -20,7 +20,7 @@ from typing import Protocol
 import httpx2
 import msgspec
 
-from edgora.allocator.plan_files import Costs, PlanRequest, PlanServer, PlanUser, RadioPlan, UeShare, policies_of
+from edgora.allocator.plan_messages import Costs, PlanRequest, PlanServer, PlanUser, RadioPlan, UeShare, policies_of
 from edgora.allocator.radio_plan import nearest_equal
 from edgora.client.split import splittable
 from edgora.ue.plan import Arrival, Fleet
@@ -30,7 +30,7 @@ from edgora.wire.errors import EdgoraError, Refused, TooMany, Unavailable
 
 __all__ = ["PlanService", "Planner", "TaskCache", "Wave", "Waves"]
 
-_log = logging.getLogger("edgora.ue.waves")
+_log = logging.getLogger("edgora.ue.replanning")
 
 Places = Mapping[int, tuple[float, float]]
 _TIMEOUT_MARGIN_S = 30.0

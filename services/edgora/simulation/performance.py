@@ -1,19 +1,19 @@
 """A performance simulation without faults: servers whose work takes CPU time, and phones that send tasks.
 
-The ledger and the market are the real code. `town_life` models the behaviour of phones and servers, and `station`
+The ledger and the market are the real code. `performance_load` models the behaviour of phones and servers, and `timed_host`
 models a server's CPU.
 """
 
 import msgspec
 
 from edgora.ledger.config import LedgerConfig, Params, Signer, params_of
-from edgora.simulation.conduct import Conduct
 from edgora.simulation.host import Host
-from edgora.simulation.options import Options
+from edgora.simulation.message_checks import Conduct
+from edgora.simulation.performance_load import Life, Plan
 from edgora.simulation.processors import Cores, Meter, Program
-from edgora.simulation.registry import StubRegistry
-from edgora.simulation.station import Station
-from edgora.simulation.town_life import Life, Plan
+from edgora.simulation.schedules import Options
+from edgora.simulation.signatures import StubRegistry
+from edgora.simulation.timed_host import Station
 from edgora.simulation.world import World
 
 __all__ = ["Measurement", "Plan", "Town"]

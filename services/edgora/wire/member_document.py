@@ -7,7 +7,7 @@ documents of all members. Each member also signs the genesis document before the
 from edgora.wire.codec import B20, B32
 from edgora.wire.eip712 import Domain, Typed
 from edgora.wire.genesis import Genesis, GenesisServer, GenesisValidator
-from edgora.wire.metadata import ServerMetadata
+from edgora.wire.key_document import ServerMetadata
 from edgora.wire.units import Digest
 
 __all__ = ["Agreement", "MemberDocument"]

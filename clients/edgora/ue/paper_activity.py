@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from edgora.allocator import papers
 from edgora.ue.miner import MinedSlot
 from edgora.ue.records import TaskRecord
-from edgora.ue.waves import Wave
+from edgora.ue.replanning import Wave
 from edgora.wire import rest
 
 __all__ = ["fleet_parts"]

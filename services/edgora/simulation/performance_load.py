@@ -18,8 +18,8 @@ from edgora.simulation.host import Host
 from edgora.simulation.load import RETRY_MS, Load
 from edgora.simulation.market_actors import Consortium, DevChain, Seller, Ue, ordered
 from edgora.simulation.processors import Prices, Program
-from edgora.simulation.registry import StubRegistry
-from edgora.simulation.station import Station
+from edgora.simulation.signatures import StubRegistry
+from edgora.simulation.timed_host import Station
 from edgora.wire.application import Application, Applied, Outcome
 from edgora.wire.codec import encode
 from edgora.wire.genesis import ConsensusParams

@@ -19,7 +19,7 @@ from edgora.adapters.contract_chain import signed_fields
 from edgora.adapters.durable import write_file
 from edgora.adapters.json_rpc import NonceTaken, Underpriced
 from edgora.adapters.rpc_chain import RpcChain
-from edgora.adapters.sending import LAG_S, Fields, Sending, call_of
+from edgora.adapters.tx_sender import LAG_S, Fields, Sending, call_of
 from edgora.crypto.sign import SigningKey
 from edgora.wire.coins import ether
 from edgora.wire.errors import Conflict, EdgoraError, Refused, Unavailable
