@@ -28,6 +28,8 @@ class Outcome(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Applied(msgspec.Struct, frozen=True):
+    """The result of executing one block."""
+
     outcomes: Sequence[Outcome]
     """One for each transaction, in order."""
     writes: Writes

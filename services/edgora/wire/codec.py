@@ -23,6 +23,8 @@ __all__ = [
     "U64",
     "U96",
     "U128",
+    "WireEvent",
+    "WireStruct",
     "decode",
     "decode_with",
     "encode",
@@ -34,6 +36,7 @@ __all__ = [
 
 T = TypeVar("T")
 
+# U<n> is an unsigned integer of n bits, and B<n> is a string of n bytes.
 U8 = Annotated[int, msgspec.Meta(ge=0, le=2**8 - 1)]
 U16 = Annotated[int, msgspec.Meta(ge=0, le=2**16 - 1)]
 U32 = Annotated[int, msgspec.Meta(ge=0, le=2**32 - 1)]
@@ -50,6 +53,14 @@ U128 = Annotated[bytes, msgspec.Meta(min_length=16, max_length=16)]
 
 _encoder = msgspec.msgpack.Encoder()
 _decoders: dict[Any, msgspec.msgpack.Decoder[Any]] = {}
+
+
+class WireStruct(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """A structure that is encoded as the array of its fields, so their order is part of the format."""
+
+
+class WireEvent(WireStruct, frozen=True, tag=True):
+    """An event of the market. Its array starts with the class's name, so that name is part of the format too."""
 
 
 def to_u96(value: int) -> bytes:

@@ -1,32 +1,77 @@
-"""Verify evidence: two signed items of which a correct validator would sign at most one (ledger.md 14)."""
+"""Evidence, and how to verify it: two signed items of which a correct validator signs at most one (ledger.md 14)."""
 
 from collections.abc import Callable
+from enum import IntEnum
 
-from edgora.wire import pbft
+import msgspec
+
+from edgora.wire.codec import B65, U8
 from edgora.wire.eip712 import Domain
-from edgora.wire.ledger import Phase
+from edgora.wire.ledger import CheckpointBody, Phase, Vote
+from edgora.wire.transfer import OfEpoch
 from edgora.wire.units import NOBODY
+from edgora.wire.view_change import ViewChangeBody
 
-__all__ = ["guilty"]
+__all__ = ["Evidence", "Offence", "SignedCheckpoint", "SignedItem", "SignedViewChange", "SignedVote", "guilty"]
 
 
-def _is_contradictory(offence: int, first: pbft.SignedItem, second: pbft.SignedItem) -> bool:
+class Offence(IntEnum):
+    """The kinds of misbehaviour that evidence can prove."""
+
+    DOUBLE_VOTE = 1
+    """Votes for two blocks in the same phase, view and height."""
+    FORGOTTEN_TIP = 2
+    """A view change that hides a block which the validator had voted to commit."""
+    DOUBLE_CHECKPOINT = 3
+    """Two different checkpoints at the same height."""
+
+
+class SignedVote(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True, tag=1):
+    vote: Vote
+    signature: B65
+
+
+class SignedViewChange(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True, tag=2):
+    body: ViewChangeBody
+    signature: B65
+
+
+class SignedCheckpoint(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True, tag=3):
+    body: CheckpointBody
+    signature: B65
+
+
+SignedItem = SignedVote | SignedViewChange | SignedCheckpoint
+
+
+class Evidence(OfEpoch, frozen=True, tag=9):
+    """Two signed items that contradict each other. The epoch's validator list is enough to check them."""
+
+    offence: U8
+    """An `Offence`."""
+    accused: U8
+    """The validator's index."""
+    first: SignedItem
+    second: SignedItem
+
+
+def _is_contradictory(offence: int, first: SignedItem, second: SignedItem) -> bool:
     match offence, first, second:
-        case pbft.Offence.DOUBLE_VOTE, pbft.SignedVote(a), pbft.SignedVote(b):
-            same_slot = (a.phase, a.epoch, a.view, a.height) == (b.phase, b.epoch, b.view, b.height)
-            return same_slot and a.block_hash != b.block_hash
-        case pbft.Offence.FORGOTTEN_TIP, pbft.SignedVote(vote), pbft.SignedViewChange(body):
-            # The validator voted to commit a block, and its later view change reports only lower ranks.
+        case Offence.DOUBLE_VOTE, SignedVote(a), SignedVote(b):
+            same_position = (a.phase, a.epoch, a.view, a.height) == (b.phase, b.epoch, b.view, b.height)
+            return same_position and a.block_hash != b.block_hash
+        case Offence.FORGOTTEN_TIP, SignedVote(vote), SignedViewChange(body):
+            # The validator voted to commit a block, and its later view change reports only lower (view, height) ranks.
             # A view change need not name a committed block as its tip, even if the commit is from an older view.
             reported_rank = max((body.tip_view, body.tip_height), (body.commit_view, body.commit_height))
             forgotten = reported_rank < vote.rank and body.commit_height < vote.height
             return vote.phase == Phase.COMMIT and vote.epoch == body.epoch and vote.view < body.new_view and forgotten
-        case pbft.Offence.DOUBLE_CHECKPOINT, pbft.SignedCheckpoint(c), pbft.SignedCheckpoint(d):
+        case Offence.DOUBLE_CHECKPOINT, SignedCheckpoint(c), SignedCheckpoint(d):
             return (c.epoch, c.height) == (d.epoch, d.height) and c != d
     return False
 
 
-def guilty(item: pbft.Evidence, domain: Domain, recover: Callable[[bytes, bytes], bytes]) -> bytes | None:
+def guilty(item: Evidence, domain: Domain, recover: Callable[[bytes, bytes], bytes]) -> bytes | None:
     """Return the address of the validator that the evidence convicts, or None if it proves nothing.
 
     `recover(digest, signature)` returns the signer's address, like `crypto.sign.recover`.
@@ -34,8 +79,7 @@ def guilty(item: pbft.Evidence, domain: Domain, recover: Callable[[bytes, bytes]
     if not _is_contradictory(item.offence, item.first, item.second):
         return None
     signed = [
-        (part.vote if isinstance(part, pbft.SignedVote) else part.body, part.signature)
-        for part in (item.first, item.second)
+        (part.vote if isinstance(part, SignedVote) else part.body, part.signature) for part in (item.first, item.second)
     ]
     signers = {recover(struct.digest(domain), signature) for struct, signature in signed}
     return signers.pop() if len(signers) == 1 and NOBODY not in signers else None

@@ -1,8 +1,9 @@
-"""Events on the chain that validators attest to the market (contracts.md 9)."""
+"""Events on the chain that validators attest to the market (contracts.md 9).
 
-import msgspec
+`id` is a server's id, `meta_hash` the hash of its key document, and `ue` a user's address. Amounts are in wei.
+"""
 
-from edgora.wire.codec import B20, B32, U16, U32, U40, U64, U96
+from edgora.wire.codec import B20, B32, U16, U32, U40, U64, U96, WireStruct
 
 __all__ = [
     "BatchSettled",
@@ -22,18 +23,14 @@ __all__ = [
 ]
 
 
-class _Fact(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    pass
-
-
-class Head(_Fact, frozen=True, tag=0):
+class Head(WireStruct, frozen=True, tag=0):
     """A block of the chain and its time. This is the only fact that is no event of the contract."""
 
     number: U64
     time_s: U40
 
 
-class ServerRegistered(_Fact, frozen=True, tag=1):
+class ServerRegistered(WireStruct, frozen=True, tag=1):
     id: U16
     owner: B20
     signer: B20
@@ -41,57 +38,61 @@ class ServerRegistered(_Fact, frozen=True, tag=1):
     stake: U96
 
 
-class ServerMetaChanged(_Fact, frozen=True, tag=2):
+class ServerMetaChanged(WireStruct, frozen=True, tag=2):
     id: U16
     meta_hash: B32
 
 
-class ServerUnbonding(_Fact, frozen=True, tag=3):
+class ServerUnbonding(WireStruct, frozen=True, tag=3):
     id: U16
     when_s: U40
     """The chain time from which the stake can be withdrawn."""
 
 
-class ServerSlashed(_Fact, frozen=True, tag=4):
+class ServerSlashed(WireStruct, frozen=True, tag=4):
     id: U16
     stake: U96
 
 
-class EpochAdvanced(_Fact, frozen=True, tag=5):
+class EpochAdvanced(WireStruct, frozen=True, tag=5):
     epoch: U64
     first_height: U64
 
 
-class Deposited(_Fact, frozen=True, tag=6):
+class Deposited(WireStruct, frozen=True, tag=6):
     ue: B20
     wei: U96
 
 
-class OfferOpened(_Fact, frozen=True, tag=7):
+class OfferOpened(WireStruct, frozen=True, tag=7):
+    """A UE locked money for one offer."""
+
     offer: B32
     ue: B20
     wei: U96
     deadline_s: U40
 
 
-class OfferRefunded(_Fact, frozen=True, tag=8):
+class OfferRefunded(WireStruct, frozen=True, tag=8):
+    """The money left in an offer's lock went back to its UE."""
+
     offer: B32
     ue: B20
     wei: U96
 
 
-class ExitRequested(_Fact, frozen=True, tag=9):
+class ExitRequested(WireStruct, frozen=True, tag=9):
     ue: B20
     when_s: U40
     """The chain time from which the deposit can be paid out."""
 
 
-class Exited(_Fact, frozen=True, tag=10):
+class Exited(WireStruct, frozen=True, tag=10):
     ue: B20
     wei: U96
 
 
-class BatchSettled(_Fact, frozen=True, tag=11):
+class BatchSettled(WireStruct, frozen=True, tag=11):
     """The contract settled a batch. `skipped_ues` and `skipped_locks` identify the unpaid sections and lock lines."""
 
     batch_id: U64
@@ -117,7 +118,7 @@ Fact = (
 )
 
 
-class ChainFact(_Fact, frozen=True):
+class ChainFact(WireStruct, frozen=True):
     """A fact that one validator saw on the chain, with its position there."""
 
     block_hash: B32

@@ -3,7 +3,7 @@
 Gas is priced like fuel, in gwei per million units. So 1 gwei per unit is a price of 1,000,000.
 """
 
-from edgora.wire.market import MarketParams
+from edgora.wire.market_params import MarketParams
 from edgora.wire.settlement import GAS_BASE, GAS_LINE, GAS_SECTION, GAS_SERVER, GAS_VALIDATOR, MIN_VALIDATORS
 from edgora.wire.units import Wei, amount
 
@@ -38,7 +38,8 @@ def task_gas(tasks: int, validators: int) -> int:
     `validators` is the number of validators in the genesis document.
     """
     shared_gas = GAS_BASE + GAS_VALIDATOR * max(0, validators - MIN_VALIDATORS) + GAS_SERVER * _SERVERS_PER_TASK
-    return -(-shared_gas // tasks) + GAS_SECTION + GAS_LINE * _LINES_PER_TASK  # the division rounds up
+    own_gas = GAS_SECTION + GAS_LINE * _LINES_PER_TASK  # a section holds one user's voucher and lines
+    return -(-shared_gas // tasks) + own_gas  # the division rounds up
 
 
 def max_settlement_fee(params: MarketParams, validators: int) -> Wei:

@@ -14,7 +14,7 @@ from edgora.wire.errors import Refused, WireError
 from edgora.wire.gas import PricedParams
 from edgora.wire.hashing import keccak
 from edgora.wire.ledger import Epoch, validators_hash
-from edgora.wire.market import MarketParams
+from edgora.wire.market_params import MarketParams
 from edgora.wire.region import Parameters, region_address
 from edgora.wire.settlement import market_address
 from edgora.wire.units import Address, Digest
@@ -98,11 +98,13 @@ class LinkEndpoint(msgspec.Struct, frozen=True, array_like=True):
 
 class Genesis(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
     version: U8
+    """The version of the rules that the consortium starts with (`wire.versions`)."""
     consortium_id: U64
     chain_id: U64
     validators: tuple[GenesisValidator, ...]
     servers: tuple[GenesisServer, ...]
     deployer: B20
+    """The account that deploys the contract. The contract's address follows from it."""
     consensus: ConsensusParams
     market: MarketParams
     engine: str
@@ -151,9 +153,15 @@ class Genesis(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
     @property
     def parameters(self) -> Parameters:
         """The parameters with which the contract is deployed."""
-        stake_wei = self.min_stake_gwei * 10**9
-        terms = (self.market.lambda_bps, self.market.exit_delay_s, stake_wei, self.unbond_delay_s)
-        return Parameters(self.addresses, self.consortium_id, self.id, *terms)
+        return Parameters(
+            validators=self.addresses,
+            consortium_id=self.consortium_id,
+            genesis_id=self.id,
+            lambda_bps=self.market.lambda_bps,
+            exit_delay_s=self.market.exit_delay_s,
+            min_stake=self.min_stake_gwei * 10**9,
+            unbond_delay_s=self.unbond_delay_s,
+        )
 
     @property
     def market_address(self) -> Address:

@@ -1,4 +1,4 @@
-"""A server's addresses and public keys.
+"""The key document: a server's addresses and public keys.
 
 Each server serves its own document. The chain and the genesis document store its hash, and a document with a different
 hash is rejected.
@@ -21,7 +21,7 @@ class ServerMetadata(msgspec.Struct, frozen=True, array_like=True, forbid_unknow
     rsa_spki: bytes
     """SPKI DER of the RSA-3072 key that inputs are sealed to."""
     link_key: bytes
-    """SPKI DER of the TLS key of this server's links."""
+    """SPKI DER of the TLS key of this server's links, which are its connections to the other nodes."""
 
     @property
     def hash(self) -> Digest:

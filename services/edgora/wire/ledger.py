@@ -84,7 +84,10 @@ def quorum(n: int) -> int:
 
 
 class Tx(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """A transaction. In each lane of a sender, `seq` counts 0, 1, 2, ..., and each number executes only once."""
+    """A transaction. A lane is one of a sender's independent sequences: in each, `seq` counts 0, 1, 2, ...
+
+    Each number executes only once.
+    """
 
     TYPE = "Tx(uint16 kind,address sender,uint32 lane,uint64 seq,uint64 validUntil,bytes payload)"
     kind: U16
@@ -97,7 +100,10 @@ class Tx(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
 
 
 class Upgrade(msgspec.Struct, frozen=True, array_like=True, tag=True, forbid_unknown_fields=True):
-    """Payload of RECONFIG: a validator approves a version of the rules. The approval counts from `height` onwards."""
+    """Payload of RECONFIG: a validator approves a version of the rules. The approval counts from `height` onwards.
+
+    The class's name is encoded, to tell this payload from `members.NextMembers`.
+    """
 
     version: U8
     height: U64

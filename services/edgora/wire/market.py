@@ -1,4 +1,7 @@
-"""The market's inputs: offers, transaction payloads, round instances and parameters (market.md 2 to 6).
+"""The market's inputs: offers, signed statements and transaction payloads, with their limits (market.md 2 to 6).
+
+A UE (a user's device) uploads a task's input to a server, the source. The executor computes the task, and auditors may
+compute it again. f is the number of faulty validators that the ledger tolerates.
 
 `market_events` has the market's outputs. Integers wider than 64 bits are fixed-length byte strings.
 """
@@ -7,7 +10,7 @@ from enum import IntEnum, IntFlag
 
 import msgspec
 
-from edgora.wire.codec import B20, B32, B65, U8, U16, U32, U40, U48, U64, U96, U128
+from edgora.wire.codec import B20, B32, B65, U8, U16, U32, U40, U48, U64, U96, U128, WireStruct
 from edgora.wire.codes import Code, code_name, refusal_numbers, refusal_sentence
 from edgora.wire.eip712 import Typed
 from edgora.wire.facts import (
@@ -27,6 +30,8 @@ from edgora.wire.facts import (
     ServerUnbonding,
 )
 from edgora.wire.hashing import keccak
+from edgora.wire.market_params import MarketParams
+from edgora.wire.round_instance import LiveServer, OpenTask, RoundInstance
 from edgora.wire.units import Digest
 
 __all__ = [
@@ -96,11 +101,14 @@ MAX_FUEL = 10**12
 MAX_DESIRED_MS = 3_600_000
 MAX_INPUT = 16 * 1024 * 1024
 MAX_OUTPUT = 16 * 1024 * 1024
-MAX_PAGES = 1024
 MAX_MODULE = 4 * 1024 * 1024
+"""The largest WASM module. Like the limits on input and output, it is in bytes."""
+MAX_PAGES = 1024
+"""The most memory for a task, in WASM pages of 64 KiB."""
 MAX_DEADLINE_MS = 3_600_000
 """How far in the future a deadline or an advert's expiry may be."""
 MAX_OPEN = 10_000
+"""The most tasks in state OPEN."""
 MAX_OPEN_PER_UE = 256
 MAX_SERVERS = 64
 """The most servers that can be live at once. Under version 1 of the rules, server ids are also below this number."""
@@ -115,11 +123,15 @@ class ResultCode(IntEnum):
     TRAP = 1
     OUT_OF_FUEL = 2
     MEMORY = 3
+    """The run needed more memory than the offer allows."""
     OUTPUT = 4
+    """The output was longer than the offer allows."""
     WALL = 5
+    """The run exceeded its wall-clock time."""
     BAD_INPUT = 6
     BAD_MODULE = 7
     UNAVAILABLE = 8
+    """The server could not run the task, e.g. because it could not fetch the input or the module."""
     NO_KEY = 9
     """Only auditors file this code. It means that the executor did not give the auditor a matching key."""
 
@@ -143,8 +155,11 @@ class TaskState(IntEnum):
     OPEN = 0
     ASSIGNED = 1
     DONE = 2
+    """The executor has filed a result, which may still be audited."""
     FINAL = 3
+    """The result stands, and the task waits to be paid."""
     CERTIFIED = 4
+    """A quorum has certified the batch that pays the task."""
     SETTLED = 5
     EXPIRED = 6
     CANCELLED = 7
@@ -160,10 +175,6 @@ class OfferFlag(IntFlag):
     BY_LOCK = 2
     """The task is paid by lock. Without this flag, it is paid by voucher."""
     LOCK_LANE = BY_LOCK  # backward compatibility
-
-
-class _Wire(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    pass
 
 
 # ---- signed structures -----------------------------------------------------------------------------------------------
@@ -188,6 +199,7 @@ class Offer(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
     price: U32
     """Gwei per Mfuel."""
     desired_ms: U32
+    """How long the UE wants the task to take. The executor's reputation is measured against it."""
     deadline_ms: U48
     """Unix time."""
     result_key: B32
@@ -195,7 +207,9 @@ class Offer(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
     key_commit: B32
     """The commitment to the key that encrypts the input (`crypto.seal`)."""
     source: U16
+    """The id of the server that the input was uploaded to."""
     flags: U8
+    """The bits of `OfferFlag`."""
 
 
 class Stored(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -234,14 +248,17 @@ class Upload(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
 # ---- payloads of transactions ----------------------------------------------------------------------------------------
 
 
-class Advert(_Wire, frozen=True):
+class Advert(WireStruct, frozen=True):
     """The capacity that a server sells until `until_ms`, and its terms. A capacity of 0 withdraws the advert."""
 
     speed: U48
     """Fuel per second for each slot."""
     capacity: U48
+    """The fuel that the server takes on at once."""
     slots: U16
+    """The number of tasks that the server runs in parallel."""
     ask: U32
+    """The lowest price that the server accepts, in gwei per Mfuel."""
     uplink: U40
     """Bytes per second."""
     forward: U64
@@ -251,7 +268,7 @@ class Advert(_Wire, frozen=True):
     """The tip of a new audit hash chain, if the server starts one."""
 
 
-class TaskPayload(_Wire, frozen=True):
+class TaskPayload(WireStruct, frozen=True):
     """The payload of TASK. `voucher` is None if the task is paid by lock."""
 
     offer: Offer
@@ -260,26 +277,31 @@ class TaskPayload(_Wire, frozen=True):
     voucher: "VoucherPart | None" = None
 
 
-class VoucherPart(_Wire, frozen=True):
+class VoucherPart(WireStruct, frozen=True):
+    """The fields of a `settlement.Voucher`, with the UE's signature over it."""
+
     cap: U96
     valid_until_s: U40
     signature: B65
 
 
-class Allocation(_Wire, frozen=True):
+class Allocation(WireStruct, frozen=True):
     """A proposal for the open round."""
 
     round: U64
     digest: B32
+    """The hash of the round's instance."""
     pairs: tuple[tuple[U16, U16], ...]
     """Pairs of (task index in the instance, server id), in ascending order."""
     value: U128
+    """The plan's value, in wei."""
     bound: U128 | None
+    """The claimed upper bound on the value of any plan, if the policy has one."""
     policy: str
     solver_ms: U32
 
 
-class ResultHash(_Wire, frozen=True):
+class ResultHash(WireStruct, frozen=True):
     """The payload of RESULT_HASH: the result that an executor or an auditor files.
 
     The executor includes `cipher_digest` and f+1 `Held` signatures in `held`. An auditor includes neither. From version
@@ -288,10 +310,12 @@ class ResultHash(_Wire, frozen=True):
 
     offer_id: B32
     code: U8
+    """A `ResultCode`."""
     result_digest: B32
     """From version 2 of the rules on, an auditor files `audit_digest(...)` here."""
     fuel_used: U48
     cipher_digest: B32 | None = None
+    """The digest of the sealed result."""
     held: tuple["HeldPart", ...] = ()
 
 
@@ -304,136 +328,48 @@ def audit_digest(result_digest: bytes, cipher_digest: bytes) -> Digest:
     return keccak(result_digest + cipher_digest)
 
 
-class HeldPart(_Wire, frozen=True):
+class HeldPart(WireStruct, frozen=True):
+    """One server's signature over `Held`, with the `seen_ms` that it signed."""
+
     server: U16
     seen_ms: U64
     signature: B65
 
 
-class SettlementPayload(_Wire, frozen=True):
+class SettlementPayload(WireStruct, frozen=True):
     """The payload of SETTLEMENT, which identifies the frozen batch."""
 
     batch_id: U64
     batch_hash: B32
 
 
-class Draw(_Wire, frozen=True):
-    """A witness reveals the next preimage of its audit hash chain, for results filed in blocks up to height `up_to`."""
+class Draw(WireStruct, frozen=True):
+    """A witness (a server that draws whether results are audited) reveals the next preimage of its audit hash chain.
+
+    The preimage is the randomness for the results that were filed in blocks up to height `up_to`.
+    """
 
     preimage: B32
     up_to: U64
 
 
-class Cancel(_Wire, frozen=True):
+class Cancel(WireStruct, frozen=True):
     offer_id: B32
 
 
-class Dispute(_Wire, frozen=True):
+class Dispute(WireStruct, frozen=True):
     """A UE asks for an audit of its task, because it cannot open the result or doubts it."""
 
     offer_id: B32
 
 
-class Absent(_Wire, frozen=True):
+class Absent(WireStruct, frozen=True):
     """A validator reports that it has lost contact with a server that has tasks assigned."""
 
     server: U16
 
 
-# ---- rounds ----------------------------------------------------------------------------------------------------------
-
-
-class OpenTask(msgspec.Struct, frozen=True, array_like=True):
-    """An open task in a round's instance."""
-
-    offer_id: B32
-    ue: B20
-    source: U16
-    fuel_limit: U48
-    price: U32
-    input_octets: U32
-    output_octets: U32
-    desired_ms: U32
-    deadline_ms: U48
-    excluded: tuple[U16, ...]
-    """The servers that must not get this task."""
-
-
-class LiveServer(msgspec.Struct, frozen=True, array_like=True):
-    """A live server in a round's instance."""
-
-    id: U16
-    speed: U48
-    capacity: U48
-    slots: U16
-    ask: U32
-    uplink: U40
-    forward: U64
-    credit: U48
-    used: U64
-    """The fuel that the server's current tasks and audits take up."""
-
-
-class RoundInstance(msgspec.Struct, frozen=True, array_like=True):
-    """The input of an allocation round: the open tasks and the live servers."""
-
-    round: U64
-    now_ms: U48
-    """When the round closes."""
-    slack_ms: U32
-    tasks: tuple[OpenTask, ...]
-    servers: tuple[LiveServer, ...]
-
-
-Instance = RoundInstance  # backward compatibility
-
-
-class MarketParams(_Wire, frozen=True):
-    """The market parameters of the consortium (market.md 9). All times are measured in ledger time."""
-
-    round_ms: int = 200
-    """Minimum time from the close of a round that took proposals to the opening of the next round that takes them."""
-    proposal_ms: int = 150
-    """How long a round takes proposals."""
-    solve_ms: int = 60
-    """How much of `proposal_ms` an allocator may spend on solving."""
-    slack_ms: int = 500
-    """Safety margin that is added to a task's expected duration before it is checked against the deadline."""
-    file_ms: int = 20_000
-    """How long after a task's deadline its result may still be filed."""
-    batch_ms: int = 60_000
-    """Longest time that an ended task waits for a batch to be frozen."""
-    floor_bps: int = 10_000
-    """Minimum value of a proposal, in 1/10,000 of the value of the built-in greedy plan."""
-    prefer: str = ""
-    """Name of a policy whose valid proposals win even against plans of higher value."""
-    credit0: int = 2_000_000_000
-    """Fuel that a server without history may hold at once."""
-    probe: int = 100_000_000
-    """Minimum credit: fuel that a server may hold at once, however often it was late."""
-    audit_bps: int = 500
-    """Share of the tasks that are audited, in 1/10,000."""
-    auditors: int = 2
-    """Number of servers that compute an audited task again."""
-    audit_max_ms: int = 60_000
-    """Longest time that an auditor gets. A server whose advertised speed is too low for this limit is not drawn."""
-    draw_ms: int = 2_000
-    """How long a witness may take to draw whether a task is audited."""
-    audit_pay: int = 10**15
-    """Minimum fine for a wrong filing, in wei. The auditors share this amount, and the rest of the fine is burnt."""
-    keep_ms: int = 3_600_000
-    """How long ended tasks and their inputs and results are kept."""
-    lambda_bps: int = 1_000
-    """Share of a payment that the source gets, in 1/10,000."""
-    margin_ms: int = 600_000
-    """Safety margin for the difference between ledger time and chain time."""
-    exit_delay_s: int = 7_200
-    """Delay between requesting a deposit back and being able to withdraw it."""
-
-    @property
-    def gas_price(self) -> int:
-        """Always 0, so settling is free. `wire.gas.PricedParams` overrides this."""
-        return 0
+# ---- reasons ---------------------------------------------------------------------------------------------------------
 
 
 class Reason(msgspec.Struct, frozen=True, array_like=True):
@@ -443,3 +379,6 @@ class Reason(msgspec.Struct, frozen=True, array_like=True):
     subject: str = ""
     numbers: tuple[int, ...] = ()
     """The values for the sentence. Amounts of money are in whole gwei."""
+
+
+Instance = RoundInstance  # backward compatibility

@@ -1,13 +1,24 @@
 """The events that the market emits, in order, while it executes a block (market.md 2 to 7).
 
 The class names are the tags of the encoding. Timestamps are in header time. Integers wider than 64 bits are
-fixed-length byte strings.
+fixed-length byte strings. `round_events` and `work` define the events of allocation rounds and of work rounds.
 """
 
 import msgspec
 
-from edgora.wire.codec import B20, B32, U8, U16, U32, U40, U48, U64, U96, U128
-from edgora.wire.market import Advert, Fact, Offer, Reason, RoundInstance
+from edgora.wire.codec import B20, B32, U8, U16, U32, U40, U48, U64, U96, WireEvent
+from edgora.wire.facts import Fact
+from edgora.wire.market import Advert, Offer, Reason
+from edgora.wire.round_events import (
+    Alternative,
+    Choice,
+    ProposalAccepted,
+    ProposalPart,
+    ProposalRefused,
+    RefusedPart,
+    RoundClosed,
+    RoundOpened,
+)
 from edgora.wire.work import (
     BatchPublisher,
     GrantsProposed,
@@ -69,23 +80,22 @@ __all__ = [
 ]
 
 
-class _Event(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True, tag=True):
-    pass
+# ---- servers, accounts and the chain ---------------------------------------------------------------------------------
 
 
-class AdvertFiled(_Event, frozen=True):
+class AdvertFiled(WireEvent, frozen=True):
     server: U16
     advert: Advert
 
 
-class ServerNotLive(_Event, frozen=True):
+class ServerNotLive(WireEvent, frozen=True):
     """The server gets no new work until it files an ADVERT."""
 
     server: U16
     reason: Reason
 
 
-class CreditChanged(_Event, frozen=True):
+class CreditChanged(WireEvent, frozen=True):
     """A server's credit changed. Credit is the fuel that the server may hold at once."""
 
     server: U16
@@ -93,7 +103,7 @@ class CreditChanged(_Event, frozen=True):
     reason: Reason
 
 
-class AccountChanged(_Event, frozen=True):
+class AccountChanged(WireEvent, frozen=True):
     """An account after a change. `cap` is 0 if there is no voucher, and `exit_at_s` is 0 if no exit is pending."""
 
     ue: B20
@@ -105,7 +115,7 @@ class AccountChanged(_Event, frozen=True):
     exit_at_s: U40
 
 
-class LockChanged(_Event, frozen=True):
+class LockChanged(WireEvent, frozen=True):
     """A lock after a change. `wei` is 0 if the lock is gone. `deadline_s` is 0 if its remainder is refundable now."""
 
     offer: B32
@@ -114,7 +124,7 @@ class LockChanged(_Event, frozen=True):
     deadline_s: U40
 
 
-class FactApplied(_Event, frozen=True):
+class FactApplied(WireEvent, frozen=True):
     """A quorum attested a fact of the chain, so it took effect."""
 
     block_hash: B32
@@ -123,7 +133,7 @@ class FactApplied(_Event, frozen=True):
     fact: Fact
 
 
-class FactConflict(_Event, frozen=True):
+class FactConflict(WireEvent, frozen=True):
     """A validator attested two different facts for the same position on the chain."""
 
     server: U16
@@ -132,92 +142,17 @@ class FactConflict(_Event, frozen=True):
     log_index: U32
 
 
-class TaskOpened(_Event, frozen=True):
+# ---- running a task --------------------------------------------------------------------------------------------------
+
+
+class TaskOpened(WireEvent, frozen=True):
     offer_id: B32
     offer: Offer
     maximum: U96
     """The wei reserved for the task: the most that it can cost its UE."""
 
 
-class RoundOpened(_Event, frozen=True):
-    instance: RoundInstance
-    digest: B32
-    closes_ms: U48
-
-
-class ProposalAccepted(_Event, frozen=True):
-    round: U64
-    server: U16
-    policy: str
-    value: U128
-    bound: U128 | None
-    placed: U16
-    solver_ms: U32
-
-
-class ProposalRefused(_Event, frozen=True):
-    round: U64
-    server: U16
-    policy: str
-    reason: Reason
-
-
-class ProposalPart(msgspec.Struct, frozen=True, array_like=True):
-    """An accepted proposal at the close of its round. `dropped` counts its pairs that were no longer feasible."""
-
-    server: U16
-    policy: str
-    value: U128
-    placed: U16
-    dropped: U16
-    bound: U128 | None
-    solver_ms: U32
-
-
-class RefusedPart(msgspec.Struct, frozen=True, array_like=True):
-    server: U16
-    policy: str
-    reason: Reason
-
-
-class Alternative(msgspec.Struct, frozen=True, array_like=True):
-    """A server that did not get the task. `value` is in wei, and a negative value is recorded as 0."""
-
-    server: U16
-    value: U128
-    reason: Reason
-
-
-class Choice(msgspec.Struct, frozen=True, array_like=True):
-    """The server that got a task (None if no server did), and the three best alternatives."""
-
-    offer_id: B32
-    server: U16 | None
-    alternatives: tuple[Alternative, ...]
-
-
-class RoundClosed(_Event, frozen=True):
-    """A round closed. `winner` is the server whose proposal took effect, or None if the built-in greedy plan did."""
-
-    round: U64
-    winner: U16 | None
-    policy: str
-    value: U128
-    greedy: U128
-    """The value of the greedy plan at the close."""
-    bound: U128 | None
-    """The lowest claimed bound, ignoring bounds below the winner's value.
-
-    If the round closed in the block that opened it, the bound is 0.1% above the winner's value. The ledger has then
-    proved that no plan can be worth more.
-    """
-    bounds_dropped: U16
-    accepted: tuple[ProposalPart, ...]
-    refused: tuple[RefusedPart, ...]
-    choices: tuple[Choice, ...]
-
-
-class TaskAssigned(_Event, frozen=True):
+class TaskAssigned(WireEvent, frozen=True):
     offer_id: B32
     executor: U16
     round: U64
@@ -228,7 +163,7 @@ class TaskAssigned(_Event, frozen=True):
     """The fuel that the task takes of the executor's room."""
 
 
-class TaskReopened(_Event, frozen=True):
+class TaskReopened(WireEvent, frozen=True):
     """The task went back to OPEN, and `server` may not get it again."""
 
     offer_id: B32
@@ -236,7 +171,7 @@ class TaskReopened(_Event, frozen=True):
     reason: Reason
 
 
-class ResultFiled(_Event, frozen=True):
+class ResultFiled(WireEvent, frozen=True):
     """The executor filed a result. `witness` is the server that draws whether it is audited, or None if none does."""
 
     offer_id: B32
@@ -247,32 +182,39 @@ class ResultFiled(_Event, frozen=True):
     fuel_used: U48
     done_ms: U48
     holders: tuple[U16, ...]
+    """The servers that store the sealed result."""
     witness: U16 | None
     draw_by_ms: U48
 
 
+# ---- audits ----------------------------------------------------------------------------------------------------------
+
+
 class AuditorDrawn(msgspec.Struct, frozen=True, array_like=True):
+    """An auditor in an `AuditDrawn`, and the time by which it must file its result."""
+
     server: U16
     by_ms: U48
 
 
-class AuditDrawn(_Event, frozen=True):
+class AuditDrawn(WireEvent, frozen=True):
     """The first or second draw of auditors for a result took place."""
 
     offer_id: B32
     number: U8
+    """1 for the first draw, 2 for the second."""
     witness: U16 | None
     """The server that made the draw, or None if a block hash decided it."""
     audited: bool
     auditors: tuple[AuditorDrawn, ...]
 
 
-class DrawMissed(_Event, frozen=True):
+class DrawMissed(WireEvent, frozen=True):
     offer_id: B32
     witness: U16
 
 
-class AuditFiled(_Event, frozen=True):
+class AuditFiled(WireEvent, frozen=True):
     offer_id: B32
     auditor: U16
     code: U8
@@ -280,7 +222,7 @@ class AuditFiled(_Event, frozen=True):
     fuel_used: U48
 
 
-class AuditMissed(_Event, frozen=True):
+class AuditMissed(WireEvent, frozen=True):
     offer_id: B32
     auditor: U16
 
@@ -293,8 +235,11 @@ class PenaltyPart(msgspec.Struct, frozen=True, array_like=True):
     wei: U96
 
 
-class Verdict(_Event, frozen=True):
-    """An audit reached a verdict, because f+1 filings agree. `upheld` is true if they agree with the executor."""
+class Verdict(WireEvent, frozen=True):
+    """An audit reached a verdict, because more filings agree than there can be faulty servers.
+
+    `upheld` is true if they agree with the executor. `agreeing` and `against` hold server ids.
+    """
 
     offer_id: B32
     upheld: bool
@@ -306,7 +251,7 @@ class Verdict(_Event, frozen=True):
     penalties: tuple[PenaltyPart, ...]
 
 
-class ResultDisputed(_Event, frozen=True):
+class ResultDisputed(WireEvent, frozen=True):
     """The UE asked for an audit."""
 
     offer_id: B32
@@ -317,14 +262,17 @@ class AuditorPay(msgspec.Struct, frozen=True, array_like=True):
     wei: U96
 
 
-class AuditorsPaid(_Event, frozen=True):
+class AuditorsPaid(WireEvent, frozen=True):
     """The UE disputed a correct result, so it pays the auditors."""
 
     offer_id: B32
     auditors: tuple[AuditorPay, ...]
 
 
-class TaskFinal(_Event, frozen=True):
+# ---- the end of a task -----------------------------------------------------------------------------------------------
+
+
+class TaskFinal(WireEvent, frozen=True):
     """The task is to be paid."""
 
     offer_id: B32
@@ -333,22 +281,23 @@ class TaskFinal(_Event, frozen=True):
     executor_share: U96
 
 
-class TaskEnded(_Event, frozen=True):
+class TaskEnded(WireEvent, frozen=True):
     """The task ended without pay."""
 
     offer_id: B32
     state: U8
+    """A `market.TaskState`."""
     reason: Reason
 
 
-class TaskRefunded(_Event, frozen=True):
+class TaskRefunded(WireEvent, frozen=True):
     """The money held for a task that ended without pay is free again."""
 
     offer_id: B32
     wei: U96
 
 
-class TaskSettled(_Event, frozen=True):
+class TaskSettled(WireEvent, frozen=True):
     """The chain paid the task. `free` is the part of the reserved money that was not needed."""
 
     offer_id: B32
@@ -357,34 +306,41 @@ class TaskSettled(_Event, frozen=True):
     free: U96
 
 
-class TaskRequeued(_Event, frozen=True):
+class TaskRequeued(WireEvent, frozen=True):
     """The chain skipped the task, and a later batch can pay it."""
 
     offer_id: B32
     batch_id: U64
 
 
-class TaskForgotten(_Event, frozen=True):
+class TaskForgotten(WireEvent, frozen=True):
     """An ended task was removed from the state."""
 
     offer_id: B32
 
 
-class BatchFrozen(_Event, frozen=True):
+# ---- batches ---------------------------------------------------------------------------------------------------------
+
+
+class BatchFrozen(WireEvent, frozen=True):
+    """The content of a batch of payments is fixed. It now waits for a quorum's certificate."""
+
     batch_id: U64
     batch_hash: B32
     task_root: B32
     lines: U16
     octets: U32
+    """The size of the packed payload."""
     gas: U32
+    """The estimated gas for settling the batch."""
     reason: Reason
 
 
-class BatchCertified(_Event, frozen=True):
+class BatchCertified(WireEvent, frozen=True):
     batch_id: U64
 
 
-class SettlerPaid(_Event, frozen=True):
+class SettlerPaid(WireEvent, frozen=True):
     """Users paid this server for the gas of settling the batch. This happens only where gas costs money."""
 
     batch_id: U64
@@ -392,7 +348,7 @@ class SettlerPaid(_Event, frozen=True):
     wei: U96
 
 
-class BatchClosed(_Event, frozen=True):
+class BatchClosed(WireEvent, frozen=True):
     """The chain settled the batch. `paid` is the total in wei, and `skipped` is the number of skipped tasks."""
 
     batch_id: U64

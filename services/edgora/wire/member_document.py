@@ -12,7 +12,7 @@ from edgora.wire.units import Digest
 
 __all__ = ["Agreement", "MemberDocument"]
 
-_DOMAIN = Domain("EdgoraMember", 0, bytes(32))
+_DOMAIN = Domain("EdgoraMember", chain_id=0, salt=bytes(32))
 """This domain belongs to no consortium, because member documents are signed before the genesis document exists."""
 
 

@@ -37,7 +37,7 @@ Members = Annotated[tuple[Member, ...], msgspec.Meta(max_length=_MAX_MEMBERS)]
 
 
 def members_hash(members: Sequence[Member]) -> Digest:
-    """Return the paramsHash of a later epoch. It covers only the members, since genesis fixes the parameters."""
+    """Return `Epoch.params_hash` of a later epoch. It covers only the members: genesis fixes the parameters."""
     return keccak(encode(members))
 
 
@@ -48,7 +48,7 @@ def epoch_hash(number: int, first_height: int, members: Sequence[Member]) -> Dig
 
 
 class NextMembers(msgspec.Struct, frozen=True, array_like=True, tag=True, forbid_unknown_fields=True):
-    """Payload of RECONFIG: a validator approves the whole set of the next epoch."""
+    """Payload of RECONFIG: a validator approves the whole set of the next epoch. The class's name is encoded."""
 
     epoch: U64
     """The number of the next epoch. It keeps an approval from counting towards a later change."""

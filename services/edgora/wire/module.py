@@ -101,18 +101,18 @@ def module_digest(wasm: bytes) -> ModuleDigest:
 class _Reader:
     """A cursor over a range of the binary. Reading past the end raises BadModule."""
 
-    __slots__ = ("at", "end", "octets")
+    __slots__ = ("end", "octets", "offset")
 
-    def __init__(self, octets: bytes, at: int, end: int) -> None:
+    def __init__(self, octets: bytes, offset: int, end: int) -> None:
         self.octets = octets
-        self.at = at
+        self.offset = offset
         self.end = end
 
     def octet(self) -> int:
-        if self.at >= self.end:
+        if self.offset >= self.end:
             raise BadModule("the module ends in the middle of a section")
-        self.at += 1
-        return self.octets[self.at - 1]
+        self.offset += 1
+        return self.octets[self.offset - 1]
 
     def u32(self) -> int:
         """Read an unsigned LEB128 integer of at most 5 bytes."""
@@ -127,10 +127,10 @@ class _Reader:
         raise BadModule("the module has an integer of more than 32 bits")
 
     def take(self, count: int) -> bytes:
-        if count > self.end - self.at:
+        if count > self.end - self.offset:
             raise BadModule("the module ends in the middle of a section")
-        self.at += count
-        return self.octets[self.at - count : self.at]
+        self.offset += count
+        return self.octets[self.offset - count : self.offset]
 
     def name(self) -> str:
         try:
@@ -146,7 +146,7 @@ class _Reader:
 
     def limits(self, thing: str) -> int:
         """Read the limits of a memory or table and return its minimum size. Refuse shared and 64-bit ones."""
-        flags = self.octet()
+        flags = self.octet()  # bit 0: a maximum follows; bit 1: shared; bit 2: 64-bit
         if flags > 1:
             raise BadModule(f"a shared or 64-bit {thing} is not supported")
         minimum = self.u32()
@@ -156,13 +156,14 @@ class _Reader:
 
 
 def _sections(wasm: bytes) -> Iterator[tuple[int, _Reader]]:
+    """Yield the id of each section but the custom ones, and a reader of its content."""
     if wasm[: len(_MAGIC)] != _MAGIC:
         raise BadModule("not a WebAssembly 1.0 binary: text and components are not supported")
     reader = _Reader(wasm, len(_MAGIC), len(wasm))
     last_position = -1
-    while reader.at < reader.end:
+    while reader.offset < reader.end:
         kind, size = reader.octet(), reader.u32()
-        start = reader.at
+        start = reader.offset
         reader.take(size)
         if kind == _CUSTOM:
             continue
@@ -175,7 +176,7 @@ def _sections(wasm: bytes) -> Iterator[tuple[int, _Reader]]:
         yield kind, _Reader(wasm, start, start + size)
 
 
-class _Outline:
+class _Declarations:
     """The parsed declarations of a module: types, imports, functions, tables, memories and exports."""
 
     def __init__(self, wasm: bytes) -> None:
@@ -197,7 +198,7 @@ class _Outline:
             elif kind in {_TYPE, _IMPORT, _FUNCTION, _TABLE, _MEMORY, _EXPORT}:
                 for _ in range(self._read_count(reader)):
                     self._read_entry(kind, reader)
-                if reader.at != reader.end:
+                if reader.offset != reader.end:
                     raise BadModule("a section of the module is longer than its entries")
 
     def _read_count(self, reader: _Reader) -> int:
@@ -233,7 +234,7 @@ class _Outline:
             self.tables.append(reader.limits("table"))
         elif kind == _MEMORY:
             self.memories.append(reader.limits("memory"))
-        else:
+        else:  # an export
             name, external_kind, index = reader.name(), reader.octet(), reader.u32()
             if external_kind >= len(_EXTERNAL_KINDS) or name in self.exports:
                 raise BadModule("an export of the module is duplicated or of an unknown kind")
@@ -251,12 +252,12 @@ def stripped(wasm: bytes) -> bytes:
     """Return the module without its custom sections, which hold debug data that no run needs. Raises BadModule."""
     output = bytearray(_MAGIC)
     reader = _Reader(wasm, len(_MAGIC), len(wasm))
-    while reader.at < reader.end:
-        start = reader.at
+    while reader.offset < reader.end:
+        start = reader.offset
         kind = reader.octet()
         reader.take(reader.u32())
         if kind != _CUSTOM:
-            output += wasm[start : reader.at]
+            output += wasm[start : reader.offset]
     return bytes(output)
 
 
@@ -264,40 +265,40 @@ def inspect(wasm: bytes) -> ModuleInfo:
     """Parse and check the module's declarations. Raises BadModule."""
     if len(wasm) > MAX_MODULE:
         raise BadModule(f"the module has {len(wasm)} octets; at most {MAX_MODULE} are allowed")
-    outline = _Outline(wasm)
-    if len(outline.memories) != 1 or outline.exports.get("memory") != ("memory", 0):
+    declarations = _Declarations(wasm)
+    if len(declarations.memories) != 1 or declarations.exports.get("memory") != ("memory", 0):
         raise BadModule('the module must have one memory and export it as "memory"')
-    if outline.memories[0] > MAX_PAGES:
+    if declarations.memories[0] > MAX_PAGES:
         raise BadModule(
-            f"the module starts with {outline.memories[0]} pages of memory; at most {MAX_PAGES} are allowed",
+            f"the module starts with {declarations.memories[0]} pages of memory; at most {MAX_PAGES} are allowed",
             fix="give the linker a smaller stack or smaller static arrays",
         )
-    if len(outline.tables) > MAX_TABLES or any(size > MAX_TABLE_ELEMENTS for size in outline.tables):
+    if len(declarations.tables) > MAX_TABLES or any(size > MAX_TABLE_ELEMENTS for size in declarations.tables):
         raise BadModule(f"at most {MAX_TABLES} tables of {MAX_TABLE_ELEMENTS} elements are allowed")
     return ModuleInfo(
         digest=module_digest(wasm),
-        form=_detect_form(outline),
+        form=_detect_form(declarations),
         octets=len(wasm),
-        memory_pages=outline.memories[0],
-        has_start=outline.has_start,
-        imports=tuple(outline.imports),
-        exports=tuple(outline.exports),
+        memory_pages=declarations.memories[0],
+        has_start=declarations.has_start,
+        imports=tuple(declarations.imports),
+        exports=tuple(declarations.exports),
     )
 
 
-def _detect_form(outline: _Outline) -> Form:
-    if "_start" in outline.exports:
-        if outline.signature("_start") != ((), ()):
+def _detect_form(declarations: _Declarations) -> Form:
+    if "_start" in declarations.exports:
+        if declarations.signature("_start") != ((), ()):
             raise BadModule("_start must be a function without parameters and results")
         return Form.WASI
-    forbidden = [name for name in outline.imports if name != ".".join(ABORT)]
+    forbidden = [name for name in declarations.imports if name != ".".join(ABORT)]
     if forbidden:
         raise BadModule(
             f"a module without _start imports nothing but env.abort; this one imports {forbidden[0]}",
             fix="build a command, with a main function, not a library",
         )
     for name, signature in _BARE_EXPORTS.items():
-        if outline.signature(name) != signature:
+        if declarations.signature(name) != signature:
             parameters, results = signature
             raise BadModule(f"a bare module exports {name}({', '.join(parameters)}) -> {results[0]}; this one does not")
     return Form.BARE

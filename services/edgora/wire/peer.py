@@ -34,10 +34,12 @@ CHUNK = 1024 * 1024
 
 
 class Describe(msgspec.Struct, frozen=True, array_like=True, tag=0, forbid_unknown_fields=True):
-    """Answered by Description."""
+    """Asks a server for its key document and position. Answered by Description."""
 
 
 class GetModule(msgspec.Struct, frozen=True, array_like=True, tag=1, forbid_unknown_fields=True):
+    """Answered by Chunk."""
+
     digest: B32
     offset: U32
 
@@ -62,6 +64,8 @@ class HoldResult(msgspec.Struct, frozen=True, array_like=True, tag=3, forbid_unk
 
 
 class GetResult(msgspec.Struct, frozen=True, array_like=True, tag=4, forbid_unknown_fields=True):
+    """Answered by ResultAnswer."""
+
     offer_id: B32
     offset: U32
 
@@ -80,7 +84,7 @@ Request = Describe | GetModule | GetInput | HoldResult | GetResult | GetInputSha
 
 class Description(msgspec.Struct, frozen=True, array_like=True, tag=0, forbid_unknown_fields=True):
     document: bytes
-    """The encoded `ServerMetadata`. Its hash must match the certified one."""
+    """The encoded key document (`ServerMetadata`). Its hash must match the certified one."""
     position_mm: tuple[int, int] | None
     """The server's position, in millimetres."""
 
@@ -105,7 +109,7 @@ class InputAnswer(msgspec.Struct, frozen=True, array_like=True, tag=2, forbid_un
 
 
 class Kept(msgspec.Struct, frozen=True, array_like=True, tag=3, forbid_unknown_fields=True):
-    """The answer to HoldResult. `signature` signs `Held` once all chunks have arrived, and is None until then."""
+    """The answer to HoldResult. `signature` signs `market.Held`. It is None until all chunks have arrived."""
 
     server: U16
     seen_ms: U48

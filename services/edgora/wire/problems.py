@@ -54,7 +54,7 @@ def error_of(problem: Problem) -> EdgoraError:
 
 
 def error_in(status: int, body: bytes, what: str) -> EdgoraError:
-    """Return the error in an HTTP response.
+    """Return the error in an HTTP response. `what` names the request in a message that is built here.
 
     If the body is not a problem document, as for HEAD requests and proxy errors, the status decides the error class.
     """

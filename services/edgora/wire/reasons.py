@@ -50,7 +50,9 @@ CONSENSUS = {
     ),
     "halted": Wait("ALARM", "results diverge at height {height}: voting has stopped for good"),
 }
+"""What a replica can be waiting for, by the code that it reports."""
 
+# The sentence template of each `Reason.code`. {0}, {1}, ... are the reason's numbers, and {rest} is all but the first.
 SENTENCES = {
     # waiting
     "NO_ADVERT": "no server has a live advert",

@@ -36,10 +36,13 @@ class Parameters(NamedTuple):
     consortium_id: int
     genesis_id: bytes
     lambda_bps: int
+    """The share of a payment that the task's source gets, in 1/10,000."""
     exit_delay_s: int
+    """How long a user waits for a requested deposit."""
     min_stake: int
     """In wei."""
     unbond_delay_s: int
+    """How long a leaving server waits for its stake."""
 
 
 def region_code(shared: bytes, parameters: Parameters) -> bytes:
@@ -56,7 +59,7 @@ def region_address(shared: bytes, parameters: Parameters) -> Address:
     # PUSH2 with the length, then instructions that return the code that follows them.
     initcode = b"\x61" + len(code).to_bytes(2, "big") + bytes.fromhex("3d81600a3d39f3") + code
     salt = bytes(32)
-    return Address(keccak(b"\xff" + shared + salt + keccak(initcode))[12:])
+    return Address(keccak(b"\xff" + shared + salt + keccak(initcode))[12:])  # EIP-1014
 
 
 def shared_code(code: bytes) -> Address | None:

@@ -197,6 +197,8 @@ class Section(NamedTuple):
 
 
 class LockLine(NamedTuple):
+    """A task that is paid from the money locked for it. `key` is its `lock_key`."""
+
     key: bytes
     line: Line
 
@@ -271,24 +273,24 @@ class _Reader:
 
     def __init__(self, data: bytes) -> None:
         self.data = data
-        self.at = 0
+        self.offset = 0
 
     def require(self, octets: int) -> int:
         """Return the current offset. Raises BadPayload if fewer than `octets` bytes remain."""
-        remaining = len(self.data) - self.at
+        remaining = len(self.data) - self.offset
         if octets > remaining:
-            raise BadPayload(self.at, f"cut off: {octets} octets are due, {remaining} are there")
-        return self.at
+            raise BadPayload(self.offset, f"cut off: {octets} octets are due, {remaining} are there")
+        return self.offset
 
     def octets(self, count: int) -> bytes:
-        self.at += count
-        return self.data[self.at - count : self.at]
+        self.offset += count
+        return self.data[self.offset - count : self.offset]
 
     def numbers(self, widths: Sequence[int]) -> Iterator[int]:
         return (int.from_bytes(self.octets(width), "big") for width in widths)
 
     def line(self, rows: int) -> Line:
-        start = self.at
+        start = self.offset
         line = Line(*self.numbers(_LINE))
         highest_index = max(line.receiver, line.executor)
         if highest_index >= rows:
@@ -299,7 +301,7 @@ class _Reader:
         start = self.require(_SECTION_OCTETS)
         signature = self.octets(_SIGNATURE_OCTETS)
         cap, valid_until, count = self.numbers(_VOUCHER)
-        if count * sum(_LINE) > len(self.data) - self.at:
+        if count * sum(_LINE) > len(self.data) - self.offset:
             raise BadPayload(start, f"cut off within the section's {count} lines")
         return Section(signature, cap, valid_until, tuple(self.line(rows) for _ in range(count)))
 
@@ -333,8 +335,8 @@ def decode_payload(data: bytes, server_count: int) -> Payload:
         tuple(reader.lock(rows) for _ in range(lock_count)),
         tuple(reader.penalty(rows, server_count) for _ in range(penalty_count)),
     )
-    if reader.at != len(data):
-        raise BadPayload(reader.at, f"{len(data) - reader.at} trailing octets")
+    if reader.offset != len(data):
+        raise BadPayload(reader.offset, f"{len(data) - reader.offset} trailing octets")
     for index, server in enumerate(payload.servers):
         if server.id >= server_count:
             raise BadPayload(table_start + index * sum(_SERVER), f"server {server.id} of {server_count} registered")
@@ -350,7 +352,7 @@ def line_amount(line: Line) -> Wei:
 
 
 def split(wei: int, lambda_bps: int) -> tuple[Wei, Wei]:
-    """Split a payment into the source's share and the executor's share."""
+    """Split a payment into the source's share and the executor's. `lambda_bps` is the source's, in 1/10,000."""
     fee = wei * lambda_bps // BASIS_POINTS
     return Wei(fee), Wei(wei - fee)
 
@@ -370,7 +372,7 @@ GAS_LINK = 4_200
 """The cost of each header after the first."""
 
 
-def payload_gas(payload: Payload, validators: int = 4, links: int = 0) -> int:
+def payload_gas(payload: Payload, validators: int = MIN_VALIDATORS, links: int = 0) -> int:
     """Estimate the gas for settling `payload`, within a few per cent. `links` counts the headers after the first."""
     lines = sum(len(section.lines) for section in payload.sections)
     return (
@@ -385,7 +387,7 @@ def payload_gas(payload: Payload, validators: int = 4, links: int = 0) -> int:
     )
 
 
-def fits(payload: Payload, validators: int = 4, links: int = 0) -> bool:
+def fits(payload: Payload, validators: int = MIN_VALIDATORS, links: int = 0) -> bool:
     """Return whether a transaction with this payload stays within MAX_PAYLOAD and MAX_GAS."""
     lines = len(payload.locks) + sum(len(section.lines) for section in payload.sections)
     octets = sum(_HEAD) + sum(_SERVER) * len(payload.servers) + sum(_PENALTY) * len(payload.penalties)

@@ -1,7 +1,7 @@
 """State records that clients read with a proof: their keys and their leading fields.
 
 `market.records` defines the remaining fields. New fields are added at the end of a record, so clients of any release
-can read it.
+can read it. Keys start with "m/" for the market, then "s/" for a server or "a/" for an account.
 """
 
 from typing import TypeVar
@@ -40,9 +40,11 @@ class ServerTerms(msgspec.Struct, frozen=True, array_like=True):
     advert: Advert | None = None
     """The newest advert, even if it has expired."""
     advert_ms: U48 = 0
+    """When the newest advert was filed."""
     fit: bool = False
     """Whether the server has had no failure since its newest advert."""
     credit: U48 = 0
+    """The fuel that the server may hold at once."""
 
     def is_live(self, now_ms: int) -> bool:
         """Return whether the server may get new work."""

@@ -1,6 +1,7 @@
 """The messages with which replicas catch up: blocks, bodies, certificates and snapshots (ledger.md 11).
 
-`wire.pbft` has the consensus messages, and encodes and decodes both groups.
+`wire.pbft` encodes and decodes them, together with the consensus messages. A Get... is answered by the Put... of the
+same name.
 """
 
 from typing import Annotated
@@ -54,6 +55,7 @@ class CheckpointCertificate(msgspec.Struct, frozen=True, array_like=True, forbid
 
     body: CheckpointBody
     bitmap: U64
+    """Bit i is set if validator i signed. `signatures` are in that order."""
     signatures: Annotated[tuple[B65, ...], msgspec.Meta(max_length=MAX_VALIDATORS)]
 
     def signers(self) -> list[int]:
@@ -64,6 +66,7 @@ class GetBlocks(OfEpoch, frozen=True, tag=10):
     """Asks for committed blocks from a height on. The answer is PutBlocks, or SnapshotOffer if the blocks are gone."""
 
     first: U64
+    """The height of the first block wanted."""
 
 
 class PutBlocks(OfEpoch, frozen=True, tag=11):

@@ -3,11 +3,12 @@
 A work round is a proof-of-work race for the first turn to publish a batch. The allocators grant each server its hash
 power in the race. A consortium enables work rounds by including their parameters in its genesis document
 (`genesis.WorkGenesis`).
+
+"Trust" in a name means a server's reputation, in millionths (ppm). The `score` of a set of grants is the sum of hash
+power x reputation.
 """
 
-import msgspec
-
-from edgora.wire.codec import B32, U16, U32, U48, U64, U96, U128
+from edgora.wire.codec import B32, U16, U32, U48, U64, U96, U128, WireEvent, WireStruct
 from edgora.wire.hashing import keccak
 from edgora.wire.units import Digest
 
@@ -38,11 +39,7 @@ Trust = tuple[U16, U32]
 """(server id, reputation in millionths)."""
 
 
-class _Wire(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    pass
-
-
-class WorkParams(_Wire, frozen=True):
+class WorkParams(WireStruct, frozen=True):
     """Parameters of work rounds."""
 
     pace_ms: int = 10_000
@@ -71,7 +68,7 @@ class WorkParams(_Wire, frozen=True):
 # ---- payloads of transactions ----------------------------------------------------------------------------------------
 
 
-class WorkPayload(_Wire, frozen=True):
+class WorkPayload(WireStruct, frozen=True):
     """A server's proof of work. All fields are hashed, so it is valid only for this server, round and history."""
 
     round: U64
@@ -97,7 +94,7 @@ def work_digest(stem: bytes, nonce: int) -> Digest:
     return keccak(stem + nonce.to_bytes(8, "big"))
 
 
-class GrantsPayload(_Wire, frozen=True):
+class GrantsPayload(WireStruct, frozen=True):
     """A validator's proposal: the hash power of every miner in the next work round."""
 
     round: U64
@@ -107,22 +104,21 @@ class GrantsPayload(_Wire, frozen=True):
     policy: str
 
 
-class GrantsInstance(_Wire, frozen=True):
+class GrantsInstance(WireStruct, frozen=True):
     """The allocators' input for the grants of the next work round. On the ledger, WorkRoundOpened carries this data."""
 
     round: U64
     params: WorkParams
     trusted: tuple[Trust, ...]
+    """The reputation of each miner."""
 
 
 # ---- events ----------------------------------------------------------------------------------------------------------
 
 
-class _Event(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True, tag=True):
-    pass
+class WorkRoundOpened(WireEvent, frozen=True):
+    """A race began. Every proof must repeat `round`, `previous` and `batch`: see `WorkPayload`."""
 
-
-class WorkRoundOpened(_Event, frozen=True):
     round: U64
     previous: B32
     batch: B32
@@ -137,7 +133,7 @@ class WorkRoundOpened(_Event, frozen=True):
     """The reputations against which grants for the next round are checked."""
 
 
-class GrantsProposed(_Event, frozen=True):
+class GrantsProposed(WireEvent, frozen=True):
     """A validator proposed valid grants for the next work round."""
 
     round: U64
@@ -147,7 +143,7 @@ class GrantsProposed(_Event, frozen=True):
     grants: tuple[Grant, ...]
 
 
-class WorkWon(_Event, frozen=True):
+class WorkWon(WireEvent, frozen=True):
     """A server won the round. It gets the first turn to publish the next batch that freezes."""
 
     round: U64
@@ -157,7 +153,7 @@ class WorkWon(_Event, frozen=True):
     took_ms: U48
 
 
-class WorkOrphaned(_Event, frozen=True):
+class WorkOrphaned(WireEvent, frozen=True):
     """A valid proof came after that of the winner."""
 
     round: U64
@@ -165,7 +161,7 @@ class WorkOrphaned(_Event, frozen=True):
     winner: U16
 
 
-class BatchPublisher(_Event, frozen=True):
+class BatchPublisher(WireEvent, frozen=True):
     """A batch was frozen, and the winner of a work round has the first turn to publish it."""
 
     batch_id: U64
@@ -174,7 +170,7 @@ class BatchPublisher(_Event, frozen=True):
     reward: U96
 
 
-class RewardPaid(_Event, frozen=True):
+class RewardPaid(WireEvent, frozen=True):
     """The chain settled a batch that rewards its publisher."""
 
     batch_id: U64
@@ -182,7 +178,7 @@ class RewardPaid(_Event, frozen=True):
     wei: U96
 
 
-class TrustChanged(_Event, frozen=True):
+class TrustChanged(WireEvent, frozen=True):
     """A server's reputation after an ended task."""
 
     server: U16

@@ -40,7 +40,9 @@ class Argument(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     type: Literal["u32", "u64", "bytes20", "bytes32"]
     meaning: str
     least: int = 0
+    """The smallest value of an integer argument."""
     most: int | None = None
+    """The largest value of an integer argument. None means the type's maximum."""
     default: int | None = None
     """The value if the user gives none. None means that the argument is required or is derived from the data."""
 
@@ -89,6 +91,7 @@ class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     data: str
     """A description of the data that follows the arguments in the input buffer."""
     result: str
+    """A description of the output."""
     fuel: Bound
     output: Bound
     """The bound on the output size, in bytes."""

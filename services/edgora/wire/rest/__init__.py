@@ -74,7 +74,11 @@ development.py: resources for development chains
     PUT    /v1/dev/positions              PositionReport -> PositionList (development chains only)
     POST   /v1/dev/faucet                 FaucetOrder -> FaucetReceipt (development chains only)
 
-shapes.py has the shared types: hex, wei, envelopes, offers, problems, reasons.
+shapes.py has the shared types: hex, wei, envelopes, offers, problems, reasons. cors.py says which requests a web page
+may send.
+
+A new body goes into the module of its route, and is exported here. The names and docstrings of the classes are part of
+the OpenAPI document (tests/api/openapi.json).
 """
 
 from edgora.wire.rest.development import FaucetOrder, FaucetReceipt, PaperPart, Position, PositionList, PositionReport

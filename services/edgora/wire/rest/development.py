@@ -1,8 +1,8 @@
 """REST resources of development chains: UE positions, the papers in use, and the faucet. `wire.rest` lists the routes.
 
-A fleet of simulated UEs reports its positions and the papers that it follows to the nodes, so that a web page can show
-them. Neither the ledger nor the offers carry this data, because in production it is private. The faucet gives an
-address a deposit, so that a first task needs no funded wallet.
+A fleet of simulated UEs reports its positions and the research papers whose methods it uses to the nodes, so
+that a web page can show them. Neither the ledger nor the offers carry this data, because in production it is private.
+The faucet gives an address a deposit, so that a first task needs no funded wallet.
 """
 
 from dataclasses import dataclass, field
@@ -17,9 +17,9 @@ __all__ = ["FaucetOrder", "FaucetReceipt", "PaperPart", "Position", "PositionLis
 _MAX_METRES = 1e6
 _MAX_POSITIONS = 256
 """The most positions in one report. At about 100 bytes each, a report fits the default limit on request bodies."""
-_MAX_PARTS = 16
-_MAX_NAME = 40
-_MAX_SAYS = 200
+_MAX_PAPERS = 16
+_MAX_NAME_CHARS = 40
+_MAX_SUMMARY_CHARS = 200
 Metres = Annotated[
     float, msgspec.Meta(ge=-_MAX_METRES, le=_MAX_METRES), Shape(ge=-_MAX_METRES, le=_MAX_METRES, allow_inf_nan=False)
 ]
@@ -38,8 +38,11 @@ class PaperPart:
     """A summary of what one paper's method has done in a fleet."""
 
     __pydantic_config__ = STRICT
-    paper: Annotated[str, msgspec.Meta(min_length=1, max_length=_MAX_NAME), Shape(min_length=1, max_length=_MAX_NAME)]
-    says: Annotated[str, msgspec.Meta(max_length=_MAX_SAYS), Shape(max_length=_MAX_SAYS)]
+    paper: Annotated[
+        str, msgspec.Meta(min_length=1, max_length=_MAX_NAME_CHARS), Shape(min_length=1, max_length=_MAX_NAME_CHARS)
+    ]
+    says: Annotated[str, msgspec.Meta(max_length=_MAX_SUMMARY_CHARS), Shape(max_length=_MAX_SUMMARY_CHARS)]
+    """The summary, as text for the web page."""
     task: Hex32 | None = None
     """The newest task that shows the method's effect."""
 
@@ -50,7 +53,7 @@ class PositionReport:
 
     __pydantic_config__ = STRICT
     items: Annotated[list[Position], msgspec.Meta(max_length=_MAX_POSITIONS), Shape(max_length=_MAX_POSITIONS)]
-    parts: Annotated[list[PaperPart], msgspec.Meta(max_length=_MAX_PARTS), Shape(max_length=_MAX_PARTS)] = field(
+    parts: Annotated[list[PaperPart], msgspec.Meta(max_length=_MAX_PAPERS), Shape(max_length=_MAX_PAPERS)] = field(
         default_factory=list
     )
 
@@ -68,7 +71,7 @@ class PositionList:
 class FaucetOrder:
     __pydantic_config__ = STRICT
     address: Hex20
-    wei: Wei = "1000000000000000000"
+    wei: Wei = "1000000000000000000"  # 1 ether
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -245,6 +245,7 @@ class ViewStep:
     primary: int
     """The primary of `view`."""
     left: int | None
+    """The view that the validator left. Null for ENTERED."""
     reason: str
     """Why the validator left its view. Empty for ENTERED."""
     asked: list[int]
@@ -286,18 +287,22 @@ class CheckpointList:
     stable: int
     """The height of the latest stable checkpoint; 0 if there is none yet."""
     next: int
+    """The height of the next checkpoint."""
     items: list[Checkpoint]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Voter:
     index: int
+    """The validator's server id."""
     address: Hex20
     connected: bool
     last_heard_ms: int | None
+    """Milliseconds since its last message; null if there was none."""
     committed_height: int
     view: int
     voted: bool
+    """Whether its vote for the next height has arrived, in the phase that still lacks a quorum."""
     problem: str = ""
     """Why the answering node has no link to this validator, if the reason is known."""
 
@@ -308,7 +313,9 @@ class Status:
 
     sentence: str
     waiting: str
+    """A keyword for what consensus waits for, such as IDLE or ORDERING."""
     waiting_since_ms: int
+    """The duration of the wait so far, not a timestamp."""
     server: int
     epoch: int
     view: int
@@ -325,7 +332,9 @@ class Status:
     pool_txs: int
     next_height: int
     votes: int
+    """The votes for `next_height` in the phase that lacks a quorum. In a view change, the requests for the new view."""
     timeout_ms: int
+    """The current progress timeout, including backoff."""
     view_changes: int
     alarm: str | None
     chain_seen: bool
@@ -338,6 +347,7 @@ class Status:
     running: int
     """The number of tasks that this node's runner holds now."""
     round: int | None
+    """The open allocation round, if there is one."""
     duties: dict[str, str]
     """Each duty of this node and what it last did or waits for."""
     voters: list[Voter]
@@ -361,6 +371,7 @@ class Proof:
     kind: Literal["receipt", "tx"]
     height: int
     certified_height: int
+    """The height of the header that the proof's certificate signs."""
     epoch: int
     proof: Hex
     receipt: Receipt | None

@@ -54,6 +54,7 @@ class Proposal:
     accepted: bool
     value: Wei
     bound: Wei | None
+    """The claimed upper bound on the value of any plan."""
     solver_ms: int
     reason: ReasonBody | None
     """Why the proposal was refused."""

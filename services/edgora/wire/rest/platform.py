@@ -92,6 +92,7 @@ class Limits:
     txs_per_request: int
     requests_per_s: int
     burst: int
+    """How many requests may come at once before `requests_per_s` applies."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -221,8 +222,10 @@ class Advert:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Reputation:
     desired_ms: int
+    """The total time that UEs desired for the server's ended tasks. `actual_ms` is the total that they took."""
     actual_ms: int
     done: int
+    """This and the next three count the server's tasks by outcome."""
     late: int
     failed: int
     disputed: int
@@ -240,7 +243,9 @@ class Server:
     """Registered on the contract and not unbonding."""
     advert: Advert | None
     credit: int
+    """The fuel that the server may hold at once."""
     used: int
+    """The fuel that its current tasks and audits take up."""
     tasks: int
     """The number of tasks that are assigned to the server now."""
     earned: Wei
@@ -291,7 +296,9 @@ class Account:
     exit_at_ms: int | None
     """Null if no exit is pending."""
     unfinished: int
+    """The number of unfinished tasks that are paid by voucher."""
     lanes: list[Lane]
+    """The account's independent sequences of transactions, each with its next number."""
     height: int
     time_ms: int
 

@@ -1,9 +1,9 @@
 """REST resources of a task's life cycle: /v1/inputs, /v1/tasks and /v1/modules. `wire.rest` lists the routes.
 
-The UE uploads the sealed input to the source (InputUpload -> StoredInput), then submits the signed offer to the ledger
-(TaskSubmission -> TaskAccepted). After that, anyone can read the task, the reasons for its state, its sealed result and
-its proofs. Request bodies are validated strictly. Signatures cover the canonical encoding of the fields, never the
-JSON.
+A UE (a user's device) uploads the sealed input to a server, the task's source (InputUpload -> StoredInput). It then
+submits the signed offer to the ledger (TaskSubmission -> TaskAccepted). After that, anyone can read the task, the
+reasons for its state, its sealed result and its proofs. Request bodies are validated strictly. Signatures cover the
+canonical encoding of the fields, never the JSON.
 """
 
 from dataclasses import dataclass
@@ -113,6 +113,7 @@ class Result:
     cipher_digest: Hex32 | None
     fuel_used: int
     holders: list[int]
+    """The servers that store the sealed result."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -126,6 +127,7 @@ class Task:
     assigned_ms: int | None
     done_ms: int | None
     reopened: int
+    """How often the task went back to OPEN after it was assigned."""
     maximum: Wei
     """The amount reserved for the task: fuel limit x price, plus the largest settlement fee if users pay for gas."""
     amount: Wei
@@ -176,6 +178,7 @@ class Why:
     sentence: str
     reasons: list[ReasonBody]
     choice: Choice | None
+    """The server that a round chose for the task, and the alternatives."""
     since_ms: int | None
     height: int
     time_ms: int
