@@ -19,9 +19,9 @@ from edgora.adapters.blob_files import DEFAULT_QUOTA, BlobFiles
 from edgora.adapters.journal_db import NodeDb
 from edgora.compute.meter import local_speed
 from edgora.crypto.sign import SigningKey
-from edgora.node.api import bulk as routes_of_bulk
+from edgora.node.api import bulk as bulk_routes
 from edgora.node.api import events, ledger, market, operations, tasks, tx
-from edgora.node.api import work as work_rounds
+from edgora.node.api import work as work_routes
 from edgora.node.api.app import build_app, prepare_schemas
 from edgora.node.api.fast_path import FastPath
 from edgora.node.api.ingress import RateLimits
@@ -84,7 +84,9 @@ __all__ = ["ApiNode", "MakeTaskRunner", "MoreDuties", "Ports", "no_extra_duties"
 
 _log = logging.getLogger("edgora.node")
 RECONNECT_S = 0.2
+"""The pause before the follower tries again to reach the consensus half."""
 _STARTUP_CHUNK_BLOCKS = 256
+"""The number of blocks that `ApiNode.start` applies before it yields to the event loop."""
 MoreDuties = Callable[[Member], Sequence[Duty]]
 MakeTaskRunner = Callable[[Genesis, ContentKeys, Runner], TaskRunner]
 
@@ -122,7 +124,7 @@ class ApiNode:
         more: MoreDuties = no_extra_duties,
         task_runner: MakeTaskRunner = TaskRunner,
     ) -> None:
-        """`more` creates extra duties. `task_runner` creates the task runner; a lying node passes its own.
+        """`extra_duties` and `make_task_runner` are the hooks through which a node is made to lie (`node.lies`).
 
         Raises Refused if a key differs from the one in the genesis document.
         """
@@ -132,22 +134,23 @@ class ApiNode:
             return clock.now_ms() / 1000
 
         keys.check(genesis, index)
-        self._ports, self._data_dir = ports, settings.data_dir
+        self._ports = ports
+        self._data_dir = settings.data_dir
         settings.data_dir.mkdir(parents=True, exist_ok=True)
         self._journal = NodeDb(settings.data_dir / "journal.sqlite")
         self._blobs = BlobFiles(settings.data_dir)
         self._metrics = NodeMetrics()
         trace_settings = TraceSettings(settings.trace, settings.trace_endpoint, settings.trace_file)
-        self._spans = open_tracing("node", str(index), trace_settings)
-        self._tracing = LedgerSpans(self._spans, index, clock.now_ms)
+        self._span_exporter = open_tracing("node", str(index), trace_settings)
+        self._ledger_spans = LedgerSpans(self._span_exporter, index, clock.now_ms)
         self._task_log = TaskLog(index, clock.now_ms)
-        self._load = Load(clock_s, index)
+        self._shedder = Load(clock_s, index)
 
         # ---- the ledger, and this server's place in it
 
         self.follower = follower = Follower(genesis, ports.store, ShelfDb(settings.data_dir / "archive.sqlite"))
         self._outbox = _create_outbox(keys.signer, genesis, follower, ports.consensus)
-        member = Member(genesis, index, clock, follower, self._outbox, self._tracing, self._metrics.work)
+        member = Member(genesis, index, clock, follower, self._outbox, self._ledger_spans, self._metrics.work)
         documents = keys.documents(settings.network_url, settings.public_url)
         newest_hash = documents[0].hash
         _check_documents(documents, member)
@@ -169,7 +172,7 @@ class ApiNode:
         # ---- duties
 
         runner = task_runner(genesis, content_keys, ports.runner)
-        chains = AuditChains(self._journal)
+        audit_chains = AuditChains(self._journal)
         self._registration = Registration(member, ports.chain, newest_hash, settings.code_hash)
         facts = ChainFacts(member, ports.chain, self._journal, settings.confirmations, settings.contract_block)
         rounds = Rounds(member, ports.bus)
@@ -189,10 +192,10 @@ class ApiNode:
 
         self.duties: tuple[Duty, ...] = (
             self._registration,
-            Adverts(member, chains, settings.advert, measure_speed),
+            Adverts(member, audit_chains, settings.advert, measure_speed),
             rounds,
             self._runs,
-            Draws(member, chains),
+            Draws(member, audit_chains),
             Audits(member, bulk, runner),
             facts,
             settle,
@@ -211,17 +214,18 @@ class ApiNode:
         rate_limits = RateLimits(limits, clock_s)
         queries = Queries(member, self._runs.progress)
         gateway = Gateway(genesis, follower, ports.consensus, rate_limits.txs)
-        submissions = Submissions(member, gateway, facts, queries, self._load)
+        submissions = Submissions(member, gateway, facts, queries, self._shedder)
         self._health = health = Health(member, ports.consensus, self.duties, lambda: self._runs.running)
         self._streams = EventStreams(follower, limits.streams)
         faucet = None if faucet_key is None else Faucet(ports.chain, faucet_key, limits.faucet_wei, clock_s)
-        exits = Exits(ports.chain, member.signer, 0 if development else MIN_WEI, clock_s)
+        min_exit_wei = 0 if development else MIN_WEI  # gas is free on a development chain
+        exits = Exits(ports.chain, member.signer, min_exit_wei, clock_s)
         version = importlib.metadata.version("edgora")
         prepare_schemas()
         deliveries = Deliveries(follower, queries, proofs, bulk)
-        uploads = Uploads(member, bulk, content_keys, self._load)
+        uploads = Uploads(member, bulk, content_keys, self._shedder)
         routers = (
-            routes_of_bulk.router(member, deliveries, bulk, ports.runner, uploads),
+            bulk_routes.router(member, deliveries, bulk, ports.runner, uploads),
             tasks.router(member, submissions, queries, proofs, self._streams, rate_limits.txs, exits),
             market.router(
                 member,
@@ -233,7 +237,7 @@ class ApiNode:
                 version,
                 development=faucet is not None,
             ),
-            work_rounds.router(member),
+            work_routes.router(member),
             ledger.router(genesis, follower, ports.consensus, proofs, clock),
             events.router(self._streams),
             tx.router(gateway, rate_limits.txs),
@@ -264,16 +268,16 @@ class ApiNode:
             return
         yield Mine(member, self._ports.bus, params)
         pays_rewards = params.fixed_gwei + params.line_gwei != 0
-        if deployer is not None and member.index == 0 and pays_rewards:
+        if deployer is not None and member.index == 0 and pays_rewards:  # one server funds the pool for all
             outbox = _create_outbox(deployer, member.genesis, member.follower, self._ports.consensus)
             yield Pool(member, self._ports.chain, outbox, params)
 
-    def _observe_block(self, step: Step) -> None:
-        timed_events = [(item.time_ms, item.event) for item in step.events]
-        self._metrics.block(step.stored, timed_events)
-        self._tracing.block(timed_events)
+    def _observe_block(self, applied: Step) -> None:
+        timed_events = [(item.time_ms, item.event) for item in applied.events]
+        self._metrics.block(applied.stored, timed_events)
+        self._ledger_spans.block(timed_events)
         self._task_log.block(timed_events)
-        self._load.block(timed_events)
+        self._shedder.block(timed_events)
 
     async def _metrics_text(self) -> bytes:
         try:
@@ -353,7 +357,7 @@ class ApiNode:
         self._journal.close()
         self._blobs.close()
         self.follower.archive.close()
-        self._spans.close()
+        self._span_exporter.close()
         if self.failed is not None and not self.failed.done():
             self.failed.cancel()
 
@@ -361,7 +365,7 @@ class ApiNode:
 def _create_outbox(key: SigningKey, genesis: Genesis, follower: Follower, consensus: Consensus) -> Outbox:
     """Create an outbox for `key` that receives the receipts of every block."""
     outbox = Outbox(key, genesis.ledger_domain(), follower, consensus)
-    follower.listen(lambda step: outbox.executed(step.stored.block.header.height, step.stored.receipts))
+    follower.listen(lambda applied: outbox.executed(applied.stored.block.header.height, applied.stored.receipts))
     return outbox
 
 

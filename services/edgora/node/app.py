@@ -46,6 +46,8 @@ from edgora.wire.genesis import Genesis
 __all__ = ["ApiNode", "MoreDuties", "NodeKeys", "main", "no_extra_duties"]
 
 _log = logging.getLogger("edgora.node")
+_STORE_POLL_S = 1
+"""The interval at which the API half looks for the block store of the consensus half."""
 
 
 async def _open_store(settings: NodeSettings, genesis: Genesis, stop: asyncio.Event) -> SqliteReader | None:
@@ -58,7 +60,7 @@ async def _open_store(settings: NodeSettings, genesis: Genesis, stop: asyncio.Ev
             except Broken as error:
                 _log.warning("the block store cannot be read yet", extra={"detail": error.detail})
         try:
-            async with asyncio.timeout(1):
+            async with asyncio.timeout(_STORE_POLL_S):
                 await stop.wait()
         except TimeoutError:
             _log.info("waiting for the consensus half's block store", extra={"path": str(path)})
@@ -78,11 +80,11 @@ async def run_api(settings: NodeSettings) -> None:
     genesis = read_genesis(settings.genesis_file)
     faucet_file = settings.deployer_key_file
     keys = NodeKeys(
-        read_signing_key(settings.signer_key_file, "signer_key_file"),
-        read_sealing_key(settings.sealing_key_file, "sealing_key_file"),
-        read_file(settings.link_key_file, "link_key_file"),
-        None if faucet_file is None else read_signing_key(faucet_file, "deployer_key_file"),
-        tuple(read_sealing_key(path, "sealing_key_file") for path in retired_keys(settings.sealing_key_file)),
+        signer=read_signing_key(settings.signer_key_file, "signer_key_file"),
+        sealing=read_sealing_key(settings.sealing_key_file, "sealing_key_file"),
+        link_spki=read_file(settings.link_key_file, "link_key_file"),
+        faucet=None if faucet_file is None else read_signing_key(faucet_file, "deployer_key_file"),
+        retired=tuple(read_sealing_key(path, "sealing_key_file") for path in retired_keys(settings.sealing_key_file)),
     )
     stop = end_signal()
     store = await _open_store(settings, genesis, stop)
@@ -102,7 +104,7 @@ async def run_api(settings: NodeSettings) -> None:
         extra_duties: MoreDuties = no_extra_duties
         task_runner: MakeTaskRunner = TaskRunner
         clock = SystemClock()
-        if settings.lie_file is not None:
+        if settings.lie_file is not None:  # the scenario allows faults
             from edgora.node.lies import FalseAllocations, FalseSeals, FalsifyingRunner, LieFile, WrongClock
 
             active_lie = LieFile(settings.lie_file)

@@ -1,8 +1,8 @@
 """The history of tasks, batches, recent rounds and server earnings (market.md 6, 7).
 
 The ledger state drops a task soon after its deadline, and a round as soon as it closes. Users ask about both later, so
-the archive builds records from the ledger's events. The records only serve queries: no state root, payment or refusal
-depends on them.
+the archive builds records from the ledger's events; to "fold" an event is to apply it to them. The records only serve
+queries: no state root, payment or refusal depends on them.
 
 The archive processes whole blocks in order, so all records are as of `Archive.height`. It saves them every few blocks.
 After a restart, the events since the last save are replayed from the block store.
@@ -86,17 +86,20 @@ class _Summary(msgspec.Struct, frozen=True, array_like=True):
 
     height: int
     last_event: int
-    opened: int
-    """The number of tasks opened so far."""
+    tasks_opened: int
     earned: dict[int, bytes]
+    """Wei by server id, as 16 bytes: MessagePack has no integers that wide."""
     evidence: list[EvidenceRecord]
+
+
+_EMPTY_SUMMARY = _Summary(height=0, last_event=0, tasks_opened=0, earned={}, evidence=[])
 
 
 class Archive:
     """Builds the records from blocks and their events. It never reads a clock."""
 
     def __init__(self, shelf: Shelf) -> None:
-        self._shelf = shelf
+        self._store = shelf
         self.tasks = RecordsByKey[bytes, TaskRecord](
             shelf, Room.TASKS, TaskRecord, lambda task: task.order, CACHED_TASKS, _labels
         )
@@ -110,8 +113,9 @@ class Archive:
             shelf, Room.WORK, WorkRoundRecord, lambda record: record.opened.round, BATCHES
         )
         saved = shelf.summary()
-        summary = _Summary(0, 0, 0, {}, []) if saved is None else msgspec.msgpack.decode(saved, type=_Summary)
-        self.height, self.last_event, self.opened = summary.height, summary.last_event, summary.opened
+        summary = _EMPTY_SUMMARY if saved is None else msgspec.msgpack.decode(saved, type=_Summary)
+        self.height, self.last_event, self.opened = summary.height, summary.last_event, summary.tasks_opened
+        """The last block that the records cover, the id of the last event, and the number of tasks opened so far."""
         self.earned = {server: int.from_bytes(wei, "big") for server, wei in summary.earned.items()}
         """Wei by server id, earned from settled tasks, work round rewards and payments for settling batches."""
         self.evidence: deque[EvidenceRecord] = deque(summary.evidence, maxlen=KEPT_EVIDENCE)
@@ -123,7 +127,7 @@ class Archive:
         tables = (self.tasks, self.rounds, self.batches, self.work)
         earned = {server: wei.to_bytes(16, "big") for server, wei in self.earned.items()}
         summary = _Summary(self.height, self.last_event, self.opened, earned, list(self.evidence))
-        self._shelf.save(chain.from_iterable(table.changed() for table in tables), msgspec.msgpack.encode(summary))
+        self._store.save(chain.from_iterable(table.changed() for table in tables), msgspec.msgpack.encode(summary))
         for table in tables:
             table.mark_saved()
         self._saved_height = self.height
@@ -143,14 +147,14 @@ class Archive:
             newest = next(self.rounds.newest(), None)
             if newest is not None:
                 newest_round, _ = newest
-                self._shelf.forget(Room.ROUNDS, newest_round - KEPT_ROUNDS)
+                self._store.forget(Room.ROUNDS, newest_round - KEPT_ROUNDS)
 
     def close(self) -> None:
-        """Save the records and close the shelf. Idempotent."""
+        """Save the records and close their store. Idempotent."""
         if not self._closed:
             self._closed = True
             self.save()
-            self._shelf.close()
+            self._store.close()
 
     def task(self, offer_id: bytes) -> TaskRecord:
         """Return the record of a task. Raises NotFound."""
@@ -174,9 +178,18 @@ class Archive:
         return decoded
 
     def fold_event(self, item: ArchivedEvent) -> None:
-        """Apply the next event to the records."""
+        """Apply the next event to its task's record, or else to the round, work round or batch that it concerns."""
         self.last_event = item.id
-        self._fold(item)
+        event = item.event
+        offer_id = getattr(event, "offer_id", None)
+        if isinstance(event, events.TaskOpened):
+            self._add_task(event.offer_id, event.offer, item.time_ms, from_u96(event.maximum))
+        task = self.tasks.get(offer_id) if isinstance(offer_id, bytes) else None
+        if task is None:
+            self._fold_market_event(item)
+        else:
+            task.events.append(item.id)
+            self._fold_task(task, item)
 
     def fold_block(self, stored: StoredBlock) -> None:
         """Apply a block's transactions to the records. Call this after the block's events and before `advance_to`."""
@@ -186,7 +199,9 @@ class Archive:
     def _fold_tx(self, signed: SignedTx, receipt: Receipt) -> None:
         tx = signed.tx
         if tx.kind == Kind.EVIDENCE:
-            self.evidence.append(EvidenceRecord("LEDGER", receipt.height, None, receipt.tx_hash, tx.payload))
+            self.evidence.append(
+                EvidenceRecord("LEDGER", receipt.height, accused=None, tx_hash=receipt.tx_hash, payload=tx.payload)
+            )
         if tx.kind == Kind.ALLOCATION and receipt.code in _LATE_CODES:
             self._record_late_proposal(tx, receipt)
         if receipt.code != 0:
@@ -212,20 +227,12 @@ class Archive:
             return
         record = self.rounds.get(allocation.round)
         if record is not None and len(record.late) < MAX_LATE_PROPOSALS:
-            reason = Reason(Code(receipt.code).name, allocation.policy, refusal_numbers(receipt.output[2:]))
+            numbers = refusal_numbers(receipt.output[2:])  # the output starts with the 2-byte kind
+            reason = Reason(Code(receipt.code).name, allocation.policy, numbers)
             record.late.append(LateProposal(tx.sender, allocation.policy, reason))
 
-    def _fold(self, item: ArchivedEvent) -> None:
-        """Apply an event to its task's record, or else to the round, work round or batch that it concerns."""
+    def _fold_market_event(self, item: ArchivedEvent) -> None:
         event = item.event
-        offer_id = getattr(event, "offer_id", None)
-        if isinstance(event, events.TaskOpened):
-            self._add_task(event.offer_id, event.offer, item.time_ms, from_u96(event.maximum))
-        task = self.tasks.get(offer_id) if isinstance(offer_id, bytes) else None
-        if task is not None:
-            task.events.append(item.id)
-            self._fold_task(task, item)
-            return
         match event:
             case events.RoundOpened():
                 record = RoundRecord(event.instance, event.digest, item.height, item.time_ms)
@@ -247,18 +254,16 @@ class Archive:
                 self.work[event.round].orphans.append(event.server)
             case events.BatchPublisher() if event.round in self.work:
                 self.work[event.round].published = event
-            case events.RewardPaid():
+            case events.RewardPaid() | events.SettlerPaid():
                 self.earned[event.server] = self.earned.get(event.server, 0) + from_u96(event.wei)
             case events.BatchFrozen():
                 self.batches[event.batch_id] = BatchRecord(event, item.height, item.time_ms)
             case events.BatchCertified() if event.batch_id in self.batches:
                 self.batches[event.batch_id].certified = True
-            case events.SettlerPaid():
-                self.earned[event.server] = self.earned.get(event.server, 0) + from_u96(event.wei)
             case events.BatchClosed() if event.batch_id in self.batches:
                 self.batches[event.batch_id].settled_ms = item.time_ms
             case events.FactConflict():
-                self.evidence.append(EvidenceRecord("CHAIN_FACT", item.height, event.server, None, event.block_hash))
+                self.evidence.append(EvidenceRecord("CHAIN_FACT", item.height, event.server, payload=event.block_hash))
             case events.FactApplied(fact=BatchSettled() as fact) if fact.batch_id in self.batches:
                 self.batches[fact.batch_id].fact = fact
             case _:

@@ -1,4 +1,4 @@
-"""The records that `Archive` keeps."""
+"""The records that `Archive` keeps. They are saved by field name, so renaming a field breaks existing archives."""
 
 from dataclasses import dataclass, field
 from typing import Literal
@@ -66,6 +66,7 @@ class TaskRecord:
     """The gas fee in wei that the UE paid for the task's settlement, on chains where gas costs money."""
     batch: int | None = None
     choice: Choice | None = None
+    """What the last round that considered the task chose for it, and the alternatives."""
     cause: TaskState | None = None
     """Why an unpaid task ended: LATE, FAILED and so on. The value is kept when the task becomes REFUNDED."""
     reason: Reason | None = None
@@ -86,6 +87,8 @@ class LateProposal:
 
 @dataclass(slots=True)
 class RoundRecord:
+    """The history of one allocation round."""
+
     instance: RoundInstance
     digest: bytes
     opened_height: int
@@ -100,12 +103,15 @@ class RoundRecord:
 
 @dataclass(slots=True)
 class BatchRecord:
+    """The history of one batch: its content is frozen, then certified, then paid on the chain."""
+
     frozen: BatchFrozen
     frozen_height: int
     frozen_ms: int
     certified: bool = False
     settlement_tx: bytes | None = None
     fact: BatchSettled | None = None
+    """The chain fact that reports the payment."""
     settled_ms: int | None = None
     payload_hash: bytes | None = None
     """None unless this node saw the batch while it was frozen."""
@@ -115,6 +121,8 @@ class BatchRecord:
 
 @dataclass(slots=True)
 class WorkRoundRecord:
+    """The history of one work round: a race by proof of work. A grant is a server's hash power in it."""
+
     opened: WorkRoundOpened
     opened_height: int
     opened_ms: int
@@ -124,6 +132,7 @@ class WorkRoundRecord:
     """The grants proposed for the next work round."""
     won: WorkWon | None = None
     orphans: list[int] = field(default_factory=list)
+    """The servers whose valid proof came after the winner's."""
     published: BatchPublisher | None = None
 
 
@@ -143,6 +152,8 @@ class EvidenceRecord:
 
 @dataclass(frozen=True, slots=True)
 class ArchivedEvent:
+    """A decoded ledger event, with the height and time of its block."""
+
     id: int
     height: int
     time_ms: int

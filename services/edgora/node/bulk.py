@@ -1,6 +1,7 @@
 """Access to bulk data (modules, sealed inputs and sealed results), stored locally or fetched from other servers.
 
-Data from another server is verified against a digest on the ledger, and then cached in the local store.
+Data from another server is verified against a digest on the ledger, and then cached in the local store. If the quota
+is full (TooMany), it is returned without being cached.
 """
 
 import asyncio
@@ -26,10 +27,10 @@ __all__ = ["Bulk"]
 
 T = TypeVar("T")
 
-SLOW_S = 1.0
+HOLD_PATIENCE_S = 1.0
 """If no server confirms its copy of a result within this time, one more server is asked."""
 RETRY_S = 0.5
-"""The maximum delay before `Bulk.spread` retries when too few servers hold a result."""
+"""The maximum delay before `Bulk.replicate_result` retries when too few servers hold a result."""
 MAX_LARGE_READS = 2
 """The maximum number of concurrent reads of large files. The limit keeps requests from exhausting memory."""
 
@@ -68,6 +69,7 @@ class Bulk:
             return None
 
     def has(self, room: Room, key: bytes) -> bool:
+        """Return whether a blob is stored here. Asking counts as a use, which delays its eviction."""
         self._storage.touch(room, key)
         return self._storage.has(room, key)
 
@@ -162,8 +164,8 @@ class Bulk:
     async def spread(self, result: ResultRecord, on_progress: Callable[[int, int], None]) -> tuple[HeldPart, ...]:
         """Store a result locally and replicate it to f+1 other servers. Return their signed confirmations.
 
-        `on_progress` is called with the number of servers that hold the result and the number needed. The method
-        retries until it succeeds or is cancelled.
+        At most f servers are faulty, so at least one holder is honest. `on_progress` is called with the number of
+        servers that hold the result and the number needed. The method retries until it succeeds or is cancelled.
         """
         await self.put(Room.RESULTS, result.offer_id, encode(result), durable=False)
         needed = self._member.market.core.f + 1
@@ -197,7 +199,7 @@ class Bulk:
         request_copies(needed - len(confirmations))
         try:
             while pending and len(confirmations) < needed:
-                done, _ = await asyncio.wait(pending, timeout=SLOW_S, return_when=asyncio.FIRST_COMPLETED)
+                done, _ = await asyncio.wait(pending, timeout=HOLD_PATIENCE_S, return_when=asyncio.FIRST_COMPLETED)
                 pending -= done
                 failures = 0
                 for task in done:

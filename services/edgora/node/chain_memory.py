@@ -3,6 +3,8 @@
 The node keeps the hashes of three blocks: the first block of the chain, the last block that it read, and the newest
 block with a fact that it attested. As long as the third is still on the chain, all facts reported to the ledger hold.
 Otherwise `node.chain_rollback` determines which facts were lost.
+
+"The chain" is the blockchain with the market contract, not the ledger. A fact is an event of that contract.
 """
 
 from collections.abc import Sequence
@@ -30,6 +32,7 @@ class _BlockRef(NamedTuple):
 
 
 def _decode_ref(entry: bytes) -> _BlockRef:
+    """Decode a journal entry: the number in 8 bytes, then the hash."""
     return _BlockRef(int.from_bytes(entry[:8], "big"), entry[8:])
 
 
@@ -42,18 +45,19 @@ class ChainMemory:
     def __init__(self, journal: Journal, first_block: int = 0, *, forgives: bool = False) -> None:
         """`first_block` is the block in which the contract was deployed. No fact is older.
 
-        `forgives` is set for a development chain, which may lose its last seconds in a crash. A rollback then does not
-        set `trouble`.
+        `tolerates_rollback` is set for a development chain, which may lose its last seconds in a crash. A rollback then
+        does not set `trouble`.
         """
-        self._journal, self._tolerates_rollback = journal, forgives
-        self._before_deployment = _BlockRef(max(0, first_block - 1), b"")
+        self._journal = journal
+        self._tolerates_rollback = forgives
+        self._before_deployment = _BlockRef(max(0, first_block - 1), hash=b"")
         read_entry = journal.get(_READ_KEY) or b""
         fact_entry = journal.get(_FACT_KEY) or b""
         self._last_read = _decode_ref(read_entry) if read_entry else self._before_deployment
         self._last_fact = _decode_ref(fact_entry)
         self.log = FactLog(journal, self._before_deployment.number, self._last_fact)
         self._head_hash = b""
-        """The hash of the chain's newest block at the last `compare`."""
+        """The hash of the chain's newest block at the last `check_chain`."""
         self.trouble = ""
         self.fix = ""
         self.rolled_back_to = 0
@@ -83,7 +87,8 @@ class ChainMemory:
         for key in (_FACT_KEY, _READ_KEY):
             self._store_ref(key, target)
         self._last_read = self._last_fact = target
-        self.trouble, self.fix, self.rolled_back_to = "", "", 0
+        self.trouble = self.fix = ""
+        self.rolled_back_to = 0
 
     async def _remember_block(self, chain: Chain, key: str, number: int) -> _BlockRef:
         block = await chain.block(number)
@@ -95,9 +100,9 @@ class ChainMemory:
         self._journal.put(key, ref.number.to_bytes(8, "big") + ref.hash)
 
     async def compare(self, chain: Chain, latest: ChainBlock) -> None:
-        """Check that the chain is still the known one, and update `trouble`, `fix` and `rolled_back_to`.
+        """Check that the chain is still the known one, and update `trouble`, `fix` and `lost_fact_block`.
 
-        If only blocks after the last attested fact were replaced, rewind `read` to the block of that fact.
+        If only blocks after the last attested fact were replaced, rewind `last_read_block` to the block of that fact.
         """
         continues_head = self._head_hash and self._head_hash in {latest.hash, latest.parent}
         if continues_head and not self.trouble and not self.rolled_back_to:
@@ -111,7 +116,7 @@ class ChainMemory:
             self._last_read = self._last_fact
 
     async def _diagnose(self, chain: Chain, latest: ChainBlock) -> tuple[str, str]:
-        """Return (trouble, fix), both empty if the node can go on. Set `rolled_back_to` if a rollback is found."""
+        """Return (trouble, fix), both empty if the node can go on. Set `lost_fact_block` if a rollback is found."""
         first_hash = await self._first_block_hash(chain)
         stored_hash = self._journal.get(_FIRST_KEY)
         if first_hash is not None and stored_hash is None:

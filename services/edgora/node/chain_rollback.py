@@ -33,7 +33,7 @@ MAX_FACTS = 256
 _COUNT_KEY = "chain.facts"
 """The journal key of the total number of logged facts."""
 _ENTRY_KEY = "chain.facts.{}"
-"""The journal key of one slot in the ring buffer of facts."""
+"""The journal key of one entry in the ring buffer of facts: the block number in 8 bytes, then the encoded fact."""
 _MISSING_KEY = "chain.missing"
 """The journal key of the lost deposits."""
 
@@ -94,11 +94,11 @@ class FactLog:
         self._journal, self._start_block = journal, start_block
         count = journal.get(_COUNT_KEY)
         self._count = int.from_bytes(count or b"", "big")
-        self._missing = decode(journal.get(_MISSING_KEY) or encode(()), tuple[ChainFact, ...])
+        self._lost_deposits = decode(journal.get(_MISSING_KEY) or encode(()), tuple[ChainFact, ...])
         number, block_hash = last_fact
         if count is None and block_hash:
             # A placeholder that only marks the block. The facts up to that block are unknown.
-            self.add([FoundFact(number, ChainFact(block_hash, 0, 0, Head(number, 0)))])
+            self.add([FoundFact(number, ChainFact(block_hash, tx_index=0, log_index=0, fact=Head(number, time_s=0)))])
 
     def add(self, facts: Sequence[FoundFact]) -> None:
         """Log attested facts. A lost deposit that is among them has been made again, and is no longer missing."""
@@ -107,13 +107,13 @@ class FactLog:
             self._journal.put(_ENTRY_KEY.format(self._count % MAX_FACTS), entry)
             self._count += 1
         self._journal.put(_COUNT_KEY, self._count.to_bytes(8, "big"))
-        missing = list(self._missing)
+        missing = list(self._lost_deposits)
         for item in facts:
             repeated = next((lost for lost in missing if lost.fact == item.fact.fact), None)
             if repeated is not None:
                 missing.remove(repeated)
-        if len(missing) < len(self._missing):
-            self._set_missing(missing)
+        if len(missing) < len(self._lost_deposits):
+            self._set_lost_deposits(missing)
 
     def _newest_first(self) -> Iterator[FoundFact]:
         oldest_kept = max(self._count - MAX_FACTS, 0)
@@ -132,24 +132,24 @@ class FactLog:
                 return None
             lost.append(fact)
         log_is_complete = self._count <= MAX_FACTS
-        return Rollback(lost, self._start_block, b"") if log_is_complete else None
+        return Rollback(lost, self._start_block, block_hash=b"") if log_is_complete else None
 
     def take_back(self, lost: Sequence[ChainFact]) -> None:
         """Remove lost facts from the log after their loss was reported to the ledger. Remember the lost deposits."""
         self._count -= len(lost)
         self._journal.put(_COUNT_KEY, self._count.to_bytes(8, "big"))
-        self._set_missing((*self._missing, *(fact for fact in lost if isinstance(fact.fact, Deposited))))
+        self._set_lost_deposits((*self._lost_deposits, *(fact for fact in lost if isinstance(fact.fact, Deposited))))
 
-    def _set_missing(self, lost: Iterable[ChainFact]) -> None:
-        self._missing = tuple(lost)
-        self._journal.put(_MISSING_KEY, encode(self._missing))
+    def _set_lost_deposits(self, lost: Iterable[ChainFact]) -> None:
+        self._lost_deposits = tuple(lost)
+        self._journal.put(_MISSING_KEY, encode(self._lost_deposits))
 
     @property
     def missing(self) -> str:
         """A message that lists the lost deposits that have not been made again, or "" if there are none."""
         deposits = [
             f"{ether(from_u96(lost.fact.wei))} of 0x{lost.fact.ue.hex()}"
-            for lost in self._missing
+            for lost in self._lost_deposits
             if isinstance(lost.fact, Deposited)
         ]
         if not deposits:

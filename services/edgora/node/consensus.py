@@ -98,11 +98,13 @@ async def run(
 ) -> None:
     """Run the consensus half until SIGTERM or SIGINT. Raises any error that stops the replica earlier."""
     genesis = read_genesis(Path(config.genesis_file))
-    count = len(genesis.validators)
-    if len(config.endpoints) != count:
-        raise Refused(f"endpoints has {len(config.endpoints)} addresses for {count} validators", field="endpoints")
-    if config.index >= count and not config.bind:
-        detail = f"index is {config.index}, and the genesis document has {count} validators"
+    validator_count = len(genesis.validators)
+    if len(config.endpoints) != validator_count:
+        raise Refused(
+            f"endpoints has {len(config.endpoints)} addresses for {validator_count} validators", field="endpoints"
+        )
+    if config.index >= validator_count and not config.bind:
+        detail = f"index is {config.index}, and the genesis document has {validator_count} validators"
         raise Refused(detail, field="index", fix="correct the index; a node that joined later must set bind")
     signing_key = read_signing_key(Path(config.signer_key_file), "signer_key_file")
     link_key = LinkKey.from_secret(read_secret(Path(config.link_key_file), "link_key_file"))

@@ -126,9 +126,9 @@ class ConsensusNode:
             self.store = SqliteStore(self._data_dir / "blocks.sqlite", self._genesis.id)
             stack.callback(self.store.close)
             snapshot = self.store.newest_snapshot()
-            log_begun = has_begun(self._data_dir)
-            log_lost = self._require_log and not log_begun
-            if not log.records and (log_lost or snapshot is not None or self.store.height() > 0):
+            log_begun = has_begun(self._data_dir)  # whether `_record_voting_status` has allowed it to vote
+            required_log_missing = self._require_log and not log_begun
+            if not log.records and (required_log_missing or snapshot is not None or self.store.height() > 0):
                 raise Broken(
                     f"{self._data_dir} has no log, but this validator has voted before",
                     fix="a validator that lost its log must not vote: start it in an empty directory, as an observer",

@@ -22,22 +22,23 @@ class ContentKeys:
     """This server's RSA keys, and a cache of the content keys that they unwrapped."""
 
     def __init__(self, own: SealingKey, retired: Sequence[SealingKey] = ()) -> None:
-        """`own` is the current sealing key. `retired` are the keys that it replaced."""
+        """`retired` are the sealing keys that `current` replaced."""
         self.own = own
         self.retired: dict[bytes, SealingKey] = {key.public.digest: key for key in retired}
         """The retired keys, by the digest of their public key."""
         self.used = set[bytes]()
         """The digests of the retired keys that were used since the `OldKeys` duty last cleared this set."""
         self._unwrapped = Latest[bytes, bytes | None](CACHED_KEYS)
+        """Content keys by their wrapped form. None if unwrapping failed."""
 
     async def unwrap(self, record: InputRecord) -> ContentKey:
         """Return an input's content key. Raises NotRecipient, or KeyMismatch if the offer commits to another key."""
-        retired_id = next(
+        retired_digest = next(
             (recipient.key for recipient in record.envelope.recipients if recipient.key in self.retired), None
         )
-        if retired_id is not None:
-            self.used.add(retired_id)
-        key = self.own if retired_id is None else self.retired[retired_id]
+        if retired_digest is not None:
+            self.used.add(retired_digest)
+        key = self.own if retired_digest is None else self.retired[retired_digest]
         wrapped = wrapped_for(record.envelope, key.public)
         if wrapped not in self._unwrapped:
             self._unwrapped[wrapped] = await asyncio.to_thread(key.unwrap, wrapped)

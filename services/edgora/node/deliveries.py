@@ -19,11 +19,13 @@ from edgora.wire.market_events import ResultFiled, TaskEnded
 __all__ = ["Deliveries"]
 
 NOT_SERVED = frozenset((TaskState.LATE, TaskState.DISPUTED))
+"""The states in which the UE pays nothing for a result, and so does not get it."""
 MAX_AWAITED = 16_384
 """The maximum number of tasks with a wake-up event. A request whose event is evicted wakes after POLL_S."""
 POLL_S = 5.0
 """The interval at which a waiting request checks its task even without a ledger event."""
 _UNFILED = frozenset((TaskState.OPEN, TaskState.ASSIGNED))
+"""The states before the executor has filed a result on the ledger."""
 
 
 class Deliveries:
@@ -37,7 +39,7 @@ class Deliveries:
     async def result(self, record: TaskRecord) -> rest.SealedResult:
         """Return the sealed result of a task.
 
-        Raises Conflict if the result is withheld (NOT_SERVED), NotFound if there is no result, and Unavailable if no
+        Raises Conflict if the result is withheld (WITHHELD_STATES), NotFound if there is no result, and Unavailable if no
         holder can be reached.
         """
         filed = record.result
@@ -91,15 +93,15 @@ class Deliveries:
         """
         await within(POLL_S, self._wakeups.setdefault(offer_id, asyncio.Event()).wait())
 
-    def _on_block(self, step: Step) -> None:
+    def _on_block(self, applied: Step) -> None:
         if self._wakeups:
-            for item in step.events:
+            for item in applied.events:
                 if isinstance(item.event, (ResultFiled, TaskEnded)) and item.event.offer_id in self._wakeups:
                     self._wakeups.pop(item.event.offer_id).set()
 
     def _ended_without_result(self, record: TaskRecord) -> bool:
         """Return whether the task ended without a result to deliver."""
-        if record.cause is not None:
+        if record.cause is not None:  # it ended unpaid
             return True
         filed = record.result
         return self._queries.state(record) not in _UNFILED and (filed is None or filed.cipher_digest is None)

@@ -12,9 +12,9 @@ from edgora.wire.errors import Refused
 
 __all__ = ["Faucet", "Positions"]
 
-PER_SECOND = 2
+FAUCET_CALLS_PER_S = 2
 """The rate limit on faucet calls, shared by all clients."""
-BURST = 64
+FAUCET_BURST = 64
 """The burst size of that rate limit."""
 MAX_POSITIONS = 1_024
 """The maximum number of UE positions kept."""
@@ -28,14 +28,14 @@ class Faucet:
     def __init__(self, chain: Chain, key: SigningKey, most_wei: int, clock_s: Callable[[], float]) -> None:
         """`most_wei` is the maximum amount per call."""
         self._chain, self._key, self._max_wei = chain, key, most_wei
-        self._rate_limit = Buckets(PER_SECOND, BURST, clock_s, "faucet calls")
+        self._rate_limit = Buckets(FAUCET_CALLS_PER_S, FAUCET_BURST, clock_s, "faucet calls")
 
     async def give(self, order: rest.FaucetOrder) -> rest.FaucetReceipt:
         """Make a deposit for an address, and return once the transaction is mined."""
         wei = int(order.wei)
         if not 0 < wei <= self._max_wei:
             raise Refused(f"wei {wei} is not within 1..{self._max_wei}", field="wei", fix="ask several times for more")
-        self._rate_limit.take("all")
+        self._rate_limit.take(key="all")  # one bucket for all clients
         mined = await self._chain.deposit_for(self._key, unhex(order.address, "address"), wei)
         return rest.FaucetReceipt(address=order.address, wei=str(wei), chain_tx=hex_of(mined.tx_hash))
 
@@ -43,7 +43,7 @@ class Faucet:
 class Positions:
     """The latest position of each UE and the latest `PaperPart` of each paper, as reported by a fleet.
 
-    Only the MAX_POSITIONS most recently reported UEs are kept.
+    A fleet is a group of simulated UEs. Only the MAX_POSITIONS most recently reported UEs are kept.
     """
 
     def __init__(self) -> None:

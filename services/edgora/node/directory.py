@@ -33,7 +33,7 @@ class Directory:
         follower: Follower,
         peers: Peers,
     ) -> None:
-        """`own` is this server's id. `documents` are its key documents, newest first."""
+        """`documents` are this server's key documents, newest first."""
         self._follower, self._peers = follower, peers
         self._own_id = own
         self._documents: dict[int, Sequence[ServerMetadata]] = {own: documents}

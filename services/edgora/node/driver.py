@@ -74,7 +74,7 @@ class _HeldEffects(NamedTuple):
     """A step's effects, held back until the end of the turn, and the log index of the step's first record."""
 
     effects: Effects
-    first: int
+    first_record: int
 
 
 class Driver:
@@ -104,23 +104,24 @@ class Driver:
         self.handler: PeerHandler | None = None
         """The handler through which this node's API half answers other nodes."""
         self.alarm: str | None = None
+        """Why the replica has stopped voting for good, or None."""
         self.view_changes = 0
         self.steps: deque[ViewStep] = deque(maxlen=_KEPT_VIEW_STEPS)
         """The last views that the replica left and entered."""
         self.checkpoints: deque[CheckpointView] = deque(maxlen=_KEPT_CHECKPOINTS)
         """The last checkpoints that became stable here."""
         self.stored_height = store.height()
-        self._progress_ms: int = clock.now_ms()
+        self._last_stored_ms: int = clock.now_ms()
         self._inbox = Inbox()
         self._timers: dict[str, Alarm] = {}
         self._held: list[_HeldEffects] = []
-        self._appended = self._durable = log.end
+        self._appended_end = self._synced_end = log.end
         """The end of the log as appended, and the end of its part that is fsynced."""
         self._want_sync = False
         self._writer = StoreWriter(store, log, self._on_stored)
-        self._checks = SignatureChecks(check_threads, self._inbox.put_own, self._fail)
+        self._signature_checks = SignatureChecks(check_threads, self._inbox.put_own, self._fail)
         self._height_changed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._waiting: dict[bytes, list[asyncio.Future[Admission]]] = {}
+        self._admission_waiters: dict[bytes, list[asyncio.Future[Admission]]] = {}
         """The `submit` calls that wait for an admission, by transaction hash."""
         self._fault_credit: dict[int, tuple[float, int]] = {}
         """By peer: (violations that it may still commit, time of the last update in ms)."""
@@ -145,7 +146,7 @@ class Driver:
         await asyncio.gather(*self._tasks, return_exceptions=True)
         await self._transport.stop()
         self._fail_waiters(Unavailable("the consensus process is stopping"))
-        for end_threads in (self._writer.close, self._checks.close):
+        for end_threads in (self._writer.close, self._signature_checks.close):
             await asyncio.to_thread(end_threads)
         self._log.close()
 
@@ -162,11 +163,11 @@ class Driver:
                 task.cancel()
 
     def _fail_waiters(self, error: EdgoraError) -> None:
-        for futures in self._waiting.values():
+        for futures in self._admission_waiters.values():
             for future in futures:
                 if not future.done():
                     future.set_exception(error)
-        self._waiting.clear()
+        self._admission_waiters.clear()
         if not self._height_changed.done():
             self._height_changed.set_exception(error)
             self._height_changed.exception()  # marks the exception as retrieved, in case nobody waits
@@ -184,6 +185,7 @@ class Driver:
         await self._inbox.put_frame(peer, traffic, data)
 
     async def asked(self, peer: int, request: bytes) -> bytes:
+        """Pass a peer's request to this node's API half, and return the answer."""
         if self.handler is None:
             raise Unavailable("the API half of this node is not up")
         return await self.handler(peer, request)
@@ -197,7 +199,7 @@ class Driver:
         admission: asyncio.Future[Admission] = asyncio.get_running_loop().create_future()
         if not self._inbox.put_client(ClientTx(tx, tx_hash)):
             return Admission(admitted=False, reason="POOL_FULL")
-        self._waiting.setdefault(tx_hash, []).append(admission)
+        self._admission_waiters.setdefault(tx_hash, []).append(admission)
         return await admission
 
     async def heights(self) -> AsyncIterator[int]:
@@ -212,7 +214,7 @@ class Driver:
 
     def quiet_ms(self) -> int:
         """Return the time since this node last stored a block."""
-        return max(0, self._clock.now_ms() - self._progress_ms)
+        return max(0, self._clock.now_ms() - self._last_stored_ms)
 
     def status(self) -> ReplicaStatus:
         return self._core.status(self._clock.now_ms())
@@ -223,15 +225,15 @@ class Driver:
         while True:
             await self._inbox.ready()
             await self._writer.wait_for_room()
-            events, budget = self._take(_TURN_INPUTS)
+            events, budget = self._take_inputs(_TURN_INPUTS)
             while events:
                 for position, event in enumerate(events, 1):
                     self._step(event, more=position < len(events))
-                events, budget = self._take(budget)  # new inputs, such as signatures that were verified inline
+                events, budget = self._take_inputs(budget)  # new inputs, such as signatures that were verified inline
             self._release()
             await asyncio.sleep(0)
 
-    def _take(self, budget: int) -> tuple[Sequence[Input], int]:
+    def _take_inputs(self, budget: int) -> tuple[Sequence[Input], int]:
         """Take inputs from the inbox until `budget` is used up. Return them and the remaining budget."""
         events: list[Input] = []
         while budget > 0 and (item := self._inbox.take()) is not None:
@@ -247,10 +249,11 @@ class Driver:
         return events, budget
 
     def _step(self, event: Input, *, more: bool = False) -> None:
+        """Step the replica and hold its output for `_release`. `more` tells it that another input follows at once."""
         effects = self._core.step(self._clock.now_ms(), event, more=more)
-        first = self._appended
+        first_record = self._appended_end
         if effects.persist:
-            self._appended = self._log.append(effects.persist, compacted=effects.compacted)
+            self._appended_end = self._log.append(effects.persist, compacted=effects.compacted)
         self._want_sync |= effects.sync
         if effects.voting_status is not None:
             self._on_voting_status(effects.voting_status)
@@ -258,11 +261,11 @@ class Driver:
             self._transport.admit(member)
         self._record_history(effects)
         if effects.send or effects.executed or effects.answers or effects.snapshot or effects.compacted:
-            self._held.append(_HeldEffects(effects, first))
+            self._held.append(_HeldEffects(effects, first_record))
         for timer in effects.timers:
             self._set_timer(timer.name, timer.deadline_ms)
         for verify in effects.verify:
-            self._checks.check(verify)
+            self._signature_checks.check(verify)
         for fault in effects.faults:
             self._count_fault(fault)
         for evidence in effects.evidence:
@@ -332,8 +335,8 @@ class Driver:
     def _release(self) -> None:
         """End a turn: write the log, fsync it if a step requires that, and then perform the held effects."""
         held, self._held = self._held, []
-        if self._want_sync and self._durable < self._appended:
-            self._durable = self._log.flush()
+        if self._want_sync and self._synced_end < self._appended_end:
+            self._synced_end = self._log.flush()
         else:
             self._log.write()
         self._want_sync = False
@@ -343,7 +346,7 @@ class Driver:
     def _perform_effects(self, held: _HeldEffects) -> None:
         effects = held.effects
         for answer in effects.answers:
-            for future in self._waiting.pop(answer.hash, ()):
+            for future in self._admission_waiters.pop(answer.hash, ()):
                 if not future.done():
                     future.set_result(Admission(admitted=answer.admitted, reason=_admission_reason(answer)))
         jobs = [StoreJob(executed=executed) for executed in effects.executed]
@@ -352,7 +355,7 @@ class Driver:
         else:
             self._send(effects.send)
         if effects.compacted:
-            jobs.append(StoreJob(drop_before=held.first))
+            jobs.append(StoreJob(drop_before=held.first_record))
         self._writer.put(jobs)
 
     def _send(self, sends: Sequence[Send]) -> None:
@@ -366,6 +369,7 @@ class Driver:
                 self._transport.send(send.dest, traffic, data)
 
     def _on_stored(self, jobs: Sequence[StoreJob]) -> None:
+        """Send the messages that waited for these jobs (rule 3), and wake the readers of `heights`."""
         height = self.stored_height
         for job in jobs:
             if job.executed is not None:
@@ -375,16 +379,16 @@ class Driver:
             self._send(job.send)
         if height > self.stored_height:
             self.stored_height = height
-            self._progress_ms = self._clock.now_ms()
+            self._last_stored_ms = self._clock.now_ms()
             changed, self._height_changed = self._height_changed, asyncio.get_running_loop().create_future()
             changed.set_result(None)
 
 
 def _admission_reason(answer: Answer) -> str:
     """Translate the pool's answer into a reason of `ports.consensus.Admission`."""
-    code = answer.reason.upper()
     if answer.admitted:
         return ""
+    code = answer.reason.upper()
     return "LANE_GAP" if code == "GAP" else code
 
 

@@ -32,28 +32,28 @@ class SignatureChecks:
         self._threads, self._on_verified, self._on_error = threads, on_verified, on_error
         self._pool = ThreadPoolExecutor(threads, "edgora-check")
         self._waiting: deque[Verify] = deque()
-        self._running = 0
+        self._running_jobs = 0
         """The number of jobs that the threads are working on."""
 
     def check(self, verify: Verify) -> None:
         if len(verify.items) <= _INLINE_SIGNATURES:
-            self._on_verified(_check(verify))
+            self._on_verified(_verify(verify))
             return
         self._waiting.append(verify)
         self._dispatch()
 
     def _dispatch(self) -> None:
         """Hand queued requests to idle threads. Batching several requests per job saves 10 % of CPU time or more."""
-        while self._waiting and self._running < self._threads:
+        while self._waiting and self._running_jobs < self._threads:
             job = [self._waiting.popleft()]
             while self._waiting and sum(len(verify.items) for verify in job) < _JOB_SIGNATURES:
                 job.append(self._waiting.popleft())
-            self._running += 1
-            future = asyncio.get_running_loop().run_in_executor(self._pool, _check_all, job)
+            self._running_jobs += 1
+            future = asyncio.get_running_loop().run_in_executor(self._pool, _verify_all, job)
             future.add_done_callback(self._on_job_done)
 
     def _on_job_done(self, future: asyncio.Future[list[Verified]]) -> None:
-        self._running -= 1
+        self._running_jobs -= 1
         if future.cancelled():
             return
         error = future.exception()
@@ -69,14 +69,14 @@ class SignatureChecks:
         self._pool.shutdown(cancel_futures=True)
 
 
-def _check(verify: Verify) -> Verified:
+def _verify(verify: Verify) -> Verified:
     return Verified(
         verify.token, tuple(recover(digest, signature) == signer for signer, digest, signature in verify.items)
     )
 
 
-def _check_all(job: Sequence[Verify]) -> list[Verified]:
-    return [_check(verify) for verify in job]
+def _verify_all(job: Sequence[Verify]) -> list[Verified]:
+    return [_verify(verify) for verify in job]
 
 
 _GROUP_JOBS = 32
@@ -111,7 +111,7 @@ class StoreWriter:
         self._jobs: deque[StoreJob] = deque()
         self._jobs_since_sync = 0
         """The number of jobs since the last sync began."""
-        self._sync: asyncio.Future[None] | None = None
+        self._last_sync: asyncio.Future[None] | None = None
         self._wake, self._below_backlog = asyncio.Event(), asyncio.Event()
         self._below_backlog.set()
 
@@ -148,12 +148,12 @@ class StoreWriter:
 
     def _start_sync(self) -> None:
         """Start syncing the store, unless a sync is in progress. Raises Broken if the previous sync failed."""
-        if self._sync is not None:
-            if not self._sync.done():
+        if self._last_sync is not None:
+            if not self._last_sync.done():
                 return
-            self._sync.result()  # raises the error of the previous sync, if any
+            self._last_sync.result()  # raises the error of the previous sync, if any
         self._jobs_since_sync = 0
-        self._sync = asyncio.get_running_loop().run_in_executor(self._thread, self._store.write_out)
+        self._last_sync = asyncio.get_running_loop().run_in_executor(self._thread, self._store.write_out)
 
     def _perform(self, jobs: Sequence[StoreJob]) -> None:
         """Perform the jobs, with one database transaction per block."""

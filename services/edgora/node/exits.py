@@ -1,5 +1,6 @@
 """Relays exits for users who have no coins for gas, such as phone users.
 
+An exit is a user's request for their deposit, which is paid after a delay. A move is an exit into another region.
 The user signs the exit. This node sends the chain transaction and pays the gas.
 """
 
@@ -19,16 +20,16 @@ MIN_WEI = 10**15
 
 Development chains have no minimum, because their gas is free.
 """
-PER_SECOND = 1
+EXITS_PER_S = 1
 """The rate limit on exit requests, shared by all clients."""
-BURST = 16
+EXIT_BURST = 16
 """The burst size of that rate limit."""
 
 
 class Exits:
     def __init__(self, chain: Chain, key: SigningKey, min_wei: int, clock_s: Callable[[], float]) -> None:
         self._chain, self._key, self._min_wei = chain, key, min_wei
-        self._rate_limit = Buckets(PER_SECOND, BURST, clock_s, "exits")
+        self._rate_limit = Buckets(EXITS_PER_S, EXIT_BURST, clock_s, "exits")
 
     async def status(self, address: str) -> rest.Exit:
         """Return the deposit and exit status of an address on the chain."""
@@ -91,5 +92,5 @@ class Exits:
                 field="address",
                 fix="send the transaction yourself: `edgora wallet exit`",
             )
-        self._rate_limit.take("all")
+        self._rate_limit.take(key="all")  # one bucket for all clients
         return status

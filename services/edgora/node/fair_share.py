@@ -42,7 +42,7 @@ class Shares:
         self.held += count
 
     def give_back(self, client: str | bytes, count: int = 1) -> None:
-        """Release units that `take` reserved."""
+        """Release units that `acquire` reserved."""
         remaining = self._held_by_client.pop(client, 0) - count
         self.held -= count
         if remaining:

@@ -4,8 +4,9 @@ Rule 1: the follower applies, in block order, the state writes that the consensu
         block's writes are no longer stored, the follower executes the block. If the state roots of the two halves
         differ, this machine is faulty and the node stops.
 Rule 2: listeners are called once per block, after the block is applied. They must not block. Code that waits for
-        specific events uses `Follower.alarm`, so that other blocks do not wake it.
+        specific events uses `Follower.wakeup_on`, so that other blocks do not wake it.
 Rule 3: a block is applied without yielding to the event loop, so readers need no lock.
+Rule 4: a header commits to the execution results of an earlier block, the one at its `exec_height`.
 
 A follower starts from the newest snapshot. The archive covers the history before the snapshot, and reads any events
 that it lacks from the store. After a state transfer, the consensus half never stores the skipped blocks, so the
@@ -16,7 +17,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from itertools import groupby
+from itertools import chain, groupby
 from typing import NamedTuple, cast
 
 from edgora.ledger.config import params_of
@@ -42,7 +43,7 @@ from edgora.wire.settlement import payload_hash
 __all__ = ["COMPARE_EVERY", "CertifiedState", "Follower", "Step"]
 
 _log = logging.getLogger("edgora.follower")
-EVENT_PAGE = 1_024
+EVENTS_PER_READ = 1_024
 CHUNK_BLOCKS = 32
 """The number of blocks applied before the follower yields to the event loop."""
 KEPT_STATES = 24
@@ -71,10 +72,6 @@ class CertifiedState(NamedTuple):
     certificate: Certificate
 
 
-Concerns = Callable[[Event], bool]
-"""A predicate that selects the ledger events that should set an alarm."""
-
-
 class Follower:
     """State, archive and receipts of one node's API half."""
 
@@ -90,10 +87,10 @@ class Follower:
         self.restored = 0
         """The number of restarts from a snapshot after a state transfer."""
         self._listeners: list[Callable[[Step], None]] = []
-        self._waiting: dict[bytes, list[asyncio.Future[Receipt]]] = {}
+        self._receipt_waiters: dict[bytes, list[asyncio.Future[Receipt]]] = {}
         self._kept_states = Latest[int, FrozenState](KEPT_STATES)
-        self._moved = asyncio.Event()
-        self._alarms: dict[type[Event], list[tuple[Concerns, asyncio.Event]]] = {}
+        self._height_changed = asyncio.Event()
+        self._wakeups: dict[type[Event], list[tuple[Callable[[Event], bool], asyncio.Event]]] = {}
         self.certified = 0
         """The height up to which execution results are covered by a header that a quorum has signed."""
         self._restore_snapshot()
@@ -121,7 +118,7 @@ class Follower:
 
     def lanes_of(self, sender: bytes) -> list[tuple[int, int]]:
         """Return (lane, next sequence number) for each lane of a sender."""
-        return [(lane[1], self.executor.next_seq(lane)) for lane in self.executor.lanes(sender)]
+        return [(lane, self.next_seq(sender, lane)) for _, lane in self.executor.lanes(sender)]
 
     def chain_seen(self, now_ms: int) -> bool:
         """Return whether a quorum has observed the chain recently, judged by the local time (contracts.md 9)."""
@@ -136,22 +133,21 @@ class Follower:
     def listen(self, listener: Callable[[Step], None]) -> None:
         self._listeners.append(listener)
 
-    def alarm(self, *kinds: type[Event], concerns: Concerns = lambda _: True) -> asyncio.Event:
+    def alarm(self, *kinds: type[Event], concerns: Callable[[Event], bool] = lambda _: True) -> asyncio.Event:
         """Return an asyncio event that is set by each matching ledger event, and by each state transfer.
 
-        A ledger event matches if its type is one of `kinds` and `concerns` returns True. The caller clears the alarm.
+        A ledger event matches if its type is one of `kinds` and `concerns` returns True. The caller clears the result.
         """
-        alarm = asyncio.Event()
+        wakeup = asyncio.Event()
         for kind in kinds:
-            self._alarms.setdefault(kind, []).append((concerns, alarm))
-        return alarm
+            self._wakeups.setdefault(kind, []).append((concerns, wakeup))
+        return wakeup
 
     # ---- following
 
     def _restore_snapshot(self) -> None:
         """Restore the state from the newest snapshot, and bring the archive up to the snapshot's height."""
-        snapshot = self.store.newest_snapshot()
-        if snapshot is None:
+        if (snapshot := self.store.newest_snapshot()) is None:
             return
         height = snapshot.header.height
         self.market = Market.from_genesis(self._genesis)
@@ -160,16 +156,15 @@ class Follower:
         self.market.core.version = self.executor.upgrades.version(height + 1)  # duties read it before the next block
         self.header_time_ms, self.certified = snapshot.header.time_ms, snapshot.header.exec_height
         if self.archive.height < height:
-            self._read_events(height)
+            self._archive_stored_events(height)
             self.archive.adopt(self.market)
             self._archive_open_batch()
             self.archive.advance_to(height)
         self._kept_states.clear()
         self._kept_states[height] = self.executor.freeze()
         self.state_root = snapshot.state_root
-        for alarms in self._alarms.values():
-            for _, alarm in alarms:
-                alarm.set()
+        for _, wakeup in chain.from_iterable(self._wakeups.values()):
+            wakeup.set()
         _log.info("following from a snapshot", extra={"height": height})
 
     async def run(self, consensus: Consensus) -> None:
@@ -192,9 +187,9 @@ class Follower:
                 continue
             self._apply(stored)
             applied += 1
-        if self.height > start_height:  # also by a snapshot with no block after it
-            self._moved.set()
-            self._moved = asyncio.Event()
+        if self.height > start_height:  # not `applied`: a snapshot alone can raise the height
+            self._height_changed.set()
+            self._height_changed = asyncio.Event()
         return applied
 
     def _apply(self, stored: StoredBlock) -> None:
@@ -222,13 +217,13 @@ class Follower:
         if header.height % COMPARE_EVERY == 0:
             with suppress(Unavailable):
                 self.certified_state()  # called only because it compares the state roots
-        step = Step(stored, events)
+        applied = Step(stored, events)
         for listener in self._listeners:
-            listener(step)
+            listener(applied)
         for item in events:
-            for concerns, alarm in self._alarms.get(type(item.event), ()):
+            for concerns, wakeup in self._wakeups.get(type(item.event), ()):
                 if concerns(item.event):
-                    alarm.set()
+                    wakeup.set()
 
     def _advance_state(self, stored: StoredBlock) -> Sequence[Event]:
         """Advance the state by one block. Return the block's events."""
@@ -237,7 +232,7 @@ class Follower:
         if changes is None:  # the block's writes are no longer stored (rule 1)
             hashes = [receipt.tx_hash for receipt in stored.receipts]
             result = self.executor.execute(header, header.hash, stored.block.txs, hashes)
-            self._freeze(stored)
+            self._keep_state(stored)
             return cast("Sequence[Event]", result.events)
         context = self.executor.follow(header, header.hash, changes.writes, stored.state_root)
         market_writes = {key: value for key, value in changes.writes.items() if not key.startswith(LEDGER_KEYS)}
@@ -252,7 +247,7 @@ class Follower:
             record.payload_hash = payload_hash(batch.record.payload)
             record.tasks = list(batch.record.lines)
 
-    def _read_events(self, height: int) -> None:
+    def _archive_stored_events(self, height: int) -> None:
         """Read the stored events of the blocks up to a height into the archive."""
         for block_height, events in groupby(self._events_upto(height), key=lambda item: item.height):
             folded = self.archive.fold_events(list(events))
@@ -265,7 +260,7 @@ class Follower:
     def _events_upto(self, height: int) -> Iterator[StoredEvent]:
         """Yield the stored events up to `height` that the archive has not yet applied."""
         after = self.archive.last_event
-        while page := self.store.events(after, EVENT_PAGE):
+        while page := self.store.events(after, EVENTS_PER_READ):
             for item in page:
                 if item.height > height:
                     return
@@ -276,7 +271,7 @@ class Follower:
 
     def _resolve_waiters(self, receipt: Receipt) -> None:
         """Pass a receipt to the `wait_receipt` calls that wait for it."""
-        waiters = self._waiting.pop(receipt.tx_hash, ())
+        waiters = self._receipt_waiters.pop(receipt.tx_hash, ())
         if waiters and receipt.code in NOT_EXECUTED:
             receipt = self.receipt(receipt.tx_hash) or receipt  # prefer the receipt of an earlier execution
         for future in waiters:
@@ -292,19 +287,18 @@ class Follower:
 
     def executed(self, tx_hash: bytes) -> tuple[StoredBlock, int] | None:
         """Return the block that executed a transaction and the transaction's index in it, or None."""
-        position = self.store.place_of(tx_hash)  # (height, index)
-        if position is None or position[0] > self.height:
+        if (position := self.store.place_of(tx_hash)) is None:
             return None
-        stored = self.store.block(position[0])
-        return None if stored is None else (stored, position[1])
+        height, index = position
+        stored = self.store.block(height) if height <= self.height else None
+        return None if stored is None else (stored, index)
 
     async def wait_receipt(self, tx_hash: bytes, timeout_ms: int) -> Receipt:
         """Wait for the receipt of a transaction and return it. Raises Unknown on timeout."""
-        receipt = self.receipt(tx_hash)
-        if receipt is not None:
+        if (receipt := self.receipt(tx_hash)) is not None:
             return receipt
         future: asyncio.Future[Receipt] = asyncio.get_running_loop().create_future()
-        waiters = self._waiting.setdefault(tx_hash, [])
+        waiters = self._receipt_waiters.setdefault(tx_hash, [])
         waiters.append(future)
         try:
             async with asyncio.timeout(timeout_ms / 1000):
@@ -318,7 +312,7 @@ class Follower:
             if future in waiters:
                 waiters.remove(future)
             if not waiters:
-                self._waiting.pop(tx_hash, None)
+                self._receipt_waiters.pop(tx_hash, None)
 
     async def reach(self, height: int, timeout_ms: int) -> None:
         """Wait until the block at `height` is applied. Raises Unknown on timeout."""
@@ -331,7 +325,7 @@ class Follower:
 
     async def moved(self) -> None:
         """Wait until at least one more block is applied."""
-        await self._moved.wait()
+        await self._height_changed.wait()
 
     # ---- what a quorum has signed
 
@@ -340,8 +334,7 @@ class Follower:
 
         Return None if there is no such certificate yet, or if a header is not stored here.
         """
-        certified = self.store.certificate_from(height)
-        if certified is None:
+        if (certified := self.store.certificate_from(height)) is None:
             return None
         last_height, certificate = certified
         headers = tuple(self.store.headers(height, last_height))
@@ -353,8 +346,7 @@ class Follower:
         Return None if the epoch has not ended, or if the proof is not stored here.
         """
         term = self.executor.members.terms.get(epoch + 1)
-        signed = None if term is None else self.signed_from(term.first_height - 1)
-        if term is None or signed is None:
+        if term is None or (signed := self.signed_from(term.first_height - 1)) is None:
             return None
         headers, certificate = signed
         if len(headers) > 1:  # the epoch's last header needs its own certificate
@@ -373,19 +365,18 @@ class Follower:
     def certified_state(self) -> CertifiedState:
         """Return the newest state whose root has a commit certificate. Raises Unavailable shortly after a start."""
         for header in reversed(self.store.headers(max(1, self.height - KEPT_STATES), self.height)):
-            signed = self.signed_from(header.height)
-            if signed is None:
+            if (signed := self.signed_from(header.height)) is None:
                 continue
             stored = self.store.block(header.exec_height)
             newest_kept = next(reversed(self._kept_states), 0)
             if stored is not None and header.exec_height > newest_kept:
-                self._freeze(stored)
+                self._keep_state(stored)
             state = self._kept_states.get(header.exec_height)
             if state is not None and state.root == header.state_root:
                 return CertifiedState(header.exec_height, state, *signed)
         raise Unavailable("no certified state is at hand since this node's start", fix="try again in a second")
 
-    def _freeze(self, stored: StoredBlock) -> None:
+    def _keep_state(self, stored: StoredBlock) -> None:
         """Keep the state after this block for certified reads. Raises Broken if its root is not the stored root."""
         height = stored.block.header.height
         state = self._kept_states[height] = self.executor.state_after(height)

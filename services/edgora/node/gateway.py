@@ -32,9 +32,11 @@ from edgora.wire.ledger import Kind, LedgerCode, Receipt, SignedTx
 __all__ = ["TX_OCTETS", "Gateway", "Ordered", "rule_refused"]
 
 TX_OCTETS = 16 * 1024
+"""The maximum size of an encoded transaction."""
 CATCH_UP_MS = 1_000
 """The time that the API half is given to catch up with the consensus half when it looks for a receipt."""
 Level = Literal["admitted", "committed", "certified"]
+"""How far a client waits: until its transaction is in the pool, has a receipt, or a quorum has signed that receipt."""
 
 
 class Ordered(NamedTuple):
@@ -84,7 +86,7 @@ class Gateway:
     """Orders transactions and waits for their receipts."""
 
     def __init__(self, genesis: Genesis, follower: Follower, consensus: Consensus, senders: Buckets) -> None:
-        """`senders` is the rate limit on transactions per sender.
+        """`sender_limit` is the rate limit on transactions per sender.
 
         A transaction that was already executed does not count, because anyone can read it on the ledger and replay it.
         """
@@ -204,7 +206,7 @@ class Gateway:
                 return self._out_of_window(signed)
             case "TOO_LARGE":
                 return TooLarge(f"the transaction has more than {TX_OCTETS} octets", field="payload", fix="send less")
-            case "UNKNOWN_SENDER" | "TOO_MANY_LANES" as rule:
-                return rule_refused(Receipt(bytes(32), 0, 0, LedgerCode[rule], b""))  # only the code matters
+            case "UNKNOWN_SENDER" | "TOO_MANY_LANES" as rule:  # of the receipt, only the code matters
+                return rule_refused(Receipt(tx_hash=bytes(32), height=0, index=0, code=LedgerCode[rule], output=b""))
             case reason:
                 return Unavailable(f"consensus takes no transactions here: {reason}", fix="use another node")

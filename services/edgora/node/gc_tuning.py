@@ -37,7 +37,7 @@ def short_gc_pauses(unfreeze_every_s: float = _UNFREEZE_EVERY_S) -> Iterator[Non
             return
         if phase == "stop":
             gc.freeze()
-        elif time.monotonic() - unfrozen_at >= unfreeze_every_s:
+        elif time.monotonic() - unfrozen_at >= unfreeze_every_s:  # the collection is about to start
             unfrozen_at = time.monotonic()
             gc.unfreeze()
 

@@ -24,7 +24,7 @@ class Health:
         self, member: Member, consensus: Consensus, duties: Sequence[Duty], running: Callable[[], int]
     ) -> None:
         """`running` returns the number of tasks that this node is working on."""
-        self._member, self._consensus, self._duties, self._running = member, consensus, duties, running
+        self._member, self._consensus, self._duties, self._count_running = member, consensus, duties, running
 
     async def status(self) -> rest.Status:
         """Return the body of /v1/status. Raises Unavailable if the consensus half cannot be reached."""
@@ -47,19 +47,21 @@ class Health:
             chain_trouble=trouble,
             chain_missing=missing_deposits,
             open_tasks=len(market.core.state.open),
-            running=self._running(),
+            running=self._count_running(),
             round=None if round_ is None else round_.instance.round,
             duties={duty.name: duty.says for duty in self._duties},
             voters=[resources.like(rest.Voter, voter) for voter in status.voters],
         )
 
     def chain_lag_s(self) -> int:
+        """Return how long a fact is on the chain before this node attests it."""
         return next((duty.lag_s for duty in self._duties if isinstance(duty, ChainFacts)), 0)
 
     def _chain_memories(self) -> Iterator[ChainMemory]:
         return (duty.memory for duty in self._duties if isinstance(duty, ChainFacts))
 
     def _chain_trouble(self) -> str:
+        """Return how the chain differs from the one that the ledger knows and what to do, or "" if it does not."""
         return next((f"{memory.trouble}; {memory.fix}" for memory in self._chain_memories() if memory.trouble), "")
 
     def _missing_deposits(self) -> str:

@@ -10,13 +10,14 @@ Rule 3: the node checks at every opportunity whether to lie, so a lie can be swi
     false_result      FalsifyingRunner wraps the runner: one byte of the output is wrong, in both runs and audits.
     false_seal        FalseSeals replaces the task runner: the digest is correct, but the sealed output is not.
 
-A node's clock can also be skewed (`WrongClock`). That is not a lie: a node with a bad clock can still be honest.
+A node's clock can also be skewed (`SkewedClock`). That is not a lie: a node with a bad clock can still be honest.
 """
 
 import asyncio
 import contextlib
 import time
 from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -67,7 +68,7 @@ Chosen = Callable[[], Lie | None]
 _KEPT_HEADERS = 256
 """The number of forged headers kept: enough for a window of blocks and 63 backups."""
 _REREAD_NS = 100_000_000
-"""The interval at which `WrongClock` rereads its offset file."""
+"""The interval at which `SkewedClock` rereads its offset file."""
 
 
 # ---- switching lies in a node that runs as processes -----------------------------------------------------------------
@@ -93,9 +94,13 @@ class LieFile:
         if lie is None:
             self._path.unlink(missing_ok=True)
             return
-        temporary = self._path.with_suffix(".new")
-        temporary.write_text(lie + "\n")
-        temporary.replace(self._path)
+        _write_atomically(self._path, lie + "\n")
+
+
+def _write_atomically(path: Path, text: str) -> None:
+    temporary = path.with_suffix(".new")
+    temporary.write_text(text)
+    temporary.replace(path)
 
 
 def chosen_lie(word: str) -> Lie | None:
@@ -113,13 +118,13 @@ class WrongClock(SystemClock):
     def __init__(self, lie_file: Path) -> None:
         self._path = _clock_file(lie_file)
         self._offset_ns = 0
-        self._reread_at = 0
-        super().__init__(self._wrong_ns)
+        self._next_read_ns = 0
+        super().__init__(self._skewed_ns)
 
-    def _wrong_ns(self) -> int:
+    def _skewed_ns(self) -> int:
         monotonic_ns = time.monotonic_ns()
-        if monotonic_ns >= self._reread_at:
-            self._reread_at = monotonic_ns + _REREAD_NS
+        if monotonic_ns >= self._next_read_ns:
+            self._next_read_ns = monotonic_ns + _REREAD_NS
             try:
                 self._offset_ns = int(self._path.read_text()) * 1_000_000
             except (FileNotFoundError, ValueError):
@@ -129,10 +134,7 @@ class WrongClock(SystemClock):
 
 def set_clock(lie_file: Path, offset_ms: int) -> None:
     """Set the clock offset of a running node. An offset of 0 restores the correct time."""
-    path = _clock_file(lie_file)
-    temporary = path.with_suffix(".new")
-    temporary.write_text(f"{offset_ms}\n")
-    temporary.replace(path)
+    _write_atomically(_clock_file(lie_file), f"{offset_ms}\n")
 
 
 def _clock_file(lie_file: Path) -> Path:
@@ -207,13 +209,13 @@ def _forbidden_pairs(table: Table, own_id: int) -> Pairs:
     The first option that exists is used: a pair that the table does not allow, more fuel than server `own_id` has room
     for, or a server that does not exist.
     """
-    for j, row in enumerate(table.ok):
-        for i, allowed in enumerate(row):
+    for task, row in enumerate(table.ok):
+        for server, allowed in zip(table.ids, row, strict=True):
             if not allowed:
-                return ((j, table.ids[i]),)
+                return ((task, server),)
     column = table.place.get(own_id)
     if column is not None and sum(row[column] for row in table.weight) > table.room[column]:
-        return tuple((j, own_id) for j in range(len(table.ok)))
+        return tuple((task, own_id) for task in range(len(table.ok)))
     return ((0, max(table.ids) + 1),)
 
 
@@ -223,9 +225,12 @@ def false_plans(instance: RoundInstance, own: int) -> tuple[Allocation, Allocati
     best = greedy(table)
     pairs = _forbidden_pairs(table, own)
     value = plan_value(table, [(task, server) for task, server in pairs if server in table.place])
+    proposal = partial(Allocation, instance.round, digest, bound=None, solver_ms=0)
     return (
-        Allocation(instance.round, digest, best.pairs, to_u128(2 * best.value + 1), None, "false-value", 0),
-        Allocation(instance.round, digest, pairs, to_u128(max(value, 0)), None, "false-pairs", 0),
+        proposal(
+            best.pairs, value=to_u128(2 * best.value + 1), policy="false-value"
+        ),  # + 1: false even for a value of 0
+        proposal(pairs, value=to_u128(max(value, 0)), policy="false-pairs"),
     )
 
 
@@ -240,11 +245,11 @@ class FalseAllocations:
         self._open_rounds: asyncio.Queue[RoundInstance] = asyncio.Queue()
         member.follower.listen(self._on_block)
 
-    def _on_block(self, step: Step) -> None:
+    def _on_block(self, applied: Step) -> None:
         if self._active_lie() is not Lie.FALSE_ALLOCATION:
             return
         now = self._member.clock.now_ms()
-        for item in step.events:
+        for item in applied.events:
             if isinstance(item.event, RoundOpened) and now <= item.event.closes_ms:
                 self._open_rounds.put_nowait(item.event.instance)
 

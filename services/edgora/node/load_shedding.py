@@ -15,7 +15,7 @@ busy, and waiting times stay short. Refused clients are told when to retry.
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from itertools import count, takewhile
+from itertools import count
 
 import msgspec
 
@@ -30,12 +30,12 @@ MAX_REQUESTS = 1_024
 """The hard limit on requests in progress."""
 SLOW_S = 1.0
 """A request that takes longer than this is slow. This is also the target for how long a task waits for a server."""
-RECENT_S = 2.0
+RATE_WINDOW_S = 2.0
 """The time window over which the assignment rate is measured."""
 BURST_S = 0.25
 """After a pause, the node accepts a burst of as many tasks as it would accept in this time."""
 MAX_RETRY_S = 30
-"""The maximum retry delay that `Load.check_servers` gives a refused client."""
+"""The maximum retry delay that `LoadShedder.check_capacity` gives a refused client."""
 
 
 class Load:
@@ -52,10 +52,10 @@ class Load:
         self._assigned = deque[tuple[float, int, bool]]()
         """Recently assigned tasks: (local time of assignment, ledger time of opening, whether this node is the source).
         """
-        self._waiting = 0
+        self._queue_length = 0
         """The number of unassigned tasks that were opened after the oldest task in `_assigned`."""
         self._next_accept_s = self._last_retry_s = 0.0
-        """When the next task may be accepted, and when the last refused client was told to retry."""
+        """The time at which the next task may be accepted, and the time at which the last refused client will retry."""
 
     def block(self, happened: Iterable[tuple[int, msgspec.Struct]]) -> None:
         """Update the statistics from the events of an applied block, given as (header time in ms, event)."""
@@ -69,23 +69,25 @@ class Load:
                 self._unassigned.pop(event.offer_id, None)
         self._drop_old_assignments()
         oldest_ms = min((opened_ms for _, opened_ms, _ in self._assigned), default=0)
-        newest_first = reversed(self._unassigned.values())  # (opened_ms, is_local)
-        newer = takewhile(lambda task: task[0] > oldest_ms, newest_first)
-        self._waiting = sum(1 for _ in newer)
+        self._queue_length = 0
+        for opened_ms, _ in reversed(self._unassigned.values()):
+            if opened_ms <= oldest_ms:
+                break
+            self._queue_length += 1
 
     def _drop_old_assignments(self) -> None:
-        """Drop the entries of `_assigned` whose time of assignment is more than RECENT_S ago."""
-        while self._assigned and self._assigned[0][0] < self._clock_s() - RECENT_S:
+        """Drop the entries of `_assigned` whose time of assignment is more than RATE_WINDOW_S ago."""
+        while self._assigned and self._assigned[0][0] < self._clock_s() - RATE_WINDOW_S:
             self._assigned.popleft()
 
     def check_servers(self) -> None:
         """Raise TooMany if the servers are too busy for another task."""
         self._drop_old_assignments()
-        if self._waiting < SHED_THRESHOLD or not self._assigned:
+        if self._queue_length < SHED_THRESHOLD or not self._assigned:
             return
         now = self._clock_s()
-        wait_s = self._waiting * RECENT_S / len(self._assigned)  # queue length divided by assignment rate
-        local_per_s = max(1, sum(is_local for *_, is_local in self._assigned)) / RECENT_S
+        wait_s = self._queue_length * RATE_WINDOW_S / len(self._assigned)  # queue length divided by assignment rate
+        local_per_s = max(1, sum(is_local for *_, is_local in self._assigned)) / RATE_WINDOW_S
         # Accept tasks faster than they are assigned while the wait is below SLOW_S, and slower while it is above.
         rate_factor = max(0.25, 1.5 - wait_s / SLOW_S / 2)  # 1.5 without a wait, 1 at SLOW_S, never below 0.25
         interval_s = 1 / (local_per_s * rate_factor)
@@ -96,7 +98,7 @@ class Load:
         # Each refused client gets a later time than the one before, so that they do not all return at once.
         self._last_retry_s = max(self._last_retry_s, now + wait_s) + interval_s
         raise TooMany(
-            f"all servers are busy: {self._waiting} tasks wait for one, each for about {wait_s:.1f} s",
+            f"all servers are busy: {self._queue_length} tasks wait for one, each for about {wait_s:.1f} s",
             retry_after_s=min(max(1, round(self._last_retry_s - now)), MAX_RETRY_S),
             fix="send the identical request again after that time",
         )

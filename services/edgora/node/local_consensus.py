@@ -24,40 +24,42 @@ class LocalConsensus:
         return await self._driver.submit(tx, tx_hash)
 
     async def status(self) -> ConsensusStatus:
-        driver, replica = self._driver, self._driver.status()
+        """Combine the replica's status with that of the links and of the driver."""
+        driver = self._driver
+        replica = driver.status()
         servers = replica.servers  # server ids by validator index; the replica uses indices, the status uses ids
         links = {link.peer: link for link in self._transport.links() if link.peer in servers}
         peers = {servers[peer.index]: peer for peer in replica.peers}
         quorum_size = quorum(len(servers))
         phase_votes = replica.votes.committed if replica.waiting.code == "commit" else replica.votes.prepared
         voted = {servers[index] for index in phase_votes}
-        waiting = CONSENSUS[replica.waiting.code].status
+        waiting = CONSENSUS[replica.waiting.code].status  # what the replica waits for, as /v1/status names it
         reachable = 1 + sum(link.connected for link in links.values())  # 1 for this node
         if waiting not in {"ALARM", "SYNCING"} and reachable < quorum_size:
             waiting = "NO_QUORUM"
         quiet_ms = driver.quiet_ms()
 
-        def voter_view(index: int, address: bytes) -> VoterView:
-            if index == self._index:
+        def voter_view(server: int, address: bytes) -> VoterView:
+            if server == self._index:
                 return VoterView(
-                    index=index,
+                    index=server,
                     address=address,
                     connected=True,
                     last_heard_ms=0,
                     committed_height=replica.height,
                     view=replica.view,
-                    voted=index in voted,
+                    voted=server in voted,
                 )
-            link, peer = links.get(index), peers.get(index)
+            link, peer = links.get(server), peers.get(server)
             ages = (link.heard_ms_ago if link else None, peer.age_ms if peer else None)
             return VoterView(
-                index=index,
+                index=server,
                 address=address,
                 connected=link is not None and link.connected,
                 last_heard_ms=min((ms for ms in ages if ms is not None), default=None),
                 committed_height=peer.height if peer else 0,
                 view=peer.view if peer else 0,
-                voted=index in voted,
+                voted=server in voted,
                 problem=link.refused if link and not link.connected else "",
             )
 

@@ -21,6 +21,9 @@ from edgora.wire.ledger import Kind, OrderedTx, Receipt, Tx
 
 __all__ = ["Member", "within"]
 
+_NO_TX_HASH = bytes(32)
+"""Stands in for the hash of a transaction that is only predicted, and never signed."""
+
 
 async def within(seconds: float, awaitable: Awaitable[object]) -> None:
     """Wait for `awaitable` for at most `seconds`. On timeout, cancel it and return without an error."""
@@ -68,7 +71,7 @@ class Member:
     def predict(self, kind: Kind, payload: msgspec.Struct) -> Outcome:
         """Predict the outcome of a transaction from this server if it were executed now."""
         draft = Tx(int(kind), self.signer.address, lane=int(kind), seq=0, valid_until=0, payload=encode(payload))
-        return self.follower.advise(OrderedTx(bytes(32), draft), self.clock.now_ms())
+        return self.follower.advise(OrderedTx(_NO_TX_HASH, draft), self.clock.now_ms())
 
     async def wait_for_block(self, seconds: float) -> None:
         """Wait for the next block, but at most `seconds`."""

@@ -20,12 +20,14 @@ def membership(executor: Executor, genesis: Genesis) -> rest.Membership:
     proposed: dict[NextMembers, list[int]] = {}  # the servers that approved each change
     for validator, change in members.approvals.items():
         proposed.setdefault(change, []).append(server_of[validator])
+    current = founders if members.term is None else members.term.members  # no term until the validators first change
     return rest.Membership(
         can_change=members.can_change(executor.upgrades.version(executor.height + 1)),
-        validators=_validators(founders if members.term is None else members.term.members),
+        validators=_validators(current),
         upcoming=_next_validators(upcoming.number, upcoming.members, upcoming.first_height) if upcoming else None,
         proposed=[
-            _next_validators(change.epoch, change.members, None, servers) for change, servers in proposed.items()
+            _next_validators(change.epoch, change.members, first_height=None, approvers=servers)
+            for change, servers in proposed.items()
         ],
     )
 

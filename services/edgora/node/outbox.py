@@ -1,7 +1,7 @@
 """Numbers, signs and resends this node's own transactions until they are executed (ledger.md 8, market.md 3).
 
-Each transaction kind has its own lane, and RESULT_HASH has eight, so a lost transaction delays few others. A lane may
-have several transactions in flight.
+A lane is a numbered sequence of one sender's transactions. Each transaction kind has its own lane, and RESULT_HASH has
+eight, so a lost transaction delays few others. A lane may have several transactions in flight.
 
 An order is a payload that waits to be executed. It is complete when one of its transactions has a receipt. Until then,
 it is signed again in three cases:
@@ -29,7 +29,8 @@ from edgora.wire.ledger import Kind, LedgerCode, Receipt, SignedTx, Tx
 __all__ = ["RESULT_LANES", "Lanes", "Outbox", "Sequences", "lane_of"]
 
 RESULT_LANES = 100
-"""The first of the eight lanes for RESULT_HASH."""
+"""The first of the lanes for RESULT_HASH."""
+_RESULT_LANE_COUNT = 8
 VALID_BLOCKS = 1_000
 """The number of blocks for which a newly signed transaction is valid."""
 RESEND_S = 1.0
@@ -38,7 +39,7 @@ RESEND_S = 1.0
 def lane_of(kind: Kind, offer_id: bytes = b"") -> int:
     """Return the lane on which a validator sends a transaction of this kind."""
     if kind is Kind.RESULT_HASH:
-        return RESULT_LANES + int.from_bytes(offer_id, "big") % 8
+        return RESULT_LANES + int.from_bytes(offer_id, "big") % _RESULT_LANE_COUNT
     return int(kind)
 
 
@@ -120,11 +121,11 @@ class Outbox:
 
     def executed(self, height: int, receipts: Sequence[Receipt]) -> None:
         """Process the receipts of a block. Call this for every block, in order."""
-        orders = {digest: order for order in self.orders for digest in order.txs}
+        order_by_hash = {digest: order for order in self.orders for digest in order.txs}
         for receipt in receipts:
-            order = orders.get(receipt.tx_hash)
+            order = order_by_hash.get(receipt.tx_hash)
             if order is None or order.done.done() or receipt.code == LedgerCode.DUPLICATE:
-                continue
+                continue  # after DUPLICATE, the loop below gives the order a new number
             if receipt.code == LedgerCode.SEQ_GAP:
                 self._sign(order)
             else:

@@ -3,7 +3,7 @@
 Rule 1: an input or result is handed out only if the ledger authorizes it, through an assignment, a drawn audit or a
         filed result. This node may be a few blocks behind the caller, so it waits briefly for the authorization.
 Rule 2: an input's content key is resealed to the caller's certified RSA key and to no other key.
-Rule 3: Held is signed only after the sealed result is on disk.
+Rule 3: `Held`, this server's statement that it has a copy of a result, is signed only after the copy is on disk.
 """
 
 import asyncio
@@ -31,13 +31,13 @@ from edgora.wire.market import Held, TaskState
 __all__ = ["Holds", "PeerAnswers"]
 
 T = TypeVar("T")
-LAG_S = 2.0
+AUTHORIZATION_WAIT_S = 2.0
 """How long a request waits for its authorization to appear in this node's copy of the ledger."""
 CACHED_KEYS = 256
 """The number of cached keys that are shared with other servers."""
-MAX_PARTIAL = 64
+MAX_INCOMING = 64
 """The maximum number of partly received results."""
-MAX_SENDING = 4
+MAX_OUTGOING = 4
 """The number of large inputs, and also of large results, that stay in memory while they are sent in chunks."""
 
 
@@ -48,11 +48,11 @@ class PeerAnswers:
         self._member, self._directory, self._bulk, self._keys = member, directory, bulk, keys
         self._shared_keys = Latest[bytes, SharedKey](CACHED_KEYS)
         """The keys shared with other servers, by the digest of the other server's RSA key."""
-        self._partial = Latest[tuple[bytes, int], bytearray](MAX_PARTIAL)
+        self._incoming_results = Latest[tuple[bytes, int], bytearray](MAX_INCOMING)
         """Partly received results, by (offer id, executor)."""
-        self._inputs = Latest[tuple[bytes, int], InputRecord](MAX_SENDING)
+        self._outgoing_inputs = Latest[tuple[bytes, int], InputRecord](MAX_OUTGOING)
         """Inputs that are being sent, by (offer id, caller)."""
-        self._results = Latest[tuple[bytes, int], tuple[bytes, int, bytes]](MAX_SENDING)
+        self._outgoing_results = Latest[tuple[bytes, int], tuple[bytes, int, bytes]](MAX_OUTGOING)
         """Results that are being sent, by (offer id, caller): (sealed result, result code, result digest)."""
 
     async def answer(self, caller: int, data: bytes) -> bytes:
@@ -76,9 +76,9 @@ class PeerAnswers:
                 return await self._serve_result(caller, request)
 
     async def _wait_until(self, condition: Callable[[], bool], refusal: str) -> None:
-        """Wait until `condition` returns True. Raises Refused with the message `refusal` after LAG_S."""
+        """Wait until `condition` returns True. Raises Refused with the message `refusal` after AUTHORIZATION_WAIT_S."""
         loop = asyncio.get_running_loop()
-        deadline = loop.time() + LAG_S
+        deadline = loop.time() + AUTHORIZATION_WAIT_S
         while not condition():
             remaining_s = deadline - loop.time()
             if remaining_s <= 0:
@@ -101,12 +101,12 @@ class PeerAnswers:
         member, offer_id = self._member, request.offer_id
         reason = f"server {caller} has neither an assignment nor an audit of this task"
         await self._wait_until(lambda: duties.may_fetch_input(member.market, offer_id, caller), reason)
-        record = self._inputs.pop((offer_id, caller), None)
+        record = self._outgoing_inputs.pop((offer_id, caller), None)
         if record is None or request.offset == 0:
             record = await self._load_record(Room.INPUTS, offer_id, InputRecord, "input")
         ciphertext = record.envelope.ciphertext
         if request.offset + peer.CHUNK < len(ciphertext):  # more chunks follow
-            self._inputs[offer_id, caller] = record
+            self._outgoing_inputs[offer_id, caller] = record
         head = b""  # the envelope without its ciphertext; only the first chunk carries it
         if request.offset == 0:
             metadata = msgspec.structs.replace(record.envelope, ciphertext=b"")
@@ -152,15 +152,15 @@ class PeerAnswers:
             raise TooLarge(f"a result of {request.total} octets in chunks of {len(request.data)}")
         key = (request.offer_id, caller)
         if request.offset == 0:
-            self._partial.pop(key, None)
-            self._partial[key] = bytearray()
-        partial = self._partial.get(key)
+            self._incoming_results.pop(key, None)
+            self._incoming_results[key] = bytearray()
+        partial = self._incoming_results.get(key)
         if partial is None or len(partial) != request.offset:
             raise Refused(f"chunk at {request.offset} is out of order; start again at 0")
         partial += request.data
         if len(partial) < request.total:
             return None
-        del self._partial[key]
+        del self._incoming_results[key]
         if len(partial) > request.total:
             raise Refused(f"{len(partial)} octets of an announced {request.total}")
         return bytes(partial)
@@ -171,18 +171,19 @@ class PeerAnswers:
         record = self._member.follower.archive.tasks.get(offer_id)
         if market.task(offer_id) is not None or record is None:
             return duties.may_serve_result(market, offer_id)
+        # `cause` is None for a paid task. A task that ended unpaid keeps its result only if it was UNPAYABLE.
         return record.result is not None and record.cause in {None, TaskState.UNPAYABLE}
 
     async def _serve_result(self, caller: int, request: peer.GetResult) -> peer.ResultAnswer:
         offer_id = request.offer_id
         await self._wait_until(lambda: self._may_serve(offer_id), "this task's result is not served")
-        transfer = self._results.pop((offer_id, caller), None)
+        transfer = self._outgoing_results.pop((offer_id, caller), None)
         if transfer is None or request.offset == 0:
             record = await self._load_record(Room.RESULTS, offer_id, ResultRecord, "result")
             transfer = encode(record.envelope), record.code, record.result_digest
         sealed, code, digest = transfer
-        if request.offset + peer.CHUNK < len(sealed):
-            self._results[offer_id, caller] = transfer
+        if request.offset + peer.CHUNK < len(sealed):  # more chunks follow
+            self._outgoing_results[offer_id, caller] = transfer
         return peer.ResultAnswer(len(sealed), sealed[request.offset : request.offset + peer.CHUNK], code, digest)
 
 

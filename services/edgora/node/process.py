@@ -6,6 +6,7 @@ import signal
 import sys
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from pathlib import Path
+from typing import Any
 
 from edgora.crypto.keys import BadKey, SealingKey
 from edgora.crypto.sign import SigningKey
@@ -85,14 +86,14 @@ def end_signal() -> asyncio.Event:
 
 async def wait_until_stopped(stop: asyncio.Event, *jobs: Awaitable[None]) -> None:
     """Wait until `stop` is set or one of `jobs` finishes. If that job raised an error, raise it here."""
-    awaitables: list[Awaitable[object]] = [stop.wait(), *jobs]
-    futures = [asyncio.ensure_future(awaitable) for awaitable in awaitables]
+    stopped = asyncio.ensure_future(stop.wait())
+    futures: list[asyncio.Future[Any]] = [stopped, *(asyncio.ensure_future(job) for job in jobs)]
     try:
         done, _ = await asyncio.wait(futures, return_when=asyncio.FIRST_COMPLETED)
         for future in done:
             await future
     finally:
-        futures[0].cancel()  # only the wait for `stop`; the caller ends the jobs
+        stopped.cancel()  # the caller ends the jobs
 
 
 def _new_loop() -> asyncio.AbstractEventLoop:

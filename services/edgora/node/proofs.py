@@ -52,18 +52,21 @@ class Proofs:
         return _proof_body(name, "receipt", proof, proof.receipt)
 
     def receipt_proof(self, tx_hash: bytes) -> ReceiptProof:
-        """Return the same proof as `receipt`, in the form that the contract accepts."""
+        """Return the same proof as `of_receipt`, in the form that the contract accepts."""
         stored, index = self._locate(tx_hash)
         receipt = stored.receipts[index]
         signed = self.follower.certified_by(receipt.height)
         if signed is None:
             raise _not_certified(tx_hash)
         headers, certificate = signed
-        receipts, position = self._receipts_under(headers[0], receipt)
+        receipts, position = self._committed_receipts(headers[0], receipt)
         return prove_receipt(receipts, position, headers, certificate)
 
-    def _receipts_under(self, header: Header, receipt: Receipt) -> tuple[list[Receipt], int]:
-        """Return all receipts that `header` commits to, and the index of `receipt` among them."""
+    def _committed_receipts(self, header: Header, receipt: Receipt) -> tuple[list[Receipt], int]:
+        """Return all receipts that `header` commits to, and the index of `receipt` among them.
+
+        A header commits to the receipts of the blocks after its parent's `exec_height`, up to its own `exec_height`.
+        """
         parent = self.follower.store.headers(header.height - 1, header.height - 1)
         covered_by_parent = parent[0].exec_height if parent else 0
         receipts: list[Receipt] = []

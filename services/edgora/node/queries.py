@@ -21,6 +21,7 @@ from edgora.wire.reasons import CONSENSUS
 __all__ = ["PAGE", "Explainer", "Queries", "account_of", "consensus_sentence", "page"]
 
 PAGE = 50
+"""The default number of items on a page of a list."""
 MAX_PAGE = 200
 T = TypeVar("T")
 
@@ -57,19 +58,19 @@ class Queries:
             offer=resources.offer_body(record.offer),
             state=self.state(record),
             maximum=str(record.maximum),
-            amount=str(record.amount if record.cause is None else 0),
+            amount=str(record.amount if record.cause is None else 0),  # only an unpaid task has a cause
             settling=str(record.settling),
             result=filed and resources.like(rest.Result, filed, code=ResultCode(filed.code)),
             batch=task.batch if task is not None and task.batch else record.batch,
             why=self._sentence(record),
-            trace_id=record.offer_id[:16].hex(),
+            trace_id=record.offer_id[:16].hex(),  # an OpenTelemetry trace id has 16 bytes
             height=self._follower.height,
         )
 
     def why(self, record: TaskRecord) -> rest.Why:
         """Explain what the task waits for, or how it ended."""
         state = self.state(record)
-        since = {TaskState.OPEN: record.opened_ms, TaskState.ASSIGNED: record.assigned_ms}
+        since_ms_by_state = {TaskState.OPEN: record.opened_ms, TaskState.ASSIGNED: record.assigned_ms}
         default_since_ms = record.ended_ms if state in FINISHED else record.done_ms
         return rest.Why(
             task=resources.hex_of(record.offer_id),
@@ -77,7 +78,7 @@ class Queries:
             sentence=self._sentence(record),
             reasons=[resources.reason(reason) for reason in self._reasons(record)],
             choice=None if record.choice is None else resources.choice(record.choice),
-            since_ms=since.get(state, default_since_ms),
+            since_ms=since_ms_by_state.get(state, default_since_ms),
             height=self._follower.height,
             time_ms=self._follower.header_time_ms,
         )

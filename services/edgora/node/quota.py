@@ -25,20 +25,20 @@ class Holdings:
     """An index of the blobs within one quota. It chooses which blobs to evict, and the caller deletes them."""
 
     def __init__(self, quota: int, is_needed: Callable[[bytes], bool]) -> None:
-        """`quota` is in bytes. `is_needed` returns whether the blob with a given key must be kept."""
-        self._quota, self._is_needed = quota, is_needed
+        """`is_needed` returns whether the blob with a given key must be kept."""
+        self._limit_octets, self._is_needed = quota, is_needed
         self._blobs: dict[Owner, OrderedDict[bytes, int]] = {}
         """For each owner, blob sizes by key, least recently used first."""
-        self._owners: dict[bytes, Owner] = {}
-        self._sizes = Counter[Owner]()
+        self._owner_by_key: dict[bytes, Owner] = {}
+        self._octets_by_owner = Counter[Owner]()
         self.octets = 0
 
     def __contains__(self, key: bytes) -> bool:
-        return key in self._owners
+        return key in self._owner_by_key
 
     def size_of(self, key: bytes) -> int:
         """Return the bytes charged for a key, or 0 if the key is not in the index."""
-        return self._blobs[self._owners[key]][key] if key in self._owners else 0
+        return self._blobs[self._owner_by_key[key]][key] if key in self._owner_by_key else 0
 
     def add(self, owner: Owner, key: bytes, octets: int) -> list[bytes]:
         """Add a key and return the keys evicted for it. Raises TooMany, without any change, if it does not fit."""
@@ -53,41 +53,43 @@ class Holdings:
         self.drop(key)
         octets = max(octets, BLOCK)
         self._blobs.setdefault(owner, OrderedDict())[key] = octets
-        self._owners[key] = owner
-        self._sizes[owner] += octets
+        self._owner_by_key[key] = owner
+        self._octets_by_owner[owner] += octets
         self.octets += octets
 
     def drop(self, key: bytes) -> None:
         """Remove a key from the index."""
-        owner = self._owners.pop(key, None)
+        owner = self._owner_by_key.pop(key, None)
         if owner is None:
             return
         octets = self._blobs[owner].pop(key)
-        self._sizes[owner] -= octets
+        self._octets_by_owner[owner] -= octets
         self.octets -= octets
         if not self._blobs[owner]:
-            del self._blobs[owner], self._sizes[owner]
+            del self._blobs[owner], self._octets_by_owner[owner]
 
     def touch(self, key: bytes) -> None:
         """Mark a key as recently used."""
-        if key in self._owners:
-            self._blobs[self._owners[key]].move_to_end(key)
+        if key in self._owner_by_key:
+            self._blobs[self._owner_by_key[key]].move_to_end(key)
 
     def _choose_victims(self, owner: Owner, octets: int) -> list[bytes]:
         """Return the keys to evict so that `owner` can store `octets` more bytes. Raises TooMany."""
-        owner_total = self._sizes[owner] + octets
-        free = self._quota - self.octets
+        owner_total = self._octets_by_owner[owner] + octets
+        free = self._limit_octets - self.octets
         victims: list[bytes] = []
         if owner_total <= free:
             return victims
         # A max-heap of the owners by size. The sizes are negated, because heapq keeps the smallest entry on top.
-        largest = [(-owner_total if holder == owner else -size, holder) for holder, size in self._sizes.items()]
+        largest = [
+            (-owner_total if holder == owner else -size, holder) for holder, size in self._octets_by_owner.items()
+        ]
         heapify(largest)
         candidates: dict[Owner, Iterator[tuple[bytes, int]]] = {}
         while owner_total > free:
             if not largest or -largest[0][0] < owner_total:  # nobody who stores as much as `owner` has more to evict
                 raise TooMany(
-                    f"{self.octets} of {self._quota} octets are taken here, {self._sizes[owner]} of them by you",
+                    f"{self.octets} of {self._limit_octets} octets are taken here, {self._octets_by_owner[owner]} of them by you",
                     retry_after_s=RETRY_AFTER_S,
                     fix="use another node, or wait until tasks have ended",
                 )

@@ -40,20 +40,21 @@ class ResultRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_
 class NodeKeys:
     """A node's keys.
 
-    `signer` signs votes, Held and Stored statements and the transactions of duties, and owns the chain account. Inputs
-    are sealed to `sealing`. `retired` are earlier sealing keys, which the inputs of earlier tasks still need.
+    `signer` signs votes, confirmations of stored data and the transactions of duties, and owns the chain account.
+    Inputs are sealed to `sealing`. `retired` are earlier sealing keys, which the inputs of earlier tasks still need.
     """
 
     signer: SigningKey
     sealing: SealingKey
     link_spki: bytes
+    """The public TLS key of the links to other nodes, as SubjectPublicKeyInfo in DER."""
     faucet: SigningKey | None = None
     """The key from which the faucet pays deposits, on development chains only."""
     retired: tuple[SealingKey, ...] = ()
 
     def check(self, genesis: Genesis, index: int) -> None:
         """Raise Refused if the genesis document names a different signer for server `index`."""
-        if index >= len(genesis.servers):
+        if index >= len(genesis.servers):  # it joined later
             return
         expected = {"server": genesis.servers[index].signer, "validator": genesis.validators[index].address}
         for role, address in expected.items():

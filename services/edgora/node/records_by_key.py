@@ -1,4 +1,4 @@
-"""Records of one kind, stored on a `Shelf` with a write-back cache of the most recently used ones."""
+"""Records of one kind, kept in the archive's store, with a write-back cache of the most recently used ones."""
 
 from collections import OrderedDict
 from collections.abc import Callable, Iterator, Mapping
@@ -12,7 +12,7 @@ __all__ = ["RecordsByKey"]
 
 K = TypeVar("K", bytes, int)
 V = TypeVar("V")
-PAGE = 64
+RECORDS_PER_READ = 64
 _encoder = msgspec.msgpack.Encoder()
 
 
@@ -32,11 +32,13 @@ class RecordsByKey(Generic[K, V]):
         limit: int,
         labels: Callable[[V], Mapping[str, int | bytes | None]] = lambda _: {},
     ) -> None:
-        """`number` returns a record's sort key in listings. `limit` is the number of records cached after a save.
+        """`number_of` returns a record's sort key in listings. `cache_size` is the number of records cached after a save.
 
-        `labels` returns the values of a record by which listings can be filtered.
+        `labels_of` returns the values of a record by which listings can be filtered.
         """
-        self._shelf, self._room, self._number_of, self._limit, self._labels_of = shelf, room, number, limit, labels
+        self._store, self._kind = shelf, room
+        self._number_of, self._labels_of = number, labels
+        self._cache_size = limit
         self._decoder = msgspec.msgpack.Decoder(kind)
         self._cache: OrderedDict[K, V] = OrderedDict()
         self._dirty: set[K] = set()
@@ -44,7 +46,7 @@ class RecordsByKey(Generic[K, V]):
     def get(self, key: K) -> V | None:
         record = self._cache.get(key)
         if record is None:
-            data = self._shelf.get(self._room, _encode_key(key))
+            data = self._store.get(self._kind, _encode_key(key))
             if data is None:
                 return None
             record = self._cache[key] = self._decoder.decode(data)
@@ -55,7 +57,7 @@ class RecordsByKey(Generic[K, V]):
         """Return a record for reading only. The lookup neither caches the record nor marks it as changed."""
         if key in self._cache:
             return self._cache[key]
-        data = self._shelf.get(self._room, _encode_key(key))
+        data = self._store.get(self._kind, _encode_key(key))
         return None if data is None else self._decoder.decode(data)
 
     def __contains__(self, key: K) -> bool:
@@ -73,7 +75,7 @@ class RecordsByKey(Generic[K, V]):
 
     def newest(self, below: int | None = None, labels: Mapping[str, int | bytes] = {}) -> Iterator[tuple[int, V]]:
         """Yield (number, record) for the saved records numbered under `below` that match `labels`, highest first."""
-        while page := self._shelf.newest(self._room, below, PAGE, labels):
+        while page := self._store.newest(self._kind, below, RECORDS_PER_READ, labels):
             for number, data in page:
                 yield number, self._decoder.decode(data)
             below, _ = page[-1]
@@ -83,14 +85,14 @@ class RecordsByKey(Generic[K, V]):
         for key in self._dirty:
             record = self._cache[key]
             number = self._number_of(record)
-            yield self._room, ShelfRecord(_encode_key(key), number, _encoder.encode(record), self._labels_of(record))
+            yield self._kind, ShelfRecord(_encode_key(key), number, _encoder.encode(record), self._labels_of(record))
 
     def mark_saved(self) -> None:
         """Mark the records from `changed` as saved, and trim the cache to its limit."""
         for key in self._dirty:
             self._cache.move_to_end(key)
         self._dirty.clear()
-        while len(self._cache) > self._limit:
+        while len(self._cache) > self._cache_size:
             self._cache.popitem(last=False)
 
 

@@ -1,4 +1,8 @@
-"""Converts ledger values to REST resources (wire.rest), and request bodies to ledger values."""
+"""Converts ledger values to REST resources (wire.rest), and request bodies to ledger values.
+
+A function named after a resource, such as `block`, builds that resource. `offer_of`, `voucher_of` and `tx_of` parse a
+request body.
+"""
 
 from dataclasses import fields
 from enum import Enum
@@ -81,7 +85,7 @@ def plain(value: object) -> Any:
 
 
 def plain_fields(value: msgspec.Struct) -> dict[str, Any]:
-    """Convert a struct's fields with `plain`. A member of a tagged union also gets its class name as "type"."""
+    """Convert a struct's fields with `jsonable`. A member of a tagged union also gets its class name as "type"."""
     fields = {name: plain(getattr(value, name)) for name in value.__struct_fields__}
     tag = value.__struct_config__.tag
     return {"type": type(value).__name__, **fields} if tag is not None else fields
@@ -93,7 +97,7 @@ def _field_names(kind: type[Any]) -> tuple[str, ...]:
 
 
 def like(kind: type[T], value: object = None, /, **overrides: object) -> T:
-    """Build the resource `kind` from the same-named attributes of `value`, converted with `plain`.
+    """Build the resource `kind` from the same-named attributes of `value`, converted with `jsonable`.
 
     `overrides` replaces fields, or supplies those that `value` lacks.
     """

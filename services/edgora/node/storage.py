@@ -1,9 +1,9 @@
 """Stores bulk data for others and enforces the disk quotas (security.md).
 
 An account is authenticated by its signature on an upload, or by its task on the ledger. Every other uploader is a
-stranger. Each storage area (`Room`) has a quota, and all strangers share a small part of it. When a quota is full, the
-least recently used blobs are evicted, except those that an unfinished task needs. An evicted module is fetched again
-from a server that has it.
+stranger. Each storage area (modules, inputs, results, logs) has a quota, and all strangers share a small part of it.
+When a quota is full, the least recently used blobs are evicted, except those that an unfinished task needs. An evicted
+module is fetched again from a server that has it.
 """
 
 import asyncio
@@ -34,15 +34,15 @@ class Storage:
     def __init__(self, member: Member, blobs: Blobs, quota: Mapping[Room, int]) -> None:
         """`quota` is the size of each storage area in bytes."""
         self._member, self.blobs = member, blobs
-        is_needed = dict.fromkeys(Room, self._is_task_open) | {Room.MODULES: self._module_in_use}
-        self._accounts = {
+        is_needed = dict.fromkeys(Room, self._is_task_unfinished) | {Room.MODULES: self._is_module_in_use}
+        self._account_quotas = {
             room: Holdings(quota[room] - quota[room] // STRANGER_DIVISOR, is_needed[room]) for room in Room
         }
-        self._strangers = {room: Holdings(quota[room] // STRANGER_DIVISOR, is_needed[room]) for room in Room}
+        self._stranger_quotas = {room: Holdings(quota[room] // STRANGER_DIVISOR, is_needed[room]) for room in Room}
         self._evicted: set[tuple[Room, bytes]] = set()
         """Evicted blobs. Their files are deleted before the next write."""
         self._write_lock = asyncio.Lock()
-        self._modules = frozenset[bytes]()
+        self._needed_modules = frozenset[bytes]()
         """The modules of unfinished tasks, as of `_modules_height`."""
         self._modules_height = -1
         self._index_stored_blobs()
@@ -54,9 +54,9 @@ class Storage:
             for stored in sorted(self.blobs.all(room), key=lambda stored: stored.stored_ms):
                 payer = self._payer(stored.key)
                 if payer != NOBODY or room is not Room.INPUTS:
-                    self._accounts[room].enter(payer, stored.key, stored.octets)
+                    self._account_quotas[room].enter(payer, stored.key, stored.octets)
                 else:  # an uploaded input may never become a task
-                    self._strangers[room].enter(STARTUP_OWNER, stored.key, stored.octets)
+                    self._stranger_quotas[room].enter(STARTUP_OWNER, stored.key, stored.octets)
 
     async def put(
         self, room: Room, key: bytes, data: bytes, owner: Owner | None = None, *, durable: bool = True
@@ -67,11 +67,11 @@ class Storage:
         that has started completes even if the caller is cancelled.
         """
         owner = self._payer(key) if owner is None else owner
-        accounts, strangers = self._accounts[room], self._strangers[room]
+        accounts, strangers = self._account_quotas[room], self._stranger_quotas[room]
         if isinstance(owner, bytes):  # an account, not a stranger
             self._evicted |= {(room, victim) for victim in accounts.add(owner, key, len(data))}
             strangers.drop(key)
-        elif key not in accounts:
+        elif key not in accounts:  # a blob that an account pays for stays with that account
             self._evicted |= {(room, victim) for victim in strangers.add(owner, key, len(data))}
         await asyncio.shield(self._write_serialized(room, key, data, durable))
 
@@ -85,7 +85,9 @@ class Storage:
                 self._drop(room, key)
                 raise
             self._evicted -= evicted
-            if key not in self._accounts[room] and key not in self._strangers[room]:  # evicted during the write
+            if (
+                key not in self._account_quotas[room] and key not in self._stranger_quotas[room]
+            ):  # evicted during the write
                 self._evicted.add((room, key))
 
     def _write(self, evicted: set[tuple[Room, bytes]], room: Room, key: bytes, data: bytes, durable: bool) -> None:
@@ -94,8 +96,8 @@ class Storage:
         self.blobs.put(room, key, data, durable=durable)
 
     def _drop(self, room: Room, key: bytes) -> None:
-        self._accounts[room].drop(key)
-        self._strangers[room].drop(key)
+        self._account_quotas[room].drop(key)
+        self._stranger_quotas[room].drop(key)
 
     async def delete(self, room: Room, key: bytes) -> None:
         self._drop(room, key)
@@ -106,22 +108,22 @@ class Storage:
 
     def touch(self, room: Room, key: bytes) -> None:
         """Mark a blob as recently used, so that it is evicted later than others."""
-        self._accounts[room].touch(key)
-        self._strangers[room].touch(key)
+        self._account_quotas[room].touch(key)
+        self._stranger_quotas[room].touch(key)
 
     def claim(self, room: Room, key: bytes, owner: bytes) -> None:
         """Move a stranger's upload to the account `owner`, if it fits the quota for accounts."""
-        octets = self._strangers[room].size_of(key)
+        octets = self._stranger_quotas[room].size_of(key)
         if octets:
             try:
-                evicted = self._accounts[room].add(owner, key, octets)
+                evicted = self._account_quotas[room].add(owner, key, octets)
             except TooMany:
                 return
             self._evicted |= {(room, victim) for victim in evicted}
-            self._strangers[room].drop(key)
+            self._stranger_quotas[room].drop(key)
 
-    def _on_block(self, step: Step) -> None:
-        for item in step.events:
+    def _on_block(self, applied: Step) -> None:
+        for item in applied.events:
             if isinstance(item.event, TaskOpened):
                 offer = item.event.offer
                 self.claim(Room.INPUTS, item.event.offer_id, offer.ue)
@@ -132,14 +134,14 @@ class Storage:
         record = self._member.follower.archive.tasks.peek(key)
         return NOBODY if record is None else record.offer.ue
 
-    def _is_task_open(self, key: bytes) -> bool:
+    def _is_task_unfinished(self, key: bytes) -> bool:
         task = self._member.market.task(key)
         return task is not None and task.state not in FINISHED
 
-    def _module_in_use(self, module: bytes) -> bool:
+    def _is_module_in_use(self, module: bytes) -> bool:
         height = self._member.follower.height
         if self._modules_height != height:
             tasks = self._member.market.tasks(*UNFINISHED)
-            self._modules = frozenset(task.offer.module_digest for task in tasks)
+            self._needed_modules = frozenset(task.offer.module_digest for task in tasks)
             self._modules_height = height
-        return module in self._modules
+        return module in self._needed_modules

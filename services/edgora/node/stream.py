@@ -19,7 +19,7 @@ from edgora.ports.store import StoredEvent
 
 __all__ = ["EventStreams"]
 
-PAGE = 512
+EVENTS_PER_READ = 512
 KEEP_ALIVE_S = 15.0
 CACHED_FRAMES = 4_096
 """The number of encoded events in the cache."""
@@ -54,7 +54,7 @@ class EventStreams:
     async def all(self, after: int) -> AsyncIterator[bytes]:
         """Yield every event with an id above `after`, including future events."""
         while not self._closed.is_set():
-            events = self._read_events(after, PAGE)
+            events = self._read_events(after, EVENTS_PER_READ)
             for item in events:
                 after = item.id
                 yield self._frame(item)

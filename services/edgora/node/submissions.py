@@ -30,10 +30,11 @@ from edgora.wire.market import Cancel, Code, Dispute, Offer, OfferFlag, Reason, 
 __all__ = ["MODULE_OCTETS", "ChainWatch", "Service", "Submissions"]
 
 IDEMPOTENCY_KEYS = 4_096
+"""The number of recent Idempotency-Key headers that are remembered."""
 
 
 class ChainWatch(Protocol):
-    """The duty that files Head facts for this node."""
+    """The duty that files Head facts for this node. A Head reports a block of the chain and its time to the ledger."""
 
     async def look(self) -> None:
         """File a Head fact now, because a task is waiting for a recent observation of the chain (contracts.md 9)."""
@@ -45,7 +46,7 @@ class Submissions:
 
     def __init__(self, member: Member, gateway: Gateway, watch: ChainWatch, queries: Queries, load: Load) -> None:
         self._member, self._gateway, self._chain_watch = member, gateway, watch
-        self._queries, self._load = queries, load
+        self._queries, self._shedder = queries, load
         self._idempotency_keys = Latest[tuple[str, str], bytes](IDEMPOTENCY_KEYS)
         self._unordered: dict[bytes, int] = {}
         """The arrival time in ms of each task that is not ordered yet, by offer id."""
@@ -62,7 +63,8 @@ class Submissions:
 
     async def why(self, task_id: str) -> rest.Why:
         """Explain why a task waits, even if it is not ordered yet."""
-        offer_id, follower = resources.unhex(task_id, "id"), self._member.follower
+        follower = self._member.follower
+        offer_id = resources.unhex(task_id, "id")
         arrived_ms = self._unordered.get(offer_id)
         if arrived_ms is None or offer_id in follower.archive.tasks:
             return self._queries.why(follower.archive.task(offer_id))
@@ -82,12 +84,13 @@ class Submissions:
     # ---- opening a task
 
     async def open_task(self, body: rest.TaskSubmission, timeout_ms: int, key: str | None = None) -> rest.TaskAccepted:
-        """Order a TASK and return once its receipt has code 0. `key` is the request's Idempotency-Key."""
-        with self._load.track_request():
+        """Order a TASK and return once its receipt has code 0."""
+        with self._shedder.track_request():
             return await self._open_task(body, timeout_ms, key)
 
     async def _open_task(self, body: rest.TaskSubmission, timeout_ms: int, key: str | None) -> rest.TaskAccepted:
-        member, offer = self._member, resources.offer_of(body.offer)
+        member = self._member
+        offer = resources.offer_of(body.offer)
         result_key(body.result_key, offer)  # only to validate it
         stored = resources.unhex(body.stored, "stored")
         voucher = None if body.voucher is None else resources.voucher_of(body.voucher)
@@ -97,8 +100,7 @@ class Submissions:
         start_ms = self._unordered[offer_id] = member.clock.now_ms()
         failure: str | None = "given up by the client"  # the span's error, unless it is replaced below
         try:
-            if member.follower.receipt(tx_hash) is None:  # a resent request skips these checks (rule 2)  # ==
-                # an executed transaction skips these checks (rule 2)
+            if member.follower.receipt(tx_hash) is None:  # an executed transaction skips these checks (rule 2)
                 if key is not None:
                     self._bind_key(key, body)
                 self._check_stored(offer, stored)
@@ -163,7 +165,7 @@ class Submissions:
         outcome = self._member.follower.advise(OrderedTx(tx_hash, tx), self._member.clock.now_ms())
         if outcome.code != LedgerCode.OK and not (may_wait and outcome.code == Code.CHAIN_NOT_SEEN):
             # `rule_refused` reads only the code and the output, which in a receipt starts with the 2-byte kind.
-            raise rule_refused(Receipt(tx_hash, 0, 0, outcome.code, bytes(2) + outcome.output))
+            raise rule_refused(Receipt(tx_hash, height=0, index=0, code=outcome.code, output=bytes(2) + outcome.output))
         return outcome.code
 
     # ---- cancelling and disputing a task

@@ -17,5 +17,5 @@ SMALL = 64 * 1024
 
 
 async def run_by_size(octets: int, work: Callable[P, R], *args: P.args, **kwargs: P.kwargs) -> R:
-    """Call `work`, which processes `octets` bytes: directly if that is at most SMALL, and otherwise in a thread."""
+    """Call `work`, which processes `octets` bytes: directly if that is at most MAX_INLINE_OCTETS, else in a thread."""
     return work(*args, **kwargs) if octets <= SMALL else await asyncio.to_thread(work, *args, **kwargs)

@@ -113,7 +113,7 @@ class Uploads:
     """Accepts input uploads from clients."""
 
     def __init__(self, member: Member, bulk: Bulk, keys: ContentKeys, load: Load) -> None:
-        self._member, self._bulk, self._keys, self._load = member, bulk, keys, load
+        self._member, self._bulk, self._keys, self._shedder = member, bulk, keys, load
 
     async def put(
         self, digest: str, upload: rest.InputUpload, owner_of: Callable[[bytes], Owner]
@@ -122,8 +122,8 @@ class Uploads:
 
         `owner_of` maps the offer id to the uploader whose quota is charged.
         """
-        self._load.check_servers()
-        with self._load.track_request():
+        self._shedder.check_servers()
+        with self._shedder.track_request():
             return await self._put(digest, upload, owner_of)
 
     async def _put(
