@@ -163,7 +163,7 @@ class ApiNode:
         content_keys = ContentKeys(keys.sealing, keys.retired)
         # The disk is divided among the storage areas in the proportions of the default quotas.
         default_total = sum(DEFAULT_QUOTA.values())
-        quota = {room: octets * limits.disk_octets // default_total for room, octets in DEFAULT_QUOTA.items()}
+        quota = {area: octets * limits.disk_octets // default_total for area, octets in DEFAULT_QUOTA.items()}
         storage = Storage(member, self._blobs, quota)
         bulk = Bulk(member, storage, peers)
         proofs = Proofs(follower)

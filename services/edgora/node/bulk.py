@@ -44,46 +44,46 @@ class Bulk:
         self._fetching: dict[tuple[bytes, bytes], asyncio.Future[tuple[Envelope, int]]] = {}
         """Pending fetches of results, by (offer id, cipher digest). Concurrent requests share one fetch."""
 
-    async def get(self, room: Room, key: bytes) -> bytes | None:
+    async def get(self, area: Room, key: bytes) -> bytes | None:
         """Return a blob from the local store, or None. No other server is asked."""
         blobs = self._storage.blobs
-        octets = blobs.octets(room, key)
-        self._storage.touch(room, key)
+        octets = blobs.octets(area, key)
+        self._storage.touch(area, key)
         if octets is None:
             return None
         if octets <= SMALL:
-            return blobs.get(room, key)
+            return blobs.get(area, key)
         async with self._large_reads:
-            return await asyncio.to_thread(blobs.get, room, key)
+            return await asyncio.to_thread(blobs.get, area, key)
 
-    async def put(self, room: Room, key: bytes, data: bytes, *, durable: bool = True) -> None:
+    async def put(self, area: Room, key: bytes, data: bytes, *, durable: bool = True) -> None:
         """Store a blob. `durable=False` skips the fsync, for data that other servers also hold."""
-        await self._storage.put(room, key, data, durable=durable)
+        await self._storage.put(area, key, data, durable=durable)
 
-    async def record(self, room: Room, key: bytes, kind: type[T]) -> T | None:
+    async def record(self, area: Room, key: bytes, kind: type[T]) -> T | None:
         """Read and decode a local record. Return None if it is missing or was damaged by a power loss."""
-        data = await self.get(room, key)
+        data = await self.get(area, key)
         try:
             return None if data is None else decode(data, kind)
         except WireError:
             return None
 
-    def has(self, room: Room, key: bytes) -> bool:
+    def has(self, area: Room, key: bytes) -> bool:
         """Return whether a blob is stored here. Asking counts as a use, which delays its eviction."""
-        self._storage.touch(room, key)
-        return self._storage.has(room, key)
+        self._storage.touch(area, key)
+        return self._storage.has(area, key)
 
-    def octets(self, room: Room, key: bytes) -> int | None:
+    def octets(self, area: Room, key: bytes) -> int | None:
         """Return the size of a blob in bytes, or None if it is not stored here."""
-        return self._storage.blobs.octets(room, key) if self.has(room, key) else None
+        return self._storage.blobs.octets(area, key) if self.has(area, key) else None
 
-    async def keep(self, room: Room, key: bytes, data: bytes, owner: Owner) -> bool:
+    async def keep(self, area: Room, key: bytes, data: bytes, owner: Owner) -> bool:
         """Store an upload unless it is already stored. Return whether it was new."""
-        is_new = not self.has(room, key)
+        is_new = not self.has(area, key)
         if is_new:
-            await self._storage.put(room, key, data, owner)
+            await self._storage.put(area, key, data, owner)
         elif isinstance(owner, bytes):  # an account, not a stranger
-            self._storage.claim(room, key, owner)
+            self._storage.claim(area, key, owner)
         return is_new
 
     async def module(self, digest: bytes, servers: Sequence[int]) -> bytes:

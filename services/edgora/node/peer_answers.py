@@ -85,8 +85,8 @@ class PeerAnswers:
                 raise Refused(refusal)
             await self._member.wait_for_block(remaining_s)
 
-    async def _load_record(self, room: Room, offer_id: bytes, kind: type[T], label: str) -> T:
-        record = await self._bulk.record(room, offer_id, kind)
+    async def _load_record(self, area: Room, offer_id: bytes, kind: type[T], label: str) -> T:
+        record = await self._bulk.record(area, offer_id, kind)
         if record is None:
             raise NotFound(f"the {label} of task 0x{offer_id.hex()} is not here")
         return record

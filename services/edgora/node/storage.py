@@ -36,9 +36,9 @@ class Storage:
         self._member, self.blobs = member, blobs
         is_needed = dict.fromkeys(Room, self._is_task_unfinished) | {Room.MODULES: self._is_module_in_use}
         self._account_quotas = {
-            room: Holdings(quota[room] - quota[room] // STRANGER_DIVISOR, is_needed[room]) for room in Room
+            area: Holdings(quota[area] - quota[area] // STRANGER_DIVISOR, is_needed[area]) for area in Room
         }
-        self._stranger_quotas = {room: Holdings(quota[room] // STRANGER_DIVISOR, is_needed[room]) for room in Room}
+        self._stranger_quotas = {area: Holdings(quota[area] // STRANGER_DIVISOR, is_needed[area]) for area in Room}
         self._evicted: set[tuple[Room, bytes]] = set()
         """Evicted blobs. Their files are deleted before the next write."""
         self._write_lock = asyncio.Lock()
@@ -50,16 +50,16 @@ class Storage:
 
     def _index_stored_blobs(self) -> None:
         """Charge the blobs that are already on disk to their owners, oldest first."""
-        for room in Room:
-            for stored in sorted(self.blobs.all(room), key=lambda stored: stored.stored_ms):
+        for area in Room:
+            for stored in sorted(self.blobs.all(area), key=lambda stored: stored.stored_ms):
                 payer = self._payer(stored.key)
-                if payer != NOBODY or room is not Room.INPUTS:
-                    self._account_quotas[room].enter(payer, stored.key, stored.octets)
+                if payer != NOBODY or area is not Room.INPUTS:
+                    self._account_quotas[area].enter(payer, stored.key, stored.octets)
                 else:  # an uploaded input may never become a task
-                    self._stranger_quotas[room].enter(STARTUP_OWNER, stored.key, stored.octets)
+                    self._stranger_quotas[area].enter(STARTUP_OWNER, stored.key, stored.octets)
 
     async def put(
-        self, room: Room, key: bytes, data: bytes, owner: Owner | None = None, *, durable: bool = True
+        self, area: Room, key: bytes, data: bytes, owner: Owner | None = None, *, durable: bool = True
     ) -> None:
         """Store a blob. Raises TooMany if it does not fit the quota.
 
@@ -67,60 +67,60 @@ class Storage:
         that has started completes even if the caller is cancelled.
         """
         owner = self._payer(key) if owner is None else owner
-        accounts, strangers = self._account_quotas[room], self._stranger_quotas[room]
+        accounts, strangers = self._account_quotas[area], self._stranger_quotas[area]
         if isinstance(owner, bytes):  # an account, not a stranger
-            self._evicted |= {(room, victim) for victim in accounts.add(owner, key, len(data))}
+            self._evicted |= {(area, victim) for victim in accounts.add(owner, key, len(data))}
             strangers.drop(key)
         elif key not in accounts:  # a blob that an account pays for stays with that account
-            self._evicted |= {(room, victim) for victim in strangers.add(owner, key, len(data))}
-        await asyncio.shield(self._write_serialized(room, key, data, durable))
+            self._evicted |= {(area, victim) for victim in strangers.add(owner, key, len(data))}
+        await asyncio.shield(self._write_serialized(area, key, data, durable))
 
-    async def _write_serialized(self, room: Room, key: bytes, data: bytes, durable: bool) -> None:
+    async def _write_serialized(self, area: Room, key: bytes, data: bytes, durable: bool) -> None:
         async with self._write_lock:
-            self._evicted.discard((room, key))
+            self._evicted.discard((area, key))
             evicted = self._evicted.copy()
             try:
-                await run_by_size(len(data), self._write, evicted, room, key, data, durable)
+                await run_by_size(len(data), self._write, evicted, area, key, data, durable)
             except BaseException:
-                self._drop(room, key)
+                self._drop(area, key)
                 raise
             self._evicted -= evicted
             if (
-                key not in self._account_quotas[room] and key not in self._stranger_quotas[room]
+                key not in self._account_quotas[area] and key not in self._stranger_quotas[area]
             ):  # evicted during the write
-                self._evicted.add((room, key))
+                self._evicted.add((area, key))
 
-    def _write(self, evicted: set[tuple[Room, bytes]], room: Room, key: bytes, data: bytes, durable: bool) -> None:
-        for victim_room, victim in evicted:
-            self.blobs.delete(victim_room, victim)
-        self.blobs.put(room, key, data, durable=durable)
+    def _write(self, evicted: set[tuple[Room, bytes]], area: Room, key: bytes, data: bytes, durable: bool) -> None:
+        for victim_area, victim in evicted:
+            self.blobs.delete(victim_area, victim)
+        self.blobs.put(area, key, data, durable=durable)
 
-    def _drop(self, room: Room, key: bytes) -> None:
-        self._account_quotas[room].drop(key)
-        self._stranger_quotas[room].drop(key)
+    def _drop(self, area: Room, key: bytes) -> None:
+        self._account_quotas[area].drop(key)
+        self._stranger_quotas[area].drop(key)
 
-    async def delete(self, room: Room, key: bytes) -> None:
-        self._drop(room, key)
-        await asyncio.to_thread(self.blobs.delete, room, key)
+    async def delete(self, area: Room, key: bytes) -> None:
+        self._drop(area, key)
+        await asyncio.to_thread(self.blobs.delete, area, key)
 
-    def has(self, room: Room, key: bytes) -> bool:
-        return (room, key) not in self._evicted and self.blobs.has(room, key)
+    def has(self, area: Room, key: bytes) -> bool:
+        return (area, key) not in self._evicted and self.blobs.has(area, key)
 
-    def touch(self, room: Room, key: bytes) -> None:
+    def touch(self, area: Room, key: bytes) -> None:
         """Mark a blob as recently used, so that it is evicted later than others."""
-        self._account_quotas[room].touch(key)
-        self._stranger_quotas[room].touch(key)
+        self._account_quotas[area].touch(key)
+        self._stranger_quotas[area].touch(key)
 
-    def claim(self, room: Room, key: bytes, owner: bytes) -> None:
+    def claim(self, area: Room, key: bytes, owner: bytes) -> None:
         """Move a stranger's upload to the account `owner`, if it fits the quota for accounts."""
-        octets = self._stranger_quotas[room].size_of(key)
+        octets = self._stranger_quotas[area].size_of(key)
         if octets:
             try:
-                evicted = self._account_quotas[room].add(owner, key, octets)
+                evicted = self._account_quotas[area].add(owner, key, octets)
             except TooMany:
                 return
-            self._evicted |= {(room, victim) for victim in evicted}
-            self._stranger_quotas[room].drop(key)
+            self._evicted |= {(area, victim) for victim in evicted}
+            self._stranger_quotas[area].drop(key)
 
     def _on_block(self, applied: Step) -> None:
         for item in applied.events:
