@@ -2,7 +2,8 @@
 
 A server's time for a task is based on its speed with the slowest modules, so the normal timeout may take minutes. If
 f+1 validators report the server as unreachable, at least one of them is honest, and the server's tasks are reopened at
-once. The server loses no credit, because it may only have lost its network connection.
+once. The server loses no credit, because it may only have lost its network connection. f is the number of faulty
+validators that the ledger tolerates.
 """
 
 from edgora.market import lifecycle

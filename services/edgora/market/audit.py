@@ -2,7 +2,7 @@
 
 No single party can choose the auditors. The offer id selects a witness, which has earlier committed to a secret number.
 That number, the offer id and the hash of the result's block decide whether the task is audited, and by whom. A verdict
-needs f+1 equal filings, so that at least one comes from an honest server.
+needs f+1 equal filings (reports of a run), where f servers may be faulty, so at least one comes from an honest server.
 
 The cases, where k is the parameter `auditors`:
 
@@ -68,10 +68,10 @@ def file_result(core: Execution, given: ExecutorFiling) -> None:
     if given.run_key is not None:
         core.state.proofs.put(task.offer_id, RunProof(given.run_key))
     if code in PAID_CODES:
-        _handle_paid(core, task, executor)
+        _handle_paid_code(core, task, executor)
     else:
-        _emit_filed(core, task, executor, None)
-        _handle_unpaid(core, task, executor, code)
+        _emit_filed(core, task, executor, audit=None)
+        _handle_unpaid_code(core, task, executor, code)
 
 
 def _emit_filed(core: Execution, task: Task, executor: int, audit: Audit | None) -> None:
@@ -93,21 +93,22 @@ def _emit_filed(core: Execution, task: Task, executor: int, audit: Audit | None)
     )
 
 
-def _handle_paid(core: Execution, task: Task, executor: int) -> None:
+def _handle_paid_code(core: Execution, task: Task, executor: int) -> None:
+    """Handle a result code that earns pay: the task becomes DONE, FINAL if it is not auditable, or LATE."""
     result = task.result
     assert result is not None
     lifecycle.free_room(core, executor, task.weight)
     in_time = result.done_ms <= task.offer.deadline_ms
     audit = None
     if in_time and auditable(task.offer):
-        audit = Audit(witness_of(core, task), core.now_ms + core.params.draw_ms)
+        audit = Audit(witness_of(core, task), draw_by_ms=core.now_ms + core.params.draw_ms)
     _emit_filed(core, task, executor, audit)
     if task.accused is not None:  # the first executor blamed the task, but the second one could run it
         lifecycle.count_late(core, task, task.accused, "LATE")
         task = replace(task, accused=None)
     if not in_time:
-        late_by = result.done_ms - task.offer.deadline_ms
-        give_up(core, task, Reason("DONE_LATE", task.offer_id.hex(), (executor, late_by)))
+        late_by_ms = result.done_ms - task.offer.deadline_ms
+        give_up(core, task, Reason("DONE_LATE", task.offer_id.hex(), (executor, late_by_ms)))
         return
     task = replace(task, state=TaskState.DONE, audit=audit)
     core.state.put_task(task)
@@ -115,16 +116,16 @@ def _handle_paid(core: Execution, task: Task, executor: int) -> None:
         lifecycle.finalise(core, task)
 
 
-def _handle_unpaid(core: Execution, task: Task, executor: int, code: ResultCode) -> None:
+def _handle_unpaid_code(core: Execution, task: Task, executor: int, code: ResultCode) -> None:
     """Handle an unpaid result code: a timeout, a bad input or module, or a failed fetch. One retry is possible."""
-    if code == ResultCode.WALL:
+    if code == ResultCode.WALL:  # the run exceeded its wall-clock limit
         lifecycle.count_late(core, task, executor, "WALL")
-    elif code == ResultCode.UNAVAILABLE:
+    elif code == ResultCode.UNAVAILABLE:  # the executor could not fetch the input
         core.state.put_ban(task.offer.source, executor, core.now_ms + BAN_MS)
     elif core.now_ms > task.offer.deadline_ms:  # BAD_INPUT or BAD_MODULE, filed too late
         lifecycle.free_room(core, executor, task.weight)
-        late_by = core.now_ms - task.offer.deadline_ms
-        give_up(core, task, Reason("DONE_LATE", task.offer_id.hex(), (executor, late_by)))
+        late_by_ms = core.now_ms - task.offer.deadline_ms
+        give_up(core, task, Reason("DONE_LATE", task.offer_id.hex(), (executor, late_by_ms)))
         return
     source_withheld = code == ResultCode.UNAVAILABLE and executor != task.offer.source
     if source_withheld and core.version >= 2 and not task.reopened:
@@ -180,7 +181,7 @@ def _skip_audit(core: Execution, task: Task, seed: bytes) -> None:
     until_ms = result.filed_ms + window_ms
     if core.version < 2 or core.now_ms >= until_ms:
         lifecycle.finalise(core, task)
-    else:  # storing the seed makes the audit `spared`
+    else:  # storing the seed makes `Audit.is_spared` true
         core.state.put_task(replace(task, audit=replace(audit, witness=None, seed=seed, draw_by_ms=until_ms)))
 
 

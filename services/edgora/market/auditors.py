@@ -40,7 +40,7 @@ def _eligible_auditors(core: Execution, task: Task, audit: Audit, seed: bytes) -
     # predecessors in the list have left.
     servers = core.live() if core.version >= 2 else list(core.state.servers.values())
     first = number_of(seed) % max(1, len(servers))
-    # Since version 2 auditors without a key may be drawn again.
+    # Since version 2 an auditor that did not get the input's key may be drawn again.
     already_filed = {
         a.server
         for a in audit.auditors
@@ -76,8 +76,8 @@ def draw_auditors(core: Execution, task: Task, number: int, seed: bytes, witness
     ends_ms = max((a.by_ms for a in drawn), default=core.now_ms + _offline_grace_ms(core))
     audit = replace(audit, number=number, seed=seed, ends_ms=ends_ms, auditors=(*audit.auditors, *drawn))
     core.state.put_task(replace(task, audit=audit))
-    parts = tuple(events.AuditorDrawn(a.server, a.by_ms) for a in drawn)
-    core.emit(events.AuditDrawn(task.offer_id, number, witness, audited=True, auditors=parts))
+    drawn_parts = tuple(events.AuditorDrawn(a.server, a.by_ms) for a in drawn)
+    core.emit(events.AuditDrawn(task.offer_id, number, witness, audited=True, auditors=drawn_parts))
 
 
 def _offline_grace_ms(core: Execution) -> int:

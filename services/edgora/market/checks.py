@@ -2,6 +2,9 @@
 
 A check never changes the state. It raises Refusal for the first broken rule. Signatures are verified last, because that
 is the most expensive step. The checks of a TASK are in `offer_checks`.
+
+Each check is named after its transaction kind and returns what the execution needs. A filing is a server's report of
+its run of a task. `core.f` is the number of faulty validators that the ledger tolerates.
 """
 
 from typing import NamedTuple
@@ -43,6 +46,7 @@ __all__ = [
     "cancel",
     "dispute",
     "draw",
+    "evidence",
     "result",
     "sender_server",
     "sender_validator",
@@ -59,15 +63,20 @@ _AUDIT_EXTRA_MS = 5_000
 
 
 class ExecutorFiling(NamedTuple):
+    """An executor's RESULT_HASH that passed its checks."""
+
     task: Task
     filing: ResultHash
     done_ms: int
     holders: tuple[int, ...]
+    """The other servers that signed that they hold the sealed result."""
     run_key: bytes | None = None
     """The address of the key that proves the executor's run; None under rules version 1 or for an unpaid code."""
 
 
 class AuditFiling(NamedTuple):
+    """An auditor's RESULT_HASH that passed its checks."""
+
     task: Task
     filing: ResultHash
     auditor: Auditor
@@ -92,7 +101,7 @@ def sender_validator(core: Execution, sender: bytes) -> Server:
 
 
 def evidence(core: Execution, sender: bytes, item: Evidence) -> Server:
-    """The server that the evidence convicts."""
+    """Check EVIDENCE that a server signed conflicting messages. Return that server."""
     sender_server(core, sender)
     offender = guilty(item, core.ledger_domain, recover)
     server = core.server_of(offender or b"")
@@ -162,22 +171,23 @@ def _check_executor_filing(core: Execution, server: Server, task: Task, filing: 
     closes_ms = task.offer.deadline_ms + core.params.file_ms
     require(task.state == TaskState.ASSIGNED and core.now_ms <= closes_ms, Code.FILING_CLOSED, closes_ms)
     if filing.code not in PAID_CODES:  # there is no result that others could hold
-        return ExecutorFiling(task, filing, core.now_ms, ())
+        return ExecutorFiling(task, filing, done_ms=core.now_ms, holders=())
     if filing.cipher_digest is None:
         raise Refusal(Code.AUDIT_FORM)
-    seen = _holder_times(core, server, filing, filing.cipher_digest)
-    require(len(seen) > core.f, Code.HELD_SHORT, len(seen), core.f + 1)
-    done_ms = min(core.now_ms, max(seen.values()))
+    holder_times = _holder_times(core, server, filing, filing.cipher_digest)
+    require(len(holder_times) > core.f, Code.HELD_SHORT, len(holder_times), core.f + 1)
+    done_ms = min(core.now_ms, max(holder_times.values()))
     run_key = None
     if core.version >= 2:
         run_key = _recover_run_key(core, server, filing)
         require(run_key is not None, Code.AUDIT_FORM)
-    return ExecutorFiling(task, filing, done_ms, tuple(sorted(seen)), run_key)
+    return ExecutorFiling(task, filing, done_ms, tuple(sorted(holder_times)), run_key)
 
 
 def _recover_run_key(core: Execution, server: Server, filing: ResultHash) -> bytes | None:
     """Recover the address of the key with which the server proves its run; None unless there is exactly one proof."""
     digest = Computed(filing.offer_id, server.id).digest(core.ledger_domain)
+    # The proof travels in `held`, as the entry under the server's own id.
     proofs = [recover(digest, part.signature) for part in filing.held if part.server == server.id]
     return proofs[0] if len(proofs) == 1 and proofs[0] != NOBODY else None
 
@@ -225,7 +235,7 @@ def audit_time_ms(core: Execution, fuel: int, speed: int) -> int:
 
 
 def draw(core: Execution, sender: bytes, payload: Draw, height: int) -> Server:
-    """Check a DRAW: the preimage must hash to the sender's tip.
+    """Check a DRAW: the preimage must hash to the sender's tip, the last known number of its hash chain (`draws`).
 
     A DRAW is accepted even if no result waits for it, because its number is now public and must not be used later.
     """
@@ -243,6 +253,7 @@ def cancel(core: Execution, sender: bytes, payload: Cancel) -> Task:
 
 
 def dispute(core: Execution, sender: bytes, payload: Dispute) -> Task:
+    """Check a DISPUTE. It is refused while the state holds an earlier one for which the UE underpaid the auditors."""
     task = _sender_task(core, sender, payload.offer_id)
     require(task.state == TaskState.DONE, Code.NOT_DISPUTABLE, task.state)
     disputed_tasks = (core.state.tasks[offer_id] for offer_id in core.state.disputes.ordered())
@@ -255,8 +266,8 @@ def _has_underpaid_auditors(core: Execution, task: Task) -> bool:
     """Whether auditors upheld a disputed result and got less than the price of their runs."""
     if task.state not in {TaskState.FINAL, TaskState.CERTIFIED, TaskState.SETTLED} or task.result is None:
         return False
-    pays = core.state.disputes[task.offer_id].pays
-    return not pays or any(fuel < task.result.filing.fuel_used for _, fuel in pays)
+    paid_fuel = core.state.disputes[task.offer_id].pays
+    return not paid_fuel or any(fuel < task.result.filing.fuel_used for _, fuel in paid_fuel)
 
 
 def _sender_task(core: Execution, sender: bytes, offer_id: bytes) -> Task:

@@ -18,6 +18,7 @@ __all__ = [
 ]
 
 MAX_WEI = 2**96 - 1
+"""The largest amount that the contract can store."""
 GWEI = 10**9
 
 
@@ -27,6 +28,7 @@ def maximum(offer: Offer) -> Wei:
 
 
 def price_of(offer: Offer, fuel_used: int) -> Wei:
+    """The cost of `fuel_used` at the offer's price."""
     return amount(Fuel(fuel_used), GweiPerMfuel(offer.price))
 
 

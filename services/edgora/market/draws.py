@@ -16,14 +16,14 @@ LENGTH = 2**16
 class AuditChain:
     """One server's hash chain, from the seed to the first tip."""
 
-    __slots__ = ("_left", "_links")
+    __slots__ = ("_index_of", "_links")
 
     def __init__(self, seed: bytes, length: int = LENGTH) -> None:
         links = [Digest(seed)]
         for _ in range(length):
             links.append(keccak(links[-1]))
         self._links = links
-        self._left: dict[bytes, int] = {link: index for index, link in enumerate(links)}
+        self._index_of: dict[bytes, int] = {link: index for index, link in enumerate(links)}
         """The index of each link, which is also the number of draws left after it."""
 
     @property
@@ -38,4 +38,4 @@ class AuditChain:
 
     def left(self, tip: bytes) -> int:
         """The number of draws left after `tip`; 0 if the hash chain does not contain `tip`."""
-        return self._left.get(tip, 0)
+        return self._index_of.get(tip, 0)

@@ -40,6 +40,7 @@ class RunDuty(NamedTuple):
     offer: Offer
     assigned_ms: int
     expected_ms: int
+    """The duration that the round computed for the run and its transfers."""
     file_by_ms: int
     """The filing deadline. After it the server counts as late."""
     withheld: bool = False
@@ -53,11 +54,14 @@ class AuditDuty(NamedTuple):
     offer: Offer
     executor: int
     by_ms: int
+    """The deadline for the auditor's filing."""
     proven: bool
     """Whether the executor proved its run. If so, the auditors must prove theirs."""
 
 
 class SettlementDuty(NamedTuple):
+    """A frozen batch that must be certified or sent to the chain."""
+
     batch: BatchView
     payload: SettlementPayload
     certify: bool
@@ -172,10 +176,10 @@ def head_due(market: Market, server: int, now_ms: int, *, posted_ms: int = 0) ->
     heads = market.heads()
     own_ms = heads[server].filed_ms if server in heads else 0
     newest_ms = max((head.filed_ms for validator, head in heads.items() if validator != server), default=0)
-    busy = max(market.meta.last_task_ms, posted_ms) + IDLE_MS > now_ms or _has_unfinished_work(market)
+    is_busy = max(market.meta.last_task_ms, posted_ms) + IDLE_MS > now_ms or _has_unfinished_work(market)
     interval_ms = market.params.margin_ms // 4
-    behind_others = newest_ms - own_ms > interval_ms // 2
-    return behind_others or (busy and now_ms - own_ms >= interval_ms)
+    is_behind_others = newest_ms - own_ms > interval_ms // 2
+    return is_behind_others or (is_busy and now_ms - own_ms >= interval_ms)
 
 
 def _has_unfinished_work(market: Market) -> bool:
@@ -192,14 +196,15 @@ def settlement_duty(market: Market) -> SettlementDuty | None:
     if view is None:
         return None
     record = view.record
-    certify = record.certified_epoch is None or record.certified_epoch < market.meta.chain_epoch
-    return SettlementDuty(view, SettlementPayload(record.id, record.hash), certify, _first_publisher(market, record.id))
+    needs_certificate = record.certified_epoch is None or record.certified_epoch < market.meta.chain_epoch
+    payload = SettlementPayload(record.id, record.hash)
+    return SettlementDuty(view, payload, certify=needs_certificate, first=_first_publisher(market, record.id))
 
 
 def _first_publisher(market: Market, batch_id: int) -> int:
     """The index of the validator that has the first turn to publish a batch.
 
-    This is the winner of the work round, or else the server that is paid for settling, or else `batch_id` mod n.
+    This is the winner of the work round, or else the server that is paid for settling, or else the validators rotate.
     """
     state = market.core.state
     index = None

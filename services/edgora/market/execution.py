@@ -2,6 +2,9 @@
 
 The only clock is `now_ms`, the time in the block's header. The other modules of this package consist of functions that
 take an `Execution`, which they call `core`. `machine` calls these functions in the right order.
+
+A server's credit limits the fuel that it may hold; it starts at the parameter `credit0`. A seller is a live server in
+the form that a round takes as input, a `LiveServer`.
 """
 
 import msgspec
@@ -45,9 +48,9 @@ def check_params(params: MarketParams, validators: int) -> None:
         (0 <= params.gas_price < 2**32, "gas_price must fit 32 bits"),
         (params.exit_delay_s * 1000 > 2 * params.margin_ms, "exit_delay_s must be longer than two margins"),
     )
-    for holds, sentence in rules:
+    for holds, message in rules:
         if not holds:
-            raise ValueError(sentence)
+            raise ValueError(message)
 
 
 def check_work(params: WorkParams) -> None:
@@ -59,9 +62,9 @@ def check_work(params: WorkParams) -> None:
         (1 <= params.best_ppm < 2**32, "best_ppm must be at least 1 and fit 32 bits"),
         (max(params.greatest, params.fixed_gwei, params.line_gwei) < 2**32, "greatest and rewards must fit 32 bits"),
     )
-    for holds, sentence in rules:
+    for holds, message in rules:
         if not holds:
-            raise ValueError(f"work: {sentence}")
+            raise ValueError(f"work: {message}")
 
 
 class Execution:
@@ -83,6 +86,7 @@ class Execution:
             check_work(self.work)
         self.genesis_id = genesis.id
         self.deployer = bytes(genesis.deployer)
+        """The address that deployed the contract. Its deposit is the pool that pays the rewards of work rounds."""
         self.min_stake = genesis.min_stake_gwei * 10**9
         """The minimum stake of a server, in wei."""
         self.state = State(self.due_ms)
@@ -99,7 +103,6 @@ class Execution:
 
     @property
     def has_work_rounds(self) -> bool:
-        """Whether there are work rounds."""
         return self.work is not None and self.version >= 2
 
     def emit(self, event: msgspec.Struct) -> None:
@@ -166,6 +169,7 @@ class Execution:
         return [self.as_seller(server) for server in self.live()]
 
     def as_open(self, task: Task) -> OpenTask:
+        """The task as a round sees it. Servers that are banned from its source count as excluded."""
         offer = task.offer
         banned = {executor for source, executor in self.state.bans.ordered() if source == offer.source}
         return OpenTask(
@@ -213,8 +217,8 @@ class Execution:
         """The time of the task's next timeout, which is 1 ms after a time limit; None if its state has no timeout."""
         offer = task.offer
         if task.state == TaskState.OPEN:
-            least = self.least_ms(offer.fuel_limit, offer.input_octets, offer.output_octets, offer.source)
-            return max(0, offer.deadline_ms - self.params.slack_ms - least) + 1
+            shortest_ms = self.least_ms(offer.fuel_limit, offer.input_octets, offer.output_octets, offer.source)
+            return max(0, offer.deadline_ms - self.params.slack_ms - shortest_ms) + 1
         if task.state == TaskState.ASSIGNED:
             closes_ms = offer.deadline_ms + self.params.file_ms
             return min(task.file_by_ms or closes_ms, closes_ms) + 1
@@ -250,7 +254,7 @@ class Execution:
                 to_u96(account.balance),
                 to_u96(account.spent),
                 to_u96(account.reserved),
-                voucher.cap if voucher else bytes(12),
+                voucher.cap if voucher else to_u96(0),
                 voucher.valid_until_s if voucher else 0,
                 account.exit_at_s,
             )

@@ -47,7 +47,7 @@ MAX_PENDING = 256
 
 
 def place_of(fact: ChainFact) -> Digest:
-    """The key of the fact's place on the chain. Unrelated to `Execution.place_of`, a validator's index."""
+    """The key of the fact's place on the chain."""
     return keccak(fact.block_hash + fact.tx_index.to_bytes(4, "big") + fact.log_index.to_bytes(4, "big"))
 
 
@@ -78,19 +78,19 @@ def attest(core: Execution, server: Server, fact: ChainFact) -> None:
         if refusal.code == Code.FACT_CONFLICT:
             core.emit(events.FactConflict(server.id, fact.block_hash, fact.tx_index, fact.log_index))
         raise
-    position = place_of(fact)
+    key = place_of(fact)
     content = _content_hash(fact)
-    record = core.state.facts.get(position) or FactRecord()
+    record = core.state.facts.get(key) or FactRecord()
     if record.applied is not None:
         return
     matching = [a for a in record.attestations if a.content == content and core.place_of(a.server) is not None]
-    if len(matching) + 1 >= core.q:
+    if len(matching) + 1 >= core.q:  # with this attestation, a quorum
         _apply(core, fact.fact)
-        core.state.put_fact(position, FactRecord(content))
+        core.state.put_fact(key, FactRecord(applied=content))
         core.emit(events.FactApplied(fact.block_hash, fact.tx_index, fact.log_index, fact.fact))
         return
     attestation = Attestation(server.id, content, core.state.next_order())
-    core.state.put_fact(position, replace(record, attestations=(*record.attestations, attestation)))
+    core.state.put_fact(key, replace(record, attestations=(*record.attestations, attestation)))
     _limit_pending(core, server)
 
 
@@ -98,16 +98,17 @@ def _limit_pending(core: Execution, server: Server) -> None:
     """Drop the validator's oldest attestation if more than MAX_PENDING wait for a quorum."""
     pending = core.state.pending[server.id]
     if len(pending) > MAX_PENDING:
-        oldest = pending[min(pending)]
-        record = core.state.facts[oldest]
+        oldest_key = pending[min(pending)]
+        record = core.state.facts[oldest_key]
         remaining = tuple(a for a in record.attestations if a.server != server.id)
-        core.state.put_fact(oldest, replace(record, attestations=remaining))
+        core.state.put_fact(oldest_key, replace(record, attestations=remaining))
 
 
 # ---- effects ---------------------------------------------------------------------------------------------------------
 
 
 def _apply(core: Execution, fact: Fact) -> None:
+    """Raises Refusal with FACT_UNFIT if the fact does not fit the state."""
     if isinstance(fact, Deposited):
         _apply_deposit(core, fact)
     elif isinstance(fact, OfferOpened):
@@ -164,7 +165,7 @@ def _apply_refund(core: Execution, fact: OfferRefunded) -> None:
     key = lock_key(fact.ue, fact.offer)
     require(key in core.state.locks, Code.FACT_UNFIT)
     core.state.delete_lock(key)
-    core.emit(events.LockChanged(fact.offer, fact.ue, to_u96(0), 0))
+    core.emit(events.LockChanged(fact.offer, fact.ue, wei=to_u96(0), deadline_s=0))
     task = core.state.tasks.get(fact.offer)
     if task is not None and task.offer.ue == fact.ue and task.state in ENDED_UNPAID:
         lock_refunded(core, task)

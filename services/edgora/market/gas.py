@@ -18,7 +18,7 @@ from edgora.wire.units import Wei, amount
 
 __all__ = ["charge", "check_offer", "payee", "priced", "reserve", "share", "worthwhile"]
 
-_LINKS = 1
+_CERTIFICATE_LINKS = 1
 """The number of extra block headers that a certificate usually needs."""
 _MIN_PAY_PER_GAS_COST = 10
 """Settling is worthwhile once the tasks pay at least this many times the cost of the gas."""
@@ -46,13 +46,13 @@ def check_offer(core: Execution, offer: Offer) -> None:
 
 
 def payee(core: Execution, batch_id: int) -> int:
-    """The server that is paid for settling this batch: the first live validator, counting from `batch_id` mod n.
+    """The server that is paid for settling this batch: the first live validator, from the one whose turn it is.
 
-    If no validator is live, the first one in that order is paid.
+    The turn rotates with `batch_id`. If no validator is live, the first one in that order is paid.
     """
     by_index = {core.place_of(server.id): server for server in core.state.servers.values()}
-    turns = [(batch_id + step) % core.validators for step in range(core.validators)]
-    candidates = [by_index[index] for index in turns if index in by_index]
+    turn_order = [(batch_id + step) % core.validators for step in range(core.validators)]
+    candidates = [by_index[index] for index in turn_order if index in by_index]
     return next((server for server in candidates if core.is_live(server)), candidates[0]).id
 
 
@@ -62,13 +62,13 @@ def charge(core: Execution, payload: Payload, tasks: Sequence[int], server: int)
     `tasks` gives the number of tasks in each section. `server` must be in the payload's server table.
     """
     total_tasks = sum(tasks)
-    batch_gas = payload_gas(payload, core.validators, links=_LINKS) + GAS_LINE * len(tasks)
-    reserved_gas = task_gas(1, core.founders)
+    batch_gas = payload_gas(payload, core.validators, links=_CERTIFICATE_LINKS) + GAS_LINE * len(tasks)
+    reserved_gas = task_gas(tasks=1, validators=core.founders)
     gas_per_task = min(ceil_div(batch_gas, total_tasks), reserved_gas)
-    index = next(index for index, row in enumerate(payload.servers) if row.id == server)
+    row = next(index for index, server_row in enumerate(payload.servers) if server_row.id == server)
     # In these lines `server` is both source and executor, and gas takes the place of fuel.
     sections = tuple(
-        section._replace(lines=(*section.lines, Line(index, index, gas_per_task * count, core.params.gas_price)))
+        section._replace(lines=(*section.lines, Line(row, row, gas_per_task * count, core.params.gas_price)))
         for section, count in zip(payload.sections, tasks, strict=True)
     )
     return payload._replace(sections=sections), Settling(server, gas_per_task)

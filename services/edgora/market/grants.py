@@ -3,7 +3,8 @@
     cap_m = least + (greatest - least) min(Y_m / Y*, 1)          least <= p_m <= cap_m,  sum p_m <= mean x servers
     score = sum p_m Y_m
 
-Here p_m is miner m's hash power, Y_m its reputation, and Y* the best reputation (`best_ppm`).
+Here p_m is miner m's hash power, Y_m its reputation, and Y* the best reputation (`best_ppm`). `least`, `mean` and
+`greatest` are the hash powers in `WorkParams`. A `Grant` is (server id, p_m), and a `Trust` is (server id, Y_m).
 
 All servers would publish the same batch, but they are not equally trusted with it. The score therefore measures the
 expected reputation of the winner. Any validator may propose grants, and the proposal with the highest score wins. The
@@ -97,8 +98,7 @@ def choose(core: Execution, params: WorkParams, miners: Sequence[Trust]) -> Chos
     last_round = core.state.work_round
     # Proposals were scored against the reputations at the last round's opening, so the built-in grants are, too.
     ranked_miners = miners if last_round is None else last_round.trusted
-    default_grants = built_in(params, ranked_miners)
-    best = ChosenGrants(None, BUILT_IN, default_grants, score(default_grants, ranked_miners))
+    best = _built_in_choice(params, ranked_miners)
     proposals = sorted((core.state.grants[server].order, server) for server in core.state.grants.ordered())
     for _, server in proposals:
         proposal = core.state.grants[server]
@@ -111,10 +111,15 @@ def choose(core: Execution, params: WorkParams, miners: Sequence[Trust]) -> Chos
     if grants:
         return best._replace(grants=grants)
     # All earlier miners have left, and a round without grants would never end.
-    default_grants = built_in(params, miners)
-    return ChosenGrants(None, BUILT_IN, default_grants, score(default_grants, miners))
+    return _built_in_choice(params, miners)
+
+
+def _built_in_choice(params: WorkParams, miners: Sequence[Trust]) -> ChosenGrants:
+    grants = built_in(params, miners)
+    return ChosenGrants(proposer=None, policy=BUILT_IN, grants=grants, score=score(grants, miners))
 
 
 def _rank(params: WorkParams, chosen: ChosenGrants) -> tuple[bool, int]:
+    """The higher rank wins: a proposal of the consortium's preferred policy comes first, then the score decides."""
     preferred = chosen.proposer is not None and bool(params.prefer) and chosen.policy == params.prefer
     return preferred, chosen.score

@@ -2,7 +2,7 @@
 
 `check` looks at one state. `Watch` also compares with earlier blocks: task transitions, account changes, the values of
 rounds, and payments. Both return one sentence per violation. They use none of the market's own formulas (see
-`reference_rules`).
+`reference_rules`). Fuel x price x 1000 is wei, and `f` is the number of faulty validators that the ledger tolerates.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -40,7 +40,7 @@ _TRANSITIONS: Mapping[TaskState, frozenset[TaskState]] = {
 }
 _FINISHED = frozenset((S.SETTLED, S.REFUNDED))
 _UNPAID = frozenset((S.EXPIRED, S.CANCELLED, S.LATE, S.FAILED, S.DISPUTED, S.UNPAYABLE))
-_PAID_PATH = frozenset((S.FINAL, S.CERTIFIED, S.SETTLED))
+_PAYABLE_OR_PAID = frozenset((S.FINAL, S.CERTIFIED, S.SETTLED))
 
 
 def _reachable(start: TaskState) -> frozenset[TaskState]:
@@ -56,7 +56,7 @@ def _reachable(start: TaskState) -> frozenset[TaskState]:
 _REACHABLE = {state: _reachable(state) for state in TaskState}
 
 
-def _is_voucher(task: Task) -> bool:
+def _is_paid_by_voucher(task: Task) -> bool:
     return not task.offer.flags & OfferFlag.BY_LOCK
 
 
@@ -96,7 +96,7 @@ def _check_reservations(market: Market, tasks: Sequence[Task]) -> Iterator[str]:
     reserved: dict[bytes, int] = {}
     unfinished: dict[bytes, int] = {}
     for task in tasks:
-        if _is_voucher(task) and task.state not in _FINISHED:
+        if _is_paid_by_voucher(task) and task.state not in _FINISHED:
             reserved[task.offer.ue] = reserved.get(task.offer.ue, 0) + maximum(task) + max_gas_cost(market)
             unfinished[task.offer.ue] = unfinished.get(task.offer.ue, 0) + 1
     for account in market.accounts():
@@ -127,7 +127,7 @@ def _check_task(market: Market, task: Task) -> Iterator[str]:
     resolved_ms = deadline + params.file_ms + 2 * (params.draw_ms + params.audit_max_ms)
     if task.state in {S.OPEN, S.ASSIGNED, S.DONE} and now >= resolved_ms:
         yield "J6: neither FINAL nor ended when it could become payable"
-    if task.state in _PAID_PATH | {S.DONE}:
+    if task.state in _PAYABLE_OR_PAID | {S.DONE}:
         if task.result is None:
             yield "J1: has no result"
             return
@@ -140,7 +140,7 @@ def _check_task(market: Market, task: Task) -> Iterator[str]:
         holders = set(task.result.holders) - {task.executor}
         if len(holders) < f + 1:
             yield f"J1: {len(holders)} other servers hold the result, {f + 1} must"
-    if task.state in _PAID_PATH and task.audit is not None and task.audit.number and task.result is not None:
+    if task.state in _PAYABLE_OR_PAID and task.audit is not None and task.audit.number and task.result is not None:
         agreeing = sum(a.filing == task.result.filing for a in task.audit.auditors) + 1  # + the executor
         if agreeing < f + 1:
             yield f"J1: paid although {agreeing} of {f + 1} needed filings agree"
@@ -154,13 +154,13 @@ def _check_queue(market: Market, tasks: Sequence[Task]) -> Iterator[str]:
     batch = market.batch()
     frozen = list(batch.record.lines) if batch is not None else []
     pending = sorted(waiting + frozen)
-    finals = sorted(task.offer_id for task in tasks if task.state in {S.FINAL, S.CERTIFIED})
-    if pending != finals:
-        yield f"J1: {len(pending)} lines wait or are frozen for {len(finals)} tasks that are to be paid"
+    to_pay = sorted(task.offer_id for task in tasks if task.state in {S.FINAL, S.CERTIFIED})
+    if pending != to_pay:
+        yield f"J1: {len(pending)} lines wait or are frozen for {len(to_pay)} tasks that are to be paid"
     priced = market.params.gas_price > 0
     entries = [entry for entry in market.queue() if entry.line or not priced]
     if batch is None and entries:
-        if len(entries) >= 100:
+        if len(entries) >= 100:  # a full batch
             yield f"J6: {len(entries)} ended tasks wait and no batch is frozen"
         if market.now_ms - entries[0].queued_ms >= market.params.batch_ms:
             yield f"J6: an ended task has waited {market.now_ms - entries[0].queued_ms} ms and no batch is frozen"
@@ -200,14 +200,14 @@ class Watch:
             t.offer_id: maximum(t) + max_gas_cost(market) for t in market.tasks() if t.state in _FINISHED
         }
         """For each finished task, the wei paid plus the wei released. The sum must equal the task's reservation."""
-        view = market.round_state()
-        self._instance: RoundInstance | None = view.instance if view is not None else None
-        self._accepted: dict[int, int] = {}
+        open_round = market.round_state()
+        self._instance: RoundInstance | None = open_round.instance if open_round is not None else None
+        self._accepted_values: dict[int, int] = {}
         """Values of the open round's accepted proposals, recomputed, by server."""
         self._choices: set[tuple[bytes, int | None]] = set()
         """The (offer id, server) pairs that the block's latest round close chose."""
         batch = market.batch()
-        self._frozen: tuple[int, bytes] | None = (batch.record.id, batch.record.payload) if batch is not None else None
+        self._frozen_batch = (batch.record.id, batch.record.payload) if batch is not None else None
         self._max_costs: dict[bytes, int] = {task.offer_id: maximum(task) for task in market.tasks()}
 
     def observe(self, txs: Sequence[OrderedTx], applied: Applied) -> list[str]:
@@ -222,7 +222,7 @@ class Watch:
         violations += self._check_batch()
         return violations
 
-    # ---- J1
+    # ---- J1: task states
 
     def _check_transitions(self, block_events: Iterable[msgspec.Struct]) -> Iterator[str]:
         states = {task.offer_id: TaskState(task.state) for task in self._market.tasks()}
@@ -242,7 +242,7 @@ class Watch:
             self._max_costs.pop(offer_id, None)
         self._states = states
 
-    # ---- J4
+    # ---- J4: payments and fines
 
     def _check_event(self, event: msgspec.Struct) -> Iterator[str]:
         if isinstance(event, events.TaskOpened):
@@ -258,7 +258,7 @@ class Watch:
         elif isinstance(event, events.Verdict):
             yield from self._check_verdict(event)
         elif isinstance(event, events.RoundOpened):
-            self._instance, self._accepted = event.instance, {}
+            self._instance, self._accepted_values = event.instance, {}
         elif isinstance(event, events.RoundClosed):
             yield from self._check_round_close(event)
         elif isinstance(event, events.TaskAssigned) and (event.offer_id, event.executor) not in self._choices:
@@ -273,7 +273,7 @@ class Watch:
         source, executor = from_u96(event.source_share), from_u96(event.executor_share)
         if from_u96(event.amount) != amount or amount > maximum(task):
             yield f"J4: {_label(task)} costs {from_u96(event.amount)} wei, fuel x price is {amount}"
-        withheld = len(task.excluded) > 1
+        withheld = len(task.excluded) > 1  # the source withheld the input, so it is excluded too
         source_due = 0 if withheld else amount * self._market.params.lambda_bps // 10_000
         if source + executor != amount or source != source_due:
             yield f"J4: {_label(task)} splits {amount} wei into {source} and {executor}"
@@ -330,7 +330,7 @@ class Watch:
             if value * 10_000 < floor:
                 yield f"J5: a proposal worth {value} wei was accepted below the floor of {floor // 10_000}"
             if server is not None:
-                self._accepted[server.id] = value
+                self._accepted_values[server.id] = value
 
     def _check_round_close(self, event: events.RoundClosed) -> Iterator[str]:
         instance = self._instance
@@ -351,13 +351,13 @@ class Watch:
             if winning_value < best:
                 yield f"J5: round {event.round} took {winning_value} wei and had {best}"
             if not any(part.dropped for part in event.accepted):
-                best_accepted = max(self._accepted.values(), default=0)
-                values_match = all(self._accepted.get(part.server) == from_u128(part.value) for part in event.accepted)
+                best_accepted = max(self._accepted_values.values(), default=0)
+                values_match = all(self._accepted_values.get(p.server) == from_u128(p.value) for p in event.accepted)
                 if winning_value < best_accepted and values_match:
                     yield f"J5: round {event.round} took {winning_value} wei, a proposal was worth {best_accepted}"
-        self._instance, self._accepted = None, {}
+        self._instance, self._accepted_values = None, {}
 
-    # ---- J8
+    # ---- J8: accounts
 
     def _check_accounts(self, txs: Sequence[OrderedTx], applied: Applied) -> Iterator[str]:
         """Only an account's owner can raise its reservation or change its voucher. Only chain facts move its money."""
@@ -386,8 +386,8 @@ class Watch:
         """A frozen batch does not change until the chain has settled it, and batch ids are consecutive."""
         view = self._market.batch()
         after = (view.record.id, view.record.payload) if view is not None else None
-        before = self._frozen
-        self._frozen = after
+        before = self._frozen_batch
+        self._frozen_batch = after
         if before is None or after is None:
             return
         (old_id, old_payload), (new_id, new_payload) = before, after

@@ -1,7 +1,7 @@
 """The state transitions of a task, and their effects on money, servers and reputation (market.md 2 and 5).
 
 A task reserves money from OPEN until it is SETTLED or REFUNDED. It occupies room on its executor while ASSIGNED, and on
-its auditors while DONE.
+its auditors while DONE. A server's credit limits its room: it grows with paid work, and a fault halves it.
 
     OPEN -> ASSIGNED -> DONE -> FINAL -> CERTIFIED -> SETTLED
     OPEN -> EXPIRED | CANCELLED           ASSIGNED -> OPEN | LATE | FAILED        DONE -> DISPUTED
@@ -54,6 +54,8 @@ MAX_RETENTION_MS = 60_000
 
 The time is short because every block hashes parts of the state.
 """
+_LATE_FACTOR = 4
+"""For a server's reputation, a late task counts as having taken this many times the desired time."""
 _U56_MAX = 2**56 - 1
 _U32_MAX = 2**32 - 1
 
@@ -69,12 +71,13 @@ def mark_not_live(core: Execution, server_id: int, reason: str, subject: str = "
         core.emit(events.ServerNotLive(server_id, Reason(reason, subject)))
 
 
-def _set_credit(core: Execution, server: Server, reason: str) -> None:
+def _store_credit(core: Execution, server: Server, reason: str) -> None:
     core.state.put_server(server)
     core.emit(events.CreditChanged(server.id, server.credit, Reason(reason)))
 
 
 def _halve_credit(core: Execution, server: Server) -> Server:
+    """Return the server with half its credit, but at least the parameter `probe`."""
     return replace(server, credit=max(server.credit // 2, core.params.probe), fault_ms=core.now_ms)
 
 
@@ -84,7 +87,7 @@ def recover_credits(core: Execution) -> None:
         if server.fault_ms and server.fault_ms + FORGIVE_MS <= core.now_ms:
             forgiven = replace(server, fault_ms=0)
             if server.credit < core.params.credit0:
-                _set_credit(core, replace(forgiven, credit=core.params.credit0), "RECOVERED")
+                _store_credit(core, replace(forgiven, credit=core.params.credit0), "RECOVERED")
             else:
                 core.state.put_server(forgiven)
 
@@ -103,17 +106,17 @@ def reputation(
     If `line` is true, the batch that carries the update also pays the task.
     """
     server = core.state.servers[server_id]
-    desired = task.offer.desired_ms
+    desired_ms = task.offer.desired_ms
     core.state.put_server(
         replace(
             server,
-            desired_ms=min(server.desired_ms + desired, _U56_MAX),
+            desired_ms=min(server.desired_ms + desired_ms, _U56_MAX),
             actual_ms=min(server.actual_ms + actual_ms, _U56_MAX),
         )
     )
     capped_ms = min(actual_ms, _U32_MAX)
-    count_task(core, server_id, Mark(task.offer_id, desired, capped_ms, line))
-    entry = Entry(task.offer_id, server_id, desired, capped_ms, line, core.now_ms, penalties[:MAX_PENALTIES])
+    count_task(core, server_id, Mark(task.offer_id, desired_ms, capped_ms, paid=line))
+    entry = Entry(task.offer_id, server_id, desired_ms, capped_ms, line, core.now_ms, penalties[:MAX_PENALTIES])
     core.state.put_entry(core.state.next_order(), entry)
     for first in range(MAX_PENALTIES, len(penalties), MAX_PENALTIES):  # split off what one batch cannot hold
         part = penalties[first : first + MAX_PENALTIES]
@@ -124,16 +127,16 @@ def reputation(
 
 
 def count_late(core: Execution, task: Task, server_id: int, reason: str) -> None:
-    """Penalise a late server: halve its credit, and count the task as having taken four times the desired time."""
+    """Penalise a late server: halve its credit, and lower its reputation."""
     server = core.state.servers[server_id]
-    _set_credit(core, _halve_credit(core, replace(server, late=server.late + 1)), reason)
-    reputation(core, task, server_id, 4 * task.offer.desired_ms)
+    _store_credit(core, _halve_credit(core, replace(server, late=server.late + 1)), reason)
+    reputation(core, task, server_id, _LATE_FACTOR * task.offer.desired_ms)
 
 
 def lose_dispute(core: Execution, server_id: int) -> None:
     """Halve the credit of a server whose filing lost an audit, and count the lost dispute."""
     server = core.state.servers[server_id]
-    _set_credit(core, _halve_credit(core, replace(server, disputed=server.disputed + 1)), "LOST_DISPUTE")
+    _store_credit(core, _halve_credit(core, replace(server, disputed=server.disputed + 1)), "LOST_DISPUTE")
 
 
 def free_room(core: Execution, server_id: int, weight: int) -> None:
@@ -179,7 +182,7 @@ def _pay_from_lock(core: Execution, task: Task, paid: int) -> None:
         core.state.put_lock(key, lock._replace(wei=remainder, deadline_s=0))
     else:
         core.state.delete_lock(key)
-    core.emit(events.LockChanged(task.offer_id, lock.ue, to_u96(remainder), 0))
+    core.emit(events.LockChanged(task.offer_id, lock.ue, to_u96(remainder), deadline_s=0))
 
 
 # ---- opening and placing ---------------------------------------------------------------------------------------------
@@ -197,7 +200,7 @@ def open_task(core: Execution, offer_id: bytes, offer: Offer, voucher: VoucherPa
 def assign(core: Execution, task: Task, executor: int, round_: int, weight: int, expected_ms: int) -> None:
     """OPEN -> ASSIGNED. A task is reassigned only once, so a reopened one gets a `file_by_ms` of 0, meaning never."""
     params = core.params
-    file_by = 0 if task.reopened else core.now_ms + expected_ms + params.slack_ms + params.file_ms
+    file_by_ms = 0 if task.reopened else core.now_ms + expected_ms + params.slack_ms + params.file_ms
     server = core.state.servers[executor]
     core.state.put_server(replace(server, used=server.used + weight))
     core.state.put_task(
@@ -208,23 +211,23 @@ def assign(core: Execution, task: Task, executor: int, round_: int, weight: int,
             round=round_,
             assigned_ms=core.now_ms,
             expected_ms=expected_ms,
-            file_by_ms=file_by,
+            file_by_ms=file_by_ms,
             weight=weight,
         )
     )
     closes_ms = task.offer.deadline_ms + params.file_ms
-    due_ms = min(file_by or closes_ms, closes_ms)
+    due_ms = min(file_by_ms or closes_ms, closes_ms)
     core.emit(events.TaskAssigned(task.offer_id, executor, round_, expected_ms, due_ms, weight))
 
 
 def another_pair_ok(core: Execution, task: Task, without: int) -> bool:
     """Whether a live server other than `without` could take the task in the next round."""
-    view = core.as_open(replace(task, excluded=(*task.excluded, without)))
+    candidate = core.as_open(replace(task, excluded=(*task.excluded, without)))
     sellers = {seller.id: seller for seller in core.sellers()}
-    source = sellers.get(view.source)
+    source = sellers.get(candidate.source)
     round_close_ms = core.now_ms + core.params.proposal_ms
     return any(
-        pair_ok(view, seller, source, now_ms=round_close_ms, slack_ms=core.params.slack_ms, room=room_of(seller))
+        pair_ok(candidate, seller, source, now_ms=round_close_ms, slack_ms=core.params.slack_ms, room=room_of(seller))
         for seller in sellers.values()
     )
 
@@ -283,7 +286,7 @@ def finalise(core: Execution, task: Task, penalties: tuple[events.PenaltyPart, .
     credit = min(server.credit + result.filing.fuel_used, U48_MAX)
     server = replace(server, done=server.done + 1)
     if credit != server.credit:
-        _set_credit(core, replace(server, credit=credit), "DONE")
+        _store_credit(core, replace(server, credit=credit), "DONE")
     else:
         core.state.put_server(server)
     amount = price_of(task.offer, result.filing.fuel_used)
@@ -300,8 +303,8 @@ def pay_auditors(core: Execution, task: Task, auditors: Sequence[int]) -> None:
     contract pays only one line from a lock.
     """
     assert task.result is not None
-    used = task.result.filing.fuel_used
-    fuel = 0 if by_lock(task.offer) else min(used, (task.offer.fuel_limit - used) // len(auditors))
+    fuel_used = task.result.filing.fuel_used
+    fuel = 0 if by_lock(task.offer) else min(fuel_used, (task.offer.fuel_limit - fuel_used) // len(auditors))
     if fuel:
         core.state.disputes.put(task.offer_id, DisputeRecord(tuple((auditor, fuel) for auditor in auditors)))
         wei = to_u96(price_of(task.offer, fuel))
@@ -318,7 +321,7 @@ def cost(core: Execution, task: Task) -> Wei:
 
 
 def shares(core: Execution, task: Task) -> tuple[Wei, Wei]:
-    """Return the source's and the executor's share of the task's payment."""
+    """Return the source's and the executor's share of the payment. A source that withheld the input gets nothing."""
     assert task.result is not None
     source_share, executor_share = split(price_of(task.offer, task.result.filing.fuel_used), core.params.lambda_bps)
     return (Wei(0), Wei(source_share + executor_share)) if task.withheld else (source_share, executor_share)

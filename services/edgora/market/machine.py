@@ -67,11 +67,13 @@ _VERSION_2_KINDS = frozenset((Kind.DISPUTE, Kind.EVIDENCE, Kind.WORK, Kind.GRANT
 
 
 class Market(MarketView):
+    """The state machine that the ledger runs. It implements `wire.application.Application`."""
+
     def __init__(self, genesis: Genesis, ledger_domain: Domain | None = None) -> None:
         """Raises ValueError for invalid market parameters. Only simulations pass `ledger_domain`."""
         self.core = Execution(genesis, ledger_domain)
-        self._book: rounds.Book | None = None
-        self._outlook = rounds.Outlook()
+        self._round_cache: rounds.Book | None = None
+        self._placement_cache = rounds.Outlook()
         self._speeds_changed = False
         """Whether an advert in this block changed a speed or an uplink, and with it the expiry of OPEN tasks."""
         self._handlers: dict[int, Callable[[OrderedTx, bool], bytes]] = {
@@ -109,11 +111,11 @@ class Market(MarketView):
             self._speeds_changed = False
         while (offer_id := core.state.timers.pop_due(core.now_ms)) is not None:
             self._on_timeout(core.state.tasks[offer_id])
-        if self._book is not None and rounds.close_due(core):
-            rounds.close_round(core, self._book)
-            self._book = None
-        if (new_book := rounds.open_round(core, self._outlook)) is not None:
-            self._book = new_book
+        if self._round_cache is not None and rounds.close_due(core):
+            rounds.close_round(core, self._round_cache)
+            self._round_cache = None
+        if (round_cache := rounds.open_round(core, self._placement_cache)) is not None:
+            self._round_cache = round_cache
         freeze_ms = settlement.freeze(core)
         lifecycle.forget(core)
         return Applied(outcomes, self._drain_writes(freeze_ms), core.events)
@@ -126,7 +128,7 @@ class Market(MarketView):
         core.state.take(writes)
         core.count_validators()
         if core.state.round is not previous_round:
-            self._open_book()
+            self._rebuild_round_cache()
 
     def _begin_block(self, block: BlockContext) -> None:
         core = self.core
@@ -151,8 +153,8 @@ class Market(MarketView):
         return 2 * stakes.min_remaining_stake(self.core, record) >= self.core.min_stake
 
     def wake_at(self) -> Millis | None:
-        wake = self.core.state.meta.wake_ms
-        return Millis(wake) if wake else None
+        wake_ms = self.core.state.meta.wake_ms
+        return Millis(wake_ms) if wake_ms else None
 
     def snapshot(self) -> Mapping[bytes, bytes]:
         return self.core.state.snapshot()
@@ -164,11 +166,11 @@ class Market(MarketView):
         core.count_validators()
         core.now_ms, core.height = core.state.meta.time_ms, core.state.meta.height
         core.events = []
-        self._open_book()
+        self._rebuild_round_cache()
 
-    def _open_book(self) -> None:
+    def _rebuild_round_cache(self) -> None:
         round_ = self.core.state.round
-        self._book = rounds.open_book(round_.instance) if round_ is not None else None
+        self._round_cache = rounds.open_book(round_.instance) if round_ is not None else None
 
     def precheck(self, tx: OrderedTx) -> Outcome:
         return self._execute(tx, dry=True)
@@ -202,7 +204,7 @@ class Market(MarketView):
             self.core.state.put_server(
                 replace(
                     server,
-                    advert=replace(advert, tip=None),
+                    advert=replace(advert, tip=None),  # the tip is stored once, in `Server.tip`
                     advert_ms=self.core.now_ms,
                     fit=True,
                     tip=advert.tip if advert.tip is not None else server.tip,
@@ -222,9 +224,9 @@ class Market(MarketView):
     def _allocation(self, sender: bytes, allocation: Allocation, dry: bool) -> bytes:
         server = checks.sender_validator(self.core, sender)
         if dry:
-            rounds.try_proposal(self.core, self._book, server.id, allocation)
+            rounds.try_proposal(self.core, self._round_cache, server.id, allocation)
         else:
-            rounds.propose(self.core, self._book, server.id, allocation)
+            rounds.propose(self.core, self._round_cache, server.id, allocation)
         return b""
 
     def _result(self, sender: bytes, filing: ResultHash, dry: bool) -> bytes:
@@ -269,11 +271,11 @@ class Market(MarketView):
         return b""
 
     def _evidence(self, sender: bytes, item: Evidence, dry: bool) -> bytes:
-        guilty = checks.evidence(self.core, sender, item)
+        offender = checks.evidence(self.core, sender, item)
         if not dry:
-            self.core.state.guilt.put(guilty.signer, Guilt(item.offence, self.core.height))
-            self.core.state.put_server(replace(guilty, leaving=True))
-            lifecycle.mark_not_live(self.core, guilty.id, "GUILTY")
+            self.core.state.guilt.put(offender.signer, Guilt(item.offence, self.core.height))
+            self.core.state.put_server(replace(offender, leaving=True))
+            lifecycle.mark_not_live(self.core, offender.id, "GUILTY")
         return b""
 
     def _absent(self, sender: bytes, absent: Absent, dry: bool) -> bytes:
@@ -303,7 +305,6 @@ class Market(MarketView):
                 state.delete_ban(pair)
 
     def _on_timeout(self, task: Task) -> None:
-        """Handle the timeout of a task."""
         core, offer = self.core, task.offer
         subject = task.offer_id.hex()
         if task.state == TaskState.OPEN:
@@ -321,7 +322,7 @@ class Market(MarketView):
             else:  # no other server can take the task, so the executor keeps it until filing closes
                 core.state.put_task(replace(task, file_by_ms=0))
 
-    def _next_wake(self, freeze_ms: int | None) -> int:
+    def _next_wake_ms(self, freeze_ms: int | None) -> int:
         """The next time at which the state changes without a transaction; 0 if there is none.
 
         `freeze_ms` is the time when a timeout freezes the next batch.
@@ -332,9 +333,9 @@ class Market(MarketView):
         if state.round is not None:
             instants.append(state.round.closes_ms)
         elif state.open:
-            opening = rounds.next_opening_ms(core, self._outlook)
-            instants.append(opening)
-            if opening is None:  # the end of a ban or of a lowered credit may let a task be placed
+            opening_ms = rounds.next_opening_ms(core, self._placement_cache)
+            instants.append(opening_ms)
+            if opening_ms is None:  # the end of a ban or of a lowered credit may let a task be placed
                 instants += [state.bans[pair].until_ms for pair in state.bans.ordered()]
                 instants += [
                     server.fault_ms + FORGIVE_MS
@@ -345,9 +346,9 @@ class Market(MarketView):
 
     def _drain_writes(self, freeze_ms: int | None) -> dict[bytes, bytes | None]:
         core = self.core
-        wake = self._next_wake(freeze_ms)
-        if wake != core.state.meta.wake_ms:
-            core.state.meta = replace(core.state.meta, wake_ms=wake)
+        wake_ms = self._next_wake_ms(freeze_ms)
+        if wake_ms != core.state.meta.wake_ms:
+            core.state.meta = replace(core.state.meta, wake_ms=wake_ms)
         writes = core.state.drain()
         if writes:  # only a block that changed something is recorded in `meta`, which is one more write
             core.state.meta = replace(core.state.meta, height=core.height, time_ms=core.now_ms)

@@ -1,6 +1,7 @@
 """The checks that an offer must pass to become a task: limits, a possible executor, and money (market.md 3 and 8).
 
-As in `checks`, no check changes the state, and signatures are verified last.
+As in `checks`, no check changes the state, and signatures are verified last. A seller is a live server with its
+advert, and `core.f` is the number of faulty validators that the ledger tolerates.
 """
 
 from typing import NamedTuple
@@ -82,9 +83,9 @@ def _check_limits(core: Execution, offer: Offer) -> None:
     if offer.deadline_ms > core.now_ms + MAX_DEADLINE_MS:
         raise Refusal(Code.DEADLINE_TOO_FAR, offer.deadline_ms, core.now_ms + MAX_DEADLINE_MS)
     fastest_ms = core.least_ms(offer.fuel_limit, offer.input_octets, offer.output_octets, offer.source)
-    earliest = core.now_ms + core.params.slack_ms + fastest_ms
-    if offer.deadline_ms < earliest:  # it would be EXPIRED at once
-        raise Refusal(Code.DEADLINE_TOO_SOON, offer.deadline_ms, earliest)
+    earliest_ms = core.now_ms + core.params.slack_ms + fastest_ms
+    if offer.deadline_ms < earliest_ms:  # it would be EXPIRED at once
+        raise Refusal(Code.DEADLINE_TOO_SOON, offer.deadline_ms, earliest_ms)
 
 
 def _check_settlement_lag(core: Execution) -> None:
@@ -115,11 +116,12 @@ def _min_price(offer: Offer, sellers: list[LiveServer]) -> int:
     if source is None:
         return min(seller.ask for seller in sellers)
     fee_wei = source.forward * ceil_div(offer.input_octets, 1024)  # `forward` is per KiB
-    forwarding = ceil_div(fee_wei, 1000 * offer.fuel_limit)  # 1 gwei per Mfuel is 1000 wei per fuel
-    return min(seller.ask + (forwarding if seller is not source else 0) for seller in sellers)
+    surcharge = ceil_div(fee_wei, 1000 * offer.fuel_limit)  # 1 gwei per Mfuel is 1000 wei per fuel
+    return min(seller.ask + (surcharge if seller is not source else 0) for seller in sellers)
 
 
 def _check_auditable(core: Execution, offer: Offer) -> None:
+    """Require f+1 servers that could run the task within the time limit of an audit."""
     adverts = (server.advert for server in core.state.servers.values() if not server.leaving)
     fast_servers = sum(a is not None and run_ms(offer.fuel_limit, a.speed) <= core.params.audit_max_ms for a in adverts)
     require(fast_servers > core.f, Code.NOT_AUDITABLE, fast_servers, core.f + 1)
@@ -131,8 +133,8 @@ def _check_lock(core: Execution, offer: Offer, offer_id: bytes, voucher: Voucher
     if lock is None:
         raise Refusal(Code.LOCK_UNKNOWN)
     require(lock.wei >= maximum(offer), Code.LOCK_SHORT, gwei_down(lock.wei), gwei_up(maximum(offer)))
-    payable_until = core.end_ms(offer.deadline_ms) + core.params.margin_ms
-    require(lock.deadline_s * 1000 >= payable_until, Code.LOCK_DEADLINE, lock.deadline_s, ceil_div(payable_until, 1000))
+    min_expiry_ms = core.end_ms(offer.deadline_ms) + core.params.margin_ms
+    require(lock.deadline_s * 1000 >= min_expiry_ms, Code.LOCK_DEADLINE, lock.deadline_s, ceil_div(min_expiry_ms, 1000))
 
 
 def _check_voucher(core: Execution, offer: Offer, voucher: VoucherPart | None) -> None:
@@ -152,19 +154,19 @@ def _check_voucher(core: Execution, offer: Offer, voucher: VoucherPart | None) -
     require(account.spent + needed <= MAX_WEI, Code.OVERFLOW)
     require(account.balance >= needed, Code.DEPOSIT_SHORT, gwei_down(account.balance), gwei_up(needed))
     cap = from_u96(voucher.cap)
-    until = voucher.valid_until_s
+    until_s = voucher.valid_until_s
     # This voucher replaces the one that pays the unfinished tasks, so it must not expire earlier.
-    previous_until = account.voucher.valid_until_s if account.voucher is not None and account.unfinished else 0
+    previous_until_s = account.voucher.valid_until_s if account.voucher is not None and account.unfinished else 0
     require(
-        cap >= account.spent + needed and until >= previous_until,
+        cap >= account.spent + needed and until_s >= previous_until_s,
         Code.VOUCHER_SHORT,
         gwei_down(cap),
-        until,
+        until_s,
         gwei_up(account.spent + needed),
-        previous_until,
+        previous_until_s,
     )
-    payable_until = core.end_ms(offer.deadline_ms) + core.params.margin_ms
-    require(until * 1000 >= payable_until, Code.VOUCHER_TOO_EARLY, until, ceil_div(payable_until, 1000))
+    min_expiry_ms = core.end_ms(offer.deadline_ms) + core.params.margin_ms
+    require(until_s * 1000 >= min_expiry_ms, Code.VOUCHER_TOO_EARLY, until_s, ceil_div(min_expiry_ms, 1000))
     # The voucher must expire before an exit that is requested now could be paid.
-    latest = core.now_ms + core.params.exit_delay_s * 1000 - core.params.margin_ms
-    require(until * 1000 <= latest, Code.VOUCHER_TOO_LATE, until, latest // 1000)
+    max_expiry_ms = core.now_ms + core.params.exit_delay_s * 1000 - core.params.margin_ms
+    require(until_s * 1000 <= max_expiry_ms, Code.VOUCHER_TOO_LATE, until_s, max_expiry_ms // 1000)

@@ -22,6 +22,7 @@ class RoundView(NamedTuple):
     opened_ms: int
     closes_ms: int
     voters: tuple[Voter, ...]
+    """The validators that have made a proposal, accepted or not."""
 
 
 class BatchView(NamedTuple):
@@ -35,7 +36,7 @@ class MarketView:
     """The read-only methods of `machine.Market`."""
 
     core: Execution
-    _book: rounds.Book | None
+    _round_cache: rounds.Book | None
     """Data derived from the open round's instance; None if no round is open."""
 
     @property
@@ -114,13 +115,13 @@ class MarketView:
 
     def round_state(self) -> RoundView | None:
         round_ = self.core.state.round
-        if round_ is None or self._book is None:
+        if round_ is None or self._round_cache is None:
             return None
         voters = tuple(self.core.state.voters.values())
-        return RoundView(round_.instance, self._book.digest, round_.opened_ms, round_.closes_ms, voters)
+        return RoundView(round_.instance, self._round_cache.digest, round_.opened_ms, round_.closes_ms, voters)
 
     def book(self) -> rounds.Book | None:
-        return self._book
+        return self._round_cache
 
     def batch(self, batch_id: int | None = None) -> BatchView | None:
         """The unsettled batch; None if there is none, or if `batch_id` is given and names another batch."""
@@ -134,6 +135,7 @@ class MarketView:
         return (self.core.state.entries[order] for order in self.core.state.queue)
 
     def heads(self) -> Mapping[int, HeadSeen]:
+        """The newest chain head that each validator reported, by server id."""
         heads = self.core.state.heads
         return {server: heads[server] for server in heads.ordered()}
 

@@ -24,18 +24,18 @@ def verdict(closed: events.RoundClosed, late: int, prefer: str) -> Reason:
 
     `late` counts the proposals that arrived after the close. `prefer` names the consortium's preferred policy, if any.
     """
-    value = from_u128(closed.value) // GWEI
-    greedy = from_u128(closed.greedy) // GWEI
+    value_gwei = from_u128(closed.value) // GWEI
+    greedy_gwei = from_u128(closed.greedy) // GWEI
     if closed.winner is not None:  # a validator's proposal won, not the built-in greedy plan
         if prefer and closed.policy == prefer:
-            return Reason("PREFERRED", closed.policy, (value, greedy))
+            return Reason("PREFERRED", closed.policy, (value_gwei, greedy_gwei))
         if from_u128(closed.value) > from_u128(closed.greedy):
-            return Reason("WORTH_MORE", closed.policy, (value, greedy))
-        return Reason("AS_GOOD", closed.policy, (greedy,))
+            return Reason("WORTH_MORE", closed.policy, (value_gwei, greedy_gwei))
+        return Reason("AS_GOOD", closed.policy, (greedy_gwei,))
     if closed.bound is not None and not closed.accepted:  # the market itself proved the bound
-        return Reason("UNBEATABLE", closed.policy, (greedy,))
+        return Reason("UNBEATABLE", closed.policy, (greedy_gwei,))
     if closed.accepted:
-        return Reason("EQUAL_TO_GREEDY", closed.policy, (len(closed.accepted), greedy))
+        return Reason("EQUAL_TO_GREEDY", closed.policy, (len(closed.accepted), greedy_gwei))
     if closed.refused:
         return Reason("PROPOSALS_REFUSED", closed.policy, (len(closed.refused),))
     return Reason("PROPOSALS_LATE", closed.policy, (late,)) if late else Reason("NO_PROPOSAL", closed.policy)
@@ -47,10 +47,10 @@ def verdict(closed: events.RoundClosed, late: int, prefer: str) -> Reason:
 def why(market: Market, offer_id: bytes, now_ms: int) -> list[Reason]:
     """Explain what a task waits for, or how it ended, with the main reason first. Empty for an unknown task."""
     task = market.task(offer_id)
-    return [] if task is None else list(_explain_task(market, task, offer_id.hex(), now_ms))
+    return [] if task is None else list(_task_reasons(market, task, offer_id.hex(), now_ms))
 
 
-def _explain_task(market: Market, task: Task, subject: str, now_ms: int) -> Iterator[Reason]:
+def _task_reasons(market: Market, task: Task, subject: str, now_ms: int) -> Iterator[Reason]:
     state = TaskState(task.state)
     if state == TaskState.OPEN:
         yield from _explain_open(market, task, subject, now_ms)
@@ -69,7 +69,7 @@ def _explain_task(market: Market, task: Task, subject: str, now_ms: int) -> Iter
         yield from _explain_unseen_chain(market, subject)
     elif state == TaskState.SETTLED:
         yield Reason("SETTLED", subject, (task.batch,))
-    else:
+    else:  # it ended without pay
         if task.reason is not None:
             yield task.reason
         lock = market.lock(task.offer.ue, task.offer_id)
@@ -79,15 +79,15 @@ def _explain_task(market: Market, task: Task, subject: str, now_ms: int) -> Iter
 
 def _explain_unseen_chain(market: Market, subject: str) -> Iterator[Reason]:
     if not market.chain_seen():
-        since = market.chain_seen_ms()
-        yield Reason("CHAIN_NOT_SEEN_SINCE", subject, (since,) if since else ())
+        seen_ms = market.chain_seen_ms()
+        yield Reason("CHAIN_NOT_SEEN_SINCE", subject, (seen_ms,) if seen_ms else ())
 
 
 def _explain_open(market: Market, task: Task, subject: str, now_ms: int) -> Iterator[Reason]:
-    view = market.round_state()
-    if view is not None and any(t.offer_id == task.offer_id for t in view.instance.tasks):
-        proposals = sum(voter.pairs is not None for voter in view.voters)
-        yield Reason("ROUND_OPEN", subject, (view.instance.round, max(0, now_ms - view.opened_ms), proposals))
+    round_ = market.round_state()
+    if round_ is not None and any(t.offer_id == task.offer_id for t in round_.instance.tasks):
+        proposals = sum(voter.pairs is not None for voter in round_.voters)
+        yield Reason("ROUND_OPEN", subject, (round_.instance.round, max(0, now_ms - round_.opened_ms), proposals))
         return
     core = market.core
     sellers = {seller.id: seller for seller in core.sellers()}

@@ -219,12 +219,13 @@ class Audit(_Record, frozen=True):
     witness: U16 | None
     """The server whose DRAW decides on the audit. If no server was eligible it is None, and a block hash decides."""
     draw_by_ms: U48
-    """The deadline for the DRAW. Once the result is `spared`, the deadline for a dispute."""
+    """The deadline for the DRAW. Once `is_spared` is true, the deadline for a dispute."""
     number: U8 = 0
     """The number of times that auditors were drawn: 0, 1 or 2."""
     seed: B32 = bytes(32)
     """The random number of the latest draw; zeros before the first."""
     ends_ms: U48 = 0
+    """The deadline of the latest draw: that of its slowest auditor."""
     auditors: tuple[Auditor, ...] = ()
 
     @property
@@ -382,6 +383,8 @@ class Electorate(_Record, frozen=True):
 
 
 class Meta(_Record, frozen=True):
+    """The market's counters and times. `order` is the next number; `round` and `last_batch` are the newest ones."""
+
     order: U64 = 0
     round: U64 = 0
     last_close_ms: U48 = 0

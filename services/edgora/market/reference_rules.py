@@ -1,6 +1,9 @@
 """An independent second implementation of the formulas in market.md 2 and 4, for `invariants`.
 
 It shares no code with `rules` and `costs`, so a mistake in those modules shows up as a mismatch.
+
+A pair is a task (index `j` in the round's instance) on a server. Its weight is the room that it occupies, in fuel, and
+its value is in wei. J2 and J5 are invariants of market.md 10.
 """
 
 from collections.abc import Iterable
@@ -20,7 +23,7 @@ def maximum(task: Task) -> int:
 def max_gas_cost(market: Market) -> int:
     """The wei that a task pays for gas if it is alone in its batch."""
     batch_gas = 102_100  # with four validators, five servers and one section
-    lines_gas = 4 * 456
+    lines_gas = 4 * 456  # four payload lines
     extra_validators_gas = 3_100 * max(market.core.founders - 4, 0)
     return (batch_gas + lines_gas + extra_validators_gas) * market.params.gas_price * 1000
 
@@ -29,15 +32,15 @@ def least_ms(market: Market, task: Task) -> int:
     """The shortest time in which any server with an advert could finish this task; 0 if there is no advert."""
     offer = task.offer
     source = market.server(offer.source)
-    times = []
+    durations_ms = []
     for server in market.servers():
         if server.advert is not None:
-            time = _ceil_div(1000 * offer.fuel_limit, server.advert.speed)
-            time += _ceil_div(1000 * offer.output_octets, server.advert.uplink)
+            duration_ms = _ceil_div(1000 * offer.fuel_limit, server.advert.speed)
+            duration_ms += _ceil_div(1000 * offer.output_octets, server.advert.uplink)
             if server.id != offer.source and source is not None and source.advert is not None:
-                time += _ceil_div(1000 * offer.input_octets, source.advert.uplink)
-            times.append(time)
-    return min(times, default=0)
+                duration_ms += _ceil_div(1000 * offer.input_octets, source.advert.uplink)
+            durations_ms.append(duration_ms)
+    return min(durations_ms, default=0)
 
 
 def _ceil_div(a: int, b: int) -> int:
@@ -48,7 +51,7 @@ def _pair_terms(instance: RoundInstance, task: OpenTask, server: LiveServer) -> 
     """Return a pair's weight, its value, and whether the rules allow it."""
     max_fuel = min(server.capacity, server.credit)
     weight = max(task.fuel_limit, _ceil_div(max_fuel, server.slots))
-    time = _ceil_div(1000 * task.fuel_limit, server.speed) + _ceil_div(1000 * task.output_octets, server.uplink)
+    duration_ms = _ceil_div(1000 * task.fuel_limit, server.speed) + _ceil_div(1000 * task.output_octets, server.uplink)
     value = 1000 * task.fuel_limit * task.price - 1000 * task.fuel_limit * server.ask
     source = next((s for s in instance.servers if s.id == task.source), None)
     ok = server.id not in task.excluded
@@ -56,10 +59,10 @@ def _pair_terms(instance: RoundInstance, task: OpenTask, server: LiveServer) -> 
         if source is None:
             ok = False
         else:
-            time += _ceil_div(1000 * task.input_octets, source.uplink)
+            duration_ms += _ceil_div(1000 * task.input_octets, source.uplink)
             value -= source.forward * _ceil_div(task.input_octets, 1024)
     ok = ok and task.price >= server.ask and weight <= max_fuel - server.used
-    return weight, value, ok and instance.now_ms + time + instance.slack_ms <= task.deadline_ms
+    return weight, value, ok and instance.now_ms + duration_ms + instance.slack_ms <= task.deadline_ms
 
 
 def evaluate_plan(instance: RoundInstance, pairs: Iterable[tuple[int, int]]) -> tuple[list[str], int]:

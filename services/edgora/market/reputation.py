@@ -3,6 +3,9 @@
     Y = (A + c) / (B + c)
     A <- 0.9 A + min(desired, Y* taken),  B <- 0.9 B + taken       after each ended task, in ms
 
+Y is the reputation, A and B are decaying sums of desired and of actual time, and c is a prior. "BaaS" is blockchain as
+a service. A server's sums are kept in its `Miner` record.
+
 A late or wrong result counts as having taken four times the desired time. A server could inflate its reputation by
 ordering tasks from itself, with a long desired time for little work. Therefore a task's ratio is capped at the best
 reputation Y*, and its weight at ten seconds. Such tasks then raise the reputation no higher and no faster than good

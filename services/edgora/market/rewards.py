@@ -34,7 +34,7 @@ class Reward(NamedTuple):
         return self.gwei * 10**9
 
 
-def _pool(core: Execution) -> Account:
+def _pool_account(core: Execution) -> Account:
     return core.state.accounts.get(core.deployer) or Account(core.deployer)
 
 
@@ -45,12 +45,12 @@ def fund(core: Execution, sender: bytes, voucher: VoucherPart, *, dry: bool) -> 
     """
     require(core.has_work_rounds, Code.NO_WORK_ROUND)
     require(sender == core.deployer, Code.NOT_THE_POOL)
-    pool = _pool(core)
+    pool = _pool_account(core)
     cap = from_u96(voucher.cap)
     committed = pool.spent + pool.reserved
     require(cap >= committed, Code.POOL_SPENT, gwei_down(cap), gwei_up(committed))
-    previous_until = pool.voucher.valid_until_s if pool.voucher is not None and pool.unfinished else 0
-    require(voucher.valid_until_s >= previous_until, Code.VOUCHER_TOO_EARLY, voucher.valid_until_s, previous_until)
+    previous_until_s = pool.voucher.valid_until_s if pool.voucher is not None and pool.unfinished else 0
+    require(voucher.valid_until_s >= previous_until_s, Code.VOUCHER_TOO_EARLY, voucher.valid_until_s, previous_until_s)
     digest = Voucher(cap, voucher.valid_until_s).digest(core.market_domain)
     require(recover(digest, voucher.signature) == sender, Code.VOUCHER_SIGNATURE)
     if not dry:
@@ -61,7 +61,7 @@ def due(core: Execution, tasks: int) -> Reward | None:
     """The reward for a batch that freezes now and pays `tasks` tasks; None if there is no winner or no money."""
     params = core.work
     winner = work_rounds.publisher(core)
-    pool = _pool(core)
+    pool = _pool_account(core)
     if params is None or winner is None or pool.voucher is None or pool.exit_at_s:
         return None
     reward = Reward(winner, params.fixed_gwei + params.line_gwei * tasks)
@@ -73,10 +73,10 @@ def due(core: Execution, tasks: int) -> Reward | None:
 
 def section(core: Execution, reward: Reward, row: int) -> Section:
     """The batch section that pays the reward. `row` is the winner's index in the payload's server table."""
-    voucher = _pool(core).voucher
+    voucher = _pool_account(core).voucher
     if voucher is None:
         raise Refusal(Code.VOUCHER_MISSING)
-    line = Line(row, row, reward.gwei, _GWEI_PER_FUEL_PRICE)
+    line = Line(receiver=row, executor=row, fuel=reward.gwei, price=_GWEI_PER_FUEL_PRICE)
     return Section(voucher.signature, from_u96(voucher.cap), voucher.valid_until_s, (line,))
 
 
@@ -86,7 +86,7 @@ def pay(core: Execution, batch_id: int, skipped_ues: frozenset[bytes]) -> None:
     if publisher is None or publisher.batch != batch_id or not from_u96(publisher.reward):
         return
     wei = from_u96(publisher.reward)
-    pool = _pool(core)
+    pool = _pool_account(core)
     if pool.ue in skipped_ues:
         return
     core.put_account(pool._replace(balance=max(pool.balance - wei, 0), spent=pool.spent + wei))

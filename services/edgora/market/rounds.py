@@ -4,6 +4,9 @@ A round opens if some task can be placed. The built-in greedy plan always compet
 closes at once if no proposal could beat greedy by more than 0.1%. Otherwise it closes after `proposal_ms`, or once each
 validator has an accepted proposal. The next round that takes proposals then opens `round_ms` later at the earliest.
 Proposals are checked against the round's instance, which is fixed when the round opens.
+
+In a round's `rules.Table`, j is a task's index and i a server's; `T` holds durations and `W` values. A voter is a
+validator that has made a proposal. A seller is a live server with its advert.
 """
 
 from collections.abc import Sequence
@@ -79,15 +82,15 @@ class Outlook:
         cached_task, cached_options = self._cache.get(task.offer_id, (None, ()))
         if cached_task is task:  # records are immutable, so the same object means an unchanged task
             return cached_options
-        view = core.as_open(task)
-        source = next((seller for seller in sellers if seller.id == view.source), None)
+        open_task = core.as_open(task)
+        source = next((seller for seller in sellers if seller.id == open_task.source), None)
         options = tuple(
-            (index, rules.pair_ms(view, seller, source))
+            (index, rules.pair_ms(open_task, seller, source))
             for index, seller in enumerate(sellers)
-            if view.price >= seller.ask
-            and (source is not None or seller.id == view.source)
-            and seller.id not in view.excluded
-            and rules.pair_value(view, seller, source) >= 0
+            if open_task.price >= seller.ask
+            and (source is not None or seller.id == open_task.source)
+            and seller.id not in open_task.excluded
+            and rules.pair_value(open_task, seller, source) >= 0
         )
         self._cache[task.offer_id] = (task, options)
         return options
@@ -127,19 +130,19 @@ def placeable(
 def open_round(core: Execution, outlook: Outlook) -> Book | None:
     """Open a round if one is due. Return its `Book` if the round stays open for proposals.
 
-    Since rules version 2 a round closes at once if greedy's plan is `rules.unbeatable` and no policy is preferred. Such
-    rounds do not wait for `round_ms`.
+    Since rules version 2 a round closes at once if greedy's plan is unbeatable and no policy is preferred. Such rounds
+    do not wait for `round_ms`.
     """
     params = core.params
-    due = core.now_ms >= core.state.meta.last_close_ms + params.round_ms
+    is_due = core.now_ms >= core.state.meta.last_close_ms + params.round_ms
     always_propose = core.version < 2 or bool(params.prefer)  # whether every round takes proposals
-    while (due or not always_propose) and (instance := _next_instance(core, outlook)) is not None:
+    while (is_due or not always_propose) and (instance := _next_instance(core, outlook)) is not None:
         book = open_book(instance)
         takes_proposals = always_propose or not rules.unbeatable(book.table, book.greedy)
-        if takes_proposals and not due:
+        if takes_proposals and not is_due:
             return None
         core.state.meta = replace(core.state.meta, round=instance.round)
-        core.state.round = RoundRecord(instance, core.now_ms, instance.now_ms)
+        core.state.round = RoundRecord(instance, opened_ms=core.now_ms, closes_ms=instance.now_ms)
         core.emit(events.RoundOpened(instance, book.digest, instance.now_ms))
         if takes_proposals:
             return book
@@ -169,10 +172,10 @@ def next_opening_ms(core: Execution, outlook: Outlook) -> int | None:
     """
     if core.state.round is not None or not core.state.open or not core.state.placement_dirty:
         return None
-    opening = core.state.meta.last_close_ms + core.params.round_ms
-    tasks, _ = placeable(core, outlook, opening, most=1)
+    opening_ms = core.state.meta.last_close_ms + core.params.round_ms
+    tasks, _ = placeable(core, outlook, opening_ms, most=1)
     core.state.placement_dirty = bool(tasks)
-    return opening if tasks else None
+    return opening_ms if tasks else None
 
 
 # ---- proposals -------------------------------------------------------------------------------------------------------
@@ -249,7 +252,7 @@ class _Candidate(NamedTuple):
     server: int | None
     policy: str
     plan: rules.Plan
-    dropped: int
+    dropped: int  # the number of pairs that went stale while the round was open
     voter: Voter | None
 
 
@@ -262,10 +265,10 @@ def _drop_stale_pairs(core: Execution, table: rules.Table, pairs: rules.Pairs) -
     """Return the plan without the tasks that are no longer OPEN or can no longer meet their deadline."""
     valid_pairs = []
     for j, server in pairs:
-        view = table.instance.tasks[j]
-        task = core.state.tasks.get(view.offer_id)
-        done_by = core.now_ms + table.T[j][table.place[server]] + core.params.slack_ms
-        if task is not None and task.state == TaskState.OPEN and done_by <= view.deadline_ms:
+        open_task = table.instance.tasks[j]
+        task = core.state.tasks.get(open_task.offer_id)
+        done_ms = core.now_ms + table.T[j][table.place[server]] + core.params.slack_ms
+        if task is not None and task.state == TaskState.OPEN and done_ms <= open_task.deadline_ms:
             valid_pairs.append((j, server))
     return rules.Plan(tuple(valid_pairs), rules.plan_value(table, valid_pairs))
 
@@ -317,7 +320,7 @@ def _closed_event(
     """Build the event that reports the round's winner and how the other plans compare."""
     bounds = [int.from_bytes(c.voter.bound, "big") for c in candidates if c.voter and c.voter.bound is not None]
     if at_once:
-        bounds = [winner.plan.value * 1_001 // 1_000]  # `rules.unbeatable` proved it
+        bounds = [winner.plan.value * 1_001 // 1_000]  # proved when the round opened: within 0.1%
     valid_bounds = [bound for bound in bounds if bound >= winner.plan.value]
     accepted = tuple(
         events.ProposalPart(
@@ -351,7 +354,6 @@ def _explain_choices(table: rules.Table, pairs: rules.Pairs) -> tuple[events.Cho
     room_left = list(table.room)
     for j, server in pairs:
         room_left[table.place[server]] -= table.weight[j][table.place[server]]
-    by_id = {server.id: server for server in table.instance.servers}
     choices = []
     for j, task in enumerate(table.instance.tasks):
         executor = chosen.get(j)
@@ -360,35 +362,27 @@ def _explain_choices(table: rules.Table, pairs: rules.Pairs) -> tuple[events.Cho
             (not table.ok[j][i], -table.W[j][i], other) for i, other in enumerate(table.ids) if other != executor
         )
         alternatives = tuple(
-            events.Alternative(other, _wei(-negated_value), _why_not_chosen(table, j, other, by_id, value, room_left))
+            events.Alternative(other, _wei(-negated_value), _why_not_chosen(table, j, other, value, room_left))
             for _, negated_value, other in ranked[:3]
         )
         choices.append(events.Choice(task.offer_id, executor, alternatives))
     return tuple(choices)
 
 
-def _why_not_chosen(
-    table: rules.Table,
-    j: int,
-    server: int,
-    by_id: dict[int, LiveServer],
-    chosen_value: int | None,
-    room_left: list[int],
-) -> Reason:
+def _why_not_chosen(table: rules.Table, j: int, server: int, chosen_value: int | None, room_left: list[int]) -> Reason:
     """Explain why task `j` did not go to `server`.
 
-    `chosen_value` is the value of the task's chosen pair, if any. `room_left` is each server's room after the winning
-    plan.
+    `chosen_value` is the value of the task's chosen pair, if any. `room_left` is each server's room after the plan.
     """
     instance = table.instance
     task = instance.tasks[j]
     i = table.place[server]
-    source = by_id.get(task.source)
-    excluded = rules.exclusion(
-        task, by_id[server], source, now_ms=instance.now_ms, slack_ms=instance.slack_ms, room=table.room[i]
+    source = instance.servers[table.place[task.source]] if task.source in table.place else None
+    obstacle = rules.exclusion(
+        task, instance.servers[i], source, now_ms=instance.now_ms, slack_ms=instance.slack_ms, room=table.room[i]
     )
-    if excluded is not None:
-        return excluded
+    if obstacle is not None:
+        return obstacle
     pair_value, weight = table.W[j][i], table.weight[j][i]
     if chosen_value is not None and pair_value < chosen_value:
         return Reason("LESS_VALUE", "", (pair_value // rules.GWEI, chosen_value // rules.GWEI))

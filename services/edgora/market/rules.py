@@ -11,6 +11,9 @@ time:
     W_ij      = 1000 fuelLimit_j (price_j - ask_i) - (i != o) forward_o ceil(inputOctets_j / 1024)        wei
     maximise sum W_ij x_ij,   sum_j weight_ij x_ij <= room_i,   sum_i x_ij <= 1
 
+T is a pair's duration, W its value, and weight the room that it occupies; x_ij is 1 if the plan contains the pair.
+Prices are in gwei per Mfuel, so 1000 x fuel x price is wei.
+
 A task may exclude servers. If a task's source is not in the instance, no other server can run the task.
 """
 

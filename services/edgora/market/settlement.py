@@ -2,7 +2,8 @@
 
 No validator proposes a batch: it is derived from the state. A SETTLEMENT names the batch's hash, so all validators
 certify the same batch. Only one batch is unsettled at a time. It takes as much of the queue as the contract's limits
-allow.
+allow. Its payload has a table of servers, a section for each UE that pays by voucher, and a line for each payment. A
+line names servers by their row in that table (`row_of`).
 
 A batch is frozen when 100 entries wait (FULL), when the oldest has waited for `batch_ms` (AGE), when a task's voucher
 or lock is about to expire (EXPIRY), or when no task is OPEN, ASSIGNED or DONE (IDLE). Where users pay for gas
@@ -62,6 +63,8 @@ _MAX_ENTRIES = 10_240
 
 
 class Draft(NamedTuple):
+    """The content of a batch before it is frozen."""
+
     payload: Payload
     lines: tuple[Task, ...]
     """The tasks to pay, in the order of their Merkle leaves."""
@@ -100,17 +103,17 @@ def _first_entries(core: Execution, count: int) -> list[Entry]:
 def _draft_batch(core: Execution, count: int) -> Draft | None:
     """Draft a batch from the first `count` entries of the queue; None if they exceed the contract's limits."""
     entries = _first_entries(core, count)
-    lines = [core.state.tasks[entry.offer_id] for entry in entries if entry.line]
-    lock_tasks = [task for task in lines if by_lock(task.offer)]
+    paid_tasks = [core.state.tasks[entry.offer_id] for entry in entries if entry.line]
+    lock_tasks = [task for task in paid_tasks if by_lock(task.offer)]
     tasks_by_ue: dict[bytes, list[Task]] = {}
-    for task in lines:
+    for task in paid_tasks:
         if not by_lock(task.offer):
             tasks_by_ue.setdefault(task.offer.ue, []).append(task)
     penalties = [part for entry in entries for part in entry.penalties]
-    settler = _settler(core) if gas.priced(core) and lines else None
-    reward = rewards.due(core, len(lines))
+    settler = _settler(core) if gas.priced(core) and paid_tasks else None
+    reward = rewards.due(core, len(paid_tasks))
     payees = [settler, None if reward is None else reward.server, *(part.to for part in penalties)]
-    for task in lines:
+    for task in paid_tasks:
         payees += [task.receiver, *(auditor for auditor, _ in _auditor_pays(core, task))]
     sums = _latency_sums(entries, payees)
     if len(sums) > MAX_SERVERS or len(penalties) > MAX_PENALTIES or max(len(tasks_by_ue), len(lock_tasks)) > _MAX_COUNT:
@@ -131,20 +134,19 @@ def _draft_batch(core: Execution, count: int) -> Draft | None:
     if settler is not None:
         payload, settling = gas.charge(core, payload, [len(tasks) for tasks in tasks_by_ue.values()], settler)
     if reward is not None:
-        pool = rewards.section(core, reward, row_of[reward.server])
-        payload = payload._replace(sections=(*payload.sections, pool))
+        pool_section = rewards.section(core, reward, row_of[reward.server])
+        payload = payload._replace(sections=(*payload.sections, pool_section))
     if any(len(section.lines) > MAX_LINES for section in payload.sections) or not fits(payload, core.validators):
         return None
-    return Draft(payload, tuple(lines), settling, 0 if reward is None else reward.wei)
+    return Draft(payload, tuple(paid_tasks), settling, 0 if reward is None else reward.wei)
 
 
-def _latency_sums(entries: Sequence[Entry], payees: Sequence[int | None]) -> dict[int, list[int]]:
+def _latency_sums(entries: Sequence[Entry], payees: Sequence[int | None]) -> dict[int, tuple[int, int]]:
     """Sum the desired and the actual ms for each server in the payload. One that is only in `payees` gets zeros."""
-    sums = {server: [0, 0] for server in payees if server is not None}
+    sums = {server: (0, 0) for server in payees if server is not None}
     for entry in entries:
-        row = sums.setdefault(entry.server, [0, 0])
-        row[0] += entry.desired_ms
-        row[1] += entry.actual_ms
+        desired_ms, actual_ms = sums.get(entry.server, (0, 0))
+        sums[entry.server] = (desired_ms + entry.desired_ms, actual_ms + entry.actual_ms)
     return sums
 
 
@@ -166,7 +168,7 @@ def _auditor_pays(core: Execution, task: Task) -> tuple[tuple[int, int], ...]:
     return dispute.pays if dispute else ()
 
 
-def _all_lines(core: Execution, task: Task, row_of: dict[int, int]) -> Iterator[Line]:
+def _task_and_auditor_lines(core: Execution, task: Task, row_of: dict[int, int]) -> Iterator[Line]:
     yield _line(task, row_of)
     for auditor, fuel in _auditor_pays(core, task):
         yield Line(row_of[auditor], row_of[auditor], fuel, task.offer.price)
@@ -175,7 +177,7 @@ def _all_lines(core: Execution, task: Task, row_of: dict[int, int]) -> Iterator[
 def _section(core: Execution, ue: bytes, tasks: list[Task], row_of: dict[int, int]) -> Section:
     voucher = core.state.accounts[ue].voucher
     assert voucher is not None  # the task was admitted with a voucher, and the account keeps the newest
-    lines = tuple(line for task in tasks for line in _all_lines(core, task, row_of))
+    lines = tuple(line for task in tasks for line in _task_and_auditor_lines(core, task, row_of))
     return Section(voucher.signature, from_u96(voucher.cap), voucher.valid_until_s, lines)
 
 
@@ -191,7 +193,7 @@ def _expiry_ms(core: Execution, task: Task) -> int:
     return voucher.valid_until_s * 1000 if voucher is not None else 0
 
 
-def _triggers(core: Execution) -> list[tuple[int, str]]:
+def _freeze_timeouts(core: Execution) -> list[tuple[int, str]]:
     """Return (time, reason code) for each timeout that freezes a batch. Empty if nothing waits or one is unsettled."""
     if not core.state.queue or core.state.batch is not None:
         return []
@@ -200,26 +202,26 @@ def _triggers(core: Execution) -> list[tuple[int, str]]:
     oldest = next((entry for entry in waiting if entry.line or not gas.priced(core)), None)
     if oldest is None:
         return []
-    triggers = [(oldest.queued_ms + core.params.batch_ms, "AGE")]
+    timeouts = [(oldest.queued_ms + core.params.batch_ms, "AGE")]
     expiries = [_expiry_ms(core, core.state.tasks[e.offer_id]) for e in _first_entries(core, FULL_BATCH) if e.line]
     if expiries:
-        triggers.append((min(expiries) - core.params.margin_ms // 2, "EXPIRY"))
-    return triggers
+        timeouts.append((min(expiries) - core.params.margin_ms // 2, "EXPIRY"))
+    return timeouts
 
 
 def freeze_at_ms(core: Execution) -> int | None:
     """The time when a timeout freezes the next batch; None if no timeout is pending."""
-    return min((instant for instant, _ in _triggers(core)), default=None)
+    return min((instant for instant, _ in _freeze_timeouts(core)), default=None)
 
 
-def _freeze_reason(core: Execution, triggers: Sequence[tuple[int, str]]) -> Reason | None:
+def _freeze_reason(core: Execution, timeouts: Sequence[tuple[int, str]]) -> Reason | None:
     state = core.state
-    if not triggers:
+    if not timeouts:
         return None
     waiting = len(state.queue)
     if waiting >= FULL_BATCH:
         return Reason("FULL", "", (waiting,))
-    for instant, reason in triggers:
+    for instant, reason in timeouts:
         if instant <= core.now_ms:
             return Reason(reason, "", (waiting,))
     if gas.priced(core):
@@ -234,10 +236,10 @@ def _freeze_reason(core: Execution, triggers: Sequence[tuple[int, str]]) -> Reas
 
 def freeze(core: Execution) -> int | None:
     """Freeze a batch if one is due. Otherwise return the time when a timeout will freeze one, if any."""
-    triggers = _triggers(core)
-    reason = _freeze_reason(core, triggers)
+    timeouts = _freeze_timeouts(core)
+    reason = _freeze_reason(core, timeouts)
     if reason is None:
-        return min((instant for instant, _ in triggers), default=None)
+        return min((instant for instant, _ in timeouts), default=None)
     count, draft = _longest_draft(core)
     root = task_root([task_leaf(task) for task in draft.lines])
     data = encode_payload(draft.payload)

@@ -42,8 +42,8 @@ def penalties(core: Execution, task: Task, server: int, auditors: Sequence[int])
     """
     share, _ = penalty_shares(core.params.audit_pay, len(auditors))
     burnt = fine(core, task) - share * len(auditors)
-    parts = [events.PenaltyPart(server, to, to_u96(share)) for to in auditors if share]
-    return (*parts, events.PenaltyPart(server, None, to_u96(burnt))) if burnt else tuple(parts)
+    parts = [events.PenaltyPart(server, auditor, to_u96(share)) for auditor in auditors if share]
+    return (*parts, events.PenaltyPart(server, to=None, wei=to_u96(burnt))) if burnt else tuple(parts)
 
 
 def idle_penalties(task: Task, fuel: int, idle: Sequence[int]) -> list[events.PenaltyPart]:
@@ -52,7 +52,7 @@ def idle_penalties(task: Task, fuel: int, idle: Sequence[int]) -> list[events.Pe
     Skipping an audit thus gains nothing, and a server that was merely offline loses little.
     """
     wei = to_u96(price_of(task.offer, fuel))
-    return [events.PenaltyPart(server, None, wei) for server in idle if fuel]
+    return [events.PenaltyPart(server, to=None, wei=wei) for server in idle if fuel]
 
 
 def min_remaining_stake(core: Execution, server: Server) -> int:
@@ -95,6 +95,6 @@ def audit_rates(core: Execution, drawn: Sequence[Task]) -> dict[int, int]:
 
 
 def least_stake(params: MarketParams, price: int) -> int:
-    """The stake in wei with which one batch can collect the fines for `credit0` fuel of tasks at this price."""
+    """The stake in wei with which one batch can collect the fines for a new server's credit in tasks at this price."""
     max_gain = amount(Fuel(params.credit0), GweiPerMfuel(price))
     return _STAKE_DIVISOR * MARGIN * max_gain * BASIS_POINTS // max(params.audit_bps, 1)

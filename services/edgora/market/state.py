@@ -9,7 +9,7 @@ The tables by letter, with the record's key in parentheses:
 
     s server (id)    a account (ue)     k lock (lock key)    t task (offer id)    q entry (order)    b batch
     r round          v voter (id)       f fact (place)       h head (id)          x ban (source, executor)    m meta
-    d dispute (offer id)    e electorate      g guilt (signer)    p proof of a run (offer id)    c settling
+    d dispute (offer id)    e validator set    g conviction (signer)    p proof of a run (offer id)    c settler
     i absence (server id)
     w work round    n proposed grants (id)    y miner (id)   u publisher
 """
@@ -41,7 +41,7 @@ def task_key(offer_id: bytes) -> bytes:
 
 
 def _awaited_witness(task: records.Task | None) -> int | None:
-    """The witness whose DRAW the task waits for; None if the task waits for no DRAW."""
+    """The witness whose DRAW the task waits for; None if it waits for none, as after auditors were drawn."""
     if task is None or task.state != TaskState.DONE or task.audit is None or task.audit.number:
         return None
     return task.audit.witness
@@ -51,7 +51,7 @@ class State:
     """All tables and indexes. The callback `due` returns the time of a task's next timeout."""
 
     def __init__(self, due: Callable[[records.Task], int | None]) -> None:
-        self._due = due
+        self._next_timeout_ms = due
         self.servers = numbered("s", 2, records.Server)
         self.entries = numbered("q", 8, records.Entry)
         self.voters = numbered("v", 2, records.Voter)
@@ -100,6 +100,7 @@ class State:
         self.open_of: dict[bytes, int] = {}
         """The number of OPEN tasks of each UE."""
         self.of_state: dict[int, set[bytes]] = {state: set() for state in TaskState}
+        """The offer ids of the tasks in each state."""
         self.assigned, self.done = self.of_state[TaskState.ASSIGNED], self.of_state[TaskState.DONE]
         self.in_audit: set[bytes] = set()
         """The DONE tasks that are being audited."""
@@ -110,7 +111,7 @@ class State:
         self.timers = Timers()
         """The next timeout of each task."""
         self.ends = Timers()
-        """The deadlines of finished tasks. `lifecycle.forget` deletes a task some time after its deadline."""
+        """The deadlines of finished tasks. A task is deleted some time after its deadline."""
         self.finals = Timers()
         """The time at which each FINAL task became FINAL."""
         self.signers: dict[bytes, int] = {}
@@ -247,6 +248,7 @@ class State:
             self.facts.put(place, fact)
 
     def next_order(self) -> int:
+        """Take the next number of the counter that orders tasks, results, queue entries, proposals and attestations."""
         order = self.meta.order
         self.meta = replace(self.meta, order=order + 1)
         return order
@@ -254,7 +256,7 @@ class State:
     def refresh_open(self) -> None:
         """Recompute when the OPEN tasks expire. Call this after adverts have changed."""
         for order, offer_id in self.open:
-            self.timers.set(offer_id, order, self._due(self.tasks[offer_id]))
+            self.timers.set(offer_id, order, self._next_timeout_ms(self.tasks[offer_id]))
 
     def _index_task(self, old: records.Task | None, new: records.Task | None) -> None:
         """Update the indexes for a changed task. `old` is None if the task is new, `new` if it is deleted."""
@@ -286,7 +288,7 @@ class State:
             self.in_audit.add(offer_id)
         else:
             self.in_audit.discard(offer_id)
-        self.timers.set(offer_id, task.order, self._due(new) if new else None)
+        self.timers.set(offer_id, task.order, self._next_timeout_ms(new) if new else None)
         self.ends.set(offer_id, task.order, task.offer.deadline_ms if new_state in records.FINISHED else None)
         self.finals.set(offer_id, task.order, task.ended_ms if new_state == TaskState.FINAL else None)
 
@@ -360,8 +362,8 @@ class State:
         for key in self.locks.ordered():
             self._index_lock(key, self.locks[key])
         self.queue = list(self.entries.ordered())
-        for position in self.facts.ordered():
-            for attestation in self.facts[position].attestations:
-                self.pending.setdefault(attestation.server, {})[attestation.order] = position
+        for place in self.facts.ordered():
+            for attestation in self.facts[place].attestations:
+                self.pending.setdefault(attestation.server, {})[attestation.order] = place
         for task in self.tasks.values():
             self._index_task(None, task)

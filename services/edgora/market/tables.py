@@ -12,7 +12,7 @@ R = TypeVar("R")
 
 
 class Table(Generic[K, R]):
-    """Records of one kind by key. `key` and `unkey` encode and decode a key, `to_bytes` and `from_bytes` a record."""
+    """Records of one kind by key. `letter` names the table in the keys of the ledger's state."""
 
     def __init__(
         self,
@@ -22,8 +22,9 @@ class Table(Generic[K, R]):
         to_bytes: Callable[[R], bytes],
         from_bytes: Callable[[bytes], R],
     ) -> None:
+        """`key` and `unkey` encode and decode a key, `to_bytes` and `from_bytes` a record."""
         self.prefix = b"m/" + letter.encode() + b"/"
-        self._key, self._decode_key = key, unkey
+        self._encode_key, self._decode_key = key, unkey
         self._to_bytes, self._from_bytes = to_bytes, from_bytes
         self._rows: dict[K, R] = {}
         self._before: dict[K, R | None] = {}
@@ -46,7 +47,7 @@ class Table(Generic[K, R]):
     def ordered(self) -> Sequence[K]:
         """The keys, sorted by their encoded form."""
         if self._sorted_keys is None:
-            self._sorted_keys = sorted(self._rows, key=self._key)
+            self._sorted_keys = sorted(self._rows, key=self._encode_key)
         return self._sorted_keys
 
     def values(self) -> Iterator[R]:
@@ -71,7 +72,7 @@ class Table(Generic[K, R]):
         for key, before in self._before.items():
             after = self._rows.get(key)
             if after != before:
-                into[self.prefix + self._key(key)] = None if after is None else self._to_bytes(after)
+                into[self.prefix + self._encode_key(key)] = None if after is None else self._to_bytes(after)
         self._before = {}
 
     def forget_changes(self) -> None:
@@ -79,14 +80,16 @@ class Table(Generic[K, R]):
         self._before = {}
 
     def dump(self, into: dict[bytes, bytes]) -> None:
+        """Add all records to `into`, encoded."""
         for key, row in self._rows.items():
-            into[self.prefix + self._key(key)] = self._to_bytes(row)
+            into[self.prefix + self._encode_key(key)] = self._to_bytes(row)
 
     def read(self, key: bytes, value: bytes | None) -> tuple[K, R | None]:
         """Decode a key and a value that `drain` wrote."""
         return self._decode_key(key[len(self.prefix) :]), None if value is None else self._from_bytes(value)
 
     def load(self, key: bytes, value: bytes) -> None:
+        """Insert a record that `dump` wrote, without tracking it as a change."""
         row_key, row = self.read(key, value)
         assert row is not None
         self._rows[row_key] = row

@@ -1,6 +1,7 @@
 """Evaluates auditors' filings, which lead to a verdict, a second draw, or no verdict (market.md 5).
 
-The `audit` module describes the whole procedure.
+The `audit` module describes the whole procedure. A filing is a server's report of its run, and f is the number of
+faulty validators that the ledger tolerates. An auditor files NO_KEY if the executor did not give it the input's key.
 """
 
 from msgspec.structs import replace
@@ -31,6 +32,7 @@ def file_audit(core: Execution, given: AuditFiling) -> None:
         expected_digest = audit_digest(result.filing.result_digest, result.cipher_digest or b"")
         executor_key = core.state.proofs[task.offer_id].address
         agrees = digest == expected_digest and given.run_key == executor_key
+        # Store the executor's digest for an agreeing filing, so that comparing `Filing`s is enough from here on.
         digest = result.filing.result_digest if agrees else keccak(digest + given.run_key)
     filing = Filing(payload.code, digest, payload.fuel_used)
     core.emit(events.AuditFiled(task.offer_id, auditor.server, payload.code, digest, payload.fuel_used))
@@ -61,6 +63,7 @@ def conclude(core: Execution, task: Task) -> None:
     assert result is not None
     assert executor is not None
     filings = {executor: result.filing} | {a.server: a.filing for a in audit.auditors if a.filing is not None}
+    # Other codes, such as a timeout, depend on the server and say nothing about the task.
     claims = [(server, filing) for server, filing in filings.items() if filing.code in DETERMINISTIC_CODES]
     for _, filing in claims:
         agreeing = [server for server, other in claims if other == filing]
@@ -74,7 +77,7 @@ def conclude(core: Execution, task: Task) -> None:
     if without_key > core.f:
         _end_for_missing_key(core, task, executor, without_key)
     elif _is_draw_over(core, audit):
-        if audit.number == 1:
+        if audit.number == 1:  # it was the first draw
             draw_auditors(core, task, number=2, seed=keccak(audit.seed + core.block_hash), witness=None)
         else:
             no_verdict(core, task)
@@ -129,6 +132,7 @@ def _idle_auditors(audit: Audit) -> list[int]:
 
 
 def _apply_verdict(core: Execution, task: Task, filing: Filing, agreeing: list[int], against: list[int]) -> None:
+    """Fine the servers `against` the winning `filing`. The task becomes FINAL if its executor agrees, else DISPUTED."""
     executor = task.executor
     assert executor is not None
     assert task.audit is not None

@@ -71,9 +71,10 @@ class Miner(NamedTuple):
     desired_ms: int = 0
     actual_ms: int = 0
     marks: tuple[Mark, ...] = ()
-    """The marks of the most recent tasks, oldest first."""
+    """The latencies of the most recent tasks, oldest first."""
     wins: int = 0
     orphans: int = 0
+    """The number of the server's valid proofs that came after the winner's."""
     published: int = 0
     """The number of batches for which the server had the first turn to publish."""
     reward: int = 0

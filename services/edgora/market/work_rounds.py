@@ -7,6 +7,8 @@ turns as usual. A proof is valid if both of these hold:
     digest(round, previous winner's proof, batch, server, nonce) < base x grant
     nonce <= tries_per_s x seconds since the round opened
 
+`base` is the target for a hash power of 1, and `grant` is the server's hash power (see `grants`).
+
 The second rule gives all miners the same hash rate. Without it, faster hardware would win more often.
 """
 
@@ -124,12 +126,12 @@ def _open_round(core: Execution, params: WorkParams, batch_hash: bytes) -> None:
     chosen = grants.choose(core, params, miners)
     if last_round is None:
         number = 1
-        previous = bytes(core.genesis_id)
+        previous_proof = bytes(core.genesis_id)
         spent_ms = 0
         base = first_base(params, len(miners))
     else:
         number = last_round.number + 1
-        previous = last_round.proof
+        previous_proof = last_round.proof
         spent_ms = last_round.spent_ms
         base = int.from_bytes(last_round.base, "big")
         if last_round.number % RETARGET_ROUNDS == 0:
@@ -137,12 +139,12 @@ def _open_round(core: Execution, params: WorkParams, batch_hash: bytes) -> None:
             spent_ms = 0
     encoded_base = base.to_bytes(32, "big")
     core.state.work_round = WorkRound(
-        number, core.now_ms, previous, batch_hash, encoded_base, chosen.grants, miners, spent_ms
+        number, core.now_ms, previous_proof, batch_hash, encoded_base, chosen.grants, miners, spent_ms
     )
     core.emit(
         WorkRoundOpened(
             number,
-            previous,
+            previous_proof,
             batch_hash,
             encoded_base,
             chosen.grants,

@@ -39,9 +39,11 @@ MUTANTS = {
         "return Wei(fee), Wei(wei * (BASIS_POINTS - lambda_bps) // BASIS_POINTS)",
     ),
     "expired left open": Edit(
-        "edgora.market.execution", "return max(0, offer.deadline_ms - self.params.slack_ms - least) + 1", "return None"
+        "edgora.market.execution",
+        "return max(0, offer.deadline_ms - self.params.slack_ms - shortest_ms) + 1",
+        "return None",
     ),
-    "one Held enough": Edit("edgora.market.checks", "require(len(seen) > core.f, ", "require(len(seen) > 0, "),
+    "one Held enough": Edit("edgora.market.checks", "len(holder_times) > core.f, ", "len(holder_times) > 0, "),
     "batch not frozen": Edit("edgora.market.settlement", "    if reason is None:\n", "    if True:\n"),
 }
 
