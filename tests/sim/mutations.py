@@ -25,7 +25,11 @@ MUTANTS = (
         "quorum_minus_one",
         "certificates of q - 1 signers are made and believed",
         (
-            Edit(L + "quorum", "self._need = quorum(len(validators))", "self._need = quorum(len(validators)) - 1"),
+            Edit(
+                L + "quorum",
+                "self._quorum_size = quorum(len(validators))",
+                "self._quorum_size = quorum(len(validators)) - 1",
+            ),
             Edit(
                 L + "quorum", "        need = quorum(len(validators))\n", "        need = quorum(len(validators)) - 1\n"
             ),
@@ -131,7 +135,7 @@ MUTANTS = (
         (
             Edit(
                 L + "views",
-                "    view.view, view.active, view.own_change, view.left_because = new_view, False, change, why\n"
+                "    view.view = new_view\n    view.active = False\n    view.own_change = change\n    view.left_because = why\n"
                 "    view.changes[core.me] = change\n    _forget_view(core)\n",
                 "    view.own_change, view.left_because = change, why\n    view.changes[core.me] = change\n"
                 # Its timers start again as well, and it asks once, else it would ask without end at one instant.
@@ -141,8 +145,8 @@ MUTANTS = (
             Edit(L + "views", "    if why and ", "    if why and view.own_change is None and "),
             Edit(
                 L + "views",
-                "    if len(above) > core.f:\n",
-                "    if len(above) > core.f and view.own_change is None:\n",
+                "    if len(later_views) > core.f:\n",
+                "    if len(later_views) > core.f and view.own_change is None:\n",
             ),
         ),
         "seed",
@@ -150,7 +154,7 @@ MUTANTS = (
     Mutant(
         "join_on_one",
         "one VIEW_CHANGE for a higher view is enough to follow",
-        (Edit(L + "views", "    if len(above) > core.f:\n", "    if above:\n"),),
+        (Edit(L + "views", "    if len(later_views) > core.f:\n", "    if later_views:\n"),),
         "seed",
         "huge_views",
     ),
@@ -185,9 +189,9 @@ MUTANTS = (
         (
             Edit(
                 L + "boot",
-                "        floor, written = core.chain.head.height, len(core.out.persist)\n",
-                "        written, stable = len(core.out.persist), [r for r in state.records if isinstance(r, pbft.WalStable)]\n"
-                "        floor = max(core.chain.head.height, *(r.certificate.body.height for r in stable), 0)\n",
+                "        executed_height = core.chain.head.height\n",
+                "        stable = [r for r in state.records if isinstance(r, pbft.WalStable)]\n"
+                "        executed_height = max(core.chain.head.height, *(r.certificate.body.height for r in stable), 0)\n",
             ),
         ),
         "seed",

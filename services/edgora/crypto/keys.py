@@ -31,6 +31,7 @@ class BadKey(Refused):
 
 
 def key_digest(spki: bytes) -> Digest:
+    """Return the digest that identifies a public key, given as SubjectPublicKeyInfo (SPKI) in DER."""
     return keccak(spki)
 
 

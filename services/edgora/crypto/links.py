@@ -49,6 +49,8 @@ class LinkStatement(Typed, frozen=True, array_like=True, forbid_unknown_fields=T
 
 
 class SignedStatement(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """A `LinkStatement`, signed with the validator's key."""
+
     statement: LinkStatement
     signature: B65
 
@@ -78,6 +80,8 @@ def check_statement(
 
 
 class LinkKey:
+    """A node's Ed25519 key pair for TLS."""
+
     __slots__ = ("_key", "spki")
 
     def __init__(self, key: Ed25519PrivateKey) -> None:

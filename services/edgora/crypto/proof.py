@@ -16,6 +16,7 @@ from edgora.wire.transfer import CheckpointCertificate
 from edgora.wire.units import NOBODY
 
 Recover = Callable[[bytes, bytes], bytes]
+"""(digest, signature) -> the signer's address, or NOBODY."""
 
 __all__ = [
     "check_certificate",
@@ -35,7 +36,7 @@ def check_signatures(
     need: int,
     recover: Recover = recover,
 ) -> str | None:
-    """Check that at least `need` validators signed the digest, and that the signatures match the signer bitmap."""
+    """Check that at least `min_signers` validators signed the digest, and that the signatures match the bitmap."""
     signers, signatures = certificate.signers(), certificate.signatures
     if certificate.bitmap.bit_length() > len(validators):
         return f"the certificate names signer {signers[-1]}, the epoch has {len(validators)} validators"

@@ -3,11 +3,12 @@
     secret    = HMAC-SHA256(content key of the input, "edgora result key")
     key || iv = HKDF-SHA256(secret, salt = offer id, info = "edgora sealed result" || resultDigest), 32 and 12 bytes
 
-Auditors can therefore compute the correct cipherDigest. The key depends on the digest of the output, so no key seals
-two different outputs. The UE keeps the secret and can open the result without help.
+Auditors, the servers that compute a task again, can therefore compute the correct digest of the ciphertext. The key
+depends on the digest of the output, so no key seals two different outputs. The UE (the user's device that offered the
+task) keeps the secret and can open the result without help.
 
-The key is also wrapped for the UE's RSA key, as in every envelope. Release 398c6e2 needs that: its clients open results
-with the RSA key, and its servers seal with a random key.
+The key is also wrapped for the UE's RSA key, as in every envelope. The first release (398c6e2) needs that: its clients
+open results with the RSA key, and its servers seal with a random key.
 """
 
 import hmac
@@ -24,7 +25,8 @@ from edgora.wire.market import Computed, HeldPart
 
 __all__ = ["open_result", "proof_of_run", "result_secret", "run_key", "seal_result"]
 
-_KEY_OCTETS, _IV_OCTETS = 32, 12
+_KEY_OCTETS = 32
+_IV_OCTETS = 12
 
 
 def result_secret(input_key: ContentKey) -> bytes:

@@ -1,8 +1,9 @@
 """Sealed inputs and results, as JWE General JSON that other tools can open (market.md 2 and 5).
 
 Content is encrypted once, with a fresh AES-256-GCM key: the content key. That key is wrapped with RSA-OAEP-256 for each
-recipient. So a recipient can be added without touching the ciphertext: the source adds the executor, which adds
-auditors. The additional authenticated data (aad) binds the envelope to one task:
+recipient. So each holder can add a recipient without touching the ciphertext: the UE (the user's device) seals for one
+server, which adds the server that computes the task, which adds those that audit it. The additional authenticated data
+(aad) binds the envelope to one task (H is keccak-256):
 
     aad          = abi.encode(uint256 chainId, bytes32 genesisId, address ue, uint64 nonce, bytes32 moduleDigest)
     GCM's aad    = base64url(protected) || "." || base64url(aad)                              RFC 7516 5.1, step 14
@@ -125,7 +126,7 @@ class Context:
             (
                 self.chain_id.to_bytes(32, "big"),
                 self.genesis_id,
-                bytes(12) + self.ue,
+                self.ue.rjust(32, b"\0"),
                 self.nonce.to_bytes(32, "big"),
                 self.module_digest,
             )
@@ -238,6 +239,8 @@ class Envelope(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fiel
 
 
 class Opened:
+    """A decrypted envelope."""
+
     __slots__ = ("key", "plaintext")
 
     def __init__(self, plaintext: bytes, key: ContentKey) -> None:

@@ -14,16 +14,19 @@ from edgora.wire.units import NOBODY, Address
 __all__ = ["HALF_ORDER", "SigningKey", "address_of", "recover"]
 
 HALF_ORDER = 0x7FFFFFFFFFFFFFFFFFFFFFFFFFFFFFFF5D576E7357A4501DDFE92F46681B20A0
+"""Half the order of the curve: the highest s that a signature may have."""
 _V_OFFSET = 27
 """v is this offset plus the recovery id, 0 or 1, which coincurve keeps in the signature's last byte."""
 
 
 def address_of(public_key: bytes) -> Address:
     """Return the address of an uncompressed public key (65 bytes, starting with 0x04)."""
-    return Address(keccak(public_key[1:])[12:])
+    return Address(keccak(public_key[1:])[-20:])
 
 
 class SigningKey:
+    """A secp256k1 private key, and its Ethereum address."""
+
     __slots__ = ("_key", "address")
 
     def __init__(self, secret: bytes) -> None:
@@ -41,7 +44,8 @@ class SigningKey:
 
     def sign(self, digest: bytes) -> bytes:
         signature = self._key.sign_recoverable(digest, hasher=None)
-        return signature[:64] + bytes((_V_OFFSET + signature[64],))
+        r_and_s, recovery_id = signature[:64], signature[64]
+        return r_and_s + bytes((_V_OFFSET + recovery_id,))
 
 
 @lru_cache(8_192)  # a node checks a task's signatures on admission, and again when it executes their block

@@ -17,6 +17,7 @@ class Known:
     hashes: tuple[bytes, ...]
     """The hashes of the block's transactions, in order."""
     octets: int
+    """The size of the encoded block."""
     logged: bool = False
     """Whether the block is in the write-ahead log."""
     accepted_view: int = -1
@@ -85,7 +86,7 @@ class ChainState:
         return known.header if known is not None else self.headers.get(block_hash)
 
     def raise_tip(self, certificate: Certificate) -> bool:
-        """Make this certificate the tip if it is higher than the present one."""
+        """Make this certificate the tip if it is higher than the present one. Return True if it was."""
         higher = self.tip is None or certificate.vote.rank > self.tip.vote.rank
         if higher:
             self.tip = certificate
@@ -102,4 +103,5 @@ class ChainState:
 
     @property
     def best_height(self) -> int:
+        """The height of the highest commit certificate; 0 if there is none."""
         return 0 if self.best is None else self.best.vote.height

@@ -3,6 +3,9 @@
 The snapshot provides the state and the head. The log provides what came later: blocks, certificates, the view, and
 everything that this replica has signed. The replica resends its last votes exactly as logged instead of signing them
 again, so a restart never makes it vote for two different blocks.
+
+`core` is the replica's state, and `core.me` its validator index. The head is the last block committed and executed
+here. The tip is our certificate with the highest (view, height).
 """
 
 from edgora.ledger import chain, checkpoints, epochs, views
@@ -29,42 +32,42 @@ class _LogReplay:
     def __init__(self, core: ReplicaState, state: DurableState) -> None:
         self.accepted: dict[tuple[int, int], pbft.WalAccepted] = {}
         """Our PREPAREs, by (view, height)."""
-        self.commits: dict[tuple[int, int], pbft.WalTip] = {}
+        self.tips: dict[tuple[int, int], pbft.WalTip] = {}
         """Our tips, by (view, height). One that has a signature is also our COMMIT."""
-        self.change: pbft.ViewChange | None = None
+        self.view_change: pbft.ViewChange | None = None
         self.new_view: pbft.NewView | None = None
-        # Blocks up to height `floor` are executed already. The first `written` records to persist precede the replay.
-        floor, written = core.chain.head.height, len(core.out.persist)
+        executed_height = core.chain.head.height
+        persisted_before = len(core.out.persist)
         for record in state.records:
             outlives_epoch = isinstance(record, pbft.WalStable | pbft.WalEvidence)
             if record.epoch != core.config.epoch and not outlives_epoch:
                 continue
             match record:
                 case pbft.WalBlock(_, block):
-                    if block.header.height > floor:
+                    if block.header.height > executed_height:
                         self._replay_block(core, record)
                 case pbft.WalAccepted(_, view, height):
                     self.accepted[view, height] = record
                 case pbft.WalTip(_, certificate):
-                    self.commits[certificate.vote.rank] = record
+                    self.tips[certificate.vote.rank] = record
                     core.chain.raise_tip(certificate)
                 case pbft.WalView(_, change):
-                    self.change = change
+                    self.view_change = change
                 case pbft.WalNewView(_, new_view):
                     self.new_view = new_view
                 case pbft.WalLinks(_, headers):
-                    core.chain.headers.update({h.hash: h for h in headers if h.height > floor})
+                    core.chain.headers.update({h.hash: h for h in headers if h.height > executed_height})
                 case pbft.WalCommit(_, certificate):
                     chain.learn_valid(core, certificate)
                 case pbft.WalCheckpoint(_, body, signature):
                     core.checkpoints.own = pbft.CheckpointVote(core.config.epoch, body, signature)
                 case pbft.WalStable(_, certificate):
-                    if certificate.body.height <= floor:
+                    if certificate.body.height <= executed_height:
                         core.checkpoints.stable = certificate
                 case pbft.WalEvidence(_, evidence):
                     if evidence not in core.evidence:  # a compaction writes it again
                         core.evidence.append(evidence)
-        del core.out.persist[written:]  # the replay must not log the same records again
+        del core.out.persist[persisted_before:]  # the replay must not log the same records again
 
     @staticmethod
     def _replay_block(core: ReplicaState, record: pbft.WalBlock) -> None:
@@ -81,7 +84,7 @@ def boot(core: ReplicaState, state: DurableState) -> None:
     """Rebuild the state, execute the committed blocks, and resend our last messages."""
     core.booted = True
     if core.config.voting and not state.begun:
-        core.voting_status = VotingStatus.UNKNOWN
+        core.voting_status = VotingStatus.UNKNOWN  # our key may have voted before: `first_start` finds out
     core.boot_nonce = state.boot_nonce
     core.view.entered_ms = core.timers.heartbeat_ms = core.timers.status_ms = core.timers.rearmed_ms = core.now
     if state.snapshot is not None:
@@ -115,7 +118,7 @@ def _restore_snapshot(core: ReplicaState, image: SnapshotImage) -> None:
 
 def _restore_view(core: ReplicaState, log: _LogReplay) -> None:
     """Return to the last view that we entered or asked for."""
-    change, new_view = log.change, log.new_view
+    change, new_view = log.view_change, log.new_view
     if new_view is not None and (change is None or new_view.view >= change.body.new_view):
         views.enter(core, new_view)
     elif change is not None:
@@ -125,13 +128,13 @@ def _restore_view(core: ReplicaState, log: _LogReplay) -> None:
         view.own_change = change
         view.changes[core.me] = change
         core.timers.resent_ms = core.now
-    if core.view.view == 0 and core.view.active:
+    if core.view.view == 0 and core.view.active:  # view 0 has no NEW_VIEW: it starts where the epoch starts
         core.view.last_height, core.view.last_hash = core.origin.height, core.origin.hash
 
 
 def _restore_votes(core: ReplicaState, log: _LogReplay) -> None:
     """Restore our votes of the current view from the log."""
-    view, epoch = core.view, core.config.epoch
+    view = core.view
     for (vote_view, _), record in sorted(log.accepted.items()):
         known = core.chain.known.get(record.block_hash)
         if known is not None:
@@ -139,6 +142,15 @@ def _restore_votes(core: ReplicaState, log: _LogReplay) -> None:
     if not view.active:
         return
     catch_up(core)
+    _restore_prepares(core, log)
+    _restore_commits(core, log)
+    for block_hash in chain.ancestry(core, view.last_hash):
+        if block_hash in core.chain.known:
+            view.in_flight.update(core.chain.known[block_hash].hashes)
+
+
+def _restore_prepares(core: ReplicaState, log: _LogReplay) -> None:
+    view, epoch = core.view, core.config.epoch
     for (vote_view, height), record in sorted(log.accepted.items()):
         if vote_view != view.view or height <= view.last_height:
             continue
@@ -156,15 +168,16 @@ def _restore_votes(core: ReplicaState, log: _LogReplay) -> None:
         )
         view.accepted[height] = Accepted(record.block_hash, record, message, core.now)
         core.votes.cast(core.me, (Phase.PREPARE, vote_view, height), record.block_hash, record.signature, verified=True)
-    for (vote_view, height), tip in sorted(log.commits.items()):
+
+
+def _restore_commits(core: ReplicaState, log: _LogReplay) -> None:
+    view, epoch = core.view, core.config.epoch
+    for (vote_view, height), tip in sorted(log.tips.items()):
         if vote_view != view.view or height <= core.chain.head.height or tip.signature is None:
             continue
         commit = pbft.Commit(epoch, vote_view, height, tip.certificate.vote.block_hash, tip.signature)
         view.commits[height] = (tip, commit, core.now)
         core.votes.cast(core.me, (Phase.COMMIT, vote_view, height), commit.block_hash, tip.signature, verified=True)
-    for block_hash in chain.ancestry(core, view.last_hash):
-        if block_hash in core.chain.known:
-            view.in_flight.update(core.chain.known[block_hash].hashes)
 
 
 def _resend_last_messages(core: ReplicaState) -> None:

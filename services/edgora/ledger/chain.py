@@ -5,6 +5,9 @@ A commit certificate commits its block and all ancestors, regardless of its send
 
 A header also states the execution results of earlier blocks. If a certified header disagrees with our results, this
 replica has diverged. It then stops voting for good and attempts no repair.
+
+`core` is the replica's state. The head is the last block committed and executed here. Of our commit certificates,
+`chain.best` is the highest, and `chain.heard` holds those of blocks above the head.
 """
 
 from edgora.ledger import checkpoints, evidence
@@ -39,10 +42,10 @@ _MAX_CERTIFICATE_LEAD = 2_048
 
 
 def identify(core: ReplicaState, block: Block, block_hash: bytes) -> Known | None:
-    """Hash a block's transactions and return it as a `Known`. Return None if they do not match the header."""
+    """Hash a block's transactions and return it as a `KnownBlock`, or None if they do not match the header."""
     hashes: list[bytes] = []
     for signed in block.txs:
-        entry = core.pool.find_identical(signed)
+        entry = core.pool.find_identical(signed)  # the pool has the hash already
         hashes.append(tx_hash(signed.tx, core.config.domain) if entry is None else entry.hash)
     header = block.header
     if header.tx_count != len(hashes) or merkle_root(tx_leaves(block.txs, hashes)) != header.tx_root:
@@ -257,13 +260,13 @@ def _commit(core: ReplicaState, known: Known, certificate: Certificate | None) -
         chain.certificates[header.height] = certificate
     chain.committed_ms = core.timers.progress_since = core.now
     accepted = core.view.accepted.get(header.height)
-    if accepted is not None:
+    if accepted is not None:  # `proposing` paces blocks by the latency; `timers` expects spare space to be used
         chain.took_ms = core.now - accepted.at_ms
         had_space = len(known.hashes) < params.block_txs and known.octets + params.tx_octets <= params.block_octets
         if had_space:
             chain.room_ms = accepted.at_ms
     chain.wake_at = core.application.wake_at()
-    if result.substantial:
+    if result.substantial:  # a later header must certify these results
         if chain.results_height <= header.exec_height:  # no earlier results are still waiting
             chain.results_since = core.now
         chain.results_height = header.height

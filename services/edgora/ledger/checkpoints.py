@@ -5,6 +5,9 @@ checkpoint is stable once a quorum has signed the same state.
 
 The replica then drops older states, votes and blocks, and compacts its log: it appends all records that are still
 needed once more, so that they and the newest snapshot replace all earlier records.
+
+`core` is the replica's state, `core.me` its validator index, and `core.q` the size of a quorum. The head is the last
+block committed and executed here. The tip is our certificate with the highest (view, height).
 """
 
 from edgora.ledger import evidence

@@ -45,23 +45,31 @@ class Params(msgspec.Struct, frozen=True, kw_only=True):
     inclusion_factor: int = 8
     """The primary is suspected if it leaves a transaction out of its blocks for this many times T."""
     batch_delay_ms: int = 5
+    """How long the primary waits for more transactions after the first one of a block."""
     block_gap_ms: int = 25
+    """The minimum time between two blocks that are not full, except under light load."""
     seal_delay_ms: int = 50
+    """How long results wait for the next block before the primary proposes an empty one to certify them."""
     clock_tolerance_ms: int = 2_000
+    """How far the time in a proposed header may be ahead of a replica's clock."""
     status_interval_ms: int = 500
     resend_view_change_ms: int = 1_000
     fetch_timeout_ms: int = 500
     """How long to wait for a peer's response before asking the next peer. Values below 100 count as 100."""
+    # The limits of one block and of one transaction.
     block_txs: int = 500
     block_octets: int = 512 * 1024
     tx_octets: int = 16 * 1024
     validity_window: int = 5_000
     """V_max: how many blocks ahead a transaction's `valid_until` may be."""
+    # The limits of the pool of transactions that wait to be ordered.
     pool_txs: int = 10_000
     pool_octets: int = 32 * 2**20
     pool_per_sender: int = 256
     lane_gap: int = 64
+    """How far a pooled transaction's sequence number may be above the next one of its lane."""
     lanes_per_sender: int = 16
+    """How many lanes (numbered sequences of transactions) a sender may open. Validators have no limit."""
     sync_octets: int = 2**20
     """The size limit of one response with blocks or snapshot buckets."""
     retained_octets: int = 32 * 2**20
@@ -69,7 +77,7 @@ class Params(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def buffer(self) -> int:
-        """W_buf: a replica keeps messages for up to this many heights above its head."""
+        """W_buf: a replica keeps messages for up to this many heights above its last committed block."""
         return 3 * self.window
 
 
@@ -119,17 +127,21 @@ class LedgerConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def n(self) -> int:
+        """The number of validators."""
         return len(self.validators)
 
     @property
     def f(self) -> int:
+        """The number of faulty validators that the consortium tolerates."""
         return faulty(self.n)
 
     @property
     def q(self) -> int:
+        """The size of a quorum."""
         return quorum(self.n)
 
     def primary(self, view: int) -> int:
+        """Return the index of the validator that proposes in this view."""
         return (view + self.epoch) % self.n
 
 

@@ -7,6 +7,8 @@ send, publish and answer.
 The driver may cover many steps with one fsync and keep stepping meanwhile, but it must keep the order: the messages of
 step k leave only when the records of all steps <= k are durable. After a failed or short write or a failed fsync it
 must crash at once and never retry.
+
+The driver is the code around the replica that owns the clock, the disk and the network.
 """
 
 from collections.abc import Mapping
@@ -89,6 +91,8 @@ Input = Recv | TimerFired | ClientTx | Verified | Boot
 
 
 class Send(NamedTuple):
+    """A message to send."""
+
     dest: int
     """The server id of the recipient, or ALL. In the first epoch a server id equals the validator's index."""
     message: pbft.Message
@@ -211,6 +215,7 @@ class Effects(msgspec.Struct):
     persist: list[pbft.WalRecord] = []
     snapshot: SnapshotImage | None = None
     sync: bool = False
+    """Whether the log must be durable before this step sends anything."""
     compacted: bool = False
     """This step's records together with the newest snapshot replace all earlier records: once this step is durable,
     older segments (and older snapshots) may be deleted."""

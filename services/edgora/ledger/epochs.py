@@ -3,6 +3,9 @@
 The last header of an epoch names the next validators. Once its block is executed, consensus restarts with that block in
 place of the genesis block. Votes, views and certificates of the old epoch are dropped, so they never mix with those of
 the new one. The state, the pool and the committed blocks in memory are kept.
+
+`core` is the replica's state. The head is the last block committed and executed here. A term is the state's record of
+an epoch after the first. A handover is the proof of how an epoch ended, and of who came next.
 """
 
 from msgspec.structs import replace

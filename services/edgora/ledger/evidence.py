@@ -8,6 +8,9 @@ A primary signs a PREPARE for its own proposal. If it proposes two blocks for on
 one of them. So when a peer votes for a different block than ours, we send that peer the primary's PREPARE, as
 PRIMARY_VOTE. We keep the earliest such conflict for each peer, and repeat the message until there is evidence against
 the primary. A certificate for the other block can also contain the primary's conflicting vote.
+
+`core` is the replica's state. There are `core.n` validators, of which at most f are faulty. A vote slot is a (phase,
+view, height), in which each validator may vote once.
 """
 
 from edgora.ledger.effects import ALL
@@ -35,8 +38,8 @@ _MAX_EVIDENCE = 64
 _PRIMARY_VOTE_GAP_MS = 1_000
 """The minimum time between two PRIMARY_VOTEs to one peer.
 
-Nodes of the first release (398c6e2) cannot decode it. They cut off a peer that sends more than one such message a
-second.
+Nodes of the first release (398c6e2) cannot decode PRIMARY_VOTE. They cut off a peer that sends more than one such
+message a second.
 """
 
 
@@ -178,7 +181,7 @@ def fork(core: ReplicaState, ours: Certificate, theirs: Certificate) -> None:
             second_signature = newer.signatures[newer.signers().index(signer)]
             double_vote(core, signer, slot, cast, newer.vote.block_hash, second_signature)
         for change in view_changes:
-            if change.signer == signer:
+            if change.signer == signer:  # the pair is stored only if it proves the offence
                 forgotten_tip(core, slot, cast, change)
     core.halt(f"two quorums committed different blocks at height {theirs.vote.height}")
 

@@ -7,6 +7,8 @@ Each receipt's output begins with the transaction's kind, so no kind can produce
 
 A block's results appear in a header some blocks later. Until then they are kept in the state, under keys that begin
 with LEDGER_KEYS, so a replica that starts from a snapshot can check and build the next header.
+
+A lane is one sender's numbered sequence of transactions. A sender may have several lanes.
 """
 
 from collections.abc import Sequence
@@ -33,6 +35,7 @@ LANE_PREFIX = LEDGER_KEYS + b"lane/"
 """Followed by the sender and the lane number (4 bytes). The value is the lane's next sequence number."""
 RESULT_PREFIX = LEDGER_KEYS + b"result/"
 """Followed by a height (8 bytes). The value is the state root BEFORE that block, then the block's receipt hashes."""
+_LANE_NUMBER_OCTETS = 4
 
 Lane = tuple[bytes, int]
 """(sender, lane number)."""
@@ -56,7 +59,7 @@ class _Results(NamedTuple):
     """The results of one block that a later header states: the state root after it, and its receipt hashes."""
 
     root: Digest
-    leaves: tuple[bytes, ...]
+    receipt_hashes: tuple[bytes, ...]
 
 
 class Executor:
@@ -76,6 +79,7 @@ class Executor:
         """The results of recent blocks, by height."""
         self._pending_heights: dict[int, None] = {}  # heights whose results are in no header yet, ascending
         self.height = 0
+        """The height of the last executed block."""
 
     @property
     def state_root(self) -> Digest:
@@ -117,7 +121,7 @@ class Executor:
 
     def latest_receipts(self) -> int:
         """Return the height of the latest block whose receipts are in no header yet; 0 if there is none."""
-        return max((h for h in self._pending_heights if self._results_by_height[h].leaves), default=0)
+        return max((h for h in self._pending_heights if self._results_by_height[h].receipt_hashes), default=0)
 
     def receipts_between(self, above: int, upto: int) -> tuple[Digest, int] | None:
         """Return the Merkle root and count of the receipts of blocks `above + 1` to `upto`; None if any is unknown."""
@@ -126,7 +130,7 @@ class Executor:
             results = self._results_by_height.get(height)
             if results is None:
                 return None
-            leaves += results.leaves
+            leaves += results.receipt_hashes
         return merkle_root(leaves), len(leaves)
 
     # ---- running ----------------------------------------------------------------------------------------------------
@@ -155,7 +159,7 @@ class Executor:
         )
         leaves = tuple(receipt.struct_hash() for receipt in receipts)
         writes.update(applied.writes)
-        for height in [h for h in self._pending_heights if h <= header.exec_height]:
+        for height in [h for h in self._pending_heights if h <= header.exec_height]:  # this header states them
             del self._pending_heights[height]
             writes[_result_key(height)] = None
         root_before = self._tree.root  # the root after the block depends on this entry, so it cannot be in it
@@ -233,19 +237,20 @@ class Executor:
             self._load_results(key, state[key], root_after)
 
     def _restore_rules(self, state: dict[bytes, bytes]) -> None:
+        """Load the validator set and the versions of the rules."""
         self.members.restore(state)
         self.upgrades.restore(state)
         self.upgrades.elect(self.members.addresses)
 
     def _load_lane(self, key: bytes, value: bytes) -> None:
         """Load a state entry under LANE_PREFIX."""
-        sender = key[len(LANE_PREFIX) : -4]
-        number = int.from_bytes(key[-4:], "big")
+        sender = key[len(LANE_PREFIX) : -_LANE_NUMBER_OCTETS]
+        number = int.from_bytes(key[-_LANE_NUMBER_OCTETS:], "big")
         self._lanes.setdefault(sender, {})[number] = int.from_bytes(value, "big")
 
     def _load_results(self, key: bytes, value: bytes | None, root_after: bytes) -> None:
         """Load a state entry under RESULT_PREFIX. A `value` of None means that a header has stated these results."""
-        height = int.from_bytes(key[-8:], "big")
+        height = int.from_bytes(key[len(RESULT_PREFIX) :], "big")
         if value is None:
             self._pending_heights.pop(height, None)
             return
@@ -255,7 +260,7 @@ class Executor:
 
 
 def _lane_key(sender: bytes, lane: int) -> bytes:
-    return LANE_PREFIX + sender + lane.to_bytes(4, "big")
+    return LANE_PREFIX + sender + lane.to_bytes(_LANE_NUMBER_OCTETS, "big")
 
 
 def _result_key(height: int) -> bytes:

@@ -7,6 +7,8 @@ The ledger tells the two cases apart, because every node files a transaction at 
 the STATUS of enough peers to form a quorum with itself, and fetches the blocks that they have committed. If the ledger
 has no transaction from its key, the validator is new and votes. Otherwise it only observes. Until then, transactions
 from its own key are held back.
+
+`core` is the replica's state, `core.me` its validator index (-1 if it has none), and `core.q` the size of a quorum.
 """
 
 from edgora.ledger import gossip, sync
@@ -29,10 +31,10 @@ def advance_first_start(core: ReplicaState) -> bool:
     if core.voting_status is not VotingStatus.UNKNOWN:
         return False
     head = core.chain.head.height
-    matched_peers = sum(peer.status is not None and peer.status.height <= head for peer in core.peers.values())
+    peers_not_ahead = sum(peer.status is not None and peer.status.height <= head for peer in core.peers.values())
     is_validator = core.me >= 0
     needed_peers = core.q - 1 if is_validator else core.q  # a validator counts towards the quorum itself
-    if matched_peers < needed_peers or sync.behind_target(core) > head:
+    if peers_not_ahead < needed_peers or sync.behind_target(core) > head:
         return False
     has_filed = bool(core.executor.lanes(core.address))  # a sender's first transaction opens a lane
     core.voting_status = VotingStatus.LOST_LOG if has_filed else VotingStatus.VOTES

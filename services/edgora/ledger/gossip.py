@@ -3,6 +3,8 @@
 Every replica must know a transaction, so that it can suspect a primary that does not order it. A transaction from our
 API is broadcast at once, or after a few milliseconds if another broadcast has just gone out. A transaction that is
 still in the pool after a timeout is broadcast again, because a link may have lost it.
+
+`core` is the replica's state, and `core.gossip` the queue of transaction hashes for the next broadcast.
 """
 
 from edgora.ledger.effects import ALL, Answer, ClientTx
@@ -16,10 +18,11 @@ __all__ = ["flush", "on_client_tx", "on_gossip", "on_gossip_verified", "repeat"]
 _BROADCAST_GAP_MS = 5
 """The minimum time between two broadcasts. Transactions that arrive sooner are batched into the next one."""
 _MAX_MESSAGE_OCTETS = 2**20
+"""A broadcast with more bytes of transactions is split into several messages."""
 _MAX_PENDING_CHECKS = 256
 """Incoming gossip is dropped while this many signature checks are pending. Its senders resend it later."""
 _MAX_RESENT = 256
-"""The maximum number of transactions that one call of `repeat` resends."""
+"""The maximum number of transactions that one call of `resend_waiting` resends."""
 
 
 def on_client_tx(core: ReplicaState, event: ClientTx) -> None:
@@ -29,7 +32,7 @@ def on_client_tx(core: ReplicaState, event: ClientTx) -> None:
         core.gossip.append(event.hash)
     entry = core.pool.get(event.hash)
     if admission is Admission.KNOWN and entry is not None:
-        entry.own = True
+        entry.own = True  # it came by gossip first, but now our API waits for its fate
     admitted = admission in {Admission.ADMITTED, Admission.KNOWN}
     core.out.answers.append(Answer(event.hash, admitted, admission.name))
 
@@ -85,7 +88,7 @@ def on_gossip(core: ReplicaState, peer: int, message: pbft.TxGossip) -> None:
     new_txs = tuple(
         (signed, tx_hash(signed.tx, core.config.domain))
         for signed in message.txs
-        if core.pool.find_identical(signed) is None and core.pool.refusal(signed, 0, height) is None
+        if core.pool.find_identical(signed) is None and core.pool.refusal(signed, octets=0, next_height=height) is None
     )
     if new_txs:
         core.verify(new_txs, work=(peer, new_txs))

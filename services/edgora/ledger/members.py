@@ -4,7 +4,8 @@ Each validator approves the whole next set with a transaction. The change is dec
 set. It takes effect at the first multiple of the checkpoint interval K that is more than W + 1 blocks ahead (W is
 `Params.window`), so every replica learns of it in time.
 
-At most f validators may join and at most f may leave at a time, so a correct validator with the last block remains.
+A set tolerates f faulty validators. At most f may join and at most f may leave at a time, so a correct validator with
+the last block remains. An epoch is the period with one set; a `Term` is the state's record of an epoch after the first.
 """
 
 from collections import Counter
@@ -97,6 +98,7 @@ class Electorate:
         return Outcome(LedgerCode.OK)
 
     def _refusal(self, proposal: NextMembers) -> Outcome | None:
+        """Return why this set cannot be the next one, or None if it can."""
         if self.upcoming is not None:
             return Outcome(LedgerCode.EPOCH_DECIDED, encode((self.upcoming.first_height,)))
         if proposal.epoch != self.epoch + 1:
@@ -147,6 +149,7 @@ class Electorate:
         return True
 
     def _count_approvals(self, height: int, writes: dict[bytes, bytes | None]) -> None:
+        """Decide the next epoch if a quorum has approved the same set."""
         counts = Counter(self.approvals.values())
         approved = next((proposal for proposal, count in counts.items() if count >= quorum(len(self.addresses))), None)
         if approved is None:
@@ -172,6 +175,7 @@ class Electorate:
         self.servers = tuple(range(len(self._founders))) if term is None else tuple(m.server for m in term.members)
 
     def restore(self, state: dict[bytes, bytes]) -> None:
+        """Load the epochs and the approvals from the ledger's state."""
         terms = [decode(value, Term) for key, value in state.items() if key.startswith(_TERM_PREFIX)]
         self.terms = {term.number: term for term in terms}
         self._begin_term(self.terms[max(self.terms)] if terms else None)

@@ -19,7 +19,7 @@ __all__ = ["FollowingExecutor"]
 
 
 class FollowingExecutor(Executor):
-    """An executor that can also `follow` a block instead of executing it."""
+    """An executor that can also adopt the results of a block (`adopt_block`) instead of executing it."""
 
     def __init__(self, application: Application, validators: Sequence[bytes], params: Params, version: int = 1) -> None:
         super().__init__(application, validators, params, version)

@@ -3,13 +3,16 @@
 In each view a replica accepts one block per height, in order, so its PREPARE for a block also covers all ancestors. It
 logs before it votes: the block before PREPARE, and the prepare certificate before COMMIT.
 
-A new block is checked for form, timestamp, signatures and execution results. The base of a view (see `views`) needs
-only the last check, because a quorum has already prepared it. If a proposal proves that the primary is faulty, the
-replica leaves the view at once. If the replica's own clock or a delay may be the cause, the proposal waits, and the
-timers decide.
+A new block is checked for form, timestamp, signatures and execution results. The base of a view, the block that the
+view change carried over, needs only the last check, because a quorum has already prepared it. If a proposal proves that
+the primary is faulty, the replica leaves the view at once. If the replica's own clock or a delay may be the cause, the
+proposal waits, and the timers decide.
 
 The `on_...` handlers only record their input. The `advance_...` functions act on it, and `Replica.step` calls them
 until nothing changes.
+
+`core` is the replica's state, and `core.me` its validator index. The head is the last block committed and executed
+here. A vote slot is a (phase, view, height), in which each validator may vote once.
 """
 
 from edgora.ledger import chain, evidence, views
@@ -102,7 +105,7 @@ def on_verified(core: ReplicaState, proposal: Proposal, ok: tuple[bool, ...]) ->
     """Handle the result of the signature check of a proposal's transactions."""
     proposal.token = None  # no check is pending any more
     if all(ok):
-        proposal.sound = True
+        proposal.sound = True  # all its signatures are valid
     else:
         _reject_proposal(core, proposal, "a transaction with a bad signature")
 
@@ -114,7 +117,7 @@ def advance_votes(core: ReplicaState) -> bool:
     """Build a certificate wherever a quorum has voted, and act on it. Return True if any was built."""
     certified = False
     view = core.view
-    for slot in sorted(core.votes.ripe):
+    for slot in sorted(core.votes.ripe):  # the slots with a quorum of votes, whose signatures are still to be checked
         phase, vote_view, height = slot
         if phase == Phase.PREPARE:
             accepted = view.accepted.get(height) if view.active and vote_view == view.view else None
@@ -134,7 +137,7 @@ def advance_votes(core: ReplicaState) -> bool:
 
 
 def _on_prepared(core: ReplicaState, slot: Slot, certificate: Certificate) -> None:
-    """Make the prepare certificate our tip, then send COMMIT."""
+    """Keep the prepare certificate if it is our highest (the tip), then send COMMIT."""
     core.chain.raise_tip(certificate)
     _, view, height = slot
     if height <= core.chain.head.height or not core.may_sign:
@@ -177,7 +180,7 @@ def too_far_ahead(core: ReplicaState, height: int) -> bool:
 
 def ends_epoch(core: ReplicaState, header: Header) -> bool:
     """Whether this is the last header of our epoch. No replica votes for a later block until the next epoch begins."""
-    return header.epoch == core.config.epoch and header.next_epoch != bytes(32)
+    return header.epoch == core.config.epoch and header.next_epoch != bytes(32)  # all other headers hold zeros
 
 
 def advance_accept(core: ReplicaState) -> bool:
@@ -217,7 +220,7 @@ def accept(core: ReplicaState, known: Known, message: pbft.Prepare | pbft.PrePre
     view.accepted[header.height] = Accepted(known.hash, record, message, core.now)
     view.last_height, view.last_hash = header.height, known.hash
     view.in_flight.update(known.hashes)
-    if view.pending_base is not None:
+    if view.pending_base is not None:  # this block is the base, and our vote covers its uncommitted ancestors too
         view.pending_base = None
         for block_hash in chain.ancestry(core, header.parent):
             ancestor = core.chain.known[block_hash]
@@ -261,8 +264,8 @@ def _check_proposal(core: ReplicaState, proposal: Proposal) -> Known | None:
         _check_signatures(core, proposal, known)
     if not view.in_flight.isdisjoint(known.hashes):
         raise _InvalidProposal("a transaction is already in an uncommitted ancestor")
-    executed = core.executor.root_after(known.header.exec_height) is not None
-    if not executed or not proposal.sound or not _is_timely(core, proposal, parent):
+    has_results = core.executor.root_after(known.header.exec_height) is not None
+    if not has_results or not proposal.sound or not _is_timely(core, proposal, parent):
         return None
     mismatch = chain.results_mismatch(core, known.header, parent)
     if mismatch is not None:

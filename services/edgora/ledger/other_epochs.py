@@ -3,6 +3,9 @@
 A STATUS names the sender's epoch. If that epoch is older than ours, we reply with the handovers of that epoch and of
 all later ones. The sender can then verify every block and snapshot up to the present, and fetches them as usual
 (`sync`, `transfer`). A new validator, which starts with only the genesis document, catches up in the same way.
+
+`core` is the replica's state. An epoch is the period with one set of validators. Its handover is the proof of how it
+ended, and of who came next.
 """
 
 from edgora.ledger import chain, epochs, gossip, sync, transfer
@@ -44,8 +47,8 @@ def on_outsider(core: ReplicaState, peer: int, message: pbft.Message) -> None:
 def _send_handovers(core: ReplicaState, peer: int, epoch: int) -> None:
     """Send a peer the handovers of `epoch` and of later epochs, as many as fit in one message."""
     handovers: list[Handover] = []
-    while epoch + len(handovers) in core.handovers and len(handovers) < pbft.MAX_HANDOVERS:
-        handovers.append(core.handovers[epoch + len(handovers)])
+    while (next_epoch := epoch + len(handovers)) in core.handovers and len(handovers) < pbft.MAX_HANDOVERS:
+        handovers.append(core.handovers[next_epoch])
     if handovers:
         core.send(peer, pbft.PutHandovers(epoch, tuple(handovers)))
 
@@ -62,5 +65,5 @@ def on_put_handovers(core: ReplicaState, peer: int, message: pbft.PutHandovers) 
             return
         epochs.keep(core, handover)
     own_handover = core.handovers.get(core.config.epoch)
-    if own_handover is not None:
+    if own_handover is not None:  # our epoch has ended, and this certificate commits its last block
         chain.learn_valid(core, own_handover.certificate)

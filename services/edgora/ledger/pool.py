@@ -3,8 +3,8 @@
 A transaction is checked once, on entry. It leaves when it is executed, when it expires, or when another transaction has
 used its sequence number. A full pool refuses new transactions and never evicts old ones.
 
-A lane is ready while the pool holds the transaction with the lane's next sequence number. Transactions behind a gap in
-the sequence wait. `Selection` picks the primary's next batch from the ready lanes.
+A lane is one sender's numbered sequence of transactions. It is ready while the pool holds the transaction with its next
+sequence number. Transactions behind a gap wait. `Selection` picks the primary's next batch from the ready lanes.
 """
 
 import heapq
@@ -21,6 +21,8 @@ __all__ = ["Admission", "Entry", "Pool", "Selection", "malformed"]
 
 
 class Admission(StrEnum):
+    """Whether the pool took a transaction, or why it refused or dropped it."""
+
     ADMITTED = auto()
     KNOWN = auto()
     """The same transaction is already in the pool."""
@@ -86,6 +88,8 @@ class Entry:
 
 
 class Pool:
+    """The waiting transactions, indexed by hash, by signature and by lane."""
+
     def __init__(self, params: Params, executor: Executor) -> None:
         self._params = params
         self._executor = executor
@@ -253,7 +257,7 @@ class Selection:
         self._pool = pool
         self._executor = executor
         self._params = params
-        self._frontier: dict[Lane, int] = {}
+        self._next_to_propose: dict[Lane, int] = {}
         """The next sequence number to propose in each lane that has transactions in flight or in the batch."""
         self._selected: set[bytes] = set()
         """The hashes of the transactions that are in flight or in the batch."""
@@ -263,13 +267,13 @@ class Selection:
         for tx_hash, signed in in_flight:
             lane = (signed.tx.sender, signed.tx.lane)
             self._selected.add(tx_hash)
-            self._frontier[lane] = max(self._frontier.get(lane, 0), signed.tx.seq + 1)
+            self._next_to_propose[lane] = max(self._next_to_propose.get(lane, 0), signed.tx.seq + 1)
         pool.on_ready = self._enqueue_if_next
         for entry in pool.entries():
             self._enqueue_if_next(entry)
 
     def _next_seq(self, lane: Lane) -> int:
-        return max(self._frontier.get(lane, 0), self._executor.next_seq(lane))
+        return max(self._next_to_propose.get(lane, 0), self._executor.next_seq(lane))
 
     def _enqueue_if_next(self, entry: Entry) -> None:
         if entry.tx.seq == self._next_seq(entry.lane) and entry.hash not in self._selected:
@@ -294,7 +298,7 @@ class Selection:
             if entry.tx.seq != self._next_seq(lane):
                 continue
             self._selected.add(tx_hash)
-            self._frontier[lane] = entry.tx.seq + 1
+            self._next_to_propose[lane] = entry.tx.seq + 1
             self.batch.append(entry)
             self.octets += entry.octets
             successor = self._pool.at(lane, entry.tx.seq + 1)
@@ -316,7 +320,7 @@ class Selection:
             self._selected.discard(entry.hash)
             if entry.lane not in broken_lanes:
                 broken_lanes.add(entry.lane)
-                self._frontier[entry.lane] = entry.tx.seq
+                self._next_to_propose[entry.lane] = entry.tx.seq
         self.batch, self.octets = [], 0
         return entries
 
@@ -324,7 +328,7 @@ class Selection:
         """Forget a committed block's transactions. Rewind the `unconsumed` lanes, whose transactions did not run."""
         self._selected.difference_update(hashes)
         for lane in unconsumed:
-            self._frontier.pop(lane, None)
+            self._next_to_propose.pop(lane, None)
             entry = self._pool.at(lane, self._next_seq(lane))
             if entry is not None:
                 self._enqueue_if_next(entry)

@@ -6,6 +6,9 @@ it is longer, because many small blocks waste CPU time.
 Without transactions, the primary proposes an empty block to certify results (a "seal"), to advance ledger time to the
 application's `wake_at`, or to reach the height of a decided validator change. Under light load a seal is as urgent as a
 transaction, because a client may be waiting for the certificate.
+
+`core` is the replica's state. The head is the last block committed and executed here. A header certifies the execution
+results of all blocks up to its `exec_height`.
 """
 
 from edgora.ledger import chain, normal_case
@@ -41,7 +44,8 @@ def advance_propose(core: ReplicaState) -> bool:
     """Propose a block if we are the primary and one is due. Return True if we did."""
     normal_case.catch_up(core)
     view, head = core.view, core.chain.head
-    if not view.active or not core.may_sign or not core.is_primary or core.chain.best_height > head.height:
+    lacks_blocks = core.chain.best_height > head.height
+    if not view.active or not core.may_sign or not core.is_primary or lacks_blocks:
         core.set_timer("propose", None)
         return False
     if view.pending_base is not None:  # after a view change, first propose the carried-over block again
@@ -105,7 +109,7 @@ def _next_block_due(core: ReplicaState, selection: Selection, parent: Header) ->
         early_seal_ms = core.chain.results_since + params.batch_delay_ms  # as soon as a transaction would be proposed
         due_times.append(early_seal_ms if light_load else max(seal_ms, earliest_ms))
     wake_at = core.chain.wake_at
-    if wake_at is not None and parent.time_ms < wake_at:
+    if wake_at is not None and parent.time_ms < wake_at:  # the application needs a block at that time
         wake_ms = wake_at + core.shift  # from the wall clock to the clock of `core.now`
         due_times.append(max(wake_ms, earliest_ms))
     return min(due_times, default=None)
@@ -155,7 +159,15 @@ def _build_block(core: ReplicaState, selection: Selection, parent: Header) -> Kn
 def pre_prepare(core: ReplicaState, known: Known, signature: bytes) -> pbft.PrePrepare:
     """Build our PRE_PREPARE for a block. Its commit certificate lets backups execute up to `exec_height`."""
     certificate = core.chain.certificates.get(known.header.exec_height) or core.chain.best
-    return pbft.PrePrepare(core.config.epoch, core.view.view, known.header, known.block.txs, (), signature, certificate)
+    return pbft.PrePrepare(
+        core.config.epoch,
+        core.view.view,
+        known.header,
+        known.block.txs,
+        hashes=(),
+        signature=signature,
+        executed=certificate,
+    )
 
 
 def _propose(core: ReplicaState, known: Known) -> None:

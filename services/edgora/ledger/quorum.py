@@ -28,6 +28,7 @@ def _pack_signatures(signatures: Sequence[tuple[int, bytes]], count: int) -> tup
 
 
 def certify(vote: Vote, signatures: Sequence[tuple[int, bytes]], need: int) -> Certificate:
+    """Build a certificate from `need` of these (validator index, signature) pairs."""
     return Certificate(vote, *_pack_signatures(signatures, need))
 
 
@@ -75,12 +76,12 @@ class CertificateCheck:
 
     def good(self, certificate: Certificate, phase: Phase) -> bool:
         """Whether the certificate is for this phase and is signed by a quorum."""
-        return certificate.vote.phase == phase and self._signed(certificate, certificate.vote)
+        return certificate.vote.phase == phase and self._is_signed(certificate, certificate.vote)
 
     def good_checkpoint(self, certificate: pbft.CheckpointCertificate) -> bool:
-        return self._signed(certificate, certificate.body)
+        return self._is_signed(certificate, certificate.body)
 
-    def _signed(self, certificate: Certificate | pbft.CheckpointCertificate, body: Vote | CheckpointBody) -> bool:
+    def _is_signed(self, certificate: Certificate | pbft.CheckpointCertificate, body: Vote | CheckpointBody) -> bool:
         if certificate in self._good:
             return True
         if body.height > self._last_heights.get(body.epoch, body.height):
@@ -118,12 +119,12 @@ class VoteBook:
         self._domain = domain
         self._recover = recover
         self._check = check
-        self._need = quorum(len(validators))
+        self._quorum_size = quorum(len(validators))
         self._slots: dict[Slot, dict[int, Cast]] = {}
         self._verified: dict[Slot, set[int]] = {}
         self._certified: set[Slot] = set()
         self.ripe: dict[Slot, bytes] = {}
-        """The block hash of each slot in which a quorum has voted for one block, until `ripen` checks the slot."""
+        """The block hash of each slot in which a quorum has voted for one block, until `try_certify` checks it."""
 
     def cast(self, signer: int, slot: Slot, block_hash: bytes, signature: bytes, verified: bool = False) -> Cast | None:
         """Count a vote. If the signer already voted for another block in this slot, return the earlier vote."""
@@ -135,7 +136,7 @@ class VoteBook:
         if verified:
             self._verified.setdefault(slot, set()).add(signer)
         matching = sum(cast.block_hash == block_hash for cast in votes.values())
-        if matching >= self._need and slot not in self._certified:
+        if matching >= self._quorum_size and slot not in self._certified:
             self.ripe[slot] = block_hash
         return None
 
@@ -162,13 +163,13 @@ class VoteBook:
                     continue
                 verified.add(signer)
             valid_votes.append((signer, cast.signature))
-            if len(valid_votes) == self._need:
+            if len(valid_votes) == self._quorum_size:
                 break
         for signer in bad_signers:
             del votes[signer]
-        if len(valid_votes) < self._need:
+        if len(valid_votes) < self._quorum_size:
             return None, bad_signers
-        certificate = certify(vote, valid_votes, self._need)
+        certificate = certify(vote, valid_votes, self._quorum_size)
         self._check.trust(certificate)
         self._certified.add(slot)
         return certificate, bad_signers

@@ -34,6 +34,8 @@ __all__ = ["Replica"]
 
 
 class Replica:
+    """The entry point of the ledger: `step` passes each input to the module that handles it."""
+
     def __init__(
         self, config: LedgerConfig, signer: Signer, application: Application, recover: Recover = recover_signer
     ) -> None:
@@ -56,6 +58,7 @@ class Replica:
         core.out = out = Effects()
         elapsed = core.turn(now_ms)
         if elapsed > max(core.params.timeout_ms, 2 * core.params.status_interval_ms):
+            # So long without a step counts as a pause of the process, or as a jump of its clock.
             timers.clock_leapt(core, elapsed)
         match event:
             case Boot(state):
@@ -64,8 +67,8 @@ class Replica:
                 boot.boot(core, state)
             case _ if not core.booted:
                 raise ValueError("the first input of a replica is Boot")
-            case Recv(node, message):
-                self._receive(self._core.peer_of(node), message)
+            case Recv(server_id, message):
+                self._receive(core.peer_of(server_id), message)
                 is_vote = isinstance(message, pbft.Prepare | pbft.Commit)
                 if is_vote and not core.votes.ripe and not self._advance_deferred:
                     return out  # shortcut: this vote completed no quorum, so nothing can advance
@@ -90,7 +93,7 @@ class Replica:
     def _receive(self, peer: int, message: pbft.Message) -> None:
         core = self._core
         if peer not in core.peers or message.epoch != core.config.epoch:
-            if peer >= GUEST or peer in core.peers:  # unknown nodes are ignored
+            if peer >= GUEST or peer in core.peers:  # a validator of any epoch; unknown nodes are ignored
                 other_epochs.on_outsider(core, peer, message)
             return
         match message:
@@ -134,7 +137,7 @@ class Replica:
                 other_epochs.on_put_handovers(core, peer, message)
 
     def _on_verified(self, token: int, ok: tuple[bool, ...]) -> None:
-        work = self._core.verifying.pop(token, None)
+        work = self._core.verifying.pop(token, None)  # a proposal, or gossip as (peer, transactions)
         if isinstance(work, Proposal):
             normal_case.on_verified(self._core, work, ok)
         elif work is not None:

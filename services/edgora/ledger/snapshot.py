@@ -14,12 +14,14 @@ from edgora.wire.ledger import Header
 __all__ = ["decode_snapshot", "encode_snapshot"]
 
 _MAGIC = b"EDGORAS1"
+_CHECKSUM_OCTETS = 32
 
 
 class _SnapshotFile(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
     header: Header
     state_root: B32
     installed: bool
+    """True if the state came from peers."""
     pairs: tuple[tuple[bytes, bytes], ...]
 
 
@@ -32,7 +34,7 @@ def encode_snapshot(image: SnapshotImage) -> bytes:
 
 def decode_snapshot(data: bytes) -> SnapshotImage:
     """Decode a snapshot file. Raises Broken if it is damaged; the caller may then try an older snapshot."""
-    if data[:8] != _MAGIC or keccak(data[:-32]) != data[-32:]:
+    if not data.startswith(_MAGIC) or keccak(data[:-_CHECKSUM_OCTETS]) != data[-_CHECKSUM_OCTETS:]:
         raise Broken(f"snapshot of {len(data)} octets is damaged")
-    content = decode(data[8:-32], _SnapshotFile)
+    content = decode(data[len(_MAGIC) : -_CHECKSUM_OCTETS], _SnapshotFile)
     return SnapshotImage(content.header, content.state_root, dict(content.pairs), content.installed)

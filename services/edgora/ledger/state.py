@@ -41,9 +41,8 @@ __all__ = [
     "VotingStatus",
 ]
 
-
 GUEST = 64
-"""A node that is not a validator of this epoch has peer number GUEST + its server id. It may fetch, but not vote."""
+"""A node that is not a validator of this epoch has this + its server id as peer number. It may fetch, but not vote."""
 
 
 class Base(NamedTuple):
@@ -108,7 +107,7 @@ class ViewState:
     """Our VIEW_CHANGE for this view, until the view becomes active."""
     changes: dict[int, pbft.ViewChange] = field(default_factory=dict)
     """Each validator's valid VIEW_CHANGE with the highest view."""
-    left_because: str = ""
+    left_because: str = ""  # why we left the previous view; empty once this one is active
     failures: int = 0
     """The number of consecutive views that ended without a commit. Each one doubles the timeout."""
     committed_here: bool = False
@@ -144,7 +143,7 @@ class CheckpointState:
 @dataclass(slots=True)
 class PeerState:
     status: pbft.Status | None = None
-    heard_ms: int = 0
+    heard_ms: int = 0  # when `status` arrived
     repaired_ms: int = 0
     """When we last sent this peer messages that its STATUS showed to be missing."""
     new_view_ms: int = 0
@@ -182,8 +181,8 @@ class SyncState:
     """When we noticed that committed blocks are missing; None if none are."""
     wanted_since: int | None = None
     """When we last requested a block by its hash, while one is missing."""
-    blocks: Fetch | None = None
-    body: Fetch | None = None
+    blocks: Fetch | None = None  # the pending request for a range of blocks, or for a chunk of a snapshot
+    body: Fetch | None = None  # the pending request for one block by its hash
     turn: int = 0
     """The round-robin counter that spreads requests over the peers."""
     snapshot: SnapshotFetch | None = None
@@ -191,7 +190,7 @@ class SyncState:
 
 @dataclass(slots=True)
 class TimerState:
-    armed: dict[str, int] = field(default_factory=dict)
+    armed: dict[str, int] = field(default_factory=dict)  # the deadline of each running timer, by name
     progress_since: int | None = None
     """When the current wait for a commit began; None while no work is pending."""
     heartbeat_ms: int = 0
@@ -206,8 +205,8 @@ class TimerState:
     """Whether we have announced our suspicion of the primary in a STATUS."""
     suspicion: tuple[int, str] = (0, "")
     """(deadline, reason) of our last suspicion in this view. Peers may rely on the suspicion until the deadline."""
-    resent_ms: int = 0
-    status_ms: int = 0
+    resent_ms: int = 0  # when we last broadcast our VIEW_CHANGE
+    status_ms: int = 0  # when we last broadcast the periodic STATUS
 
 
 class ReplicaState:
@@ -229,24 +228,19 @@ class ReplicaState:
         self.voting_status = VotingStatus.VOTES if config.voting else VotingStatus.OBSERVES
         self.held: list[ClientTx] = []
         """Transactions of our own key, held back until we know whether we may vote."""
-        self.halted: str | None = None
+        self.halted: str | None = None  # why we stopped voting for good, if we did
         self.boot_nonce = 0
         self.booted = False
-        self.gossip: list[bytes] = []
-        """Hashes of the transactions that the next TX_GOSSIP carries."""
+        self.gossip: list[bytes] = []  # the hashes of the transactions that the next TX_GOSSIP carries
         self.gossiped_ms = 0
-        self.wall = 0
-        """The driver's wall clock, in ms. Block timestamps are compared with it."""
-        self.now = 0
-        """A monotonic clock, in ms, for timeouts."""
-        self.shift = 0
-        """`now - wall`: the total time by which the driver's clock has been set back."""
-        self.out = Effects()
+        self.wall = 0  # the driver's wall clock, in ms; block timestamps are compared with it
+        self.now = 0  # a monotonic clock, in ms, for timeouts
+        self.shift = 0  # `now - wall`: the total time by which the driver's clock has been set back
+        self.out = Effects()  # the effects of the current step
         self._signer = signer
-        self._known_nodes = set(range(config.n))
-        """The server ids of all known past, current and future validators."""
+        self._known_server_ids = set(range(config.n))  # of past, current and future validators
         self._last_token = 0
-        self.enter_epoch(config, Base(0, 0, config.genesis.hash, is_tip=False))
+        self.enter_epoch(config, Base(view=0, height=0, hash=config.genesis.hash, is_tip=False))
 
     def enter_epoch(self, config: LedgerConfig, origin: Base) -> None:
         """Begin an epoch on top of block `origin`. Reset all votes, views, peer states and timeouts."""
@@ -261,21 +255,21 @@ class ReplicaState:
         self.timers.status_ms -= self.params.status_interval_ms  # send a STATUS at once
         self.verifying: dict[int, Proposal | tuple[int, tuple[tuple[SignedTx, bytes], ...]]] = {}
         """The pending signature checks, by token. Each is for a proposal, or for gossip: (peer, (tx, hash) pairs)."""
-        self._nodes = self.executor.members.servers
-        self._indices = {node: index for index, node in enumerate(self._nodes)}
+        self._server_ids = self.executor.members.servers
+        self._indices = {server_id: index for index, server_id in enumerate(self._server_ids)}
 
     # ---- identities --------------------------------------------------------------------------------------------------
 
     def peer_of(self, node: int) -> int:
-        """Convert a server id to a peer number: the validator index, GUEST + id for another known node, or else -1."""
-        return self._indices.get(node, GUEST + node if node in self._known_nodes else -1)
+        """Convert a server id to a peer number: the validator index, GUEST_OFFSET + id if known, or else -1."""
+        return self._indices.get(node, GUEST + node if node in self._known_server_ids else -1)
 
     def node_of(self, peer: int) -> int:
-        return peer - GUEST if peer >= GUEST else self._nodes[peer]
+        return peer - GUEST if peer >= GUEST else self._server_ids[peer]
 
     def add_members(self, members: Sequence[Member]) -> None:
         """Record validators of any epoch as known nodes, and ask the driver for links to them."""
-        self._known_nodes.update(member.server for member in members)
+        self._known_server_ids.update(member.server for member in members)
         self.out.members.extend(members)
 
     def add_decided_members(self) -> None:
@@ -301,7 +295,7 @@ class ReplicaState:
     @property
     def timeout_ms(self) -> int:
         """T: how long pending work may wait for a commit in this view."""
-        doublings = min(self.view.failures, 16)
+        doublings = min(self.view.failures, 16)  # only keeps the number small: the cap limits the timeout
         return min(self.params.timeout_ms << doublings, self.params.timeout_cap_ms)
 
     @property
@@ -335,6 +329,7 @@ class ReplicaState:
         self.out.sync = self.out.sync or sync
 
     def persist_links(self, headers: Sequence[Header]) -> None:
+        """Log the headers that link the last committed block to a certificate above it."""
         for start in range(0, len(headers), pbft.MAX_ANSWER):
             self.persist(pbft.WalLinks(self.config.epoch, tuple(headers[start : start + pbft.MAX_ANSWER])))
 

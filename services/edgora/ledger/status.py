@@ -1,4 +1,7 @@
-"""Value types that describe the status of a replica."""
+"""Value types that describe the status of a replica.
+
+The head is the last block that the replica has committed and executed. Validators are given by index.
+"""
 
 import msgspec
 

@@ -6,6 +6,9 @@ response is reported with a `Fault`.
 
 Votes and certificates are never requested. Each replica sees from a peer's STATUS which ones the peer lacks, and sends
 them.
+
+`core` is the replica's state, and `core.f` the number of faulty validators tolerated. The head is the last block
+committed and executed here. `chain.best` is our highest commit certificate, whose block we may lack.
 """
 
 from edgora.ledger import chain, evidence, transfer
@@ -133,9 +136,9 @@ def behind_target(core: ReplicaState) -> int:
 
 
 def _find_missing_body(core: ReplicaState) -> tuple[bytes, list[int]] | None:
-    """Return the hash of the lowest missing block up to the view's base, and the peers that prepared the base.
+    """Return the hash of the lowest missing block up to the view's base, and the peers that should have it.
 
-    Those peers should have the block. Return None if no block is missing.
+    The base is the block that the view change carried over, and those peers prepared it. None if no block is missing.
     """
     view, base = core.view, core.view.pending_base
     if not view.active or base is None or view.new_view is None:
@@ -143,8 +146,10 @@ def _find_missing_body(core: ReplicaState) -> tuple[bytes, list[int]] | None:
     missing = chain.missing_path(core, base.hash)
     if missing is None:
         return None
-    tips = [c.tip for c in view.new_view.view_changes if c.tip is not None and c.body.tip_hash == base.hash]
-    return missing, [signer for signer in tips[0].signers() if signer != core.me]
+    prepare_certificates = [
+        c.tip for c in view.new_view.view_changes if c.tip is not None and c.body.tip_hash == base.hash
+    ]
+    return missing, [signer for signer in prepare_certificates[0].signers() if signer != core.me]
 
 
 def advance_sync(core: ReplicaState) -> None:

@@ -16,6 +16,9 @@ holds, and an idle ledger never times out for lack of commits.
 
 A replica that suspects the primary tells its peers and still votes. It leaves once f others suspect it too (`views`). A
 commit, a heartbeat of the primary, a NEW_VIEW, or a pause of our own ends the suspicion.
+
+`core` is the replica's state. The head is the last block committed and executed here. T is the timeout for a commit,
+which doubles with each view that ends without one. f is the number of faulty validators tolerated.
 """
 
 from edgora.ledger import gossip, proposing, sync
@@ -29,6 +32,7 @@ _MISSED_HEARTBEATS = 4
 
 The same number of heartbeats in an idle view resets the backoff of T.
 """
+_MAX_HEARTBEAT_INTERVAL_MS = 250
 _SUSPICION_REASONS = {
     "progress": "no commit although something is due",
     "inclusion": "a transaction is left out",
@@ -42,12 +46,14 @@ _STRANDED_TIMEOUTS = 8
 
 The wait doubles each time we follow that peer, so a validator that only pretends cannot force frequent view changes.
 """
+_MAX_STRANDED_DOUBLINGS = 16
 _SUSPICION_INTERVALS = 3
 """A suspicion stays binding for this many `resend_view_change_ms`, because a peer may have relied on it and left."""
 
 
 def heartbeat_interval(core: ReplicaState) -> int:
-    return min(core.params.timeout_ms // 4, 250)
+    """Return the ms between two heartbeats of the primary."""
+    return min(core.params.timeout_ms // _MISSED_HEARTBEATS, _MAX_HEARTBEAT_INTERVAL_MS)
 
 
 def _status_interval(core: ReplicaState) -> int:
@@ -78,7 +84,7 @@ def _progress_deadline(core: ReplicaState) -> int | None:
         timers.progress_since = core.now
     since = timers.progress_since
     wake_at = chain.wake_at
-    if wake_at is not None and chain.head.time_ms < wake_at:
+    if wake_at is not None and chain.head.time_ms < wake_at:  # the application needs a block at that time
         wake_ms = wake_at + core.shift  # from the wall clock to the clock of `core.now`
         wake_since = max(wake_ms, view.entered_ms, timers.rearmed_ms)
         since = wake_since if since is None else min(since, wake_since)
@@ -115,7 +121,7 @@ def _follow_deadline(core: ReplicaState, peer: PeerState) -> int | None:
     silent = core.now - peer.heard_ms > _MISSED_HEARTBEATS * core.params.status_interval_ms
     if peer.ahead_since is None or peer.status is None or peer.status.view <= core.view.view or silent:
         return None
-    backoff = 1 << min(peer.followed, 16)
+    backoff = 1 << min(peer.followed, _MAX_STRANDED_DOUBLINGS)
     return peer.ahead_since + _STRANDED_TIMEOUTS * core.params.timeout_ms * backoff
 
 
@@ -144,7 +150,7 @@ def update(core: ReplicaState) -> None:
                 continue  # the timer is still overdue
             del timers.overdue[name]
         core.set_timer(name, deadline)
-    for reason in timers.overdue.values():
+    for reason in timers.overdue.values():  # renew the suspicion, with the reason of the last timer that expired
         binding_until = core.now + _SUSPICION_INTERVALS * params.resend_view_change_ms
         timers.suspicion = (binding_until, reason)
     suspects = bool(timers.overdue)

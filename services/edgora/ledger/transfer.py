@@ -5,6 +5,9 @@ signatures on the state root, and the hashes of all buckets. We fetch the bucket
 against its hash. We stay with one peer as long as it delivers the requested bucket. After a forged bucket, or a
 response without the requested one, we move to the next peer. If a newer checkpoint replaces the offered one meanwhile,
 we keep the buckets that did not change.
+
+`core` is the replica's state. The head is the last block committed and executed here. A bucket holds the state's (key,
+value) pairs under one leaf of its Merkle tree. `sync.blocks` is the pending request, for blocks or for a chunk.
 """
 
 from edgora.ledger import chain, checkpoints, epochs
@@ -53,10 +56,10 @@ def on_snapshot_offer(core: ReplicaState, peer: int, offer: pbft.SnapshotOffer) 
     fetch = SnapshotFetch(offer)
     if current_fetch is not None:
         for bucket, pairs in current_fetch.buckets.items():
-            if _hash_at(current_fetch.offer, bucket) == _hash_at(offer, bucket):
+            if _offered_hash(current_fetch.offer, bucket) == _offered_hash(offer, bucket):
                 fetch.buckets[bucket] = pairs
     for bucket in range(pbft.BUCKETS):
-        if bucket not in fetch.buckets and _hash_at(offer, bucket) == _EMPTY_BUCKET:
+        if bucket not in fetch.buckets and _offered_hash(offer, bucket) == _EMPTY_BUCKET:
             fetch.buckets[bucket] = ()
     sync.snapshot = fetch
     _next_chunk_or_install(core, peer, fetch)
@@ -68,7 +71,7 @@ def _offer_error(core: ReplicaState, offer: pbft.SnapshotOffer) -> str | None:
         return "a snapshot without a quorum of checkpoints"
     if offer.header.hash != body.block_hash or offer.header.height != body.height:
         return "a snapshot with another header"
-    hashes = [_hash_at(offer, bucket) for bucket in range(pbft.BUCKETS)]
+    hashes = [_offered_hash(offer, bucket) for bucket in range(pbft.BUCKETS)]
     if fold(hashes) != body.state_root:
         return "bucket hashes that do not give the state root"
     top_hash = follow(offer.links, body.block_hash, body.height)
@@ -77,7 +80,8 @@ def _offer_error(core: ReplicaState, offer: pbft.SnapshotOffer) -> str | None:
     return None
 
 
-def _hash_at(offer: pbft.SnapshotOffer, bucket: int) -> bytes:
+def _offered_hash(offer: pbft.SnapshotOffer, bucket: int) -> bytes:
+    """Return one of the offer's bucket hashes, which are concatenated and have 32 bytes each."""
     return offer.bucket_hashes[32 * bucket : 32 * bucket + 32]
 
 
@@ -119,7 +123,7 @@ def on_put_chunk(core: ReplicaState, peer: int, message: pbft.PutChunk) -> None:
     requested_bucket = next_bucket(fetch)
     honest = True
     for bucket, pairs in enumerate(message.buckets, message.first):
-        if bucket >= pbft.BUCKETS or bucket_hash(pairs) != _hash_at(fetch.offer, bucket):
+        if bucket >= pbft.BUCKETS or bucket_hash(pairs) != _offered_hash(fetch.offer, bucket):
             core.fault(peer, f"bucket {bucket} of the snapshot of height {message.height} is forged")
             honest = False
             break
@@ -139,7 +143,7 @@ def _next_chunk_or_install(core: ReplicaState, peer: int, fetch: SnapshotFetch) 
 
 
 def _install(core: ReplicaState, fetch: SnapshotFetch) -> None:
-    """Install the fetched state. If the epoch stays the same, keep our view, our tip and our accepted blocks."""
+    """Install the fetched state. If the epoch stays the same, keep our view, certificates and accepted blocks."""
     offer = fetch.offer
     header, body = offer.header, offer.checkpoint.body
     state = {key: value for bucket in range(pbft.BUCKETS) for key, value in fetch.buckets[bucket]}

@@ -1,7 +1,7 @@
 """The version of the rules at each height, and how the validators upgrade it (ledger.md 13).
 
 A validator approves a version with a transaction that names the height from which the approval counts. Once the
-approvals of a quorum count, the version takes effect LEAD blocks later. The outcome does not depend on which versions a
+approvals of a quorum count, the version takes effect LEAD_BLOCKS later. The outcome does not depend on which versions a
 replica knows, so an approval cannot make old and new releases diverge.
 """
 
@@ -81,6 +81,7 @@ class Upgrades:
             self.approvals = {}
 
     def restore(self, state: dict[bytes, bytes]) -> None:
+        """Load the upgrades and the approvals from the ledger's state."""
         self.decided = decode(state[_DECIDED_KEY], tuple[Upgrade, ...]) if _DECIDED_KEY in state else ()
         self.approvals = {
             key[len(_APPROVAL_PREFIX) :]: decode(value, Upgrade)

@@ -16,6 +16,9 @@ A replica leaves its view:
   SOSP 2007) and Raft's pre-vote (Ongaro's thesis, 9.6) wait in the same way. A suspicion stays binding for a short
   time (`TimerState.suspicion`), so the replica follows a peer that relied on it and left. If a replica still ends up
   alone in a later view, the others follow it when their "stranded" timer expires.
+
+`core` is the replica's state, and `core.me` its validator index. Of `core.n` validators at most `core.f` are faulty,
+and `core.q` form a quorum. `chain.best` is our highest commit certificate.
 """
 
 from collections.abc import Sequence
@@ -58,7 +61,10 @@ def leave(core: ReplicaState, new_view: int, why: str) -> None:
     for peer in core.peers.values():
         if peer.ahead_since is not None:
             peer.followed += 1
-    view.view, view.active, view.own_change, view.left_because = new_view, False, change, why
+    view.view = new_view
+    view.active = False
+    view.own_change = change
+    view.left_because = why
     view.changes[core.me] = change
     _forget_view(core)
     core.timers.resent_ms = core.now
@@ -108,7 +114,7 @@ def _forget_view(core: ReplicaState) -> None:
     core.timers.progress_since = None
     core.timers.overdue.clear()
     core.timers.told = False
-    core.timers.suspicion = 0, ""
+    core.timers.suspicion = 0, ""  # no deadline, no reason
 
 
 # ---- collecting ------------------------------------------------------------------------------------------------------
@@ -131,7 +137,7 @@ def on_view_change(core: ReplicaState, peer: int, change: pbft.ViewChange) -> No
         core.fault(peer, "an invalid VIEW_CHANGE")
         return
     view.changes[peer] = change
-    _compare_with_votes(core, change)
+    _report_omitted_commit(core, change)
 
 
 def _resend_new_view(core: ReplicaState, peer: int) -> None:
@@ -143,7 +149,7 @@ def _resend_new_view(core: ReplicaState, peer: int) -> None:
         core.send(peer, view.new_view)
 
 
-def _compare_with_votes(core: ReplicaState, change: pbft.ViewChange) -> None:
+def _report_omitted_commit(core: ReplicaState, change: pbft.ViewChange) -> None:
     """Record evidence if the sender sent a COMMIT above every block that its VIEW_CHANGE names."""
     body = change.body
     highest_rank = max((body.commit_view, body.commit_height), (body.tip_view, body.tip_height))
@@ -204,7 +210,7 @@ def _suspicion_reason(core: ReplicaState) -> str:
     return reason if peer_left and core.now < deadline else ""
 
 
-def _suspecting(core: ReplicaState) -> int:
+def _count_suspecters(core: ReplicaState) -> int:
     """Return how many other replicas suspect this view's primary or have left the view."""
     view = core.view
     leavers = {signer for signer, change in view.changes.items() if change.body.new_view > view.view}
@@ -222,17 +228,17 @@ def advance_views(core: ReplicaState) -> bool:
     if not core.may_sign:
         return False
     why = _suspicion_reason(core)
-    if why and _suspecting(core) >= core.f:
+    if why and _count_suspecters(core) >= core.f:
         leave(core, view.view + 1, why)
         return True
     if not view.changes:
         return False
     # The later views that others ask for. Among f + 1 askers one is correct, so we follow them to the lowest.
-    above = sorted(
+    later_views = sorted(
         c.body.new_view for signer, c in view.changes.items() if signer != core.me and c.body.new_view > view.view
     )
-    if len(above) > core.f:
-        leave(core, above[0], "f + 1 others left")
+    if len(later_views) > core.f:
+        leave(core, later_views[0], "f + 1 others left")
         return True
     if view.active:
         return False
@@ -309,7 +315,7 @@ def enter(core: ReplicaState, message: pbft.NewView) -> None:
         # The others may not know yet that the base is committed.
         if core.chain.best is not None:
             core.send(ALL, pbft.PutCertificate(core.config.epoch, core.chain.best))
-    elif base.is_tip:
+    elif base.is_tip:  # the base must be proposed again, so the view starts at its parent
         tip_header = core.chain.header(base.hash)
         assert tip_header is not None  # it came with the view change that names the base
         view.last_height, view.last_hash, view.pending_base = base.height - 1, tip_header.parent, base

@@ -1,4 +1,9 @@
-"""Derive a replica's status, and the reason why it waits, from its state."""
+"""Derive a replica's status, and the reason why it waits, from its state.
+
+`core` is the replica's state, `core.me` its validator index (-1 if it has none), and `core.q` the size of a quorum
+among `core.n` validators. The head is the last block committed and executed here. The code of each `WaitReason` has a
+sentence in `wire.reasons.CONSENSUS`.
+"""
 
 from edgora.ledger import sync, timers
 from edgora.ledger.normal_case import too_far_ahead
@@ -62,8 +67,7 @@ def _view_reason(core: ReplicaState, head: int) -> WaitReason:
     height = head + 1
     if too_far_ahead(core, height):
         return WaitReason("checkpoint", {"height": height, "stable": core.checkpoints.stable_height})
-    accepted = view.accepted.get(height)
-    if accepted is not None:
+    if height in view.accepted:
         if height in view.commits:
             return _vote_reason(core, "commit", Phase.COMMIT, height)
         return _vote_reason(core, "prepare", Phase.PREPARE, height)

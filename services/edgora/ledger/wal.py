@@ -16,6 +16,7 @@ is refused and never repaired, because a replica that forgets a vote is a faulty
 """
 
 import re
+import struct
 from collections.abc import Sequence
 from typing import NamedTuple
 
@@ -26,9 +27,10 @@ from edgora.wire.errors import Broken, WireError
 __all__ = ["HEADER_OCTETS", "SEGMENT_OCTETS", "LogCursor", "Scan", "Write", "frame", "scan"]
 
 SEGMENT_OCTETS = 64 * 2**20
-HEADER_OCTETS = 16
+HEADER_OCTETS = 16  # of a segment: magic and first index
 _MAGIC = b"EDGORAW1"
-_FRAME_OCTETS = 25  # what precedes the payload: length at offset 0, checksum at 4, type at 8, epoch at 9, index at 17
+_FRAME = struct.Struct(">IIBQQ")  # what precedes a payload: length, checksum, type, epoch, index
+_TYPE_OFFSET = 8  # where the type stands in a record; the checksum covers everything from here on
 _MAX_PAYLOAD = 8 * 2**20  # above any record: a block is 512 KiB, a NEW_VIEW at most 64 view changes
 
 
@@ -45,6 +47,7 @@ class Scan(NamedTuple):
 
     records: tuple[pbft.WalRecord, ...]
     indices: tuple[int, ...]
+    """The index of each of `records`."""
     cursor: "LogCursor"
     """Where the next record goes."""
     torn: int
@@ -102,21 +105,18 @@ def frame(index: int, record: pbft.WalRecord) -> bytes:
 
 def _record_at(data: bytes, offset: int) -> tuple[int, int, pbft.WalRecord] | None:
     """Return (index, end offset, record) for the record at `offset`; None if no valid record starts there."""
-    if offset + _FRAME_OCTETS > len(data):
+    if offset + _FRAME.size > len(data):
         return None
-    length = int.from_bytes(data[offset : offset + 4], "big")
-    end = offset + _FRAME_OCTETS + length
+    length, checksum, kind, epoch, index = _FRAME.unpack_from(data, offset)
+    end = offset + _FRAME.size + length
     if not 0 < length <= _MAX_PAYLOAD or end > len(data):
         return None
-    if crc32c(data[offset + 8 : end]) != int.from_bytes(data[offset + 4 : offset + 8], "big"):
+    if crc32c(data[offset + _TYPE_OFFSET : end]) != checksum:
         return None
     try:
-        record = pbft.decode_record(data[offset + _FRAME_OCTETS : end])
+        record = pbft.decode_record(data[offset + _FRAME.size : end])
     except WireError:
         return None
-    kind = data[offset + 8]
-    epoch = int.from_bytes(data[offset + 9 : offset + 17], "big")
-    index = int.from_bytes(data[offset + 17 : offset + 25], "big")
     if record.__struct_config__.tag != kind or record.epoch != epoch:
         return None
     return index, end, record
@@ -127,10 +127,10 @@ def _find_later_record(data: bytes, offset: int, expected: int) -> int | None:
     # The upper five bytes of a later index equal those of the expected index, or are greater by one.
     index_prefixes = [(expected >> 24) + carry for carry in (0, 1)]
     prefix_pattern = b"|".join(re.escape(value.to_bytes(5, "big")) for value in index_prefixes)
-    # Match a type byte, any epoch, and such an index. The type byte is 8 bytes into a record.
+    # Match a type byte, any epoch, and such an index.
     candidates = re.compile(b"(?s)(?=[\\x01-\\x7f].{8}(?:" + prefix_pattern + b"))")
-    for match in candidates.finditer(data, offset + 9):
-        parsed = _record_at(data, match.start() - 8)
+    for match in candidates.finditer(data, offset + 1 + _TYPE_OFFSET):
+        parsed = _record_at(data, match.start() - _TYPE_OFFSET)
         if parsed is not None:
             index, _, _ = parsed
             if index > expected:
