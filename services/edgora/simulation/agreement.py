@@ -2,6 +2,8 @@
 
 The first machine that publishes a height determines the expected block and state root. All other machines must publish
 the same. `Reference` re-executes each block to check the receipts and, periodically, the state root.
+
+The properties: P1 is agreement, P2 validity, P6 exactly-once execution, and P7 that proofs verify.
 """
 
 from edgora.crypto.proof import check_certificate
@@ -11,9 +13,9 @@ from edgora.simulation.reference import Reference
 from edgora.simulation.violation import Violation
 from edgora.wire.ledger import Certificate, Phase
 
-__all__ = ["ROOT_EVERY", "Agreement"]
+__all__ = ["Agreement"]
 
-ROOT_EVERY = 40
+_ROOT_CHECK_BLOCKS = 40
 """The number of blocks between two recomputations of the state root, which are slow."""
 
 
@@ -41,7 +43,7 @@ class Agreement:
             reference.commit(executed.block, executed.state_root)
             self._hashes.append(block_hash)
             self.bodies[height] = executed
-            if height % ROOT_EVERY == 0:
+            if height % _ROOT_CHECK_BLOCKS == 0:
                 reference.check_root()
         if self._hashes[height] != block_hash:
             raise Violation("P1", f"replica {host.name} commits another block at height {height}")

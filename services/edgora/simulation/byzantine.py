@@ -3,6 +3,8 @@
 `rewrite` may drop a message, send it to only a few peers, or replace it with a false one that is signed with the
 replica's key. `tick` sends messages that no correct replica would send. Each behaviour is a known attack on PBFT
 implementations that validate too little. The adversary cannot forge the signatures of other replicas.
+
+A replica's tip is its highest prepared block.
 """
 
 import random
@@ -50,20 +52,36 @@ _REWRITE_RULES = (
 TICK_MS = 250
 """The interval between calls of `Byzantine.tick`."""
 _HUGE_VIEWS = (2**20, 2**40, 2**63, 2**64 - 1)
-_BAD_BLOCK_CASES = 9
-"""The number of ways in which `_bad_blocks` spoils a proposal."""
+_BLOCK_FLAWS = ("signature", "double_tx", "old_tx", "state_root", "receipt_root", "parent", "time", "exec", "epoch")
+"""The ways in which `_bad_blocks` spoils a proposal."""
 _MAX_RECEIVED = 400
 """The number of received messages that are kept for replay."""
 
 
+def _suspecting_status(epoch: int, view: int, height: int, head: bytes) -> pbft.Status:
+    """Return the STATUS of a replica that has committed the block with the hash `head`, and suspects the primary."""
+    return pbft.Status(
+        epoch,
+        view,
+        active=True,
+        accepted=height,
+        height=height,
+        block_hash=head,
+        checkpoint=0,
+        pool=0,
+        nonce=1,
+        suspects=True,
+    )
+
+
 class Byzantine:
-    def __init__(self, options: Options, index: int, signer: Signer, domain: Domain, genesis: bytes) -> None:
+    def __init__(self, options: Options, index: int, signer: Signer, domain: Domain, genesis_hash: bytes) -> None:
         self._rng = random.Random(f"byzantine:{options.seed}")
-        self._signer, self._domain, self._genesis = signer, domain, genesis
+        self._signer, self._domain, self._genesis_hash = signer, domain, genesis_hash
         self._n, self._index, self._timeout_ms = options.n, index, options.timeout_ms
         self._others = [i for i in range(options.n) if i != index]
         self._behaviours = frozenset(options.behaviours)
-        self._favourite_case = options.seed % _BAD_BLOCK_CASES
+        self._favourite_flaw = _BLOCK_FLAWS[options.seed % len(_BLOCK_FLAWS)]
         self._false_headers: dict[tuple[int, int], Header] = {}
         """The conflicting header that this replica proposed, by (view, height)."""
         self._fooled_peers: frozenset[int] = frozenset()
@@ -74,7 +92,7 @@ class Byzantine:
         self._recent_txs: deque[SignedTx] = deque(maxlen=200)
         """The transactions that this replica proposed recently."""
 
-    # ---- hooks that `Post` calls -------------------------------------------------------------------------------------
+    # ---- hooks that `Transport` calls --------------------------------------------------------------------------------
 
     def rewrite(self, send: Send) -> list[Letter]:
         """Return the letters that the machine sends in place of `send`."""
@@ -176,38 +194,38 @@ class Byzantine:
         old_txs = tuple(self._recent_txs)
         self._recent_txs.extend(txs)
         roll = rng.random()
-        # Most invalid blocks cause a view change. Repeating an old transaction (case 2) does not, so it is the most
-        # frequent case. Otherwise the seed picks a favourite case, so that each case is well covered by some seeds.
+        # Most invalid blocks cause a view change. Repeating an old transaction does not, so it is the most
+        # frequent flaw. Otherwise the seed picks a favourite, so that each flaw is well covered by some seeds.
         if roll < 0.6:
-            case_number = 2
+            flaw = "old_tx"
         elif roll < 0.9:
-            case_number = self._favourite_case
+            flaw = self._favourite_flaw
         else:
-            case_number = rng.randrange(_BAD_BLOCK_CASES)
+            flaw = rng.choice(_BLOCK_FLAWS)
         stays_honest = roll < 0.3
-        lacks_txs = (case_number < 2 and not txs) or (case_number == 2 and not old_txs)
+        lacks_txs = (flaw in {"signature", "double_tx"} and not txs) or (flaw == "old_tx" and not old_txs)
         if stays_honest or lacks_txs:
             return None
-        match case_number:
-            case 0:  # a transaction whose signature does not match
+        match flaw:
+            case "signature":  # a transaction whose signature does not match
                 body = replace(txs[0].tx, seq=txs[0].tx.seq + 1)
                 txs = (SignedTx(body, txs[0].signature), *txs[1:])
-            case 1:
+            case "double_tx":
                 txs = (*txs, txs[0])
-            case 2:
+            case "old_tx":
                 txs = (*txs, rng.choice(old_txs))
-            case 3:
+            case "state_root":
                 header = replace(header, state_root=rng.randbytes(32))
-            case 4:
+            case "receipt_root":
                 header = replace(header, receipt_root=rng.randbytes(32))
-            case 5:
+            case "parent":
                 header = replace(header, parent=rng.randbytes(32))
-            case 6:
+            case "time":
                 leap_ms = rng.choice((10_000, 10**9))
                 header = replace(header, time_ms=header.time_ms + leap_ms)
-            case 7:
+            case "exec":  # claims to state its own result
                 header = replace(header, exec_height=header.height)
-            case _:
+            case _:  # "epoch"
                 header = replace(header, next_epoch=rng.randbytes(32))
         return self._make_letters(self._sign_proposal(message, self._with_txs(header, txs), txs), targets)
 
@@ -305,18 +323,8 @@ class Byzantine:
         """Claim to be ahead, so that a peer requests blocks from this replica."""
         rng = self._rng
         false_height = height + rng.choice((1, 100, 2**40))
-        status = pbft.Status(
-            epoch,
-            view,
-            active=True,
-            accepted=false_height,
-            height=false_height,
-            block_hash=rng.randbytes(32),
-            checkpoint=false_height // 2,
-            pool=0,
-            nonce=rng.getrandbits(60),
-            suspects=True,
-        )
+        status = _suspecting_status(epoch, view, false_height, rng.randbytes(32))
+        status = replace(status, checkpoint=false_height // 2, nonce=rng.getrandbits(60))
         return self._make_letters(status, [rng.choice(self._others)])
 
     # ---- noise -------------------------------------------------------------------------------------------------------------
@@ -326,15 +334,18 @@ class Byzantine:
         rng = self._rng
         view = rng.choice(_HUGE_VIEWS)
         zero_hash = bytes(32)
-        body = pbft.ViewChangeBody(epoch, view, 0, 0, self._genesis, 0, 0, zero_hash)
-        view_change = pbft.ViewChange(epoch, self._index, body, None, None, (), self._sign(body))
+        genesis_commit, no_tip = (0, 0, self._genesis_hash), (0, 0, zero_hash)  # each is (view, height, hash)
+        body = pbft.ViewChangeBody(epoch, view, *genesis_commit, *no_tip)
+        view_change = pbft.ViewChange(
+            epoch, self._index, body, commit=None, tip=None, headers=(), signature=self._sign(body)
+        )
         vote = Vote(rng.choice((Phase.PREPARE, Phase.COMMIT)), epoch, view, height + 1, rng.randbytes(32))
         kind = pbft.Prepare if vote.phase == Phase.PREPARE else pbft.Commit
         new_view_body = pbft.NewViewBody(epoch, view, pbft.view_changes_hash((view_change,), self._domain))
         messages: list[pbft.Message] = [
             view_change,
             kind(epoch, view, height + 1, vote.block_hash, self._sign(vote)),
-            pbft.Status(epoch, view, True, height, height, zero_hash, 0, 0, 1, suspects=True),
+            _suspecting_status(epoch, view, height, zero_hash),
             pbft.NewView(epoch, view, (view_change,), self._sign(new_view_body)),
         ]
         return [letter for message in messages for letter in self._make_letters(message, self._others)]
@@ -349,12 +360,13 @@ class Byzantine:
                 corrupted[rng.randrange(len(corrupted))] ^= 1 << rng.randrange(8)
             data = bytes(corrupted[: rng.randint(1, len(corrupted))]) if rng.random() < 0.3 else bytes(corrupted)
         letters = [(target, data, 0) for target in self._sample_peers()]
-        body = CheckpointBody(0, rng.choice((8, 16, 128, 2**50)), rng.randbytes(32), rng.randbytes(32))
+        epoch = 0
+        body = CheckpointBody(epoch, rng.choice((8, 16, 128, 2**50)), rng.randbytes(32), rng.randbytes(32))
         nonsense: list[pbft.Message] = [
-            pbft.GetBlocks(0, rng.choice((0, 1, 2**60))),
-            pbft.GetBody(0, rng.randbytes(32)),
-            pbft.GetChunk(0, rng.choice((0, 8, 2**60)), rng.choice((0, 4095, 65535))),
-            pbft.CheckpointVote(0, body, self._sign(body)),
+            pbft.GetBlocks(epoch, first=rng.choice((0, 1, 2**60))),
+            pbft.GetBody(epoch, block_hash=rng.randbytes(32)),
+            pbft.GetChunk(epoch, height=rng.choice((0, 8, 2**60)), first=rng.choice((0, 4095, 65535))),
+            pbft.CheckpointVote(epoch, body, self._sign(body)),
         ]
         return letters + self._make_letters(rng.choice(nonsense), [rng.choice(self._others)])
 

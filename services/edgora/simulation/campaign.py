@@ -1,7 +1,7 @@
 """Runs many simulated schedules, summarises the results, and shrinks failing schedules (ledger.md 19).
 
-A schedule depends only on its number. One command therefore reproduces a failure, regardless of how many processes the
-campaign used.
+A schedule is the settings and faults of one run, and depends only on its number. One command therefore reproduces a
+failure, regardless of how many processes the campaign used.
 """
 
 import statistics
@@ -30,12 +30,10 @@ __all__ = [
     "to_json",
 ]
 
-FORK = "P1"
-"""The id of the agreement property."""
-LOST = "P3"
-"""The id of the durability property."""
-STUCK = "P5"
-"""The id of the liveness property."""
+# The ids of the properties whose violations `Summary` counts separately.
+_AGREEMENT = "P1"
+_DURABILITY = "P3"
+_LIVENESS = "P5"
 
 Generator = Literal["seed", "scenario", "members"]
 """The method that turns a number into a schedule. In `members` schedules, the validator set changes."""
@@ -57,7 +55,7 @@ class Job(NamedTuple):
         return f"edgora sim {flag} {self.number}..{self.number}{app}{crypto}"
 
     def options(self) -> Options:
-        """Return the options that the number expands to. They do not apply to a `scenario` job."""
+        """Return the schedule that the number seeds. It does not apply to a `scenario` job."""
         return expand_members(self.number) if self.generator == "members" else expand(self.number, self.app)
 
 
@@ -82,6 +80,7 @@ class Summary(msgspec.Struct, frozen=True, kw_only=True):
     views_total: int
     answered_total: int
     forks: int
+    """This field and the next three count the failed runs, by the property that they violated."""
     lost_commits: int
     stuck: int
     other: int
@@ -96,7 +95,7 @@ def jobs_of(
 
 
 def world_of(job: Job, options: Options | None = None) -> World:
-    """Build the world for a job. `options`, if given, replaces the options of the job's seed."""
+    """Build the world for a job. `options`, if given, replaces the schedule of the job's seed."""
     registry = Registry() if job.real_crypto else StubRegistry()
     if job.generator == "scenario":
         return ScenarioWorld(draw(job.number), registry)
@@ -109,7 +108,7 @@ def world_of(job: Job, options: Options | None = None) -> World:
 
 
 def to_json(options: Options | Scenario) -> str:
-    """Return the options or the scenario as one line of JSON."""
+    """Return the schedule or the scenario as one line of JSON."""
     return msgspec.json.encode(options).decode()
 
 
@@ -146,10 +145,10 @@ def summarise(outcomes: Sequence[SeedResult], seconds: float) -> Summary:
         blocks_total=sum(blocks),
         views_total=sum(outcome.views for outcome in outcomes),
         answered_total=sum(outcome.answered for outcome in outcomes),
-        forks=rules.count(FORK),
-        lost_commits=rules.count(LOST),
-        stuck=rules.count(STUCK),
-        other=sum(rule not in {FORK, LOST, STUCK} for rule in rules),
+        forks=rules.count(_AGREEMENT),
+        lost_commits=rules.count(_DURABILITY),
+        stuck=rules.count(_LIVENESS),
+        other=sum(rule not in {_AGREEMENT, _DURABILITY, _LIVENESS} for rule in rules),
         seconds=round(seconds, 3),
         rate_per_minute=round(60 * len(outcomes) / max(seconds, 1e-9), 1),
     )
@@ -159,7 +158,7 @@ def summarise(outcomes: Sequence[SeedResult], seconds: float) -> Summary:
 
 
 def shrink(job: Job, rule: str, progress: Callable[[str], None] = lambda _: None) -> Options:
-    """Greedily simplify the job's options for as long as the run still violates `rule`. Return the result."""
+    """Greedily simplify the job's schedule for as long as the run still violates `rule`. Return the result."""
     best = job.options()
 
     def still_fails(options: Options) -> bool:

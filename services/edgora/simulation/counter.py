@@ -24,6 +24,9 @@ LIMIT = 1_000_000
 OVER_LIMIT = 16
 """The receipt code of an addition that would exceed LIMIT."""
 
+_OK = 0
+"""The receipt code of a success."""
+
 _FIRED_KEY = b"n/rung"
 """The state key of the number of alarms that have fired."""
 
@@ -42,6 +45,7 @@ class CounterOp(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fie
     """Payload of a transaction to this application."""
 
     do: U8
+    """A `CounterAction`."""
     key: bytes
     amount: U32
 
@@ -86,7 +90,7 @@ class CounterApp:
             decode(tx.tx.payload, CounterOp)
         except WireError:
             return Outcome(LedgerCode.BAD_PAYLOAD)
-        return Outcome(0)
+        return Outcome(_OK)
 
     def apply(self, block: BlockContext, txs: Sequence[OrderedTx]) -> Applied:
         writes: dict[bytes, bytes | None] = {}
@@ -96,7 +100,7 @@ class CounterApp:
             self._fire_alarm(block, writes, events)
         return Applied(outcomes, writes, events)
 
-    def _get(self, key: bytes) -> int:
+    def _read_counter(self, key: bytes) -> int:
         return int.from_bytes(self._state.get(key, b""), "big")
 
     def _put(self, key: bytes, value: bytes, writes: dict[bytes, bytes | None]) -> None:
@@ -110,7 +114,7 @@ class CounterApp:
         except WireError:
             return Outcome(LedgerCode.BAD_PAYLOAD)
         key = b"n/" + op.key
-        value = self._get(key)
+        value = self._read_counter(key)
         if op.do == Do.ADD:
             if value + op.amount > LIMIT:
                 return Outcome(OVER_LIMIT, _encode_u64(value))
@@ -118,25 +122,25 @@ class CounterApp:
         elif op.do == Do.PUT:
             value = op.amount
         elif op.do == Do.READ:
-            return Outcome(0, _encode_u64(value))
+            return Outcome(_OK, _encode_u64(value))
         elif op.do == Do.ALARM:
             due = block.time_ms + op.amount
             alarm_key = b"a/" + _encode_u64(due) + _encode_u64(block.height) + index.to_bytes(4, "big")
             self._put(alarm_key, b"\x01", writes)
             self._alarms = sorted([*self._alarms, due])
-            return Outcome(0, _encode_u64(due))
+            return Outcome(_OK, _encode_u64(due))
         elif op.do == Do.ENROL and len(op.key) == 20:  # the length of an address
             self._put(b"s/" + op.key, b"\x01", writes)
-            return Outcome(0, _encode_u64(1))
+            return Outcome(_OK, _encode_u64(1))
         else:
             return Outcome(LedgerCode.BAD_PAYLOAD)
         self._put(key, _encode_u64(value), writes)
-        return Outcome(0, _encode_u64(value))
+        return Outcome(_OK, _encode_u64(value))
 
     def _fire_alarm(self, block: BlockContext, writes: dict[bytes, bytes | None], events: list[msgspec.Struct]) -> None:
         due = self._alarms.pop(0)
         key = min(k for k in self._state if k.startswith(b"a/" + _encode_u64(due)))
         del self._state[key]
         writes[key] = None
-        self._put(_FIRED_KEY, _encode_u64(self._get(_FIRED_KEY) + 1), writes)
+        self._put(_FIRED_KEY, _encode_u64(self._read_counter(_FIRED_KEY) + 1), writes)
         events.append(AlarmRang(due, block.height))

@@ -24,7 +24,7 @@ _MAX_LOST_RECORDS = 30
 
 
 class _Segment(NamedTuple):
-    first: int
+    first_index: int
     """The log index of the segment's first record."""
     records: list[pbft.WalRecord]
 
@@ -41,8 +41,9 @@ class Disk:
     def __init__(
         self, rng: random.Random, segment_octets: int = SEGMENT_OCTETS, *, begun: bool = True, lies: bool = False
     ) -> None:
-        """If `lies` is true, a crash may also lose synced records."""
-        self._rng, self._lies = rng, lies
+        """If `loses_synced` is true, a crash may also lose synced records."""
+        self._rng = rng
+        self._loses_synced = lies
         self.begun = begun
         """Whether the log is known to hold everything that this validator signed (see `DurableState.begun`)."""
         self._segment_octets = segment_octets
@@ -65,6 +66,7 @@ class Disk:
 
     @property
     def synced(self) -> int:
+        """The log index after the last durable record."""
         return self._synced_index
 
     def append(self, records: Sequence[pbft.WalRecord], snapshot: SnapshotImage | None, *, compacted: bool) -> None:
@@ -91,7 +93,7 @@ class Disk:
         due = [] if self.merging else [(index, first) for index, first in self._compactions if index <= position]
         for required_index, first in due:
             self._compactions.remove((required_index, first))
-            self._segments = [s for s in self._segments if s.first >= first]
+            self._segments = [s for s in self._segments if s.first_index >= first]
             durable = [s for s in self._snapshots if s.log_index <= position]
             self._snapshots = durable[-1:] + [s for s in self._snapshots if s.log_index > position]
         return synced_records
@@ -106,8 +108,8 @@ class Disk:
         """Encode the log, synced or not, as (first index, bytes) per segment. `end` is an exclusive index limit."""
         files: list[tuple[int, bytearray]] = []
         for segment in self._segments:
-            cursor = LogCursor(segment.first, None, 0, self._segment_octets)
-            count = None if end is None else max(0, end - segment.first)
+            cursor = LogCursor(segment.first_index, None, 0, self._segment_octets)
+            count = None if end is None else max(0, end - segment.first_index)
             for write in cursor.place(segment.records[:count]):
                 if write.offset == 0:
                     files.append((write.segment, bytearray()))
@@ -117,9 +119,9 @@ class Disk:
 
     def crash(self) -> None:
         """Lose a random part of the unsynced data. The next boot reads what remains."""
-        if self._lies:
+        if self._loses_synced:
             self._synced_index = max(
-                self._segments[0].first, self._synced_index - self._rng.randint(0, _MAX_LOST_RECORDS)
+                self._segments[0].first_index, self._synced_index - self._rng.randint(0, _MAX_LOST_RECORDS)
             )
         survivors = self._tear_files()
         scanned = scan([(first, bytes(data)) for first, data in survivors], self._segment_octets)
@@ -133,7 +135,7 @@ class Disk:
         self.merging = False
         self._segments = [_Segment(first, []) for first, _ in survivors] or [_Segment(next_index, [])]
         for index, record in zip(scanned.indices, scanned.records, strict=True):
-            segment = max((s for s in self._segments if s.first <= index), key=lambda s: s.first)
+            segment = max((s for s in self._segments if s.first_index <= index), key=lambda s: s.first_index)
             segment.records.append(record)
         self._segments = [s for s in self._segments if s.records] or [_Segment(next_index, [])]
         self._next_index = self._synced_index = next_index

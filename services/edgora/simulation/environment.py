@@ -21,7 +21,7 @@ EPOCH_MS = 1_800_000_000_000
 """Unix time of virtual time 0."""
 
 GENESIS_ID = bytes(31) + b"\x07"
-LEDGER_DOMAIN = Domain.ledger(7, GENESIS_ID)
+LEDGER_DOMAIN = Domain.ledger(7, GENESIS_ID)  # 7 is an arbitrary consortium id
 
 
 class Environment:
@@ -30,7 +30,7 @@ class Environment:
     reference: Reference
     agreement: Agreement
     machines: list[list[Host]]
-    """The machines by index. Each list holds one machine, or two for a validator that runs as twins."""
+    """The machines by index. Each list holds one machine, or two for twins: a Byzantine validator that runs twice."""
     hosts: list[Host]
     """All machines in one flat list. Clients may send to any of them."""
     correct: list[Host]
@@ -38,11 +38,14 @@ class Environment:
 
     def __init__(self, options: Options, registry: Registry) -> None:
         self.options = options
+        """The schedule: the settings and faults of this run."""
         self.registry = registry
         self.domain = LEDGER_DOMAIN
         self.epoch_ms = EPOCH_MS
         self.now = 0
+        """The virtual time in ms."""
         self.events = 0
+        """The number of events that have run."""
         self.network = Network(options)
         self.rng = random.Random(f"world:{options.seed}")
         self.trace = hashlib.blake2b(digest_size=16)
@@ -72,7 +75,7 @@ class Environment:
     def note(self, *fields: object) -> None:
         """Add an entry to the trace, which must be identical in every run of a seed."""
         self.trace.update(repr((self.now, *fields)).encode())
-        if self.log is not None and fields[0] != "to":  # "to" marks a delivery, which `Post` logs itself
+        if self.log is not None and fields[0] != "to":  # "to" marks a delivery, which `Transport` logs itself
             self.log(f"{self.now:>7} {' '.join(map(str, fields))}")
 
     def passes(self, _host: Host, _receiver: Host, _message: pbft.Message) -> bool:
@@ -80,7 +83,7 @@ class Environment:
         return True
 
     def sides(self) -> int:
-        """Return the mask of the peers that each twin talks to (see `transport.on_side`). It changes every two seconds."""
+        """Return the mask of the peers that each twin talks to (see `twin_talks_to`). It changes every two seconds."""
         return random.Random(f"twins:{self.options.seed}:{self.now // 2_000}").getrandbits(2 * self.options.n)
 
     @property

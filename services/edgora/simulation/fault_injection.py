@@ -17,16 +17,16 @@ __all__ = ["Misfortunes"]
 class Misfortunes:
     def __init__(self, world: Environment) -> None:
         self._world = world
-        self._nemeses: list[Fault] = []
+        self._waiting_nemeses: list[Fault] = []
 
     def plan(self) -> None:
-        """Schedule all faults in the options."""
+        """Arrange for each fault of the schedule to start at its time."""
         for fault in self._world.options.faults:
             self._world.at(fault.at_ms, self._inject, fault)
 
     def end(self) -> None:
         """Cancel the nemeses that have not struck yet."""
-        self._nemeses.clear()
+        self._waiting_nemeses.clear()
 
     def crash(self, host: Host, down_ms: int) -> None:
         """Crash a machine and restart it after `down_ms`."""
@@ -56,25 +56,25 @@ class Misfortunes:
 
     def strike(self, moment: str, host: Host) -> bool:
         """Let a nemesis that waits for `moment` strike `host`, if the host is correct. Return whether one struck."""
-        fault = next((f for f in self._nemeses if f.kind == f"nemesis:{moment}"), None)
-        if fault is None or host.conduct is None:
+        fault = next((f for f in self._waiting_nemeses if f.kind == f"nemesis:{moment}"), None)
+        if fault is None or not host.is_correct:
             return False
-        self._nemeses.remove(fault)
+        self._waiting_nemeses.remove(fault)
         world = self._world
         world.note("nemesis", moment, host.name, fault.strike)
         if fault.strike == "crash":
             self.crash(host, fault.ms)
-        else:
+        else:  # "cut"
             world.network.split(1 << host.index, world.now + fault.ms)
         return True
 
-    # ---- planned faults --------------------------------------------------------------------------------------------------
+    # ---- scheduled faults ------------------------------------------------------------------------------------------------
 
     def _inject(self, fault: Fault) -> None:
         world = self._world
         world.note(*fault.kind.split(":"), fault.mask, fault.ms)
         until = world.now + fault.ms
-        hosts = [host for index, copies in enumerate(world.machines) if fault.mask >> index & 1 for host in copies]
+        hosts = [host for host in world.hosts if fault.mask >> host.index & 1]
         match fault.kind:
             case "crash" | "crash_all":
                 for host in hosts:
@@ -89,7 +89,7 @@ class Misfortunes:
             case "slow_disk":
                 for host in hosts:
                     host.slow_until = until
-            case "half_merged":
+            case "half_merged":  # the store stays busy, so snapshots are still unwritten when the machine crashes
                 for host in hosts:
                     host.disk.merging = host.up
                     world.at(until, self._crash_if_merging, host)
@@ -97,7 +97,7 @@ class Misfortunes:
                 receivers = world.rng.sample(range(world.options.n), quorum(world.options.n) - 1)
                 world.network.few_commits(sum(1 << i for i in receivers), until)
             case _:  # "nemesis:..."
-                self._nemeses.append(fault)
+                self._waiting_nemeses.append(fault)
 
     def _crash_if_merging(self, host: Host) -> None:
         if host.disk.merging:

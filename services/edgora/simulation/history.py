@@ -1,10 +1,10 @@
 """Checks the answers that clients received (ledger.md 8 and 19: P6, P7).
 
-First, the history must be linearizable (Herlihy and Wing, 1990). The chain already puts all operations in a total
+P6: the history must be linearizable (Herlihy and Wing, 1990). The chain already puts all operations in a total
 order, so two checks suffice. Each answer must equal the receipt on the chain. An operation that was answered before
 another was invoked must precede it on the chain. An unanswered operation may or may not be on the chain.
 
-Second, answers must be provable offline. Proofs are built from the blocks and certificates that the replicas published.
+P7: answers must be provable offline. Proofs are built from the blocks and certificates that the replicas published.
 The production verifier must accept each proof, and must reject it after one bit is flipped.
 """
 
@@ -71,9 +71,9 @@ def check_history(operations: Iterable[Operation], chain: Mapping[bytes, Receipt
             first_answered, first_answer_ms = operation, operation.answered_ms
 
 
-SAMPLES = 3
+_SAMPLED_ANSWERS = 3
 """The number of random answers whose proofs are checked, in addition to the last answer."""
-FLIPS = 4
+_FLIPS_PER_PROOF = 4
 """The number of copies of each proof that are checked with one flipped bit."""
 
 
@@ -117,7 +117,7 @@ def check_proofs(world: Environment, operations: Iterable[Operation]) -> None:
     """Check the proofs (P7) of the last answer and of a random sample of answers."""
     rng = random.Random(f"proofs:{world.options.seed}")
     answered = [operation.receipt for operation in operations if operation.receipt is not None]
-    for receipt in [*rng.sample(answered, min(SAMPLES, len(answered))), *answered[-1:]]:
+    for receipt in [*rng.sample(answered, min(_SAMPLED_ANSWERS, len(answered))), *answered[-1:]]:
         _check_answer(world, rng, receipt)
 
 
@@ -133,14 +133,14 @@ def _check_answer(world: Environment, rng: random.Random, receipt: Receipt) -> N
                 "P7", f"no certificate covers the {kind} of the answered {short_hash}, block {receipt.height}"
             )
         epoch = proof.headers[-1].epoch
-        context = world.reference.epochs[epoch], world.domain, epoch, world.registry.recover
-        fault = check(proof, *context)
+        verifier_args = world.reference.epochs[epoch], world.domain, epoch, world.registry.recover
+        fault = check(proof, *verifier_args)
         if fault is not None:
             raise Violation("P7", f"the proof of the {kind} {short_hash} is refused: {fault}")
-        for _ in range(FLIPS):
+        for _ in range(_FLIPS_PER_PROOF):
             corrupted = _flip_bit(rng, encode(proof))
             with suppress(WireError, ValueError):  # an error counts as a rejection
-                if check(decode(corrupted, type(proof)), *context) is None:
+                if check(decode(corrupted, type(proof)), *verifier_args) is None:
                     raise Violation("P7", f"a proof of a {kind} with a flipped bit passes: {corrupted.hex()}")
 
 

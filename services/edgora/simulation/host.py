@@ -74,6 +74,9 @@ class Surroundings(Protocol):
 
     def at(self, when_ms: int, act: Callable[..., None], *args: object) -> None: ...
     def transmit(self, host: "Host", send: Send) -> None: ...
+
+    # The next four report that the host has published a block, has installed a peer's snapshot, is about to
+    # release a step's effects from its outbox, or has halted with an alarm.
     def published(self, host: "Host", executed: Executed) -> None: ...
     def installed(self, host: "Host", image: SnapshotImage) -> None: ...
     def releasing(self, host: "Host", effects: Effects) -> None: ...
@@ -83,7 +86,7 @@ class Surroundings(Protocol):
 class Host:
     """One machine. `index` is its position in the first validator set; spares get the numbers after that.
 
-    Twins have the same index and different names.
+    Twins are two machines that run with the same key. They have the same index and different names.
     """
 
     def __init__(
@@ -110,11 +113,12 @@ class Host:
         self.paused_until = 0
         self.slow_until = 0
         """The virtual time until which the disk is slow."""
-        self._registry, self._application = registry, application
+        self._registry = registry
+        self._make_application = application
         self._options = options = world.options
         skew, drift = options.skew_ms, options.drift_ppm
         has_skew = self.index < len(skew)
-        self._clock = Clock(skew[self.index], drift[self.index]) if has_skew else Clock(0, 0)
+        self._clock = Clock(skew[self.index], drift[self.index]) if has_skew else Clock(offset_ms=0, drift_ppm=0)
         self._rng = random.Random(f"host:{options.seed}:{name}")
         lying_disk = self.index == options.byzantine and "lying_disk" in options.behaviours
         segment_octets = 4_096 if options.seed % 2 == 0 else 64 * 2**20  # tiny segments make the log roll over
@@ -122,7 +126,7 @@ class Host:
         self.disk = Disk(self._rng, segment_octets, begun=is_genesis_validator, lies=lying_disk)
         self._outbox: deque[tuple[int, Effects]] = deque()
         """The effects that wait for an fsync, each with the log position that must be durable first."""
-        self._unstored: list[Effects] = []
+        self._awaiting_store: list[Effects] = []
         """Blocks and snapshots that wait for a busy store."""
         self._sync_target = 0
         """The log position up to which the replica has requested an fsync."""
@@ -140,6 +144,11 @@ class Host:
         """Whether the process runs (perhaps paused)."""
         return self.replica is not None
 
+    @property
+    def is_correct(self) -> bool:
+        """Whether the machine is not Byzantine."""
+        return self.conduct is not None
+
     def status(self) -> ReplicaStatus:
         """Return the replica's status. The process must be running."""
         assert self.replica is not None
@@ -154,7 +163,7 @@ class Host:
         if self.up:
             return
         self.boots += 1
-        self.replica = Replica(self.config, self.signer, self._application(), self._registry.recover)
+        self.replica = Replica(self.config, self.signer, self._make_application(), self._registry.recover)
         snapshot, records = self.disk.boot()
         self._sync_target = self.disk.written
         self._report_durable(records)
@@ -173,11 +182,11 @@ class Host:
             return
         self.replica = None
         self._outbox.clear()
-        self._unstored.clear()
+        self._awaiting_store.clear()
         self._timers.clear()
         self._backlog.clear()
         self._syncing = False
-        self.boots += 1  # cancels pending fsyncs and signature checks, see `_schedule`
+        self.boots += 1  # cancels pending fsyncs and signature checks
         self.disk.crash()
 
     def pause(self, until_ms: int) -> None:
@@ -207,7 +216,7 @@ class Host:
         elif len(self._backlog) < MAX_BACKLOG:
             self._backlog.append(event)
             if not paused and len(self._backlog) == 1:
-                self._schedule(self.world.now + self._rng.randint(0, _MAX_BUSY_MS), self.resume)
+                self._schedule_unless_crashed(self.world.now + self._rng.randint(0, _MAX_BUSY_MS), self.resume)
 
     def submit(self, tx: SignedTx, tx_hash: bytes) -> None:
         """Check a transaction's signature and pass the transaction to the replica, as the API half does."""
@@ -218,13 +227,13 @@ class Host:
         """Give the replica an input and perform its effects. `more` says that another input follows immediately."""
         assert self.replica is not None
         incarnation = self.boots
-        todo: deque[Input] = deque((event,))
-        while todo and self.up and incarnation == self.boots:
-            effects = self.replica.step(self.local_ms(), todo.popleft(), more=more)
-            self._perform(effects, todo)
+        next_inputs: deque[Input] = deque((event,))
+        while next_inputs and self.up and incarnation == self.boots:
+            effects = self.replica.step(self.local_ms(), next_inputs.popleft(), more=more)
+            self._perform(effects, next_inputs)
 
-    def _perform(self, effects: Effects, todo: deque[Input]) -> None:
-        """Perform the effects of one step. Inputs that result at once are appended to `todo`."""
+    def _perform(self, effects: Effects, next_inputs: deque[Input]) -> None:
+        """Perform the effects of one step. Inputs that result at once are appended to `next_inputs`."""
         if effects.persist or effects.snapshot is not None:
             self.disk.append(effects.persist, effects.snapshot, compacted=effects.compacted)
         if effects.voting_status is VotingStatus.VOTES:
@@ -234,14 +243,14 @@ class Host:
         for timer in effects.timers:
             self._set_timer(timer.name, timer.deadline_ms)
         for work in effects.verify:
-            self._verify(work, todo)
+            self._verify(work, next_inputs)
         if effects.alarm is not None:
             self.world.alarmed(self, effects.alarm)
         if effects.send or effects.executed or effects.answers or effects.snapshot is not None:
             self._outbox.append((self._sync_target, effects))
         self._flush()
 
-    def _schedule(self, when_ms: int, act: Callable[..., None], *args: object) -> None:
+    def _schedule_unless_crashed(self, when_ms: int, act: Callable[..., None], *args: object) -> None:
         """Schedule `act(*args)` at a virtual time. The call is skipped if the machine crashes before then."""
         incarnation = self.boots
         self.world.at(when_ms, lambda: act(*args) if incarnation == self.boots else None)
@@ -252,21 +261,21 @@ class Host:
         elif self._timers.get(name) != deadline_ms:
             self._timers[name] = deadline_ms
             when = self._clock.when(deadline_ms - self.world.epoch_ms)
-            self._schedule(max(when, self.world.now), self._fire_timer, name, deadline_ms)
+            self._schedule_unless_crashed(max(when, self.world.now), self._fire_timer, name, deadline_ms)
 
     def _fire_timer(self, name: str, deadline_ms: int) -> None:
         if self._timers.get(name) == deadline_ms:
             del self._timers[name]
             self.offer(TimerFired(name))
 
-    def _verify(self, work: Verify, todo: deque[Input]) -> None:
+    def _verify(self, work: Verify, next_inputs: deque[Input]) -> None:
         recover = self._registry.recover
         max_delay_ms = self._options.verify_ms
         result = Verified(work.token, tuple(recover(digest, sig) == signer for signer, digest, sig in work.items))
         if max_delay_ms:
-            self._schedule(self.world.now + self._rng.randint(0, max_delay_ms), self.offer, result)
+            self._schedule_unless_crashed(self.world.now + self._rng.randint(0, max_delay_ms), self.offer, result)
         else:
-            todo.append(result)
+            next_inputs.append(result)
 
     # ---- fsync and the outbox ----------------------------------------------------------------------------------------
 
@@ -278,7 +287,7 @@ class Host:
             if required_position > self.disk.synced:
                 break
             self._outbox.popleft()
-            # A nemesis may crash this machine during either of the next two calls.
+            # An injected fault may crash this machine during either of the next two calls.
             self.world.releasing(self, effects)
             if incarnation == self.boots:
                 self._release(effects)
@@ -290,14 +299,14 @@ class Host:
             position = self.disk.written
             delay = self._rng.randint(*delay_range)
             if delay:
-                self._schedule(self.world.now + delay, self._synced, position)
+                self._schedule_unless_crashed(self.world.now + delay, self._complete_sync, position)
             else:
-                self._synced(position)
+                self._complete_sync(position)
 
-    def _synced(self, position: int) -> None:
+    def _complete_sync(self, position: int) -> None:
         """Complete the fsync that covers the log up to `position`. A paused machine does so when it resumes."""
         if self.world.now < self.paused_until:
-            self._schedule(self.paused_until, self._synced, position)
+            self._schedule_unless_crashed(self.paused_until, self._complete_sync, position)
             return
         self._syncing = False
         self._report_durable(self.disk.sync(position))
@@ -316,15 +325,15 @@ class Host:
         if effects.snapshot is None or not self.disk.merging:
             self._send(effects)
         if self.disk.merging:
-            self._unstored.append(effects)
+            self._awaiting_store.append(effects)
         else:
             self._publish(effects)
 
     def finish_merge(self) -> None:
         """End the store's busy period and release the effects that waited for it."""
         self.disk.merged()
-        unstored, self._unstored = self._unstored, []
-        for effects in unstored:
+        waiting, self._awaiting_store = self._awaiting_store, []
+        for effects in waiting:
             if effects.snapshot is not None:
                 self._send(effects)
             self._publish(effects)

@@ -2,6 +2,8 @@
 
 The liveness checks advance virtual time and raise `Violation` if the expected state is not reached by a deadline.
 Deadlines are multiples of T, the view timeout. `check_message_count` and `check_caps` only inspect the current state.
+
+The properties: P5 is liveness, P8 that evidence accuses only the guilty, and P10 that resources are bounded.
 """
 
 from edgora.simulation.environment import Environment
@@ -40,13 +42,14 @@ def check_same_view(world: Environment) -> None:
     if world.options.byzantine is not None:
         return
     deadline = world.now + PROGRESS_TIMEOUTS * _longest_timeout_ms(world)
-    if not world.run_until(deadline, lambda: len(_views(world)) == 1):
+    if not world.run_until(deadline, lambda: len(_live_views(world)) == 1):
         raise Violation(
-            "P5", f"views {sorted(_views(world))} side by side {PROGRESS_TIMEOUTS} T after healing; one is left out"
+            "P5",
+            f"views {sorted(_live_views(world))} side by side {PROGRESS_TIMEOUTS} T after healing; one is left out",
         )
 
 
-def _views(world: Environment) -> set[tuple[int, bool]]:
+def _live_views(world: Environment) -> set[tuple[int, bool]]:
     """Return the distinct (view, active) pairs of the live validators."""
     statuses = [host.status() for host in world.live]
     return {(status.view, status.active) for status in statuses if status.index >= 0}  # others have a negative index
@@ -78,7 +81,7 @@ def check_drained(world: Environment, load: Load) -> None:
 
 
 def check_message_count(world: Environment, sent: int) -> None:
-    """Check P10: without faults, a block costs at most 4 n^2 messages on average."""
+    """Check P10: without faults, a block costs at most 4 n^2 messages on average, with n validators."""
     limit = 4 * world.options.n**2
     if sent > limit * max(1, world.height):
         raise Violation("P10", f"{sent} messages for {world.height} blocks; {limit} a block are allowed")
@@ -90,11 +93,11 @@ def check_caps(world: Environment) -> None:
         status = host.status()
         if status.pool > world.params.pool_txs or status.pool_octets > world.params.pool_octets:
             raise Violation("P10", f"replica {host.name} pools {status.pool} transactions")
-        if any(_accused(world, e) != world.options.byzantine for e in status.evidence):
+        if any(_accused_index(world, e) != world.options.byzantine for e in status.evidence):
             raise Violation("P8", f"replica {host.name} accuses a correct one: {status.evidence}")
 
 
-def _accused(world: Environment, evidence: Evidence) -> int:
+def _accused_index(world: Environment, evidence: Evidence) -> int:
     """Return the index of the machine that the evidence accuses."""
     address = world.reference.epochs[evidence.epoch][evidence.accused]
     return next(number for number, hosts in enumerate(world.machines) if hosts[0].address == address)

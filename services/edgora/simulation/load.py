@@ -26,7 +26,7 @@ RETRY_MS = 1_500
 MAX_IN_FLIGHT = 3
 """The number of pending transactions in a lane at which a client stops adding more."""
 VALID_BLOCKS = 300
-"""The validity window (V_max) of simulated ledgers. It is short, so that transactions expire."""
+"""The most blocks for which a transaction can be valid. It is small, so that transactions expire."""
 
 UPGRADE_LANE = 60
 """The lane in which validators approve an upgrade."""
@@ -59,7 +59,7 @@ class Load:
         raise NotImplementedError
 
     def check(self, txs: Sequence[OrderedTx], applied: Applied) -> None:
-        """Check the application after a block. Raises Violation."""
+        """Check the application after it executed `txs`, a new block. Raises Violation."""
 
     def stop(self) -> None:
         """Stop starting new operations. Pending operations are still retried."""
@@ -82,7 +82,7 @@ class Load:
         The approval may be lost: no check requires an answer to it.
         """
         valid_until = self._world.height + VALID_BLOCKS
-        tx = Tx(Kind.RECONFIG, signer.address, lane, 0, valid_until, encode(change))
+        tx = Tx(Kind.RECONFIG, signer.address, lane, seq=0, valid_until=valid_until, payload=encode(change))
         operation = self._open_operation(signer, tx, honest=False)
         for host in self._world.hosts:
             self._send(operation, host)
@@ -129,7 +129,7 @@ class CounterLoad(Load):
         self._clients, self._strangers = clients, strangers
         # strangers[0] is not known to the application.
         self._known_senders = [s.address for s in (*clients, *strangers[1:])]
-        self._gap_ms = 1_000 // ops_per_s
+        self._mean_gap_ms = 1_000 // ops_per_s
 
     def application(self) -> Application:
         return CounterApp(self._known_senders)
@@ -156,8 +156,8 @@ class CounterLoad(Load):
         if self._stopped:
             return
         world, rng = self._world, self._rng
-        world.at(world.now + rng.randint(1, 2 * self._gap_ms), self._tick)
-        for _ in range(rng.choice((1, 1, 1, 4))):
+        world.at(world.now + rng.randint(1, 2 * self._mean_gap_ms), self._tick)
+        for _ in range(rng.choice((1, 1, 1, 4))):  # now and then a burst
             number = rng.randrange(len(self._clients))
             client = self._clients[number]
             lane = rng.randrange(1 + number % 2)  # every second client uses two lanes
@@ -170,20 +170,20 @@ class CounterLoad(Load):
         """Create and sign the client's next operation in this lane."""
         seq = self._next_seq[client.address, lane]
         self._next_seq[client.address, lane] += 1
-        return self._sign(client, lane, seq, self._draw_payload(), honest=True)
+        return self._open_random_kind(client, lane, seq, self._draw_payload(), honest=True)
 
     def _draw_payload(self) -> bytes:
         rng = self._rng
-        action = rng.choices((Do.ADD, Do.PUT, Do.READ, Do.ALARM, Do.ENROL), (60, 10, 20, 5, 5))[0]
+        action = rng.choices((Do.ADD, Do.PUT, Do.READ, Do.ALARM, Do.ENROL), weights=(60, 10, 20, 5, 5))[0]
         if action == Do.ENROL:
-            return encode(CounterOp(action, rng.randbytes(20), 0))
+            return encode(CounterOp(action, key=rng.randbytes(20), amount=0))  # the key is an address
         amount = rng.choice((10, 400, 2_500)) if action == Do.ALARM else rng.randint(0, 400_000)
         return encode(CounterOp(action, rng.choice((b"x", b"y", b"zebra")), amount))
 
-    def _sign(
-        self, signer: Signer, lane: int, seq: int, payload: bytes, *, honest: bool, valid_blocks: int = 0
+    def _open_random_kind(
+        self, signer: Signer, lane: int, seq: int, payload: bytes, *, honest: bool, valid_blocks: int | None = None
     ) -> Operation:
-        """Open an operation of a random kind. If `valid_blocks` is 0, its validity is random too."""
+        """Open an operation of a random kind. Without `valid_blocks`, its validity is random too."""
         valid_until = self._world.height + (valid_blocks or self._rng.choice((60, 150, 250)))
         tx = Tx(self._rng.choice(KINDS), signer.address, lane, seq, valid_until, payload)
         return self._open_operation(signer, tx, honest=honest)
@@ -193,8 +193,10 @@ class CounterLoad(Load):
         rng = self._rng
         lane = rng.choice((0, 0, 1, rng.randrange(40)))
         seq = rng.choice((0, 0, 1, 2, 3, 70, 2**63))
-        payload = rng.choice((self._draw_payload(), b"", b"\xc1", rng.randbytes(12)))
-        operation = self._sign(signer, lane, seq, payload, honest=False, valid_blocks=rng.choice((1, 2, 5, 100, 2_000)))
+        payload = rng.choice((self._draw_payload(), b"", b"\xc1", rng.randbytes(12)))  # 0xc1 is invalid MessagePack
+        operation = self._open_random_kind(
+            signer, lane, seq, payload, honest=False, valid_blocks=rng.choice((1, 2, 5, 100, 2_000))
+        )
         for _ in range(rng.randint(1, 3)):
             self._send(operation)
 
@@ -230,4 +232,4 @@ class CounterLoad(Load):
         """Sign a new transaction with the same sender, lane, sequence number and payload."""
         tx = operation.tx.tx
         client = next(client for client in self._clients if client.address == tx.sender)
-        return self._sign(client, tx.lane, tx.seq, tx.payload, honest=True)
+        return self._open_random_kind(client, tx.lane, tx.seq, tx.payload, honest=True)

@@ -19,7 +19,7 @@ from edgora.simulation.signatures import Registry
 from edgora.simulation.violation import Violation
 from edgora.wire.application import Application, Applied
 from edgora.wire.codes import NOT_EXECUTED
-from edgora.wire.ledger import Kind, LedgerCode, OrderedTx, Receipt, Tx
+from edgora.wire.ledger import Kind, LedgerCode, OrderedTx, Receipt, Tx, faulty
 from edgora.wire.market import MarketParams
 
 __all__ = ["MarketWorldLoad"]
@@ -30,9 +30,9 @@ TICK_MS = 100
 TASKS_PER_S = 4.0
 
 
-def params(n: int) -> MarketParams:
+def _market_params(n: int) -> MarketParams:
     """Return market parameters with short periods and many audits, so that timed events occur within one run."""
-    f = (n - 1) // 3
+    f = faulty(n)  # the number of faulty servers that n servers tolerate
     return MarketParams(
         batch_ms=2_000,
         audit_bps=3_000,
@@ -51,12 +51,12 @@ class MarketWorldLoad(Load):
         super().__init__(random.Random(f"market world:{options.seed}"))
         self._registry = registry
         self._consortium = Consortium(
-            f"sim {options.n}", servers=options.n, params=params(options.n), ledger_domain=LEDGER_DOMAIN
+            f"sim {options.n}", servers=options.n, params=_market_params(options.n), ledger_domain=LEDGER_DOMAIN
         )
         self.validators = [registry.wrap(key) for key in self._consortium.keys]
         liars = None if options.byzantine is None else frozenset({options.byzantine})  # None lets `MarketLoad` pick
         self._liars = {self._consortium.keys[liar].address for liar in liars or ()}
-        self._actors = MarketLoad(self._consortium, options.seed, ues=4, tasks_per_s=TASKS_PER_S, liars=liars)
+        self._participants = MarketLoad(self._consortium, options.seed, ues=4, tasks_per_s=TASKS_PER_S, liars=liars)
 
     def application(self) -> Application:
         return self._consortium.market()
@@ -73,7 +73,7 @@ class MarketWorldLoad(Load):
         world = self._world
         world.at(world.now + TICK_MS, self._tick)
         if not self._stopped:
-            for order in self._actors.orders(self._market, world.epoch_ms + world.now):
+            for order in self._participants.orders(self._market, world.epoch_ms + world.now):
                 if not self._pending_count(order.key.address, order.lane):
                     self._submit(order)
         self._retry()
@@ -92,7 +92,7 @@ class MarketWorldLoad(Load):
 
     def _submit(self, order: Order) -> None:
         """Sign and send an order. Skip it if the current rules lack its kind, because a pool would refuse it."""
-        needs_version_2 = order.kind >= Kind.DISPUTE
+        needs_version_2 = order.kind >= Kind.DISPUTE  # the first kind that version 2 of the rules added
         if needs_version_2 and self._market.core.version < 2:
             return
         sender = order.key.address
@@ -111,4 +111,4 @@ class MarketWorldLoad(Load):
     def check(self, txs: Sequence[OrderedTx], applied: Applied) -> None:
         violations = self._invariants.observe(txs, applied)
         if violations:
-            raise Violation("J", "; ".join(violations))
+            raise Violation("J", "; ".join(violations))  # "J" stands for all market invariants

@@ -112,7 +112,9 @@ class Consortium:
 
     def registrations(self) -> list[ServerRegistered]:
         """Return the chain's registration facts for all genesis servers."""
-        return [ServerRegistered(s.id, s.signer, s.signer, s.meta_hash, to_u96(10**18)) for s in self.genesis.servers]
+        return [
+            ServerRegistered(s.id, s.signer, s.signer, s.meta_hash, stake=to_u96(10**18)) for s in self.genesis.servers
+        ]
 
 
 class Ue:
@@ -267,7 +269,8 @@ class Seller:
         """Build a proposal for the open allocation round."""
         round_state = market.round_state()
         assert round_state is not None
-        return Allocation(round_state.instance.round, round_state.digest, tuple(pairs), to_u128(value), None, policy, 5)
+        number, digest = round_state.instance.round, round_state.digest
+        return Allocation(number, digest, tuple(pairs), to_u128(value), bound=None, policy=policy, solver_ms=5)
 
 
 @dataclass
@@ -292,9 +295,9 @@ class DevChain:
     earned: int = 0
     """The total wei that settlements paid to servers."""
 
-    def _fact(self, fact: Fact) -> ChainFact:
+    def _emit(self, fact: Fact) -> ChainFact:
         number = len(self.facts)
-        chain_fact = ChainFact(keccak(b"chain block %d" % number), number % 7, 0, fact)
+        chain_fact = ChainFact(keccak(b"chain block %d" % number), tx_index=number % 7, log_index=0, fact=fact)
         self.facts.append(chain_fact)
         return chain_fact
 
@@ -302,21 +305,21 @@ class DevChain:
         return self.accounts.setdefault(ue, _ChainAccount())
 
     def register_all(self) -> list[ChainFact]:
-        return [self._fact(fact) for fact in self.consortium.registrations()]
+        return [self._emit(fact) for fact in self.consortium.registrations()]
 
     def unbond(self, server: int, when_s: int) -> ChainFact:
-        return self._fact(ServerUnbonding(server, when_s))
+        return self._emit(ServerUnbonding(server, when_s))
 
     def advance_epoch(self, epoch: int, first_height: int) -> ChainFact:
-        return self._fact(EpochAdvanced(epoch, first_height))
+        return self._emit(EpochAdvanced(epoch, first_height))
 
     def deposit(self, ue: bytes, wei: int) -> ChainFact:
         self._account(ue).balance += wei
-        return self._fact(Deposited(ue, to_u96(wei)))
+        return self._emit(Deposited(ue, to_u96(wei)))
 
     def open(self, ue: bytes, offer_id: bytes, wei: int, deadline_s: int) -> ChainFact:
         self.locks[lock_key(ue, offer_id)] = (wei, deadline_s)
-        return self._fact(OfferOpened(offer_id, ue, to_u96(wei), deadline_s))
+        return self._emit(OfferOpened(offer_id, ue, to_u96(wei), deadline_s))
 
     def refund(self, ue: bytes, offer_id: bytes, now_s: int) -> ChainFact | None:
         """Refund a lock. Return None if the contract would revert: there is no lock, or it has not expired."""
@@ -324,14 +327,14 @@ class DevChain:
         if not wei or now_s <= deadline_s:
             return None
         del self.locks[lock_key(ue, offer_id)]
-        return self._fact(OfferRefunded(offer_id, ue, to_u96(wei)))
+        return self._emit(OfferRefunded(offer_id, ue, to_u96(wei)))
 
     def request_exit(self, ue: bytes, now_s: int) -> ChainFact | None:
         account = self._account(ue)
         if account.exit_at_s:
             return None
         account.exit_at_s = now_s + self.consortium.genesis.market.exit_delay_s
-        return self._fact(ExitRequested(ue, account.exit_at_s))
+        return self._emit(ExitRequested(ue, account.exit_at_s))
 
     def finish_exit(self, ue: bytes, now_s: int) -> ChainFact | None:
         account = self._account(ue)
@@ -339,7 +342,7 @@ class DevChain:
             return None
         wei = account.balance
         account.balance = account.exit_at_s = 0
-        return self._fact(Exited(ue, to_u96(wei)))
+        return self._emit(Exited(ue, to_u96(wei)))
 
     def settle(self, batch_id: int, task_root: bytes, data: bytes, now_s: int) -> ChainFact | None:
         """Pay or skip each section and lock of a batch, as the contract does. Return None if it would revert."""
@@ -351,7 +354,7 @@ class DevChain:
         skipped_locks, paid_from_locks = self._pay_locks(payload, now_s)
         paid += paid_from_locks
         self.earned += paid
-        return self._fact(BatchSettled(batch_id, task_root, to_u96(paid), tuple(skipped_ues), tuple(skipped_locks)))
+        return self._emit(BatchSettled(batch_id, task_root, to_u96(paid), tuple(skipped_ues), tuple(skipped_locks)))
 
     def _pay_locks(self, payload: Payload, now_s: int) -> tuple[list[bytes], int]:
         """Charge the locks. Return the keys of the locks that were skipped, and the wei paid."""

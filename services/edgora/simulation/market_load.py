@@ -4,7 +4,7 @@ Duties are derived from the state, so a lost or refused transaction is generated
 way they can. UEs cancel, dispute, run out of money and make invalid offers.
 
 The caller signs each `Order` with the next sequence number of its lane, and keeps at most one transaction per lane
-pending.
+pending. Of n servers, the ledger tolerates f = `faulty(n)` faulty ones.
 """
 
 import random
@@ -39,12 +39,15 @@ from edgora.wire.market import (
     TaskState,
 )
 
-__all__ = ["MarketLoad", "Order"]
+__all__ = ["MarketLoad", "Order", "head_fact", "result_lane"]
 
 _PRICES = (40, 61, 103, 150, 401)
+"""The prices that UEs offer, in gwei/Mfuel."""
 _FUEL_LIMITS = (1_000_000, 20_000_000, 300_000_000)
-RESULT_LANE = 100
-"""The first of the eight lanes that servers use for results."""
+_TASK_LANES = 8
+"""A UE spreads its offers over this many lanes. It cancels and disputes in the next two."""
+_FIRST_RESULT_LANE = 100
+_RESULT_LANES = 8
 
 
 class Order(NamedTuple):
@@ -130,8 +133,7 @@ class MarketLoad:
                     yield _order(seller, Kind.CHAIN_FACT, fact)
                 break
         if duties.head_due(market, seller.id, now_ms, posted_ms=now_ms):
-            head = ChainFact(bytes(32), 0, 0, Head(now_ms // 1000, now_ms // 1000))
-            yield _order(seller, Kind.CHAIN_FACT, head)
+            yield _order(seller, Kind.CHAIN_FACT, head_fact(number=now_ms // 1000, time_s=now_ms // 1000))
 
     # ---- users -----------------------------------------------------------------------------------------------------------
 
@@ -150,11 +152,11 @@ class MarketLoad:
                 self._pending_locks.append((ue, offer))
             else:
                 payload = ue.task(offer, ue.voucher_for(market, offer))
-                yield _order(ue, Kind.TASK, payload, lane=rng.randrange(8))
+                yield _order(ue, Kind.TASK, payload, lane=rng.randrange(_TASK_LANES))
         for ue, offer in list(self._pending_locks):
             if market.lock(ue.address, ue.offer_id(offer)) is not None:
                 self._pending_locks.remove((ue, offer))
-                yield _order(ue, Kind.TASK, ue.task(offer, None), lane=rng.randrange(8))
+                yield _order(ue, Kind.TASK, ue.task(offer, None), lane=rng.randrange(_TASK_LANES))
 
     def _cancel_and_dispute(self, market: Market) -> Iterator[Order]:
         """Now and then, have a UE cancel an open task or dispute a finished one."""
@@ -164,11 +166,11 @@ class MarketLoad:
         if state.open and rng.random() < 0.05:
             _, offer_id = rng.choice(state.open)
             if owner := owners.get(state.tasks[offer_id].offer.ue):
-                yield _order(owner, Kind.CANCEL, Cancel(offer_id), lane=8)
+                yield _order(owner, Kind.CANCEL, Cancel(offer_id), lane=_TASK_LANES)
         if state.done and rng.random() < 0.1:
             offer_id = rng.choice(sorted(state.done))
             if owner := owners.get(state.tasks[offer_id].offer.ue):
-                yield _order(owner, Kind.DISPUTE, Dispute(offer_id), lane=9)
+                yield _order(owner, Kind.DISPUTE, Dispute(offer_id), lane=_TASK_LANES + 1)
 
     def _draw_offer(self, ue: Ue, market: Market, now_ms: int) -> Offer:
         rng = self._rng
@@ -183,7 +185,7 @@ class MarketLoad:
             flags=flags,
             desired_ms=rng.choice((10, 1_000, 3_600_000)),
         )
-        if rng.random() >= 0.03:
+        if rng.random() >= 0.03:  # the other 3 % get one invalid field
             return offer
         invalid_fields = (
             ("fuel_limit", 10**12 + 1),
@@ -204,7 +206,7 @@ class MarketLoad:
         server = market.server(seller.id)
         if server is None:
             return
-        if duties.advert_due(market, seller.id, now_ms, 60_000) and rng.random() < 0.3:
+        if duties.advert_due(market, seller.id, now_ms, lead_ms=60_000) and rng.random() < 0.3:
             chain_used_up = server.tip is not None and not seller.chain.left(server.tip)
             if chain_used_up:
                 seller.renew_chain()
@@ -230,11 +232,11 @@ class MarketLoad:
         for run in duties.runs_owed(market, seller.id):
             if now_ms >= run.assigned_ms + run.expected_ms * rng.choice((1, 1, 2)) and rng.random() < 0.4:
                 filing = self._build_result(seller, run.offer_id, run.offer, now_ms)
-                yield self._result_order(seller, run.offer_id, filing)
+                yield _order(seller, Kind.RESULT_HASH, filing, result_lane(run.offer_id))
         for audit in duties.audits_owed(market, seller.id):
             if rng.random() < 0.4:
                 filing = self._build_audit(seller, audit)
-                yield self._result_order(seller, audit.offer_id, filing)
+                yield _order(seller, Kind.RESULT_HASH, filing, result_lane(audit.offer_id))
 
     @staticmethod
     def truth(offer_id: bytes, offer: Offer) -> tuple[ResultCode, int]:
@@ -253,7 +255,7 @@ class MarketLoad:
             failure_code = rng.choice(
                 (ResultCode.WALL, ResultCode.BAD_INPUT, ResultCode.BAD_MODULE, ResultCode.UNAVAILABLE)
             )
-            return ResultHash(offer_id, failure_code, bytes(32), 0)
+            return ResultHash(offer_id, failure_code, result_digest=bytes(32), fuel_used=0)
         seen_ms = now_ms - rng.choice((0, 10, 50))
         holders = rng.sample(others, holder_count)
         filing = seller.result(offer_id, seen_ms=seen_ms, holders=holders, code=code, fuel_used=fuel)
@@ -289,9 +291,6 @@ class MarketLoad:
             return seller.audit(offer_id, code=lie, fuel_used=min(1, fuel), output=b"lie", proven=audit.proven)
         return seller.audit(offer_id, code=code, fuel_used=fuel, proven=audit.proven)
 
-    def _result_order(self, seller: Seller, offer_id: bytes, filing: ResultHash) -> Order:
-        return _order(seller, Kind.RESULT_HASH, filing, RESULT_LANE + offer_id[-1] % 8)
-
     # ---- allocation ------------------------------------------------------------------------------------------------------
 
     def _propose_plan(self, market: Market, seller: Seller) -> Iterator[Order]:
@@ -307,7 +306,7 @@ class MarketLoad:
             return
         table = book.table
         plan = dict(book.greedy.pairs)
-        for _ in range(4):
+        for _ in range(4):  # try to move a random task to a random server
             task = rng.randrange(len(table.instance.tasks))
             server = table.ids[rng.randrange(len(table.ids))]
             candidate = {**plan, task: server}
@@ -317,13 +316,13 @@ class MarketLoad:
         pairs = sorted(plan.items())
         value = plan_value(table, pairs)
         if seller.id in self.liars:
-            lie = rng.randrange(4)
-            if lie == 0:
+            lie = rng.choice(("overstated", "infeasible", "poor", None))
+            if lie == "overstated":
                 value += 1
-            if lie == 1:  # assigns every task, whatever the constraints
-                pairs = [(j, rng.choice(table.ids)) for j in range(len(table.instance.tasks))]
+            if lie == "infeasible":  # assigns every task, whatever the constraints
+                pairs = [(task, rng.choice(table.ids)) for task in range(len(table.instance.tasks))]
                 value = plan_value(table, pairs)
-            if lie == 2:  # much worse than greedy, but with its true value
+            if lie == "poor":  # much worse than greedy, but with its true value
                 pairs = pairs[:1]
                 value = plan_value(table, pairs)
         proposal = seller.proposal(market, pairs, max(value, 0), policy="load")
@@ -335,7 +334,9 @@ class MarketLoad:
         """Send false facts, claims on others' tasks, and garbage. Each kind of lie has its own lane."""
         rng = self._rng
         if rng.random() < 0.1:
-            fake = ChainFact(rng.randbytes(32), 0, 0, Deposited(rng.choice(self._ues).address, to_u96(10**20)))
+            block_hash = rng.randbytes(32)
+            deposit = Deposited(rng.choice(self._ues).address, to_u96(10**20))
+            fake = ChainFact(block_hash, tx_index=0, log_index=0, fact=deposit)
             yield _order(seller, Kind.CHAIN_FACT, fake, lane=30)
         if self.chain.facts and rng.random() < 0.1:
             real_fact = rng.choice(self.chain.facts)
@@ -365,3 +366,13 @@ class MarketLoad:
 def _order(sender: Ue | Seller, kind: Kind, payload: object, lane: int | None = None) -> Order:
     """Build an order. The lane defaults to the number of the transaction kind."""
     return Order(sender.key, kind, kind if lane is None else lane, encode(payload))
+
+
+def result_lane(offer_id: bytes) -> int:
+    """Return the lane in which a server files its result for this offer."""
+    return _FIRST_RESULT_LANE + offer_id[-1] % _RESULT_LANES
+
+
+def head_fact(number: int, time_s: int) -> ChainFact:
+    """Return the fact that the chain has reached this block number and time. Its block hash is a placeholder."""
+    return ChainFact(block_hash=bytes(32), tx_index=0, log_index=0, fact=Head(number, time_s))

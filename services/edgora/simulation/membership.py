@@ -1,4 +1,4 @@
-"""Changes the validator set while a simulated consortium runs (ledger.md 13 and 19: P12).
+"""Changes the validator set while a simulated consortium runs (ledger.md 13; property P12 of section 19).
 
 Spare machines are not validators at first. They only follow the chain until a change adds them. The current validators
 approve each change, but a fault can lose their approvals. Some changes therefore never reach a quorum, which must be
@@ -26,7 +26,7 @@ class Membership:
         self._change_count = 0
 
     def plan(self) -> None:
-        """Schedule all validator changes in the options."""
+        """Arrange for each validator change of the schedule to be proposed at its time."""
         for at_ms in self._world.options.changes:
             self._world.at(at_ms, self.change)
 
@@ -36,8 +36,7 @@ class Membership:
         if reference.upcoming is not None:
             return
         validators = list(reference.validators)
-        # The correct machines (only they have a `conduct`) that are not validators now.
-        candidates = [host for host in world.hosts if host.conduct is not None and host.address not in validators]
+        candidates = [host for host in world.hosts if host.is_correct and host.address not in validators]
         kinds = ["key"]
         if candidates:
             kinds += ["replace", "replace", "add"]
@@ -45,10 +44,10 @@ class Membership:
             kinds.append("remove")
         kind = world.rng.choice(kinds)
         index = world.rng.randrange(len(validators))
-        servers = {hosts[0].address: hosts[0].index for hosts in world.machines}
+        server_numbers = {hosts[0].address: hosts[0].index for hosts in world.machines}
 
         def member(address: bytes, link_key: bytes) -> Member:
-            return Member(address, servers[address], link_key, f"machine{servers[address]}:7000")
+            return Member(address, server_numbers[address], link_key, f"machine{server_numbers[address]}:7000")
 
         members = [member(address, link_key=address) for address in validators]
         match kind:

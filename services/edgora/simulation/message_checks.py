@@ -1,12 +1,14 @@
 """Checks every message that a correct replica sends (ledger.md 12, 14 and 19: P3, P4, P5).
 
-For each replica, a `Conduct` records the durable log records and the sent messages, across crashes. It enforces these
-rules before a message leaves:
+For each replica, a `MessageChecker` records the durable log records and the sent messages, across crashes. It enforces
+these rules before a message leaves:
 
 - The log record behind the message must be durable.
 - The message must not contradict an earlier message of the same replica.
 - A VIEW_CHANGE must cover every block for which the replica voted COMMIT.
 - A VIEW_CHANGE may request at most one view beyond the highest that any correct replica has requested.
+
+The properties: P3 is durability, P4 persist before send, and P5 liveness. A tip is a replica's highest prepared block.
 """
 
 from collections import Counter
@@ -17,11 +19,11 @@ from edgora.wire.ledger import Phase
 
 __all__ = ["Conduct", "Frontier"]
 
-Fact = tuple[object, ...]
-"""What a log record makes durable: a label, then the values that identify it. See `_facts`."""
+_DurableKey = tuple[object, ...]
+"""What a log record makes durable: a label, then the values that identify it. See `_durable_keys`."""
 
 
-def _facts(record: pbft.WalRecord) -> list[Fact]:
+def _durable_keys(record: pbft.WalRecord) -> list[_DurableKey]:
     match record:
         case pbft.WalAccepted():
             return [("accepted", record.epoch, record.view, record.height, record.block_hash)]
@@ -39,7 +41,7 @@ def _facts(record: pbft.WalRecord) -> list[Fact]:
 
 
 class Frontier:
-    """Facts about all correct replicas together. All `Conduct` instances of a run share one."""
+    """What was seen of all correct replicas together. All `MessageChecker` instances of a run share one."""
 
     def __init__(self) -> None:
         self.views: Counter[int] = Counter()
@@ -59,7 +61,7 @@ class Conduct:
     def __init__(self, index: int, frontier: Frontier) -> None:
         self.index = index
         self._frontier = frontier
-        self._durable: set[Fact] = set()
+        self._durable: set[_DurableKey] = set()
         self._votes: dict[tuple[int, int, int, int], bytes] = {}
         """The block hash that this replica voted for, by (phase, epoch, view, height)."""
         self._requested_view: Counter[int] = Counter()
@@ -69,7 +71,7 @@ class Conduct:
 
     def durable(self, record: pbft.WalRecord) -> None:
         """Note that `record` has become durable."""
-        self._durable.update(_facts(record))
+        self._durable.update(_durable_keys(record))
 
     def sends(self, message: pbft.Message) -> None:
         """Record an outgoing message. Raises Violation if a correct replica must not send it now."""
@@ -95,8 +97,8 @@ class Conduct:
         position = message.epoch, message.view
         return ("requested", *position) in self._durable or ("entered", *position) in self._durable
 
-    def _require_durable(self, fact: Fact, description: str) -> None:
-        if fact not in self._durable:
+    def _require_durable(self, key: _DurableKey, description: str) -> None:
+        if key not in self._durable:
             raise Violation("P4", f"replica {self.index} sends {description} before it is durable")
 
     def _check_vote(self, phase: Phase, epoch: int, view: int, height: int, block_hash: bytes) -> None:
@@ -119,13 +121,13 @@ class Conduct:
 
     def _check_view_change(self, message: pbft.ViewChange) -> None:
         body, epoch = message.body, message.epoch
-        requested = self._frontier.views
+        requested_by_any = self._frontier.views
         self._require_durable(("requested", epoch, body.new_view), f"VIEW_CHANGE to {body.new_view}")
         self._requested_view[epoch] = max(self._requested_view[epoch], body.new_view)
-        if body.new_view > requested[epoch] + 1:
-            detail = f"no correct one had asked for more than {requested[epoch]}"
+        if body.new_view > requested_by_any[epoch] + 1:
+            detail = f"no correct one had asked for more than {requested_by_any[epoch]}"
             raise Violation("P5", f"replica {self.index} leaves for {body.new_view}, {detail}")
-        requested[epoch] = max(requested[epoch], body.new_view)
+        requested_by_any[epoch] = max(requested_by_any[epoch], body.new_view)
         reported = max((body.tip_view, body.tip_height), (body.commit_view, body.commit_height))
         # The COMMIT votes of earlier views that the message fails to cover.
         forgotten = [

@@ -1,7 +1,7 @@
 """The simulated network, which drops, duplicates, delays and reorders messages (ledger.md 19).
 
-`Network.draw_delays` decides how many copies of a message arrive, and when. Each partition or filter ends at its deadline.
-`Network.heal` ends them all at once.
+`Network.draw_delays` decides how many copies of a message arrive, and when. Each partition or filter ends at its
+deadline. `Network.heal` ends them all at once.
 """
 
 import random
@@ -12,7 +12,7 @@ from edgora.wire import pbft
 
 __all__ = ["Filter", "Network"]
 
-LATE_MS = (2_000, 5_000)
+_LATE_VOTE_MS = (2_000, 5_000)
 """The range of delays for votes that `old_votes_last` holds back. Their view has often ended when they arrive."""
 
 Filter = Callable[[int, int, int, pbft.Message], bool]
@@ -83,6 +83,7 @@ class Network:
             return (rng.randint(1, 8),)
         if not all(rule(now_ms, source, target, message) for until, rule in self._filters if until > now_ms):
             return ()
+        # `drop`, `burst` (a long delay) and `duplicate` are rates per mille.
         if options.drop and rng.randrange(1_000) < options.drop:
             return ()
         delay = rng.randint(*options.delay_ms)
@@ -90,7 +91,7 @@ class Network:
             delay = rng.randint(1, 600)
         late = any(until > now_ms and mask >> target & 1 for mask, until in self._vote_delays)
         if late and isinstance(message, pbft.Prepare | pbft.Commit):
-            delay = rng.randint(*LATE_MS)
+            delay = rng.randint(*_LATE_VOTE_MS)
         if options.duplicate and rng.randrange(1_000) < options.duplicate:
             return (delay, delay + rng.randint(0, 300))
         return (delay,)

@@ -1,7 +1,7 @@
 """A performance simulation without faults: servers whose work takes CPU time, and phones that send tasks.
 
-The ledger and the market are the real code. `performance_load` models the behaviour of phones and servers, and `timed_host`
-models a server's CPU.
+The ledger and the market are the real code. `performance_load` models the behaviour of phones and servers, and
+`timed_host` models a server's CPU.
 """
 
 import msgspec
@@ -19,7 +19,7 @@ from edgora.simulation.world import World
 __all__ = ["Measurement", "Plan", "Town"]
 
 _BACKGROUND_MS = 100
-"""The interval at which a server is charged its share of the background work, `Prices.second`."""
+"""The interval at which a server is charged its share of the background work, `CpuCosts.second`."""
 
 
 class Measurement(msgspec.Struct, kw_only=True):
@@ -27,70 +27,73 @@ class Measurement(msgspec.Struct, kw_only=True):
 
     seconds: float
     delivered: int
+    """The number of results that reached their phones."""
     latency_ms: list[int]
+    """The latency of each of these tasks, in ascending order."""
     blocks: int
     messages: int
     octets: int
     busy_us: int
     """The total CPU time of the servers' cores."""
     done: dict[str, float]
-    """The number of operations of each kind, keyed by the field name in `Prices`."""
+    """The number of operations of each kind, keyed by the field name in `CpuCosts`."""
     views: int
-    """The number of NEW_VIEW messages sent (see `Post.views`). It is 0 unless a primary was replaced."""
+    """The number of NEW_VIEW messages sent (see `Transport.views`). It is 0 unless a primary was replaced."""
 
 
 class Town(World):
+    """Call `start`, then `measure` once for each span of virtual time."""
+
     def __init__(self, plan: Plan) -> None:
-        self._plan = plan
+        self._settings = plan
         registry = StubRegistry()
-        life = Life(plan)
-        self.meter = Meter(plan.prices)
-        life.use_registry(registry)
-        self.life = life
-        self._cores = [Cores(self, 1)] if plan.shared else []
+        self._performance_load = load = Life(plan, registry)
+        self._meter = Meter(plan.prices)
+        self._cores = [Cores(self, count=1)] if plan.shared else []
         """The cores of all servers."""
-        phone_cores = self._cores[0] if plan.shared else Cores(self, plan.phones or 1)
-        life.phone_program = Program(phone_cores, self.meter)
-        life.stations = self.stations = list[Station]()  # `World.__init__` fills it, by calling `machine`
+        phone_cores = self._cores[0] if plan.shared else Cores(self, count=plan.phones or 1)
+        load.phone_program = Program(phone_cores, self._meter)
+        load.stations = self.stations = list[Station]()  # `World.__init__` fills it, by calling `create_host`
         delay = (plan.delay_ms, plan.delay_ms)  # minimum and maximum are equal: no jitter
         sync = (plan.sync_ms, plan.sync_ms)
-        super().__init__(Options(seed=plan.seed, n=plan.servers, delay_ms=delay, sync_ms=sync), registry, life)
+        super().__init__(Options(seed=plan.seed, n=plan.servers, delay_ms=delay, sync_ms=sync), registry, load)
 
     def machine(self, name: str, config: LedgerConfig, signer: Signer, conduct: Conduct | None, index: int) -> Host:
-        if self._plan.shared:
+        if self._settings.shared:
             consensus_cores = api_cores = self._cores[0]
         else:
-            consensus_cores, api_cores = Cores(self, 1), Cores(self, 1)
+            consensus_cores, api_cores = Cores(self, count=1), Cores(self, count=1)
             self._cores += [consensus_cores, api_cores]
-        host_args = (self, name, config, signer, self.registry, self.life.application, conduct, index)
-        station = Station(consensus_cores, api_cores, self.meter, *host_args)
-        self.stations.append(station)
-        return station
+        host_args = (self, name, config, signer, self.registry, self._performance_load.application, conduct, index)
+        host = Station(consensus_cores, api_cores, self._meter, *host_args)
+        self.stations.append(host)
+        return host
 
     def parameters(self) -> Params:
-        return params_of(self._plan.consensus)
+        return params_of(self._settings.consensus)
 
     def start(self) -> None:
         """Boot all servers and start the phones."""
-        for station in self.stations:
-            self.at(0, station.boot)
-            self.at(station.index % _BACKGROUND_MS, self._charge_background, station)
+        for host in self.stations:
+            self.at(0, host.boot)
+            self.at(host.index % _BACKGROUND_MS, self._charge_background, host)
         self.load.start(self)
 
-    def _charge_background(self, station: Station) -> None:
-        station.api.do("second", count=_BACKGROUND_MS / 1_000)
-        self.at(self.now + _BACKGROUND_MS, self._charge_background, station)
+    def _charge_background(self, host: Station) -> None:
+        host.api.do("second", count=_BACKGROUND_MS / 1_000)
+        self.at(self.now + _BACKGROUND_MS, self._charge_background, host)
 
     def watch(self, span_ms: int, tasks: int | None = None) -> Measurement:
         """Run for `span_ms`, or until `tasks` more results are delivered, and return the measurements."""
         start_ms, start_height, start_views = self.now, self.height, self.views
         start_sent, start_octets = self.post.sent, self.post.octets
         start_busy_us = sum(cores.busy_us for cores in self._cores)
-        start_counts = self.meter.counts.copy()
-        start_results = len(self.life.deliveries)
-        is_done = None if tasks is None else lambda: len(self.life.deliveries) >= start_results + tasks
+        start_counts = self._meter.counts.copy()
+        all_latencies = self._performance_load.latencies_ms  # grows during the run
+        start_results = len(all_latencies)
+        is_done = None if tasks is None else lambda: len(all_latencies) >= start_results + tasks
         self.run_until(start_ms + span_ms, is_done)
-        latencies = [latency_ms for _, latency_ms in self.life.deliveries[start_results:]]
+        latencies = all_latencies[start_results:]
         return Measurement(
             seconds=(self.now - start_ms) / 1000,
             delivered=len(latencies),
@@ -99,6 +102,6 @@ class Town(World):
             messages=self.post.sent - start_sent,
             octets=self.post.octets - start_octets,
             busy_us=sum(cores.busy_us for cores in self._cores) - start_busy_us,
-            done=dict(self.meter.counts - start_counts),
+            done=dict(self._meter.counts - start_counts),
             views=self.views - start_views,
         )

@@ -1,22 +1,26 @@
-"""The behaviour of phones and servers in a simulated town, and the market instance that all replicas share.
+"""The behaviour of phones and servers in the performance simulation, and the market that all replicas share.
 
 Each phone sends its next task as soon as it has the previous result. All participants are honest. A server goes through
-the same steps as a real node, but runs no kernel: each step is only charged its CPU time (`processors.Prices`).
+the same steps as a real node, but runs no kernel: each step is only charged its CPU time (`processors.CpuCosts`).
+
+The kinds of work are that class's field names: "phone" is a phone's own work, "request" answers a phone, "ask" answers
+another server, "check" verifies a signature, "run" computes a task, and "follow" applies a transaction in the API half.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from random import Random
-from typing import Any
 
 import msgspec
 
+from edgora.crypto.sign import SigningKey
 from edgora.market import duties
 from edgora.market.machine import Market
 from edgora.simulation.environment import EPOCH_MS, LEDGER_DOMAIN, Environment
 from edgora.simulation.host import Host
 from edgora.simulation.load import RETRY_MS, Load
 from edgora.simulation.market_actors import Consortium, DevChain, Seller, Ue, ordered
+from edgora.simulation.market_load import head_fact, result_lane
 from edgora.simulation.processors import Prices, Program
 from edgora.simulation.signatures import StubRegistry
 from edgora.simulation.timed_host import Station
@@ -24,7 +28,7 @@ from edgora.wire.application import Application, Applied, Outcome
 from edgora.wire.codec import encode
 from edgora.wire.genesis import ConsensusParams
 from edgora.wire.ledger import BlockContext, Kind, OrderedTx, Receipt, Tx, faulty, quorum
-from edgora.wire.market import ChainFact, Head, MarketParams
+from edgora.wire.market import MarketParams
 from edgora.wire.market_events import ResultFiled, TaskEnded
 from edgora.wire.units import Millis
 from edgora.wire.versions import NEWEST
@@ -33,16 +37,16 @@ __all__ = ["Life", "Plan"]
 
 _DEPOSIT_WEI = 10**18
 """The initial deposit of each phone, in wei."""
-_CHAIN_MS = 2_000
+_SETTLEMENT_MS = 2_000
 """The latency of a settlement on the chain."""
 _VALID_BLOCKS = 1_000
 """The number of blocks for which a transaction stays valid."""
-_FIRST_RESULT_LANE = 100
-_RESULT_LANES = 8
+_ADVERT_VALID_MS = 3_500_000
+"""How long the opening adverts stay valid. They are never renewed, so a run must be shorter."""
 
 
 class Plan(msgspec.Struct, frozen=True, kw_only=True):
-    """The settings of a town simulation."""
+    """The settings of a performance simulation."""
 
     servers: int
     phones: int
@@ -57,6 +61,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     once: bool = False
     """Whether each phone sends only one task."""
     slots: int = 16
+    """The number of tasks that each server advertises to run in parallel."""
     market: MarketParams
     consensus: ConsensusParams = ConsensusParams()
 
@@ -72,10 +77,10 @@ class Shared:
 
     def replica(self) -> Application:
         """Return the application for one replica."""
-        return _Replica(self)
+        return _ReplicaView(self)
 
 
-class _Replica:
+class _ReplicaView:
     """One replica's view of the shared market. It tracks only the height that the replica has executed."""
 
     def __init__(self, shared: Shared) -> None:
@@ -114,21 +119,20 @@ class _Replica:
 class _Phone:
     def __init__(self, ue: Ue, number: int, source: int) -> None:
         self.ue, self.number, self.source = ue, number, source
-        self.since_ms = 0
-        """When the phone started its current task."""
+        self.task_started_ms = 0
 
 
 class Life(Load):
-    """All phones and servers of a town."""
+    """All phones and servers of a performance simulation."""
 
     stations: Sequence[Station]
     """The servers' machines."""
     phone_program: Program
-    """The program that the phones' own work is charged to."""
+    """The process that the phones' own work is charged to."""
 
-    def __init__(self, plan: Plan) -> None:
+    def __init__(self, plan: Plan, registry: StubRegistry) -> None:
         super().__init__(Random(f"town:{plan.seed}"))
-        self._plan = plan
+        self._settings = plan
         n = plan.servers
         self._consortium = Consortium(
             f"town {n}", servers=n, params=plan.market, consensus=plan.consensus, ledger_domain=LEDGER_DOMAIN
@@ -140,12 +144,10 @@ class Life(Load):
         """The duties that a server has already started."""
         self._awaited: list[dict[bytes, _Phone]] = [{} for _ in range(n)]
         """For each server, the phones that wait for a result from it, by offer id."""
-        self._filed_at: dict[bytes, int] = {}
+        self._filed_height: dict[bytes, int] = {}
         """The height at which each result was filed, by offer id."""
-        self.deliveries: list[tuple[int, int]] = []
-        """The (delivery time, latency) of each result."""
-
-    def use_registry(self, registry: StubRegistry) -> None:
+        self.latencies_ms: list[int] = []
+        """The latency of each task, in the order of delivery."""
         self._registry = registry
         self.validators = [registry.wrap(key) for key in self._consortium.keys]
 
@@ -157,14 +159,15 @@ class Life(Load):
         consortium, chain = self._consortium, self._chain
         market = consortium.market()
         sellers = consortium.sellers
-        now_ms = EPOCH_MS - 60_000
+        now_ms = EPOCH_MS - 60_000  # a minute before virtual time 0
         chain.register_all()
         for phone in self._phones:
             chain.deposit(phone.ue.address, _DEPOSIT_WEI)
 
         def apply_block(txs: Iterator[OrderedTx]) -> None:
             proposer = consortium.keys[0].address
-            applied = market.apply(BlockContext(0, now_ms, bytes(32), proposer, NEWEST), list(txs))
+            block = BlockContext(height=0, time_ms=now_ms, hash=bytes(32), proposer=proposer, version=NEWEST)
+            applied = market.apply(block, list(txs))
             error_code = next((outcome.code for outcome in applied.outcomes if outcome.code), 0)
             assert not error_code, f"the market refuses to open: {error_code}"
 
@@ -173,11 +176,11 @@ class Life(Load):
 
         attesters = sellers[: quorum(len(sellers))]
         apply_block(make_tx(s, Kind.CHAIN_FACT, fact) for fact in chain.facts for s in attesters)
-        head = ChainFact(bytes(32), 0, 0, Head(now_ms // 1000, now_ms // 1000))
+        head = head_fact(number=now_ms // 1000, time_s=now_ms // 1000)
         apply_block(make_tx(s, Kind.CHAIN_FACT, head) for s in sellers)
-        until_ms = now_ms + 3_500_000
-        capacity = 2 * 10**9
-        slots = self._plan.slots
+        until_ms = now_ms + _ADVERT_VALID_MS
+        capacity = 2 * 10**9  # fuel
+        slots = self._settings.slots
         apply_block(
             make_tx(s, Kind.ADVERT, s.advert(until_ms=until_ms, tip=True, slots=slots, capacity=capacity, ask=20))
             for s in sellers
@@ -194,8 +197,7 @@ class Life(Load):
 
     def _start_task(self, phone: _Phone) -> None:
         """Charge the phone's own work, then the source's work for the upload, and then submit the offer."""
-        world = self._world
-        phone.since_ms = world.now
+        phone.task_started_ms = self._world.now
         upload = partial(self.stations[phone.source].api.do, "request", partial(self._submit_offer, phone))
         self.phone_program.do("phone", upload)
 
@@ -206,18 +208,17 @@ class Life(Load):
         payload = encode(ue.task(offer, ue.voucher_for(market, offer)))
         self._awaited[phone.source][ue.offer_id(offer)] = phone
         api = self.stations[phone.source].api
-        api.do("request")
+        api.do("request")  # the phone posts its offer
         api.do("check", partial(self._submit, phone.source, ue.key, Kind.TASK, payload))
 
     def _on_delivered(self, phone: _Phone) -> None:
-        now = self._world.now
-        self.deliveries.append((now, now - phone.since_ms))
-        if not self._plan.once and not self._stopped:
+        self.latencies_ms.append(self._world.now - phone.task_started_ms)
+        if not self._settings.once and not self._stopped:
             self._start_task(phone)
 
     # ---- transactions
 
-    def _submit(self, server: int, key: Any, kind: Kind, payload: bytes, lane: int | None = None) -> None:
+    def _submit(self, server: int, key: SigningKey, kind: Kind, payload: bytes, lane: int | None = None) -> None:
         """Sign a transaction and give it to a server's replica. The lane defaults to the number of the kind."""
         lane = kind if lane is None else lane
         seq = self._next_seq[key.address, lane]
@@ -232,8 +233,8 @@ class Life(Load):
         world.at(world.now + RETRY_MS, self._retry)
         for operation in list(self._waiting.values()):
             if world.now - operation.sent_ms >= RETRY_MS:
-                station = next(host for host in self.stations if host.name in operation.asked)
-                self._send(operation, station)
+                first_target = next(host for host in self.stations if host.name in operation.asked)
+                self._send(operation, first_target)
 
     # ---- servers
 
@@ -241,7 +242,7 @@ class Life(Load):
         del txs
         for event in applied.events:
             if isinstance(event, ResultFiled):
-                self._filed_at[event.offer_id] = self._world.height
+                self._filed_height[event.offer_id] = self._world.height
             assert not isinstance(event, TaskEnded), f"a task ended without a result: {event.reason}"
 
     def published(self, host: Host, receipts: Sequence[Receipt]) -> None:
@@ -254,7 +255,7 @@ class Life(Load):
         certified_height = self._world.reference.headers[height].exec_height
         awaited = self._awaited[host.index]
         # A result that is not filed yet counts as filed in the next block, which cannot be certified.
-        ready = [offer_id for offer_id in awaited if self._filed_at.get(offer_id, height + 1) <= certified_height]
+        ready = [offer_id for offer_id in awaited if self._filed_height.get(offer_id, height + 1) <= certified_height]
         for offer_id in ready:
             host.api.do("request", partial(self._on_delivered, awaited.pop(offer_id)))
         self._start_duties(host, self._consortium.sellers[host.index])
@@ -291,7 +292,7 @@ class Life(Load):
 
     def _store_result(self, seller: Seller, offer_id: bytes) -> None:
         """Store a sealed result on f + 1 other servers, then file it."""
-        n = self._plan.servers
+        n = self._settings.servers
         holders = [(seller.id + 1 + i) % n for i in range(faulty(n) + 1)]
         missing = set(holders)
 
@@ -305,11 +306,10 @@ class Life(Load):
             self.stations[holder].api.do("ask", partial(on_stored, holder))
 
     def _file_result(self, seller: Seller, offer_id: bytes, filing: bytes) -> None:
-        lane = _FIRST_RESULT_LANE + offer_id[-1] % _RESULT_LANES
-        self._submit(seller.id, seller.key, Kind.RESULT_HASH, filing, lane)
+        self._submit(seller.id, seller.key, Kind.RESULT_HASH, filing, result_lane(offer_id))
 
     def _settle(self, seller: Seller) -> None:
-        """If it is this server's turn, certify the pending batch or pay it on the chain. Paying takes `_CHAIN_MS`."""
+        """If it is this server's turn, certify the pending batch or pay it on the chain. Paying takes `_SETTLEMENT_MS`."""
         duty = duties.settlement_duty(self._shared.market)
         if duty is None or duty.first != seller.id:
             return
@@ -318,7 +318,7 @@ class Life(Load):
         if duty.certify and self._claim("certify", record.id):
             self._submit(seller.id, seller.key, Kind.SETTLEMENT, encode(duty.payload))
         elif not duty.certify and self._claim("pay", record.id):
-            world.at(world.now + _CHAIN_MS, self._pay, record.id, record.task_root, record.payload)
+            world.at(world.now + _SETTLEMENT_MS, self._pay, record.id, record.task_root, record.payload)
 
     def _pay(self, batch: int, task_root: bytes, payload: bytes) -> None:
         self._chain.settle(batch, task_root, payload, (EPOCH_MS + self._world.now) // 1000)

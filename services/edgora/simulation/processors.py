@@ -17,7 +17,10 @@ Job = Callable[[], int]
 
 
 class Prices(msgspec.Struct, frozen=True, kw_only=True):
-    """The CPU microseconds that each kind of operation takes. `edgora bench growth` measures them."""
+    """The CPU microseconds that each kind of operation takes. `edgora bench growth` measures them.
+
+    The field names are the kinds of work that callers name as strings, and keys of that command's output.
+    """
 
     message: int
     """Sending and receiving one message between servers. Each end is charged half."""
@@ -26,6 +29,7 @@ class Prices(msgspec.Struct, frozen=True, kw_only=True):
     check: int
     """Verifying one signature."""
     sign: int
+    """Signing one message."""
     execute: int
     """Executing and storing one transaction in the consensus half."""
     follow: int
@@ -48,14 +52,14 @@ class Meter:
     """Counts operations and converts them to CPU time."""
 
     def __init__(self, prices: Prices) -> None:
-        self._prices: dict[str, int] = msgspec.structs.asdict(prices)
+        self._cost_us: dict[str, int] = msgspec.structs.asdict(prices)
         self.counts = Counter[str]()
-        """The number of operations of each kind, keyed by the field name in `Prices`."""
+        """The number of operations of each kind, keyed by the field name in `CpuCosts`."""
 
     def cost(self, work: str, count: float = 1) -> int:
         """Record `count` operations of the kind `work` and return their CPU microseconds."""
         self.counts[work] += count  # type: ignore[assignment]
-        return round(count * self._prices[work])
+        return round(count * self._cost_us[work])
 
 
 class _Clock(Protocol):
@@ -95,7 +99,7 @@ class Cores:
 
 
 class Program:
-    """A process that runs on a pool of cores and is charged for its operations by a `Meter`."""
+    """A process that runs on a pool of cores and is charged for its operations by a `CpuMeter`."""
 
     def __init__(self, cores: Cores, meter: Meter) -> None:
         self._cores, self._meter = cores, meter

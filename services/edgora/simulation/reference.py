@@ -1,6 +1,7 @@
 """A slow reference implementation that re-executes each committed block (ledger.md 19: P2, P6).
 
 It follows ledger.md 3 and 8 and shares no execution code with the ledger, so a bug in the ledger shows as a mismatch.
+For the same reason it repeats the ledger's constants. P2 is the property that every committed block is valid.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -20,18 +21,20 @@ __all__ = ["Reference", "state_root_of"]
 BUCKETS = 4096
 MAX_LANES = 16
 MAX_TX_OCTETS = 16 * 1024
+MAX_BLOCK_OCTETS = 512 * 1024
+UPGRADE_DELAY_BLOCKS = 16
 OK = LedgerCode.OK
 
 # The prefixes of the ledger's own state keys.
-LANE = b"\x00ledger/lane/"
-RESULT = b"\x00ledger/result/"
-APPROVAL = b"\x00ledger/approval/"
-SET = b"\x00ledger/member-approval/"
-TERM = b"\x00ledger/epoch/"
+_LANE_PREFIX = b"\x00ledger/lane/"
+_RESULT_PREFIX = b"\x00ledger/result/"
+_UPGRADE_APPROVAL_PREFIX = b"\x00ledger/approval/"
+_SET_APPROVAL_PREFIX = b"\x00ledger/member-approval/"
+_EPOCH_PREFIX = b"\x00ledger/epoch/"
 
 
 def _result_key(height: int) -> bytes:
-    return RESULT + height.to_bytes(8, "big")
+    return _RESULT_PREFIX + height.to_bytes(8, "big")
 
 
 def _is_for_application(tx: Tx, version: int) -> bool:
@@ -43,7 +46,8 @@ def _is_for_application(tx: Tx, version: int) -> bool:
 
 def _min_quorum(n: int) -> int:
     """Return the smallest size at which any two sets out of `n` validators share a correct validator."""
-    return next(q for q in range(n + 1) if 2 * q - n > (n - 1) // 3)
+    max_faulty = (n - 1) // 3
+    return next(size for size in range(n + 1) if 2 * size - n > max_faulty)
 
 
 def state_root_of(state: Mapping[bytes, bytes]) -> bytes:
@@ -98,7 +102,7 @@ class Reference:
         self._params = params
         self._next_seq: dict[bytes, dict[int, int]] = {}
         """The next sequence number, by sender and lane."""
-        self.upgrades = [Upgrade(version, 0)]
+        self.upgrades = [Upgrade(version, height=0)]
         """Each version of the rules, with the height at which it takes effect."""
         self._upgrade_approvals: dict[bytes, Upgrade] = {}
         self._state: dict[bytes, bytes] = dict(application.snapshot())
@@ -143,6 +147,7 @@ class Reference:
         header, parent = block.header, self.headers[-1]
         hashes = [bytes(signed.tx.digest(self.domain)) for signed in block.txs]
         leaves = [digest + signed.signature for digest, signed in zip(hashes, block.txs, strict=True)]
+        # A header states the results of the blocks up to its `exec_height`, which is below its own height.
         certified = [r for h in range(parent.exec_height + 1, header.exec_height + 1) for r in self.receipts[h]]
         octets = sum(len(encode(signed)) for signed in block.txs)
         rules: list[tuple[bool, str]] = [
@@ -155,7 +160,7 @@ class Reference:
             (parent.exec_height <= header.exec_height < header.height, f"execHeight {header.exec_height}"),
             (header.height - header.exec_height <= self._params.window + 1, "certifies results too late"),
             (header.tx_count == len(block.txs) <= self._params.block_txs, f"{len(block.txs)} transactions"),
-            (octets <= 512 * 1024, f"{octets} octets of transactions"),
+            (octets <= MAX_BLOCK_OCTETS, f"{octets} octets of transactions"),
             (header.tx_root == merkle_root(leaves), "txRoot"),
             (len(set(hashes)) == len(hashes), "holds one transaction twice"),
             (header.receipt_count == len(certified), f"receiptCount {header.receipt_count}, not {len(certified)}"),
@@ -203,10 +208,10 @@ class Reference:
                 outcome = outcomes[index]
             elif code != OK or signed.tx.kind == Kind.NOOP:
                 outcome = Outcome(code)
-            elif signed.tx.kind == Kind.RECONFIG:
+            elif signed.tx.kind == Kind.RECONFIG:  # approves either a validator set or an upgrade
                 set_outcome = self._approve_set(signed.tx, version)
                 outcome = self._approve_upgrade(signed.tx) if set_outcome is None else set_outcome
-            else:
+            else:  # EVIDENCE before version 2
                 outcome = Outcome(LedgerCode.BAD_PAYLOAD)
             output = signed.tx.kind.to_bytes(2, "big") + outcome.output
             receipts.append(Receipt(digest, header.height, index, outcome.code, output))
@@ -219,13 +224,10 @@ class Reference:
     def _write_ledger_keys(self, block: Block, codes: Sequence[int], receipts: Sequence[Receipt]) -> None:
         """Store the lanes that advanced and the block's results. Delete the results that a header now states."""
         header = block.header
-        self._write(
-            {
-                LANE + signed.tx.sender + signed.tx.lane.to_bytes(4, "big"): (signed.tx.seq + 1).to_bytes(8, "big")
-                for signed, code in zip(block.txs, codes, strict=True)
-                if code == OK
-            }
-        )
+        for signed, code in zip(block.txs, codes, strict=True):
+            if code == OK:
+                tx = signed.tx
+                self._state[_LANE_PREFIX + tx.sender + tx.lane.to_bytes(4, "big")] = (tx.seq + 1).to_bytes(8, "big")
         self._write({_result_key(h): None for h in range(header.exec_height + 1)})
         leaves = b"".join(receipt.struct_hash() for receipt in receipts)
         root_before_block = self.roots[-1]
@@ -243,19 +245,19 @@ class Reference:
         if upgrade.version <= newest:
             return Outcome(LedgerCode.UPGRADE_OLD, encode((upgrade.version, newest)))
         self._upgrade_approvals[tx.sender] = upgrade
-        self._write({APPROVAL + tx.sender: encode(upgrade)})
+        self._write({_UPGRADE_APPROVAL_PREFIX + tx.sender: encode(upgrade)})
         return Outcome(OK)
 
     def _decide_upgrade(self, height: int) -> None:
-        """If a quorum has approved a version, schedule it to take effect 16 blocks later."""
+        """If a quorum has approved a version, schedule it to take effect `UPGRADE_DELAY_BLOCKS` later."""
         member_approvals = [
             approval for validator, approval in self._upgrade_approvals.items() if validator in self.validators
         ]
         for version in {approval.version for approval in member_approvals}:
             approvals = [a for a in member_approvals if a.version == version and a.height <= height]
             if len(approvals) >= _min_quorum(len(self.validators)):
-                self.upgrades.append(Upgrade(version, height + 16))
-                self._write({APPROVAL + validator: None for validator in self._upgrade_approvals})
+                self.upgrades.append(Upgrade(version, height + UPGRADE_DELAY_BLOCKS))
+                self._write({_UPGRADE_APPROVAL_PREFIX + validator: None for validator in self._upgrade_approvals})
                 self._write({b"\x00ledger/upgrades": encode(self.upgrades[1:])})  # without the genesis version
                 self._upgrade_approvals = {}
                 return
@@ -285,7 +287,7 @@ class Reference:
         if next_set.epoch != self.epoch + 1:
             return Outcome(LedgerCode.EPOCH_OTHER, encode((next_set.epoch, self.epoch + 1)))
         self._set_approvals[tx.sender] = next_set
-        self._write({SET + tx.sender: encode(next_set)})
+        self._write({_SET_APPROVAL_PREFIX + tx.sender: encode(next_set)})
         return Outcome(OK)
 
     def _change_epoch(self, header: Header) -> None:
@@ -296,7 +298,9 @@ class Reference:
             if first_height == height + 1:
                 self.epochs.append(tuple(member.address for member in next_set.members))
                 epoch_record = [self.epoch, first_height, next_set.members, bytes(header.struct_hash())]
-                self._write({b"\x00ledger/upcoming": None, TERM + self.epoch.to_bytes(8, "big"): encode(epoch_record)})
+                self._write(
+                    {b"\x00ledger/upcoming": None, _EPOCH_PREFIX + self.epoch.to_bytes(8, "big"): encode(epoch_record)}
+                )
                 self.upcoming = None
             return
         for next_set in set(self._set_approvals.values()):
@@ -304,7 +308,7 @@ class Reference:
                 first_height = height + self._params.window + 2
                 first_height += -first_height % self._params.checkpoint_interval  # round up to a multiple
                 self.upcoming = first_height, next_set
-                self._write({SET + validator: None for validator in self._set_approvals})
+                self._write({_SET_APPROVAL_PREFIX + validator: None for validator in self._set_approvals})
                 epoch_record = [next_set.epoch, first_height, next_set.members, bytes(32)]
                 self._write({b"\x00ledger/upcoming": encode(epoch_record)})
                 self._set_approvals = {}

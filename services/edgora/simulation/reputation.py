@@ -17,8 +17,9 @@ __all__ = ["CONDUCTS", "Conduct", "Standing", "simulate_conducts"]
 
 SERVERS = 4
 DESIRED_MS = 5_000
+"""The latency that a UE desires for each task."""
 TASKS_PER_BATCH = 10
-LATE = 4
+_LATE_FACTOR = 4
 """A late or wrong task counts as taking this multiple of the desired time (market.md 6)."""
 
 
@@ -29,7 +30,7 @@ class Conduct(NamedTuple):
     slower: float = 1.0
     """The factor by which the server is slower than it advertises."""
     wrong: float = 0.0
-    """The share of results that the server fabricates. Audits detect the share `AUDITED` of those."""
+    """The share of results that the server fabricates. Audits detect the share `_AUDITED_SHARE` of those."""
     away: tuple[float, float] = (0.0, 0.0)
     """The start and end of an outage in which all its tasks are late, as fractions of the run."""
     own: bool = False
@@ -44,9 +45,9 @@ CONDUCTS = (
     Conduct("is its own customer", own=True),
     Conduct("is twice as slow and its own customer", slower=2.0, own=True),
 )
-AUDITED = 0.05
+_AUDITED_SHARE = 0.05
 """The share of results that are audited."""
-OWN_MS = reputation.MAX_WEIGHT_MS * 2 // 3
+_OWN_TASK_MS = reputation.MAX_WEIGHT_MS * 2 // 3
 """The time that a server spends on a task ordered from itself. This value raises its reputation most."""
 _OWN_DESIRED_MS = 3_600_000
 """The desired time that the server states for such a task."""
@@ -91,19 +92,19 @@ def _simulate(conduct: Conduct, tasks: int, seed: int, honest_reward: float) -> 
         if server == 0:
             latency_ms *= conduct.slower
             in_outage = outage_start * tasks <= task < outage_end * tasks
-            is_caught = audit_draw < conduct.wrong * AUDITED
+            is_caught = audit_draw < conduct.wrong * _AUDITED_SHARE
             if in_outage or is_caught:
-                latency_ms = LATE * DESIRED_MS
+                latency_ms = _LATE_FACTOR * DESIRED_MS
         miners[server] = reputation.add_latency(params, miners[server], DESIRED_MS, int(latency_ms))
         if conduct.own and server == 0:
-            miners[0] = reputation.add_latency(params, miners[0], _OWN_DESIRED_MS, OWN_MS)
+            miners[0] = reputation.add_latency(params, miners[0], _OWN_DESIRED_MS, _OWN_TASK_MS)
         scores.append(reputation.trust_ppm(miners[0]) / PPM)
         if task % TASKS_PER_BATCH == 0:
             reputations = [(i, reputation.trust_ppm(miner)) for i, miner in enumerate(miners)]
             powers = [power for _, power in grants.built_in(params, reputations)]
             shares.append(powers[0] / sum(powers))
     # An honest task takes 0.7 of the desired time on average.
-    own_work = OWN_MS / (0.7 * DESIRED_MS) if conduct.own else 0.0
+    own_work = _OWN_TASK_MS / (0.7 * DESIRED_MS) if conduct.own else 0.0
     busy = conduct.slower * (1 - conduct.wrong) + own_work
     tail = scores[-max(tasks // 10, 1) :]
     reward = 100.0 * sum(shares) / len(shares)

@@ -4,6 +4,8 @@ Random loss almost never produces these cases. A scenario has three to six views
 says which replicas receive the votes of each height, which are cut off, and which restart. After `STAGE_MS`, all
 proposals and votes of the view are dropped, which forces a view change. At the end the network heals, the withheld
 messages may arrive, and the chain and the clients' answers are checked as after a long run.
+
+The victim is the replica that a scenario singles out. Twins are two machines that run with one Byzantine key.
 """
 
 import random
@@ -29,6 +31,7 @@ STAGE_MS = 40
 """The time for which the proposals and votes of a view can be delivered."""
 
 TIMEOUT_MS = 100
+"""The view timeout."""
 LIMIT_MS = 6_000
 """The maximum virtual time that a scenario waits for its last view before it heals."""
 
@@ -60,12 +63,13 @@ class Stage(msgspec.Struct, frozen=True, array_like=True):
     restart: int
     """The replicas that crash and restart when the next view starts."""
     twin_sides: int
-    """The mask of the peers that each twin talks to (see `transport.on_side`)."""
+    """The mask of the peers that each twin talks to (see `transport.twin_talks_to`)."""
 
 
 class Scenario(msgspec.Struct, frozen=True, kw_only=True):
     number: int
     n: int
+    """The number of validators."""
     window: int
     stages: tuple[Stage, ...]
     byzantine: int | None
@@ -181,7 +185,7 @@ def _draw_stages(rng: random.Random, n: int) -> tuple[Stage, ...]:
 def draw(number: int) -> Scenario:
     """Return the scenario that `number` seeds."""
     rng = random.Random(f"scenario:{number}")
-    n = rng.choices((4, 5, 7), (8, 1, 1))[0]
+    n = rng.choices((4, 5, 7), weights=(8, 1, 1))[0]
     byzantine: int | None = None
     behaviours: tuple[str, ...] = ()
     if rng.random() < 0.3:
@@ -205,7 +209,8 @@ def draw(number: int) -> Scenario:
 class ScenarioWorld(World):
     def __init__(self, scenario: Scenario, registry: Registry | None = None) -> None:
         self.scenario = scenario
-        self._healed = False
+        self._delivers_all = False
+        """Whether the stages' rules are off: while the first blocks are committed, and after healing."""
         self._stage_start_ms: dict[int, int] = {}
         """When the stage of each view started. Before the first stage it is empty, and all messages pass."""
         self._base_height: dict[int, int] = {}
@@ -271,7 +276,7 @@ class ScenarioWorld(World):
         return allowed
 
     def _allows(self, host: Host, receiver: Host, message: pbft.Message) -> bool:
-        if self._healed or not self._stage_start_ms:
+        if self._delivers_all or not self._stage_start_ms:
             return True
         if isinstance(message, pbft.TxGossip):
             return False  # not needed: clients send each transaction to every machine
@@ -312,24 +317,24 @@ class ScenarioWorld(World):
         return bool(masks[min(relative, HEIGHTS - 1)] >> receiver.index & 1)
 
     def sides(self) -> int:
-        return -1 if self._healed else self._stage(self._view).twin_sides  # -1 has all bits set: every peer
+        return -1 if self._delivers_all else self._stage(self._view).twin_sides  # -1 has all bits set: every peer
 
     # ---- the run ---------------------------------------------------------------------------------------------------------
 
     def _run(self) -> None:
         self.start()
         if self.scenario.load_first:
-            self._healed = True  # only for these first blocks
-            self.run_until(10)
-            self._clients.invoke(3)
-            self.run_until(120)
-            self._healed = False
+            self._delivers_all = True
+            self.run_until(when_ms=10)
+            self._clients.invoke(count=3)
+            self.run_until(when_ms=120)
+            self._delivers_all = False
         self._enter_stage(0)
         last_view = len(self.scenario.stages) - 1
         self.run_until(self.now + LIMIT_MS, lambda: last_view in self._stage_start_ms)
         self.run_until(self.now + STAGE_MS)
         self.heal()
-        self._settle()
+        self._check_liveness()
         self.check_end()
 
     def start(self) -> None:
@@ -339,7 +344,7 @@ class ScenarioWorld(World):
         self._clients.attach(self)
 
     def heal(self) -> None:
-        self._healed = True
+        self._delivers_all = True
         super().heal()
         self.rng.shuffle(self._withheld)
         if self.scenario.late:
@@ -348,10 +353,10 @@ class ScenarioWorld(World):
                 self.at(self.now + self.rng.randint(1, 60), self.post.deliver, receiver, source, envelope)
         self._withheld = []
 
-    def _settle(self) -> None:
-        """Check liveness (P5): every invoked operation must be answered, and all machines must catch up."""
+    def _check_liveness(self) -> None:
+        """Check P5: every invoked operation must be answered, and all machines must catch up."""
         self.run_until(self.now + 70)  # the withheld messages arrive within 60 ms of healing
-        self._clients.invoke(1)
+        self._clients.invoke(count=1)
         timeout_ms = 20 * self.options.timeout_cap_ms
         if not self.run_until(self.now + timeout_ms, lambda: not self.load.unfinished() and self.settled):
             heights = {host.name: host.height for host in self.live}

@@ -1,7 +1,7 @@
-"""Expands a seed into a schedule: all the settings and faults of one simulated run (ledger.md 19).
+"""Turns a seed into a schedule: all the settings and faults of one simulated run (ledger.md 19).
 
 At most one replica is Byzantine. Any number of replicas may crash, pause or be partitioned for a while. After the
-safety phase, at most f replicas are Byzantine or dead.
+safety phase, at most f = `faulty(n)` of the n replicas are Byzantine or dead.
 """
 
 import random
@@ -53,7 +53,7 @@ FAULT_KINDS = (
     "few_commits",
     "half_merged",
 )
-"""The faults that start at a fixed time. `Misfortunes` injects them, and `Network` implements the network faults.
+"""The faults that start at a fixed time. `FaultInjector` injects them, and `Network` implements the network faults.
 
 In `half_merged`, a machine's store is busy merging blocks, so snapshots stay unwritten until the machine crashes.
 """
@@ -81,7 +81,9 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
     seed: int
     app: App = "counter"
     n: int = 4
+    """The number of validators."""
     window: int = 4
+    """This field and the next four set the consensus parameters (`ledger.config.Params`)."""
     block_txs: int = 20
     checkpoint_every: int = 32
     timeout_ms: int = 1_000
@@ -105,7 +107,9 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
     safety_ms: int = 15_000
     """The minimum duration of the safety phase, in which faults occur."""
     byzantine: int | None = None
+    """The index of the Byzantine validator, if there is one."""
     behaviours: tuple[str, ...] = ()
+    """Its misbehaviours, from BEHAVIOURS."""
     dead: tuple[int, ...] = ()
     """The validators that crash at the end of the safety phase and never restart."""
     faults: tuple[Fault, ...] = ()
@@ -131,33 +135,35 @@ def _random_subset(rng: random.Random, n: int) -> int:
 
 def _draw_fault(rng: random.Random, n: int, until_ms: int) -> Fault:
     at_ms = rng.randrange(200, until_ms)
-    single = 1 << rng.randrange(n)
-    # The last kind, `half_merged`, is drawn separately in `expand`.
-    kind = rng.choices((*FAULT_KINDS[:-1], "nemesis"), (4, 1, 1, 3, 2, 1, 1, 1, 1, 2, 5))[0]
+    one_validator = 1 << rng.randrange(n)
+    # The last kind, `half_merged`, is drawn separately in `draw_schedule`.
+    kind = rng.choices((*FAULT_KINDS[:-1], "nemesis"), weights=(4, 1, 1, 3, 2, 1, 1, 1, 1, 2, 5))[0]
     match kind:
         case "crash":
-            mask = _random_subset(rng, n) if rng.random() < 0.2 else single
+            mask = _random_subset(rng, n) if rng.random() < 0.2 else one_validator
             return Fault(at_ms, kind, mask, rng.choice((50, 400, 2_000, 6_000)))
         case "crash_all":
             return Fault(at_ms, kind, (1 << n) - 1, rng.randint(20, 2_000))
         case "pause":
-            return Fault(at_ms, kind, single, rng.choice((300, 3_000, 10_000)))
+            return Fault(at_ms, kind, one_validator, rng.choice((300, 3_000, 10_000)))
         case "split" | "one_way" | "flap":
             return Fault(at_ms, kind, _random_subset(rng, n), rng.choice((300, 1_500, 4_000, 8_000)))
         case "slow_disk":
-            return Fault(at_ms, kind, single, rng.choice((1_000, 5_000)))
+            return Fault(at_ms, kind, one_validator, rng.choice((1_000, 5_000)))
         case "starve" | "old_votes_last" | "few_commits":
-            return Fault(at_ms, kind, single, rng.choice((500, 2_000, 5_000)))
+            return Fault(at_ms, kind, one_validator, rng.choice((500, 2_000, 5_000)))
         case _:
             strike = rng.choice(("crash", "cut"))
-            return Fault(at_ms, f"nemesis:{rng.choice(NEMESES)}", 0, rng.choice((200, 1_500, 4_000)), strike)
+            return Fault(
+                at_ms, f"nemesis:{rng.choice(NEMESES)}", mask=0, ms=rng.choice((200, 1_500, 4_000)), strike=strike
+            )
 
 
 def expand(seed: int, app: App = "counter") -> Options:
     """Return the schedule of a seed."""
     rng = random.Random(f"options:{seed}")
     extra_rng = random.Random(f"later:{seed}")  # a separate stream: its draws do not shift those of `rng`
-    n = rng.choices((4, 5, 7), (6, 2, 1))[0]
+    n = rng.choices((4, 5, 7), weights=(6, 2, 1))[0]
     if extra_rng.random() < 0.04:
         n = 10
     safety_ms = rng.choice((4_000, 7_000, 10_000))
@@ -174,7 +180,7 @@ def expand(seed: int, app: App = "counter") -> Options:
     faults = [_draw_fault(rng, n, safety_ms) for _ in range(rng.choice((0, 2, 4, 6, 10)))]
     if byzantine is not None and extra_rng.random() < 0.1:
         behaviours = ("lying_disk",)
-        faults += [Fault(extra_rng.randrange(200, safety_ms), "crash", 1 << byzantine, 200) for _ in range(4)]
+        faults += [Fault(extra_rng.randrange(200, safety_ms), "crash", 1 << byzantine, ms=200) for _ in range(4)]
     if extra_rng.random() < 0.2:
         at_ms = extra_rng.randrange(200, safety_ms)
         victim_mask = 1 << extra_rng.randrange(n)

@@ -16,18 +16,10 @@ from edgora.market import duties
 from edgora.market.machine import Market
 from edgora.market.stakes import least_stake
 from edgora.simulation.market_actors import Consortium, DevChain, Seller, ordered
+from edgora.simulation.market_load import head_fact
 from edgora.wire.hashing import keccak
 from edgora.wire.ledger import BlockContext, Kind, OrderedTx, faulty
-from edgora.wire.market import (
-    ChainFact,
-    Head,
-    MarketParams,
-    Offer,
-    ResultCode,
-    ResultHash,
-    SettlementPayload,
-    audit_digest,
-)
+from edgora.wire.market import MarketParams, Offer, ResultCode, ResultHash, SettlementPayload, audit_digest
 from edgora.wire.market_events import Verdict
 from edgora.wire.settlement import BURN, Payload, decode_payload, line_amount, split
 from edgora.wire.units import amount
@@ -36,7 +28,7 @@ from edgora.wire.versions import NEWEST
 __all__ = ["STRATEGIES", "Earnings", "Strategy", "compare"]
 
 SERVERS = 7
-"""With seven servers f is 2, so a cheater can have an accomplice."""
+"""With seven servers the ledger tolerates f = 2 faulty ones, so a cheater can have an accomplice."""
 ASK = 50
 """The price that each server asks, in gwei/Mfuel."""
 PRICE = 60
@@ -46,6 +38,7 @@ COST = 40
 _FIRST_HONEST = 4
 """Servers with this number or a higher one are honest in every strategy."""
 TICK_MS = 500
+"""The time between two blocks."""
 START_MS = 1_700_000_000_000
 
 
@@ -143,18 +136,17 @@ class _MarketRun:
     ) -> None:
         self.strategy, self.seed, self.stake = strategy, seed, stake
         self._tasks_left = tasks
-        self._rng = random.Random(f"strategies {seed}")
         label = f"strategies {seed}"
+        self._rng = random.Random(label)
         self.consortium = Consortium(
             label, servers=SERVERS, params=params, version=version, min_stake_gwei=stake // 10**9
         )
         self.market = self.consortium.market()
         self.chain = DevChain(self.consortium)
         self.contract = _Contract(stake, params.lambda_bps)
-        self.computed = [0] * SERVERS
+        self.spent_fuel = [0] * SERVERS
         """The fuel that each server really spent."""
-        self.caught = [0] * SERVERS
-        """The number of audit verdicts against each server."""
+        self.verdicts_against = [0] * SERVERS
         self._version = version
         self._height = 0
         self._now_ms = START_MS
@@ -174,7 +166,7 @@ class _MarketRun:
             for event in self.market.apply(context, list(self._next_txs())).events:
                 if isinstance(event, Verdict):
                     for server in event.against:
-                        self.caught[server] += 1
+                        self.verdicts_against[server] += 1
 
     def _tx(self, seller: Seller, kind: Kind, payload: object) -> OrderedTx:
         return ordered(self.consortium.ledger_domain, seller.key, kind, payload, seq=self._height)
@@ -192,8 +184,8 @@ class _MarketRun:
                 if not market.has_fact(fact, seller.id):
                     yield self._tx(seller, Kind.CHAIN_FACT, fact)
             if duties.head_due(market, seller.id, now, posted_ms=now):
-                yield self._tx(seller, Kind.CHAIN_FACT, ChainFact(bytes(32), 0, 0, Head(self._height, now // 1000)))
-            if duties.advert_due(market, seller.id, now, 60_000):
+                yield self._tx(seller, Kind.CHAIN_FACT, head_fact(number=self._height, time_s=now // 1000))
+            if duties.advert_due(market, seller.id, now, lead_ms=60_000):
                 server = market.server(seller.id)
                 advert = seller.advert(until_ms=now + 3_000_000, tip=server is None or server.tip is None, ask=ASK)
                 yield self._tx(seller, Kind.ADVERT, advert)
@@ -207,7 +199,7 @@ class _MarketRun:
             self._tasks_left -= 1
             offer = self._ue.offer(
                 deadline_ms=now + 60_000,
-                source=self._rng.choice((0, 0, 0, 1, 2, 3, 4, 5, 6)),
+                source=self._rng.choice((0, 0, 0, 1, 2, 3, 4, 5, 6)),  # the cheater is the source most often
                 price=PRICE,
                 fuel_limit=self._rng.randrange(50, 500) * 10**6,
             )
@@ -230,7 +222,7 @@ class _MarketRun:
 
     def _build_result(self, seller: Seller, strategy: Strategy, offer_id: bytes, offer: Offer) -> ResultHash:
         fuel = self._true_fuel(offer_id, offer)
-        self.computed[seller.id] += fuel if strategy.computes else 0
+        self.spent_fuel[seller.id] += fuel if strategy.computes else 0
         # The last f + 1 servers hold the result. If the executor is one of them, server 1 takes its place.
         holders = range(SERVERS - faulty(SERVERS) - 1, SERVERS)
         return seller.result(
@@ -264,19 +256,19 @@ class _MarketRun:
         if cheater_controls_key and seller.id >= self.strategy.shows:
             return seller.audit(audit.offer_id, code=ResultCode.NO_KEY, fuel_used=0)
         fuel = self._true_fuel(audit.offer_id, audit.offer)
-        self.computed[seller.id] += fuel
+        self.spent_fuel[seller.id] += fuel
         return seller.audit(audit.offer_id, fuel_used=fuel, proven=audit.proven)
 
-    def outcome(self, servers: Sequence[int], honest: int | None = None) -> Earnings:
+    def earnings(self, servers: Sequence[int], honest: int | None = None) -> Earnings:
         """Return the combined earnings of `servers`. `honest` is their gain in the honest run; None means this run."""
         contract = self.contract
         gwei = 10**9
         paid = sum(contract.earned[i] for i in servers) // gwei
         fined = sum(self.stake - contract.stakes[i] for i in servers) // gwei
-        cost = sum(amount(self.computed[i], COST) for i in servers) // gwei
+        cost = sum(amount(self.spent_fuel[i], COST) for i in servers) // gwei
         gain = paid - fined - cost
         tasks = sum(contract.tasks[i] for i in servers)
-        caught = sum(self.caught[i] for i in servers)
+        caught = sum(self.verdicts_against[i] for i in servers)
         return Earnings(
             seed=self.seed,
             strategy=self.strategy.name,
@@ -308,6 +300,6 @@ def compare(
     earnings = []
     for strategy in strategies:
         servers = (0, 1) if strategy.friend else (0,)
-        honest_gain = runs[honest].outcome(servers).gain
-        earnings.append(runs[strategy].outcome(servers, honest_gain))
+        honest_gain = runs[honest].earnings(servers).gain
+        earnings.append(runs[strategy].earnings(servers, honest_gain))
     return earnings

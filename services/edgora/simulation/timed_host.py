@@ -20,18 +20,18 @@ __all__ = ["Station"]
 _MAX_TURN_INPUTS = 64
 """The maximum number of inputs in one turn."""
 _SIGNED_MESSAGES = (pbft.PrePrepare, pbft.Prepare, pbft.Commit, pbft.CheckpointVote, pbft.ViewChange, pbft.NewView)
-_ONE_END = 0.5
-"""The part of `Prices.message` that the sender pays. The receiver pays the same."""
+_SHARE_PER_END = 0.5
+"""The part of `CpuCosts.message` that the sender pays. The receiver pays the same."""
 _INCLUDED_SIGNATURES = 3
-"""The number of signatures in a result when there are four servers. `Prices.execute` already includes them."""
+"""The number of signatures in a result when there are four servers. `CpuCosts.execute` already includes them."""
 
 
 class Station(Host):
-    def __init__(self, consensus: Cores, api: Cores, meter: Meter, *host_args: Any) -> None:
-        """`consensus` and `api` are the cores of the node's two halves. `host_args` are passed on to `Host`."""
+    def __init__(self, consensus_cores: Cores, api_cores: Cores, meter: Meter, *host_args: Any) -> None:
+        """`host_args` are passed on to `Host`."""
         super().__init__(*host_args)
-        self._cores, self._meter = consensus, meter
-        self.api = Program(api, meter)
+        self._consensus_cores, self._meter = consensus_cores, meter
+        self.api = Program(api_cores, meter)
         """The API half of the node."""
         # A turn has three phases: it waits for a core, it steps the replica, and it waits for its fsync.
         self._in_turn = False
@@ -51,7 +51,7 @@ class Station(Host):
     def _queue_turn(self) -> None:
         if self._backlog and not self._in_turn:
             self._in_turn = True
-            self._cores.take(self._run_turn, self._end_turn)
+            self._consensus_cores.take(self._run_turn, self._end_turn)
 
     def _run_turn(self) -> int:
         """Process the next batch of inputs. Return its CPU microseconds."""
@@ -60,7 +60,7 @@ class Station(Host):
         events = [self._backlog.popleft() for _ in range(min(_MAX_TURN_INPUTS, len(self._backlog)))]
         for position, event in enumerate(events, 1):
             if isinstance(event, Recv):
-                self._charge("message", _ONE_END)
+                self._charge("message", _SHARE_PER_END)
                 self._charge("step")
             self.step(event, more=position < len(events))
         return self._spent_us
@@ -77,8 +77,8 @@ class Station(Host):
             self._awaiting_sync = self._in_turn = False
             self._queue_turn()
 
-    def _synced(self, position: int) -> None:
-        super()._synced(position)
+    def _complete_sync(self, position: int) -> None:
+        super()._complete_sync(position)
         self._resume_if_synced()
 
     def _flush(self) -> None:
@@ -86,14 +86,14 @@ class Station(Host):
             super()._flush()
 
     def _charge(self, work: str, count: float = 1) -> None:
-        """Add `count` operations to the turn's CPU time. `work` names a field of `Prices`."""
+        """Add `count` operations to the turn's CPU time. `work` names a field of `CpuCosts`."""
         self._spent_us += self._meter.cost(work, count)
 
-    def _perform(self, effects: Effects, todo: Any) -> None:
+    def _perform(self, effects: Effects, next_inputs: Any) -> None:
         peers = self.world.options.n - 1
         for send in effects.send:
             receivers = peers if send.dest == ALL else 1
-            self._charge("message", _ONE_END * receivers)
+            self._charge("message", _SHARE_PER_END * receivers)
             if isinstance(send.message, _SIGNED_MESSAGES):
                 self._charge("sign")
         self._charge("check", sum(len(work.items) for work in effects.verify))
@@ -101,11 +101,11 @@ class Station(Host):
             self._charge("block")
             self._charge("execute", len(executed.receipts))
             self._charge("check", _extra_signatures(executed))
-        super()._perform(effects, todo)
+        super()._perform(effects, next_inputs)
 
 
 def _extra_signatures(executed: Executed) -> int:
-    """Count the signatures in a block's results that `Prices.execute` does not include."""
+    """Count the signatures in a block's results that `CpuCosts.execute` does not include."""
     results = [signed.tx.payload for signed in executed.block.txs if signed.tx.kind == Kind.RESULT_HASH]
     return sum(map(_extra_in_result, results))
 

@@ -3,7 +3,8 @@
 A message goes through four steps:
 
 1. If the sender is Byzantine, `Byzantine.rewrite` may replace the message.
-2. If one end is a twin, the message is dropped unless that twin talks to the other end.
+2. If one end is a twin (one of two machines with the same key), the message is dropped unless that twin talks to the
+   other end.
 3. A scenario may withhold the message.
 4. The network may drop, duplicate or delay it.
 """
@@ -11,7 +12,7 @@ A message goes through four steps:
 from typing import NamedTuple
 
 from edgora.ledger.effects import ALL, Recv, Send
-from edgora.simulation.byzantine import TICK_MS, Byzantine
+from edgora.simulation.byzantine import TICK_MS, Byzantine, Letter
 from edgora.simulation.environment import Environment
 from edgora.simulation.fault_injection import Misfortunes
 from edgora.simulation.host import Host
@@ -48,7 +49,7 @@ class Post:
     def __init__(self, world: Environment, byzantine: Byzantine | None, misfortunes: Misfortunes) -> None:
         self._world = world
         self._byzantine = byzantine
-        self._misfortunes = misfortunes
+        self._fault_injector = misfortunes
         self._counted_views: set[tuple[str, int, int]] = set()
         self.sent = 0
         """The number of messages that correct machines sent, once per receiver, excluding gossip and STATUS."""
@@ -67,20 +68,23 @@ class Post:
         options = self._world.options
         # If being twins is the only misbehaviour, both twins send their messages unchanged.
         if self._byzantine is not None and host.index == options.byzantine and options.behaviours != ("twin",):
-            for target, data, extra_ms in self._byzantine.rewrite(send):
-                self._send(host, target, Envelope.from_bytes(data), extra_ms)
+            self._send_letters(host, self._byzantine.rewrite(send))
             return
         message = send.message
         if isinstance(message, pbft.NewView) and (host.name, message.epoch, message.view) not in self._counted_views:
             self._counted_views.add((host.name, message.epoch, message.view))
             self.views += 1
-        self._misfortunes.on_send(host, message)
+        self._fault_injector.on_send(host, message)
         envelope = Envelope.from_bytes(pbft.encode_message(message))
         if not isinstance(message, pbft.Status | pbft.TxGossip):
             self.sent += options.n - 1 if send.dest == ALL else 1
         targets = range(options.n + options.spares) if send.dest == ALL else (send.dest,)
         for target in targets:
             self._send(host, target, envelope, extra_ms=0)
+
+    def _send_letters(self, host: Host, letters: list[Letter]) -> None:
+        for target, data, extra_ms in letters:
+            self._send(host, target, Envelope.from_bytes(data), extra_ms)
 
     def _send(self, host: Host, target: int, envelope: Envelope, extra_ms: int) -> None:
         if target == host.index:
@@ -113,8 +117,7 @@ class Post:
         if message is None:
             return  # a real link also drops undecodable bytes, and penalises the peer
         if self._byzantine is not None and receiver.index == world.options.byzantine:
-            for target, data, extra_ms in self._byzantine.overhear(source, message):
-                self._send(receiver, target, Envelope.from_bytes(data), extra_ms)
+            self._send_letters(receiver, self._byzantine.overhear(source, message))
         receiver.offer(Recv(source, message))
 
     def _tick(self) -> None:
@@ -122,8 +125,7 @@ class Post:
         assert self._byzantine is not None
         assert world.options.byzantine is not None
         host = world.machines[world.options.byzantine][0]
-        for target, data, extra_ms in self._byzantine.tick(host):
-            self._send(host, target, Envelope.from_bytes(data), extra_ms)
+        self._send_letters(host, self._byzantine.tick(host))
         world.at(world.now + TICK_MS, self._tick)
 
 

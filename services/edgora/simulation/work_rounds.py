@@ -41,24 +41,24 @@ class Prediction(NamedTuple):
 
 
 def predict(races: Sequence[Race], order_ms: float, runs: int) -> dict[str, Prediction]:
-    """Replay all `races` `runs` times. `order_ms` is the time that the ledger takes to order a proof.
+    """Replay all `rounds`, `runs` times over. `order_ms` is the time that the ledger takes to order a proof.
 
     The keys of the result are `wins SERVER`, `reward SERVER`, `orphans` and `round ms`. The last is the mean time from
     the start of a round until its winning proof is executed.
     """
     rng = random.Random("races 0")
-    servers = sorted({server for race in races for server, _ in race.grants})
+    servers = sorted({server for work_round in races for server, _ in work_round.grants})
     samples: dict[str, list[float]] = {}
     for _ in range(runs):
         wins = dict.fromkeys(servers, 0)
         rewards = dict.fromkeys(servers, 0)
         orphans = 0
         total_ms = 0.0
-        for race in races:
-            proofs = sorted((_first_proof_ms(rng, race, power), server) for server, power in race.grants)
+        for work_round in races:
+            proofs = sorted((_first_proof_ms(rng, work_round, power), server) for server, power in work_round.grants)
             won_ms, winner = proofs[0]
             wins[winner] += 1
-            rewards[winner] += race.reward
+            rewards[winner] += work_round.reward
             orphans += sum(ms < won_ms + order_ms for ms, _ in proofs[1:])
             total_ms += won_ms + order_ms
         metrics = {"orphans": float(orphans), "round ms": total_ms / max(len(races), 1)}
@@ -69,9 +69,9 @@ def predict(races: Sequence[Race], order_ms: float, runs: int) -> dict[str, Pred
     return {name: Prediction.from_samples(values) for name, values in samples.items()}
 
 
-def _first_proof_ms(rng: random.Random, race: Race, power: int) -> float:
+def _first_proof_ms(rng: random.Random, work_round: Race, power: int) -> float:
     """Draw the time at which a server with this hash power finds its first valid proof."""
-    probability = race.base / _HASH_SPACE * power
+    probability = work_round.base / _HASH_SPACE * power
     # A geometric draw, by inverting the distribution function.
     tries = math.floor(math.log(1.0 - rng.random()) / math.log1p(-probability)) if probability > 0 else math.inf
-    return 1_000.0 * tries / race.tries_per_s
+    return 1_000.0 * tries / work_round.tries_per_s

@@ -1,10 +1,10 @@
 """One simulated consortium under a virtual clock (ledger.md 19).
 
-A run has two phases. In the safety phase, the faults in the options occur and the replicas must stay safe. Then all
+A run has two phases. In the safety phase, the faults of the schedule occur and the replicas must stay safe. Then all
 faults end, and the replicas must make progress and answer every client. The first `Violation` ends the run.
 
-`transport` and `network` carry messages, and `fault_injection` injects faults. `agreement`, `message_checks` and `liveness` hold the
-checks.
+`transport` and `network` carry messages, and `fault_injection` injects faults. `agreement`, `message_checks` and
+`liveness` hold the checks.
 """
 
 import gc
@@ -52,7 +52,7 @@ MIN_BLOCKS = 20
 MAX_SAFETY_MS = 90_000
 """The virtual time after which the safety phase is no longer extended."""
 
-PROBE_MS = 500
+_CAPS_CHECK_MS = 500
 """The interval between two runs of `check_caps`."""
 
 
@@ -62,8 +62,11 @@ class Figures(msgspec.Struct, frozen=True, kw_only=True):
     events: int
     blocks: int
     views: int
+    """The number of NEW_VIEW messages sent."""
     answered: int
+    """The number of clients' operations that got an answer."""
     seconds: float
+    """The real time that the run took."""
     trace: str
     """The digest of the run's trace, in hex. Two runs of one seed must give the same digest."""
     rule: str = ""
@@ -112,12 +115,12 @@ class World(Environment):
                 version=options.version,
             )
             names = [str(index)]
-            conduct = None if index == options.byzantine else Conduct(index, self.frontier)
+            checker = None if index == options.byzantine else Conduct(index, self.frontier)
             if index == options.byzantine:
                 byzantine = Byzantine(options, index, signer, self.domain, genesis.hash)
                 if "twin" in options.behaviours:
-                    names.append(f"{index}'")
-            self.machines.append([self.machine(name, config, signer, conduct, index) for name in names])
+                    names.append(f"{index}'")  # a second machine with the same key
+            self.machines.append([self.machine(name, config, signer, checker, index) for name in names])
         self.correct = [hosts[0] for i, hosts in enumerate(self.machines) if i != options.byzantine]
         self.hosts = [host for hosts in self.machines for host in hosts]
         self.misfortunes = Misfortunes(self)
@@ -151,7 +154,7 @@ class World(Environment):
 
     @property
     def views(self) -> int:
-        """The number of NEW_VIEW messages sent, as counted by `Post.views`."""
+        """The number of NEW_VIEW messages sent, as counted by `Transport.views`."""
         return self.post.views
 
     def transmit(self, host: Host, send: Send) -> None:
@@ -159,7 +162,7 @@ class World(Environment):
 
     def published(self, host: Host, executed: Executed) -> None:
         """Check a block that a correct machine publishes, and pass its receipts to the clients."""
-        if host.conduct is None:  # only the Byzantine machines have none
+        if not host.is_correct:
             return
         header = executed.block.header
         self.note("committed", host.name, header.height, bytes(header.struct_hash()).hex())
@@ -173,13 +176,14 @@ class World(Environment):
 
     def installed(self, host: Host, image: SnapshotImage) -> None:
         """Check a snapshot that a correct machine installed from its peers."""
-        if host.conduct is None:
+        if not host.is_correct:
             return
         self.note("installed", host.name, image.height)
         self.agreement.installed(host, image)
 
     def alarmed(self, host: Host, text: str) -> None:
-        if host.conduct is not None:
+        """Fail the run if the replica that has halted is a correct one."""
+        if host.is_correct:
             raise Violation("HALT", f"replica {host.name} stops for good: {text}")
 
     def releasing(self, host: Host, effects: Effects) -> None:
@@ -250,7 +254,7 @@ class World(Environment):
         self.misfortunes.plan()
         self.membership.plan()
         self.post.start()
-        self.at(PROBE_MS, self._probe)
+        self.at(_CAPS_CHECK_MS, self._check_caps_periodically)
         self.load.start(self)
         self.at(self.options.upgrade_ms, self._approve_upgrade)
 
@@ -280,13 +284,14 @@ class World(Environment):
                 self.at(self.now + self.rng.randint(0, 100), host.boot)
 
     def check_end(self) -> None:
+        """Check the final state root, the clients' history and the proofs of their answers."""
         self.reference.check_root()
         check_history(self.load.operations, self.reference.first_receipt)
         check_proofs(self, self.load.operations)
 
-    def _probe(self) -> None:
+    def _check_caps_periodically(self) -> None:
         check_caps(self)
-        self.at(self.now + PROBE_MS, self._probe)
+        self.at(self.now + _CAPS_CHECK_MS, self._check_caps_periodically)
 
     def _describe_host(self, host: Host) -> str:
         if not host.up:
