@@ -27,6 +27,8 @@ class ShelfRecord(NamedTuple):
 
 
 class Shelf(Protocol):
+    """One table for each kind of record, and one summary of them all. Records and summary are opaque bytes."""
+
     def get(self, room: Room, key: bytes) -> bytes | None: ...
 
     def newest(

@@ -18,6 +18,8 @@ class Room(StrEnum):
 
 
 class Stored(NamedTuple):
+    """What a listing says about one blob: its key, its size in bytes, and when it was stored."""
+
     key: bytes
     octets: int
     stored_ms: int

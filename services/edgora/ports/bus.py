@@ -113,7 +113,7 @@ class GrantsAnswer(msgspec.Struct, frozen=True, array_like=True, tag=5, forbid_u
 
 
 class Share(NamedTuple):
-    """One UE's share of a server's computing speed."""
+    """One UE's (user device's) share of a server's computing speed."""
 
     ue: B20
     speed: U48

@@ -1,7 +1,9 @@
 """The port to the EVM chain: one contract, with its calls and its events (contracts.md 7, ledger.md 22).
 
 An implementation is bound to one contract address, which is known before deployment (`wire.settlement.market_address`).
-The types are plain: addresses and hashes are bytes, money is wei as int, and chain time is whole seconds.
+The types are plain: addresses and hashes are bytes, money is wei as int, and chain time is whole seconds. A UE is a
+user's device, named by its address. `meta_hash` is the hash of a server's key document: its URLs and public keys. A
+region is one consortium's part of a contract that several consortia share.
 
 A method that sends a transaction signs it with `key`, waits until it is mined, and returns `Mined`. It raises
 `wire.errors.RuleRefused` if the contract reverts (`rule` is the Solidity error's name, e.g. SettlementOutOfOrder),
@@ -52,7 +54,7 @@ class Mined(NamedTuple):
 
 
 class AccountView(NamedTuple):
-    """A UE's deposit. `balance` and `spent` are in wei. `exit_at_s` is 0 while no exit is pending."""
+    """A UE's deposit. `balance` and `spent` are in wei. `exit_at_s` is 0 while no exit (payout) is pending."""
 
     balance: int
     spent: int
@@ -72,7 +74,7 @@ class LockView(NamedTuple):
 
 
 class EarnedView(NamedTuple):
-    """A server's withdrawable balance in wei, and its reputation sums."""
+    """A server's withdrawable balance in wei, and its reputation: the desired and actual times of its tasks, summed."""
 
     balance: int
     desired_ms: int
@@ -90,7 +92,7 @@ class HeadView(NamedTuple):
 
 
 class ServerView(NamedTuple):
-    """A registered server. unbond_at_s is 0 while it is bonded."""
+    """A registered server. `stake` is in wei. `unbond_at_s` is 0 unless the server is leaving."""
 
     owner: bytes
     stake: int
@@ -167,10 +169,11 @@ class Chain(Protocol):
     async def deposit_for(self, key: SigningKey, ue: bytes, wei: int) -> Mined: ...
 
     async def open(self, key: SigningKey, offer: bytes, deadline_s: int, wei: int) -> Mined:
-        """Lock money for one task. A client's `open_lock` callback must make this call."""
+        """Lock money for the task whose offer id is `offer`. A client's `open_lock` callback must make this call."""
         ...
 
-    async def refund(self, key: SigningKey, ue: bytes, offer: bytes) -> Mined: ...
+    async def refund(self, key: SigningKey, ue: bytes, offer: bytes) -> Mined:
+        """Return the money of an expired lock to its UE."""
 
     async def request_exit_for(self, key: SigningKey, ue: bytes, valid_until_s: int, signature: bytes) -> Mined:
         """Submit an exit request that the UE has signed."""

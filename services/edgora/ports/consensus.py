@@ -28,6 +28,7 @@ class Admission(msgspec.Struct, frozen=True):
     """Whether this node took a transaction into its pool. Admission does not promise execution (ledger.md 8)."""
 
     admitted: bool
+    """Also true if the pool already had the same transaction (the pool's answer KNOWN)."""
     reason: str = ""
     """The reason for a refusal; empty if the transaction was admitted.
 

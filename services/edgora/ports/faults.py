@@ -1,8 +1,10 @@
-"""Fault injection, as requested from the board's panel or the command line.
+"""Fault injection, as requested from the board (the platform's web page) or the command line.
 
 Rule 1: a `Faults` object is created only for a scenario with `[faults] allowed = true`.
 Rule 2: that object acts only on the nodes of its own deployment, which are named by server id.
 Rule 3: an act is complete when the call returns. Its consequences show in the nodes' status and events.
+
+The five acts, and the states of a node between which they lead:
 
     up --kill--> killed     the processes end as in a crash; the disk stays
     up --pause-> paused     the processes are suspended; messages to them queue up

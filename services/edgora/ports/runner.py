@@ -1,7 +1,8 @@
 """The port that runs tasks, in a fixed number of slots that each run at the machine's full speed.
 
-A job may be throttled to a speed, because its UE has only a share of the server. Such a job keeps its slot until fuel /
-speed seconds have passed. Cancelling the asyncio task that awaits a job stops the job.
+Computing is measured in fuel. A job may be throttled to a speed in fuel/s, because its user has only a share of the
+server. Such a job keeps its slot until fuel / speed seconds have passed. Cancelling the asyncio task that awaits a job
+stops the job.
 """
 
 from dataclasses import dataclass, field

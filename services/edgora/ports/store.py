@@ -1,7 +1,7 @@
 """The block store, which the consensus half writes and the API half reads.
 
-It holds blocks, receipts, certificates, events and snapshots. The driver is the only writer and uses one database
-transaction per block. There may be any number of readers, including some in other processes.
+It holds blocks, receipts, certificates, events and snapshots. The only writer is the driver, which runs the replica. It
+uses one database transaction per block. There may be any number of readers, including some in other processes.
 """
 
 from collections.abc import Sequence
@@ -47,7 +47,10 @@ class Changes(NamedTuple):
 
 
 class BlockReader(Protocol):
-    """Read access to the store. A state transfer leaves a gap in the blocks; readers resume from `newest_snapshot`."""
+    """Read access to the store.
+
+    A node that catches up from a snapshot has a gap in its blocks. Readers then resume from `newest_snapshot`.
+    """
 
     def height(self) -> int:
         """The height of the last block, or of the newest snapshot if that is higher; 0 if the store is empty."""

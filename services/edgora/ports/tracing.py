@@ -6,7 +6,8 @@ Rule 2: reporting a span is cheap, never blocks and never raises.
 Rule 3: a span carries no payload, key or signature; its attributes are names and integers.
 
 The span tree of a task follows. Each line gives the stage, the process that reports it, and what it covers (start ..
-end). The numbers in brackets distinguish spans of the same stage.
+end). The numbers in brackets distinguish spans of the same stage. The source node is the one that the client uploaded
+to, and f is the number of faulty nodes that the platform tolerates.
 
     task                            source node       first seen .. settled or refunded
     |-- client.submit               client            quote, seal, upload, sign .. TASK has code 0

@@ -66,7 +66,7 @@ class Transport(Protocol):
     def send(self, peer: int, traffic: TrafficClass, data: bytes) -> None:
         """Queue a frame without blocking.
 
-        If more than 16 MiB are queued, frames are dropped: gossip first, then sync, and votes last.
+        If more than 16 MiB are queued, frames are dropped: gossip first, then sync (catching up), and votes last.
         """
         ...
 

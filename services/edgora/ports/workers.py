@@ -26,9 +26,9 @@ class Workers(Protocol):
     def run(self, task: Callable[[Item], Result], items: Sequence[Item]) -> Iterator[tuple[Item, Result | Lost]]:
         """Call `task` on each item, and yield (item, result) in order of completion.
 
-        If a worker process dies, its piece is retried; after `MAX_ATTEMPTS` attempts the result is a `Lost`. An
-        exception from `task` ends the run. Closing the iterator cancels the running pieces. The task, the items and the
-        results are pickled to cross process boundaries.
+        If a worker process dies, its piece is retried; after `MAX_ATTEMPTS` attempts the result is a `PieceLost`.
+        An exception from `task` ends the run. Closing the iterator cancels the running pieces. The task, the items and
+        the results are pickled to cross process boundaries.
         """
         ...
 

@@ -4,8 +4,7 @@ Each node has its own registry, so several nodes can run in one process. Label v
 codes and states, so users cannot increase the label cardinality.
 """
 
-from collections import Counter as TallyOf
-from collections import OrderedDict
+from collections import OrderedDict, defaultdict
 from collections.abc import Mapping, Sequence
 
 import msgspec
@@ -14,7 +13,7 @@ from prometheus_client.exposition import generate_latest
 
 from edgora.ports.consensus import ConsensusStatus
 from edgora.ports.store import StoredBlock
-from edgora.wire import market_events as events
+from edgora.wire import market_events
 from edgora.wire.ledger import Kind
 from edgora.wire.market import ResultCode, TaskState, code_name
 from edgora.wire.reasons import CONSENSUS
@@ -26,15 +25,16 @@ _WORK_BUCKETS_S = tuple(round(0.001 * 1.25**i, 6) for i in range(45))
 """Histogram buckets from 1 ms to 18 s, each 25% above the previous one. Percentiles are accurate to about 10%."""
 _WAIT_REASONS = sorted({wait.status for wait in CONSENSUS.values()})
 _STAGES = {
-    events.TaskAssigned: "assigned",
-    events.ResultFiled: "done",
-    events.TaskFinal: "final",
-    events.TaskSettled: "settled",
-    events.TaskRefunded: "refunded",
+    market_events.TaskAssigned: "assigned",
+    market_events.ResultFiled: "done",
+    market_events.TaskFinal: "final",
+    market_events.TaskSettled: "settled",
+    market_events.TaskRefunded: "refunded",
 }
 _MAX_TRACKED = 20_000
 """The maximum number of tasks whose stages are timed at once. Beyond it, the oldest task is dropped."""
 _MAX_POLICY_LABELS = 16
+_WEI_PER_GWEI = 10**9
 
 
 class NodeMetrics:
@@ -99,11 +99,12 @@ class NodeMetrics:
             ["what"],
             registry=registry,
         )
-        self._pending_counts = TallyOf[tuple[Counter, tuple[str, ...]]]()
+        self._pending_counts = defaultdict[tuple[Counter, tuple[str, ...]], int](int)
         """The counter increments since the last scrape. Updating the counters for each block would be slower."""
         self._stage_histograms = {kind: self._stage_seconds.labels(stage) for kind, stage in _STAGES.items()}
         self._opened_ms: OrderedDict[bytes, int] = OrderedDict()
-        self._policies: set[str] = set()
+        """When each unfinished task was opened, by offer id."""
+        self._labelled_policies: set[str] = set()
         self._height = 0
 
     def work(self, stage: str, elapsed_ms: int) -> None:
@@ -130,33 +131,33 @@ class NodeMetrics:
 
     def _count_event(self, time_ms: int, event: msgspec.Struct) -> None:
         match event:
-            case events.TaskOpened():
+            case market_events.TaskOpened():
                 self._opened_ms[event.offer_id] = time_ms
                 if len(self._opened_ms) > _MAX_TRACKED:
                     self._opened_ms.popitem(last=False)
-            case events.ResultFiled():
+            case market_events.ResultFiled():
                 self._count(self._results, ResultCode(event.code).name)
-            case events.TaskSettled():
+            case market_events.TaskSettled():
                 self._count(self._ended_tasks, "SETTLED")
                 self._opened_ms.pop(event.offer_id, None)
-            case events.TaskEnded():
+            case market_events.TaskEnded():
                 self._count(self._ended_tasks, TaskState(event.state).name)
-            case events.TaskRefunded():
+            case market_events.TaskRefunded():
                 self._opened_ms.pop(event.offer_id, None)
-            case events.RoundClosed():
+            case market_events.RoundClosed():
                 self._count(self._rounds, self._policy_label(event.policy))
-            case events.ProposalRefused():
+            case market_events.ProposalRefused():
                 self._count(self._refused_proposals, event.reason.code)
-            case events.BatchClosed():
-                self._count(self._paid_gwei, by=int.from_bytes(event.paid, "big") // 10**9)
+            case market_events.BatchClosed():
+                self._count(self._paid_gwei, by=int.from_bytes(event.paid, "big") // _WEI_PER_GWEI)
             case _:
                 pass
 
     def _policy_label(self, name: str) -> str:
         """Return the label for a policy. Validators choose the names, so only the first few get their own label."""
-        if len(self._policies) < _MAX_POLICY_LABELS:
-            self._policies.add(name)
-        return name if name in self._policies else "OTHER"
+        if len(self._labelled_policies) < _MAX_POLICY_LABELS:
+            self._labelled_policies.add(name)
+        return name if name in self._labelled_policies else "OTHER"
 
     def _observe_stage(self, time_ms: int, event: msgspec.Struct) -> None:
         """If the event marks a stage of a task, record the time since the task was opened."""
@@ -175,7 +176,10 @@ class NodeMetrics:
     standing = set_gauges  # backward compatibility
 
     def status(self, status: ConsensusStatus, *, running: int, streams: int) -> None:
-        """Set the gauges of the consensus half. Called before each exposition."""
+        """Set the gauges of the consensus half. Call it before each scrape.
+
+        `running` is the number of tasks that this node is running, and `streams` that of its open event streams.
+        """
         for reason in _WAIT_REASONS:
             self._waiting.labels(reason).set(reason == status.waiting)
         copied_fields = ("validators", "quorum", "committed_height", "view", "view_changes", "pool_txs")

@@ -1,4 +1,4 @@
-"""Log one line, with the task's id, for each stage of a task whose source is this server."""
+"""Logs one line for each stage of a task whose source is this server: the server that its client uploaded to."""
 
 import logging
 from collections import OrderedDict
@@ -26,7 +26,7 @@ class TaskLog:
         """The offer ids of this source's unfinished tasks, as an ordered set."""
 
     def block(self, happened: Iterable[tuple[int, msgspec.Struct]]) -> None:
-        """Log the events of an applied block. `happened` holds (header time in ms, event) pairs."""
+        """Log the events of an applied block. `timed_events` holds (header time in ms, event) pairs."""
         for time_ms, event in happened:
             if isinstance(event, events.TaskOpened) and event.offer.source == self._server:
                 self._own_tasks[event.offer_id] = None

@@ -1,4 +1,4 @@
-"""Export spans to OpenTelemetry, and derive spans from ledger events. Composition roots set this up.
+"""Export spans to OpenTelemetry, and derive spans from ledger events. Each process sets this up when it starts.
 
 `open_tracing` returns NO_TRACING while tracing is off. OpenTelemetry (extra `trace`) is imported only if it is on.
 
@@ -21,8 +21,7 @@ from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 import msgspec
 
 from edgora.ports.tracing import NO_TRACING, Span, Stage, Tracing, parent_id, span_id, trace_id
-from edgora.wire import extras
-from edgora.wire import market_events as events
+from edgora.wire import extras, market_events
 from edgora.wire.codec import from_u128
 from edgora.wire.errors import Refused
 from edgora.wire.market import TaskState
@@ -35,10 +34,12 @@ __all__ = ["Exporter", "LedgerSpans", "TraceSettings", "client_span", "from_envi
 K = TypeVar("K")
 V = TypeVar("V")
 _log = logging.getLogger("edgora.trace")
-KINDS: Final = ("off", "otlp", "file")
-ENDPOINT: Final = "http://127.0.0.1:4318"
+_TRACE_KINDS: Final = ("off", "otlp", "file")
+DEFAULT_ENDPOINT: Final = "http://127.0.0.1:4318"
 _MAX_TRACKED = 20_000
 """The maximum number of tasks, and of rounds, that are tracked at once. Beyond it, the oldest is dropped."""
+_WEI_PER_GWEI = 10**9
+_NS_PER_MS = 1_000_000
 STALE_MS = 60_000
 """Stages that ended more than this many ms ago are not reported, because a starting node replays old blocks."""
 
@@ -48,7 +49,7 @@ class TraceSettings:
     """Where spans go."""
 
     kind: str = "off"
-    endpoint: str = ENDPOINT
+    endpoint: str = DEFAULT_ENDPOINT
     """Base URL of an OTLP/HTTP collector."""
     file: Path | None = None
 
@@ -58,24 +59,28 @@ def from_environment(environ: Mapping[str, str]) -> TraceSettings:
     file = environ.get("EDGORA_TRACE_FILE")
     return TraceSettings(
         environ.get("EDGORA_TRACE", "off") or "off",
-        environ.get("EDGORA_TRACE_ENDPOINT", ENDPOINT),
+        environ.get("EDGORA_TRACE_ENDPOINT", DEFAULT_ENDPOINT),
         Path(file) if file else None,
     )
 
 
-class Closable(Tracing, Protocol):
+class ClosableTracing(Tracing, Protocol):
+    """A span sink, as the process that opened it sees it."""
+
     def close(self) -> None:
         """Flush the buffered spans. Later spans are dropped."""
         ...
 
 
-def open_tracing(service: str, instance: str, settings: TraceSettings) -> Closable:
+def open_tracing(service: str, instance: str, settings: TraceSettings) -> ClosableTracing:
     """Open the span sink of this process. Raises Refused for invalid settings, or if OpenTelemetry is missing."""
     if settings.kind == "off":
         return NO_TRACING
-    if settings.kind not in KINDS:
+    if settings.kind not in _TRACE_KINDS:
         raise Refused(
-            f"trace {settings.kind!r} is not one of {', '.join(KINDS)}", field="trace", fix="set EDGORA_TRACE=off"
+            f"trace {settings.kind!r} is not one of {', '.join(_TRACE_KINDS)}",
+            field="trace",
+            fix="set EDGORA_TRACE=off",
         )
     try:
         return Exporter(service, instance, _processor(settings))
@@ -97,7 +102,7 @@ def _processor(settings: TraceSettings) -> "SpanProcessor":
             raise Refused(
                 f"trace endpoint {settings.endpoint!r} is not a URL",
                 field="trace_endpoint",
-                fix=f"give it as {ENDPOINT}",
+                fix=f"give it as {DEFAULT_ENDPOINT}",
             )
         return BatchSpanProcessor(OTLPSpanExporter(endpoint=f"{settings.endpoint.rstrip('/')}/v1/traces", timeout=2))
     if settings.file is None:
@@ -155,8 +160,8 @@ class Exporter:
             {"edgora.task": "0x" + span.task.hex(), **{f"edgora.{k}": v for k, v in span.attributes.items()}},
             kind=SpanKind.INTERNAL,
             status=Status(StatusCode.OK) if span.error is None else Status(StatusCode.ERROR, span.error),
-            start_time=span.begin_ms * 1_000_000,  # in ns
-            end_time=max(span.begin_ms, span.end_ms) * 1_000_000,
+            start_time=span.begin_ms * _NS_PER_MS,
+            end_time=max(span.begin_ms, span.end_ms) * _NS_PER_MS,
         )
 
     def close(self) -> None:
@@ -188,7 +193,8 @@ class _TaskTimes(msgspec.Struct):
 class LedgerSpans:
     """A node's tracing: forwards spans to a sink, and adds spans that it derives from ledger events.
 
-    Every node sees every event. Only a task's source reports the derived spans, so each is reported once.
+    Every node sees every event. Only a task's source (the server that its client uploaded to) reports the derived
+    spans, so each is reported once.
     """
 
     def __init__(self, sink: Tracing, server: int, now_ms: Callable[[], int]) -> None:
@@ -217,25 +223,25 @@ class LedgerSpans:
 
     def _on_event(self, time_ms: int, event: msgspec.Struct) -> None:
         match event:
-            case events.TaskOpened() if event.offer.source == self._server:
+            case market_events.TaskOpened() if event.offer.source == self._server:
                 self._track(event.offer_id, time_ms)
-            case events.RoundOpened():
+            case market_events.RoundOpened():
                 own_tasks = [task.offer_id for task in event.instance.tasks if task.offer_id in self._tasks]
                 _put_bounded(self._rounds, event.instance.round, (time_ms, own_tasks))
-            case events.RoundClosed():
+            case market_events.RoundClosed():
                 self._report_round(time_ms, event)
-            case events.TaskFinal() if event.offer_id in self._tasks:
+            case market_events.TaskFinal() if event.offer_id in self._tasks:
                 self._tasks[event.offer_id].final_ms = time_ms
-            case events.TaskEnded() if event.offer_id in self._tasks:
-                self._tasks[event.offer_id].final_ms = None
-            case events.TaskSettled() if event.offer_id in self._tasks:
+            case market_events.TaskEnded() if event.offer_id in self._tasks:
+                self._tasks[event.offer_id].final_ms = None  # it ended unpaid, so it gets no SETTLE span
+            case market_events.TaskSettled() if event.offer_id in self._tasks:
                 final_ms = self._tasks[event.offer_id].final_ms
                 if final_ms is not None:
                     self._report(
                         Span(event.offer_id, Stage.SETTLE, final_ms, time_ms, attributes={"batch": event.batch_id})
                     )
                 self._report_task(event.offer_id, time_ms, TaskState.SETTLED)
-            case events.TaskRefunded() if event.offer_id in self._tasks:
+            case market_events.TaskRefunded() if event.offer_id in self._tasks:
                 self._report_task(event.offer_id, time_ms, TaskState.REFUNDED)
             case _:
                 pass
@@ -244,7 +250,7 @@ class LedgerSpans:
         if task not in self._tasks:
             _put_bounded(self._tasks, task, _TaskTimes(begin_ms))
 
-    def _report_round(self, time_ms: int, event: events.RoundClosed) -> None:
+    def _report_round(self, time_ms: int, event: market_events.RoundClosed) -> None:
         opened_ms, own_tasks = self._rounds.pop(event.round, (time_ms, []))
         executors = {choice.offer_id: choice.server for choice in event.choices}
         round_span = Span(
@@ -258,8 +264,8 @@ class LedgerSpans:
                 "policy": event.policy,
                 "proposals": len(event.accepted),
                 "refused": len(event.refused),
-                "value_gwei": from_u128(event.value) // 10**9,
-                "greedy_gwei": from_u128(event.greedy) // 10**9,
+                "value_gwei": from_u128(event.value) // _WEI_PER_GWEI,
+                "greedy_gwei": from_u128(event.greedy) // _WEI_PER_GWEI,
             },
         )
         for task in own_tasks:

@@ -32,9 +32,12 @@ _BODY_RULES = (
     BodyRule(re.compile("/v1/tx"), 64 * 1024),
     BodyRule(re.compile("/v1/txs"), 8 * 1024 * 1024),
 )
-DEFAULT_BODY = 64 * 1024
+_MAX_BODY_OCTETS = 64 * 1024
+"""The maximum body size on all other paths."""
 _COMMON_ERRORS = (400, 429)
+"""The statuses that any route can return: an invalid request, and too many requests."""
 _BODY_ERRORS = (408,)
+"""The status that any route with a body can return: the body arrived too slowly."""
 
 
 @cache
@@ -42,7 +45,7 @@ def prepare_schemas() -> None:
     """Cache the pydantic schema of each REST resource on its class. Otherwise every route would rebuild it."""
     for resource in vars(rest).values():
         if isinstance(resource, type) and is_dataclass(resource):
-            setattr(resource, "__pydantic_core_schema__", TypeAdapter(resource).core_schema)  # noqa: B010 - where it looks
+            setattr(resource, "__pydantic_core_schema__", TypeAdapter(resource).core_schema)  # noqa: B010 - for mypy
 
 
 def build_app(
@@ -58,9 +61,9 @@ def build_app(
 ) -> FastAPI:
     """Build a node's API.
 
-    `requests` is the rate limit per client address. `origins` are the web origins that CORS allows. `folder` holds
-    large uploads until they are complete. `client_header` is the header in which a trusted proxy passes the client's
-    address.
+    `request_limit` applies to each client address. `origins` are the web origins that CORS allows. `upload_folder`
+    holds large uploads until they are complete. `client_header` is the header in which a trusted proxy passes the
+    client's address.
     """
     app = FastAPI(
         title="Edgora node",
@@ -75,12 +78,12 @@ def build_app(
     for router in routers:
         app.include_router(router)
     install(app)
-    # Middleware is added from the inside out: a request passes Pages, Edge, Shortcuts and Paths, in that order.
+    # Middleware is added from the inside out: a request passes the last one first.
     app.add_middleware(Paths, routes=[*app.routes, *(route for router in routers for route in router.routes)])
     app.add_middleware(Shortcuts, usual=fast_path)
     app.add_middleware(
         Edge,
-        traffic=Traffic(_BODY_RULES, DEFAULT_BODY, limits.traffic_octets, folder),
+        traffic=Traffic(_BODY_RULES, _MAX_BODY_OCTETS, limits.traffic_octets, folder),
         requests=requests,
         uploaders=uploaders,
         client_header=client_header,

@@ -1,4 +1,4 @@
-"""Routes for bulk data: sealed inputs, modules, sealed results and logs."""
+"""Routes for bulk data: inputs, WASM modules, results and logs. All but the modules are sealed (encrypted)."""
 
 from typing import Any
 
@@ -20,8 +20,8 @@ from edgora.wire.hashing import keccak
 
 __all__ = ["router"]
 
-WASM = "application/wasm"
-_WASM_CONTENT = {WASM: {"schema": {"type": "string", "format": "binary"}}}
+_WASM_MEDIA_TYPE = "application/wasm"
+_WASM_CONTENT = {_WASM_MEDIA_TYPE: {"schema": {"type": "string", "format": "binary"}}}
 _WASM_BODY: dict[str, Any] = {"requestBody": {"required": True, "content": _WASM_CONTENT}}
 _WASM_RESPONSES: dict[int | str, dict[str, Any]] = {
     200: {"description": "the module", "content": _WASM_CONTENT},
@@ -86,7 +86,7 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
                 field="digest",
                 fix="put to /v1/modules/{keccak-256 of the body}",
             )
-        signed_by_account = isinstance(owner, bytes)
+        signed_by_account = isinstance(owner, bytes)  # otherwise it is a network address, a str
         try:
             info = await (runner.prepare(wasm) if signed_by_account else runner.check(wasm))
         except Refused as error:
@@ -105,7 +105,7 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
         wasm = await bulk.get(Room.MODULES, key)
         if wasm is None:
             raise _no_module(digest)
-        return Response(wasm, media_type=WASM, headers={"ETag": f'"{digest}"'})
+        return Response(wasm, media_type=_WASM_MEDIA_TYPE, headers={"ETag": f'"{digest}"'})
 
     @routes.head("/modules/{digest}", responses={200: {"description": "stored"}, 404: {"description": "not stored"}})
     async def head_module(digest: Hash) -> Response:
@@ -113,7 +113,7 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
         octets = bulk.octets(Room.MODULES, resources.unhex(digest, "digest"))
         if octets is None:
             raise _no_module(digest)
-        return Response(media_type=WASM, headers={"ETag": f'"{digest}"', "Content-Length": str(octets)})
+        return Response(media_type=_WASM_MEDIA_TYPE, headers={"ETag": f'"{digest}"', "Content-Length": str(octets)})
 
     return routes
 

@@ -22,14 +22,14 @@ class Pages:
 
     def __init__(self, app: ASGIApp, *, origins: Sequence[str]) -> None:
         self._app = app
-        self._readable = _cors(app, origins, ["GET"], ["Last-Event-ID"])
-        self._writable = _cors(app, origins, ["GET", "HEAD", "PUT", "POST"], ["Content-Type", "Idempotency-Key"])
+        self._read_only = _cors(app, origins, ["GET"], ["Last-Event-ID"])
+        self._read_write = _cors(app, origins, ["GET", "HEAD", "PUT", "POST"], ["Content-Type", "Idempotency-Key"])
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         path = scope["path"] if scope["type"] == "http" else ""
         app = self._app
         if path.startswith("/v1/"):
-            app = self._writable if written_by_ues(path.removeprefix("/v1")) else self._readable
+            app = self._read_write if written_by_ues(path.removeprefix("/v1")) else self._read_only
         await app(scope, receive, send)
 
 

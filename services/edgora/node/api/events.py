@@ -11,36 +11,38 @@ from edgora.node.api.ingress import source_of
 from edgora.node.stream import EventStreams
 from edgora.wire.errors import Refused
 
-__all__ = ["EVENT_STREAM", "event_stream", "resume_from", "router"]
+__all__ = ["EVENT_STREAM", "MAX_EVENT_ID", "event_stream", "resume_from", "router"]
 
 MEDIA = "text/event-stream"
-_MAX_EVENT_ID = 2**62
+MAX_EVENT_ID = 2**62
+_MAX_ID_DIGITS = len(str(MAX_EVENT_ID))
 EVENT_STREAM: dict[int | str, dict[str, Any]] = {
     200: {
         "description": "id: event id; event: its type; data: an Event in JSON",
         "content": {MEDIA: {"schema": {"type": "string"}}},
     }
 }
+"""The `responses=` entry that declares an event stream in OpenAPI."""
 
 
 def resume_from(last_event_id: str | None, after: int | None) -> int | None:
     """Return the event id after which to resume. The Last-Event-ID header, which browsers send, overrides `after`."""
     if last_event_id is None:
         return after
-    if not (last_event_id.isascii() and last_event_id.isdigit() and len(last_event_id) < 20):
+    if not (last_event_id.isascii() and last_event_id.isdigit() and len(last_event_id) <= _MAX_ID_DIGITS):
         raise Refused(
             f"Last-Event-ID {last_event_id[:40]!r} is not an event id",
             field="header.Last-Event-ID",
             fix="send the id of the last event that you saw, or leave the header out",
         )
-    return min(int(last_event_id), _MAX_EVENT_ID)
+    return min(int(last_event_id), MAX_EVENT_ID)
 
 
 class _CountedStream(StreamingResponse):
     """An event stream that counts against its client's limit of open streams until it ends."""
 
     def __init__(self, streams: EventStreams, frames: AsyncIterator[bytes]) -> None:
-        headers = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}
+        headers = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}  # no proxy may hold events back
         super().__init__(frames, media_type=MEDIA, headers=headers)
         self._streams = streams
 
@@ -61,7 +63,7 @@ def router(streams: EventStreams) -> APIRouter:
     @routes.get("/events", responses=EVENT_STREAM, response_class=Response)
     async def get_events(
         last_event_id: Annotated[str | None, Header()] = None,
-        after: Annotated[int | None, Query(ge=0, le=_MAX_EVENT_ID)] = None,
+        after: Annotated[int | None, Query(ge=0, le=MAX_EVENT_ID)] = None,
     ) -> Response:
         """Stream all ledger events after the given event id. Without an id, stream only new events."""
         start = resume_from(last_event_id, after)

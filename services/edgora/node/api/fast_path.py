@@ -57,8 +57,8 @@ class FastPath:
     """The request handlers of the fast path."""
 
     def __init__(self, uploads: Uploads, submissions: Submissions, deliveries: Deliveries, txs: Buckets) -> None:
-        """`txs` is the rate limit on transactions per client address."""
-        self._uploads, self._submissions, self._deliveries, self._txs = uploads, submissions, deliveries, txs
+        """`tx_limit` is the rate limit on transactions per client address."""
+        self._uploads, self._submissions, self._deliveries, self._tx_limit = uploads, submissions, deliveries, txs
 
     def answer(self, scope: Scope, body: bytes) -> Coroutine[Any, Any, Response] | None:
         """Return the coroutine that computes the response, or None if the request is not for the fast path.
@@ -86,7 +86,7 @@ class FastPath:
         return _json_response(stored, 201 if is_new else 200)
 
     async def _post_task(self, source: str, body: rest.TaskSubmission, key: str | None, timeout_ms: int) -> Response:
-        accepted = await open_task_of(self._submissions, self._txs, source, body, key, timeout_ms)
+        accepted = await open_task_of(self._submissions, self._tx_limit, source, body, key, timeout_ms)
         return _json_response(accepted, 202, {"Location": accepted.location})
 
     async def _get_delivery(self, task: str, timeout_ms: int) -> Response:
@@ -94,10 +94,9 @@ class FastPath:
 
 
 class Shortcuts:
-    """ASGI middleware for the fast path. It must run behind `Edge`, which delivers each body in one message."""
+    """Tries the fast path first. It must run behind `IngressMiddleware`, which delivers each body in one message."""
 
     def __init__(self, app: ASGIApp, *, usual: FastPath) -> None:
-        """`usual` handles the three requests of a typical task."""
         self._app, self._fast_path = app, usual
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:

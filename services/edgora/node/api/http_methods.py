@@ -26,10 +26,10 @@ class Paths:
         if scope["method"] == "HEAD":
             methods = self._methods(scope["path"])
             if "GET" in methods and "HEAD" not in methods:
-                await self._head(scope, send)
+                await self._answer_head(scope, send)
                 return
 
-        async def send_allowed(message: Message) -> None:
+        async def send_with_allow(message: Message) -> None:
             if message["type"] == "http.response.start" and message["status"] == 405:
                 methods = self._methods(scope["path"])
                 if "GET" in methods:
@@ -39,13 +39,13 @@ class Paths:
                 message = {**message, "headers": [*other_headers, (b"allow", allowed)]}
             await send(message)
 
-        await self._app(scope, receive, send_allowed)
+        await self._app(scope, receive, send_with_allow)
 
     def _methods(self, path: str) -> set[str]:
         """Return the HTTP methods that the routes accept for `path`."""
         return {method for route in self._routes if route.path_regex.match(path) for method in route.methods or ()}
 
-    async def _head(self, scope: Scope, send: Send) -> None:
+    async def _answer_head(self, scope: Scope, send: Send) -> None:
         """Run the GET route and send only its headers. Then simulate a disconnect, which ends an event stream."""
         headers_sent = asyncio.Event()
 

@@ -61,7 +61,7 @@ class Edge:
         self, app: ASGIApp, *, traffic: Traffic, requests: Buckets, uploaders: Uploaders, client_header: str = ""
     ) -> None:
         """`client_header` is the header in which a trusted proxy passes the client's address; "" without a proxy."""
-        self._app, self._traffic, self._requests, self._uploaders = app, traffic, requests, uploaders
+        self._app, self._traffic, self._request_limit, self._uploaders = app, traffic, requests, uploaders
         self._client_header = client_header.lower().encode()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -74,7 +74,7 @@ class Edge:
         app = self._app
         with ExitStack() as stack:
             try:
-                self._requests.take(source)
+                self._request_limit.take(source)
                 stack.enter_context(self._traffic.request(source))
                 uploader = self._uploaders.identify(scope, source)
                 if scope["method"] not in ("GET", "HEAD", "OPTIONS"):

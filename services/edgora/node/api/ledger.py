@@ -28,6 +28,7 @@ __all__ = ["router"]
 
 MAX_HEADERS = 256
 LINEAR_TIMEOUT_MS = 5_000
+"""How long a linearisable read (`read=linear`) waits for this node to catch up."""
 StateKey = Annotated[str, Path(pattern="^0x([0-9a-f]{2}){1,256}$", description="key of the state tree, 0x-hex")]
 
 
@@ -70,12 +71,13 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
     async def list_blocks(cursor: Cursor = None, limit: Limit = DEFAULT_LIMIT) -> rest.BlockPage:
         """Blocks, newest first."""
         top = follower.height if cursor is None else min(follower.height, int(cursor) - 1)
-        heights, next_cursor = page(((height, height) for height in range(top, 0, -1)), None, limit)
+        numbered = ((height, height) for height in range(top, 0, -1))  # `page` takes (number, item) pairs
+        heights, next_cursor = page(numbered, None, limit)
         items = []
         certified = False
         for height in heights:
             if (stored := store.block(height)) is not None:
-                certified = certified or store.certificate_from(height) is not None  # implies all lower blocks
+                certified = certified or store.certificate_from(height) is not None  # then so are lower blocks
                 header, certificate = stored.block.header, stored.certificate
                 validators = follower.executor.members.addresses_in(header.epoch)
                 kinds = Counter(resources.kind_name(signed.tx.kind) for signed in stored.block.txs)
@@ -123,16 +125,16 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
         if epoch == 0:
             return _epoch_info(genesis.epoch(), genesis.addresses, None)
         members = follower.executor.members
-        term = members.terms.get(epoch)
+        term = members.terms.get(epoch)  # the epoch's validators and its first height
         if term is None:
             raise NotFound(f"epoch {epoch} has not begun", field="epoch", fix=f"the present epoch is {members.epoch}")
-        proof = follower.handover(epoch - 1)
-        if proof is None:
+        handover = follower.handover(epoch - 1)
+        if handover is None:
             raise Unavailable(
                 f"the last block of epoch {epoch - 1} is not stored here", field="epoch", fix="ask another node"
             )
         record = Epoch(epoch, term.first_height, validators_hash(term.addresses), members_hash(term.members))
-        return _epoch_info(record, term.addresses, proof)
+        return _epoch_info(record, term.addresses, handover)
 
     # ---- state
 
@@ -140,7 +142,10 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
     async def get_state(
         key: StateKey, read: Annotated[Literal["local", "certified", "linear"], Query()] = "local"
     ) -> rest.StateValue:
-        """A value of the replicated state. With `read=certified` the value has a proof."""
+        """A value of the replicated state. With `read=certified` the value has a proof.
+
+        With `read=linear` the node first catches up with a quorum, so the value reflects every committed write.
+        """
         raw_key = resources.unhex(key, "key")
         proof = None
         if read == "certified":
@@ -148,7 +153,8 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
             proven = prove_value(certified.state, raw_key, certified.headers, certified.certificate)
             value = proven.value
             proof = resources.hex_of(encode(proven))
-            height, root, time_ms = certified.height, certified.state.root, certified.headers[-1].time_ms
+            height, root = certified.height, certified.state.root
+            time_ms = certified.headers[-1].time_ms
         else:
             if read == "linear":
                 await catch_up_with_quorum()
@@ -214,10 +220,10 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
     return routes
 
 
-def _epoch_info(epoch: Epoch, validators: Sequence[bytes], proof: Handover | None) -> rest.EpochInfo:
-    handover = None if proof is None else encode(proof)
+def _epoch_info(epoch: Epoch, validators: Sequence[bytes], handover: Handover | None) -> rest.EpochInfo:
+    encoded = None if handover is None else encode(handover)
     return resources.like(
-        rest.EpochInfo, epoch, validators=validators, quorum=quorum(len(validators)), handover=handover
+        rest.EpochInfo, epoch, validators=validators, quorum=quorum(len(validators)), handover=encoded
     )
 
 

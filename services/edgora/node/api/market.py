@@ -105,14 +105,15 @@ def router(
 
     # ---- servers
 
-    def server_of(server: Server) -> rest.Server:
+    def server_resource(server: Server) -> rest.Server:
         advert = server.advert
         document = directory.get(server.id)
         position_mm = directory.position_mm(server.id)
         if document is not None and document.hash != server.meta_hash:
             document = None  # the server is replacing its key document
+        # Reputation: the time that UEs asked for, divided by the time that their tasks took.
         score = server.desired_ms / server.actual_ms if server.actual_ms else None
-        keys = document and resources.like(
+        key_document = document and resources.like(
             rest.KeyDocument,
             document,
             document=encode(document),
@@ -129,7 +130,7 @@ def router(
             tasks=sum(task.executor == server.id for task in member.market.tasks(TaskState.ASSIGNED)),
             earned=str(archive.earned.get(server.id, 0)),
             reputation=resources.like(rest.Reputation, server, score=score),
-            keys=keys,
+            keys=key_document,
             position_m=position_mm and [mm / 1000 for mm in position_mm],
         )
 
@@ -146,7 +147,7 @@ def router(
             servers = [decode(entry.value, Server) for entry in proofs.each() if entry.value is not None]
             height, time_ms = certified.height, certified.headers[-1].time_ms
             proof = resources.hex_of(encode(proofs))
-        return rest.ServerList(items=list(map(server_of, servers)), height=height, time_ms=time_ms, proof=proof)
+        return rest.ServerList(items=list(map(server_resource, servers)), height=height, time_ms=time_ms, proof=proof)
 
     @routes.get("/servers/{id}", responses=errors(404))
     async def get_server(id: ServerId) -> rest.Server:
@@ -154,14 +155,15 @@ def router(
         server = member.market.server(id)
         if server is None:
             raise NotFound(f"there is no server {id}", field="id", fix="GET /v1/servers lists them")
-        return server_of(server)
+        return server_resource(server)
 
     # ---- rounds and batches
 
-    def allocation_of(record: RoundRecord, *, with_instance: bool) -> rest.Allocation:
-        closed, instance = record.closed, record.instance
+    def allocation_resource(record: RoundRecord, *, with_instance: bool) -> rest.Allocation:
+        closed = record.closed  # the event that closed the round; None while it is open
+        instance = record.instance
         id_by_signer = {server.signer: server.id for server in member.market.servers()}
-        late = [_refused_proposal(id_by_signer.get(item.sender, 0), item) for item in record.late]
+        late_proposals = [_refused_proposal(id_by_signer.get(item.sender, 0), item) for item in record.late]
         return resources.like(
             rest.Allocation,
             record,
@@ -174,9 +176,9 @@ def router(
             value=closed and closed.value,
             greedy_value=closed and closed.greedy,
             bound=closed and closed.bound,
-            verdict=closed and verdict(closed, len(late), genesis.market.prefer),
+            verdict=closed and verdict(closed, len(late_proposals), genesis.market.prefer),
             pairs=[rest.Pair(task=resources.hex_of(a.offer_id), server=a.executor) for a in record.assigned],
-            proposals=[*map(_proposal, record.proposals), *late],
+            proposals=[*map(_proposal, record.proposals), *late_proposals],
             skipped=[
                 rest.SkippedRound(
                     policy=item.policy, reason=resources.reason(item.reason, skipped_sentence(item.reason))
@@ -191,7 +193,7 @@ def router(
         """Allocation rounds, newest first."""
         records, next_cursor = page(archive.list_records(archive.rounds, cursor), cursor, limit)
         return rest.AllocationPage(
-            items=[allocation_of(record, with_instance=False) for record in records], cursor=next_cursor
+            items=[allocation_resource(record, with_instance=False) for record in records], cursor=next_cursor
         )
 
     @routes.get("/allocations/{round}", responses=errors(404))
@@ -200,10 +202,11 @@ def router(
         record = archive.rounds.get(round)
         if record is None:
             raise NotFound(f"round {round} is not known here", field="round", fix="GET /v1/allocations lists the last")
-        return allocation_of(record, with_instance=True)
+        return allocation_resource(record, with_instance=True)
 
-    def batch_of(record: BatchRecord) -> rest.Batch:
-        frozen, fact = record.frozen, record.fact
+    def batch_resource(record: BatchRecord) -> rest.Batch:
+        frozen = record.frozen  # the event that fixed the batch's contents
+        fact = record.fact  # the chain's report of the payment; None until the batch is settled
         unsettled_state = "CERTIFIED" if record.certified else "FROZEN"
         return resources.like(
             rest.Batch,
@@ -226,7 +229,7 @@ def router(
     async def list_batches(cursor: Cursor = None, limit: Limit = DEFAULT_LIMIT) -> rest.BatchPage:
         """Settlement batches, newest first."""
         records, next_cursor = page(archive.list_records(archive.batches, cursor), cursor, limit)
-        return rest.BatchPage(items=[batch_of(record) for record in records], cursor=next_cursor)
+        return rest.BatchPage(items=[batch_resource(record) for record in records], cursor=next_cursor)
 
     @routes.get("/batches/{id}", responses=errors(404))
     async def get_batch(id: Height) -> rest.Batch:
@@ -234,7 +237,7 @@ def router(
         record = archive.batches.get(id)
         if record is None:
             raise NotFound(f"batch {id} is not known here", field="id", fix="GET /v1/batches lists the last")
-        return batch_of(record)
+        return batch_resource(record)
 
     return routes
 
@@ -242,13 +245,13 @@ def router(
 def _rules(upgrades: Upgrades, height: int, members: Electorate) -> rest.Rules:
     """Return the rule version at `height`, the next decided upgrade, and the validators' approvals of upgrades."""
     upcoming = [upgrade for upgrade in upgrades.decided if upgrade.height > height]
-    server_of = dict(zip(members.addresses, members.servers, strict=True))
+    id_by_address = dict(zip(members.addresses, members.servers, strict=True))
     return rest.Rules(
         version=upgrades.version(height),
         newest=NEWEST,
         upcoming=resources.like(rest.Upgrade, upcoming[0], server=None) if upcoming else None,
         approvals=[
-            resources.like(rest.Upgrade, upgrade, server=server_of[voter])
+            resources.like(rest.Upgrade, upgrade, server=id_by_address[voter])
             for voter, upgrade in upgrades.approvals.items()
         ],
     )

@@ -11,7 +11,7 @@ from edgora.wire.errors import NotFound
 
 __all__ = ["router"]
 
-METRICS = "text/plain; version=0.0.4; charset=utf-8"
+_METRICS_MEDIA_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 
 def router(
@@ -41,7 +41,7 @@ def router(
     )
     async def get_metrics() -> Response:
         """This node's metrics in the Prometheus text format."""
-        return Response(await metrics(), headers={"Content-Type": METRICS})
+        return Response(await metrics(), headers={"Content-Type": _METRICS_MEDIA_TYPE})
 
     @routes.get("/v1/positions")
     async def list_positions() -> rest.PositionList:

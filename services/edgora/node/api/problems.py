@@ -52,6 +52,7 @@ _FIX_BY_KIND = {
     "list_type": "send a JSON array",
     "literal_error": "use one of the values that the message names",
 }
+"""The `fix` for each kind (pydantic's `type`) of validation error."""
 _WITHOUT_VALUE = frozenset(("missing", "unexpected_keyword_argument", "extra_forbidden"))
 """The kinds of validation error whose message does not quote the offending value."""
 _FIX_BY_CODE = {
@@ -104,7 +105,7 @@ def error_response(error: Exception) -> Response:
     return problem_response(problem(converted), getattr(error, "headers", None))
 
 
-def _path_of(location: Sequence[Any]) -> str:
+def _field_name(location: Sequence[Any]) -> str:
     """Format a pydantic error location: `offer.fuel_limit` for a body field, `query.limit` for a parameter."""
     names = [str(part) for part in location] or ["body"]
     return ".".join(names[1:]) if names[0] == "body" and len(names) > 1 else ".".join(names)
@@ -113,10 +114,11 @@ def _path_of(location: Sequence[Any]) -> str:
 def from_validation(found: Sequence[Any]) -> Problem:
     """Return the problem document for the first of pydantic's validation errors."""
     first = found[0]
-    kind, message, value = str(first["type"]), str(first["msg"]), first.get("input")
+    kind, message = str(first["type"]), str(first["msg"])
+    value = first.get("input")
     if kind == "json_invalid":
         return problem(Refused("the body is not JSON", field="body", fix=_JSON_FIX))
-    field = _path_of(first["loc"])
+    field = _field_name(first["loc"])
     if field == "body" and isinstance(value, bytes):  # FastAPI did not parse the body as JSON
         fix = "send the header Content-Type: application/json"
         return problem(Refused("the body does not say that it is JSON", field="header.Content-Type", fix=fix))

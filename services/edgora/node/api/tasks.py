@@ -1,11 +1,11 @@
-"""Routes with which a UE submits and follows its tasks and manages its account."""
+"""Routes with which a UE (a user's device) submits and follows its tasks and manages its account."""
 
 from typing import Annotated
 
 from fastapi import APIRouter, Header, Query, Request, Response
 
 from edgora.node import resources
-from edgora.node.api.events import EVENT_STREAM, event_stream, resume_from
+from edgora.node.api.events import EVENT_STREAM, MAX_EVENT_ID, event_stream, resume_from
 from edgora.node.api.ingress import source_of
 from edgora.node.api.parameters import DEFAULT_LIMIT, DEFAULT_TIMEOUT_MS, Address, Cursor, Hash, Limit, TimeoutMs
 from edgora.node.api.problems import errors
@@ -25,7 +25,7 @@ __all__ = ["open_task_of", "router"]
 async def open_task_of(
     submissions: Submissions, txs: Buckets, source: str, body: rest.TaskSubmission, key: str | None, timeout_ms: int
 ) -> rest.TaskAccepted:
-    """Handle POST /v1/tasks. `source` is the client's network address, and `key` is the request's Idempotency-Key."""
+    """Handle POST /v1/tasks, for the route below and for the fast path."""
     txs.take(source)
     return await submissions.open_task(body, timeout_ms, key)
 
@@ -39,7 +39,7 @@ def router(
     txs: Buckets,
     exits: Exits,
 ) -> APIRouter:
-    """Build the task and account routes. `txs` is the rate limit on transactions per client address."""
+    """Build the task and account routes. `tx_limit` is the rate limit on transactions per client address."""
     routes = APIRouter(prefix="/v1", tags=["tasks"])
     follower, archive = member.follower, member.follower.archive
 
@@ -101,7 +101,7 @@ def router(
     async def get_task_events(
         id: Hash,
         last_event_id: Annotated[str | None, Header()] = None,
-        after: Annotated[int | None, Query(ge=0, le=2**62)] = None,
+        after: Annotated[int | None, Query(ge=0, le=MAX_EVENT_ID)] = None,
     ) -> Response:
         """Stream the task's events from the start, or after the given event id. The stream ends when the task ends."""
         offer_id = resources.unhex(id, "id")

@@ -1,7 +1,8 @@
 """Limits on the request and response bytes in flight, for each client and for all clients together.
 
 A large upload is buffered on disk until it is complete, and then queues to be loaded into memory. A large response
-counts against the limits until the client has read it.
+counts against the limits until the client has read it. Large means more than 64 KiB. A stranger is whoever uploads
+without the signature of an account that the ledger knows.
 """
 
 import asyncio
@@ -25,8 +26,8 @@ __all__ = ["BodyRule", "Traffic"]
 
 BASE_TIMEOUT_S = 30.0
 """The base timeout for receiving a request body or sending a large response."""
-MIN_RATE = 64 * 1024
-"""The minimum transfer rate in bytes/s. The timeout grows by one second for every MIN_RATE bytes."""
+MIN_OCTETS_PER_S = 64 * 1024
+"""The minimum transfer rate. The timeout grows by the time that the bytes take at this rate."""
 REQUEST_OCTETS = 16 * 1024
 """Bytes of memory that each pending request is charged, not counting its body."""
 _CONTENT_LENGTH = b"content-length"
@@ -54,26 +55,28 @@ class _UploadLimits:
 
     def __init__(self, octets: int, rules: Sequence[BodyRule]) -> None:
         self.in_flight = Shares(octets, "octets of uploads in flight")
-        self.turns = {rule.path: asyncio.Semaphore(rule.at_once) for rule in rules if rule.at_once}
+        self.load_slots = {rule.path: asyncio.Semaphore(rule.at_once) for rule in rules if rule.at_once}
         """By path pattern: limits how many complete bodies are loaded into memory at a time."""
 
 
 class Traffic:
-    def __init__(self, rules: Sequence[BodyRule], default: int, octets: int, folder: Path | None = None) -> None:
-        """Split the total budget of `octets` bytes among small requests, large uploads and large responses.
+    """Charges requests, their bodies and their responses to byte budgets that the clients share."""
 
-        `default` is the maximum body size for paths that match no rule. `folder` holds the buffered uploads.
+    def __init__(self, rules: Sequence[BodyRule], default: int, octets: int, folder: Path | None = None) -> None:
+        """Split the `total_octets` among small requests, large uploads and large responses.
+
+        `max_body_octets` applies to the paths that match no rule. `folder` holds the buffered uploads.
         """
         self._rules, self._folder = rules, folder
-        self._default = BodyRule(re.compile(""), default)  # its pattern is never used
-        self._small = Shares(octets // 8, "octets of uploads in flight")
-        self._accounts = _UploadLimits(octets // 2, rules)
-        self._strangers = _UploadLimits(octets // 8, rules)
+        self._default_rule = BodyRule(re.compile(""), default)  # its pattern is never used
+        self._small_requests = Shares(octets // 8, "octets of uploads in flight")
+        self._account_uploads = _UploadLimits(octets // 2, rules)
+        self._stranger_uploads = _UploadLimits(octets // 8, rules)
         self._responses = Shares(octets // 4, "octets of answers")
 
     def request(self, client: str) -> AbstractContextManager[None]:
         """Charge one pending request to `client` until the context exits. Raises TooMany."""
-        return self._small.hold(client, REQUEST_OCTETS)
+        return self._small_requests.hold(client, REQUEST_OCTETS)
 
     @asynccontextmanager
     async def body(self, scope: Scope, receive: Receive, uploader: Uploader) -> AsyncIterator[bytes]:
@@ -81,15 +84,16 @@ class Traffic:
 
         Raises TooLarge, TooMany, SlowBody or Refused.
         """
-        rule = next((rule for rule in self._rules if rule.path.fullmatch(scope["path"])), self._default)
+        rule = next((rule for rule in self._rules if rule.path.fullmatch(scope["path"])), self._default_rule)
         # A body without a Content-Length is charged as the largest that the rule allows.
         declared = dict(scope["headers"]).get(_CONTENT_LENGTH, str(rule.octets).encode())
         if not declared.isdigit() or int(declared) > rule.octets:
             raise _too_large(rule)
         octets = int(declared)
         on_disk = rule.at_once > 0 and octets > SMALL
-        uploads = self._strangers if uploader.account is None else self._accounts
-        budget, client = (uploads.in_flight, uploader.owner) if on_disk else (self._small, uploader.address)
+        uploads = self._stranger_uploads if uploader.account is None else self._account_uploads
+        budget = uploads.in_flight if on_disk else self._small_requests
+        client = uploader.owner if on_disk else uploader.address
         with budget.hold(client, octets), TemporaryFile(dir=self._folder) if on_disk else BytesIO() as file:
             try:
                 async with asyncio.timeout(_timeout_s(octets)):
@@ -101,11 +105,11 @@ class Traffic:
                 raise SlowBody(
                     f"the body was not complete after {_timeout_s(octets):.0f} s",
                     field="body",
-                    fix=f"send at least {MIN_RATE // 1024} KiB a second",
+                    fix=f"send at least {MIN_OCTETS_PER_S // 1024} KiB a second",
                 ) from None
             file.seek(0)
             if on_disk:
-                async with uploads.turns[rule.path]:
+                async with uploads.load_slots[rule.path]:
                     yield await asyncio.to_thread(file.read)
             else:
                 yield file.read()
@@ -141,7 +145,7 @@ class Traffic:
 
 
 def _timeout_s(octets: int) -> float:
-    return BASE_TIMEOUT_S + octets / MIN_RATE
+    return BASE_TIMEOUT_S + octets / MIN_OCTETS_PER_S
 
 
 def _split(message: Message) -> list[Message]:

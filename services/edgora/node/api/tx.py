@@ -17,6 +17,7 @@ from starlette.types import Receive, Scope, Send
 
 from edgora.node import resources
 from edgora.node.api.ingress import source_of
+from edgora.node.api.parameters import MAX_TIMEOUT_MS
 from edgora.node.api.problems import errors, extra_response, from_validation, problem, problem_response
 from edgora.node.gateway import Gateway, Level, Ordered
 from edgora.node.rate_limits import Buckets
@@ -36,20 +37,20 @@ _encoder = msgspec.json.Encoder()
 
 
 class Wait(BaseModel, extra="forbid"):
-    """Query parameters: which level to wait for, and for how long."""
+    """Query parameters: which level (admitted, committed or certified) to wait for, and for how long."""
 
     wait: Level = "committed"
-    timeout_ms: Annotated[int, Field(ge=1, le=60_000)] = 10_000
+    timeout_ms: Annotated[int, Field(ge=1, le=MAX_TIMEOUT_MS)] = 10_000
 
 
-_query = TypeAdapter(dict[str, Wait])
+_query_validator = TypeAdapter(dict[str, Wait])
 """Validates {"query": parameters}. The wrapping makes errors name `query.wait`, as those of FastAPI do."""
 
 
 def _parse_wait(query: bytes) -> Wait:
     """Parse the query string. Raises ValidationError."""
     params = parse_qs(query.decode("latin-1"), keep_blank_values=True)
-    return _query.validate_python({"query": {name: values[-1] for name, values in params.items()}})["query"]
+    return _query_validator.validate_python({"query": {name: values[-1] for name, values in params.items()}})["query"]
 
 
 def _outcome(ordered: Ordered) -> rest.TxOutcome:
@@ -72,8 +73,8 @@ class _Handler:
     """An ASGI application for one path."""
 
     def __init__(self, gateway: Gateway, txs: Buckets) -> None:
-        """`txs` is the rate limit on transactions per client address."""
-        self._gateway, self._txs = gateway, txs
+        """`tx_limit` is the rate limit on transactions per client address."""
+        self._gateway, self._tx_limit = gateway, txs
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         request = Request(scope, receive)
@@ -98,7 +99,7 @@ class PostTx(_Handler):
         wait = _parse_wait(request.scope["query_string"])
         body = await request.body()
         signed = decode(body, SignedTx) if _is_binary(request) else resources.tx_of(_tx_validator.validate_json(body))
-        self._txs.take(source_of(request.scope))
+        self._tx_limit.take(source_of(request.scope))
         tx_hash = self._gateway.check(signed)
         ordered = await self._gateway.order(signed, tx_hash, wait.wait, wait.timeout_ms)
         status = 200 if ordered.receipt is not None else 202
@@ -112,13 +113,13 @@ class PostTxs(_Handler):
         wait = _parse_wait(request.scope["query_string"])
         body = await request.body()
         if _is_binary(request):
-            orders = list(decode(body, tuple[SignedTx, ...]))
+            signed_txs = list(decode(body, tuple[SignedTx, ...]))
         else:
-            orders = [resources.tx_of(order) for order in _txs_validator.validate_json(body).txs]
-        if len(orders) > MAX_TXS:
-            raise TooLarge(f"{len(orders)} transactions in one request", field="txs", fix=f"send at most {MAX_TXS}")
-        self._txs.take(source_of(request.scope), len(orders))
-        items = await asyncio.gather(*(self._order_one(signed, wait) for signed in orders))
+            signed_txs = [resources.tx_of(order) for order in _txs_validator.validate_json(body).txs]
+        if len(signed_txs) > MAX_TXS:
+            raise TooLarge(f"{len(signed_txs)} transactions in one request", field="txs", fix=f"send at most {MAX_TXS}")
+        self._tx_limit.take(source_of(request.scope), len(signed_txs))
+        items = await asyncio.gather(*(self._order_one(signed, wait) for signed in signed_txs))
         return Response(_encoder.encode(rest.TxOutcomes(items=list(items))), media_type="application/json")
 
     async def _order_one(self, signed: SignedTx, wait: Wait) -> rest.TxOutcome:
@@ -139,8 +140,8 @@ class PostTxs(_Handler):
 
 
 _BINARY_BODY = {"content": {"application/msgpack": {"schema": {"type": "string", "format": "binary"}}}}
-_REACHED: dict[int | str, dict[str, Any]] = {200: {"description": "the level that was asked for is reached"}}
-_ADMITTED = extra_response(202, rest.TxOutcome, "admitted to this node's pool, not yet committed")
+_REACHED_RESPONSE: dict[int | str, dict[str, Any]] = {200: {"description": "the level that was asked for is reached"}}
+_ADMITTED_RESPONSE = extra_response(202, rest.TxOutcome, "admitted to this node's pool, not yet committed")
 
 
 def router(gateway: Gateway, txs: Buckets) -> APIRouter:
@@ -156,13 +157,15 @@ def router(gateway: Gateway, txs: Buckets) -> APIRouter:
         "/v1/tx",
         operation_id="post_tx",
         openapi_extra=binary,
-        responses=_REACHED | _ADMITTED | errors(401, 409, 413, 422, 503, 504),
+        responses=_REACHED_RESPONSE | _ADMITTED_RESPONSE | errors(401, 409, 413, 422, 503, 504),
     )
     async def post_tx(order: rest.TxOrder, wait: Annotated[Wait, Query()]) -> rest.TxOutcome:
         """Submit one signed transaction to the ledger."""
         raise NotImplementedError
 
-    @routes.post("/v1/txs", operation_id="post_txs", openapi_extra=binary, responses=_REACHED | errors(413, 503))
+    @routes.post(
+        "/v1/txs", operation_id="post_txs", openapi_extra=binary, responses=_REACHED_RESPONSE | errors(413, 503)
+    )
     async def post_txs(order: rest.TxOrders, wait: Annotated[Wait, Query()]) -> rest.TxOutcomes:
         """Submit several signed transactions to the ledger. Each gets its own result."""
         raise NotImplementedError

@@ -3,7 +3,8 @@
     PUT /v1/modules/{digest}?signature=...            the signature covers Upload(module digest)
     PUT /v1/inputs/{digest}?offer=...&signature=...   the signature covers Upload(id of the offer in the body)
 
-Clients of earlier releases do not sign uploads. They count as strangers until their task is on the ledger.
+Clients of earlier releases do not sign uploads. They count as strangers, who share a small quota, until their task is
+on the ledger.
 """
 
 import re
@@ -47,6 +48,8 @@ class Uploader(NamedTuple):
 
 
 class Uploaders:
+    """Checks the signatures of uploads against the accounts that the ledger knows."""
+
     def __init__(self, domain: Domain, follower: Follower) -> None:
         self._domain, self._follower = domain, follower
 
@@ -70,6 +73,7 @@ class Uploaders:
 
 
 def uploader_of(scope: Scope) -> Uploader:
+    """Return the sender that `identify` found for this request."""
     uploader: Uploader = scope[_SCOPE_KEY]
     return uploader
 

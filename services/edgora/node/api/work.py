@@ -1,4 +1,8 @@
-"""The route for work rounds: grants of hash power, winners, and the reasons for each server's reputation."""
+"""The route for work rounds: grants of hash power, winners, and the reasons for each server's reputation.
+
+A work round is a race by proof of work for the first turn to publish a batch. A grant is the hash power that a server
+has in it. The market calls the reputation trust, and counts it in parts per million (PPM).
+"""
 
 from fastapi import APIRouter
 
@@ -23,7 +27,8 @@ def router(member: Member) -> APIRouter:
 
     def miners() -> list[rest.Miner]:
         core = member.market.core
-        round_, params = core.state.work_round, core.work
+        round_ = core.state.work_round
+        params = core.work  # None if this platform has no work rounds
         if round_ is None or params is None:
             return []
         powers = dict(round_.grants)
@@ -56,12 +61,13 @@ def router(member: Member) -> APIRouter:
 
 
 def _reason(mark: Mark) -> Reason:
+    """Say how one task affected the server's reputation."""
     code = "TRUST_KEPT" if mark.paid else "TRUST_LOST"
     return Reason(code, mark.offer_id.hex(), (mark.actual_ms, mark.desired_ms))
 
 
 def _work_round(record: WorkRoundRecord) -> rest.WorkRound:
-    opened, won, published = record.opened, record.won, record.published
+    opened, won, published = record.opened, record.won, record.published  # events; None until they happen
     return resources.like(
         rest.WorkRound,
         opened,

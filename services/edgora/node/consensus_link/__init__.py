@@ -1,12 +1,18 @@
 """The Unix socket between the two halves of a node: its messages and both of its ends (ledger.md 1).
 
-Either half can send requests to the other. Requests have ids, and answers may come in any order. Transactions that are
-submitted in the same iteration of the event loop are batched.
+The consensus half orders and stores blocks; the API half follows them and serves clients. Either half can send requests
+to the other. Requests have ids, and answers may come in any order. Transactions that are submitted in the same
+iteration of the event loop are batched.
 
 Only the user who runs the node can open the socket (mode 0600). The consensus half therefore trusts the signature
 checks of the API half.
 
 If the consensus process restarts, the API half reconnects. Pending requests fail, and their outcome is unknown.
+
+frames         the messages and their framing; a new kind of request starts here
+connection     what both ends share: sending requests and answering them
+api_end        the client: implements `ports.consensus.Consensus` over the socket
+consensus_end  the server: passes the requests on to the real consensus half
 """
 
 from edgora.node.consensus_link.api_end import SocketConsensus

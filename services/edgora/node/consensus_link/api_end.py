@@ -1,4 +1,4 @@
-"""The API half's end of the socket. It reconnects whenever the consensus process restarts."""
+"""The API half's end of the Unix socket to the node's consensus process. It reconnects when that process restarts."""
 
 import asyncio
 import logging
@@ -29,7 +29,7 @@ T = TypeVar("T")
 
 _Submission = tuple[tuple[SignedTx, bytes], asyncio.Future[Admission]]
 """((transaction, its hash), the future of its admission)."""
-_CLOSED = "the link to the consensus process is closed"
+_CLOSED_MESSAGE = "the link to the consensus process is closed"
 
 
 def _resolve_all(submitted: Sequence[_Submission], admissions: Sequence[Admission], reason: str) -> None:
@@ -53,6 +53,7 @@ class SocketConsensus:
         self._connected = asyncio.Event()
         self._handler: PeerHandler | None = None
         self._height = -1
+        """The newest stored height that the consensus half has announced; -1 before the first announcement."""
         self._height_changed = asyncio.Event()
         self._background = Background()
         self._closed = False
@@ -78,10 +79,11 @@ class SocketConsensus:
         batch, self._queued = self._queued[:_MAX_FRAME_TXS], self._queued[_MAX_FRAME_TXS:]
         if self._queued:
             self._background.start(self._submit_batch())
+        txs_with_hashes = tuple(pair for pair, _ in batch)
         admissions: tuple[Admission, ...] = ()
-        reason = _CLOSED
+        reason = _CLOSED_MESSAGE
         try:
-            admissions = await self._request(Submit(tuple(tx for tx, _ in batch)), tuple[Admission, ...])
+            admissions = await self._request(Submit(txs_with_hashes), tuple[Admission, ...])
         except Unavailable as error:
             reason = error.detail
         finally:
@@ -94,7 +96,7 @@ class SocketConsensus:
         seen = -1
         while True:
             if self._closed:
-                raise Unavailable(_CLOSED)
+                raise Unavailable(_CLOSED_MESSAGE)
             if self._height > seen:
                 seen = self._height
                 yield seen
@@ -114,9 +116,9 @@ class SocketConsensus:
         self._closed = True
         self._height_changed.set()
         await self._background.stop()
-        _resolve_all(self._queued, (), _CLOSED)  # the `_submit_batch` task may have been cancelled before it ran
+        _resolve_all(self._queued, (), _CLOSED_MESSAGE)  # `_submit_batch` may have been cancelled before it ran
 
-    async def _request(self, request: Question, kind: type[T]) -> T:
+    async def _request(self, request: Question, answer_type: type[T]) -> T:
         if not self._connected.is_set():
             try:
                 await asyncio.wait_for(self._connected.wait(), _CONNECT_S)
@@ -124,7 +126,7 @@ class SocketConsensus:
                 raise Unavailable(f"the consensus process does not answer at {self._path}") from None
         if self._connection is None:
             raise Unavailable("the link to the consensus process just broke")
-        return await self._connection.ask(request, kind)
+        return await self._connection.ask(request, answer_type)
 
     async def _keep_connected(self) -> None:
         backoff_s = _MIN_BACKOFF_S

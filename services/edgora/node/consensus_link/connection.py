@@ -26,7 +26,8 @@ T = TypeVar("T")
 class Connection:
     def __init__(self, writer: asyncio.StreamWriter, handler: Callable[[Question], Awaitable[object]]) -> None:
         """`handler` handles the requests of the other half."""
-        self.writer, self._answer = writer, handler
+        self.writer = writer
+        self._handler = handler
         self._pending = PendingRequests[Answer]()
         self._background = Background()
 
@@ -34,7 +35,7 @@ class Connection:
         write_frame(self.writer, message)
 
     async def ask(self, question: Question, kind: type[T]) -> T:
-        """Send a request and decode its answer as `kind`. Raises Unavailable on a refusal or a closed connection."""
+        """Send a request and decode its answer as `answer_type`. Raises Unavailable if refused or disconnected."""
         if self.writer.is_closing():
             raise Unavailable("the other half of this node is not up")
         reply = await self._pending.ask(lambda request_id: self.send(Asked(request_id, question)))
@@ -58,7 +59,7 @@ class Connection:
         """Answer a request. Any exception, even an unexpected one, is sent back as a refusal."""
         answer, refusal = None, None
         try:
-            answer = await self._answer(request.question)
+            answer = await self._handler(request.question)
         except EdgoraError as error:
             refusal = error.detail
         except Exception as error:

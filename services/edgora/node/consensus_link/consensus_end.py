@@ -1,4 +1,4 @@
-"""The consensus half's end of the socket."""
+"""The consensus half's end of the Unix socket that connects it to the node's API half, which is another process."""
 
 import asyncio
 import contextlib

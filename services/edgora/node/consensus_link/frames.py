@@ -1,4 +1,4 @@
-"""The messages between the halves of a node, and their framing.
+"""The messages between the consensus half and the API half of a node, and their framing.
 
 A frame is a big-endian u32 length followed by a tagged MessagePack array.
 """
@@ -26,7 +26,7 @@ __all__ = [
     "write_frame",
 ]
 
-_MAX_FRAME = 8 * 2**20
+_MAX_FRAME_OCTETS = 8 * 2**20
 
 
 class Submit(msgspec.Struct, frozen=True, array_like=True, tag=0):
@@ -93,8 +93,10 @@ async def read_frame(reader: asyncio.StreamReader) -> Message:
     Raises EOFError or OSError when the connection ends, and WireError if the frame is too large or cannot be decoded.
     """
     length = int.from_bytes(await reader.readexactly(4), "big")
-    if length > _MAX_FRAME:
-        raise WireError(f"a frame of {length} octets between the halves of a node; at most {_MAX_FRAME} are read")
+    if length > _MAX_FRAME_OCTETS:
+        raise WireError(
+            f"a frame of {length} octets between the halves of a node; at most {_MAX_FRAME_OCTETS} are read"
+        )
     try:
         return _decoder.decode(await reader.readexactly(length))
     except (msgspec.DecodeError, msgspec.ValidationError) as error:

@@ -34,6 +34,7 @@ class Absences:
         """Poll the state of the links and report absent servers, until cancelled."""
         while True:
             member = self._member
+            # Version 1 of the rules has no ABSENT.
             if member.market.version >= 2 and any(member.market.core.state.assigned):
                 for voter in (await self._consensus.status()).voters:
                     server = member.market.core.state.signers.get(voter.address)

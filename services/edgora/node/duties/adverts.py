@@ -3,8 +3,9 @@
 A new advert is filed before the current one expires, when the settings differ from it, and whenever the ledger has
 marked this server as unfit for work.
 
-An advert also commits to the tip of this server's audit chain. When the chain is nearly used up, or its seed is lost, a
-new advert commits to a new chain. The ledger accepts a new chain only while no result waits for our DRAW.
+An advert also commits to the tip of this server's audit chain: a hash chain, of which each DRAW (the transaction that
+picks auditors) uses up one value. When the chain is nearly used up, or its seed is lost, a new advert commits to a new
+chain. The ledger accepts a new chain only while no result waits for our DRAW.
 """
 
 import asyncio
@@ -42,8 +43,8 @@ class Adverts:
     def __init__(
         self, member: Member, chains: AuditChains, offered: AdvertSettings, measure: Callable[[], int]
     ) -> None:
-        """`measure` returns the fuel/s that this server reaches for any module. It caps the advertised speed."""
-        self._member, self._chains, self._measure = member, chains, measure
+        """`measure_speed` returns the fuel/s that this server reaches for any module. It caps the advertised speed."""
+        self._member, self._audit_chains, self._measure_speed = member, chains, measure
         self._settings = offered
         self.says = "not started"
         self._backoff_s = FIRST_BACKOFF_S
@@ -52,7 +53,7 @@ class Adverts:
     async def run(self) -> None:
         """File an advert whenever one is due."""
         self.says = "measures how fast this server runs the slowest modules"
-        self._cap_speed(await asyncio.to_thread(self._measure))
+        self._cap_speed(await asyncio.to_thread(self._measure_speed))
         while True:
             self._alarm.clear()
             filed = await self._file_if_due()
@@ -81,11 +82,11 @@ class Adverts:
             self.says = "this server is leaving and sells nothing more"
             return False
         now = member.ledger_ms()
-        tip = self._tip(server)
-        advert = Advert(*_terms(settings), now + settings.valid_ms, tip)
+        new_tip = self._tip(server)
+        advert = Advert(*_terms(settings), now + settings.valid_ms, new_tip)
         changed = server.advert is not None and _terms(server.advert) != _terms(settings)
         due = advert_due(member.market, member.index, now, lead_ms=settings.valid_ms // 2)
-        if not (due or changed or tip):
+        if not (due or changed or new_tip):
             self.says = f"live until {server.advert.until_ms if server.advert else 0}"
             return False
         receipt = await member.file(Kind.ADVERT, advert)
@@ -97,19 +98,21 @@ class Adverts:
             self._backoff_s = min(2 * self._backoff_s, MAX_BACKOFF_S)
         else:
             self._backoff_s = FIRST_BACKOFF_S
-            _log.info("advert filed", extra={"until_ms": advert.until_ms, "new_tip": tip is not None})
+            _log.info("advert filed", extra={"until_ms": advert.until_ms, "new_tip": new_tip is not None})
         return True
 
     def _tip(self, server: Server) -> bytes | None:
         """Return the audit chain tip for the next advert. None if the chain need not or cannot be replaced now."""
         if server.tip is None:
-            return self._chains.tip
-        if self._chains.left(server.tip) >= MIN_DRAWS_LEFT or waiting_for(self._member.market.core, server.id):
+            return self._audit_chains.tip
+        if self._audit_chains.left(server.tip) >= MIN_DRAWS_LEFT or waiting_for(self._member.market.core, server.id):
             return None
-        if self._chains.newest_has(server.tip):  # otherwise our newest chain is not on the ledger yet, and will do
-            self._chains.renew()
-        return self._chains.tip
+        # If our newest chain is not on the ledger yet, it will do. Otherwise start another one.
+        if self._audit_chains.newest_has(server.tip):
+            self._audit_chains.renew()
+        return self._audit_chains.tip
 
 
 def _terms(advert: Advert | AdvertSettings) -> tuple[int, int, int, int, int, int]:
+    """Return the fields that an advert takes from the settings, in the order of `Advert`."""
     return advert.speed, advert.capacity, advert.slots, advert.ask, advert.uplink, advert.forward

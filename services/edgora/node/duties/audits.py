@@ -1,8 +1,10 @@
 """Drawing auditors and auditing: how results are checked by computing them again (market.md 5).
 
-As a witness, this server files a DRAW for the results that wait for it. The DRAW reveals the next value of the server's
-audit chain. As an auditor, this server gets the input's key from the executor, runs the task again and files its own
-result, whatever the executor filed. If it gets no key that opens the input, it files NO_KEY.
+Each result has a witness: the server whose DRAW transaction decides whether the result is audited, and by whom. The
+DRAW reveals the next value of the witness's audit chain, a hash chain whose tip is on the ledger.
+
+As an auditor, this server gets the input's key from the executor, runs the task again and files its own result,
+whatever the executor filed. If it gets no key that opens the input, it files NO_KEY.
 
 The codes WALL and UNAVAILABLE only mean that this machine could not run the task, so they are not filed. After a missed
 audit this server only has to file a new advert, but a wrong result would cost its stake.
@@ -30,9 +32,10 @@ __all__ = ["Audits", "Draws"]
 
 _log = logging.getLogger("edgora.duty.audits")
 RETRY_S = 0.5
+"""The pause before a failed fetch or a failed audit is tried again."""
 KEY_LEAD_MS = 1_000
 """If the input is still unavailable this long before the audit's deadline, the auditor files NO_KEY."""
-GATHER_MS = 250
+MAX_DRAW_DELAY_MS = 250
 """The maximum delay of a DRAW, so that one DRAW can cover several results."""
 
 
@@ -42,7 +45,7 @@ class Draws:
     name = "draws"
 
     def __init__(self, member: Member, chains: AuditChains) -> None:
-        self._member, self._chains = member, chains
+        self._member, self._audit_chains = member, chains
         self.says = "no result waits for our draw"
         self._alarm = member.follower.alarm(ResultFiled, AdvertFiled, concerns=self._is_relevant)
 
@@ -51,14 +54,14 @@ class Draws:
         member = self._member
         while True:
             if draw_due(member.market, member.index):
-                await asyncio.sleep(min(GATHER_MS, member.genesis.market.draw_ms / 8) / 1_000)
+                await asyncio.sleep(min(MAX_DRAW_DELAY_MS, member.genesis.market.draw_ms / 8) / 1_000)
             self._alarm.clear()
             server = member.own
             waiting = draw_due(member.market, member.index)
             if server is None or server.tip is None or not waiting:
                 await self._alarm.wait()
                 continue
-            preimage = self._chains.preimage(server.tip)
+            preimage = self._audit_chains.preimage(server.tip)
             if preimage is None:
                 self.says = "our audit chain is used up or its seed is lost; a new advert will renew it"
                 await self._alarm.wait()
@@ -118,22 +121,23 @@ class Audits:
             await asyncio.sleep(RETRY_S)  # delay the retry: `run` restarts the audit as soon as this worker ends
             raise
         index = self._member.index
-        code, fuel = result.code.name, result.fuel_used
+        code = result.code.name
         self._member.record_span(
-            offer_id, Stage.AUDIT, began_ms, index, code=code, fuel_used=fuel, executor=duty.executor
+            offer_id, Stage.AUDIT, began_ms, index, code=code, fuel_used=result.fuel_used, executor=duty.executor
         )
         self._finished.add(duty)
         if result.code not in DETERMINISTIC_CODES and result.code is not ResultCode.NO_KEY:
             _log.warning("audit not filed", extra={"task": offer_id, "detail": result.detail})
             return
         filing = ResultHash(offer_id, int(result.code), result.digest, result.fuel_used)
+        # If the executor proved its run, we prove ours, and our digest also covers the sealed result.
         if duty.proven and result.sealed is not None and result.key is not None:
             proof = proof_of_run(result.key, offer_id, index, self._member.genesis.ledger_domain())
             filing = replace(
                 filing, result_digest=audit_digest(result.digest, result.sealed.cipher_digest), held=(proof,)
             )
         receipt = await self._member.file(Kind.RESULT_HASH, filing, offer_id=offer_id)
-        _log.info("audit filed", extra={"task": offer_id, "result": result.code.name, "rule": code_name(receipt.code)})
+        _log.info("audit filed", extra={"task": offer_id, "result": code, "rule": code_name(receipt.code)})
 
     async def _run_again(self, duty: AuditDuty) -> RunOutcome:
         """Fetch the input and run the task. The outcome is NO_KEY if the input cannot be fetched in time or opened."""
@@ -151,6 +155,6 @@ class Audits:
         servers = [*holders, *(server.id for server in member.market.servers())]
         wasm = None if self._runner.knows(module) else await self._bulk.module(module, servers)
         result = await self._runner.run(record, wasm, duty.by_ms - member.ledger_ms())
-        if result.code is ResultCode.UNAVAILABLE and result.digest == NO_DIGEST:
+        if result.code is ResultCode.UNAVAILABLE and result.digest == NO_DIGEST:  # the task did not run
             return RunOutcome(ResultCode.NO_KEY, detail=result.detail)
         return result

@@ -6,9 +6,9 @@ Rule 1: facts are attested in chain order and in one lane, once their block is d
         canonical.
 Rule 2: the read cursor advances only after the attestations have their receipts. A fact that the ledger already has
         from us is not attested again.
-Rule 3: a Head is a heartbeat that says that we see the chain. We file one periodically while the market is busy, and at
-        once when a task waits for one. We also file one when another validator's Head is much newer than ours. A small
-        difference is ignored, or validators would answer each other forever.
+Rule 3: a Head is a heartbeat that says that we see the chain. We file one at once when a task waits for one, and
+        whenever `market.duties.head_due` says so: periodically while the market is busy, and when another validator's
+        Head is much newer than ours.
 Rule 4: nothing is attested if the chain is not the one that the ledger knows (`node.chain_memory`).
 Rule 5: facts that a chain rollback has undone are retracted once the replacing blocks are deep enough.
 """
@@ -40,13 +40,15 @@ BLOCK_S = 2.0
 """The polling interval, equal to a development chain's block interval. A slower chain is polled twice per block."""
 MAX_BACKOFF_S = 60.0
 """The cap of the exponential backoff while the chain is unreachable."""
-TASK_WAITS_MS = 15_000
+TASK_WAIT_MS = 15_000
 """Roughly how long a task waits for Heads. We may have to file several Heads in that time."""
 MIN_HEAD_GAP_MS = 1_000
 """The minimum interval between Heads filed for waiting tasks. It gives the other validators time to answer."""
+MAX_POLL_S = 15.0
+"""The cap of the polling interval on a slow chain."""
 BLOCKS_PER_QUERY = 1_000
 """The maximum number of blocks in one query for events."""
-IN_FLIGHT = 32
+MAX_IN_FLIGHT = 32
 """The maximum number of attestations in flight. It is smaller than the gap that the ledger allows in a lane."""
 
 
@@ -62,21 +64,22 @@ class ChainFacts:
         self._member, self._chain = member, chain
         self.says = "the chain was not looked at yet"
         self.latest: ChainBlock | None = None
+        """The chain's newest block; None before the first poll, and while the chain is not trusted (rule 4)."""
         self._first_seen: dict[int, tuple[bytes, int]] = {}
         """For each block number, the block's hash and when we first saw it. Used on development chains only."""
-        self._posted_ms = 0
+        self._head_requested_ms = 0
         """When a task last asked for a Head."""
         self._wake = asyncio.Event()
-        self._by_age = confirmations is None and member.genesis.chain_id in DEV_CHAINS
+        self._confirms_by_age = confirmations is None and member.genesis.chain_id in DEV_CHAINS
         """Whether a block is attested by its age, as on a development chain, instead of by its depth."""
-        self.memory = ChainMemory(journal, first_block, forgives=self._by_age)
+        self.memory = ChainMemory(journal, first_block, forgives=self._confirms_by_age)
         self._confirmations = confirmations
         self.lag_s = CONFIRM_AGE_MS // 1000
         """How long a fact is on the chain before it is attested."""
 
     async def look(self) -> None:
         """Wake the duty to file a Head now, because a task is waiting until the validators see the chain."""
-        self._posted_ms = self._member.clock.now_ms()
+        self._head_requested_ms = self._member.clock.now_ms()
         self._wake.set()
 
     async def run(self) -> None:
@@ -118,26 +121,21 @@ class ChainFacts:
         now = self._member.clock.now_ms()
         waits_ms = [seen_ms + CONFIRM_AGE_MS - now for _, seen_ms in self._first_seen.values()]
         half_block_s = self._chain.block_ms / 2000
-        interval_s = min(max(BLOCK_S, half_block_s), MAX_BACKOFF_S / 4)
+        interval_s = min(max(BLOCK_S, half_block_s), MAX_POLL_S)
         return min([interval_s, *(wait_ms / 1000 for wait_ms in waits_ms if wait_ms > 0)])
 
     # ---- Head
 
     async def _file_head_if_due(self, latest: ChainBlock) -> None:
-        """File a Head in the three cases of rule 3."""
+        """File a Head if rule 3 asks for one."""
         member = self._member
         now = member.ledger_ms()
-        task_waits = self._member.clock.now_ms() - self._posted_ms < TASK_WAITS_MS
+        task_waits = self._member.clock.now_ms() - self._head_requested_ms < TASK_WAIT_MS
         heads = member.market.heads()
-        own_ms = heads[member.index].filed_ms if member.index in heads else 0
-        newest_ms = max((head.filed_ms for server, head in heads.items() if server != member.index), default=0)
-        interval_ms = member.genesis.market.margin_ms // 4
-        due = head_due(member.market, member.index, now, posted_ms=self._posted_ms)
-        behind_others = newest_ms - own_ms >= interval_ms // 2
-        periodic = due and now - own_ms >= interval_ms
-        urgent = task_waits and not member.follower.chain_seen(now) and now - own_ms >= MIN_HEAD_GAP_MS
-        if urgent or behind_others or periodic:
-            fact = ChainFact(latest.hash, 0, 0, Head(latest.number, latest.time_s))  # no transaction or log index
+        own_head_ms = heads[member.index].filed_ms if member.index in heads else 0
+        urgent = task_waits and not member.follower.chain_seen(now) and now - own_head_ms >= MIN_HEAD_GAP_MS
+        if urgent or head_due(member.market, member.index, now, posted_ms=self._head_requested_ms):
+            fact = ChainFact(latest.hash, tx_index=0, log_index=0, fact=Head(latest.number, latest.time_s))
             await member.file(Kind.CHAIN_FACT, fact)
 
     # ---- facts
@@ -149,12 +147,12 @@ class ChainFacts:
         `memory.trouble`. Development chains are exempt from this check.
         """
         memory = self.memory
-        if not self._by_age and await self._deep_enough(latest) < memory.rolled_back_to:
-            return
+        if not self._confirms_by_age and await self._deep_enough(latest) < memory.rolled_back_to:
+            return  # the replacing blocks are not deep enough yet
         rollback = await memory.log.rollback(self._chain)
         lost = () if rollback is None else rollback.lost
         lost_state = await describe_fatal_loss(self._chain, lost)
-        if not self._by_age and (rollback is None or lost_state):
+        if not self._confirms_by_age and (rollback is None or lost_state):
             memory.trouble = f"the chain was rolled back and lost {lost_state or 'more than this node remembers'}"
             memory.fix = (
                 "restore a state of the chain that has it, or begin a new consortium; until then nothing is paid"
@@ -170,7 +168,7 @@ class ChainFacts:
     async def _attest_new_facts(self, latest: ChainBlock) -> None:
         """Attest the facts of all unread blocks that are now deep enough."""
         confirmed = await self._deep_enough(latest)
-        if not self._by_age:
+        if not self._confirms_by_age:
             self.lag_s = max(0, latest.number - confirmed) * self._chain.block_ms // 1000
         while self.memory.read < confirmed:
             last = min(self.memory.read + BLOCKS_PER_QUERY, confirmed)
@@ -181,18 +179,18 @@ class ChainFacts:
             await self.memory.advance(self._chain, last, facts)
 
     async def _attest_all(self, facts: Sequence[ChainFact]) -> None:
-        for first in range(0, len(facts), IN_FLIGHT):
-            await asyncio.gather(*(self._attest(fact) for fact in facts[first : first + IN_FLIGHT]))
+        for first in range(0, len(facts), MAX_IN_FLIGHT):
+            await asyncio.gather(*(self._attest(fact) for fact in facts[first : first + MAX_IN_FLIGHT]))
 
     async def _attest(self, fact: ChainFact) -> None:
         receipt = await self._member.file(Kind.CHAIN_FACT, fact)
-        if receipt.code not in {LedgerCode.OK, Code.FACT_GIVEN}:
+        if receipt.code not in {LedgerCode.OK, Code.FACT_GIVEN}:  # FACT_GIVEN: we have attested it before
             extra = {"fact": type(fact.fact).__name__, "rule": code_name(receipt.code), "block": fact.block_hash}
             _log.warning("fact refused", extra=extra)
 
     async def _deep_enough(self, latest: ChainBlock) -> int:
         """Return the number of the highest block whose facts may be attested now."""
-        if self._by_age:
+        if self._confirms_by_age:
             return await self._old_enough(latest)
         if self._confirmations is not None:
             return latest.number - self._confirmations

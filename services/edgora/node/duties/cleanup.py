@@ -1,4 +1,4 @@
-"""Deletes inputs, results and logs `keep_ms` after the end of their task.
+"""Deletes inputs, results and logs once the retention time `keep_ms` has passed since their task ended.
 
 Some uploaded inputs never get a task. Such an input is treated as if its task had ended one hour after the upload,
 because an offer's deadline is at most one hour away.
@@ -52,13 +52,13 @@ class Cleanup:
     def _is_expired(self, stored: Stored) -> bool:
         member = self._member
         now = member.ledger_ms()
-        task = member.market.task(stored.key)
-        record = member.follower.archive.tasks.peek(stored.key)
+        task = member.market.task(stored.key)  # a blob's key is its task's offer id
+        archived = member.follower.archive.tasks.peek(stored.key)
         keep_ms = member.genesis.market.keep_ms
         if task is not None and task.state not in FINISHED:
             return False
-        if record is not None and record.ended_ms is not None:
-            return record.ended_ms + keep_ms < now
-        if record is not None and task is not None:  # finished, but the archive has no time for its end
+        if archived is not None and archived.ended_ms is not None:
+            return archived.ended_ms + keep_ms < now
+        if archived is not None and task is not None:  # finished, but the archive has no time for its end
             return False
         return stored.stored_ms + MAX_DEADLINE_MS + keep_ms < now

@@ -16,15 +16,15 @@ from edgora.wire.errors import Broken, EdgoraError, Unavailable
 __all__ = ["Duty", "Post", "consume", "supervise"]
 
 _log = logging.getLogger("edgora.duty")
-FIRST_PAUSE_S = 0.2
+FIRST_BACKOFF_S = 0.2
 """The base of the backoff before a failed duty is restarted."""
-LONGEST_PAUSE_S = 10.0
+MAX_BACKOFF_S = 10.0
 """The cap of that backoff. A duty that ran for longer than this resets the backoff."""
 BUS_GROUP = "node"
 """The consumer group in which duties read the bus."""
 BUS_WAIT_MS = 5_000
 """How long one read of the bus waits for messages."""
-BUS_TAKE = 16
+BUS_BATCH_SIZE = 16
 """The maximum number of messages per read."""
 BUS_RETRY_S = 1.0
 """The delay before a retry when the bus is unreachable."""
@@ -43,7 +43,7 @@ class Duty(Protocol):
 
 async def supervise(duty: Duty) -> None:
     """Run a duty forever, restarting it when it fails. Only Broken propagates, and then the node must stop."""
-    backoff_s = FIRST_PAUSE_S
+    backoff_s = FIRST_BACKOFF_S
     loop = asyncio.get_running_loop()
     while True:
         started_at = loop.time()
@@ -57,8 +57,8 @@ async def supervise(duty: Duty) -> None:
         except Exception as error:
             duty.says = f"failed: {type(error).__name__}; it is tried again"
             _log.exception("duty failed", extra={"duty": duty.name})
-        ran_long = loop.time() - started_at > LONGEST_PAUSE_S
-        backoff_s = FIRST_PAUSE_S if ran_long else min(2 * backoff_s, LONGEST_PAUSE_S)
+        ran_long = loop.time() - started_at > MAX_BACKOFF_S
+        backoff_s = FIRST_BACKOFF_S if ran_long else min(2 * backoff_s, MAX_BACKOFF_S)
         await asyncio.sleep(backoff_s)
 
 
@@ -66,7 +66,7 @@ async def consume(duty: Duty, bus: Bus, topic: str, node: int, on_message: Calla
     """Call `on_message` with every message of `topic`, until cancelled. Report an unreachable bus in `duty.says`."""
     while True:
         try:
-            deliveries = await bus.take(topic, BUS_GROUP, str(node), limit=BUS_TAKE, wait_ms=BUS_WAIT_MS)
+            deliveries = await bus.take(topic, BUS_GROUP, str(node), limit=BUS_BATCH_SIZE, wait_ms=BUS_WAIT_MS)
             for delivery in deliveries:
                 on_message(delivery.data)
             if deliveries:

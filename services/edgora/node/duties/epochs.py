@@ -1,7 +1,8 @@
 """Keeps the contract's validator set in step with the ledger's (contracts.md 7).
 
-Anyone may send a handover to the contract, so the validators take turns, as with settlements. While the contract is in
-the ledger's epoch, this duty makes no calls to the chain.
+An epoch is the period with one set of validators, and a handover is the proof of who came next. Anyone may send a
+handover to the contract, so the validators take turns. While the contract is in the ledger's epoch, this duty makes no
+calls to the chain.
 """
 
 import logging

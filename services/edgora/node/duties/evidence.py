@@ -25,7 +25,7 @@ __all__ = ["EvidenceDuty"]
 _log = logging.getLogger("edgora.duty.evidence")
 POLL_S = 2.0
 """The polling interval."""
-STEP_MS = 4_000
+TURN_MS = 4_000
 """The length of each validator's turn. A turn to slash lasts at least two chain blocks."""
 _CACHE_SIZE = 64
 """The size of the cache of verified evidence. A replica holds no more evidence than this."""
@@ -39,8 +39,9 @@ class EvidenceDuty:
     def __init__(self, member: Member, consensus: Consensus, chain: Chain) -> None:
         self._member, self._consensus, self._chain = member, consensus, chain
         self.says = "no evidence is known"
-        self._turns = Turns(member, STEP_MS)
+        self._turns = Turns(member, TURN_MS)
         self._slashed: set[bytes] = set()
+        """The addresses of the offenders that have no stake left."""
         self._cached_offender = lru_cache(_CACHE_SIZE)(self._find_offender)
 
     async def run(self) -> None:

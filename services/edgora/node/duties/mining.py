@@ -1,5 +1,8 @@
 """Work rounds: this server mines within its grant, and its allocators propose the next grants (market.md 11).
 
+A work round is a race by proof of work for the first turn to publish a batch. A server's grant is its hash power: the
+larger the grant, the easier its target. The stem is the part of the hashed input that does not depend on the nonce.
+
 The ledger allows all servers the same number of hash attempts per second, so a node never hashes faster than that.
 Hashing runs in a thread, in short bursts, and only while a work round is open.
 """
@@ -33,7 +36,7 @@ __all__ = ["Mine", "search"]
 
 T = TypeVar("T")
 _log = logging.getLogger("edgora.duty.mine")
-STEP_S = 0.1
+BURST_PAUSE_S = 0.1
 """The pause between two bursts of hashing."""
 IDLE_S = 5.0
 """The polling interval while there is nothing to mine."""
@@ -59,7 +62,7 @@ class Mine:
         member.follower.listen(self._on_step)
 
     def _on_step(self, step: Step) -> None:
-        """Queue the work rounds that `step` opens."""
+        """Queue the work rounds that a new block opens."""
         for item in step.events:
             if isinstance(item.event, WorkRoundOpened):
                 _put_evicting(self._opened_rounds, item.event)
@@ -76,7 +79,7 @@ class Mine:
     # ---- mining
 
     async def _mine(self) -> None:
-        number = 0  # the work round that `next_nonce` belongs to
+        round_number = 0  # the work round that `next_nonce` belongs to
         next_nonce = 0
         while True:
             self._alarm.clear()
@@ -84,30 +87,30 @@ class Mine:
             target = 0 if round_ is None else work_rounds.target(round_, self._member.index)
             if round_ is not None and round_.winner is not None:
                 self.says = f"work round {round_.number} was won by server {round_.winner}; a batch opens the next one"
-            if round_ is None or round_.winner is not None or not target:
+            if round_ is None or round_.winner is not None or not target:  # no open round, or no grant in it
                 await within(IDLE_S, self._alarm.wait())
                 continue
-            if round_.number != number:
-                number = round_.number
+            if round_.number != round_number:
+                round_number = round_.number
                 next_nonce = 0
                 power = dict(round_.grants)[self._member.index]
-                self.says = f"mines in work round {number} with hash power {power}"
-            stem = work_stem(self._proof(round_, nonce=0))  # the stem does not depend on the nonce
+                self.says = f"mines in work round {round_number} with hash power {power}"
+            stem = work_stem(self._proof(round_, nonce=0))
             elapsed_ms = max(0, self._member.clock.now_ms() - round_.opened_ms)
             max_nonce = elapsed_ms * self._params.tries_per_s // 1_000
-            max_burst = max(1, int(2 * STEP_S * self._params.tries_per_s))  # two steps' worth, to catch up
+            max_burst = max(1, int(2 * BURST_PAUSE_S * self._params.tries_per_s))  # two pauses' worth, to catch up
             count = min(max_nonce + 1 - next_nonce, max_burst)
             if count > 0:
                 nonce = await asyncio.to_thread(search, stem, next_nonce, count, target)
                 next_nonce += count
                 if nonce is not None:
-                    await self._file(round_, nonce)
-            await within(STEP_S, self._alarm.wait())
+                    await self._file_proof(round_, nonce)
+            await within(BURST_PAUSE_S, self._alarm.wait())
 
     def _proof(self, round_: WorkRound, nonce: int) -> WorkPayload:
         return WorkPayload(round_.number, round_.previous, round_.batch, self._member.index, nonce)
 
-    async def _file(self, round_: WorkRound, nonce: int) -> None:
+    async def _file_proof(self, round_: WorkRound, nonce: int) -> None:
         """File a proof of work, unless the ledger would refuse it, for example because the round has a winner.
 
         If our clock is ahead of the ledger's, the nonce counts as too many hashes. Then retry until the ledger's time
@@ -115,7 +118,7 @@ class Mine:
         """
         proof = self._proof(round_, nonce)
         while (code := self._member.predict(Kind.WORK, proof).code) in {LedgerCode.OK, Code.TOO_MANY_HASHES}:
-            if not code:
+            if code == LedgerCode.OK:
                 receipt = await self._member.file(Kind.WORK, proof)
                 code = receipt.code
                 output = receipt.output[2:]  # without the 2-byte kind
@@ -124,7 +127,7 @@ class Mine:
                 _log.info("proof filed", extra={"round": round_.number, "rule": code_name(code)})
             if code != Code.TOO_MANY_HASHES:
                 return
-            await asyncio.sleep(STEP_S)
+            await asyncio.sleep(BURST_PAUSE_S)
 
     # ---- grants
 

@@ -1,7 +1,8 @@
 """Deletes retired sealing keys once no input needs them.
 
-Clients seal to the old key until the ledger has certified the new one, and some clients for a little longer. An old key
-is therefore kept until it has been unused for an hour, and until no input stored before its last use is left.
+A sealing key is the key to which clients encrypt their inputs for this server. They use the old key until the ledger
+has certified the new one, and some clients for a little longer. An old key is therefore kept until it has been unused
+for an hour (the longest deadline of a task), and until no input stored before its last use is left.
 """
 
 import asyncio
@@ -25,14 +26,14 @@ class OldKeys:
     name = "old keys"
 
     def __init__(self, member: Member, keys: ContentKeys, blobs: Blobs, file: Path, meta_hash: bytes) -> None:
-        """`file` holds the current sealing key. `meta_hash` is the hash of the key document that names this key."""
-        self._member, self._keys, self._blobs, self._file, self._meta_hash = member, keys, blobs, file, meta_hash
-        self._used_ms = dict.fromkeys(keys.retired, member.clock.now_ms())
+        """`key_file` holds the current sealing key. `meta_hash` is the hash of the key document that names it."""
+        self._member, self._keys, self._blobs, self._key_file, self._meta_hash = member, keys, blobs, file, meta_hash
+        self._last_used_ms = dict.fromkeys(keys.retired, member.clock.now_ms())
         """When each retired key was last used. The node's start counts as a use, because earlier uses are unknown."""
         self.says = f"{len(keys.retired)} old sealing keys are kept"
 
     async def run(self) -> None:
-        """Check the retired keys ten times per `keep_ms`, until cancelled."""
+        """Check the retired keys ten times per retention time (`keep_ms`), until cancelled."""
         while True:
             await asyncio.sleep(self._member.genesis.market.keep_ms / 10_000)  # a tenth, in seconds
             await self.delete_unused()
@@ -42,16 +43,16 @@ class OldKeys:
         keys = self._keys
         server = self._member.own
         now = self._member.clock.now_ms()
-        self._used_ms |= dict.fromkeys(keys.used, now)
+        self._last_used_ms |= dict.fromkeys(keys.used, now)
         keys.used.clear()
         if not keys.retired or server is None or server.meta_hash != self._meta_hash:
             return  # nothing to delete, or the ledger has not certified the current key yet
         input_times = await asyncio.to_thread(lambda: [stored.stored_ms for stored in self._blobs.all(Room.INPUTS)])
         cutoff_ms = min([now - MAX_DEADLINE_MS, *input_times])
-        unused = {digest for digest in keys.retired if self._used_ms[digest] < cutoff_ms}
+        unused = {digest for digest in keys.retired if self._last_used_ms[digest] < cutoff_ms}
         if not unused:
             return
-        for path in retired_keys(self._file):
+        for path in retired_keys(self._key_file):
             digest = read_sealing_key(path, "sealing_key_file").public.digest
             if digest in unused - keys.used:  # a key may have been used during the await above
                 try:

@@ -6,8 +6,8 @@ the shares over the bus. Shares are only advice, and a share is clamped to these
     upper limit   the advertised speed, because one slot provides no more
     lower limit   the slowest speed at which the result is still filed in time (market.md 5)
 
-A wrong, stale or forged share can therefore slow a task down, but cannot make it late. `why` shows the speed of a
-running task and the reason for that speed.
+A wrong, stale or forged share can therefore slow a task down, but cannot make it late. GET /v1/tasks/{id}/why shows
+the speed of a running task and the reason for that speed.
 """
 
 import logging
@@ -27,7 +27,7 @@ __all__ = ["FILE_LEAD_MS", "Pace", "Pacing", "pace"]
 _log = logging.getLogger("edgora.duty.pacing")
 FILE_LEAD_MS = 1_000
 """A run is stopped this long before its result must be filed."""
-FINISH_MS = 2_000
+FINISH_LEAD_MS = 2_000
 """A paced run aims to end this much earlier still, to leave time to seal, replicate and file its result."""
 MAX_PACES = 1_024
 """The number of recent tasks whose pace is kept."""
@@ -67,7 +67,7 @@ class Pacing:
         self.says = "no shares received: every task runs as fast as it can"
         self.paces = Latest[bytes, Pace](MAX_PACES)
         """The pace of each recent task, by offer id."""
-        self._shares = Shares(member.index, 0, 0, ())
+        self._shares = Shares(node=member.index, issued_ms=0, until_ms=0, shares=())
         """The newest message. This first one is empty and has expired."""
         self._speeds: dict[bytes, int] = {}
         """The shares of that message in fuel/s, by UE."""
@@ -86,7 +86,7 @@ class Pacing:
     def choose(self, duty: RunDuty) -> Pace:
         """Choose and record the pace of a task that starts now."""
         offer = duty.offer
-        end_ms = min(duty.file_by_ms - FILE_LEAD_MS, offer.deadline_ms) - FINISH_MS
+        end_ms = min(duty.file_by_ms - FILE_LEAD_MS, offer.deadline_ms) - FINISH_LEAD_MS
         left_ms = end_ms - self._member.ledger_ms()
         chosen = pace(duty.offer_id, self.share(offer.ue), self.advertised(), offer.fuel_limit, left_ms)
         self.paces[duty.offer_id] = chosen

@@ -4,8 +4,8 @@ The contract reserves id i for validator i of the genesis document. Any other se
 of the first release assigns ids in the order of registration, so with that contract a server waits for its turn. If the
 contract has unexpected code, or another id for our signer, it belongs to another deployment and the node stops.
 
-If the server has a new key document, this duty sends its hash to the contract. The new document takes effect once the
-validators have attested the change.
+A key document lists a server's URLs and public keys. If the server has a new one, this duty sends its hash to the
+contract. The new document takes effect once the validators have attested the change.
 """
 
 import asyncio
@@ -22,17 +22,18 @@ POLL_S = 0.5
 """The polling interval."""
 MAX_BACKOFF_S = 60.0
 """The cap of the exponential backoff after failures."""
-GWEI = 10**9
+WEI_PER_GWEI = 10**9
 
 
 def _index_hint(index: int) -> str:
+    """Return the advice for an operator whose node runs under another id than `index`, the contract's."""
     return (
         f"a server that the genesis document does not name runs with `--index {index}`; else it is another deployment"
     )
 
 
 class Registration:
-    """Registers this server once."""
+    """Registers this server once. Its id is also called its index."""
 
     name = "registration"
 
@@ -40,9 +41,10 @@ class Registration:
         """`meta_hash` is the hash of our key document. The contract's code must hash to `code_hash`, if given."""
         self._member, self._chain, self._meta_hash, self._code_hash = member, chain, meta_hash, code_hash
         self.says = "not started"
+        """The status line for /v1/status."""
         self._refusal_prefix = ""
         """How `says` begins if the current call to the chain is refused."""
-        self._failed = False
+        self._attempt_failed = False
         """Whether the last attempt ended in an error. An attempt that only has to wait causes no backoff."""
 
     async def run(self) -> None:
@@ -50,12 +52,12 @@ class Registration:
         delay_s = POLL_S
         while not await self._try():
             await asyncio.sleep(delay_s)
-            delay_s = min(2 * delay_s, MAX_BACKOFF_S) if self._failed else POLL_S
+            delay_s = min(2 * delay_s, MAX_BACKOFF_S) if self._attempt_failed else POLL_S
         await asyncio.Event().wait()
 
     async def _try(self) -> bool:
         """Make one attempt to register. Return whether the registration is complete."""
-        self._failed = True
+        self._attempt_failed = True
         try:
             is_deployed = await self.check()
             done = is_deployed and await self._ensure_registered()
@@ -65,7 +67,7 @@ class Registration:
             self.says = f"{self._refusal_prefix}: {error.detail}" + (f"; {error.fix}" if error.fix else "")
             _log.warning("the contract or the chain refuses", extra={"detail": self.says})
         else:
-            self._failed = False
+            self._attempt_failed = False
             return done
         return False
 
@@ -105,7 +107,7 @@ class Registration:
             self.says = "the ledger knows our registration and the chain does not: it was reset, rolled back or swapped"
             return False  # do not pay a second stake
         self._refusal_prefix = "our registration is refused"
-        stake = self._member.genesis.min_stake_gwei * GWEI
+        stake = self._member.genesis.min_stake_gwei * WEI_PER_GWEI
         offered_id = await chain.id_for(signer.address, stake)
         if offered_id > index:
             raise Broken(

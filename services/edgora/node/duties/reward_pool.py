@@ -25,24 +25,27 @@ TASKS_PER_BATCH = 100
 """The number of tasks per batch that the size of a refill assumes."""
 POLL_S = 2.0
 """The polling interval."""
-VALID_S = 10 * 365 * 86_400
-"""The lifetime of the pool's voucher."""
+VOUCHER_LIFETIME_S = 10 * 365 * 86_400
+"""The lifetime of the pool's voucher: ten years."""
+WEI_PER_GWEI = 10**9
 
 
 def pool_voucher(member: Member, key: SigningKey, cap: int) -> VoucherPart:
     """Sign a voucher that allows rewards of up to `cap` wei in total from the deposit of `key`."""
-    until = member.ledger_ms() // 1_000 + VALID_S
-    signature = key.sign(Voucher(cap, until).digest(member.genesis.market_domain()))
-    return VoucherPart(to_u96(cap), until, signature)
+    until_s = member.ledger_ms() // 1_000 + VOUCHER_LIFETIME_S
+    signature = key.sign(Voucher(cap, until_s).digest(member.genesis.market_domain()))
+    return VoucherPart(to_u96(cap), until_s, signature)
 
 
 class Pool:
+    """Keeps money in the deposit that pays the rewards, and a voucher for that money on the ledger."""
+
     name = "pool"
 
     def __init__(self, member: Member, chain: Chain, outbox: Outbox, params: WorkParams) -> None:
         """`outbox` sends transactions that are signed with the deployer's key."""
         self._member, self._chain, self._outbox = member, chain, outbox
-        self._refill_wei = REFILL_BATCHES * (params.fixed_gwei + TASKS_PER_BATCH * params.line_gwei) * 10**9
+        self._refill_wei = REFILL_BATCHES * (params.fixed_gwei + TASKS_PER_BATCH * params.line_gwei) * WEI_PER_GWEI
         self.says = "the pool is not filled yet"
 
     async def run(self) -> None:
@@ -65,6 +68,6 @@ class Pool:
             if account is not None and account.cap < account.spent + account.balance:  # the voucher covers too little
                 voucher = pool_voucher(self._member, key, account.spent + account.balance)
                 receipt = await self._outbox.send(Kind.POOL, encode(voucher))
-                self.says = f"the pool holds {account.balance // 10**9:,} gwei for rewards"
+                self.says = f"the pool holds {account.balance // WEI_PER_GWEI:,} gwei for rewards"
                 _log.info("pool filled", extra={"wei": account.balance, "rule": code_name(receipt.code)})
             await asyncio.sleep(POLL_S)

@@ -44,16 +44,16 @@ class Rounds:
         self._member, self._bus = member, bus
         self.says = "no round yet"
         self._opened_rounds: asyncio.Queue[RoundInstance] = asyncio.Queue(maxsize=8)
-        self._sending: set[asyncio.Task[None]] = set()
+        self._filings: set[asyncio.Task[None]] = set()
         """The filings in flight. The event loop keeps only weak references to its tasks."""
         self._proposed: tuple[int, set[bytes]] = (0, set())
-        """The latest round for which we had proposals, and their payloads. Used to drop duplicates."""
+        """The number of the latest round for which we had proposals, and their payloads. Used to drop duplicates."""
         self.skipped = Latest[int, list[Skipped]](MAX_ROUNDS)
         """For each round, the policies of this node that made no proposal, and why."""
         member.follower.listen(self._on_step)
 
     def _on_step(self, step: Step) -> None:
-        """Queue the rounds that `step` opens. Skip rounds that are already over, as they are while catching up."""
+        """Queue the rounds that a new block opens. Skip those that are already over, as they are while catching up."""
         now = self._member.clock.now_ms()
         closed = {item.event.round for item in step.events if isinstance(item.event, RoundClosed)}
         for item in step.events:
@@ -65,7 +65,7 @@ class Rounds:
                 self._record_skip(EVERY_POLICY, number, Reason("SEEN_LATE", EVERY_POLICY, (number, late_ms)))
                 continue
             if self._opened_rounds.full():
-                self._opened_rounds.get_nowait()
+                self._opened_rounds.get_nowait()  # drop the oldest
             self._opened_rounds.put_nowait(item.event.instance)
 
     async def run(self) -> None:
@@ -116,8 +116,8 @@ class Rounds:
         proposed = last_payloads if last_round == number else set()
         if payload in proposed:
             return
-        view = member.market.round_state()
-        if view is None or view.instance.round != number:
+        open_round = member.market.round_state()
+        if open_round is None or open_round.instance.round != number:
             self._record_skip(policy, number, Reason("ROUND_OVER", policy, (number,)))
             return
         self._proposed = (number, proposed | {payload})
@@ -129,8 +129,8 @@ class Rounds:
             _log.warning("proposal not sent", extra={"policy": policy, "rule": code_name(outcome.code)})
             return
         task = asyncio.ensure_future(self._file_proposal(allocation))
-        self._sending.add(task)
-        task.add_done_callback(self._sending.discard)
+        self._filings.add(task)
+        task.add_done_callback(self._filings.discard)
 
     async def _file_proposal(self, allocation: Allocation) -> None:
         receipt = await self._member.file(Kind.ALLOCATION, allocation)

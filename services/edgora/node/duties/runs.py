@@ -2,6 +2,8 @@
 
     fetch module and input -> run -> seal the result to the UE -> copy it to f+1 other servers -> file RESULT_HASH
 
+f is the number of faulty servers that the platform tolerates. A task's source is the server that its UE uploaded to.
+
 If the ledger takes a task away again, the task's worker is cancelled at whatever step it has reached. If the module or
 the input cannot be fetched, the result is filed as UNAVAILABLE. No server loses reputation for that, and another server
 gets the task.
@@ -32,7 +34,7 @@ __all__ = ["Runs"]
 _log = logging.getLogger("edgora.duty.runs")
 FETCH_ATTEMPTS = 4
 """The number of attempts to fetch a task's input and module."""
-BETWEEN_FETCHES_S = 0.5
+FETCH_RETRY_S = 0.5
 WITHHELD_FETCH_ATTEMPTS = 24
 """The number of attempts if the source withheld the input from an earlier executor.
 
@@ -51,7 +53,7 @@ class Runs:
         self._member, self._bulk, self._runner, self._pacing = member, bulk, runner, pacing
         self.says = "nothing assigned"
         self.progress: dict[bytes, Reason] = {}
-        """What each current task is waiting for, by offer id. `why` shows it."""
+        """What each current task is waiting for, by offer id. GET /v1/tasks/{id}/why shows it."""
         self._alarm = member.follower.alarm(TaskAssigned, TaskReopened, TaskEnded, concerns=self._is_relevant)
         self._workers = Workers(_log, "task not served", self._alarm.set)
         self._filing: set[bytes] = set()
@@ -65,6 +67,7 @@ class Runs:
 
     @property
     def running(self) -> int:
+        """The number of tasks in progress."""
         return len(self._workers)
 
     async def run(self) -> None:
@@ -131,15 +134,15 @@ class Runs:
             await self._file(duty, RunOutcome(ResultCode.UNAVAILABLE, detail=error.detail))
             return error.detail
         fetched_ms = now_ms()
-        self._member.work("transfer", fetched_ms - began_ms)  # `work` records a stage's duration as a metric
+        self._member.work("transfer", fetched_ms - began_ms)
         self._record_span(duty, Stage.FETCH, began_ms, source=duty.offer.source)
 
         outcome = await self._run_paced(duty, record, wasm)
         done_ms = now_ms()
         self._member.work("run", done_ms - fetched_ms)
-        if outcome.sealed is None:
+        if outcome.sealed is None:  # there is no result to keep
             await self._file(duty, outcome)
-            return _failure(outcome)
+            return _unpaid_reason(outcome)
 
         if outcome.code is not ResultCode.OK or outcome.log.stderr:
             await self._bulk.keep_log(duty.offer_id, self._seal_log(record, outcome))
@@ -159,13 +162,13 @@ class Runs:
         """Return the sealed input and the module (None if already compiled). Raises Unavailable if all retries fail."""
         offer = duty.offer
         servers = [offer.source, *(s.id for s in self._member.market.servers() if s.id != offer.source)]
-        self._set_progress(duty, "INPUT_NOT_FETCHED", 0, offer.input_octets)
+        self._set_progress(duty, "INPUT_NOT_FETCHED", 0, offer.input_octets)  # bytes fetched, bytes in all
         attempts = WITHHELD_FETCH_ATTEMPTS if duty.withheld else FETCH_ATTEMPTS
         for _ in range(attempts - 1):
             try:
                 return await self._fetch(duty, servers)
             except Unavailable:
-                await asyncio.sleep(BETWEEN_FETCHES_S)
+                await asyncio.sleep(FETCH_RETRY_S)
         return await self._fetch(duty, servers)
 
     async def _fetch(self, duty: RunDuty, servers: list[int]) -> tuple[InputRecord, bytes | None]:
@@ -184,7 +187,7 @@ class Runs:
         outcome = await self._runner.run(record, wasm, wall_ms, pace.speed)
         self.progress.pop(duty.offer_id, None)
         code, fuel = outcome.code.name, outcome.fuel_used
-        error = _failure(outcome)
+        error = _unpaid_reason(outcome)
         self._record_span(
             duty, Stage.RUN, began_ms, error=error, code=code, fuel_used=fuel, paced_to=pace.speed or "nothing"
         )
@@ -194,11 +197,13 @@ class Runs:
         """Seal the run's log so that only the task's owner can read it."""
         key = public_key(record.result_key)
         context = context_of(self._member.genesis, record.offer)
-        return seal(outcome.log.pack(), [key], context, secrets.token_bytes)[0]
+        envelope, _ = seal(outcome.log.pack(), [key], context, secrets.token_bytes)
+        return envelope
 
     async def _file(
         self, duty: RunDuty, outcome: RunOutcome, cipher_digest: bytes | None = None, held: tuple[HeldPart, ...] = ()
     ) -> None:
+        """File the RESULT_HASH. `held` has the signatures of the servers that keep a copy of the sealed result."""
         began_ms = self._member.clock.now_ms()
         self._filing.add(duty.offer_id)
         member = self._member
@@ -220,5 +225,5 @@ class Runs:
         _log.info("result filed", extra=extra)
 
 
-def _failure(outcome: RunOutcome) -> str | None:
+def _unpaid_reason(outcome: RunOutcome) -> str | None:
     return None if outcome.code in PAID_CODES else f"{outcome.code.name} {outcome.detail}"

@@ -1,11 +1,15 @@
 """Pays batches: files SETTLEMENT on the ledger, then calls `settle` and `refund` on the chain (market.md 6).
 
-Validators take turns. The batch number determines the first validator, and each further one follows two chain blocks
+A batch is first frozen (its tasks are fixed), then certified by a SETTLEMENT, and then paid. A lock is money that a UE
+has put aside on the chain for one task.
+
+Validators take turns. The ledger state determines the first validator, and each further one follows two chain blocks
 later. A dead validator therefore only delays the payment. If another validator was faster, the contract reverts with
 SettlementOutOfOrder, which means that the batch is settled.
 
 If users pay for gas, their payment goes to the validator whose turn is first. While gas costs more than users pay, the
-batch waits. It waits at most half of `margin_ms`, because a longer wait would put the servers' money at risk.
+batch waits. It waits at most half of `margin_ms`, the safety margin between ledger time and chain time, because a
+longer wait would put the servers' money at risk.
 """
 
 import logging
@@ -31,11 +35,11 @@ from edgora.wire.settlement import lock_key
 __all__ = ["Settle"]
 
 _log = logging.getLogger("edgora.duty.settle")
-STEP_MS = 2_000
+TURN_MS = 2_000
 """The minimum length of each validator's turn."""
 POLL_S = 0.5
 """The polling interval."""
-GAS_POLL_MS = STEP_MS // 2
+GAS_POLL_MS = TURN_MS // 2
 """The interval between gas price queries. The first validator sees a lower price before the second one's turn."""
 RESEND_MS = 10_000
 """The delay before a chain transaction that had no effect is sent again."""
@@ -49,15 +53,15 @@ class Settle:
     name = "settle"
 
     def __init__(self, member: Member, chain: Chain, proofs: Proofs, facts: ChainFacts) -> None:
-        self._member, self._chain, self._proofs, self._facts = member, chain, proofs, facts
+        self._member, self._chain, self._proofs, self._chain_facts = member, chain, proofs, facts
         self.says = "no batch waits"
         self._alarm = member.follower.alarm(BatchFrozen, BatchCertified, BatchClosed)
         self.gas_used = Latest[int, int](BATCHES)
         """The gas used by each recent settlement that this node sent, by batch id."""
-        self._turns = Turns(member, STEP_MS)
-        self._refund_turns = Turns(member, STEP_MS)
+        self._turns = Turns(member, TURN_MS)
+        self._refund_turns = Turns(member, TURN_MS)
         """Separate from the turns for batches, which restart whenever no batch waits."""
-        self._last_paid = 0
+        self._last_paid_id = 0
         """The id of the last batch that we know the contract has paid.
 
         The settlement is still resent until the ledger has learnt of the payment, because the chain may drop the block.
@@ -94,11 +98,11 @@ class Settle:
 
     async def _settle(self, duty: SettlementDuty) -> None:
         member, record = self._member, duty.batch.record
-        if self._facts.memory.trouble:
-            self.says = f"batch {record.id} is not paid: {self._facts.memory.trouble}"
+        if self._chain_facts.memory.trouble:
+            self.says = f"batch {record.id} is not paid: {self._chain_facts.memory.trouble}"
             return
         self.says = f"batch {record.id} is certified and waits for the chain"
-        if self._last_paid == record.id:
+        if self._last_paid_id == record.id:
             self.says = f"batch {record.id} is paid, which the ledger learns when that block is deep enough"
         now = member.clock.now_ms()
         if await self._gas_too_expensive(record, now):
@@ -125,7 +129,7 @@ class Settle:
             mined = await self._chain.settle(member.signer, record.id, record.task_root, record.payload, proof)
         except RuleRefused as error:
             if error.rule == "SettlementOutOfOrder":
-                self._last_paid = record.id  # another validator was faster
+                self._last_paid_id = record.id  # another validator was faster
             else:
                 _log.warning("settle reverted", extra={"batch": record.id, "rule": error.rule})
         except Unknown as error:
@@ -134,7 +138,7 @@ class Settle:
             del self._sent_ms[record.id]
             self.says = f"the chain is unreachable: {error.detail}"
         else:
-            self._last_paid = record.id
+            self._last_paid_id = record.id
             self.gas_used[record.id] = mined.gas_used
             span_key = (record.id, member.index)
             for task in tasks:
@@ -146,23 +150,23 @@ class Settle:
     async def _gas_too_expensive(self, batch: BatchRecord, now: int) -> bool:
         """Whether the batch should wait because gas costs more than users pay for it."""
         params = self._member.genesis.market
-        paid_price = 1_000 * params.gas_price  # from gwei per million gas to wei per gas
-        if not paid_price or self._last_paid == batch.id or now - batch.frozen_ms > params.margin_ms // 2:
+        user_price = 1_000 * params.gas_price  # from gwei per million gas to wei per gas
+        if not user_price or self._last_paid_id == batch.id or now - batch.frozen_ms > params.margin_ms // 2:
             return False
         if now - self._gas_queried_ms >= GAS_POLL_MS:
             with suppress(Unavailable):  # `_send` reports an unreachable chain
                 self._gas_price = await self._chain.gas_price()
             self._gas_queried_ms = now
-        if self._gas_price > paid_price:
-            prices = f"it costs {self._gas_price:,} wei, users pay {paid_price:,}"
+        if self._gas_price > user_price:
+            prices = f"it costs {self._gas_price:,} wei, users pay {user_price:,}"
             self.says = f"batch {batch.id} waits until gas is cheaper: {prices}"
-        return self._gas_price > paid_price
+        return self._gas_price > user_price
 
     # ---- refunds
 
     async def _refund_expired(self) -> None:
         """Refund expired locks that can no longer pay for a task. Users who pay for gas must do this themselves."""
-        latest = self._facts.latest
+        latest = self._chain_facts.latest  # the chain's newest block
         if latest is None or self._member.genesis.market.gas_price:
             return
         member = self._member

@@ -14,9 +14,9 @@ class Turns:
     """Tracks, for each pending job, whether this validator's turn has come."""
 
     def __init__(self, member: Member, step_ms: int) -> None:
-        """`step_ms` is the time from the start of one validator's turn to the start of the next one's."""
-        self._member, self._step_ms = member, step_ms
-        self._since: dict[Hashable, int] = {}
+        """`turn_ms` is the time from the start of one validator's turn to the start of the next one's."""
+        self._member, self._turn_ms = member, step_ms
+        self._start_ms: dict[Hashable, int] = {}
         """For each job, the time in ms at which its first turn starts."""
 
     def is_our_turn(self, job: Hashable, first: int = 0, block_ms: int = 0) -> bool:
@@ -26,27 +26,27 @@ class Turns:
         interval as `block_ms`: a turn then lasts at least two blocks. A server that is not a validator never gets a
         turn.
         """
-        step_ms = min(max(self._step_ms, 2 * block_ms), MAX_STEP_MS)
+        turn_ms = min(max(self._turn_ms, 2 * block_ms), MAX_STEP_MS)
         core = self._member.market.core
         now = self._member.clock.now_ms()
-        index = core.place_of(self._member.index)
-        since_ms = self._since.setdefault(job, now)
-        if index is None:
+        position = core.place_of(self._member.index)
+        start_ms = self._start_ms.setdefault(job, now)
+        if position is None:
             return False
-        turns_before_ours = (index - first) % core.validators
-        return now - since_ms >= turns_before_ours * step_ms
+        turns_before_ours = (position - first) % core.validators
+        return now - start_ms >= turns_before_ours * turn_ms
 
     def pause(self, job: Hashable) -> None:
-        """Restart the turns for `job` after a delay of `step_ms` per validator.
+        """Restart the turns for `job` after a delay of one turn per validator.
 
         Call this after doing the job, because the ledger may not show the effect yet.
         """
-        self._since[job] = self._member.clock.now_ms() + self._member.market.core.validators * self._step_ms
+        self._start_ms[job] = self._member.clock.now_ms() + self._member.market.core.validators * self._turn_ms
 
     def keep_only(self, jobs: Container[Hashable]) -> None:
         """Forget all other jobs."""
-        self._since = {job: since_ms for job, since_ms in self._since.items() if job in jobs}
+        self._start_ms = {job: start_ms for job, start_ms in self._start_ms.items() if job in jobs}
 
     def clear(self) -> None:
         """Forget all jobs, so that their turns start again from the beginning."""
-        self._since.clear()
+        self._start_ms.clear()
