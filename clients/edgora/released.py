@@ -1,6 +1,12 @@
 """Keeps the calls of earlier releases working where arguments have changed. For module names, see `renamed`.
 
-Each decorator leaves what it was given in the attribute `released`, which `tests/released` reads.
+released_keywords  an argument was renamed
+released_order     positional arguments were reordered, or became keyword-only
+released_call      the arguments changed altogether, and an adapter function converts the old ones
+ReleasedFields     the fields of a msgspec struct were reordered
+
+"Released" means "as in an earlier release". Each decorator stores its argument in the wrapper's attribute `released`,
+from which `tests/released` reconstructs the old signature.
 """
 
 import functools
@@ -14,7 +20,7 @@ __all__ = ["ReleasedFields", "released_call", "released_keywords", "released_ord
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-_FIELDS = {
+_FIELD_ORDERS = {
     "baas.ddqn.Arguments": (
         "slots copies hidden output gamma rate batch updates_per_slot warm_slots polyak memory epsilon epsilon_last"
         " epsilon_share log_slots tensorboard"
@@ -74,105 +80,136 @@ _FIELDS = {
         "problem version solver seed wall_s cpu_s objective bound assoc phi gamma b pu ps fu fs info"
     ),
 }
-"""The released order of fields of the structs below `edgora.allocator` that now inherit some of their fields."""
+"""The released order of each struct's fields, by its name below `edgora.allocator`.
+
+These structs now inherit some of their fields, and that changed the order.
+"""
 
 
-def _wrap(function: F, call: Callable[..., Any], released: object) -> F:
-    vars(functools.update_wrapper(call, function))["released"] = released
-    return cast(F, call)
+def _disguise(wrapper: Callable[..., Any], *, as_function: F, released: object) -> F:
+    """Give `wrapper` the name, docstring and type of `as_function`, and the attribute `released`."""
+    functools.update_wrapper(wrapper, as_function)
+    vars(wrapper)["released"] = released
+    return cast(F, wrapper)
 
 
-def _by_name(names: Sequence[str], args: Sequence[object]) -> dict[str, object]:
+def _to_keywords(names: Sequence[str], args: Sequence[object]) -> dict[str, object]:
+    """Pair positional arguments with their names. Raises TypeError if there are more arguments than names."""
     if len(args) > len(names):
         raise TypeError(f"{len(args)} positional arguments were given for: {', '.join(names)}")
     return dict(zip(names, args, strict=False))
 
 
-def released_keywords(**today: str) -> Callable[[F], F]:
+def released_keywords(**new_names: str) -> Callable[[F], F]:
     """Accept the old names of arguments too: `@released_keywords(old="new")`."""
 
     def decorate(function: F) -> F:
-        def call(*args: object, **kwargs: object) -> object:
-            for old in kwargs.keys() & today if kwargs else ():
-                if today[old] in kwargs:
-                    raise TypeError(f"{old} is the old name of {today[old]}: give only one of them")
-                kwargs[today[old]] = kwargs.pop(old)
+        def wrapper(*args: object, **kwargs: object) -> object:
+            if kwargs:  # a shortcut for positional calls
+                for old in kwargs.keys() & new_names:
+                    new = new_names[old]
+                    if new in kwargs:
+                        raise TypeError(f"{old} is the old name of {new}: give only one of them")
+                    kwargs[new] = kwargs.pop(old)
             return function(*args, **kwargs)
 
-        return _wrap(function, call, today)
+        return _disguise(wrapper, as_function=function, released=new_names)
 
     return decorate
 
 
 def released_order(order: str) -> Callable[[F], F]:
-    """Take the positional arguments of a function or a constructor in this order, whatever its signature says."""
+    """Take positional arguments in this order, whatever the signature says: `@released_order("first second")`.
+
+    Decorate a function, or a class that defines `__init__`.
+    """
     names = order.split()
 
     def decorate(target: F) -> F:
-        function: Any = vars(target).get("__init__", target)
-        own = 0 if function is target else 1  # a constructor's `self`
+        constructor: Any = vars(target).get("__init__")
 
-        def call(*args: object, **kwargs: object) -> object:
-            return function(*args[:own], **_by_name(names, args[own:]), **kwargs)
+        def function_wrapper(*args: object, **kwargs: object) -> object:
+            return target(**_to_keywords(names, args), **kwargs)
 
-        if own:
-            setattr(target, "__init__", _wrap(function, call, names))  # noqa: B010 - mypy forbids the assignment
-            return target
-        return _wrap(target, call, names)
+        def constructor_wrapper(self: object, /, *args: object, **kwargs: object) -> None:
+            constructor(self, **_to_keywords(names, args), **kwargs)
+
+        if constructor is None:
+            return _disguise(function_wrapper, as_function=target, released=names)
+        new_constructor = _disguise(constructor_wrapper, as_function=constructor, released=names)
+        setattr(target, "__init__", new_constructor)  # noqa: B010 - mypy forbids the assignment
+        return target
 
     return decorate
 
 
-def released_call(old: Callable[..., Any]) -> Callable[[F], F]:
-    """Hand the calls that fit the signature of `old` over to it. No call may fit both signatures."""
-    signature = inspect.signature(old)
+def released_call(adapter: Callable[..., Any]) -> Callable[[F], F]:
+    """Send the calls that fit the signature of `adapter` to it, and all others to the decorated function.
+
+    `adapter` has the released signature. No call may fit both signatures.
+    """
+    old_signature = inspect.signature(adapter)
 
     def decorate(function: F) -> F:
-        def call(*args: object, **kwargs: object) -> object:
+        def wrapper(*args: object, **kwargs: object) -> object:
             try:
-                signature.bind(*args, **kwargs)
+                old_signature.bind(*args, **kwargs)
             except TypeError:
-                chosen: Callable[..., object] = function
+                callee: Callable[..., object] = function
             else:
-                chosen = old
-            return chosen(*args, **kwargs)
+                callee = adapter
+            return callee(*args, **kwargs)
 
-        return _wrap(function, call, old)
+        return _disguise(wrapper, as_function=function, released=adapter)
 
     return decorate
 
 
 class ReleasedFields(msgspec.StructMeta):
-    """The metaclass by which the structs in `_FIELDS`, and their subclasses, take their fields in the released order.
+    """A metaclass: the structs in `_FIELD_ORDERS`, and their subclasses, take positional fields in the released order.
 
-    A released field that is now a class attribute can still be given. The struct is then of a subclass with that value.
+    Some released fields have become class attributes. A caller can still pass one. If its value differs from the
+    class's, the caller gets an instance of a subclass that overrides the attribute.
     """
 
     _released: Sequence[str] = ()
+    """The struct's field names in the released order. Empty if nothing has changed."""
 
     def __init__(cls, *args: Any, **kwargs: Any) -> None:  # noqa: N805 - a metaclass
+        """Look up the released order when a struct class is defined."""
         super().__init__(*args, **kwargs)
-        if order := _FIELDS.get(f"{cls.__module__}.{cls.__name__}".removeprefix("edgora.allocator.")):
-            cls._released = order.split()
-            setattr(cls, "__reduce__", _reduce)  # noqa: B010 - mypy forbids the assignment
+        struct_name = f"{cls.__module__}.{cls.__name__}".removeprefix("edgora.allocator.")
+        if struct_name in _FIELD_ORDERS:
+            cls._released = _FIELD_ORDERS[struct_name].split()
+            setattr(cls, "__reduce__", _pickle_by_name)  # noqa: B010 - mypy forbids the assignment
 
     def __call__(cls, *args: object, **kwargs: object) -> Any:  # noqa: N805
+        """Create an instance of the struct class."""
         if not cls._released:
             return super().__call__(*args, **kwargs)
         fields = cls.__struct_fields__
-        values = dict(**_by_name(list(dict.fromkeys([*cls._released, *fields])), args), **kwargs)
-        given = [(name, values.pop(name)) for name in cls._released if name in values and name not in fields]
-        changed = tuple((name, value) for name, value in given if value != getattr(cls, name))
-        return _variant(cls, changed)(**values) if changed else super().__call__(**values)
+        newer_fields = [name for name in fields if name not in cls._released]
+        values = dict(**_to_keywords([*cls._released, *newer_fields], args), **kwargs)
+        overrides = []
+        for name in cls._released:
+            if name in values and name not in fields:  # this field has become a class attribute
+                value = values.pop(name)
+                if value != getattr(cls, name):
+                    overrides.append((name, value))
+        if overrides:
+            return _subclass_with(cls, tuple(overrides))(**values)
+        return super().__call__(**values)
 
 
 @functools.cache
-def _variant(cls: Any, attributes: tuple[tuple[str, object], ...]) -> Any:
-    return type(cls)(cls.__name__, (cls,), {**dict(attributes), "_variant_of": cls})
+def _subclass_with(cls: Any, overrides: tuple[tuple[str, object], ...]) -> Any:
+    """Return a subclass of the same name, with the class attributes in `overrides`, given as (name, value)."""
+    metaclass = type(cls)
+    return metaclass(cls.__name__, (cls,), {**dict(overrides), "_original_class": cls})
 
 
-def _reduce(struct: Any) -> tuple[Callable[[], object], tuple[()]]:
-    """Pickle by name, because msgspec would pass the fields in today's order."""
-    cls = vars(type(struct)).get("_variant_of", type(struct))
+def _pickle_by_name(struct: Any) -> tuple[Callable[[], object], tuple[()]]:
+    """Serve as `__reduce__`. That of msgspec passes the fields by position in today's order, which would be misread."""
+    cls = vars(type(struct)).get("_original_class", type(struct))  # pickle cannot import a `_subclass_with`
     names = (*struct.__struct_fields__, *struct._released)  # noqa: SLF001 - of this module's metaclass
     return functools.partial(cls, **{name: getattr(struct, name) for name in names}), ()

@@ -1,9 +1,16 @@
 """The board: a web page that shows a running platform, using only the nodes' public REST APIs and event streams.
 
-    app       the page, its static files and /board.json
-    nodes     discovery of the nodes' public URLs
-    faults    the routes that inject faults into nodes
-    static/   the page itself: plain JavaScript modules, with no build step
+app       the web server: the page, its static files and /board.json
+settings  the startup settings
+nodes     discovery of the nodes' public URLs
+kernels   the bundled kernels, as /board.json lists them
+faults    optional routes that inject faults into nodes
+relay     an optional proxy through which phones reach the nodes
+problems  error responses
+static/   the page itself: plain JavaScript modules, with no build step
+
+A new view goes into static/. A new group of routes gets a module here, and `app.build_board` mounts it. The package
+imports `client`, `wire`, `ports` and the HTTP adapters, but no code of a node.
 
 The board's server never holds a visitor's key, which stays in the browser. A script can fetch all the data that the
 page shows directly from a node.

@@ -80,7 +80,8 @@ class _SecurityHeaders:
 
     def __init__(self, app: ASGIApp, *, node_origins: Callable[[], Sequence[str]]) -> None:
         """`node_origins` returns the other origins that the page may currently connect to."""
-        self._app, self._node_origins = app, node_origins
+        self._app = app
+        self._node_origins = node_origins
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http":
@@ -104,14 +105,17 @@ def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[Bas
     static = StaticFiles(directory=STATIC)
     kernels = shipped_kernels()
     relay = HttpRelay() if settings.certificate else None  # with TLS, the page reaches the nodes through the board
-    phones = None
+    phone_link = None
     if settings.phones:
-        phones = {"url": settings.phones, "code": segno.make_qr(settings.phones).svg_data_uri(scale=8, light="white")}
+        phone_link = {
+            "url": settings.phones,
+            "code": segno.make_qr(settings.phones).svg_data_uri(scale=8, light="white"),
+        }
 
     async def page(request: Request) -> Response:
         return await static.get_response("index.html", request.scope)
 
-    async def board(request: Request) -> Response:
+    async def board_json(request: Request) -> Response:
         listed_nodes = nodes.nodes
         if relay:
             listed_nodes = tuple(
@@ -124,7 +128,7 @@ def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[Bas
             "faults": bool(faults),
             "development": nodes.development,
             "kernels": kernels,
-            "phones": phones,
+            "phones": phone_link,
         }
         return Response(
             msgspec.json.encode(document), media_type="application/json", headers={"Cache-Control": "no-store"}
@@ -154,7 +158,7 @@ def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[Bas
     return Starlette(
         routes=[
             Route("/", page),
-            Route("/board.json", board),
+            Route("/board.json", board_json),
             Route("/healthz", healthz),
             *faults,
             *([relay_route(nodes, relay)] if relay else ()),

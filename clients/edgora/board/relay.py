@@ -19,9 +19,12 @@ from edgora.wire.rest.cors import open_to_pages
 __all__ = ["relay_route"]
 
 
-class _Relay:
+class _ProxyApp:
+    """The ASGI application that forwards one request to a node and streams the answer back."""
+
     def __init__(self, nodes: BoardNodes, relay: HttpRelay) -> None:
-        self._nodes, self._relay = nodes, relay
+        self._nodes = nodes
+        self._relay = relay
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         request = Request(scope, receive)
@@ -44,4 +47,4 @@ class _Relay:
 
 def relay_route(nodes: BoardNodes, relay: HttpRelay) -> Route:
     """Return the proxy route, /nodes/<server id>/v1/<path>."""
-    return Route("/nodes/{index:int}/v1/{path:path}", _Relay(nodes, relay), methods=["GET", "HEAD", "PUT", "POST"])
+    return Route("/nodes/{index:int}/v1/{path:path}", _ProxyApp(nodes, relay), methods=["GET", "HEAD", "PUT", "POST"])

@@ -4,19 +4,42 @@
         order = order_for_kernel("sobel", Path("photo.png").read_bytes(), {})
         delivery = ue.compute(order)
 
-The client's logic is written as flows: generators that do no I/O, but yield steps such as "send this request" (see
-`flow` and `steps`). The blocking client in `sync` and the asyncio client in `aio` perform the steps. The JavaScript
-client (`../js`) has the same layout.
+The client's logic is written as flows: generators that do no I/O, but yield steps such as "send this request". A new
+operation is a new flow, plus one line in each of the two clients. The JavaScript client (`../js`) has the same layout.
 
-    nodes, session    failover between nodes, with typed errors; cached knowledge of the platform
-    orders, funding   orders and their prices; deposits and vouchers
-    exits, keystore   withdrawing the deposit; key files protected by a passphrase
-    offers, inputs    turning an order into an offer; uploading its sealed input
-    delivery, watch   fetching, verifying and opening a result; following a task's state
-    trust, proofs     verifying what nodes say; verifying a saved proof offline
-    wallet, journal   the keys; the records that must survive a crash
-    kernels, images   converting files to inputs, and results to files
-    kernel_checks, split recomputing results without WASM; splitting one kernel call into two
+The two clients, which perform the steps:
+
+steps           the steps that a flow can yield
+sync, aio       the blocking and the asyncio client
+shell           their common base class
+hedging         when to ask a further node while an answer is late
+connections     a small HTTP connection pool for `aio`
+
+The flows, lowest layer first:
+
+nodes           requests with failover between nodes
+session         cached knowledge of the platform, and the queries that fetch it
+orders          orders and their quotes
+funding, exits  deposits and vouchers; withdrawing the deposit
+inputs, offers  uploading a sealed input; turning an order into an offer
+transactions    building transactions; cancelling and disputing
+watch           following a task's state
+delivery        fetching, verifying and opening a result
+flow            submitting, cancelling and resuming; start reading here
+
+What a UE verifies and keeps:
+
+trust, proofs     verifying what nodes say; verifying a saved proof offline
+wallet, keystore  the keys; key files protected by a passphrase
+ticket, journal   what is kept about a task; the file in which that survives a crash
+
+From files to orders, and from results to files:
+
+kernels                        building orders
+kernel_inputs, kernel_outputs  each bundled kernel's formats
+kernel_checks                  recomputing a result without WASM
+images, tiles                  decoding pictures; cutting a large one into several tasks
+split                          splitting one kernel call between a server and the device
 """
 
 from edgora.client.aio import AsyncClient

@@ -1,4 +1,7 @@
-"""The asynchronous client. It performs the steps of a flow with asyncio."""
+"""The asynchronous client. It performs the steps of a flow with asyncio.
+
+A flow is a generator that yields steps, such as "send this request", and is sent their answers (see `steps`).
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
@@ -15,7 +18,7 @@ from edgora.client.flow import Delivery
 from edgora.client.hedging import RaceSchedule
 from edgora.client.orders import Order
 from edgora.client.session import Session
-from edgora.client.shell import Shell, copy_signature, node_urls, now_ms, reply_of, request_of
+from edgora.client.shell import Shell, copy_signature, node_urls, now_ms, request_of
 from edgora.client.steps import Flow, Follow, Http, OpenLock, Pause, Race, Reply, Turn, Unreachable
 from edgora.wire import rest
 
@@ -24,6 +27,7 @@ __all__ = ["AsyncClient", "node_urls"]
 P = ParamSpec("P")
 T = TypeVar("T")
 _EVENT_TIMEOUT = httpx2.Timeout(10.0, read=60.0)
+_MAX_QUEUED_EVENTS = 1024
 
 
 def _client_method(
@@ -40,7 +44,7 @@ def _client_method(
 class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
     __doc__ = Shell.__doc__
     _http_class = httpx2.AsyncClient
-    _turn_class = asyncio.Lock
+    _mutex_class = asyncio.Lock
 
     connect = _client_method(session.connect)
     quote = _client_method(orders.quote)
@@ -90,7 +94,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
         """Perform each step that the flow yields, send it the answer, and return the flow's result."""
         answer: Any = None
         events: _EventStream | None = None
-        holds_turn = False
+        holds_mutex = False
         try:
             while True:
                 try:
@@ -115,15 +119,15 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
                     case Pause(ms):
                         await asyncio.sleep(ms / 1000)
                     case Turn():
-                        holds_turn = await self._turn.acquire()
+                        holds_mutex = await self._signing_mutex.acquire()
                     case OpenLock():
                         await self._open_lock(step)
                     case _:
-                        answer = self._answer(step)
+                        answer = self._perform_common(step)
         finally:
             steps.close()
-            if holds_turn:
-                self._turn.release()
+            if holds_mutex:
+                self._signing_mutex.release()
             if events is not None:
                 await events.close()
 
@@ -150,7 +154,8 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
         if self._owns_http and self._connections.can_send(step):
             return await self._connections.send(step)
         try:
-            return reply_of(await self._http.request(**request_of(step)))
+            response = await self._http.request(**request_of(step))
+            return Reply(response.status_code, response.content)
         except (httpx2.HTTPError, httpx2.StreamError) as error:
             return Unreachable(f"{type(error).__name__}: {error}")
 
@@ -160,7 +165,7 @@ class _EventStream:
 
     def __init__(self, http: httpx2.AsyncClient, url: str, after: int) -> None:
         self.url = url
-        self._queue: asyncio.Queue[rest.Event | Unreachable] = asyncio.Queue(1024)
+        self._queue: asyncio.Queue[rest.Event | Unreachable] = asyncio.Queue(_MAX_QUEUED_EVENTS)
         self._task = asyncio.create_task(self._read(http, url, after))
 
     async def next(self, wait_ms: int) -> rest.Event | Unreachable | None:

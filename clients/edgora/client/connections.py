@@ -31,7 +31,7 @@ class Connections:
     """A connection pool for one event loop."""
 
     def __init__(self, most: int = MAX_CONNECTIONS, kept: int = MAX_IDLE, kept_s: float = KEEPALIVE_S) -> None:
-        """Allow `most` connections in use at once. Keep `kept` idle ones per address, for `kept_s` seconds."""
+        """Allow `max_connections` in use at once. Keep `max_idle` idle ones per address, for `keepalive_s` seconds."""
         self._capacity = asyncio.Semaphore(most)
         self._max_idle = kept
         self._keepalive_s = kept_s

@@ -3,6 +3,8 @@
 The request is a long poll that a node answers once the result is certified, so a typical delivery needs one request. A
 poll without a result is repeated on the next node, so that no single node can withhold a result. If too few nodes know
 the task, the client submits it again to several nodes.
+
+A `Flow` is a generator that yields steps for the client to perform (see `steps`). Up to f validators may lie.
 """
 
 from contextlib import suppress
@@ -16,13 +18,12 @@ from edgora.client.session import FRESH_MS, Session, listing
 from edgora.client.steps import Done, Flow, Http, Note, Now, Pause, Tell, UnixTime, Unreachable
 from edgora.client.ticket import Ticket
 from edgora.client.transactions import post_task_action
-from edgora.client.trust import CertifiedResult, Untrusted, hex0x, newest_epoch
+from edgora.client.trust import CertifiedResult, Untrusted, hex0x, newest_epoch, salted_digest
 from edgora.client.watch import FILED, WITHOUT_RESULT, EndReports, has_result, retry_not_found, timeout_error, watch
 from edgora.crypto.results import open_result
 from edgora.crypto.seal import Context, Envelope, SealError, open_sealed
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, NotFound, Refused, RuleRefused
-from edgora.wire.hashing import keccak
 from edgora.wire.inputs import RunLog
 from edgora.wire.ledger import Kind
 from edgora.wire.market import Dispute, ResultCode
@@ -31,6 +32,7 @@ from edgora.wire.units import OfferId, Wei, amount
 __all__ = ["Delivery", "deliver"]
 
 _DISPUTE_LANE = 2
+"""The lane (numbered sequence of transactions) for disputes. By default, tasks use lane 0 and cancellations lane 1."""
 _FIRST_POLL_MS = 600
 """The duration of the first long poll. It is halved for a node that has not answered recently."""
 _HELD_ALONE_MS = 10_000
@@ -57,8 +59,8 @@ class Delivery:
     """Why the run ended, its exit status and its stderr, as the executor reports them. None if there is no log."""
 
 
-class _Unopenable(Untrusted):
-    """A certified result does not decrypt, or does not match its digest. The executor lied."""
+class _ExecutorLied(Untrusted):
+    """A certified result does not decrypt, or does not match its digest."""
 
 
 def deliver(session: Session, ticket: Ticket, patience_ms: int = 600_000) -> Flow[Delivery]:
@@ -87,8 +89,10 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int) -> Flow[Deliver
     path = f"/v1/tasks/{hex0x(ticket.task)}"
     end_reports = EndReports(session)
     responders: set[int] = set()  # node indices; after a request, `session.preferred` is the node that answered
-    polls = bad_results = 0
-    disputed = resubmitted = False
+    polls = 0
+    forged_results = 0
+    disputed = False
+    resubmitted = False
 
     def poll() -> Flow[rest.TaskDelivery]:
         """Poll for the task. If no node knows it, or the polls reach too few nodes, resubmit it once and poll again."""
@@ -99,10 +103,10 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int) -> Flow[Deliver
             if resubmitted:
                 raise
         else:
-            # The same node answers again, before f + 1 different nodes have answered.
-            too_few = session.preferred in responders and len(responders) < honest_count(session)
+            is_repeat = session.preferred in responders
+            reaches_too_few = is_repeat and len(responders) < honest_count(session)
             responders.add(session.preferred)
-            if resubmitted or answer.result is not None or not too_few:
+            if resubmitted or answer.result is not None or not reaches_too_few:
                 return answer
         resubmitted = True
         yield from _resubmit(session, ticket)
@@ -118,15 +122,15 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int) -> Flow[Deliver
             try:
                 delivery = yield from _verify_and_open(session, ticket, answer.result, answer.proofs)
                 break
-            except _Unopenable as error:  # the executor lied: dispute once, then wait for the auditors' result
-                if disputed or ticket.secret is None:
+            except _ExecutorLied as error:  # dispute once, then wait for the auditors' result
+                if disputed or ticket.secret is None:  # a ticket of an old release has no secret
                     raise
                 disputed = True
                 yield from _dispute(session, ticket.task, error, patience_ms)
                 continue
             except Refused:  # this node sent a forged result, so ask the next one
-                bad_results += 1
-                if bad_results == len(session.nodes):
+                forged_results += 1
+                if forged_results == len(session.nodes):
                     raise
         elif state.state in WITHOUT_RESULT or (state.state in FILED and not has_result(state)):
             believed = end_reports.record_report()  # one node's word is not enough
@@ -162,13 +166,13 @@ def _poll_delivery(session: Session, path: str, polls: int) -> Flow[rest.TaskDel
     The duration doubles with each earlier poll (`polls`), so that busy nodes are not polled constantly.
     """
     if len(session.nodes) == 1:
-        held_ms = _HELD_ALONE_MS
+        long_poll_ms = _HELD_ALONE_MS
     else:
         first_ms = _FIRST_POLL_MS if session.first in session.answering else _FIRST_POLL_MS // 2
-        held_ms = min(first_ms * 2**polls, _HELD_ALONE_MS)
+        long_poll_ms = min(first_ms * 2**polls, _HELD_ALONE_MS)
     try:
-        request = Http("GET", f"{path}/delivery?timeout_ms={held_ms}")
-        answers = yield from ask_several(session, request, partial(read, kind=rest.TaskDelivery), held_ms=held_ms)
+        request = Http("GET", f"{path}/delivery?timeout_ms={long_poll_ms}")
+        answers = yield from ask_several(session, request, partial(read, kind=rest.TaskDelivery), held_ms=long_poll_ms)
     except NotFound as error:
         if error.field is not None:
             raise  # the route exists, but the task is unknown
@@ -178,14 +182,14 @@ def _poll_delivery(session: Session, path: str, polls: int) -> Flow[rest.TaskDel
 
 
 def _fetch_in_parts(session: Session, path: str) -> Flow[rest.TaskDelivery]:
-    """Fetch the same data in separate requests, for nodes of release 398c6e2, which have no `/delivery` route."""
+    """Fetch the same data in separate requests, for old nodes (release 398c6e2) without the `/delivery` route."""
     state = yield from get(session, path, rest.Task)
     proofs = yield from get(session, f"{path}/proof", rest.TaskProofs)
     result = None
     if has_result(state) and state.state not in WITHOUT_RESULT and any(p.name == "RESULT_HASH" for p in proofs.items):
         result = yield from get(session, f"{path}/result", rest.SealedResult)
     else:
-        yield Pause(150)
+        yield Pause(150)  # these requests are not long polls, so pace them here
     return rest.TaskDelivery(task=state, proofs=proofs, result=result)
 
 
@@ -205,9 +209,9 @@ def _verify_and_open(
     try:
         output = open_result(envelope, certified.result_digest, ticket.secret, ticket.task, sealing_key, context)
     except SealError as error:
-        raise _Unopenable(f"server {certified.executor} sealed a result that does not open: {error.detail}") from None
-    if keccak(ticket.salt + int(certified.code).to_bytes(2, "big") + output) != certified.result_digest:
-        raise _Unopenable(f"server {certified.executor} sealed another result than it filed", field="result")
+        raise _ExecutorLied(f"server {certified.executor} sealed a result that does not open: {error.detail}") from None
+    if salted_digest(ticket.salt, certified.code, output) != certified.result_digest:
+        raise _ExecutorLied(f"server {certified.executor} sealed another result than it filed", field="result")
     log = None
     is_bundled = bool(ticket.label)
     if certified.code is not ResultCode.OK or not is_bundled:  # bundled kernels log nothing on success
@@ -226,23 +230,23 @@ def _verify_and_open(
     )
 
 
-def _dispute(session: Session, task: OfferId, fault: _Unopenable, patience_ms: int) -> Flow[None]:
+def _dispute(session: Session, task: OfferId, lie: _ExecutorLied, patience_ms: int) -> Flow[None]:
     """Dispute the result and wait for the audit's verdict. Raises Untrusted if the result cannot be disputed."""
-    yield Tell("disputed", f"{fault.detail}; auditors compute it again before anything is paid")
+    yield Tell("disputed", f"{lie.detail}; auditors compute it again before anything is paid")
     refusal: str | None = None
     try:
         yield from post_task_action(session, "dispute", Kind.DISPUTE, Dispute(task), _DISPUTE_LANE)
     except EdgoraError as error:
         if not isinstance(error, RuleRefused) or error.rule != "NOT_DISPUTABLE":
-            raise _undisputable_error(fault, error.detail) from None
+            raise _undisputable_error(lie, error.detail) from None
         refusal = error.detail  # another process with our key, or an auditor, may have disputed it already
     state = yield from watch(session, task, FILED - {"DONE"}, patience_ms)
     if refusal is not None and state.state not in WITHOUT_RESULT:
-        raise _undisputable_error(fault, refusal)
+        raise _undisputable_error(lie, refusal)
 
 
-def _undisputable_error(fault: _Unopenable, why: str) -> Untrusted:
-    return Untrusted(f"{fault.detail}; it cannot be disputed: {why}", field="result")
+def _undisputable_error(lie: _ExecutorLied, why: str) -> Untrusted:
+    return Untrusted(f"{lie.detail}; it cannot be disputed: {why}", field="result")
 
 
 def _fetch_log(session: Session, task: bytes, executor: int, context: Context) -> Flow[RunLog | None]:

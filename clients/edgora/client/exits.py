@@ -2,7 +2,8 @@
 
 import msgspec
 
-from edgora.client.session import Session, ask, get, read, retry_unavailable
+from edgora.client.nodes import ask, get, read
+from edgora.client.session import Session, retry_unavailable
 from edgora.client.steps import Flow, Tell, UnixTime
 from edgora.client.trust import hex0x
 from edgora.wire import rest

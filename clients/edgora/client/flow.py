@@ -6,6 +6,9 @@
     cancel   withdraw a task that has no executor yet
     resume   continue after a crash
 
+Each is a `Flow`: a generator that yields steps for the client to perform (see `steps`). The source is the server that
+receives the input.
+
 `trust` verifies prices, keys and results before the client relies on them. Whatever must survive a crash is written to
 the journal before it is sent. An unanswered request may still have arrived, so a retry sends the same bytes, and the
 ledger executes them only once.
@@ -54,6 +57,7 @@ _STALE_OFFER_RULES = frozenset(
 """Refusals which suggest that the offer was based on stale adverts, or on a node's wrong clock."""
 _TRANSIENT_RULES = frozenset(("LOCK_UNKNOWN", "CHAIN_NOT_SEEN", "UNKNOWN_SENDER", "VOUCHER_SHORT"))
 """Refusals that may pass: the transaction was signed from stale account data, or the refusing node is behind."""
+_RETRY_PAUSE_MS = 250
 _DEPOSIT_RETRIES = 4
 """How often a refusal for a short deposit is retried with refreshed account data."""
 
@@ -89,39 +93,39 @@ def _submit(
     patience_ms: int,
     earlier: Ticket | None = None,
     *,
-    again: bool = False,
+    is_retry: bool = False,
 ) -> Flow[Ticket]:
     """Submit with the session's cached data. If that fails, refresh the data and submit again.
 
     `earlier` is a refused ticket for the same order. The new transaction reuses its sequence number, so at most one of
-    the two is executed, even if the refusing node lied. `again` means that one source has already failed.
+    the two is executed, even if the refusing node lied. `is_retry` means that one source has already failed.
     """
     use_cache = session.is_fresh((yield UnixTime()))
     try:
-        placed = yield from place_order(session, order, agreed, patience_ms, relies=use_cache, again=again)
+        prepared = yield from place_order(session, order, agreed, patience_ms, relies=use_cache, again=is_retry)
     except EdgoraError as error:
         source_failed = isinstance(error, BadSource)
-        if again or not (use_cache or source_failed):
+        if is_retry or not (use_cache or source_failed):
             cause = error.__cause__ if source_failed else None  # BadSource only wraps the real error
             raise (cause or error) from None
         session.forget()
-        return (yield from _submit(session, order, agreed, remark, patience_ms, earlier, again=source_failed))
-    funds = placed.funds or (yield from account(session))
-    funds = yield from ensure_funds(session, order, placed.bid, funds, patience_ms)
+        return (yield from _submit(session, order, agreed, remark, patience_ms, earlier, is_retry=source_failed))
+    funds = prepared.funds or (yield from account(session))
+    funds = yield from ensure_funds(session, order, prepared.bid, funds, patience_ms)
     retry_until_ms = (yield Now()) + patience_ms
     if order.lock:
-        lock_lag_ms = yield from _lock_funds(session, placed)
+        lock_lag_ms = yield from _lock_funds(session, prepared)
         retry_until_ms += lock_lag_ms
     for attempt in count():
         seq = next_seq(funds, order.lane) if earlier is None else earlier.submission.seq
-        ticket = yield from _sign_task(session, placed, remark, funds, seq)
+        ticket = yield from _sign_task(session, prepared, remark, funds, seq)
         try:  # ask the source first: it has just answered, and it knows the account state that was used
-            yield from post_submission(session, ticket.task, ticket.body, patience_ms, placed.bid.source_url)
+            yield from post_submission(session, ticket.task, ticket.body, patience_ms, prepared.bid.source_url)
         except RuleRefused as error:
             refusal = error
         else:
             if not order.lock:
-                session.owed += placed.bid.maximum
+                session.owed += prepared.bid.maximum
             return ticket
         if use_cache and refusal.rule in _STALE_OFFER_RULES:
             session.forget()
@@ -136,9 +140,9 @@ def _submit(
         elif not retryable:
             yield from require_quorum(session)  # a missing quorum may be the real cause; if so, raise that instead
             raise refusal
-        if attempt:  # refreshing the account did not help, so this node is behind
+        if attempt > 0:  # refreshing the account did not help, so this node is behind
             session.prefer_next()
-            yield Pause(250)
+            yield Pause(_RETRY_PAUSE_MS)
         funds = yield from account(session)
     raise AssertionError("the loop returns or raises")
 
@@ -153,12 +157,12 @@ def _is_retryable(refusal: RuleRefused, attempt: int, until_ms: int) -> Flow[boo
     return False
 
 
-def _lock_funds(session: Session, placed: Placed) -> Flow[int]:
+def _lock_funds(session: Session, prepared: Placed) -> Flow[int]:
     """Lock the task's maximum cost until its latest possible payment. Return the ms until the ledger sees the lock."""
     trust, _ = session.known()
     platform = yield from listing(session, FRESH_MS)
     lag_ms = 1000 * platform.info.chain_lag_s
-    left_ms = placed.offer.deadline_ms - platform.time_ms((yield UnixTime()))
+    left_ms = prepared.offer.deadline_ms - platform.time_ms((yield UnixTime()))
     if lag_ms >= left_ms:
         raise Refused(
             f"on this chain a lock counts after {lag_ms // 1000} s, and the task ends in {max(0, left_ms) // 1000} s",
@@ -167,25 +171,26 @@ def _lock_funds(session: Session, placed: Placed) -> Flow[int]:
         )
     params = trust.genesis.market
     audits_ms = 2 * (params.draw_ms + params.audit_max_ms)
-    payable_ms = placed.offer.deadline_ms + params.file_ms + audits_ms + params.batch_ms  # at the latest
-    end_s = -(-payable_ms // 1000) + -(-params.margin_ms // 1000) + CLOCK_SLACK_S  # both rounded up
-    yield OpenLock(placed.offer.digest(trust.market), placed.bid.maximum, end_s)
+    # After the deadline, the result may still be filed, then audited, and then wait for a batch of payments.
+    latest_payment_ms = prepared.offer.deadline_ms + params.file_ms + audits_ms + params.batch_ms
+    end_s = -(-latest_payment_ms // 1000) + -(-params.margin_ms // 1000) + CLOCK_SLACK_S  # both rounded up
+    yield OpenLock(prepared.offer.digest(trust.market), prepared.bid.maximum, end_s)
     return lag_ms
 
 
 def _sign_task(
-    session: Session, placed: Placed, remark: Mapping[str, str], funds: rest.Account, seq: int
+    session: Session, prepared: Placed, remark: Mapping[str, str], funds: rest.Account, seq: int
 ) -> Flow[Ticket]:
     """Sign the transaction that carries the offer, write it to the journal, and return the ticket."""
-    order, offer = placed.order, placed.offer
+    order, offer = prepared.order, prepared.offer
     trust, _ = session.known()
     voucher = None
     if not order.lock:
         platform = yield from listing(session, FRESH_MS)
         voucher = yield from voucher_for(session, offer, funds, platform.time_ms((yield UnixTime())))
-    payload = encode(TaskPayload(offer, placed.stored, voucher))
+    payload = encode(TaskPayload(offer, prepared.stored, voucher))
     tx = next_tx(session, Kind.TASK, order.lane, seq, payload, funds)
-    digest = tx.digest(trust.domain)
+    tx_hash = tx.digest(trust.domain)
     voucher_body = None
     if voucher is not None:
         voucher_body = rest.VoucherBody(
@@ -195,29 +200,29 @@ def _sign_task(
         )
     submission = rest.TaskSubmission(
         offer=offer_body(offer),
-        stored=hex0x(placed.stored),
+        stored=hex0x(prepared.stored),
         lane=tx.lane,
         seq=tx.seq,
         valid_until_height=tx.valid_until,
-        signature=hex0x(session.wallet.signing.sign(digest)),
+        signature=hex0x(session.wallet.signing.sign(tx_hash)),
         result_key=hex0x(session.wallet.sealing.public.spki),
         voucher=voucher_body,
     )
     task = OfferId(offer.digest(trust.market))
-    salt = placed.key.result_salt
-    secret = result_secret(placed.key)
+    salt = prepared.key.result_salt
+    secret = result_secret(prepared.key)
     fields: dict[str, Any] = {
         **remark,
         "label": order.label,
         "salt": hex0x(salt),
         "secret": hex0x(secret),
-        "tx_hash": hex0x(digest),
+        "tx_hash": hex0x(tx_hash),
         "genesis_id": hex0x(trust.id),
         "nodes": session.nodes,
         "submission": msgspec.json.encode(submission).decode(),
     }
     yield Note(task, "signed", fields)
-    return Ticket(task, offer, salt, digest, order.label, fields, secret)
+    return Ticket(task, offer, salt, tx_hash, order.label, fields, secret)
 
 
 def post_submission(
@@ -226,7 +231,7 @@ def post_submission(
     """Post a signed submission. This is idempotent: the ledger executes it at most once.
 
     While the outcome is unknown, the same bytes are sent again, because a new offer could make the task run twice.
-    `first` is the node to ask first.
+    `first_node` is the node to ask first.
     """
 
     def post() -> Flow[Sequence[tuple[str, rest.TaskAccepted]]]:

@@ -1,11 +1,15 @@
-"""Deposits on the contract, and the vouchers that let the platform charge them."""
+"""Deposits on the contract, and the vouchers that let the platform charge them.
+
+A voucher is the UE's signature under a running total: the most that may be taken from its deposit for all tasks so far.
+"""
 
 from collections.abc import Callable
 
 import msgspec
 
+from edgora.client.nodes import PROBE_TIMEOUT_MS, ask, get, read
 from edgora.client.orders import server_url
-from edgora.client.session import PROBE_TIMEOUT_MS, Session, account, ask, get, read, retry_unavailable, servers, state
+from edgora.client.session import Session, account, retry_unavailable, servers, state
 from edgora.client.steps import Flow, Http, Tell, Unreachable
 from edgora.client.trust import hex0x
 from edgora.wire import rest
@@ -21,6 +25,7 @@ __all__ = ["CLOCK_SLACK_S", "attested", "deposit", "fund", "voucher_for"]
 
 CLOCK_SLACK_S = 5
 """The allowance for clock skew in the expiry times of vouchers and locks."""
+_NOT_ATTESTED = "the deposit is on the chain, and a quorum has not attested it yet"
 
 
 def fund(session: Session, wei: int, patience_ms: int = 120_000) -> Flow[rest.Account]:
@@ -34,7 +39,7 @@ def fund(session: Session, wei: int, patience_ms: int = 120_000) -> Flow[rest.Ac
 
 
 def deposit(session: Session, wei: int, enough: Callable[[rest.Account], bool], patience_ms: int) -> Flow[rest.Account]:
-    """Deposit `wei` from the development faucet, and wait until `enough` is true of the account."""
+    """Deposit `wei` from the development faucet, and wait until `is_enough` is true of the account."""
     faucet = yield from _find_faucet(session)
     if faucet is None:
         trust, _ = session.known()
@@ -57,7 +62,7 @@ def deposit(session: Session, wei: int, enough: Callable[[rest.Account], bool], 
         funds = yield from account(session)
         if enough(funds):
             return funds
-        raise Unknown("the deposit is on the chain, and a quorum has not attested it yet", field="balance")
+        raise Unknown(_NOT_ATTESTED, field="balance")
 
     return (yield from retry_unavailable(session, pay_and_poll, patience_ms))
 
@@ -77,7 +82,7 @@ def attested(
         funds = yield from get(session, f"/v1/accounts/{hex0x(address or session.wallet.address)}", rest.Account)
         if _total_deposits(funds) >= wei:
             return funds
-        raise Unknown("the deposit is on the chain, and a quorum has not attested it yet", field="balance")
+        raise Unknown(_NOT_ATTESTED, field="balance")
 
     return (yield from retry_unavailable(session, poll, patience_ms))
 
@@ -114,16 +119,16 @@ def voucher_for(session: Session, offer: Offer, funds: rest.Account, time_ms: in
     """Sign a voucher for everything spent and reserved so far, plus the offer's maximum cost.
 
     The voucher is valid for as long as the ledger allows, because a later voucher must not expire before an earlier
-    one. `time_ms` is the current time on the nodes' clock.
+    one. `node_time_ms` is the current time on the nodes' clock.
     """
     trust, _ = session.known()
     params = trust.genesis.market
     owed = yield from _verify_owed(session, int(funds.spent) + int(funds.reserved))
     cap = owed + amount(offer.fuel_limit, offer.price) + max_settlement_fee(params, len(trust.genesis.validators))
-    latest_s = (time_ms + 1000 * params.exit_delay_s - params.margin_ms) // 1000
-    valid_until_s = latest_s - CLOCK_SLACK_S
+    max_valid_until_s = (time_ms + 1000 * params.exit_delay_s - params.margin_ms) // 1000
+    valid_until_s = max_valid_until_s - CLOCK_SLACK_S
     if funds.voucher is not None:
-        valid_until_s = max(valid_until_s, min(funds.voucher.valid_until_s, latest_s))
+        valid_until_s = max(valid_until_s, min(funds.voucher.valid_until_s, max_valid_until_s))
     signature = session.wallet.signing.sign(Voucher(cap, valid_until_s).digest(trust.market))
     return VoucherPart(to_u96(cap), valid_until_s, signature)
 

@@ -20,11 +20,11 @@ class RaceSchedule:
 
     def __init__(self, race: Race, now_ms: int) -> None:
         self._race = race
-        self._apart_ms = race.apart_ms
+        self._hedge_delay_ms = race.apart_ms
         self._next_hedge_ms = now_ms + race.apart_ms
         self._grace_end_ms = sys.maxsize
         """The deadline for more good answers. It is set when the first good answer has arrived."""
-        self._hedges = 0
+        self._hedge_count = 0
         """The number of extra requests that became due because answers were late."""
         self._deadlines: dict[int, int] = {}
         """The deadline of each request in flight."""
@@ -36,18 +36,18 @@ class RaceSchedule:
         """Return the indices of the requests to send now. Requests past their deadline become Unreachable."""
         for index in [index for index, deadline_ms in self._deadlines.items() if deadline_ms <= now_ms]:
             self.record_answer(index, Unreachable(f"no whole answer within {self._race.requests[index].timeout_ms} ms"))
-        has_good_answer = self._missing < self._race.enough
+        has_good_answer = self._missing_count < self._race.enough
         if has_good_answer:
             self._grace_end_ms = min(self._grace_end_ms, now_ms + _GRACE_MS)
         if now_ms >= self._grace_end_ms or self.is_over():
             self._finished = True
             return ()
         if now_ms >= self._next_hedge_ms:
-            self._hedges += 1
-            self._apart_ms *= 2
-            self._next_hedge_ms = now_ms + self._apart_ms
+            self._hedge_count += 1
+            self._hedge_delay_ms *= 2
+            self._next_hedge_ms = now_ms + self._hedge_delay_ms
         in_flight = len(self._deadlines)
-        wanted = max(self._missing + self._hedges - in_flight, 0)
+        wanted = max(self._missing_count + self._hedge_count - in_flight, 0)
         new = range(self._sent_count, min(self._sent_count + wanted, len(self._race.requests)))
         self._sent_count += len(new)
         self._deadlines |= {index: now_ms + self._race.requests[index].timeout_ms for index in new}
@@ -70,10 +70,10 @@ class RaceSchedule:
         return {**self._answers, **dict.fromkeys(self._deadlines)}
 
     def is_over(self) -> bool:
-        return self._finished or self._missing <= 0 or len(self._answers) == len(self._race.requests)
+        return self._finished or self._missing_count <= 0 or len(self._answers) == len(self._race.requests)
 
     @property
-    def _missing(self) -> int:
+    def _missing_count(self) -> int:
         """The number of good answers that are still needed."""
         good = sum(isinstance(answer, Reply) and answer.status < 300 for answer in self._answers.values())
         return self._race.enough - good

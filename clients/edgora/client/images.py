@@ -51,11 +51,11 @@ class Raster:
     def from_file(cls, file: bytes, most: int = MAX_SAMPLES) -> "Raster":
         """Decode a picture file. This applies its EXIF orientation and puts transparent areas on white.
 
-        A gray picture stays gray. Raises TooLarge, before decoding, if the picture has more than `most` samples. Raises
+        A gray picture stays gray. Raises TooLarge, before decoding, if the picture has more than `max_samples`. Raises
         Refused if the file is truncated or is not a picture.
         """
         try:
-            with Image.open(io.BytesIO(file), formats=_formats(file)) as opened:
+            with Image.open(io.BytesIO(file), formats=_formats_to_try(file)) as opened:
                 gray = opened.mode in _GRAY_MODES or opened.mode.startswith("I;16")
                 channels = 1 if gray else 3
                 count = opened.width * opened.height * channels
@@ -164,7 +164,7 @@ def photo() -> bytes:
     return (files("edgora.client") / "data" / "photo.png").read_bytes()
 
 
-def _formats(file: bytes) -> tuple[str, ...]:
+def _formats_to_try(file: bytes) -> tuple[str, ...]:
     """Return the Pillow formats to try. Raises Refused for a HEIC file if the extra `heic` is not installed."""
     if file[4:8] != b"ftyp" or file[8:12] not in _HEIC_BRANDS:
         return _FORMATS

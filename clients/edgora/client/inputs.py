@@ -1,4 +1,7 @@
-"""Upload sealed inputs: to the source, and directly to the executor if the source does not forward them."""
+"""Upload sealed inputs: to the source, and directly to the executor if the source does not forward them.
+
+The source is the server that the UE uploads to. The executor is the server that computes the task.
+"""
 
 import msgspec
 

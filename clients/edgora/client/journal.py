@@ -1,5 +1,7 @@
 """The client's write-ahead journal: one line of JSON for each stage of a task, written before the client acts on it.
 
+The stages are "signed", "accepted", "delivered", and one of `FINAL_STAGES`.
+
 After a crash the client reads the journal and resends the same signed bytes, which the ledger executes only once. It
 can then still verify and open the result.
 
@@ -29,6 +31,7 @@ class MemoryJournal:
         self._tasks: dict[bytes, dict[str, Any]] = {}
 
     def note(self, task: bytes, stage: str, fields: Mapping[str, Any]) -> None:
+        """Record that a task has reached `stage`, and add `fields` to those noted earlier."""
         self._tasks.setdefault(task, {}).update(fields, stage=stage)
 
     def task(self, task: bytes) -> dict[str, Any] | None:
@@ -58,7 +61,7 @@ class Journal(MemoryJournal):
         for number, line in enumerate(data[:intact_octets].splitlines(), 1):
             try:
                 entry = msgspec.json.decode(line, type=dict[str, Any])
-                task = bytes.fromhex(entry.pop("task")[2:])
+                task = bytes.fromhex(entry.pop("task")[2:])  # after "0x"
                 super().note(task, entry.pop("stage"), entry)
             except (msgspec.DecodeError, KeyError, ValueError, TypeError) as error:
                 raise Refused(

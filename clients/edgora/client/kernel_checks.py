@@ -25,7 +25,7 @@ _STEP_BUDGET: Final = 2_000_000
 """The budget of elementary steps for one check, about one second."""
 
 _HEADER_OCTETS: Final = 12
-"""The bytes before a picture's samples."""
+"""The bytes before a picture's samples: width, height and channels, each a u32."""
 
 _PUZZLE_OUTPUT: Final = struct.Struct("<IQQ32s")
 _U64_MASK: Final = 2**64 - 1
@@ -84,49 +84,51 @@ def _rows_match(output: bytes, row_octets: int, expected_row: Callable[[int], by
 
 
 def _check_sobel(values: _Values, data: bytes, output: bytes) -> bool:
-    w, h, channels = (_int_arg(values, name) for name in ("width", "height", "channels"))
-    if output[:_HEADER_OCTETS] != struct.pack("<III", w, h, 1) or len(output) != _HEADER_OCTETS + w * h:
+    width, height, channels = (_int_arg(values, name) for name in ("width", "height", "channels"))
+    header = struct.pack("<III", width, height, 1)  # the result is gray
+    if not output.startswith(header) or len(output) != len(header) + width * height:
         return False
 
     @lru_cache(maxsize=3)
     def luma(y: int) -> Sequence[int]:
         """Return row y in gray, padded by repeating its first and last pixel."""
-        line: Sequence[int] = data[channels * w * y : channels * w * (y + 1)]
+        line: Sequence[int] = data[channels * width * y : channels * width * (y + 1)]
         if channels == 3:  # the BT.601 weights, in 256ths
             line = [(77 * r + 150 * g + 29 * b) >> 8 for r, g, b in zip(line[::3], line[1::3], line[2::3], strict=True)]
         return [line[0], *line, line[-1]]
 
     def gradients(y: int) -> bytes:
-        above, middle, below = luma(max(y - 1, 0)), luma(y), luma(min(y + 1, h - 1))
+        above, middle, below = luma(max(y - 1, 0)), luma(y), luma(min(y + 1, height - 1))
         # Sobel's filters are separable: combine the rows first, then the columns. gx = q - p, gy = a + 2 b + c.
         smooth = [a + 2 * b + c for a, b, c in zip(above, middle, below, strict=True)]
         vertical = [c - a for a, c in zip(above, below, strict=True)]
         windows = zip(smooth, smooth[2:], vertical, vertical[1:], vertical[2:], strict=False)
         return bytes([min(255, math.isqrt((q - p) ** 2 + (a + 2 * b + c) ** 2)) for p, q, a, b, c in windows])
 
-    return _rows_match(output, row_octets=w, expected_row=gradients, row_steps=w)
+    return _rows_match(output, row_octets=width, expected_row=gradients, row_steps=width)
 
 
 def _check_blur(values: _Values, data: bytes, output: bytes) -> bool:
-    w, h, channels, r = (_int_arg(values, name) for name in ("width", "height", "channels", "radius"))
-    if output[:_HEADER_OCTETS] != struct.pack("<III", w, h, channels) or len(output) != _HEADER_OCTETS + len(data):
+    width, height, channels, radius = (_int_arg(values, name) for name in ("width", "height", "channels", "radius"))
+    header = struct.pack("<III", width, height, channels)
+    if not output.startswith(header) or len(output) != len(header) + len(data):
         return False
-    row_octets = w * channels
-    side = 2 * r + 1
+    row_octets = width * channels
+    side = 2 * radius + 1
     area = side**2
 
     def blurred_row(y: int) -> bytes:
-        starts = [row_octets * min(max(y + dy, 0), h - 1) for dy in range(-r, r + 1)]
+        starts = [row_octets * min(max(y + dy, 0), height - 1) for dy in range(-radius, radius + 1)]
         columns = [sum(column) for column in zip(*(data[start : start + row_octets] for start in starts), strict=True)]
         row = bytearray(row_octets)
         for channel in range(channels):
             line = columns[channel::channels]
-            prefix_sums = list(accumulate([line[0]] * r + line + [line[-1]] * r, initial=0))
+            prefix_sums = list(accumulate([line[0]] * radius + line + [line[-1]] * radius, initial=0))
             windows = zip(prefix_sums, prefix_sums[side:], strict=False)
             row[channel::channels] = bytes([(end - start + area // 2) // area for start, end in windows])  # rounded
         return bytes(row)
 
-    return _rows_match(output, row_octets, blurred_row, row_steps=row_octets * (1 + r // 4))
+    return _rows_match(output, row_octets, blurred_row, row_steps=row_octets * (1 + radius // 4))
 
 
 # ---- numbers ---------------------------------------------------------------------------------------------------------
@@ -206,6 +208,7 @@ def _check_hashpuzzle(values: _Values, data: bytes, output: bytes) -> bool:
 
 
 def _check_nftcheck(values: _Values, data: bytes, output: bytes) -> bool:
+    """Walk the Merkle path in `data` from the token's leaf to the root. The token's metadata follows the path."""
     levels, index, count = (_int_arg(values, name) for name in ("levels", "index", "count"))
     path = [data[i : i + 32] for i in range(0, 32 * levels, 32)]
     metadata = keccak(data[32 * levels :])
@@ -226,10 +229,11 @@ def _check_nftcheck(values: _Values, data: bytes, output: bytes) -> bool:
     return output == bytes((valid,)) + metadata + leaf + node
 
 
-# ---- loads -----------------------------------------------------------------------------------------------------------
+# ---- synthetic loads -------------------------------------------------------------------------------------------------
 
 
 def _require_bounded(name: str, steps: int) -> int:
+    """Return `steps`, the value of the argument `name`. Raises Refused if that many would take too long."""
     if steps > 5 * _STEP_BUDGET:
         raise Refused(f"{steps} {name} are too many to recompute here; the limit is {5 * _STEP_BUDGET}", field=name)
     return steps

@@ -15,7 +15,7 @@ from edgora.wire.inputs import TaskInput
 from edgora.wire.kernels import Manifest, Value, load, names
 from edgora.wire.text import line_of, text_of
 
-__all__ = ["Option", "Options", "demo_input", "numbers", "raster_input", "to_kernel_input"]
+__all__ = ["Option", "Options", "default_blur_radius", "demo_input", "numbers", "raster_input", "to_kernel_input"]
 
 Option = str | int
 """The value of an option: an integer, or a string that holds one in decimal or 0x-hex."""
@@ -56,15 +56,20 @@ def _picture_input(manifest: Manifest, file: bytes, options: Mapping[str, int]) 
 
 def raster_input(manifest: Manifest, raster: Raster, options: Mapping[str, int]) -> _Input:
     """Return the packed arguments and the data for a picture kernel."""
-    reserved = {"width", "height", "channels"} & set(options)
-    if reserved:
-        raise Refused(f"{min(reserved)} follows from the picture", field=min(reserved))
+    derived = {"width", "height", "channels"} & set(options)
+    if derived:
+        raise Refused(f"{min(derived)} follows from the picture", field=min(derived))
     values = {"width": raster.width, "height": raster.height, "channels": raster.channels, **options}
     if manifest.name == "blur":
-        radius = values.setdefault("radius", min(4, raster.width - 1, raster.height - 1))
+        radius = values.setdefault("radius", default_blur_radius(raster))
         if radius >= min(raster.width, raster.height):
             raise Refused(f"radius {radius} needs a picture larger than that on both sides", field="radius")
     return manifest.pack(values), raster.samples
+
+
+def default_blur_radius(raster: Raster) -> int:
+    """Return 4 pixels, or the largest radius that a smaller picture allows."""
+    return min(4, raster.width - 1, raster.height - 1)
 
 
 class _MatmulFile(msgspec.Struct, forbid_unknown_fields=True):
@@ -100,6 +105,7 @@ def _shape(matrix: list[list[float]], name: str) -> tuple[int, int]:
 
 
 def _random_matrices(manifest: Manifest, options: Mapping[str, int]) -> _Input:
+    """Build the input for multiplying a random m x k matrix by a random k x n matrix."""
     sizes = {"m": 64, "k": 64, "n": 64, **options}
     seed = sizes.pop("seed", 0)
     args = manifest.pack(sizes)
@@ -110,13 +116,15 @@ def _random_matrices(manifest: Manifest, options: Mapping[str, int]) -> _Input:
 
 def _puzzle_input(manifest: Manifest, file: bytes, options: Mapping[str, int]) -> _Input:
     bits = options.get("bits", 12)
+    expected_tries = 2 ** max(0, min(bits, 37))  # clamped, because `bits` is not validated yet
     # Allow eight times the expected tries. That leaves e^-8 of the puzzles unsolved, or one in 3,000.
-    expected_tries = 2 ** max(0, min(bits, 37))
     tries = 8 * expected_tries
     return manifest.pack({"max_tries": tries, **options}), file
 
 
 class _TokenProof(msgspec.Struct, forbid_unknown_fields=True):
+    """The input file of nftcheck: a Merkle proof that a token is leaf `index` of the `count` leaves under `root`."""
+
     root: str
     token: str
     owner: str

@@ -32,8 +32,8 @@ def export_wallet(wallet: Wallet, path: Path, passphrase: str) -> None:
 def import_wallet(path: Path, passphrase: Callable[[], str], *, foreign: bool = True) -> Wallet:
     """Load a wallet from a keystore file. Raises Refused for a wrong passphrase.
 
-    A file from another program has no sealing key. With `foreign`, the wallet then gets a new one; without, the file is
-    refused.
+    A file from another program has no sealing key. With `allow_foreign`, the wallet then gets a new one; without, the
+    file is refused.
     """
     document = _parse_keystore(path, read_private(path))
     sealing_pem = document.get(_SEALING_FIELD)

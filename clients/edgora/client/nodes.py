@@ -1,7 +1,9 @@
 """Send requests to the nodes that a client knows, with failover and retries.
 
 If a node is late, unreachable or sends an answer that fails verification, the next node is asked. An unreachable node,
-or one that fails verification, is then demoted (`Nodes.resting`): for a while it is asked last.
+or one that fails verification, is then demoted: for a while it is asked last.
+
+A `Flow` is a generator that yields steps for the client to perform (see `steps`). Up to f validators may lie.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -22,13 +24,13 @@ __all__ = [
     "PROBE_TIMEOUT_MS",
     "SILENCE",
     "Nodes",
-    "answers",
     "ask",
     "ask_several",
     "connect",
     "demote_node",
     "get",
     "honest_count",
+    "is_reachable",
     "learn",
     "read",
 ]
@@ -65,17 +67,18 @@ _BUSY_RETRY_MS = 5_000
 
 @dataclass(slots=True)
 class Nodes:
-    """The nodes that a client may ask, and what it has learnt about them.
-
-    `nodes` holds their base URLs. `pinned` is the only genesis id to accept; None accepts the first one seen.
-    """
+    """The nodes that a client may ask, and what it has learnt about them."""
 
     nodes: list[str]
+    """Their base URLs."""
     _: KW_ONLY
     pinned: bytes | None = None
+    """The only genesis id to accept. None accepts the first one seen."""
     trust: Trust | None = None
+    """The verifier of the ledger's proofs. Like `info`, it is None until `connect`."""
     info: rest.Info | None = None
     headers: Mapping[str, str] = field(default_factory=dict)
+    """HTTP headers to add to the requests."""
     preferred: int = 0
     """The index of the node to ask first, usually the node that answered last."""
     usual_ms: int = 0
@@ -120,9 +123,7 @@ def ask(
     content_type: str = "application/json",
     headers: Mapping[str, str] | None = None,
     node: str | None = None,
-    first: str | None = None,
     timeout_ms: int = 15_000,
-    held_ms: int = 0,
     once: bool = False,
 ) -> Flow[Reply]:
     """Send a request to `node`, or to the known nodes in turn, and return the first 2xx reply.
@@ -131,16 +132,13 @@ def ask(
     statuses 429, 503 and 504 are retried for a few passes over the nodes. Any other error is raised as its typed error,
     but only if no node succeeds, because a single node may be behind or lie.
 
-    `first` is the node to begin with. `once` allows only one pass, except that busy nodes are still retried. `held_ms`
-    is how long a node may hold a long poll; it delays asking the next node by the same time.
+    `once` allows only one pass, except that busy nodes are still retried.
 
     A client's first request is preceded by `connect`, so that nothing else is sent before the consortium is checked.
     """
     request = Http(method, path, body, content_type, headers or {}, timeout_ms)
     among = None if node is None else [node]
-    accepted = yield from ask_several(
-        nodes, request, lambda reply: reply, among=among, first=first, held_ms=held_ms, once=once
-    )
+    accepted = yield from ask_several(nodes, request, lambda reply: reply, among=among, once=once)
     _, first_reply = accepted[0]
     return first_reply
 
@@ -159,11 +157,13 @@ def ask_several(
     """Like `ask`, but return up to `enough` accepted answers as pairs of node URL and value, and at least one.
 
     `request.url` is a path. `accept` converts a reply to a value, and raises EdgoraError if the reply is malformed or
-    fails verification. `among` replaces the known nodes; its URLs are asked in the given order.
+    fails verification. `among` replaces the known nodes; its URLs are asked in the given order. `first_node` is asked
+    before them. `long_poll_ms` is how long a node may hold the request; it delays asking the next node as long.
+    `single_pass` is the `once` of `ask`.
     """
     if nodes.trust is None and request.url != _INFO_PATH:
         yield from connect(nodes)
-    attempt = busy_ms = 0
+    failed_passes = busy_wait_ms = 0
     while True:
         yield from _restore_demoted(nodes)
         urls = among or [nodes.nodes[index] for index in nodes.in_turn()]
@@ -171,9 +171,10 @@ def ask_several(
             urls = list(dict.fromkeys((first, *urls)))
         began_ms = yield Now()
         # The first pass of a plain GET gives up early, so that the user soon learns of silent nodes.
-        short_ms = max(_SILENCE_MS, 8 * nodes.usual_ms)
-        use_short = request.method == "GET" and not (attempt or held_ms or once) and short_ms < request.timeout_ms
-        timed_request = request._replace(timeout_ms=short_ms) if use_short else request
+        short_timeout_ms = max(_SILENCE_MS, 8 * nodes.usual_ms)
+        is_plain_get = request.method == "GET" and not (held_ms or once)
+        gives_up_early = is_plain_get and failed_passes == 0 and short_timeout_ms < request.timeout_ms
+        timed_request = request._replace(timeout_ms=short_timeout_ms) if gives_up_early else request
         accepted, problems = yield from _run_pass(nodes, timed_request, accept, urls, enough, held_ms)
         if accepted:
             nodes.silent = False
@@ -184,24 +185,27 @@ def ask_several(
         error = _best_error(problems)
         busy = next((problem for problem in problems if isinstance(problem, errors.TooMany)), None)
         transient = isinstance(error, errors.Unavailable | errors.TooMany)
-        may_wait = busy_ms < _BUSY_BUDGET_MS if transient else busy_ms <= 0  # after a refusal, wait only once
+        if transient:
+            may_wait, max_wait_ms = busy_wait_ms < _BUSY_BUDGET_MS, _BUSY_BUDGET_MS // 2
+        else:  # another node has refused the request, so wait only once
+            may_wait, max_wait_ms = busy_wait_ms <= 0, _BUSY_RETRY_MS
         if busy is not None and may_wait:  # the busy node may yet accept the request
-            wait_ms = min(busy.retry_after_s * 1000, _BUSY_BUDGET_MS // 2 if transient else _BUSY_RETRY_MS)
-            busy_ms += wait_ms
+            wait_ms = min(busy.retry_after_s * 1000, max_wait_ms)
+            busy_wait_ms += wait_ms
             yield Pause(wait_ms)
             continue
-        attempt += 1
-        if once or not transient or attempt == _ROUNDS:
+        failed_passes += 1
+        if once or not transient or failed_passes == _ROUNDS:
             raise error
         unreachable = error.field == "node"
         if unreachable and not nodes.silent and (yield Now()) - began_ms >= _SILENCE_MS:
             nodes.silent = True
             yield Tell("waiting", SILENCE)
-        yield Pause(_PAUSE_MS * attempt)
+        yield Pause(_PAUSE_MS * failed_passes)
 
 
 def _run_pass(
-    nodes: Nodes, request: Http, accept: Callable[[Reply], T], urls: Sequence[str], enough: int, held_ms: int
+    nodes: Nodes, request: Http, accept: Callable[[Reply], T], urls: Sequence[str], enough: int, long_poll_ms: int
 ) -> Flow[tuple[list[tuple[str, T]], list[errors.EdgoraError]]]:
     """Make one pass over `urls`. Return the accepted (URL, value) pairs and the other nodes' errors."""
     accepted: list[tuple[str, T]] = []
@@ -210,12 +214,12 @@ def _run_pass(
     while urls and len(accepted) < enough:
         requests = [request._replace(url=base + request.url, headers=headers) for base in urls]
         began_ms = yield Now()
-        apart_ms = min(held_ms + max(_MIN_HEDGE_MS, 2 * nodes.usual_ms), _MAX_HEDGE_MS)
+        hedge_delay_ms = min(long_poll_ms + max(_MIN_HEDGE_MS, 2 * nodes.usual_ms), _MAX_HEDGE_MS)
         answers: Mapping[int, Reply | Unreachable | None]
-        answers = yield Race(requests, min(enough - len(accepted), len(urls)), apart_ms)
+        answers = yield Race(requests, min(enough - len(accepted), len(urls)), hedge_delay_ms)
         took_ms = (yield Now()) - began_ms
         first_answered = isinstance(answers.get(0), Reply)
-        if first_answered and request.method in {"GET", "POST"} and not held_ms:  # not an upload or a long poll
+        if first_answered and request.method in {"GET", "POST"} and not long_poll_ms:  # not an upload or a long poll
             nodes.usual_ms = (3 * nodes.usual_ms + took_ms) // 4
         for index, reply in answers.items():
             base = urls[index]
@@ -257,7 +261,7 @@ def _accept_reply(nodes: Nodes, base: str, accept: Callable[[Reply], T], reply: 
 def learn(nodes: Nodes, epoch: int, first: str | None = None) -> Flow[None]:
     """Fetch and verify the handovers up to `epoch`, so that its validators are known.
 
-    `first` is the node to ask first. Raises Untrusted if no node has a valid handover.
+    `first_node` is the node to ask first. Raises Untrusted if no node has a valid handover.
     """
     trust, _ = nodes.known()
     while trust.epoch < epoch:
@@ -351,7 +355,7 @@ def honest_count(nodes: Nodes) -> int:
 
 
 @released_keywords(session="nodes")
-def answers(nodes: Nodes, base: str) -> Flow[bool]:
+def is_reachable(nodes: Nodes, base: str) -> Flow[bool]:
     """Return whether a node answers within `PROBE_TIMEOUT_MS`. A node that answered its latest request is not probed."""
     if base in nodes.answering:
         return True

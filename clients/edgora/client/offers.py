@@ -1,4 +1,8 @@
-"""Turn an order into an offer, and upload its sealed input to a source. No payment is signed here."""
+"""Turn an order into an offer, and upload its sealed input to a source. No payment is signed here.
+
+An order is what the user wants computed; an offer is its priced form for the ledger. The source is the server that
+receives the input and forwards it to the server that computes.
+"""
 
 from dataclasses import replace
 from io import BytesIO
@@ -6,7 +10,7 @@ from typing import Any, NamedTuple
 
 from edgora.client.funding import deposit
 from edgora.client.inputs import cache_input, upload
-from edgora.client.nodes import answers, ask, demote_node
+from edgora.client.nodes import ask, demote_node, is_reachable
 from edgora.client.orders import Order, Quote, compute_quote, module_digest, module_name, quote, settlement_fee
 from edgora.client.session import FRESH_MS, Session, account, listing, require_quorum, retry_unavailable
 from edgora.client.steps import Entropy, Flow, Tell, UnixTime
@@ -18,10 +22,10 @@ from edgora.wire.market import Offer, OfferFlag
 
 __all__ = ["BadSource", "Placed", "ensure_funds", "place_order"]
 
-_RETRY_UPLOAD_MS = 60_000
+_RETRY_UPLOAD_TIMEOUT_MS = 60_000
 """The upload timeout after a first source has failed."""
-_FIRST_UPLOAD_MS = 500
-"""The base of the upload timeout for the first source; see `_upload_options`."""
+_FIRST_UPLOAD_TIMEOUT_MS = 500
+"""The shortest upload timeout for the first source; see `_upload_options`."""
 _TOP_UP_TASKS = 10
 """A top-up from the faucet covers at least this many tasks like the current one."""
 
@@ -50,8 +54,8 @@ def place_order(
 ) -> Flow[Placed]:
     """Choose a price and a source, and upload the module and the sealed input.
 
-    `relies` means that the session's cached data is recent, so the checks of quorum and funds are skipped. `again`
-    means that another source has already failed.
+    `use_cache` means that the session's cached data is recent, so the checks of quorum and funds are skipped.
+    `is_retry` means that another source has already failed.
     """
     funds: rest.Account | None = None
     if not relies:
@@ -59,7 +63,7 @@ def place_order(
         yield from retry_unavailable(session, lambda: require_quorum(session), patience_ms)
     bid = yield from _choose_quote(session, order, agreed, patience_ms, use_cache=relies)
     try:
-        yield from _upload_module(session, order, bid, again=again)  # before funding: the module may be refused
+        yield from _upload_module(session, order, bid, is_retry=again)  # before funding: the module may be refused
     except EdgoraError as error:
         yield from demote_node(session, bid.source_url)
         raise BadSource(error.detail) from error
@@ -67,7 +71,7 @@ def place_order(
         funds = yield from ensure_funds(session, order, bid, (yield from account(session)), patience_ms)
     offer, envelope, key = yield from _seal_offer(session, order, bid)
     try:
-        stored = yield from _store_input(session, offer, envelope, bid, again=again)
+        stored = yield from _store_input(session, offer, envelope, bid, is_retry=again)
     except EdgoraError as error:
         yield from demote_node(session, bid.source_url)
         raise BadSource(error.detail) from error
@@ -88,31 +92,31 @@ def _choose_quote(
     trust, _ = session.known()
     # Called only to refuse a lock where gas has a price: the quote may be for an order without a lock.
     settlement_fee(order, agreed.price, trust.genesis)
-    yield from listing(session, FRESH_MS)  # a refresh clears `answering`, so the source is probed again
-    if agreed.source_url not in session.resting and (yield from answers(session, agreed.source_url)):
+    yield from listing(session, FRESH_MS)  # a refresh clears `responsive`, so the source is probed again
+    if agreed.source_url not in session.resting and (yield from is_reachable(session, agreed.source_url)):
         return agreed
     new_quote = yield from quote(session, replace(order, price=agreed.price), patience_ms)
     return replace(agreed, source=new_quote.source, source_url=new_quote.source_url)
 
 
-def _upload_options(session: Session, octets: int, *, again: bool) -> dict[str, Any]:
+def _upload_options(session: Session, octets: int, *, is_retry: bool) -> dict[str, Any]:
     """Return the timeout and retry arguments for a request of `octets` bytes to the source.
 
     The first source gets one try and a short timeout, because other sources are available. That timeout grows with
     recent latency, and by one second per megabyte.
     """
-    if again:
-        return {"timeout_ms": _RETRY_UPLOAD_MS, "once": False}
-    return {"timeout_ms": _FIRST_UPLOAD_MS + 2 * session.usual_ms + octets // 1_000, "once": True}
+    if is_retry:
+        return {"timeout_ms": _RETRY_UPLOAD_TIMEOUT_MS, "once": False}
+    return {"timeout_ms": _FIRST_UPLOAD_TIMEOUT_MS + 2 * session.usual_ms + octets // 1_000, "once": True}
 
 
-def _upload_module(session: Session, order: Order, bid: Quote, *, again: bool) -> Flow[None]:
+def _upload_module(session: Session, order: Order, bid: Quote, *, is_retry: bool) -> Flow[None]:
     name = module_name(order)
     if (bid.source_url, name) in session.modules:
         return
     path = f"/v1/modules/{name}"
     try:
-        yield from ask(session, "HEAD", path, node=bid.source_url, **_upload_options(session, 0, again=again))
+        yield from ask(session, "HEAD", path, node=bid.source_url, **_upload_options(session, 0, is_retry=is_retry))
     except NotFound:
         trust, _ = session.known()
         yield from ask(
@@ -122,7 +126,7 @@ def _upload_module(session: Session, order: Order, bid: Quote, *, again: bool) -
             order.module,
             content_type="application/wasm",
             node=bid.source_url,
-            **_upload_options(session, len(order.module), again=again),
+            **_upload_options(session, len(order.module), is_retry=is_retry),
         )
     session.modules.add((bid.source_url, name))
 
@@ -175,11 +179,11 @@ def _seal_offer(session: Session, order: Order, bid: Quote) -> Flow[tuple[Offer,
 
 
 def _store_input(
-    session: Session, offer: Offer, envelope: Envelope, bid: Quote, *, again: bool
+    session: Session, offer: Offer, envelope: Envelope, bid: Quote, *, is_retry: bool
 ) -> Flow[rest.StoredInput]:
     """Upload the sealed input to the source, and verify the source's signature that it keeps the input."""
     stored = yield from upload(
-        session, offer, envelope, bid.source_url, **_upload_options(session, offer.input_octets, again=again)
+        session, offer, envelope, bid.source_url, **_upload_options(session, offer.input_octets, is_retry=is_retry)
     )
     trust, _ = session.known()
     trust.check_stored(offer, unhex(stored.stored))

@@ -1,4 +1,7 @@
-"""Orders, which describe a computation, and quotes, which estimate its cost and time. Nothing is signed here."""
+"""Orders, which describe a computation, and quotes, which estimate its cost and time. Nothing is signed here.
+
+Fuel is the unit of computing. An ask is a server's price, in gwei per Mfuel. Up to f servers may lie.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -139,7 +142,7 @@ def compute_quote(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Q
     source = yield from _choose_source(session, live, order)
     assert source.advert is not None
     trust, _ = session.known()
-    price, ceiling = _choose_price(order, live, source, info.params.slack_ms, faulty(len(trust.validators)))
+    price, max_price = _choose_price(order, live, source, info.params.slack_ms, faulty(len(trust.validators)))
     takers, refusals = _find_takers(order, live, price)
     settling = settlement_fee(order, price, trust.genesis)
     if order.auditable:
@@ -163,7 +166,7 @@ def compute_quote(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Q
         servers=len(takers),
         refusals=refusals,
         patience_ms=patience_ms,
-        max_price=ceiling,
+        max_price=max_price,
         settling=settling,
     )
 
@@ -193,11 +196,11 @@ def _live_servers(listed: Sequence[rest.Server]) -> Sequence[rest.Server]:
 
 
 def _choose_price(
-    order: Order, live: Sequence[rest.Server], source: rest.Server, slack_ms: int, liars: int
+    order: Order, live: Sequence[rest.Server], source: rest.Server, slack_ms: int, max_faulty: int
 ) -> tuple[int, int]:
     """Return the price to offer, and the highest price allowed.
 
-    Unless the order sets a price, the offer is the lowest price that `liars + 1` servers accept, among the prices
+    Unless the order sets a price, the offer is the lowest price that `max_faulty + 1` servers accept, among the prices
     allowed. At the very lowest ask, one dishonest server could win every task and compute none.
     """
     if order.price is not None:
@@ -222,7 +225,7 @@ def _choose_price(
         and order.fuel_limit <= _room(s)
         and (order.patience_ms is None or _expected_ms(s, source, order) + slack_ms <= order.patience_ms)
     )
-    allowed = [price for price in costs[: liars + 1] if price <= ceiling]
+    allowed = [price for price in costs[: max_faulty + 1] if price <= ceiling]
     return (allowed[-1] if allowed else ceiling), ceiling
 
 
@@ -262,14 +265,14 @@ def settlement_fee(order: Order, price: int, genesis: Genesis) -> Wei:
     Where gas has a price, raises RuleRefused for an order that pays by lock, or that pays less than the lowest fee.
     """
     params = genesis.market
-    founders = len(genesis.validators)
+    validator_count = len(genesis.validators)
     if not params.gas_price:
         return Wei(0)
     if order.lock:
         detail = "users pay for settling here, and a lock cannot"
         raise RuleRefused(detail, rule="LOCK_UNPRICED", field="lock", fix="pay from a deposit")
     max_pay = amount(order.fuel_limit, price)
-    min_pay = min_task_pay(params, founders)
+    min_pay = min_task_pay(params, validator_count)
     if max_pay < min_pay:
         min_price = _ceil_div(min_pay, 1000 * order.fuel_limit)
         raise RuleRefused(
@@ -278,7 +281,7 @@ def settlement_fee(order: Order, price: int, genesis: Genesis) -> Wei:
             field="price",
             fix=f"offer at least {min_price} gwei/Mfuel, or put more work into one task",
         )
-    return max_settlement_fee(params, founders)
+    return max_settlement_fee(params, validator_count)
 
 
 def _room(server: rest.Server) -> int:
@@ -364,12 +367,12 @@ def _choose_source(session: Session, live: Sequence[rest.Server], order: Order) 
     nearest = session.nodes[0].rstrip("/")  # the user lists the nearest node first
     urls = {s.id: server_url(session, s) or "" for s in reachable}
     ranked = sorted(reachable, key=lambda s: (urls[s.id] in session.resting, urls[s.id] != nearest, s.tasks, s.id))
-    if urls[ranked[0].id] in session.answering:
+    ranked_urls = [urls[server.id] for server in ranked]
+    if ranked_urls[0] in session.answering:
         return ranked[0]
+    probe = Http("GET", "/v1/info")
     try:
-        answers = yield from ask_several(
-            session, Http("GET", "/v1/info"), lambda _: None, among=[urls[server.id] for server in ranked], once=True
-        )
+        answers = yield from ask_several(session, probe, lambda _: None, among=ranked_urls, once=True)
     except EdgoraError:
         raise Unavailable(
             f"none of the {len(reachable)} live servers answers from here",
@@ -377,7 +380,7 @@ def _choose_source(session: Session, live: Sequence[rest.Server], order: Order) 
             fix="check the public URLs that GET /v1/servers shows, or ask again in a few seconds",
         ) from None
     answering_url, _ = answers[0]
-    return next(server for server in ranked if urls[server.id] == answering_url)
+    return ranked[ranked_urls.index(answering_url)]
 
 
 _cached_digest = lru_cache(8)(keccak)  # consecutive orders usually have the same module

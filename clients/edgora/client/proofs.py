@@ -11,14 +11,13 @@ from typing import Annotated, Literal
 import msgspec
 
 from edgora.client.flow import Delivery, Ticket
-from edgora.client.trust import Trust, Untrusted, hex0x, newest_epoch, offer_body, offer_of, unhex
+from edgora.client.trust import Trust, Untrusted, hex0x, newest_epoch, offer_body, offer_of, salted_digest, unhex
 from edgora.crypto.sign import recover
 from edgora.wire import rest
 from edgora.wire.codec import decode, encode
 from edgora.wire.errors import EdgoraError, Refused
-from edgora.wire.hashing import keccak
 from edgora.wire.ledger import Kind, Receipt, ReceiptProof, Tx, TxProof
-from edgora.wire.market import SettlementPayload, TaskPayload
+from edgora.wire.market import ResultCode, SettlementPayload, TaskPayload
 from edgora.wire.text import text_of
 
 __all__ = [
@@ -64,7 +63,9 @@ class ProofDocument(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fi
     task: str
     offer: rest.OfferBody
     cipher_digest: str
+    """The digest of the encrypted output, which selects the result among the proofs."""
     salt: str | None
+    """The salt of the result's digest. None if the UE withheld it."""
     proofs: list[ProofItem]
     strip: Strip | None = None
     """Present only if the task is one tile of a large picture."""
@@ -158,7 +159,7 @@ def check_document(document: ProofDocument, pinned: bytes | None, output: bytes 
     sentence = f"{result.code.name}, {result.fuel_used} fuel, run by server {result.executor}, certified at height {result.height}"
     checks.append(Check("result", ok=True, sentence=sentence))
     if output is not None:
-        checks.append(_check_output(document, output, int(result.code), result.result_digest))
+        checks.append(_check_output(document, output, result.code, result.result_digest))
     return checks
 
 
@@ -176,7 +177,7 @@ def _verify_proofs(trust: Trust, document: ProofDocument) -> dict[str, tuple[Rec
         key = (item.name, item.tx_hash)
         if item.kind == "receipt":
             receipt_proof = decode(unhex(item.proof), ReceiptProof)
-            trust.receipt(receipt_proof)  # raises unless it is certified, as does `trust.transaction`
+            trust.receipt(receipt_proof)  # raises unless it is certified, as does `verify_transaction`
             receipts[key] = receipt_proof.receipt
             proven_hash = receipt_proof.receipt.tx_hash
         else:
@@ -224,10 +225,10 @@ def _check_payment(certified: Mapping[str, tuple[Receipt, Tx]]) -> Sequence[Chec
     return (Check("payment", ok=True, sentence=f"{sentence}; the document does not prove that this task is in it"),)
 
 
-def _check_output(document: ProofDocument, output: bytes, code: int, digest: bytes) -> Check:
+def _check_output(document: ProofDocument, output: bytes, code: ResultCode, digest: bytes) -> Check:
     if document.salt is None:
         return Check("output", ok=False, sentence="the document carries no salt, so the output cannot be compared")
-    same = keccak(unhex(document.salt) + code.to_bytes(2, "big") + output) == digest
+    same = salted_digest(unhex(document.salt), code, output) == digest
     return Check(
         "output", ok=same, sentence="the output is the certified one" if same else "the output is NOT the certified one"
     )

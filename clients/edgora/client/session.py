@@ -2,6 +2,8 @@
 
 While the cache is recent, the client submits a task without any query first. If the cache turns out to be stale, a node
 refuses or does not answer. The client then clears the cache and queries again.
+
+A `Flow` is a generator that yields steps for the client to perform (see `steps`). Up to f validators may lie.
 """
 
 from collections.abc import Callable, Sequence
@@ -9,18 +11,7 @@ from dataclasses import KW_ONLY, dataclass, field
 from functools import partial
 from typing import NamedTuple, TypeVar
 
-from edgora.client.nodes import (
-    PROBE_TIMEOUT_MS,
-    SILENCE,
-    Nodes,
-    answers,
-    ask,
-    ask_several,
-    connect,
-    get,
-    honest_count,
-    read,
-)
+from edgora.client.nodes import SILENCE, Nodes, ask, ask_several, connect, get, honest_count, is_reachable, read
 from edgora.client.steps import Flow, Http, Now, Pause, Reply, Tell, UnixTime
 from edgora.client.trust import Untrusted, hex0x
 from edgora.client.wallet import Wallet
@@ -33,7 +24,6 @@ from edgora.wire.state_records import server_key
 
 __all__ = [
     "FRESH_MS",
-    "PROBE_TIMEOUT_MS",
     "Listing",
     "Session",
     "account",
@@ -42,7 +32,6 @@ __all__ = [
     "connect",
     "get",
     "listing",
-    "read",
     "require_quorum",
     "retry_unavailable",
     "servers",
@@ -134,12 +123,13 @@ class _ListedServers(NamedTuple):
 
 
 def _certified_servers(session: Session, now_ms: int) -> Flow[Sequence[rest.Server]]:
+    """Fetch the servers from up to f + 1 nodes, verify their terms, and return the newest list."""
     trust, _ = session.known()
 
     def check(reply: Reply) -> _ListedServers:
         listed = read(reply, rest.ServerList)
         if listed.proof is None:
-            return _ListedServers(0, listed.items, proven=False)
+            return _ListedServers(height=0, servers=listed.items, proven=False)
         certified = trust.servers(listed.items, trust.states(listed.proof), now_ms)
         return _ListedServers(listed.height, certified, proven=True)
 
@@ -148,7 +138,7 @@ def _certified_servers(session: Session, now_ms: int) -> Flow[Sequence[rest.Serv
     newest = max((answer for _, answer in replies), key=lambda answer: answer.height)
     if newest.proven:
         return newest.servers
-    proofs: list[StateProof] = []  # nodes of release 398c6e2 prove one value at a time
+    proofs: list[StateProof] = []  # old nodes (release 398c6e2) prove one value at a time
     for server in trust.genesis.servers:
         proofs += [(yield from state(session, server_key(server.id)))]
     return trust.servers(newest.servers, proofs, now_ms)
@@ -235,3 +225,6 @@ def task(session: Session, task: bytes) -> Flow[rest.Task]:
 def why(session: Session, task: bytes) -> Flow[rest.Why]:
     """Explain why a task is waiting, or why it ended as it did."""
     return (yield from get(session, f"/v1/tasks/{hex0x(task)}/why", rest.Why))
+
+
+answers = is_reachable  # backward compatibility

@@ -15,17 +15,17 @@ import httpx2
 from edgora.client.connections import KEEPALIVE_S, MAX_CONNECTIONS, MAX_IDLE
 from edgora.client.journal import MemoryJournal
 from edgora.client.session import Session
-from edgora.client.steps import Done, Entropy, Http, Note, Now, OpenLock, Recall, Reply, Step, Tell, UnixTime
+from edgora.client.steps import Done, Entropy, Http, Note, Now, OpenLock, Recall, Step, Tell, UnixTime
 from edgora.client.trust import unhex
 from edgora.client.wallet import Wallet
 from edgora.wire.errors import Refused, Unavailable
 
-__all__ = ["Shell", "copy_signature", "node_urls", "now_ms", "reply_of", "request_of"]
+__all__ = ["Shell", "copy_signature", "node_urls", "now_ms", "request_of"]
 
-H = TypeVar("H", httpx2.Client, httpx2.AsyncClient)
-K = TypeVar("K", threading.Lock, asyncio.Lock)
-L = TypeVar("L")  # what `open_lock` returns: None, or an awaitable in the asynchronous client
-M = TypeVar("M", bound=Callable[..., Any])
+HttpClient = TypeVar("HttpClient", httpx2.Client, httpx2.AsyncClient)
+Mutex = TypeVar("Mutex", threading.Lock, asyncio.Lock)
+LockResult = TypeVar("LockResult")  # what `open_lock` returns: None, or an awaitable in the asynchronous client
+Method = TypeVar("Method", bound=Callable[..., Any])
 
 _LIMITS = httpx2.Limits(
     max_connections=MAX_CONNECTIONS, max_keepalive_connections=MAX_IDLE, keepalive_expiry=KEEPALIVE_S
@@ -42,7 +42,7 @@ def _tls_context() -> ssl.SSLContext:
     return httpx2.create_ssl_context()
 
 
-class Shell(Generic[H, K, L]):
+class Shell(Generic[HttpClient, Mutex, LockResult]):
     """A client of an Edgora platform. It submits tasks, pays for them, and verifies their results.
 
     nodes: One base URL or several, for failover. List the nearest node first, because inputs are uploaded to it.
@@ -57,8 +57,8 @@ class Shell(Generic[H, K, L]):
     on_done: A callback that receives a `Done`, with the start and end time, after each submission and delivery.
     """
 
-    _http_class: type[H]
-    _turn_class: type[K]
+    _http_class: type[HttpClient]
+    _mutex_class: type[Mutex]
 
     def __init__(
         self,
@@ -68,8 +68,8 @@ class Shell(Generic[H, K, L]):
         genesis_id: str | None = None,
         journal: MemoryJournal | None = None,
         on_progress: Callable[[Tell], None] | None = None,
-        open_lock: Callable[[OpenLock], L] | None = None,
-        http: H | None = None,
+        open_lock: Callable[[OpenLock], LockResult] | None = None,
+        http: HttpClient | None = None,
         inside: bool = False,
         on_done: Callable[[Done], None] | None = None,
     ) -> None:
@@ -85,16 +85,16 @@ class Shell(Generic[H, K, L]):
         self._on_progress = on_progress
         self._on_done = on_done
         self._lock_opener = open_lock
-        self._http: H = http or self._http_class(limits=_LIMITS, verify=_tls_context(), mounts=_NO_PROXY)
+        self._http: HttpClient = http or self._http_class(limits=_LIMITS, verify=_tls_context(), mounts=_NO_PROXY)
         self._owns_http = http is None
-        self._turn: K = self._turn_class()  # the signing mutex; see `steps.Turn`
+        self._signing_mutex: Mutex = self._mutex_class()  # see `steps.AcquireMutex`
 
-    def _open_lock(self, step: OpenLock) -> L:
+    def _open_lock(self, step: OpenLock) -> LockResult:
         if self._lock_opener is None:
             raise Unavailable("this client was given no way to call the contract", field="lock", fix="pass open_lock=")
         return self._lock_opener(step)
 
-    def _answer(self, step: Step) -> Any:
+    def _perform_common(self, step: Step) -> Any:
         """Perform a step that is the same in both clients, and return its answer."""
         match step:
             case Now():
@@ -142,11 +142,7 @@ def request_of(step: Http) -> dict[str, Any]:
     }
 
 
-def reply_of(response: httpx2.Response) -> Reply:
-    return Reply(response.status_code, response.content)
-
-
-def copy_signature(method: M, flow: Callable[..., Any]) -> M:
+def copy_signature(method: Method, flow: Callable[..., Any]) -> Method:
     """Copy a flow's name, docstring and signature to the client method that runs it, so that `help` shows them."""
     signature = inspect.signature(flow)
     session, *arguments = signature.parameters.values()

@@ -1,6 +1,6 @@
 """Split one kernel call into two: one for a server, and one for the device itself.
 
-    matmul        each part has some rows of A and all of B
+    matmul        each part has some rows of A and all of B, where A is m x k and B is k x n
     sobel, blur   each part has some rows of the picture, plus the rows that it needs from across the cut
 
 Both parts call the same kernel. The merged result is byte-identical to the result of a single call.
@@ -69,8 +69,9 @@ def _split_matmul(manifest: Manifest, values: Mapping[str, int], data: bytes, cu
     upper, lower = a[: 8 * cut * k], a[8 * cut * k :]
 
     def merge(remote: bytes, local: bytes) -> bytes:
-        body = _strip_header(remote, struct.pack("<II", cut, n), 8 * cut * n)
-        body += _strip_header(local, struct.pack("<II", m - cut, n), 8 * (m - cut) * n)
+        """Stack the two products. Each begins with its numbers of rows and columns."""
+        body = _checked_body(remote, struct.pack("<II", cut, n), 8 * cut * n)
+        body += _checked_body(local, struct.pack("<II", m - cut, n), 8 * (m - cut) * n)
         return struct.pack("<II", m, n) + body
 
     return Halves(
@@ -89,7 +90,7 @@ def _split_picture(manifest: Manifest, values: Mapping[str, int], data: bytes, c
     return Halves(remote, local, cut / height, lambda remote, local: strips.merge([remote, local]))
 
 
-def _strip_header(output: bytes, header: bytes, octets: int) -> bytes:
+def _checked_body(output: bytes, header: bytes, octets: int) -> bytes:
     """Check a part's output for the expected header and `octets` bytes after it, and return those bytes."""
     if not output.startswith(header) or len(output) != len(header) + octets:
         raise WireError(f"{len(output)} octets are not the output of a part of {octets}")

@@ -65,7 +65,7 @@ class Race(NamedTuple):
     """Send a hedged request to several nodes. Answer: the mapping from `hedging.RaceSchedule.answers`.
 
     The first `enough` requests are sent at once, and one more for each that fails. While replies are late, more
-    requests are sent: the first after `apart_ms`, and the later ones at doubling intervals.
+    requests are sent: the first after `hedge_delay_ms`, and the later ones at doubling intervals.
 
     A reply is good if its status is below 300. The race ends with `enough` good replies, or half a second after the
     first good reply, or when all requests have ended. `hedging.RaceSchedule` implements this schedule.
@@ -127,8 +127,10 @@ class OpenLock(NamedTuple):
     """Lock money for one task: call `open` on the contract and wait until that is mined. Answer: None."""
 
     offer: bytes
+    """The task's id, which is the digest of its offer."""
     wei: int
     deadline_s: int
+    """When the lock ends, in Unix seconds."""
 
 
 class Tell(NamedTuple):

@@ -1,4 +1,7 @@
-"""The blocking client. It performs the steps of a flow in the calling thread."""
+"""The blocking client. It performs the steps of a flow in the calling thread.
+
+A flow is a generator that yields steps, such as "send this request", and is sent their answers (see `steps`).
+"""
 
 import threading
 import time
@@ -38,7 +41,7 @@ def _client_method(steps: Callable[Concatenate[Session, P], Flow[T]]) -> Callabl
 class Client(Shell[httpx2.Client, threading.Lock, None]):
     __doc__ = Shell.__doc__
     _http_class = httpx2.Client
-    _turn_class = threading.Lock
+    _mutex_class = threading.Lock
 
     connect = _client_method(session.connect)
     quote = _client_method(orders.quote)
@@ -83,7 +86,7 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
         """Perform each step that the flow yields, send it the answer, and return the flow's result."""
         answer: Any = None
         events: Generator[rest.Event | Unreachable | None, None, None] | None = None
-        holds_turn = False
+        holds_mutex = False
         try:
             while True:
                 try:
@@ -105,15 +108,15 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
                     case Pause(ms):
                         time.sleep(ms / 1000)
                     case Turn():
-                        holds_turn = self._turn.acquire()
+                        holds_mutex = self._signing_mutex.acquire()
                     case OpenLock():
                         self._open_lock(step)
                     case _:
-                        answer = self._answer(step)
+                        answer = self._perform_common(step)
         finally:
             steps.close()
-            if holds_turn:
-                self._turn.release()
+            if holds_mutex:
+                self._signing_mutex.release()
             if events is not None:
                 events.close()
 

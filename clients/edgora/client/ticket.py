@@ -29,7 +29,7 @@ class Ticket:
     fields: dict[str, Any]
     """The ticket as it is stored in the journal."""
     secret: bytes | None = None
-    """The secret that opens the sealed result (`crypto.results`). None in tickets of release 398c6e2."""
+    """The secret that opens the sealed result (`crypto.results`). None in old tickets (release 398c6e2)."""
 
     @property
     def body(self) -> bytes:
@@ -47,14 +47,13 @@ def ticket_of(task: bytes, fields: dict[str, Any]) -> Ticket:
     if "submission" not in fields:
         raise Refused(f"task {hex0x(task)} was never signed; submit it again", field="task")
     submission = msgspec.json.decode(fields["submission"], type=rest.TaskSubmission)
-    offer = offer_of(submission.offer)
     secret = fields.get("secret")
     return Ticket(
-        OfferId(task),
-        offer,
-        unhex(fields["salt"]),
-        unhex(fields["tx_hash"]),
-        fields.get("label", ""),
-        fields,
-        None if secret is None else unhex(secret),
+        task=OfferId(task),
+        offer=offer_of(submission.offer),
+        salt=unhex(fields["salt"]),
+        tx_hash=unhex(fields["tx_hash"]),
+        label=fields.get("label", ""),
+        fields=fields,
+        secret=None if secret is None else unhex(secret),
     )

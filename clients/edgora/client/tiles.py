@@ -1,7 +1,9 @@
 """Split a picture that is too large for one task into tiles, with one task per tile.
 
-tiles = Tiles("sobel", photo, {}, client.most_fuel())
-result = tiles.merge([client.compute(order).output for order in tiles])
+    tiles = Tiles("sobel", photo, {}, client.most_fuel())
+    result = tiles.merge([client.compute(order).output for order in tiles])
+
+A tile is a horizontal strip. Its halo is the extra rows above and below it, which the kernel reads too.
 """
 
 from collections.abc import Iterator, Sequence
@@ -9,7 +11,7 @@ from collections.abc import Iterator, Sequence
 import msgspec
 
 from edgora.client.images import MAX_PICTURE, MAX_SAMPLES, Raster, Strips
-from edgora.client.kernel_inputs import Options, numbers
+from edgora.client.kernel_inputs import Options, default_blur_radius, numbers
 from edgora.client.kernels import order_for_raster
 from edgora.client.orders import Order
 from edgora.client.proofs import Strip
@@ -41,7 +43,7 @@ class TileResults:
     """Merges the results of a picture's tiles."""
 
     def __init__(self, place: Place) -> None:
-        """`place` may be the `Place` of any tile of the picture."""
+        """`position` may be that of any tile of the picture."""
         size_only = Raster(place.width, place.cuts[-1], channels=1, samples=b"")  # merging needs no input samples
         self._strips = Strips(size_only, place.cuts, place.halo)
 
@@ -71,7 +73,7 @@ class Tiles(TileResults):
         raster = Raster.from_file(file, MAX_PICTURE)
         self._options = numbers(options)
         if kernel == "blur":
-            self._options.setdefault("radius", min(4, raster.width - 1, raster.height - 1))
+            self._options.setdefault("radius", default_blur_radius(raster))
         sizes = {"width": raster.width, "height": raster.height, "channels": raster.channels}
         load(kernel).manifest.pack({**sizes, **self._options})  # called only to refuse bad options now
         self._raster = raster
@@ -82,11 +84,11 @@ class Tiles(TileResults):
         raster = self._raster
         halo = self._options.get("radius", 1)  # sobel has no radius, and reads one row
         sample = raster.rows(0, min(raster.height, 2 * halo + 64))  # a few rows, to estimate the fuel of one
-        row_fuel = -(-self._order(sample).fuel_limit // sample.height)  # rounded up
+        row_fuel = -(-self._order_for(sample).fuel_limit // sample.height)  # rounded up
         rows_by_size = MAX_SAMPLES // (raster.width * raster.channels)
         rows_by_fuel = min(most_fuel, _MAX_TILE_FUEL) // row_fuel
         max_rows = min(rows_by_size, rows_by_fuel)
-        own_rows = max_rows - 2 * halo  # what is left of a tile without the extra rows above and below
+        own_rows = max_rows - 2 * halo
         fits_whole = max_rows >= raster.height
         if not fits_whole and own_rows <= 0:
             raise TooLarge(
@@ -97,11 +99,11 @@ class Tiles(TileResults):
         self._halo = halo
         self._strips = Strips(raster, self._cuts, halo)
 
-    def _order(self, part: Raster) -> Order:
+    def _order_for(self, part: Raster) -> Order:
         return order_for_raster(self._kernel, part, self._options)
 
     def __iter__(self) -> Iterator[Order]:
-        return map(self._order, self._strips)
+        return map(self._order_for, self._strips)
 
     def place(self, picture: str, number: int) -> Place:
         """Return the position of tile `number`. `picture` is the id that all tiles of this picture share."""

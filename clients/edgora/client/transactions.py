@@ -1,4 +1,7 @@
-"""Build a UE's transactions, and send its cancellations and disputes."""
+"""Build a UE's transactions, and send its cancellations and disputes.
+
+A sender's transactions go in lanes. Within a lane they carry consecutive sequence numbers (`seq`).
+"""
 
 import msgspec
 
@@ -18,6 +21,7 @@ _VALID_BLOCKS = 2_000
 """A transaction expires after this many blocks. The ledger allows up to 5,000."""
 _MAX_ATTEMPTS = 10
 """The most attempts at a transaction whose sequence number other processes keep taking."""
+_RETRY_PAUSE_MS = 250
 
 
 def next_seq(funds: rest.Account, lane: int) -> int:
@@ -25,6 +29,7 @@ def next_seq(funds: rest.Account, lane: int) -> int:
 
 
 def next_tx(session: Session, kind: Kind, lane: int, seq: int, payload: bytes, funds: rest.Account) -> Tx:
+    """Build an unsigned transaction that expires `_VALID_BLOCKS` after the height at which `funds` was read."""
     return Tx(kind, session.wallet.address, lane, seq, funds.height + _VALID_BLOCKS, payload)
 
 
@@ -58,5 +63,5 @@ def post_task_action(session: Session, verb: str, kind: Kind, payload: Cancel | 
         else:
             return read(reply, rest.Task)
         session.prefer_next()  # the node that reported the sequence number may be behind
-        yield Pause(250)
+        yield Pause(_RETRY_PAUSE_MS)
     raise AssertionError("the loop returns or raises")

@@ -27,6 +27,7 @@ from edgora.wire.codec import decode
 from edgora.wire.eip712 import Domain
 from edgora.wire.errors import BadSignature, Refused, WireError
 from edgora.wire.genesis import Genesis, GenesisServer
+from edgora.wire.hashing import keccak
 from edgora.wire.key_document import ServerMetadata
 from edgora.wire.ledger import Certificate, Kind, ReceiptProof, TxProof
 from edgora.wire.market import Offer, ResultCode, ResultHash, Stored
@@ -45,6 +46,7 @@ __all__ = [
     "newest_epoch",
     "offer_body",
     "offer_of",
+    "salted_digest",
     "unhex",
 ]
 
@@ -85,7 +87,9 @@ class CertifiedResult:
     task: OfferId
     code: ResultCode
     result_digest: bytes
+    """The digest of the code and the output; see `salted_digest`."""
     cipher_digest: bytes
+    """The digest of the encrypted output."""
     fuel_used: int
     executor: int
     """The number of the server that computed the result."""
@@ -138,7 +142,7 @@ class Trust:
         self.handovers.append(handover)
         self.validators = handover.addresses
 
-    def _signers(self, certificate: Certificate) -> tuple[tuple[bytes, ...], Domain, int]:
+    def _epoch_context(self, certificate: Certificate) -> tuple[tuple[bytes, ...], Domain, int]:
         """Return the validators, domain and epoch to verify a certificate against.
 
         Raises Untrusted if its epoch is not known yet, or ended before its height.
@@ -175,18 +179,14 @@ class Trust:
     def state(self, proof: str) -> StateProof:
         """Decode and verify a proof of one value in the ledger's state, given in 0x-hex. Raises Untrusted."""
         decoded = decode(unhex(proof), StateProof)
-        self._raise_on_failure(check_state_proof(decoded, *self._signers(decoded.certificate)))
+        _raise_on_failure("state", check_state_proof(decoded, *self._epoch_context(decoded.certificate)))
         return decoded
 
     def states(self, proof: str) -> Iterable[StateProof]:
-        """Like `state`, for a proof of several values."""
+        """Like `verify_state`, for a proof of several values."""
         decoded = decode(unhex(proof), StateProofs)
-        self._raise_on_failure(check_state_proofs(decoded, *self._signers(decoded.certificate)))
+        _raise_on_failure("state", check_state_proofs(decoded, *self._epoch_context(decoded.certificate)))
         return decoded.each()
-
-    def _raise_on_failure(self, failure: str | None) -> None:
-        if failure is not None:
-            raise Untrusted(f"state proof: {failure}", field="proof")
 
     def servers(self, listed: Sequence[rest.Server], proofs: Iterable[StateProof], now_ms: int) -> list[rest.Server]:
         """Return the listed servers with their terms, keys, URLs and liveness replaced by the certified values.
@@ -212,15 +212,11 @@ class Trust:
 
     def receipt(self, proof: ReceiptProof) -> None:
         """Raise Untrusted unless a quorum certified the receipt."""
-        failure = check_receipt_proof(proof, *self._signers(proof.certificate))
-        if failure is not None:
-            raise Untrusted(f"receipt proof: {failure}", field="proof")
+        _raise_on_failure("receipt", check_receipt_proof(proof, *self._epoch_context(proof.certificate)))
 
     def transaction(self, proof: TxProof) -> None:
         """Raise Untrusted unless a quorum certified the block that holds the transaction."""
-        failure = check_tx_proof(proof, *self._signers(proof.certificate))
-        if failure is not None:
-            raise Untrusted(f"transaction proof: {failure}", field="proof")
+        _raise_on_failure("transaction", check_tx_proof(proof, *self._epoch_context(proof.certificate)))
 
     def result(self, task: bytes, cipher_digest: bytes, proofs: Sequence[StatedProof]) -> CertifiedResult | None:
         """Return the task's certified result whose ciphertext has `cipher_digest`, or None if `proofs` has none.
@@ -237,7 +233,7 @@ class Trust:
             self.receipt(receipt_proof)
             self.transaction(tx_proof)
             tx, receipt = tx_proof.tx.tx, receipt_proof.receipt
-            succeeded = tx.digest(self.domain) == receipt.tx_hash and not receipt.code
+            succeeded = tx.digest(self.domain) == receipt.tx_hash and not receipt.code  # code 0 means success
             if not succeeded or tx.kind != Kind.RESULT_HASH:
                 continue
             filed = decode(tx.payload, ResultHash)
@@ -247,13 +243,13 @@ class Trust:
             if executor is None:
                 continue
             return CertifiedResult(
-                OfferId(task),
-                ResultCode(filed.code),
-                filed.result_digest,
-                cipher_digest,
-                filed.fuel_used,
-                executor,
-                tx_proof.headers[0].height,
+                task=OfferId(task),
+                code=ResultCode(filed.code),
+                result_digest=filed.result_digest,
+                cipher_digest=cipher_digest,
+                fuel_used=filed.fuel_used,
+                executor=executor,
+                height=tx_proof.headers[0].height,
             )
         return None
 
@@ -273,6 +269,16 @@ def newest_epoch(proofs: Iterable[StatedProof]) -> int:
     return max((proof.certificate.vote.epoch for proof in decoded), default=0)
 
 
+def salted_digest(salt: bytes, code: ResultCode, output: bytes) -> bytes:
+    """Return the digest of a result, as its executor files it on the ledger."""
+    return keccak(salt + code.to_bytes(2, "big") + output)
+
+
+def _raise_on_failure(proof_kind: str, failure: str | None) -> None:
+    if failure is not None:
+        raise Untrusted(f"{proof_kind} proof: {failure}", field="proof")
+
+
 def _verify_key_document(server: int, keys: rest.KeyDocument, certified_hash: bytes) -> ServerMetadata:
     document = decode(unhex(keys.document), ServerMetadata)
     if document.hash != certified_hash:
@@ -281,6 +287,7 @@ def _verify_key_document(server: int, keys: rest.KeyDocument, certified_hash: by
 
 
 def _as_certified(server: rest.Server, terms: ServerTerms, now_ms: int) -> rest.Server:
+    """Replace what a node reported about a server with the values from its certified terms."""
     keys = server.keys
     if keys is not None:
         document = _verify_key_document(server.id, keys, terms.meta_hash)

@@ -1,4 +1,7 @@
-"""Follow a task's state on the ledger, even if a node is down, behind or lying."""
+"""Follow a task's state on the ledger, even if a node is down, behind or lying.
+
+A `Flow` is a generator that yields steps for the client to perform (see `steps`). Up to f validators may lie.
+"""
 
 from collections.abc import Callable
 from typing import TypeVar
@@ -20,6 +23,7 @@ T = TypeVar("T")
 FILED = frozenset(state.name for state in TaskState) - {"OPEN", "ASSIGNED"}
 """The states after OPEN and ASSIGNED, in which the task no longer waits for an executor's result."""
 WITHOUT_RESULT = frozenset(("LATE", "FAILED", "DISPUTED", "EXPIRED", "CANCELLED", "REFUNDED"))
+"""The states in which the task has no result to deliver."""
 _FINAL_STATES = frozenset(("SETTLED", "REFUNDED"))
 _NOT_FOUND_RETRY_MS = 20_000
 """How long NotFound is retried for an accepted task, because the nodes may be behind."""
