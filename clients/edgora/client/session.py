@@ -177,7 +177,7 @@ def _wait_message(cause: errors.Unavailable) -> str:
 
 
 def retry_unavailable(session: Session, steps: Callable[[], Flow[T]], patience_ms: int) -> Flow[T]:
-    """Run `steps`, retry while they raise Unavailable, and report the reason as progress.
+    """Run `make_flow()`, retry while it raises Unavailable, and report the reason as progress.
 
     After `patience_ms`, raise the lack of a quorum if that is the cause, and otherwise the last error. If no node has
     ever answered, raise at once.

@@ -56,7 +56,7 @@ class EndReports:
 
 
 def retry_not_found(steps: Callable[[], Flow[T]], patience_ms: int) -> Flow[T]:
-    """Run `steps`, a query about an accepted task, and retry on NotFound for a while.
+    """Run `make_flow()`, a query about an accepted task, and retry on NotFound for a while.
 
     The node that accepted the task may be down, and the other nodes may be behind.
     """
