@@ -1,7 +1,66 @@
 """The command line: `edgora COMMAND`.
 
 A command's module is imported only when that command runs. This keeps startup fast, and lets the client commands work
-on a device that has only the client installed.
+on a device that has only the client installed. For the same reason, a command imports server code and solvers inside
+its function.
+
+This is the top layer: it may import every other package, and none imports it. Commands parse options, call those
+packages and print the result. A new command goes into the module of its topic, into that module's `app_commands`, and
+into COMMAND_MODULES below. Its docstring is its --help text.
+
+Shared by the commands:
+
+options       common options, and parsers for their values
+output        printing, errors and exit codes; the `cli_command` decorator
+ue_client     opening a user's key and a connected client
+orders        building the client's orders from files and options
+payments      sending a transaction to the contract
+report        the report of a run, as tables
+
+Using a platform:
+
+submit        submit, quote
+tasks         tasks, verify
+kernel        kernel check
+wallet        wallet: deposits, exits and key files
+pins          pins: which consortium is trusted for each node
+
+Running a platform:
+
+demo          demo
+operations    genesis, deploy, allocators, up
+keys          keys: a node's keys, and signing the genesis document
+node          node run, export, import
+server        server: stake and earnings
+consortium    consortium: validators, upgrades and rewards
+
+Observing a platform:
+
+health        doctor, status
+board         board
+top           top, why
+top_source    polling the nodes, with failover; `status` and `ledger` use it too
+top_model     the rows and the JSON document of `top`
+top_screen    rendering those rows
+ledger        ledger status, why, blocks, work
+ledger_model  the diagnosis of a stalled ledger
+version       version
+
+Testing and measuring:
+
+fleet         fleet
+faults        break, faults, node lie
+chaos         chaos
+sim           sim
+bench         gas, bench; it also registers the commands of `papers`
+
+Allocation research:
+
+allocate      draw, solve, score
+learning      train, evaluate, policies
+experiment    experiment
+jobs          jobs: solving, training and evaluating on an allocator
+papers        reproduce, bench allocator, bench env
 """
 
 import importlib
@@ -64,10 +123,10 @@ VERBS = {
 
 
 class _LazyCommands(Mapping[str, Any]):
-    """A lazy mapping of the commands in VERBS: looking up a command imports its module."""
+    """A lazy mapping from command names to commands: looking up a command imports its module."""
 
-    def __getitem__(self, verb: str) -> Any:
-        return _load_commands(VERBS[verb])[verb]
+    def __getitem__(self, name: str) -> Any:
+        return _load_commands(VERBS[name])[name]
 
     def __iter__(self) -> Iterator[str]:
         return iter(VERBS)

@@ -70,7 +70,7 @@ def app_commands(app: typer.Typer) -> None:
         app.command()(command)
 
 
-@verb("solve")
+@verb(extra="solve")
 def draw(problem: ProblemName, out: OutFile, seed: Seed = 0, settings: Settings = None, data: Data = None) -> Answer:
     """Generate a random instance of a problem.
 
@@ -96,7 +96,7 @@ def draw(problem: ProblemName, out: OutFile, seed: Seed = 0, settings: Settings 
     return Answer(summary, f"{problem} instance of seed {seed} written to {out}")
 
 
-@verb("solve")
+@verb(extra="solve")
 def solve(
     problem: ProblemName,
     instance: InstanceFile,
@@ -155,7 +155,7 @@ def solve(
     return Answer({**summary, "out": str(out)}, line)
 
 
-@verb("solve")
+@verb(extra="solve")
 def score(
     problem: ProblemName, instance: InstanceFile, solution: Annotated[Path, typer.Option("--solution", metavar="FILE")]
 ) -> Answer:

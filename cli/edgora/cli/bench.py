@@ -1,4 +1,7 @@
-"""`edgora gas` and `edgora bench`: the measurements for docs/benchmarks.md."""
+"""`edgora gas` and `edgora bench`: the measurements for docs/benchmarks.md.
+
+The "spine" is a task's whole path through the platform. `causes` is a profile: CPU time or gas, split by what it is for.
+"""
 
 from collections.abc import Iterable, Mapping
 from enum import StrEnum
@@ -27,7 +30,7 @@ class Rival(StrEnum):
     ETCD = "etcd"
 
 
-@verb("lab")
+@verb(extra="lab")
 def gas(
     compare: Annotated[
         bool, typer.Option("--compare", help="Compare the gas of a paid task with that of a trade in other systems.")
@@ -50,18 +53,18 @@ def gas(
             fix="ask for one at a time",
         )
     if least_task:
-        return _least_task_answer()
+        return _break_even_result()
     gas_by_cause: dict[str, dict[str, int]] | None = {} if profile else None  # the measurement fills it in
     with progress.status("measuring on anvil"):
         gas_used = measure_on_fresh_anvil(gas_by_cause)
         if compare:
-            return _comparison_answer(gas_used)
+            return _comparison_result(gas_used)
     if gas_by_cause is not None:
-        return _profile_answer(gas_by_cause)
+        return _profile_result(gas_by_cause)
     return Answer(gas_used, grid("gas", "what | gas", [(name, f"{value:,}") for name, value in gas_used.items()]))
 
 
-def _comparison_answer(gas_used: Mapping[str, int]) -> Answer:
+def _comparison_result(gas_used: Mapping[str, int]) -> Answer:
     from edgora.gas.compare import compare
     from edgora.gas.paper_trading import measure_paper_trading
 
@@ -72,7 +75,7 @@ def _comparison_answer(gas_used: Mapping[str, int]) -> Answer:
     )
 
 
-def _least_task_answer() -> Answer:
+def _break_even_result() -> Answer:
     from edgora.gas.break_even import COINS, least_tasks
 
     minimums = list(least_tasks())
@@ -89,7 +92,7 @@ def _least_task_answer() -> Answer:
     return Answer([row._asdict() for row in minimums], grid("least task", columns, rows))
 
 
-def _profile_answer(profile: Mapping[str, Mapping[str, int]]) -> Answer:
+def _profile_result(profile: Mapping[str, Mapping[str, int]]) -> Answer:
     from edgora.gas.profile import CAUSES
 
     rows = [
@@ -100,7 +103,7 @@ def _profile_answer(profile: Mapping[str, Mapping[str, int]]) -> Answer:
 
 
 @bench_app.command("spine")
-@verb("lab")
+@verb(extra="lab")
 def bench_spine(
     tasks: Annotated[int, typer.Option(help="Number of tasks in each mode.")] = 40,
     mode: Annotated[
@@ -135,7 +138,7 @@ def bench_spine(
     from edgora.deploy.benchmarks.load import LoadOptions
 
     if quick:
-        return _bench_load(clients or 2, 3.0, LoadOptions(history, causes, overload, allocators=False))
+        return _bench_load(clients or 2, seconds=3.0, options=LoadOptions(history, causes, overload, allocators=False))
     if clients is not None:
         return _bench_load(clients, seconds, LoadOptions(history, causes, overload))
     from edgora.deploy.benchmarks.spine import bench_spine as measure
@@ -197,7 +200,7 @@ def _cause_tables(causes: Mapping[str, Mapping[str, float]] | None) -> Iterable[
 
 
 @bench_app.command("history")
-@verb("lab")
+@verb(extra="lab")
 def bench_history(
     tasks: Annotated[int, typer.Option(help="Number of tasks to complete before the last measurement.")] = 100_000,
 ) -> Answer:
@@ -221,7 +224,7 @@ def bench_history(
 
 
 @bench_app.command("ledger")
-@verb("lab")
+@verb(extra="lab")
 def bench_ledger(
     connections: Annotated[
         int, typer.Option(help="Number of connections. Each sends its next request as soon as it gets a response.")
@@ -269,7 +272,7 @@ def bench_ledger(
 
 
 @bench_app.command("recovery")
-@verb("lab")
+@verb(extra="lab")
 def bench_recovery(
     kills: Annotated[int, typer.Option(help="Number of times to kill the primary.")] = 20,
     log_mib: Annotated[int, typer.Option(help="MiB of blocks that a node holds when it restarts.")] = 1024,
@@ -297,7 +300,7 @@ def bench_recovery(
 
 
 @bench_app.command("growth")
-@verb("lab")
+@verb(extra="lab")
 def bench_growth(
     phones: Annotated[int, typer.Option(help="Number of phones that each send one task at the same moment.")] = 1_000,
     quick: Annotated[
@@ -312,12 +315,13 @@ def bench_growth(
     from edgora.deploy.benchmarks.growth import GrowthOptions
     from edgora.deploy.benchmarks.growth import bench_growth as measure
 
-    result = measure(GrowthOptions(min(phones, 50) if quick else phones, quick), progress)
+    result = measure(GrowthOptions(phones=min(phones, 50) if quick else phones, quick=quick), progress)
     runs = [*result.steady, result.crowd]
     columns = (
         "servers | phones | tasks/s | simulated | ratio | median ms | simulated | ratio | messages a block | simulated"
         " | processor ms a task | simulated"
     )
+    # `rate` and `latency` are ratios: the simulated value divided by the live one.
     comparison = [
         (
             *(run.live.servers, run.live.phones),
@@ -327,6 +331,7 @@ def bench_growth(
         )
         for run in runs
     ]
+    # `one` is the result for a single consortium. The other values cover all consortia.
     hosts = [
         (
             *(scale.consortia, scale.one.servers, f"{scale.phones:,}", f"{scale.delivered_per_s:,.0f}"),

@@ -10,7 +10,7 @@ from edgora.cli.output import announce_server, verb
 __all__ = ["app_commands"]
 
 
-@verb("node")
+@verb(extra="node")
 def board(
     node: Annotated[
         list[str] | None,

@@ -11,7 +11,7 @@ from edgora.cli.output import Answer, grid, progress, verb
 __all__ = ["app_commands"]
 
 
-@verb("node")
+@verb(extra="node")
 def chaos(
     scenario: Annotated[
         Path | None,
@@ -50,15 +50,15 @@ def chaos(
         if value is not None:
             overrides.append(f"{name}={value}")
     result = run_chaos(load(scenario, overrides), folder, progress)
-    proof = result.proof
-    equal_sums = sum(by_ledger == on_chain for by_ledger, on_chain in proof.money.checks.values())
+    checked = result.proof
+    equal_sums = sum(by_ledger == on_chain for by_ledger, on_chain in checked.money.checks.values())
     rows = [
         ("faults", len(result.faults)),
         ("tasks that clients wanted to send", result.tasks),
-        ("of these accepted", proof.accepted),
-        ("settled", proof.settled),
-        ("refunded", proof.refunded),
-        ("blocks on which all nodes agree", f"{proof.blocks:,}"),
+        ("of these accepted", checked.accepted),
+        ("settled", checked.settled),
+        ("refunded", checked.refunded),
+        ("blocks on which all nodes agree", f"{checked.blocks:,}"),
         ("sums that are equal by ledger and chain", str(equal_sums)),
         ("seconds after healing until all was caught up", result.caught_up_s),
         ("losses", len(result.losses)),

@@ -20,7 +20,7 @@ consortium_app = typer.Typer(
 
 
 @consortium_app.command("upgrade")
-@verb("node")
+@verb(extra="node")
 def consortium_upgrade(
     home: Annotated[
         Path | None,
@@ -47,14 +47,14 @@ def consortium_upgrade(
 
 
 @consortium_app.command("members")
-@verb("node")
+@verb(extra="node")
 def consortium_members(
     node: Annotated[str, typer.Option("--node", help="URL of a node to ask.")] = LOCAL_NODES[0],
 ) -> Answer:
     """Show the validators, and any decided or proposed changes to them."""
     from edgora.deploy.membership import validators
 
-    return _members_answer(validators(node))
+    return _members_result(validators(node))
 
 
 _Home = Annotated[
@@ -67,7 +67,7 @@ _MEMBER_ARGUMENT = typer.Argument(
 
 
 @consortium_app.command("add")
-@verb("node")
+@verb(extra="node")
 def consortium_add(member: Annotated[list[Path], _MEMBER_ARGUMENT], home: _Home) -> Answer:
     """Approve adding validators.
 
@@ -77,7 +77,7 @@ def consortium_add(member: Annotated[list[Path], _MEMBER_ARGUMENT], home: _Home)
 
 
 @consortium_app.command("remove")
-@verb("node")
+@verb(extra="node")
 def consortium_remove(
     server: Annotated[list[int], typer.Argument(metavar="SERVER", min=0, help="Number of a server to remove.")],
     home: _Home,
@@ -90,7 +90,7 @@ def consortium_remove(
 
 
 @consortium_app.command("rotate")
-@verb("node")
+@verb(extra="node")
 def consortium_rotate(
     old: Annotated[int, typer.Argument(metavar="OLD", min=0, help="Number of the server that leaves.")],
     member: Annotated[Path, _MEMBER_ARGUMENT],
@@ -101,7 +101,7 @@ def consortium_rotate(
 
 
 @consortium_app.command("reward")
-@verb("node")
+@verb(extra="node")
 def consortium_reward(
     amount: Annotated[
         str, typer.Argument(metavar="AMOUNT", help="Limit on the total of all rewards ever paid, such as 2.5ether.")
@@ -131,10 +131,10 @@ def _approve_change(home: Path, joining: Iterable[Path], leaving: Sequence[int])
 
     documents = [read_member(path) for path in joining]
     with progress.status("approving, once the contract and a quorum know the new server"):
-        return _members_answer(approve(home, documents, leaving))
+        return _members_result(approve(home, documents, leaving))
 
 
-def _members_answer(membership: "Validators") -> Answer:
+def _members_result(membership: "Validators") -> Answer:
     def join_numbers(servers: Iterable[int]) -> str:
         return ", ".join(map(str, servers))
 

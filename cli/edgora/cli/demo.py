@@ -14,7 +14,7 @@ from edgora.wire.errors import Refused
 __all__ = ["app_commands"]
 
 
-@verb("lab")
+@verb(extra="lab")
 def demo(
     scenario: ScenarioFile = None,
     settings: Settings = None,

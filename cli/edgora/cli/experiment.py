@@ -43,7 +43,7 @@ def app_commands(app: typer.Typer) -> None:
     app.command()(experiment)
 
 
-@verb("solve")
+@verb(extra="solve")
 def experiment(
     name: Annotated[
         str,

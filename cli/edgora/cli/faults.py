@@ -61,7 +61,7 @@ def break_(
     return Answer({"nodes": states}, grid("faults", "node | state | lie", rows))
 
 
-@verb("node")
+@verb(extra="node")
 def faults(
     project: Annotated[str, typer.Option("--project", help="Compose project whose nodes may be broken.")],
     scenario: Annotated[Path, typer.Option("--scenario", help="The project's scenario file, which must allow faults.")],
@@ -113,7 +113,7 @@ def faults(
     asyncio.run(serve())
 
 
-@verb("node")
+@verb(extra="node")
 def node_lie(
     word: Annotated[
         str | None, typer.Argument(help="equivocate, false_allocation, false_result, false_seal, or none.")

@@ -16,7 +16,7 @@ from edgora.wire.errors import Unavailable
 __all__ = ["app_commands"]
 
 
-@verb("solve")
+@verb(extra="solve")
 def fleet(
     scenario: ScenarioFile = None,
     settings: Settings = None,
@@ -73,17 +73,17 @@ def fleet(
 
     async def run() -> FleetRun:
         config = load(scenario, settings or [])
-        ues = config.fleet
+        fleet_settings = config.fleet
         if rate is not None or minutes is not None:
-            per_minute = 60 * ues.rate_per_s if rate is None else rate
-            ues = with_duration(ues, per_minute, minutes)
+            per_minute = 60 * fleet_settings.rate_per_s if rate is None else rate
+            fleet_settings = with_duration(fleet_settings, per_minute, minutes)
         urls = dict(enumerate(nodes_or_local(node)))  # by server number
         async with AsyncClient(list(urls.values()), genesis_id=genesis_id, inside=inside) as client:
             positions = await until_available(partial(fetch_positions, client))
         with contextlib.closing(open_tracing("client", "fleet", from_environment(os.environ))) as spans:
             return await run_fleet(
-                ues,
-                draw_arrivals(ues, config.plan, config.seed),
+                fleet_settings,
+                draw_arrivals(fleet_settings, config.plan, config.seed),
                 config.seed,
                 urls,
                 positions,
@@ -96,7 +96,7 @@ def fleet(
             )
 
     outcome = asyncio.run(run())
-    ended = sum(r.state in {"SETTLED", "REFUNDED"} for r in outcome.records)
+    ended = sum(record.state in {"SETTLED", "REFUNDED"} for record in outcome.records)
     tasks = len(outcome.records)
     summary = f"{ended} of {tasks} tasks settled or refunded in {outcome.wall_ms / 1000:.1f} s"
     return Answer(outcome, summary, good=ended == tasks)

@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from edgora.cli.options import TIMEOUT_S, Nodes, Timeout, nodes_or_local
+from edgora.cli.options import TIMEOUT_S, Nodes, Timeout
 from edgora.cli.output import Answer, grid, progress, verb
 
 __all__ = ["app_commands"]
@@ -15,7 +15,7 @@ _LOCAL_PORTS = (8080, 8100, 8110, 8120, 8130, 8545)
 """The ports of a local platform: the board, the four nodes and the chain."""
 
 
-@verb("node")
+@verb(extra="node")
 def doctor(
     node: Annotated[
         list[str] | None, typer.Option("--node", help="Also check the running node at this URL; may be repeated.")
@@ -73,23 +73,17 @@ def status(node: Nodes = None, timeout: Timeout = TIMEOUT_S) -> Answer:
 
     Nodes that you do not list are discovered through the ones that you do.
     """
-    import httpx2
+    from edgora.cli.top_source import Watch, query_nodes
 
-    from edgora.cli.top_source import NodeView, Watch
-
-    async def fetch_views() -> list[NodeView]:
-        async with httpx2.AsyncClient() as http:
-            return await Watch(http, nodes_or_local(node), timeout).views()
-
-    views = asyncio.run(fetch_views())
+    probes = query_nodes(node, timeout, Watch.views)
     entries, rows = [], []
-    for view in views:
-        why = view.problem if view.status is None else view.status.sentence
-        entries.append({"url": view.url, "status": view.status, "sentence": why})
-        height = view.status.committed_height if view.status else "-"
-        view_number = view.status.view if view.status else "-"
-        rows.append((view.url, height, view_number, why))
-    good = any(view.status is not None for view in views)
+    for probe in probes:
+        sentence = probe.problem if probe.status is None else probe.status.sentence
+        entries.append({"url": probe.url, "status": probe.status, "sentence": sentence})
+        height = probe.status.committed_height if probe.status else "-"
+        view = probe.status.view if probe.status else "-"
+        rows.append((probe.url, height, view, sentence))
+    good = any(probe.status is not None for probe in probes)
     return Answer({"nodes": entries}, grid("consensus", "node | height | view | why", rows), good=good)
 
 

@@ -14,8 +14,9 @@ from typing import TYPE_CHECKING, Annotated, Any
 import msgspec
 import typer
 
-from edgora.cli.allocate import Json, ProblemName, Seed, Settings, settings_of
+from edgora.cli.allocate import ProblemName, Seed, Settings, settings_of
 from edgora.cli.learning import LearnedName, seed_range
+from edgora.cli.options import Json
 from edgora.cli.output import Answer, announce_server, grid, progress, verb
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
 from edgora.wire.problems import error_in
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
 __all__ = ["app_commands"]
 
 Document = dict[str, Any]
+"""A JSON object of the REST API: a request, a job or an event."""
 
 _TIMEOUT_S = 180.0
 """The request timeout. It is long because a submit loads the job's libraries and a cancel waits for a checkpoint."""
@@ -73,7 +75,7 @@ def train(
     Download the trained policy with `edgora jobs fetch`.
     """
     request = {"kind": "train", "problem": problem, "algo": algo, "seed": seed, "settings": settings_of(settings)}
-    return _queued_answer(_request(allocator, "POST", "/jobs", request), allocator, watch=watch)
+    return _queued_result(_request(allocator, "POST", "/jobs", request), allocator, watch=watch)
 
 
 @submit.command()
@@ -100,7 +102,7 @@ def evaluate(
         "trace": trace,
         "settings": settings_of(settings),
     }
-    return _queued_answer(_request(allocator, "POST", "/jobs", request), allocator, watch=watch)
+    return _queued_result(_request(allocator, "POST", "/jobs", request), allocator, watch=watch)
 
 
 @submit.command()
@@ -143,7 +145,7 @@ def solve(
             request["instance"] = msgspec.json.decode(text, type=Document)
         except (OSError, msgspec.DecodeError, UnicodeDecodeError) as error:
             raise Refused(f"--instance {instance} cannot be read: {error}", field="--instance") from None
-    return _queued_answer(_request(allocator, "POST", "/jobs", request), allocator, watch=watch)
+    return _queued_result(_request(allocator, "POST", "/jobs", request), allocator, watch=watch)
 
 
 @jobs.command("list")
@@ -174,7 +176,7 @@ def listing(
 @verb()
 def one(job: JobId, allocator: Allocator = _LOCAL_ALLOCATOR) -> Answer:
     """Show a job's state and files."""
-    return _job_answer(_request(allocator, "GET", f"/jobs/{job}"))
+    return _job_result(_request(allocator, "GET", f"/jobs/{job}"))
 
 
 @jobs.command()
@@ -191,7 +193,7 @@ def watch(job: JobId, allocator: Allocator = _LOCAL_ALLOCATOR) -> Answer:
 @verb()
 def cancel(job: JobId, allocator: Allocator = _LOCAL_ALLOCATOR) -> Answer:
     """Cancel a job. A training job saves a checkpoint first."""
-    return _job_answer(_request(allocator, "POST", f"/jobs/{job}/cancel"))
+    return _job_result(_request(allocator, "POST", f"/jobs/{job}/cancel"))
 
 
 @jobs.command()
@@ -201,7 +203,7 @@ def resume(job: JobId, watch: Watch = False, allocator: Allocator = _LOCAL_ALLOC
 
     A training job continues from its checkpoint.
     """
-    return _queued_answer(_request(allocator, "POST", f"/jobs/{job}/resume"), allocator, watch=watch)
+    return _queued_result(_request(allocator, "POST", f"/jobs/{job}/resume"), allocator, watch=watch)
 
 
 @jobs.command()
@@ -234,7 +236,7 @@ def remove(job: JobId, allocator: Allocator = _LOCAL_ALLOCATOR) -> Answer:
 
 
 @jobs.command()
-@verb("node,solve")
+@verb(extra="node,solve")
 def serve(
     folder: Annotated[Path, typer.Option("--folder", metavar="DIR", help="Folder that stores the jobs.")],
     host: Annotated[str, typer.Option(help="Address to listen on.")] = "127.0.0.1",
@@ -315,9 +317,9 @@ def _download(allocator: str, job: str, name: str, out: Path) -> Path:
 # ---- output ----------------------------------------------------------------------------------------------------------
 
 
-def _queued_answer(job: Document, allocator: str, *, watch: bool) -> Answer:
+def _queued_result(job: Document, allocator: str, *, watch: bool) -> Answer:
     if not watch:
-        return _job_answer(job)
+        return _job_result(job)
     progress.print(f"job {job['id']}", highlight=False)
     return _watch(allocator, job["id"])
 
@@ -340,7 +342,7 @@ def _watch(allocator: str, job: str) -> Answer:
             time.sleep(_PAUSE_S)
             continue
         if record["state"] in _FINAL_STATES:
-            return _job_answer(record, good=record["state"] == "finished")
+            return _job_result(record, good=record["state"] == "finished")
 
 
 def _stream_events(allocator: str, job: str, last_event_id: int) -> Iterator[Document]:
@@ -353,22 +355,22 @@ def _stream_events(allocator: str, job: str, last_event_id: int) -> Iterator[Doc
 
 
 def _format_event(event: Document) -> str:
-    step = event.get("progress")
-    if step is None:
+    update = event.get("progress")
+    if update is None:
         return f"{event['state']}: {event['why']}"
-    return _format_progress(step) + _format_metrics(step)
+    return _format_progress(update) + _format_metrics(update)
 
 
-def _format_metrics(step: Document) -> str:
-    return "".join(f"  {name} {value:.4g}" for name, value in step["figures"].items())
+def _format_metrics(update: Document) -> str:
+    return "".join(f"  {name} {value:.4g}" for name, value in update["figures"].items())
 
 
-def _format_progress(step: Document | None) -> str:
-    if not step:
+def _format_progress(update: Document | None) -> str:
+    if not update:
         return ""
-    return f"{100.0 * step['done'] / step['total']:5.1f} %" if step["total"] else f"{step['done']}"
+    return f"{100.0 * update['done'] / update['total']:5.1f} %" if update["total"] else f"{update['done']}"
 
 
-def _job_answer(job: Document, *, good: bool = True) -> Answer:
+def _job_result(job: Document, *, good: bool = True) -> Answer:
     files = [f"  {file['name']}  {file['octets']:,} octets" for file in job["files"]]
     return Answer(job, f"{job['id']}  {job['state']}: {job['why']}", *files, good=good)

@@ -23,7 +23,7 @@ kernel_app = typer.Typer(no_args_is_help=True, help="Check your own WebAssembly 
 
 
 @kernel_app.command("check")
-@verb("node")
+@verb(extra="node")
 def kernel_check(
     file: Annotated[Path, typer.Argument(help="The module (.wasm, .wat).")],
     data: Annotated[Path | None, typer.Option("--input", help="Input file for the trial run; - for stdin.")] = None,

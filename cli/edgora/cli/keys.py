@@ -14,7 +14,7 @@ keys_app = typer.Typer(help="Generate your node's keys, and sign the genesis doc
 
 
 @keys_app.command("new")
-@verb("node")
+@verb(extra="node")
 def keys_new(
     home: Annotated[Path, typer.Option("--home", help="The node's own folder, which must not contain keys yet.")],
     url: Annotated[str, typer.Option("--url", help="URL at which the other nodes reach this node's REST API.")],
@@ -44,7 +44,7 @@ def keys_new(
 
 
 @keys_app.command("rotate")
-@verb("node")
+@verb(extra="node")
 def keys_rotate(home: Annotated[Path, typer.Option("--home", help="The node's own folder.")]) -> Answer:
     """Replace the sealing key, with which clients encrypt task inputs.
 
@@ -58,7 +58,7 @@ def keys_rotate(home: Annotated[Path, typer.Option("--home", help="The node's ow
 
 
 @keys_app.command("sign")
-@verb("node")
+@verb(extra="node")
 def keys_sign(
     folder: Folder = Path("genesis"),
     home: Annotated[

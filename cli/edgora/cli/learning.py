@@ -39,7 +39,7 @@ def app_commands(app: typer.Typer) -> None:
         app.command()(command)
 
 
-@verb("solve")
+@verb(extra="solve")
 def train(
     problem: LearnedName,
     algo: Annotated[str, typer.Option("--algo", metavar="NAME", help="One of the problem's learners.")],
@@ -71,7 +71,7 @@ def train(
     return Answer(document, summary, *scores, f"policy written to {trained.policy}")
 
 
-@verb("solve")
+@verb(extra="solve")
 def evaluate(
     problem: LearnedName,
     policy: Annotated[
@@ -114,7 +114,7 @@ def evaluate(
     return Answer(result, table, f"trace written to {result.trace}")
 
 
-@verb("solve")
+@verb(extra="solve")
 def policies(
     policy: Annotated[
         str | None,

@@ -1,62 +1,50 @@
 """`edgora ledger`: show the ledger's status, blocks and work rounds, and diagnose why it orders no blocks."""
 
-import asyncio
-from collections.abc import Awaitable, Callable
-from typing import Annotated, TypeVar
+from typing import Annotated
 
-import httpx2
 import typer
 
 from edgora.cli.ledger_model import Verdict, judge
-from edgora.cli.options import TIMEOUT_S, Nodes, Timeout, nodes_or_local
+from edgora.cli.options import TIMEOUT_S, Nodes, Timeout
 from edgora.cli.output import Answer, grid, verb
 from edgora.cli.top_model import format_duration, format_tokens, short_hex
-from edgora.cli.top_source import Watch
+from edgora.cli.top_source import Watch, query_nodes
 from edgora.wire import rest
 from edgora.wire.errors import Unavailable
 
 __all__ = ["app_commands"]
 
-T = TypeVar("T")
 ledger_app = typer.Typer(help="Inspect the ledger, and find out why it is stalled.", no_args_is_help=True)
 
 
-def _query(node: list[str] | None, timeout_s: float, fetch: Callable[[Watch], Awaitable[T]]) -> T:
-    async def run() -> T:
-        async with httpx2.AsyncClient() as http:
-            return await fetch(Watch(http, nodes_or_local(node), timeout_s))
-
-    return asyncio.run(run())
-
-
-async def _fetch_verdict(watch: Watch) -> Verdict:
-    views = await watch.views()
-    if all(view.status is None for view in views):
-        problems = "; ".join(f"{view.url} {view.problem}" for view in views)
+async def _fetch_diagnosis(poller: Watch) -> Verdict:
+    probes = await poller.views()
+    if all(probe.status is None for probe in probes):
+        problems = "; ".join(f"{probe.url} {probe.problem}" for probe in probes)
         raise Unavailable(
             f"no node answers: {problems}", field="node", fix="give the URL of a running node with --node"
         )
-    return judge(views)
+    return judge(probes)
 
 
 @ledger_app.command("status")
 @verb()
 def ledger_status(node: Nodes = None, timeout: Timeout = TIMEOUT_S) -> Answer:
     """Show whether each validator can vote, its height, and what it waits for."""
-    verdict = _query(node, timeout, _fetch_verdict)
+    diagnosis = query_nodes(node, timeout, _fetch_diagnosis)
     rows = [
         (
             row.index,
             "yes" if row.votes else "no",
-            "-" if row.links is None else f"{row.links} of {len(verdict.validators)}",
+            "-" if row.links is None else f"{row.links} of {len(diagnosis.validators)}",
             f"{row.height:,}",
             "-" if row.view is None else row.view,
             row.says,
         )
-        for row in verdict.validators
+        for row in diagnosis.validators
     ]
     columns = "validator | can vote | connected | height | view | says"
-    return Answer(verdict, verdict.sentence, grid("ledger", columns, rows), good=verdict.commits)
+    return Answer(diagnosis, diagnosis.sentence, grid("ledger", columns, rows), good=diagnosis.commits)
 
 
 @ledger_app.command("why")
@@ -67,15 +55,15 @@ def ledger_why(node: Nodes = None, timeout: Timeout = TIMEOUT_S) -> Answer:
     Names the missing validators, suggests a fix, and reports problems with the chain. Exits with 1 if no block can be
     ordered.
     """
-    verdict = _query(node, timeout, _fetch_verdict)
+    diagnosis = query_nodes(node, timeout, _fetch_diagnosis)
     lines = [
-        verdict.sentence,
-        *(f"  {cause}" for cause in verdict.causes),
-        *(f"chain: {line}" for line in verdict.chain),
+        diagnosis.sentence,
+        *(f"  {cause}" for cause in diagnosis.causes),
+        *(f"chain: {line}" for line in diagnosis.chain),
     ]
-    if verdict.fix is not None:
-        lines.append(f"fix: {verdict.fix}")
-    return Answer(verdict, *lines, good=verdict.commits)
+    if diagnosis.fix is not None:
+        lines.append(f"fix: {diagnosis.fix}")
+    return Answer(diagnosis, *lines, good=diagnosis.commits)
 
 
 @ledger_app.command("blocks")
@@ -87,11 +75,11 @@ def ledger_blocks(
 ) -> Answer:
     """Show the newest blocks: age, proposer, transactions and signers."""
 
-    async def fetch(watch: Watch) -> tuple[rest.BlockPage, rest.Info]:
-        page = await watch.get(f"/v1/blocks?limit={last}", rest.BlockPage)
-        return page, await watch.get("/v1/info", rest.Info)
+    async def fetch(poller: Watch) -> tuple[rest.BlockPage, rest.Info]:
+        page = await poller.get(f"/v1/blocks?limit={last}", rest.BlockPage)
+        return page, await poller.get("/v1/info", rest.Info)
 
-    page, info = _query(node, timeout, fetch)
+    page, info = query_nodes(node, timeout, fetch)
     rows = [
         (
             f"{block.height:,}",
@@ -122,7 +110,7 @@ def ledger_work(
     timeout: Timeout = TIMEOUT_S,
 ) -> Answer:
     """Show the newest work rounds, and each server's reputation, hash power and rewards."""
-    page = _query(node, timeout, lambda watch: watch.get(f"/v1/work?limit={last}", rest.WorkPage))
+    page = query_nodes(node, timeout, lambda poller: poller.get(f"/v1/work?limit={last}", rest.WorkPage))
     if not page.miners:
         return Answer(page, "there are no work rounds: this consortium has none, or no batch has frozen yet")
     miner_rows = [

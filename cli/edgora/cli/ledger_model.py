@@ -1,10 +1,14 @@
-"""Diagnoses from the nodes' statuses whether a consortium can order blocks and, if not, why and how to fix it."""
+"""Diagnoses from the nodes' statuses whether a consortium can order blocks and, if not, why and how to fix it.
+
+Text from the nodes is untrusted, so it is sanitised: terminals interpret control characters.
+"""
 
 from collections.abc import Iterable, Sequence
 
 import msgspec
 
-from edgora.cli.top_model import NodeView, format_duration, plain
+from edgora.cli.output import plain
+from edgora.cli.top_model import NodeView, format_duration
 from edgora.wire import rest
 
 __all__ = ["ValidatorRow", "Verdict", "judge", "validator_rows"]
@@ -46,16 +50,16 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
 
 def validator_rows(nodes: Iterable[NodeView]) -> list[ValidatorRow]:
     """Return one row per validator, ordered by index. Raises ValueError if no node answers."""
-    views = {view.server: view for view in nodes if view.server is not None}
-    statuses = [view.status for view in views.values() if view.status is not None]
+    probes = {probe.server: probe for probe in nodes if probe.server is not None}
+    statuses = [probe.status for probe in probes.values() if probe.status is not None]
     newest = max(statuses, key=lambda status: status.committed_height)
-    return [_validator_row(voter.index, views.get(voter.index), statuses) for voter in newest.voters]
+    return [_validator_row(voter.index, probes.get(voter.index), statuses) for voter in newest.voters]
 
 
-def _validator_row(index: int, view: NodeView | None, statuses: Sequence[rest.Status]) -> ValidatorRow:
-    url = None if view is None else plain(view.url)
-    if view is not None and view.status is not None:
-        status = view.status
+def _validator_row(index: int, probe: NodeView | None, statuses: Sequence[rest.Status]) -> ValidatorRow:
+    url = None if probe is None else plain(probe.url)
+    if probe is not None and probe.status is not None:
+        status = probe.status
         links = sum(voter.connected or voter.index == index for voter in status.voters)
         return ValidatorRow(
             index=index,
@@ -70,7 +74,7 @@ def _validator_row(index: int, view: NodeView | None, statuses: Sequence[rest.St
     # It does not answer, so use what the other validators report about it.
     sightings = [voter for status in statuses for voter in status.voters if voter.index == index]
     connected = any(voter.connected for voter in sightings)
-    problem = "no address of it is known" if view is None else plain(view.problem or "no answer")
+    problem = "no address of it is known" if probe is None else plain(probe.problem or "no answer")
     return ValidatorRow(
         index=index,
         url=url,
@@ -84,9 +88,9 @@ def _validator_row(index: int, view: NodeView | None, statuses: Sequence[rest.St
 
 
 def judge(nodes: Sequence[NodeView]) -> Verdict:
-    """Decide whether blocks can be ordered, and explain the verdict. Raises ValueError if no node answers."""
+    """Decide whether blocks can be ordered, and explain why. Raises ValueError if no node answers."""
     rows = validator_rows(nodes)
-    statuses = [view.status for view in nodes if view.status is not None]
+    statuses = [probe.status for probe in nodes if probe.status is not None]
     newest = max(statuses, key=lambda status: status.committed_height)
     quorum = newest.quorum
     voting = [row for row in rows if row.votes]

@@ -25,7 +25,7 @@ node_app = typer.Typer(help="Run, back up and restore one edge server.", no_args
 
 
 @node_app.command("run")
-@verb("node")
+@verb(extra="node")
 def node_run(
     index: Annotated[
         int | None,
@@ -121,7 +121,7 @@ def _find_server_number(home: Path, folder: Path, rpc: str) -> int:
 
 
 @node_app.command("export")
-@verb("node")
+@verb(extra="node")
 def node_export(
     home: Annotated[Path, typer.Option("--home", help="Folder of a stopped node.")],
     archive: Annotated[Path, typer.Argument(help="File to write (.tar.gz); - for stdout.")],
@@ -142,7 +142,7 @@ def node_export(
 
 
 @node_app.command("import")
-@verb("node")
+@verb(extra="node")
 def node_import(
     archive: Annotated[Path, typer.Argument(help="Archive written by `edgora node export`; - for stdin.")],
     home: Annotated[Path, typer.Option("--home", help="Empty folder to restore into.")],

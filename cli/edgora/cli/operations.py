@@ -19,7 +19,8 @@ if TYPE_CHECKING:
 __all__ = ["app_commands", "until_available"]
 
 T = TypeVar("T")
-_WAIT_S = 120.0
+_STARTUP_WAIT_S = 120.0
+"""How long a command waits by default for a service that is still starting."""
 
 Homes = Annotated[
     Path | None,
@@ -27,7 +28,7 @@ Homes = Annotated[
 ]
 
 
-@verb("node")
+@verb(extra="node")
 def genesis(
     members: Annotated[
         list[Path] | None,
@@ -73,7 +74,7 @@ def genesis(
     document = {
         "genesis_id": "0x" + setup.genesis.id.hex(),
         "market_address": "0x" + setup.genesis.market_address.hex(),
-        "validators": ["0x" + v.address.hex() for v in setup.genesis.validators],
+        "validators": ["0x" + validator.address.hex() for validator in setup.genesis.validators],
         "folder": str(folder),
     }
     differences = describe_differences(setup, config)
@@ -86,8 +87,8 @@ def _genesis_from_members(members: list[Path], folder: Path, homes: Path | None,
 
     if homes is None:
         raise Refused("the deployer's key needs a folder of its own, since all members get --folder", field="homes")
-    document = found_consortium(scenario, members, folder, homes, time.time_ns() // 1_000_000)
-    genesis_id = "0x" + document.id.hex()
+    genesis_document = found_consortium(scenario, members, folder, homes, time.time_ns() // 1_000_000)
+    genesis_id = "0x" + genesis_document.id.hex()
     summary = f"consortium {genesis_id} of {len(members)} members in {folder}; each of them signs it: edgora keys sign"
     return Answer({"genesis_id": genesis_id, "folder": str(folder)}, summary)
 
@@ -108,7 +109,7 @@ def _node_urls(option: str, values: list[str] | None, scenario: "Scenario") -> l
         raise Refused(f"--{option} {patterns[0]}: only {{i}} and {{port}} may stand in braces", field=option) from None
 
 
-@verb("node")
+@verb(extra="node")
 def deploy(folder: Folder = Path("run"), homes: Homes = None, rpc: Rpc = RPC) -> Answer:
     """Deploy a consortium's settlement contract.
 
@@ -117,33 +118,33 @@ def deploy(folder: Folder = Path("run"), homes: Homes = None, rpc: Rpc = RPC) ->
     """
     from edgora.adapters.chain_deploy import Deployment
     from edgora.adapters.rpc_chain import RpcChain
-    from edgora.deploy import chain as chains
+    from edgora.deploy import chain as chain_setup
     from edgora.deploy.run_folder import read_deployer_key, read_genesis
     from edgora.deploy.stakes import DEVELOPMENT_CHAIN
     from edgora.wire.genesis import RegionGenesis
 
-    document = read_genesis(folder)
-    key = read_deployer_key(homes or folder, document)
+    genesis_document = read_genesis(folder)
+    key = read_deployer_key(homes or folder, genesis_document)
 
     async def run() -> Deployment:
-        remote = RpcChain(rpc, document.market_address)
+        chain = RpcChain(rpc, genesis_document.market_address)
         try:
-            await until_available(remote.latest)
-            if document.chain_id == DEVELOPMENT_CHAIN:
-                await chains.fund(remote, chains.accounts(document))
-            return await chains.deploy_once(remote, key, document, folder)
+            await until_available(chain.latest)
+            if genesis_document.chain_id == DEVELOPMENT_CHAIN:
+                await chain_setup.fund(chain, chain_setup.accounts(genesis_document))
+            return await chain_setup.deploy_once(chain, key, genesis_document, folder)
         finally:
-            await remote.close()
+            await chain.close()
 
     deployment = asyncio.run(run())
     summary = f"Settlement at {deployment.address}, code {deployment.code_hash}"
-    if isinstance(document, RegionGenesis):
-        summary += f"; it is a region of the shared contract 0x{document.regions.hex()}"
+    if isinstance(genesis_document, RegionGenesis):
+        summary += f"; it is a region of the shared contract 0x{genesis_document.regions.hex()}"
     return Answer(deployment, summary)
 
 
-async def until_available(ask: Callable[[], Coroutine[Any, Any, T]], seconds: float = _WAIT_S) -> T:
-    """Retry `ask` every second while it raises Unavailable, for up to `seconds`.
+async def until_available(request: Callable[[], Coroutine[Any, Any, T]], seconds: float = _STARTUP_WAIT_S) -> T:
+    """Retry `request` every second while it raises Unavailable, for up to `timeout_s`.
 
     This lets the services of a deployment start in any order. The reason for waiting is printed whenever it changes.
     """
@@ -151,7 +152,7 @@ async def until_available(ask: Callable[[], Coroutine[Any, Any, T]], seconds: fl
     last_reason = ""
     while True:
         try:
-            return await ask()
+            return await request()
         except Unavailable as error:
             if time.monotonic() > deadline:
                 raise
@@ -161,7 +162,7 @@ async def until_available(ask: Callable[[], Coroutine[Any, Any, T]], seconds: fl
             await asyncio.sleep(1)
 
 
-@verb("node,solve")
+@verb(extra="node,solve")
 def allocators(
     scenario: ScenarioFile = None,
     settings: Settings = None,
@@ -193,7 +194,7 @@ def allocators(
     raise typer.Exit(asyncio.run(run_children(allocator_children(config, redis, ports, host, jobs))))
 
 
-@verb("lab")
+@verb(extra="lab")
 def up(
     folder: Folder = Path("run"),
     scenario: ScenarioFile = None,

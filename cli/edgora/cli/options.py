@@ -1,4 +1,7 @@
-"""Options that several commands share, and helpers that parse their values."""
+"""Options that several commands share, and helpers that parse their values.
+
+Each `Annotated` alias declares one option or argument: a command gets it by using the alias as a parameter's type.
+"""
 
 import re
 from pathlib import Path

@@ -3,8 +3,8 @@
 Results go to stdout, as text or, with --json, as one JSON document. Progress and errors go to stderr.
 
 Much of the text comes from nodes, UEs and files, and is untrusted. Terminals interpret control characters and rich
-interprets [markup], so both must be neutralised. `console` and `progress` print strings literally. `plain` and `say`
-sanitise a single line.
+interprets [markup], so both must be neutralised. The consoles `console` (stdout) and `progress` (stderr) do that for
+every string that they print. `sanitise` replaces the control characters of a single line.
 
 Exit codes: 0 success, 1 failure, 2 bad usage or bad input.
 """
@@ -82,13 +82,13 @@ def show(document: object) -> None:
     sys.stdout.write(_UNSAFE_IN_JSON.sub(lambda match: f"\\u{ord(match[0]):04x}", text) + "\n")
 
 
-def announce_server(said: str, document: object, *, as_json: bool) -> None:
-    """Announce that a server is starting: print `said` to stderr or, with --json, `document` to stdout."""
+def announce_server(message: str, document: object, *, as_json: bool) -> None:
+    """Announce that a server is starting: print `message` to stderr or, with --json, `document` to stdout."""
     if as_json:
         show(document)
         sys.stdout.flush()
     else:
-        progress.print(said, highlight=False)
+        progress.print(message, highlight=False)
 
 
 def grid(title: str, columns: str | Sequence[str], rows: Iterable[Sequence[object]]) -> Table:
@@ -97,14 +97,14 @@ def grid(title: str, columns: str | Sequence[str], rows: Iterable[Sequence[objec
     `columns` gives the column names, as a sequence or as one string with " | " between the names.
     """
     columns = columns.split(" | ") if isinstance(columns, str) else columns
-    result = Table(title=title, title_justify="left", header_style="bold")
+    built = Table(title=title, title_justify="left", header_style="bold")
     cells = [[str(cell) for cell in row] for row in rows]
     for column, name in enumerate(columns):
         numeric = bool(cells) and all(_is_number(row[column]) for row in cells)
-        result.add_column(name, justify="right" if numeric else "left", overflow="fold")
+        built.add_column(name, justify="right" if numeric else "left", overflow="fold")
     for row in cells:
-        result.add_row(*row)
-    return result
+        built.add_row(*row)
+    return built
 
 
 def _is_number(cell: str) -> bool:
@@ -112,18 +112,18 @@ def _is_number(cell: str) -> bool:
 
 
 def table(title: str, columns: str | Sequence[str], rows: Iterable[Sequence[object]]) -> None:
-    """Build a table with `grid` and print it."""
+    """Build a table with `build_table` and print it."""
     console.print(grid(title, columns, rows))
 
 
 class Answer:
     """The result of a command: a document for --json, and lines and tables for the terminal."""
 
-    def __init__(self, document: object, *said: str | Table, good: bool = True) -> None:
-        """`said` holds the lines and tables. The command exits with 0 if `good` is true, and with 1 otherwise."""
+    def __init__(self, document: object, *parts: str | Table, good: bool = True) -> None:
+        """`parts` are the lines and tables. The command exits with 0 if `success` is true, and with 1 otherwise."""
         self._document = document
-        self._parts = said
-        self._good = good
+        self._parts = parts
+        self._success = good
 
     def emit(self, *, as_json: bool) -> None:
         if as_json:
@@ -131,15 +131,15 @@ class Answer:
         else:
             for part in self._parts:
                 console.print(part, highlight=False, soft_wrap=isinstance(part, str))
-        if not self._good:
+        if not self._success:
             raise typer.Exit(1)
 
 
 def verb(extra: str = "") -> Callable[[Callable[P, Answer | None]], Callable[P, None]]:
-    """Return a decorator that turns a function into a command: it adds --json, prints the Answer and reports errors.
+    """Return a decorator that turns a function into a command: it adds --json, prints the result and reports errors.
 
-    A function that has its own `as_json` parameter may print its output itself. `extra` names the package extras that
-    the command needs in addition to the client.
+    A function that has its own `as_json` parameter may print its output itself. `needs_extra` names the pip extras that
+    the command needs, separated by commas. If a dependency is missing, the user is told to install them.
     """
 
     def decorate(command: Callable[P, Answer | None]) -> Callable[P, None]:
@@ -152,7 +152,7 @@ def verb(extra: str = "") -> Callable[[Callable[P, Answer | None]], Callable[P, 
             if not has_json_option:
                 kwargs.pop("as_json", None)
             try:
-                answer = command(*args, **kwargs)
+                result = command(*args, **kwargs)
             except EdgoraError as error:
                 fail(error, as_json=as_json)
             except ModuleNotFoundError as error:
@@ -165,8 +165,8 @@ def verb(extra: str = "") -> Callable[[Callable[P, Answer | None]], Callable[P, 
                     raise
                 prefix = "" if error.filename is None else f"{error.filename}: "
                 fail(Refused(f"{prefix}{error.strerror}", fix="name another path, or make room there"), as_json=as_json)
-            if answer is not None:
-                answer.emit(as_json=as_json)
+            if result is not None:
+                result.emit(as_json=as_json)
 
         if not has_json_option:  # typer reads a command's options from its signature
             json_option = inspect.Parameter("as_json", inspect.Parameter.KEYWORD_ONLY, default=False, annotation=Json)

@@ -21,7 +21,7 @@ __all__ = ["bench_allocator", "bench_env", "one_thread", "reproduce"]
 
 
 @released_order("item out quick as_json")
-@verb("lab")
+@verb(extra="lab")
 def reproduce(
     item: Annotated[
         str, typer.Argument(metavar="ITEM", help=f"PAPER.ITEM, as mta.fig2; PAPER, one of {PAPERS}; or all.")
@@ -50,9 +50,9 @@ def reproduce(
     if live:
         if on != "here":
             raise Refused(f"--on is {on}, and --live runs on this machine", field="on", fix="leave out --on or --live")
-        return _reproduce_live(names, out, Setting(quick))
+        return _reproduce_live(names, out, Setting(quick=quick))
     with workers(on) as pool:
-        documents = reproduce_all(names, out, Setting(quick), _print_progress, pool)
+        documents = reproduce_all(names, out, Setting(quick=quick), _print_progress, pool)
     parts: list[str | Table] = []
     for document in documents:
         parts += ["", f"{document.item}: {document.title} ({document.cpu_s:g} s CPU)", document.how, document.paragraph]
@@ -80,7 +80,7 @@ def _reproduce_live(items: list[str], out: Path, setting: "Setting") -> Answer:
 
 
 @released_order("only growth out as_json")
-@verb("lab")
+@verb(extra="lab")
 def bench_allocator(
     only: Annotated[
         list[str] | None, typer.Option("--only", metavar="PROBLEM", help=f"One of {PAPERS}; repeat for more.")
@@ -135,7 +135,7 @@ def bench_allocator(
             (
                 curve.problem,
                 curve.solver,
-                ", ".join(f"{p.users}x{p.servers}: {p.cpu_s:.3g}" for p in curve.points),
+                ", ".join(f"{point.users}x{point.servers}: {point.cpu_s:.3g}" for point in curve.points),
                 "-" if curve.exponent is None else f"{curve.exponent:g}",
                 curve.ended,
             )
@@ -146,7 +146,7 @@ def bench_allocator(
 
 
 @released_order("as_json")
-@verb("learn")
+@verb(extra="learn")
 def bench_env() -> Answer:
     """Measure the speed of the learning environments.
 

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
-from edgora.cli.options import RPC, Rpc
 from edgora.cli.output import Answer, grid, progress
 from edgora.cli.pins import home
 from edgora.client.keystore import signing_key
@@ -23,8 +22,9 @@ from edgora.wire.errors import Conflict, Refused
 if TYPE_CHECKING:
     from edgora.adapters.payments import Bill, Paid
     from edgora.adapters.rpc_chain import RpcChain
+    from edgora.wire.genesis import Genesis
 
-__all__ = ["RPC", "Rpc", "Teller", "Yes", "format_time", "open_teller", "passphrase", "read_key"]
+__all__ = ["Teller", "Yes", "format_time", "open_teller", "passphrase", "read_key"]
 
 T = TypeVar("T")
 
@@ -60,25 +60,27 @@ class Teller:
 
         self._runner = runner
         self.chain = chain
-        self._purse = Purse(chain, key, home() / "sending", _print_progress)
+        self._payer = Purse(chain, key, home() / "sending", _print_progress)
 
-    def run(self, question: Coroutine[Any, Any, T]) -> T:
-        return self._runner.run(question)
+    def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
+        """Block until a coroutine, such as a query of `chain`, has finished, and return its result."""
+        return self._runner.run(coroutine)
 
     def pay(self, what: str, function: str, *arguments: object, wei: int = 0, yes: bool, keep: bool = False) -> "Paid":
         """Show the cost of a contract call, ask for confirmation, send it once, and wait until it is mined.
 
-        `what` describes the call to the user, and `yes` skips the confirmation. With `keep`, repeating the same call
-        returns this payment instead of paying again, until `forget` is called.
+        `what` describes the call to the user, and `yes` skips the confirmation. With `remember`, repeating the same
+        call returns this payment instead of paying again, until `forget` is called.
         """
-        bill = self.run(self._purse.bill(function, *arguments, wei=wei))
+        bill = self.run(self._payer.bill(function, *arguments, wei=wei))
         self._print_bill(what, bill, wei)
-        needs_consent = bill.sent is None or bill.dearer  # an interrupted run already had consent for the old fee
+        # If an interrupted run has signed this transaction, the user agreed then. Ask again only if the fee has risen.
+        needs_consent = bill.sent is None or bill.dearer
         if not yes and needs_consent and not typer.confirm("sign and send?", err=True):
             raise typer.Exit(1)
         try:
             with progress.status("waiting for the block"):
-                payment = self.run(self._purse.pay(bill, keep=keep))
+                payment = self.run(self._payer.pay(bill, keep=keep))
         except KeyboardInterrupt:
             progress.print("run the same command again to go on: nothing is sent twice")
             raise
@@ -96,12 +98,12 @@ class Teller:
             amount = f"{ether(wei)} ({wei} wei) and " if wei else ""
             _print_progress(
                 f"{what}: {amount}at most {ether(bill.fee)} for {bill.fields['gas']:,} gas, "
-                f"from the {ether(bill.before)} of 0x{self._purse.address.hex()}"
+                f"from the {ether(bill.before)} of 0x{self._payer.address.hex()}"
             )
 
-    def forget(self, paid: "Paid") -> None:
-        """Drop a payment that was made with `keep`, so that the same call pays again."""
-        self.run(self._purse.forget(paid))
+    def forget(self, payment: "Paid") -> None:
+        """Drop a payment that was made with `remember`, so that the same call pays again."""
+        self.run(self._payer.forget(payment))
 
     def locked_error(self, what: str, until_s: int, field: str) -> Conflict:
         """Return an error that says that `what` is locked, and for how much longer by the chain's clock."""
@@ -112,50 +114,51 @@ class Teller:
             fix="run this again then",
         )
 
-    def payment_answer(self, done: "Paid", *said: str, **more: object) -> Answer:
-        """Return an Answer with the key's balance before and after the transaction, and each change in between.
+    def payment_answer(self, payment: "Paid", *lines: str, **fields: object) -> Answer:
+        """Return a result with the key's balance before and after the transaction, and each change in between.
 
-        `said` adds lines for the terminal, and `more` adds fields to the JSON document.
+        `lines` are added to the terminal output, and `fields` to the JSON document.
         """
-        expected_after = done.before - done.wei - done.fee + done.gained
-        other = done.after - expected_after
-        sums = [
-            ("before", done.before),
-            ("from the contract", done.gained),
-            ("to the contract", -done.wei),
-            ("gas", -done.fee),
-            ("other payments meanwhile", other),
-            ("after", done.after),
+        expected_after = payment.before - payment.wei - payment.fee + payment.gained
+        other_payments = payment.after - expected_after
+        amounts = [
+            ("before", payment.before),
+            ("from the contract", payment.gained),
+            ("to the contract", -payment.wei),
+            ("gas", -payment.fee),
+            ("other payments meanwhile", other_payments),
+            ("after", payment.after),
         ]
-        rows = [(name, ether(wei), wei) for name, wei in sums if wei or name in {"before", "after"}]
+        rows = [(name, ether(wei), wei) for name, wei in amounts if wei or name in {"before", "after"}]
         document = {
-            "transaction": "0x" + done.tx_hash.hex(),
-            "block": done.block,
-            "address": "0x" + self._purse.address.hex(),
-            "before_wei": str(done.before),
-            "gained_wei": str(done.gained),
-            "paid_wei": str(done.wei),
-            "fee_wei": str(done.fee),
-            "other_wei": str(other),
-            "after_wei": str(done.after),
-            **more,
+            "transaction": "0x" + payment.tx_hash.hex(),
+            "block": payment.block,
+            "address": "0x" + self._payer.address.hex(),
+            "before_wei": str(payment.before),
+            "gained_wei": str(payment.gained),
+            "paid_wei": str(payment.wei),
+            "fee_wei": str(payment.fee),
+            "other_wei": str(other_payments),
+            "after_wei": str(payment.after),
+            **fields,
         }
-        return Answer(document, grid(f"coins of 0x{self._purse.address.hex()}", "what | amount | wei", rows), *said)
+        return Answer(document, grid(f"coins of 0x{self._payer.address.hex()}", "what | amount | wei", rows), *lines)
 
 
 @contextmanager
-def open_teller(rpc: str, contract: bytes, chain_id: int, key: SigningKey) -> Iterator[Teller]:
-    """Yield a Teller for `key`. Raises Refused if the chain at `rpc` has a different id or lacks the contract."""
+def open_teller(rpc: str, genesis: "Genesis", key: SigningKey) -> Iterator[Teller]:
+    """Yield a session with the consortium's contract. Raises Refused if `rpc` serves another chain, or one without it."""
     from edgora.adapters.rpc_chain import RpcChain
 
+    contract = genesis.market_address
     with asyncio.Runner() as runner:
         chain = RpcChain(rpc, contract)
         try:
             actual_id = runner.run(chain.chain_id())
-            if actual_id != chain_id or runner.run(chain.code_hash(contract)) is None:
+            if actual_id != genesis.chain_id or runner.run(chain.code_hash(contract)) is None:
                 raise Refused(
                     f"the chain at {rpc} (id {actual_id}) has no contract 0x{contract.hex()}; "
-                    f"its chain has id {chain_id}",
+                    f"its chain has id {genesis.chain_id}",
                     field="rpc",
                     fix="give the URL of the chain that the consortium uses: --rpc, or ETH_RPC_URL",
                 )

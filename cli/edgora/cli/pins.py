@@ -87,6 +87,7 @@ class Pins:
 @verb()
 def pins_list() -> Answer:
     """List the nodes that you have used, and the consortium pinned for each."""
+    # A binding pin is enforced: the node is refused if it names another consortium.
     pins = [{"node": node, "genesis_id": pin, "binding": not on_this_machine(node)} for node, pin in Pins().ids.items()]
     rows = [(pin["node"], pin["genesis_id"], "refused" if pin["binding"] else "taken: this machine") for pin in pins]
     return Answer({"pins": pins}, grid("pins", "node | consortium | another one is", rows))

@@ -1,4 +1,8 @@
-"""Formats the report of a run as tables."""
+"""Formats the report of a run as tables.
+
+Terms: a wave is one allocation plan for the simulated UEs, with the tasks that follow it. "met" means measured, as
+opposed to planned. `phi` is the share of a task that the server computes.
+"""
 
 from collections.abc import Iterator, Mapping
 
@@ -16,11 +20,11 @@ def format_report(report: Report) -> Iterator[str | Table]:
     yield grid("latency, ms", "stage | tasks | p50 | p99 | from .. to", rows)
     yield from _round_tables(report)
     if report.waves:
-        yield from _plan_tables(report)
+        yield from _wave_tables(report)
     if report.mined:
         yield from _mining_tables(report)
     if report.miners:
-        yield from _work_tables(report)
+        yield from _work_round_tables(report)
     if report.papers:
         yield grid("papers", "paper | its part", list(report.papers.items()))
     rows = [
@@ -55,8 +59,8 @@ def _round_tables(report: Report) -> Iterator[Table]:
         yield grid("rounds without a proposal", "round | why", skipped)
 
 
-def _plan_tables(report: Report) -> Iterator[Table]:
-    """Yield tables of the fleet's allocation plans, with planned and measured ("met") values for each UE."""
+def _wave_tables(report: Report) -> Iterator[Table]:
+    """Yield tables of the fleet's allocation plans, with planned and measured values for each UE."""
     rows: list[tuple[object, ...]] = []
     for wave in report.waves:
         objectives = (
@@ -113,7 +117,7 @@ def _planned_and_measured(planned: Mapping[str, float], measured: Mapping[str, f
     return " / ".join("-" if part not in ms else f"{ms[part]:.0f}" for ms in (planned, measured))
 
 
-def _work_tables(report: Report) -> Iterator[Table]:
+def _work_round_tables(report: Report) -> Iterator[Table]:
     """Yield tables of each server's hash power and rewards, and of live results against the simulation's prediction."""
     rows: list[tuple[object, ...]]
     rows = [

@@ -1,4 +1,8 @@
-"""`edgora server`: manage a server's stake and earnings on the contract."""
+"""`edgora server`: manage a server's stake and earnings on the contract.
+
+Strings such as "setMeta" name the contract's functions, and `RuleRefused.rule` names the error that a call reverted
+with. A server has two keys: the signer is its node's key, and the owner's key controls its earnings and stake.
+"""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -7,8 +11,9 @@ from typing import TYPE_CHECKING, Annotated, NamedTuple, NoReturn
 
 import typer
 
+from edgora.cli.options import RPC, Rpc
 from edgora.cli.output import Answer, grid, verb
-from edgora.cli.payments import RPC, Rpc, Teller, Yes, format_time, open_teller, read_key
+from edgora.cli.payments import Teller, Yes, format_time, open_teller, read_key
 from edgora.wire.coins import ether, parse_address
 from edgora.wire.errors import Conflict, NotFound, Refused, RuleRefused
 
@@ -27,17 +32,17 @@ _Folder = Annotated[
         "--folder", help="Folder with the genesis document. Default: fetch the document from the node of --home."
     ),
 ]
-_Owner = Annotated[
+_OwnerKey = Annotated[
     Path | None, typer.Option("--key", help="Key file of the server's owner. Default: the node's own key.")
 ]
 
 
 class _RegisteredServer(NamedTuple):
-    """A registered server: a Teller for the contract, the server's number, and its record on the contract."""
+    """A registered server: a session with the contract, the server's number, and its record on the contract."""
 
     contract: Teller
     id: int
-    view: "ServerView"
+    record: "ServerView"
 
 
 def _load_genesis(home: Path, folder: Path | None) -> "Genesis":
@@ -57,30 +62,30 @@ def _load_genesis(home: Path, folder: Path | None) -> "Genesis":
 
 @contextmanager
 def _open_server(
-    home: Path, folder: Path | None, key: Path | None, rpc: str, *, owner: bool = True
+    home: Path, folder: Path | None, key: Path | None, rpc: str, *, require_owner: bool = True
 ) -> Iterator[_RegisteredServer]:
-    """Look up the server of `home` on the contract. If `owner` is true, raise Refused unless the key is its owner's."""
+    """Look up the server of `home` on the contract. With `require_owner`, raise Refused unless the key is its owner's."""
     from edgora.node.process import read_signing_key
 
     genesis = _load_genesis(home, folder)
     signer = read_signing_key(home / "signer.key", "home")
     signing_key = signer if key is None else read_key(key)
-    with open_teller(rpc, genesis.market_address, genesis.chain_id, signing_key) as contract:
+    with open_teller(rpc, genesis, signing_key) as contract:
         number = contract.run(contract.chain.server_of(signer.address))
-        view = None if number is None else contract.run(contract.chain.server(number))
-        if number is None or view is None:
+        record = None if number is None else contract.run(contract.chain.server(number))
+        if number is None or record is None:
             raise NotFound(
                 f"the server with signer 0x{signer.address.hex()} is not registered",
                 field="home",
                 fix="run `edgora server register`, or start its node, which does it",
             )
-        if owner and view.owner != signing_key.address:
+        if require_owner and record.owner != signing_key.address:
             raise Refused(
-                f"server {number} belongs to 0x{view.owner.hex()}, the key is that of 0x{signing_key.address.hex()}",
+                f"server {number} belongs to 0x{record.owner.hex()}, the key is that of 0x{signing_key.address.hex()}",
                 field="key",
                 fix="give the owner's key file: --key",
             )
-        yield _RegisteredServer(contract, number, view)
+        yield _RegisteredServer(contract, number, record)
 
 
 def _key_document_hash(home: Path) -> bytes:
@@ -91,7 +96,7 @@ def _key_document_hash(home: Path) -> bytes:
 
 
 @server_app.command("register")
-@verb("node")
+@verb(extra="node")
 def server_register(
     home: _Home,
     folder: _Folder = None,
@@ -115,7 +120,7 @@ def server_register(
     meta_hash = _key_document_hash(home)
     owner_address = signer.address if owner is None else parse_address(owner, "owner")
     stake_wei = genesis.min_stake_gwei * 10**9
-    with open_teller(rpc, genesis.market_address, genesis.chain_id, signer) as contract:
+    with open_teller(rpc, genesis, signer) as contract:
         try:
             payment = contract.pay(
                 "register with a stake", "register", owner_address, meta_hash, wei=stake_wei, yes=yes
@@ -139,56 +144,56 @@ def server_register(
 
 
 @server_app.command("meta")
-@verb("node")
-def server_meta(home: _Home, folder: _Folder = None, key: _Owner = None, rpc: Rpc = RPC, yes: Yes = False) -> Answer:
+@verb(extra="node")
+def server_meta(home: _Home, folder: _Folder = None, key: _OwnerKey = None, rpc: Rpc = RPC, yes: Yes = False) -> Answer:
     """Record the server's new keys or addresses on the contract.
 
     A node that is its own owner does this itself.
     """
     meta_hash = _key_document_hash(home)
-    with _open_server(home, folder, key, rpc) as (contract, number, view):
-        if view.meta_hash == meta_hash:
+    with _open_server(home, folder, key, rpc) as (contract, number, record):
+        if record.meta_hash == meta_hash:
             raise Conflict(f"the contract names the keys of server {number} already", field="home")
         payment = contract.pay(f"name the new keys of server {number}", "setMeta", number, meta_hash, yes=yes)
         return contract.payment_answer(payment, server=number, meta_hash="0x" + meta_hash.hex())
 
 
 @server_app.command("earnings")
-@verb("node")
+@verb(extra="node")
 def server_earnings(home: _Home, folder: _Folder = None, rpc: Rpc = RPC) -> Answer:
     """Show a server's earnings, stake, owner, and coins for gas."""
-    with _open_server(home, folder, None, rpc, owner=False) as (contract, number, view):
+    with _open_server(home, folder, key=None, rpc=rpc, require_owner=False) as (contract, number, record):
         earned = contract.run(contract.chain.earned(number))
-        coins = contract.run(contract.chain.balance(view.signer))
-        amounts = (("earnings", earned.balance), ("stake", view.stake), ("coins of the node's key, for gas", coins))
-        summary = f"of {earned.tasks} tasks; owner 0x{view.owner.hex()}"
-        standing = f"unbonding until {format_time(view.unbond_at_s)}" if view.unbond_at_s else "in service"
+        coins = contract.run(contract.chain.balance(record.signer))
+        amounts = (("earnings", earned.balance), ("stake", record.stake), ("coins of the node's key, for gas", coins))
+        summary = f"of {earned.tasks} tasks; owner 0x{record.owner.hex()}"
+        service_status = f"unbonding until {format_time(record.unbond_at_s)}" if record.unbond_at_s else "in service"
         document = {
             "server": number,
-            "owner": "0x" + view.owner.hex(),
+            "owner": "0x" + record.owner.hex(),
             "earnings_wei": str(earned.balance),
-            "stake_wei": str(view.stake),
+            "stake_wei": str(record.stake),
             "coins_wei": str(coins),
             "tasks": earned.tasks,
-            "unbond_at_s": view.unbond_at_s or None,
+            "unbond_at_s": record.unbond_at_s or None,
         }
         rows = [(name, ether(wei), wei) for name, wei in amounts]
-        return Answer(document, grid(f"server {number}", "what | amount | wei", rows), summary, standing)
+        return Answer(document, grid(f"server {number}", "what | amount | wei", rows), summary, service_status)
 
 
 @server_app.command("withdraw")
-@verb("node")
+@verb(extra="node")
 def server_withdraw(
     home: _Home,
     folder: _Folder = None,
-    key: _Owner = None,
+    key: _OwnerKey = None,
     to: Annotated[str | None, typer.Option("--to", help="Address to pay. Default: the owner.")] = None,
     rpc: Rpc = RPC,
     yes: Yes = False,
 ) -> Answer:
     """Withdraw all of a server's earnings."""
-    with _open_server(home, folder, key, rpc) as (contract, number, view):
-        payee = view.owner if to is None else parse_address(to, "to")
+    with _open_server(home, folder, key, rpc) as (contract, number, record):
+        payee = record.owner if to is None else parse_address(to, "to")
         earned = contract.run(contract.chain.earned(number)).balance
         try:
             payment = contract.pay(f"withdraw {ether(earned)} to 0x{payee.hex()}", "withdraw", number, payee, yes=yes)
@@ -204,33 +209,40 @@ def server_withdraw(
 
 
 @server_app.command("unbond")
-@verb("node")
-def server_unbond(home: _Home, folder: _Folder = None, key: _Owner = None, rpc: Rpc = RPC, yes: Yes = False) -> Answer:
+@verb(extra="node")
+def server_unbond(
+    home: _Home, folder: _Folder = None, key: _OwnerKey = None, rpc: Rpc = RPC, yes: Yes = False
+) -> Answer:
     """Take a server out of service and start releasing its stake.
 
     The server gets no more tasks. After a delay, withdraw the stake with `edgora server stake`.
     """
-    with _open_server(home, folder, key, rpc) as (contract, number, view):
+    with _open_server(home, folder, key, rpc) as (contract, number, record):
         try:
             payment = contract.pay(f"unbond server {number}", "unbond", number, yes=yes)
         except RuleRefused as refused:
             if refused.rule != "ConsortiumTooEarly":
                 raise
             raise Conflict(
-                f"server {number} is unbonding already, until {format_time(view.unbond_at_s)}",
+                f"server {number} is unbonding already, until {format_time(record.unbond_at_s)}",
                 field="server",
                 fix="run `edgora server stake` then",
             ) from None
-        updated_view = contract.run(contract.chain.server(number)) or view
-        until = updated_view.unbond_at_s
+        updated_record = contract.run(contract.chain.server(number)) or record
+        unbond_at_s = updated_record.unbond_at_s
         return contract.payment_answer(
-            payment, f"run `edgora server stake` from {format_time(until)} on", server=number, unbond_at_s=until
+            payment,
+            f"run `edgora server stake` from {format_time(unbond_at_s)} on",
+            server=number,
+            unbond_at_s=unbond_at_s,
         )
 
 
 @server_app.command("stake")
-@verb("node")
-def server_stake(home: _Home, folder: _Folder = None, key: _Owner = None, rpc: Rpc = RPC, yes: Yes = False) -> Answer:
+@verb(extra="node")
+def server_stake(
+    home: _Home, folder: _Folder = None, key: _OwnerKey = None, rpc: Rpc = RPC, yes: Yes = False
+) -> Answer:
     """Withdraw a server's stake.
 
     The delay after `edgora server unbond` must be over, and the server must not be a validator.
@@ -238,7 +250,7 @@ def server_stake(home: _Home, folder: _Folder = None, key: _Owner = None, rpc: R
     with _open_server(home, folder, key, rpc) as server:
         try:
             payment = server.contract.pay(
-                f"take {ether(server.view.stake)} of stake back", "withdrawStake", server.id, yes=yes
+                f"take {ether(server.record.stake)} of stake back", "withdrawStake", server.id, yes=yes
             )
         except RuleRefused as refused:
             _raise_stake_error(server, refused)
@@ -248,11 +260,11 @@ def server_stake(home: _Home, folder: _Folder = None, key: _Owner = None, rpc: R
 def _raise_stake_error(server: _RegisteredServer, refused: RuleRefused) -> NoReturn:
     """Raise an error that explains why the contract refused to pay out the stake."""
     number = server.id
-    until = server.view.unbond_at_s  # 0 while the server is in service
+    unbond_at_s = server.record.unbond_at_s  # 0 while the server is in service
     match refused.rule:
         case "ConsortiumTooEarly":
-            raise server.contract.locked_error(f"the stake of server {number}", until, "server") from None
-        case "ConsortiumStakeLocked" if until:
+            raise server.contract.locked_error(f"the stake of server {number}", unbond_at_s, "server") from None
+        case "ConsortiumStakeLocked" if unbond_at_s:
             raise Conflict(
                 f"server {number} is a validator, so its stake is locked",
                 field="server",

@@ -1,4 +1,7 @@
-"""`edgora sim`: simulate the ledger under seeded faults (ledger.md 19, 20 G5).
+"""`edgora sim`: simulate the ledger under seeded faults (docs/protocol/ledger.md, section 19).
+
+A schedule is one simulated run. Its faults come from a seed and one of three generators: "seed" (long and random),
+"scenario" (short, aimed at view changes) and "members" (validators join and leave).
 
 Exit codes: 0 every property held, 1 a property was violated, 2 bad usage. Each failure is printed with a command that
 reproduces it.
@@ -31,7 +34,7 @@ def app_commands(app: typer.Typer) -> None:
     app.command()(sim)
 
 
-@verb("node")
+@verb(extra="node")
 def sim(
     seeds: Annotated[
         str,
@@ -80,24 +83,26 @@ def sim(
         return _compare_strategies(number_range(seeds or "1..1", "seeds"))
     if reputation:
         return _simulate_reputation(number_range(seeds or "1..1", "seeds"))
-    from edgora.simulation import campaign as lab
+    from edgora.simulation import campaign
 
     if not seeds and not scenarios and not members:
         seeds = "0..99"
-    work = lab.jobs_of("seed", number_range(seeds, "seeds") if seeds else (), application, real_crypto=real_crypto)
-    work += lab.jobs_of("scenario", number_range(scenarios, "scenarios") if scenarios else (), real_crypto=real_crypto)
-    work += lab.jobs_of("members", number_range(members, "members") if members else (), real_crypto=real_crypto)
+    work = campaign.jobs_of("seed", number_range(seeds, "seeds") if seeds else (), application, real_crypto=real_crypto)
+    work += campaign.jobs_of(
+        "scenario", number_range(scenarios, "scenarios") if scenarios else (), real_crypto=real_crypto
+    )
+    work += campaign.jobs_of("members", number_range(members, "members") if members else (), real_crypto=real_crypto)
     started = time.monotonic()
     if replay_verbose:
-        outcomes = [lab.run_job(job, tell=lambda line: progress.print(line, highlight=False)) for job in work]
+        outcomes = [campaign.run_job(job, tell=lambda line: progress.print(line, highlight=False)) for job in work]
     else:
         outcomes = _run_parallel(work, jobs or os.cpu_count() or 1)
     seconds = time.monotonic() - started
     failures = [outcome for outcome in outcomes if outcome.rule]  # `rule` names the violated property, if any
     if shrink and failures and failures[0].job.generator != "scenario":
-        minimal = lab.shrink(failures[0].job, failures[0].rule, lambda line: progress.print(f"shrunk to {line}"))
-        progress.print(f"smallest options that still break {failures[0].rule}: {lab.to_json(minimal)}")
-    return _report(outcomes, seconds)
+        minimal = campaign.shrink(failures[0].job, failures[0].rule, lambda line: progress.print(f"shrunk to {line}"))
+        progress.print(f"smallest options that still break {failures[0].rule}: {campaign.to_json(minimal)}")
+    return _summarise_outcomes(outcomes, seconds)
 
 
 def _compare_strategies(seeds: Iterable[int]) -> Answer:
@@ -133,12 +138,12 @@ def _simulate_reputation(seeds: Iterable[int]) -> Answer:
 
 
 def _run_parallel(work: "list[Job]", workers: int) -> "list[SeedResult]":
-    from edgora.simulation import campaign as lab
+    from edgora.simulation import campaign
 
     outcomes: list[SeedResult] = []
     printed_failures = 0
     last_printed = time.monotonic()
-    for outcome in lab.campaign(work, min(workers, len(work))):
+    for outcome in campaign.campaign(work, min(workers, len(work))):
         outcomes.append(outcome)
         if outcome.rule and printed_failures < _MAX_PRINTED_FAILURES:
             printed_failures += 1
@@ -159,8 +164,8 @@ def _print_failure(outcome: "SeedResult") -> None:
     progress.print(f"  repeat with: {outcome.job.command()}", highlight=False)
 
 
-def _report(outcomes: "list[SeedResult]", seconds: float) -> Answer:
-    from edgora.simulation import campaign as lab
+def _summarise_outcomes(outcomes: "list[SeedResult]", seconds: float) -> Answer:
+    from edgora.simulation import campaign
 
     document: dict[str, object] = {}
     lines = []
@@ -169,7 +174,7 @@ def _report(outcomes: "list[SeedResult]", seconds: float) -> Answer:
         if part:
             # The schedules ran in parallel, so each kind gets its share of the total wall time.
             part_s = seconds * sum(o.seconds for o in part) / max(sum(o.seconds for o in outcomes), 1e-9)
-            summary = lab.summarise(part, part_s)
+            summary = campaign.summarise(part, part_s)
             document[name] = summary
             lines.append(
                 f"{summary.schedules} {name}: {summary.events_median} events in the median "

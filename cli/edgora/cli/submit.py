@@ -1,4 +1,7 @@
-"""`edgora quote` shows what a computation would cost. `edgora submit` runs it on the platform."""
+"""`edgora quote` shows what a computation would cost. `edgora submit` runs it on the platform.
+
+A picture that is too large for one task is cut into tiles. Each tile is a task, and their results are merged.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -10,10 +13,9 @@ import msgspec
 import typer
 from rich.table import Table
 
-from edgora.cli.options import Json, Key, Nodes, Pin
+from edgora.cli.options import RPC, Json, Key, Nodes, Pin, Rpc
 from edgora.cli.orders import Orders, build_orders
 from edgora.cli.output import Answer, console, grid, progress, show, verb
-from edgora.cli.payments import RPC, Rpc
 from edgora.cli.ue_client import ue_client
 from edgora.client import Client, Delivery, Quote, Ticket
 from edgora.client.kernels import from_kernel_output
@@ -35,6 +37,8 @@ __all__ = [
     "timeout_options",
     "write_results",
 ]
+
+_DEFAULT_OUTPUT_OCTETS = 1_048_576
 
 InputFile = Annotated[Path | None, typer.Argument(help="Input file; - for stdin. For sobel and blur: a picture.")]
 Kernel = Annotated[str | None, typer.Option("--kernel", help=f"What to compute: {', '.join(names())}.")]
@@ -89,7 +93,7 @@ def quote(
     fuel_limit: FuelLimit = None,
     max_price: MaxPrice = None,
     deadline: Deadline = None,
-    output_octets: OutputOctets = 1_048_576,
+    output_octets: OutputOctets = _DEFAULT_OUTPUT_OCTETS,
     memory_pages: Pages = None,
 ) -> Answer:
     """Show the maximum cost and the expected time of a computation.
@@ -99,43 +103,43 @@ def quote(
     orders = build_orders(file, kernel, module, arg, fuel_limit, max_price, deadline, output_octets, memory_pages)
     with ue_client(node, key, genesis_id) as client:
         orders.fit(client)
-        terms = orders.total([client.quote(order) for order in orders])
+        total = orders.total([client.quote(order) for order in orders])
     document = {
         "label": kernel or "",
         "tasks": 1 if orders.tiles is None else len(orders.tiles),
-        "source": terms.source,
-        "fuel_limit": terms.fuel_limit,
-        "price_gwei_per_mfuel": terms.price,
-        "max_price_gwei_per_mfuel": terms.max_price,
-        "maximum_wei": str(terms.maximum),
-        "settling_wei": str(terms.settling),
-        "expected_ms": terms.expected_ms,
-        "desired_ms": terms.desired_ms,
-        "deadline_ms": terms.deadline_ms,
-        "servers": terms.servers,
-        "refusals": list(terms.refusals),
+        "source": total.source,
+        "fuel_limit": total.fuel_limit,
+        "price_gwei_per_mfuel": total.price,
+        "max_price_gwei_per_mfuel": total.max_price,
+        "maximum_wei": str(total.maximum),
+        "settling_wei": str(total.settling),
+        "expected_ms": total.expected_ms,
+        "desired_ms": total.desired_ms,
+        "deadline_ms": total.deadline_ms,
+        "servers": total.servers,
+        "refusals": list(total.refusals),
     }
-    return Answer(document, _quote_table(kernel, orders, terms))
+    return Answer(document, _quote_table(kernel, orders, total))
 
 
-def _quote_table(kernel: str | None, orders: Orders, terms: Quote) -> Table:
+def _quote_table(kernel: str | None, orders: Orders, total: Quote) -> Table:
     rows = [] if orders.tiles is None else [("tasks", f"{len(orders.tiles)} tiles of one picture")]
     rows += [
-        ("fuel limit", f"{terms.fuel_limit:,}"),
-        ("price", f"{terms.price} gwei/Mfuel, never above {terms.max_price}"),
-        ("maximum cost", f"{terms.maximum / 1e18:.9f} token ({terms.maximum} wei)"),
+        ("fuel limit", f"{total.fuel_limit:,}"),
+        ("price", f"{total.price} gwei/Mfuel, never above {total.max_price}"),
+        ("maximum cost", f"{total.maximum / 1e18:.9f} token ({total.maximum} wei)"),
     ]
-    if terms.settling:
-        rows.append(("of that for gas", f"{terms.settling} wei; less if settled with other tasks"))
+    if total.settling:
+        rows.append(("of that for gas", f"{total.settling} wei; less if settled with other tasks"))
     rows += [
-        ("expected time", f"{terms.expected_ms / 1000:.1f} s at most, usually less; {terms.servers} servers take it"),
-        ("input goes to", f"server {terms.source} at {terms.source_url}"),
-        *(("not", refusal) for refusal in terms.refusals),
+        ("expected time", f"{total.expected_ms / 1000:.1f} s at most, usually less; {total.servers} servers take it"),
+        ("input goes to", f"server {total.source} at {total.source_url}"),
+        *(("not", refusal) for refusal in total.refusals),
     ]
     return grid(f"quote for {kernel or 'your module'}", "what | value", rows)
 
 
-@verb("chain")
+@verb(extra="chain")
 def submit(
     file: InputFile = None,
     out: Out = None,
@@ -150,7 +154,7 @@ def submit(
     fuel_limit: FuelLimit = None,
     max_price: MaxPrice = None,
     deadline: Deadline = None,
-    output_octets: OutputOctets = 1_048_576,
+    output_octets: OutputOctets = _DEFAULT_OUTPUT_OCTETS,
     memory_pages: Pages = None,
     pay: Annotated[
         Literal["voucher", "lock"],
@@ -181,9 +185,9 @@ def submit(
     with ue_client(node, key, genesis_id, lock_rpc=rpc) as client:
         orders.fit(client)
         quotes = [client.quote(order) for order in orders]
-        terms = orders.total(quotes)
+        total = orders.total(quotes)
         if not as_json:
-            console.print(_quote_table(kernel, orders, terms))
+            console.print(_quote_table(kernel, orders, total))
         if must_confirm and not typer.confirm("sign and submit?", err=True):
             raise typer.Exit(1)
         tickets = []
@@ -192,12 +196,13 @@ def submit(
         for number, order in enumerate(orders):
             # A single task uses the quote that was shown. Tiles may have to wait, so they keep only its price.
             agreed_quote = quotes[0] if orders.tiles is None else None
+            # With these notes, `edgora tasks fetch` can finish the job after an interruption.
             journal_fields = {} if out is None else {"out": str(out.resolve())}
             if orders.tiles is not None:
                 journal_fields["tile"] = msgspec.json.encode(orders.tiles.place(picture_id, number)).decode()
-            priced_order = replace(order, max_price=terms.price, lock=pay == "lock")
+            priced_order = replace(order, max_price=total.price, lock=pay == "lock")
             tickets.append(client.submit(priced_order, agreed_quote, journal_fields, **wait_options))
-            progress.print(f"{'task':>12}  ", style="cyan", end="")
+            progress.print(f"{'task':>12}  ", style="cyan", end="")  # aligned with the client's progress lines
             progress.print(hex0x(tickets[-1].task))
         deliveries = [client.deliver(ticket, **wait_options) for ticket in tickets]
         document = write_results(client, tickets, deliveries, out, proof, raw=raw, tiles=orders.tiles)
@@ -238,20 +243,20 @@ def write_results(
     tiles: TileResults | None = None,
 ) -> dict[str, Any]:
     """Write the result and proof files, merging the tiles of a picture. Return a summary for `print_result`."""
-    parts = [_summarise_delivery(ticket, delivery) for ticket, delivery in zip(tickets, deliveries, strict=True)]
-    failed = [part for part in parts if part["code"] != "OK"]
-    document = failed[0] if failed else parts[0]
+    summaries = [_summarise_delivery(ticket, delivery) for ticket, delivery in zip(tickets, deliveries, strict=True)]
+    failed = [summary for summary in summaries if summary["code"] != "OK"]
+    document = failed[0] if failed else summaries[0]
     if tiles is not None:
         document = {
             **document,
-            "fuel_used": sum(result.fuel_used for result in deliveries),
-            "cost_wei": str(sum(result.cost for result in deliveries)),
-            "certified_height": max(result.certified.height for result in deliveries),
+            "fuel_used": sum(delivery.fuel_used for delivery in deliveries),
+            "cost_wei": str(sum(delivery.cost for delivery in deliveries)),
+            "certified_height": max(delivery.certified.height for delivery in deliveries),
             "output_octets": 0,  # set below, once the tiles are merged
-            "tiles": parts,
+            "tiles": summaries,
         }
     if not failed:
-        output = deliveries[0].output if tiles is None else tiles.merge([result.output for result in deliveries])
+        output = deliveries[0].output if tiles is None else tiles.merge([delivery.output for delivery in deliveries])
         document["output_octets"] = len(output)
         if out is not None:
             content = output
@@ -265,11 +270,11 @@ def write_results(
             document_of(
                 trust,
                 tickets[number],
-                result,
+                delivery,
                 with_salt=True,
-                strip=None if tiles is None or result.code else tiles.strip(number, result.output),
+                strip=None if tiles is None or delivery.code else tiles.strip(number, delivery.output),
             )
-            for number, result in enumerate(deliveries)
+            for number, delivery in enumerate(deliveries)
         ]
         proof.write_bytes(msgspec.json.format(msgspec.json.encode(proofs if tiles is not None else proofs[0])))
         document["proof"] = str(proof)

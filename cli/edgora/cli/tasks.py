@@ -1,4 +1,7 @@
-"""`edgora tasks` manages the user's submitted tasks. `edgora verify` checks the proof of a result offline."""
+"""`edgora tasks` manages the user's submitted tasks. `edgora verify` checks the proof of a result offline.
+
+The journal is the client's local file of the tasks that a key has sent. `fields` is one task's entry in it.
+"""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -25,6 +28,10 @@ from edgora.wire.kernels import load, names
 
 __all__ = ["app_commands"]
 
+_TASK_ID_OCTETS = 32
+_SHOWN_ID_LENGTH = 14
+"""How much of a task id `tasks list` shows: "0x" and 12 hex digits."""
+
 tasks_app = typer.Typer(
     help="List, show, cancel and fetch the tasks that were sent with your key.", no_args_is_help=True
 )
@@ -32,13 +39,13 @@ TaskId = Annotated[str, typer.Argument(help="Id of the task, 0x-hex. A prefix is
 
 
 def _resolve_task_id(client: Client, text: str) -> bytes:
-    matches = [t for t in client.journal.tasks() if hex0x(t).startswith(text.lower())]
+    matches = [task for task in client.journal.tasks() if hex0x(task).startswith(text.lower())]
     if len(matches) == 1:
         return matches[0]
     if len(matches) > 1:
         raise Refused(f"{text} matches {len(matches)} of your tasks; give a longer prefix", field="task")
     task = unhex(text)
-    if len(task) != 32:
+    if len(task) != _TASK_ID_OCTETS:
         raise Refused(f"{text} is none of your tasks and no whole task id", field="task")
     return task
 
@@ -47,7 +54,7 @@ def _resolve_task_id(client: Client, text: str) -> bytes:
 @verb()
 def tasks_list(node: Nodes = None, key: Key = None, genesis_id: Pin = None) -> Answer:
     """List your tasks and what each is waiting for."""
-    rows: list[dict[str, str]] = []
+    entries: list[dict[str, str]] = []
     with ue_client(node, key, genesis_id) as client:
         trust, _ = client.session.known()
         for task, fields in client.journal.tasks().items():
@@ -59,9 +66,9 @@ def tasks_list(node: Nodes = None, key: Key = None, genesis_id: Pin = None) -> A
                 status = {"state": record.state, "amount_wei": record.amount, "why": record.why}
             except EdgoraError as error:
                 status = {"state": fields["stage"].upper(), "amount_wei": "0", "why": error.detail}
-            rows.append({"task": hex0x(task), "label": fields.get("label", ""), **status})
-    lines = [(row["task"][:14], row["label"], row["state"], row["amount_wei"], row["why"]) for row in rows]
-    return Answer({"tasks": rows}, grid("tasks", "task | what | state | wei | why", lines))
+            entries.append({"task": hex0x(task), "label": fields.get("label", ""), **status})
+    rows = [(e["task"][:_SHOWN_ID_LENGTH], e["label"], e["state"], e["amount_wei"], e["why"]) for e in entries]
+    return Answer({"tasks": entries}, grid("tasks", "task | what | state | wei | why", rows))
 
 
 @tasks_app.command("show")
@@ -70,20 +77,20 @@ def tasks_show(task: TaskId, node: Nodes = None, key: Key = None, genesis_id: Pi
     """Show a task's state and cost, what it waits for, and why it got its server."""
     with ue_client(node, key, genesis_id) as client:
         task_id = _resolve_task_id(client, task)
-        state = client.task(task_id)
+        record = client.task(task_id)
         why = client.why(task_id)
     rows: list[tuple[str, object]] = [
-        ("state", state.state),
+        ("state", record.state),
         ("why", why.sentence),
-        ("executor", state.executor),
-        ("maximum", f"{state.maximum} wei"),
-        ("amount", f"{state.amount} wei"),
+        ("executor", record.executor),
+        ("maximum", f"{record.maximum} wei"),
+        ("amount", f"{record.amount} wei"),
     ]
-    if int(state.settling):
-        rows.append(("for gas", f"{state.settling} wei"))
+    if int(record.settling):
+        rows.append(("for gas", f"{record.settling} wei"))
     if why.choice is not None:
         rows += [(f"not server {other.server}", other.reason.sentence) for other in why.choice.alternatives]
-    return Answer({"task": state, "why": why}, grid(f"task {state.id}", "what | value", rows))
+    return Answer({"task": record, "why": why}, grid(f"task {record.id}", "what | value", rows))
 
 
 @tasks_app.command("cancel")
@@ -91,8 +98,8 @@ def tasks_show(task: TaskId, node: Nodes = None, key: Key = None, genesis_id: Pi
 def tasks_cancel(task: TaskId, node: Nodes = None, key: Key = None, genesis_id: Pin = None) -> Answer:
     """Cancel a task that is not yet assigned to a server."""
     with ue_client(node, key, genesis_id) as client:
-        state = client.cancel(_resolve_task_id(client, task))
-    return Answer(state, f"{state.state}: {state.why}")
+        record = client.cancel(_resolve_task_id(client, task))
+    return Answer(record, f"{record.state}: {record.why}")
 
 
 @tasks_app.command("fetch")

@@ -10,7 +10,7 @@ import contextlib
 import os
 import sys
 from collections.abc import AsyncIterator, Iterator
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 import httpx2
 import typer
@@ -20,14 +20,12 @@ from edgora.cli.options import TIMEOUT_S, Json, Timeout, nodes_or_local
 from edgora.cli.output import Answer, console, progress, show, verb
 from edgora.cli.top_model import Panel, document
 from edgora.cli.top_screen import KEYS, Screen
-from edgora.cli.top_source import Watch
+from edgora.cli.top_source import Watch, query_nodes
 from edgora.client.trust import unhex
 from edgora.wire import rest
 from edgora.wire.errors import NotFound, Refused, Unavailable
 
 __all__ = ["app_commands"]
-
-T = TypeVar("T")
 
 Node = Annotated[
     list[str] | None,
@@ -61,24 +59,24 @@ def top(
 
     The keys t, r, l and s show or hide these panels; q quits.
     """
-    terminal = console.is_terminal and not console.is_dumb_terminal
+    is_terminal = console.is_terminal and not console.is_dumb_terminal
 
     async def run() -> None:
         visible = _parse_panels(panels)
         async with httpx2.AsyncClient() as http:
-            watch = Watch(http, nodes_or_local(node), timeout)
+            poller = Watch(http, nodes_or_local(node), timeout)
             if as_json:
-                show(document(await watch.poll()))
-            elif once or not terminal:
+                show(document(await poller.poll()))
+            elif once or not is_terminal:
                 if not once:
                     progress.print("edgora top: output is not a terminal, so the screen is printed once")
                 screen = Screen(visible, whole=True)
-                screen.picture = await watch.poll()
+                screen.picture = await poller.poll()
                 console.print(screen, end="")
             else:
-                await _run_live(watch, Screen(visible, whole=False), every)
+                await _run_live(poller, Screen(visible, whole=False), every)
 
-    interactive = terminal and not once and not as_json  # then Ctrl-C is a normal way to quit
+    interactive = is_terminal and not once and not as_json  # then Ctrl-C is a normal way to quit
     with contextlib.suppress(KeyboardInterrupt) if interactive else contextlib.nullcontext():
         asyncio.run(run())
 
@@ -95,31 +93,31 @@ def _parse_panels(text: str) -> list[Panel]:
     return [Panel(name) for name in names]
 
 
-async def _run_live(watch: Watch, screen: Screen, every_s: float) -> None:
+async def _run_live(poller: Watch, screen: Screen, every_s: float) -> None:
     """Redraw the screen until the user quits. If no node answers, show the error and keep polling."""
     with Live(screen, console=console, screen=True, auto_refresh=False) as live:
 
         async def poll() -> None:
             while True:
                 try:
-                    screen.picture = await watch.poll()
+                    screen.picture = await poller.poll()
                     screen.trouble = None
                 except Unavailable as error:
                     screen.trouble = f"{error.detail}; trying again"
                 live.refresh()
                 await asyncio.sleep(every_s)
 
-        poller = asyncio.ensure_future(poll())
-        key_reader = asyncio.ensure_future(_handle_keys(screen, live))
+        polling = asyncio.ensure_future(poll())
+        key_handling = asyncio.ensure_future(_handle_keys(screen, live))
         try:
-            await asyncio.wait((poller, key_reader), return_when=asyncio.FIRST_COMPLETED)
-            for future in (poller, key_reader):
+            await asyncio.wait((polling, key_handling), return_when=asyncio.FIRST_COMPLETED)
+            for future in (polling, key_handling):
                 if future.done():
                     future.result()  # raises the error that ended it, if any
         finally:
-            for task in (poller, key_reader):
+            for task in (polling, key_handling):
                 task.cancel()
-            await asyncio.gather(poller, key_reader, return_exceptions=True)
+            await asyncio.gather(polling, key_handling, return_exceptions=True)
 
 
 async def _handle_keys(screen: Screen, live: Live) -> None:
@@ -180,13 +178,11 @@ def why(
     Also explains why the task went to its server and not to another.
     """
 
-    async def run() -> rest.Why:
-        async with httpx2.AsyncClient() as http:
-            watch = Watch(http, nodes_or_local(node), timeout)
-            task_id = await _resolve_task_id(watch, task.lower())
-            return await watch.get(f"/v1/tasks/{task_id}/why", rest.Why)
+    async def fetch(poller: Watch) -> rest.Why:
+        task_id = await _resolve_task_id(poller, task.lower())
+        return await poller.get(f"/v1/tasks/{task_id}/why", rest.Why)
 
-    explanation = asyncio.run(run())
+    explanation = query_nodes(node, timeout, fetch)
     lines = [f"{explanation.state}: {explanation.sentence}"]
     if explanation.choice is not None and explanation.choice.server is not None:
         lines.append(f"it went to server {explanation.choice.server}")
@@ -194,13 +190,13 @@ def why(
     return Answer(explanation, *lines)
 
 
-async def _resolve_task_id(watch: Watch, text: str) -> str:
+async def _resolve_task_id(poller: Watch, text: str) -> str:
     if len(text) == _TASK_ID_LENGTH:
         unhex(text)  # raises WireError unless it is hex
         return text
     if not text.startswith("0x") or not all(char in "0123456789abcdef" for char in text[2:]):
         raise Refused(f"{text} is not a task id", field="task", fix="give 0x and hexadecimal digits")
-    page = await watch.get(f"/v1/tasks?limit={_RECENT_TASKS}", rest.TaskPage)
+    page = await poller.get(f"/v1/tasks?limit={_RECENT_TASKS}", rest.TaskPage)
     matches = [task.id for task in page.items if task.id.startswith(text)]
     if len(matches) == 1:
         return matches[0]

@@ -39,7 +39,7 @@ __all__ = [
 UNDER_WAY = ("OPEN", "ASSIGNED", "DONE", "FINAL", "CERTIFIED")
 """The states of tasks that have not ended."""
 ENDED = frozenset(("SETTLED", "REFUNDED", "EXPIRED", "CANCELLED", "LATE", "FAILED", "DISPUTED", "UNPAYABLE"))
-BUILT_IN = "greedy"
+"""The states of tasks that have ended."""
 
 
 class Panel(StrEnum):
@@ -81,24 +81,24 @@ class Picture(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def status(self) -> rest.Status | None:
         """The status of the answering node, or None while its consensus half is unreachable."""
-        return next((view.status for view in self.nodes if view.url == self.node), None)
+        return next((probe.status for probe in self.nodes if probe.url == self.node), None)
 
     @property
     def sentence(self) -> str:
         """The answering node's description of what consensus is waiting for."""
-        view = next((view for view in self.nodes if view.url == self.node), None)
-        if view is None:
+        probe = next((probe for probe in self.nodes if probe.url == self.node), None)
+        if probe is None:
             return "no status"
-        if view.status is None:
-            return plain(view.problem or "no status")
-        return plain(view.status.sentence)
+        if probe.status is None:
+            return plain(probe.problem or "no status")
+        return plain(probe.status.sentence)
 
 
 # ---- formatting ------------------------------------------------------------------------------------------------------
 
 
 def short_hex(hexadecimal: str) -> str:
-    """Abbreviate a hex digest for display."""
+    """Abbreviate a hex digest to "0x" and eight digits."""
     return plain(hexadecimal[:10])
 
 
@@ -126,7 +126,7 @@ def _kernel_names() -> Mapping[str, str]:
     return {"0x" + keccak(load(name).wasm).hex(): name for name in names()}
 
 
-def kernel(module_digest: str) -> str:
+def _kernel_name(module_digest: str) -> str:
     """Return the name of a bundled kernel, or the abbreviated digest of any other module."""
     return _kernel_names().get(module_digest, short_hex(module_digest))
 
@@ -157,7 +157,7 @@ def task_rows(tasks: Iterable[rest.Task], now_ms: int) -> list[TaskRow]:
             id=plain(task.id),
             state=task.state,
             age_ms=max(0, now_ms - task.opened_ms),
-            kernel=kernel(task.offer.module_digest),
+            kernel=_kernel_name(task.offer.module_digest),
             ue=plain(task.offer.ue),
             source=task.offer.source,
             executor=task.executor,
@@ -243,16 +243,16 @@ def voter_rows(picture: Picture) -> list[VoterRow]:
     status = picture.status
     if status is None:
         return []
-    views = {view.server: view for view in picture.nodes if view.server is not None}
+    probes = {probe.server: probe for probe in picture.nodes if probe.server is not None}
     rows = []
     for voter in status.voters:
-        view = views.get(voter.index)
-        if view is None:
+        probe = probes.get(voter.index)
+        if probe is None:
             waits_for = "no URL of its REST is known"
-        elif view.status is None:
-            waits_for = view.problem or ""
+        elif probe.status is None:
+            waits_for = probe.problem or ""
         else:
-            waits_for = view.status.sentence
+            waits_for = probe.status.sentence
         rows.append(
             VoterRow(
                 index=voter.index,
@@ -262,7 +262,7 @@ def voter_rows(picture: Picture) -> list[VoterRow]:
                 heard_ms=voter.last_heard_ms,
                 height=voter.committed_height,
                 view=voter.view,
-                url=None if view is None else plain(view.url),
+                url=None if probe is None else plain(probe.url),
                 waits_for=plain(waits_for),
             )
         )
@@ -322,20 +322,20 @@ def server_rows(servers: Iterable[rest.Server]) -> list[ServerRow]:
 
 def document(picture: Picture) -> dict[str, object]:
     """Build the document of `edgora top --json`: all rows, without truncation, and exact amounts in wei."""
-    now = picture.info.time_ms
+    now_ms = picture.info.time_ms
     status = picture.status
     return {
         "node": picture.node,
         "server": picture.info.server,
         "version": picture.info.version,
         "genesis_id": picture.info.genesis_id,
-        "time_ms": now,
+        "time_ms": now_ms,
         "header_time_ms": picture.info.header_time_ms,
         "height": picture.info.height,
         "says": [plain(message) for message in picture.says],
         "tasks": {
-            "under_way": task_rows(picture.under_way, now),
-            "ended": task_rows((task for task in picture.lately if task.state in ENDED), now),
+            "under_way": task_rows(picture.under_way, now_ms),
+            "ended": task_rows((task for task in picture.lately if task.state in ENDED), now_ms),
         },
         "rounds": round_rows(picture.rounds),
         "ledger": {
@@ -351,12 +351,12 @@ def document(picture: Picture) -> dict[str, object]:
             "voters": voter_rows(picture),
             "nodes": [
                 {
-                    "url": view.url,
-                    "server": view.server,
-                    "height": view.status.committed_height if view.status else None,
-                    "problem": view.problem,
+                    "url": probe.url,
+                    "server": probe.server,
+                    "height": probe.status.committed_height if probe.status else None,
+                    "problem": probe.problem,
                 }
-                for view in picture.nodes
+                for probe in picture.nodes
             ],
             "batches": [
                 {"id": batch.id, "state": batch.state, "lines": batch.lines, "why": plain(batch.reason.sentence)}

@@ -2,6 +2,8 @@
 
 Each panel is a table. On a narrow terminal, each row takes two lines instead. If the terminal is too short, the longest
 panels are truncated and show how many lines are hidden. Colour is never the only way that information is shown.
+
+A `Picture` holds the result of one poll of the nodes. Its text is untrusted, so it is sanitised before display.
 """
 
 import time
@@ -12,6 +14,7 @@ from rich.segment import Segment
 from rich.table import Table
 from rich.text import Text
 
+from edgora.cli.output import plain
 from edgora.cli.top_model import (
     ENDED,
     Panel,
@@ -19,7 +22,6 @@ from edgora.cli.top_model import (
     RoundRow,
     format_duration,
     format_tokens,
-    plain,
     round_rows,
     server_rows,
     short_hex,
@@ -87,7 +89,7 @@ class Screen:
     def _header(self) -> Iterable[Text]:
         picture = self.picture
         if picture is not None:
-            answering = sum(view.status is not None for view in picture.nodes)
+            answering = sum(probe.status is not None for probe in picture.nodes)
             title = Text(f"edgora top  server {picture.info.server} at {plain(picture.node)}  ", style="bold")
             title.append(
                 f"height {picture.info.height:,}  ledger {_format_clock(picture.info.header_time_ms)}  "
@@ -95,8 +97,8 @@ class Screen:
                 style="not bold",
             )
             yield title
-            for message in list(picture.says)[-_SHOWN_FAILOVERS:]:
-                yield Text(f"! {plain(message)}", style="yellow")
+            for failover in list(picture.says)[-_SHOWN_FAILOVERS:]:
+                yield Text(f"! {plain(failover)}", style="yellow")
         if self.trouble is not None:
             yield Text(f"!! {plain(self.trouble)}", style="bold red")
             if picture is not None:
@@ -146,10 +148,10 @@ def _format_clock(ms: int) -> str:
 Cell = str | Text
 
 
-def _render_rows(columns: str, rows: Iterable[Sequence[Cell]], narrow: bool, right: str = "") -> RenderableType:
+def _render_rows(columns: str, rows: Iterable[Sequence[Cell]], narrow: bool, right_aligned: str = "") -> RenderableType:
     """Render rows as a borderless table. If `narrow`, put each row's last column on a second line.
 
-    `columns` holds the column names, separated by " | ". `right` names the right-aligned columns, separated by spaces.
+    `columns` holds the column names, separated by " | ". `right_aligned` holds some of them, separated by spaces.
     """
     names = columns.split(" | ")
     if narrow:
@@ -157,13 +159,13 @@ def _render_rows(columns: str, rows: Iterable[Sequence[Cell]], narrow: bool, rig
         for *cells, last in rows:
             lines += [Text("  ").join(Text.assemble(cell) for cell in cells), Text.assemble("  ", last)]
         return Group(*lines)
-    grid = Table(box=None, pad_edge=False, header_style="bold", expand=True)
+    table = Table(box=None, pad_edge=False, header_style="bold", expand=True)
     for name in names[:-1]:
-        grid.add_column(Text(name), justify="right" if name in right.split() else "left", no_wrap=True)
-    grid.add_column(Text(names[-1]), ratio=1, overflow="fold")
+        table.add_column(Text(name), justify="right" if name in right_aligned.split() else "left", no_wrap=True)
+    table.add_column(Text(names[-1]), ratio=1, overflow="fold")
     for row in rows:
-        grid.add_row(*(Text(cell) if isinstance(cell, str) else cell for cell in row))
-    return grid
+        table.add_row(*(Text(cell) if isinstance(cell, str) else cell for cell in row))
+    return table
 
 
 def _title(panel: Panel, text: str) -> Text:
@@ -171,12 +173,15 @@ def _title(panel: Panel, text: str) -> Text:
 
 
 def _tasks_panel(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
-    now = picture.info.time_ms
-    rows = task_rows(picture.under_way, now)
-    ended = task_rows((task for task in picture.lately if task.state in ENDED), now)
-    waiting = f"{len(rows)} under way" + (f", oldest since {format_duration(rows[0].age_ms)}" if rows else "")
-    yield _title(Panel.TASKS, f"{waiting}; {len(ended)} of the newest {len(picture.lately)} have ended")
-    if not rows and not ended:
+    now_ms = picture.info.time_ms
+    recent_tasks = picture.lately
+    under_way = task_rows(picture.under_way, now_ms)
+    ended = task_rows((task for task in recent_tasks if task.state in ENDED), now_ms)
+    waiting = f"{len(under_way)} under way" + (
+        f", oldest since {format_duration(under_way[0].age_ms)}" if under_way else ""
+    )
+    yield _title(Panel.TASKS, f"{waiting}; {len(ended)} of the newest {len(recent_tasks)} have ended")
+    if not under_way and not ended:
         yield Text("no task yet: `edgora submit FILE --kernel sobel` makes one", style="dim")
         return
     cells = [
@@ -190,10 +195,10 @@ def _tasks_panel(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
             str(row.price),
             row.why,
         )
-        for row in [*rows, *ended[:_SHOWN_ENDED_TASKS]]
+        for row in [*under_way, *ended[:_SHOWN_ENDED_TASKS]]
     ]
     columns = "task | state | age | kernel | from>to | fuel limit | gwei/Mfuel | why"
-    yield _render_rows(columns, cells, narrow, right="age gwei/Mfuel")
+    yield _render_rows(columns, cells, narrow, right_aligned="age gwei/Mfuel")
 
 
 def _format_bound(row: RoundRow) -> str:
@@ -232,7 +237,9 @@ def _rounds_panel(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
                 ("; " if narrow else "\n").join((row.verdict, *row.refused, *row.skipped)),
             )
         )
-    yield _render_rows("round | placed | winner | by | worth | vs greedy | bound | why", cells, narrow, right="round")
+    yield _render_rows(
+        "round | placed | winner | by | worth | vs greedy | bound | why", cells, narrow, right_aligned="round"
+    )
 
 
 def _ledger_panel(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
@@ -260,7 +267,7 @@ def _ledger_panel(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
     ]
     if cells:
         yield _render_rows(
-            "validator | is | voted | heard | height | view | its own word", cells, narrow, right="height"
+            "validator | is | voted | heard | height | view | its own word", cells, narrow, right_aligned="height"
         )
 
 
@@ -289,7 +296,7 @@ def _servers_panel(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
     ]
     numeric_columns = "tasks load ask earned score done late failed disputed"
     yield _render_rows(
-        " | ".join(["server", "live", *numeric_columns.split(), "speed"]), cells, narrow, right=numeric_columns
+        " | ".join(["server", "live", *numeric_columns.split(), "speed"]), cells, narrow, right_aligned=numeric_columns
     )
 
 

@@ -1,4 +1,4 @@
-"""Fetches the data for `edgora top` from one node at a time, and fails over to the next node.
+"""Fetches the data for `edgora top` and similar commands from one node at a time, and fails over to the next node.
 
 The screen names the answering node and reports each failover. Other nodes are discovered from the list of servers, so
 one --node is enough. Responses are not checked against certificates; `edgora verify` does that.
@@ -6,21 +6,21 @@ one --node is enough. Responses are not checked against certificates; `edgora ve
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
 from typing import Any, TypeVar
 
 import httpx2
 import msgspec
 
-from edgora.cli.options import TIMEOUT_S
+from edgora.cli.options import TIMEOUT_S, nodes_or_local
 from edgora.cli.top_model import UNDER_WAY, NodeView, Picture
 from edgora.client.aio import node_urls
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
 from edgora.wire.problems import error_in
 
-__all__ = ["TIMEOUT_S", "NodeView", "Watch"]
+__all__ = ["TIMEOUT_S", "Watch", "query_nodes"]
 
 T = TypeVar("T")
 TASKS_PER_STATE = 50
@@ -141,7 +141,7 @@ class Watch:
             batches=batches.items,
             under_way=sorted(under_way.values(), key=lambda task: (task.opened_ms, task.id)),
             nodes=await self.views(servers),
-            says=(),
+            says=(),  # `poll` fills in the failover messages
         )
 
     async def views(self, servers: rest.ServerList | None = None) -> list[NodeView]:
@@ -149,13 +149,13 @@ class Watch:
 
         Without `servers`, fetch the list of servers from the first node that answers.
         """
-        views = await asyncio.gather(*map(self._fetch_view, self._nodes))
-        answering = next((view.url for view in views if view.status is not None), None)
+        probes = await asyncio.gather(*map(self._probe_node, self._nodes))
+        answering = next((probe.url for probe in probes if probe.status is not None), None)
         if servers is None and answering is not None:
             with suppress(Unavailable):
                 servers = await self._fetch(answering, "/v1/servers", rest.ServerList)
         new_urls = [] if servers is None else self._discover(servers)
-        return [*views, *await asyncio.gather(*map(self._fetch_view, new_urls))]
+        return [*probes, *await asyncio.gather(*map(self._probe_node, new_urls))]
 
     def _discover(self, servers: rest.ServerList) -> list[str]:
         """Add the servers' public URLs to the known nodes, and return the new ones.
@@ -178,10 +178,20 @@ class Watch:
                 self._server_ids[url] = server.id
         return new_urls
 
-    async def _fetch_view(self, url: str) -> NodeView:
+    async def _probe_node(self, url: str) -> NodeView:
         try:
             status = await self._fetch(url, "/v1/status", rest.Status)
         except EdgoraError as error:
             return NodeView(url=url, server=self._server_ids.get(url), status=None, problem=error.detail)
         self._server_ids[url] = status.server
         return NodeView(url=url, server=status.server, status=status, problem=None)
+
+
+def query_nodes(nodes: list[str] | None, timeout_s: float, fetch: Callable[[Watch], Awaitable[T]]) -> T:
+    """Run `fetch` against the given nodes, or else the local ones, and block until it has returned."""
+
+    async def run() -> T:
+        async with httpx2.AsyncClient() as http:
+            return await fetch(Watch(http, nodes_or_local(nodes), timeout_s))
+
+    return asyncio.run(run())

@@ -48,7 +48,7 @@ def ue_client(
     def open_lock(step: OpenLock) -> None:
         trust, _ = client.session.known()  # `client` is bound below, before it can call this
         genesis = trust.genesis
-        with open_teller(lock_rpc, genesis.market_address, genesis.chain_id, wallet.signing) as contract:
+        with open_teller(lock_rpc, genesis, wallet.signing) as contract:
             contract.pay("lock for this task", "open", step.offer, step.deadline_s, wei=step.wei, yes=True)
 
     nodes = nodes_or_local(node)

@@ -1,4 +1,8 @@
-"""`edgora wallet`: move a user's money from an ordinary wallet into a deposit and back."""
+"""`edgora wallet`: move a user's money from an ordinary wallet into a deposit and back.
+
+Strings such as "depositFor" name the contract's functions, and `RuleRefused.rule` names the error that a call reverted
+with. Taking a deposit back has two steps: `exit` requests it, and `withdraw` pays it out after a delay.
+"""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -7,9 +11,9 @@ from typing import Annotated
 
 import typer
 
-from edgora.cli.options import Key, Nodes, Pin, nodes_or_local
+from edgora.cli.options import RPC, Key, Nodes, Pin, Rpc, nodes_or_local
 from edgora.cli.output import Answer, grid, progress, verb
-from edgora.cli.payments import RPC, Rpc, Teller, Yes, format_time, open_teller, passphrase
+from edgora.cli.payments import Teller, Yes, format_time, open_teller, passphrase
 from edgora.cli.pins import Pins, home
 from edgora.cli.top_model import format_duration
 from edgora.cli.ue_client import open_wallet, ue_client
@@ -26,7 +30,8 @@ __all__ = ["app_commands"]
 
 wallet_app = typer.Typer(help="Deposit money, check your balance, and withdraw.", no_args_is_help=True)
 
-
+_MIN_DEPOSIT_WAIT_S = 120
+"""How long `deposit` waits for the servers to see the money, in addition to twice the chain's lag."""
 _RESUME_HINT = "run the same command again to go on waiting: nothing is paid twice"
 
 _ByNode = Annotated[
@@ -35,20 +40,20 @@ _ByNode = Annotated[
 
 
 @contextmanager
-def _client_and_teller(
+def _open_client_and_contract(
     node: list[str] | None, key: Path | None, genesis_id: str | None, rpc: str
 ) -> Iterator[tuple[Client, Teller]]:
     with ue_client(node, key, genesis_id) as client:
         genesis = _genesis_of(client)
-        with open_teller(rpc, genesis.market_address, genesis.chain_id, client.session.wallet.signing) as contract:
+        with open_teller(rpc, genesis, client.session.wallet.signing) as contract:
             yield client, contract
 
 
 @contextmanager
-def _teller_for_exit(
+def _open_contract_for_exit(
     node: list[str] | None, key: Path | None, genesis_id: str | None, rpc: str
 ) -> Iterator[tuple[bytes, Genesis, Teller]]:
-    """Yield the user's address, the consortium's genesis document, and a Teller for its contract.
+    """Yield the user's address, the consortium's genesis document, and a session with its contract.
 
     If no node answers, use the genesis document that was saved for the first node, unless `genesis_id` names
     another one.
@@ -64,13 +69,13 @@ def _teller_for_exit(
         genesis = saved_genesis
         wallet, _ = open_wallet(key)
         progress.print("no node answers, and none is needed: the contract is known")
-    with open_teller(rpc, genesis.market_address, genesis.chain_id, wallet.signing) as contract:
+    with open_teller(rpc, genesis, wallet.signing) as contract:
         yield wallet.address, genesis, contract
 
 
 def _fetch_genesis(url: str, key: Path | None) -> Genesis:
     """Fetch the genesis document from the node at `url`."""
-    with ue_client([url], key, None) as client:
+    with ue_client([url], key, genesis_id=None) as client:
         return _genesis_of(client)
 
 
@@ -88,7 +93,7 @@ def wallet_address(key: Key = None) -> Answer:
 
 
 @wallet_app.command("deposit")
-@verb("chain")
+@verb(extra="chain")
 def wallet_deposit(
     amount: Annotated[str, typer.Argument(help="Amount with a unit, such as 0.01ether or 5gwei.")],
     to: Annotated[
@@ -105,14 +110,14 @@ def wallet_deposit(
     Waits until the servers have seen the deposit.
     """
     wei = wei_of(amount, "amount")
-    with _client_and_teller(node, key, genesis_id, rpc) as (client, contract):
+    with _open_client_and_contract(node, key, genesis_id, rpc) as (client, contract):
         ue = client.session.wallet.address if to is None else parse_address(to, "for")
         payment = contract.pay(f"deposit for 0x{ue.hex()}", "depositFor", ue, wei=wei, yes=yes, keep=True)
         account = contract.run(contract.chain.account(ue))
         lag_s = client.get("/v1/info", rest.Info).chain_lag_s
         progress.print(f"it counts once its block is deep enough: on this chain after {format_duration(1000 * lag_s)}")
         total_deposits = account.balance + account.spent
-        timeout_s = 120 + 2 * lag_s
+        timeout_s = _MIN_DEPOSIT_WAIT_S + 2 * lag_s
         try:
             with progress.status("waiting until the servers know of it"):
                 client.attested(total_deposits, ue, patience_ms=1000 * timeout_s)
@@ -122,22 +127,22 @@ def wallet_deposit(
         except Unavailable as error:
             error.fix = _RESUME_HINT
             raise
-        contract.forget(payment)
+        contract.forget(payment)  # from now on, the same command makes a new deposit
         summary = f"the deposit of 0x{ue.hex()} is {ether(account.balance)}"
         return contract.payment_answer(payment, summary, deposit_wei=str(account.balance))
 
 
 @wallet_app.command("balance")
-@verb("chain")
+@verb(extra="chain")
 def wallet_balance(rpc: Rpc = RPC, node: Nodes = None, key: Key = None, genesis_id: Pin = None) -> Answer:
     """Show your coins, your deposit, and how much of the deposit is free."""
-    with _client_and_teller(node, key, genesis_id, rpc) as (client, contract):
+    with _open_client_and_contract(node, key, genesis_id, rpc) as (client, contract):
         address = client.session.wallet.address
         coins = contract.run(contract.chain.balance(address))
         account = contract.run(contract.chain.account(address))
-        ledger = client.account()
-    reserved = int(ledger.reserved)
-    unpaid = int(ledger.spent) - account.spent  # spent on the ledger, but not yet settled on the chain
+        ledger_account = client.account()
+    reserved = int(ledger_account.reserved)
+    unpaid = int(ledger_account.spent) - account.spent  # spent on the ledger, but not yet settled on the chain
     amounts = {"coins": coins, "deposit": account.balance, "unpaid": unpaid, "reserved": reserved}
     amounts["free"] = max(0, account.balance - unpaid - reserved)
     labels = ("coins of the address", "deposit", "of that, for tasks that are done", "for tasks under way", "free")
@@ -156,7 +161,7 @@ def wallet_balance(rpc: Rpc = RPC, node: Nodes = None, key: Key = None, genesis_
 
 
 @wallet_app.command("exit")
-@verb("chain")
+@verb(extra="chain")
 def wallet_exit(
     rpc: Rpc = RPC,
     node: Nodes = None,
@@ -181,7 +186,7 @@ def wallet_exit(
         with ue_client(node, key, genesis_id) as client:
             reply = client.leave(region=region)
             return Answer(reply, f"run `edgora wallet withdraw` from {format_time(reply.exit_at_s or 0)} on")
-    with _teller_for_exit(node, key, genesis_id, rpc) as (address, genesis, contract):
+    with _open_contract_for_exit(node, key, genesis_id, rpc) as (address, genesis, contract):
         call = ("requestExit",) if region is None else ("requestMove", neighbour(genesis, region))
         account = contract.run(contract.chain.account(address))
         if not account.balance and not account.exit_at_s:
@@ -196,14 +201,14 @@ def wallet_exit(
                 field="exit",
                 fix="run `edgora wallet withdraw` then",
             ) from None
-        until = contract.run(contract.chain.account(address)).exit_at_s
+        exit_at_s = contract.run(contract.chain.account(address)).exit_at_s
         return contract.payment_answer(
-            payment, f"run `edgora wallet withdraw` from {format_time(until)} on", exit_at_s=until
+            payment, f"run `edgora wallet withdraw` from {format_time(exit_at_s)} on", exit_at_s=exit_at_s
         )
 
 
 @wallet_app.command("withdraw")
-@verb("chain")
+@verb(extra="chain")
 def wallet_withdraw(
     rpc: Rpc = RPC,
     node: Nodes = None,
@@ -220,7 +225,7 @@ def wallet_withdraw(
         with ue_client(node, key, genesis_id) as client:
             reply = client.withdraw()
             return Answer(reply, f"the deposit of {reply.address} was paid out")
-    with _teller_for_exit(node, key, genesis_id, rpc) as (address, _, contract):
+    with _open_contract_for_exit(node, key, genesis_id, rpc) as (address, _, contract):
         account = contract.run(contract.chain.account(address))
         try:
             payment = contract.pay(f"withdraw {ether(account.balance)}", "finishExit", address, yes=yes)
@@ -236,14 +241,14 @@ def wallet_withdraw(
         return contract.payment_answer(payment)
 
 
-_File = Annotated[
+_KeystoreFile = Annotated[
     Path, typer.Argument(metavar="FILE", help="Passphrase-protected key file, in the format of geth and `cast`.")
 ]
 
 
 @wallet_app.command("export")
-@verb("chain")
-def wallet_export(file: _File, key: Key = None) -> Answer:
+@verb(extra="chain")
+def wallet_export(file: _KeystoreFile, key: Key = None) -> Answer:
     """Back up your key to a new passphrase-protected file.
 
     Other wallets can read the file too.
@@ -255,8 +260,8 @@ def wallet_export(file: _File, key: Key = None) -> Answer:
 
 
 @wallet_app.command("import")
-@verb("chain")
-def wallet_import(file: _File, key: Key = None) -> Answer:
+@verb(extra="chain")
+def wallet_import(file: _KeystoreFile, key: Key = None) -> Answer:
     """Import a key from a passphrase-protected file.
 
     The file can be a backup from `edgora wallet export`, or come from another wallet.
