@@ -38,12 +38,12 @@ def find_anvil() -> Path | None:
     roots = [Path.cwd(), *Path.cwd().parents, *Path(__file__).resolve().parents]
     if on_path := shutil.which("anvil"):
         launcher = Path(on_path).resolve()
-        if launcher.suffix != ".mjs":
+        if launcher.suffix != ".mjs":  # a native binary
             return Path(on_path)
         roots += launcher.parents
     for root in roots:
-        for binary in sorted(root.glob(f"node_modules/@foundry-rs/anvil-{sys.platform}-*/bin/anvil*")):
-            return binary
+        if binaries := sorted(root.glob(f"node_modules/@foundry-rs/anvil-{sys.platform}-*/bin/anvil*")):
+            return binaries[0]
     return None
 
 

@@ -1,4 +1,4 @@
-"""`ports.archive_store.Shelf` in SQLite, for a single caller in a single thread.
+"""`ports.archive_store` in SQLite: the records of past tasks, rounds and batches. It is for one caller in one thread.
 
 All of its content can be rebuilt from the stored blocks. Saves are therefore not fsynced, and a damaged file is
 recreated.
@@ -30,10 +30,9 @@ CREATE TABLE IF NOT EXISTS batches (number INTEGER PRIMARY KEY, key BLOB NOT NUL
 CREATE TABLE IF NOT EXISTS work_rounds (number INTEGER PRIMARY KEY, key BLOB NOT NULL UNIQUE, data BLOB NOT NULL);
 CREATE TABLE IF NOT EXISTS standing (one INTEGER PRIMARY KEY CHECK (one = 1), data BLOB NOT NULL);
 """
-"""One table for each `Room`. The only row of `standing` holds the summary."""
+"""One table for each kind of record. The only row of `standing` holds the summary that was saved with the records."""
 _MAX_NUMBER = 2**63 - 1
 """SQLite's largest integer."""
-
 
 _Row = tuple[int | bytes | None, ...]
 _log = logging.getLogger(__name__)
@@ -62,6 +61,8 @@ def _group_by_statement(
 
 
 class ShelfDb:
+    """Records are found by `key`, and listed by `number`. Listings can filter by a record's labels."""
+
     def __init__(self, path: Path | None) -> None:
         """If `path` is None, the database is kept in memory."""
         try:
@@ -85,8 +86,8 @@ class ShelfDb:
         values: list[int | bytes] = [_MAX_NUMBER if below is None else below]
         for rank, label in enumerate(sorted(labels, key=_FILTER_LABELS.index)):
             columns = ("source", "executor") if label == "server" else (label,)
-            plus = "+" if rank else ""  # a unary plus keeps SQLite from using a less selective label's index
-            any_column = " OR ".join(f"{plus}{column} = ?" for column in columns)
+            no_index = "+" if rank else ""  # a unary plus keeps SQLite from using a less selective label's index
+            any_column = " OR ".join(f"{no_index}{column} = ?" for column in columns)
             conditions.append(f"({any_column})")
             values += [labels[label]] * len(columns)
         query = f"SELECT number, data FROM {room} WHERE {' AND '.join(conditions)} ORDER BY number DESC LIMIT ?"

@@ -39,7 +39,7 @@ class PendingRequests(Generic[T]):
 
     async def ask(self, send: Callable[[int], None]) -> T:
         """Call `send` with a new request number and wait for the response with that number."""
-        number = next(self._numbers) % 2**32
+        number = next(self._numbers) % 2**32  # wraps, to fit a fixed-size field
         response: asyncio.Future[T] = asyncio.get_running_loop().create_future()
         self._waiting[number] = response
         try:

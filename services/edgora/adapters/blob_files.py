@@ -1,4 +1,4 @@
-"""Blob storage on disk. Small blobs are rows of one SQLite file; larger ones are files, in one folder per `Room`.
+"""Blob storage on disk. Small blobs are rows of one SQLite file; larger ones are files, in one folder per kind of blob.
 
 A durable file costs two fsyncs and a millisecond of CPU time. A durable row costs one fsync and a third of that time.
 After a crash, a blob is either complete or absent.
@@ -25,7 +25,7 @@ SMALL = 64 * 1024
 """Blobs of up to this many bytes are stored as rows. Stores from earlier releases hold them as files."""
 
 
-class _Rows:
+class _Connection:
     """One connection to the SQLite file that holds the small blobs."""
 
     def __init__(self, path: Path) -> None:
@@ -47,7 +47,7 @@ class _Rows:
         with self._lock:
             if durable is not self._durable:  # setting the pragmas every time would cost a third of a write
                 self._db.execute(f"PRAGMA synchronous = {'FULL' if durable else 'NORMAL'}")
-                self._db.execute(f"PRAGMA wal_autocheckpoint = {1_000 if durable else 16_000}")
+                self._db.execute(f"PRAGMA wal_autocheckpoint = {1_000 if durable else 16_000}")  # in pages
                 self._durable = durable
             self._db.execute(query, values)
 
@@ -60,7 +60,10 @@ class BlobFiles:
     """`ports.blobs.Blobs` in a folder. Any thread may read while one thread writes."""
 
     def __init__(self, folder: Path, quota: Mapping[Room, int] | None = None) -> None:
-        """With a `quota` (kept for backward compatibility), `put` raises TooMany for a full room. A node counts its own quota."""
+        """`quota` limits the bytes of each kind of blob: above it, `put` raises TooMany.
+
+        It is kept for backward compatibility. A node passes none, and counts its own quota.
+        """
         self._folder, self._quota = folder, quota
         for room in Room:
             room_folder = folder / room
@@ -68,8 +71,8 @@ class BlobFiles:
             for unfinished in room_folder.glob("*.*"):  # only unfinished files have a suffix
                 unfinished.unlink()
         # With two connections, a read never waits for a write's fsync.
-        self._writer = _Rows(folder / "small.sqlite")
-        self._reader = _Rows(folder / "small.sqlite")
+        self._writer = _Connection(folder / "small.sqlite")
+        self._reader = _Connection(folder / "small.sqlite")
 
     def _path(self, room: Room, key: bytes) -> Path:
         return self._folder / room / key.hex()
@@ -122,7 +125,7 @@ class BlobFiles:
             yield Stored(*row)
         for file in sorted((self._folder / room).iterdir()):
             with suppress(FileNotFoundError):  # it was deleted meanwhile
-                if not file.suffix:
+                if not file.suffix:  # a file with a suffix is still being written
                     status = file.stat()
                     yield Stored(bytes.fromhex(file.name), status.st_size, status.st_mtime_ns // 1_000_000)
 

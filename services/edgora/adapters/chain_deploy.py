@@ -40,6 +40,7 @@ class Deployment(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     consortium_id: int
     genesis_id: str
     lambda_bps: int
+    """The share of a payment that the task's source gets, in 1/10,000."""
     exit_delay_s: int
     min_stake: str
     """In wei, as a decimal string, because many JSON readers keep only 53 bits of a number."""

@@ -46,7 +46,7 @@ async def begin_region(chain: Chain, key: SigningKey, shared: bytes, parameters:
 async def _ensure_shared_contract(chain: Chain, key: SigningKey, shared: bytes) -> None:
     """Deploy the shared contract if it is missing and `key` can create it at `shared`. Then check its code hash."""
     code_hash = await chain.code_hash(shared)
-    if code_hash is None and shared == market_address(key.address):
+    if code_hash is None and shared == market_address(key.address):  # where the key's first transaction deploys
         await check_chain(chain)
         await chain.deploy(key, regions().bytecode)
         code_hash = await chain.code_hash(shared)

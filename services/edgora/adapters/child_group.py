@@ -9,29 +9,28 @@ import atexit
 import contextlib
 import subprocess
 from functools import cache
-from types import TracebackType
 from typing import Any, Self
 
 __all__ = ["ChildGroup", "Program", "own_group"]
 
-_GUARD = 'trap "" TERM INT HUP; read -r _ || { kill -TERM 0; sleep 40; kill -KILL 0; }'
-"""The guard's script. A line on stdin means a clean exit. On EOF the group gets SIGTERM, and SIGKILL 40 s later."""
+_GUARD_SCRIPT = 'trap "" TERM INT HUP; read -r _ || { kill -TERM 0; sleep 40; kill -KILL 0; }'
+"""A line on stdin means a clean exit. On EOF the group gets SIGTERM, and SIGKILL 40 s later."""
 
 
 class ChildGroup:
-    """A guarded process group. Pass `options` when starting a process to put it into the group."""
+    """A guarded process group. Pass `popen_options` when starting a process to put it into the group."""
 
-    def __init__(self, *held: int) -> None:
-        """`held` are file descriptors that every process of the group inherits and keeps open."""
+    def __init__(self, *pass_fds: int) -> None:
+        """Every process of the group inherits the file descriptors `pass_fds` and keeps them open."""
         self._guard = subprocess.Popen(
-            ["/bin/sh", "-c", _GUARD],
+            ["/bin/sh", "-c", _GUARD_SCRIPT],
             stdin=subprocess.PIPE,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
             process_group=0,
         )
         self.id = self._guard.pid
-        self.options: dict[str, Any] = {"process_group": self.id, "pass_fds": held, "stdin": subprocess.DEVNULL}
+        self.options: dict[str, Any] = {"process_group": self.id, "pass_fds": pass_fds, "stdin": subprocess.DEVNULL}
         """Keyword arguments for `subprocess.Popen` and for asyncio's subprocess functions."""
 
     def close(self) -> None:
@@ -49,7 +48,7 @@ def own_group() -> ChildGroup:
 
 
 class Program:
-    """A running program that serves on 127.0.0.1. Leaving the `with` block stops that one process."""
+    """A child process that serves at `url`, on 127.0.0.1. Leaving the `with` block stops that one process."""
 
     def __init__(self, process: "subprocess.Popen[bytes]", url: str) -> None:
         self._process = process
@@ -60,15 +59,15 @@ class Program:
         return self._process.pid
 
     def status(self) -> int | None:
-        """Return the exit status, or None while the program runs."""
+        """Return the exit status, or None while the process runs."""
         return self._process.poll()
 
     def stop(self) -> None:
-        """Terminate the program and wait for it to exit. Kill it after 10 s."""
+        """Terminate the process and wait for it to exit. Kill it after 10 s."""
         if self._process.poll() is None:
             self._process.terminate()
             try:
-                self._process.wait(10)
+                self._process.wait(timeout=10)
             except subprocess.TimeoutExpired:
                 self._process.kill()
                 self._process.wait()
@@ -76,7 +75,5 @@ class Program:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.stop()

@@ -17,6 +17,9 @@ from edgora.wire.market import ChainFact, Fact
 
 __all__ = ["Interface", "Log", "facts", "interface"]
 
+_SELECTOR_OCTETS = 4
+"""Calldata and revert data begin with a selector of this length, which names the function or the error."""
+
 
 class Log(NamedTuple):
     """An event log of the contract, still ABI-encoded."""
@@ -34,13 +37,13 @@ class Interface:
 
     def __init__(self, abi: Sequence[Any]) -> None:
         self._functions = {entry["name"]: entry for entry in filter_abi_by_type("function", abi)}
-        self._errors = {_signature_hash(entry)[:4]: entry for entry in filter_abi_by_type("error", abi)}
+        self._errors = {_signature_hash(entry)[:_SELECTOR_OCTETS]: entry for entry in filter_abi_by_type("error", abi)}
         self._events = {_signature_hash(entry): entry for entry in filter_abi_by_type("event", abi)}
 
     def call(self, name: str, *arguments: object) -> bytes:
         """Return the calldata for a call of the function `name`."""
         entry = self._functions[name]
-        return _signature_hash(entry)[:4] + abi_encode(get_abi_input_types(entry), arguments)
+        return _signature_hash(entry)[:_SELECTOR_OCTETS] + abi_encode(get_abi_input_types(entry), arguments)
 
     def result(self, name: str, data: bytes) -> tuple[Any, ...]:
         """Decode the return values of the function `name`. Addresses become 20 bytes."""
@@ -49,11 +52,11 @@ class Interface:
 
     def refusal(self, data: bytes) -> RuleRefused:
         """Convert revert data to an exception: `rule` is the Solidity error's name, the message has its arguments."""
-        entry = self._errors.get(data[:4])
+        entry = self._errors.get(data[:_SELECTOR_OCTETS])
         if entry is None:
             rule = "OutOfGas" if not data else "Reverted"
             return RuleRefused(f"the contract reverted with 0x{data.hex()}", rule=rule)
-        values = abi_decode(get_abi_input_types(entry), data[4:])
+        values = abi_decode(get_abi_input_types(entry), data[_SELECTOR_OCTETS:])
         arguments = ", ".join(value.hex() if isinstance(value, bytes) else str(value) for value in values)
         return RuleRefused(f"the contract refused: {entry['name']}({arguments})", rule=entry["name"])
 
@@ -98,7 +101,7 @@ _WEI_FIELDS = frozenset(("stake", "wei", "paid"))
 """The fields of facts that are uint256 in the contract and u96 in the ledger."""
 
 
-def _fact(name: str, values: Sequence[Any]) -> Fact | None:
+def _build_fact(name: str, values: Sequence[Any]) -> Fact | None:
     """Build the fact named like the event from its leading arguments. Return None if the ledger ignores the event."""
     kind = _FACT_TYPES.get(name)
     if kind is None:
@@ -111,8 +114,8 @@ def _fact(name: str, values: Sequence[Any]) -> Fact | None:
 def facts(logs: Sequence[Log]) -> list[FoundFact]:
     """Return the facts in `logs`, which must cover whole transactions in chain order.
 
-    The contract emits an event for each section or lock that a batch could not pay, and then BatchSettled. These events
-    are merged into one fact.
+    A batch charges sections (a UE's deposit) and locks (money locked for one task). The contract emits an event for
+    each one that it could not charge, and then BatchSettled. These events are merged into one fact.
     """
     found_facts = []
     skipped_ues: list[bytes] = []
@@ -132,7 +135,7 @@ def facts(logs: Sequence[Log]) -> list[FoundFact]:
             case "ServerSlashed":
                 server, _reporter, stake = values
                 values = (server, stake)
-        if (fact := _fact(name, values)) is not None:
+        if (fact := _build_fact(name, values)) is not None:
             chain_fact = ChainFact(log.block_hash, log.tx_index, log.log_index, fact)
             found_facts.append(FoundFact(log.block_number, chain_fact))
     return found_facts

@@ -56,7 +56,7 @@ def signed_transaction(key: SigningKey, fields: Mapping[str, Any]) -> bytes:
     body = [*(fields[name] for name in names), fields.get("to") or b"", fields["value"], fields["data"], []]
     signature = key.sign(keccak(_EIP_1559_TYPE + rlp.encode(body)))
     r, s, v = signature[:32], signature[32:64], signature[64]
-    y_parity = v - 27
+    y_parity = v - 27  # our signatures end in 27 or 28
     return _EIP_1559_TYPE + bytes(rlp.encode([*body, y_parity, int.from_bytes(r, "big"), int.from_bytes(s, "big")]))
 
 
@@ -79,11 +79,12 @@ class ContractChain(ABC):
 
     def __init__(self, market: bytes) -> None:
         self.market = market
+        """The contract's address."""
         self._last_block: ChainBlock | None = None
         self._intervals_ms = deque[int](maxlen=8)
         self._sender_locks: dict[bytes, asyncio.Lock] = {}
         self._cached_page = b""
-        """The `HeadView.page` that `_cached_validators` were read from."""
+        """The address of the data contract that `_cached_validators` were read from; see `validators`."""
         self._cached_validators: tuple[bytes, ...] = ()
 
     # ---- primitives
@@ -114,7 +115,7 @@ class ContractChain(ABC):
 
     @property
     def block_ms(self) -> int:
-        """The shortest recent block interval. The minimum ignores the one long interval that a stall causes."""
+        """The shortest recent block interval, so that one stall does not count. 0 until two intervals are known."""
         return min(self._intervals_ms) if len(self._intervals_ms) > 1 else 0
 
     def _record_interval(self, latest: ChainBlock) -> ChainBlock:
@@ -124,6 +125,8 @@ class ContractChain(ABC):
             elapsed_ms = 1000 * max(0, latest.time_s - previous.time_s)
             self._intervals_ms.append(elapsed_ms // (latest.number - previous.number))
         return latest
+
+    # ---- defaults for an in-process chain
 
     async def final(self) -> int | None:
         return None
@@ -148,13 +151,13 @@ class ContractChain(ABC):
         """Call any function of the contract in a transaction, by its Solidity name."""
         return await self._send(key, self.market, interface().call(function, *arguments), wei)
 
-    async def _read(self, name: str, *arguments: object) -> tuple[Any, ...]:
+    async def _call_view(self, name: str, *arguments: object) -> tuple[Any, ...]:
         return interface().result(name, await self._call(interface().call(name, *arguments)))
 
     async def code_hash(self, address: bytes) -> bytes | None:
         code = await self._code(address)
         shared = shared_code(code)
-        if shared is not None:
+        if shared is not None:  # a region: its hash also covers the shared contract that it delegates to
             code += await self._code(shared)
         return keccak(code) if code else None
 
@@ -203,8 +206,8 @@ class ContractChain(ABC):
         self, key: SigningKey, batch_id: int, task_root: bytes, payload: bytes, proof: ReceiptProof
     ) -> Mined:
         quorum = exact_quorum(proof.certificate, len(await self.validators()))
-        trimmed = msgspec.structs.replace(proof, certificate=quorum)
-        return await self.transact(key, "settle", batch_id, task_root, payload, certificate_arguments(trimmed))
+        quorum_proof = msgspec.structs.replace(proof, certificate=quorum)
+        return await self.transact(key, "settle", batch_id, task_root, payload, certificate_arguments(quorum_proof))
 
     async def _slash(
         self,
@@ -222,8 +225,8 @@ class ContractChain(ABC):
     @released_call(_slash)
     async def slash(self, key: SigningKey, first: SignedVote, second: SignedVote) -> Mined:
         vote = first.vote
-        pair = (vote.block_hash, first.signature), (second.vote.block_hash, second.signature)
-        return await self._slash(key, vote.phase, vote.epoch, vote.view, vote.height, *pair)
+        votes = (vote.block_hash, first.signature), (second.vote.block_hash, second.signature)
+        return await self._slash(key, vote.phase, vote.epoch, vote.view, vote.height, *votes)
 
     async def _advance_epoch(
         self, key: SigningKey, header: Header, certificate: Certificate, validators: Sequence[bytes], params_hash: bytes
@@ -239,16 +242,16 @@ class ContractChain(ABC):
     # ---- views
 
     async def account(self, ue: bytes) -> AccountView:
-        return AccountView(*await self._read("account", ue))
+        return AccountView(*await self._call_view("account", ue))
 
     async def lock_of(self, key: bytes) -> LockView:
-        return LockView(*await self._read("lockOf", key))
+        return LockView(*await self._call_view("lockOf", key))
 
     async def earned(self, server: int) -> EarnedView:
-        return EarnedView(*await self._read("earned", server))
+        return EarnedView(*await self._call_view("earned", server))
 
     async def head(self) -> HeadView:
-        return HeadView(*await self._read("head"))
+        return HeadView(*await self._call_view("head"))
 
     async def validators(self) -> tuple[bytes, ...]:
         page = (await self.head()).page
@@ -262,23 +265,23 @@ class ContractChain(ABC):
 
     async def server(self, server: int) -> ServerView | None:
         try:
-            return ServerView(*await self._read("server", server))
+            return ServerView(*await self._call_view("server", server))
         except RuleRefused as error:
             if error.rule == "ConsortiumUnknownServer":
                 return None
             raise
 
     async def server_of(self, signer: bytes) -> int | None:
-        (id_plus_one,) = await self._read("serverOf", signer)
+        (id_plus_one,) = await self._call_view("serverOf", signer)  # 0 means "not registered"
         return id_plus_one - 1 if id_plus_one else None
 
     async def id_for(self, signer: bytes, stake: int) -> int:
-        call = interface().call("register", signer, bytes(32))
+        call = interface().call("register", signer, bytes(32))  # the key document's hash does not affect the id
         (server,) = interface().result("register", await self._call(call, signer, stake))  # a dry run
         return int(server)
 
     async def burnt(self) -> int:
-        _server_count, burnt_wei = await self._read("counters")
+        _server_count, burnt_wei = await self._call_view("counters")
         return int(burnt_wei)
 
     # ---- released names: today's callers use `transact`
@@ -299,5 +302,5 @@ class ContractChain(ABC):
         return await self.transact(key, "withdrawStake", server)
 
     async def server_count(self) -> int:
-        server_count, _burnt_wei = await self._read("counters")
+        server_count, _burnt_wei = await self._call_view("counters")
         return int(server_count)

@@ -24,7 +24,7 @@ def server_of(url: str) -> str:
 async def connect(host: str, port: int, turn: int = 0) -> socket.socket:
     """Open a TCP connection and return its socket. Raises ConnectionError.
 
-    `turn` selects one of the host's addresses. Increase it with each retry, because IPv6 may fail where IPv4 works.
+    `attempt` selects one of the host's addresses. Increase it with each retry, because IPv6 may fail where IPv4 works.
     """
     loop = asyncio.get_running_loop()
     endpoint = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

@@ -37,8 +37,8 @@ _SERVICE_LABEL = "com.docker.compose.service"
 _ONE_OFF_LABEL = "com.docker.compose.oneoff"
 _NETWORK_LABEL = "com.docker.compose.network"
 _TIMEOUT_S = 30.0
-_SET_LIE = ("edgora", "node", "lie")
-_READ_LIE = ("cat", "/node/lie")
+_SET_LIE_COMMAND = ("edgora", "node", "lie")
+_READ_LIE_COMMAND = ("cat", "/node/lie")
 """The command that reads a node's lie. It runs when a node is first listed, so it must be fast."""
 
 
@@ -80,8 +80,8 @@ class DockerFaults:
             timeout=_TIMEOUT_S,
             trust_env=False,
         )
-        self._lock = asyncio.Lock()
-        self._load_lock = asyncio.Lock()
+        self._order_lock = asyncio.Lock()
+        self._load_lie_lock = asyncio.Lock()
         self._lies: dict[int, Lie | None] = {}
         self._last_faults: dict[int, NodeFault] = {}
 
@@ -94,7 +94,7 @@ class DockerFaults:
         return [fault for fault, _ in (await self._list_nodes()).values()]
 
     async def act(self, order: FaultOrder) -> NodeFault:
-        async with self._lock:
+        async with self._order_lock:
             nodes = await self._list_nodes()
             current = allowed_order(order, [fault for fault, _ in nodes.values()])
             _, container = nodes[order.node]
@@ -134,7 +134,7 @@ class DockerFaults:
     async def _list_nodes(self) -> dict[int, tuple[NodeFault, _Container]]:
         """Return the fault state and the container of every node of the project, by node index."""
         labels = [f"{_PROJECT_LABEL}={self._project}", f"{_ONE_OFF_LABEL}=False"]
-        containers = await self._get("/containers/json", list[_Container], all="1", filters=_filters(labels))
+        containers = await self._get("/containers/json", list[_Container], all="1", filters=_label_filter(labels))
         network = await self._network()
         nodes: dict[int, tuple[NodeFault, _Container]] = {}
         for container in containers:
@@ -142,14 +142,14 @@ class DockerFaults:
             if match is None or container.labels.get(_PROJECT_LABEL) != self._project:
                 continue
             index = int(match[1])
-            state = _state(container, network)
+            state = _node_state(container, network)
             if container.state == "running":
                 await self._load_lie(index, container)
-            nodes[index] = self._fault_of(index, state), container
+            nodes[index] = self._record_fault(index, state), container
         return dict(sorted(nodes.items()))
 
-    def _fault_of(self, index: int, state: State) -> NodeFault:
-        """Return a node's fault state. `since_ms` is the time at which this object first saw that state."""
+    def _record_fault(self, index: int, state: State) -> NodeFault:
+        """Record and return a node's fault state, with the time at which this object first saw that state."""
         lie = self._lies.get(index)
         fault = self._last_faults.get(index)
         if fault is None or (fault.state, fault.lie) != (state, lie):
@@ -160,7 +160,7 @@ class DockerFaults:
     async def _network(self) -> _Network:
         """Return the project's default network, which the nodes share."""
         labels = [f"{_PROJECT_LABEL}={self._project}", f"{_NETWORK_LABEL}=default"]
-        networks = await self._get("/networks", list[_Network], filters=_filters(labels))
+        networks = await self._get("/networks", list[_Network], filters=_label_filter(labels))
         if not networks:
             raise Unavailable(f"the engine knows no network of the project {self._project}")
         return networks[0]
@@ -168,20 +168,20 @@ class DockerFaults:
     # ---- lies
 
     async def _set_lie(self, index: int, container: _Container, lie: Lie | None) -> None:
-        status, output = await self._run(container, (*_SET_LIE, lie or "none"))
-        if status:
+        status, output = await self._exec(container, (*_SET_LIE_COMMAND, lie or "none"))
+        if status != 0:
             raise Unavailable(f"node {index} could not be told to lie: {output}")
         self._lies[index] = lie
 
     async def _load_lie(self, index: int, container: _Container) -> None:
         """Read a node's lie once, because it may have been set before this process started."""
-        async with self._load_lock:
+        async with self._load_lie_lock:
             if index not in self._lies:
-                status, output = await self._run(container, _READ_LIE)
+                status, output = await self._exec(container, _READ_LIE_COMMAND)
                 self._lies[index] = Lie(output) if status == 0 and output in set(Lie) else None
 
-    async def _run(self, container: _Container, command: Sequence[str]) -> tuple[int, str]:
-        """Run a command in a container. Return its exit status and its last line of output."""
+    async def _exec(self, container: _Container, command: Sequence[str]) -> tuple[int, str]:
+        """Run a command in a container. Return its exit status, 1 if it has none, and its last line of output."""
         config = {"AttachStdout": True, "AttachStderr": True, "Tty": True, "Cmd": list(command)}
         created = _decode(await self._post(f"/containers/{container.id}/exec", config), _ExecCreated)
         output = await self._post(f"/exec/{created.id}/start", {"Detach": False, "Tty": True})
@@ -208,11 +208,11 @@ class DockerFaults:
         return bytes(reply.content)
 
 
-def _filters(labels: Sequence[str]) -> str:
+def _label_filter(labels: Sequence[str]) -> str:
     return msgspec.json.encode({"label": labels}).decode()
 
 
-def _state(container: _Container, network: _Network) -> State:
+def _node_state(container: _Container, network: _Network) -> State:
     if container.state == "paused":
         return State.PAUSED
     if container.state != "running":

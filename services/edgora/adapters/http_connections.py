@@ -53,25 +53,25 @@ class HttpConnection(HttpToolsProtocol):
     held = Counter[str]()
     """The number of open connections per client, shared by all instances."""
     _head_octets = 0
-    """The bytes received since the last piece of a body, or the end of the last headers or request."""
+    """Consecutive bytes received outside a body. Body data resets it, as does the end of headers or a request."""
     _header_timer: asyncio.TimerHandle | None = None
     _write_timer: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
-        self._client = network_of(self.client[0]) if self.client else "127.0.0.1"
-        self.held[self._client] += 1
-        is_loopback = self._client.startswith(("127.", "::1"))
-        if self.held[self._client] > _most_of_one() and not is_loopback:
+        self._client_key = network_of(self.client[0]) if self.client else "127.0.0.1"
+        self.held[self._client_key] += 1
+        is_loopback = self._client_key.startswith(("127.", "::1"))
+        if self.held[self._client_key] > _most_of_one() and not is_loopback:
             transport.abort()
         else:
             self._start_header_timer()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._stop_header_timer()
-        self.held[self._client] -= 1
-        if not self.held[self._client]:
-            del self.held[self._client]
+        self.held[self._client_key] -= 1
+        if not self.held[self._client_key]:
+            del self.held[self._client_key]
         super().connection_lost(exc)
         self._stop_write_timer()
 

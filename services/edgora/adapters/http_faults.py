@@ -37,6 +37,7 @@ class HttpFaults:
 
     async def _request(self, method: str, body: bytes | None, kind: type[T]) -> T:
         # Use a new connection for each call: calls are rare, and a restart of the sidecar would break a pooled one.
+        # The server requires the header X-Edgora-Board, as a guard against requests from other web sites.
         async with httpx2.AsyncClient(transport=self._transport, timeout=_TIMEOUT_S, trust_env=False) as http:
             try:
                 reply = await http.request(method, self._url, content=body, headers={"X-Edgora-Board": "1"})

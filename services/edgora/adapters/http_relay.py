@@ -39,6 +39,8 @@ class Relayed:
 
 
 class HttpRelay:
+    """Forwards requests to any upstream server, over pooled connections."""
+
     def __init__(self, transport: httpx2.AsyncBaseTransport | None = None) -> None:
         """`transport` replaces the default TCP transport."""
         limits = httpx2.Limits(max_connections=None, keepalive_expiry=_IDLE_S)

@@ -1,4 +1,4 @@
-"""A node's journal in SQLite: one table of keys and values."""
+"""A node's journal in SQLite: one table of keys and values, for local data such as its audit seed and chain cursor."""
 
 import sqlite3
 import threading

@@ -9,6 +9,7 @@ tests/chain/test_json_rpc.py replays these responses.
 import asyncio
 import re
 from collections.abc import Awaitable, Callable, Mapping
+from http import HTTPStatus
 from typing import Any, cast
 
 import httpx2
@@ -21,14 +22,14 @@ __all__ = ["Behind", "Busy", "JsonRpc", "NonceTaken", "Underpriced", "rpc_except
 
 _FIRST_BACKOFF_S = 0.5
 _MAX_BACKOFF_S = 30.0
-_TRIES = 6
+_DEFAULT_TRIES = 6
 """The default number of attempts per call, including the first."""
 _LIMIT_CODES = frozenset((-32005, -32007))
 """The error codes of a provider's limits. Only the message tells a rate limit from other limits."""
 
 
 class Busy(Unavailable):
-    """The provider's rate limit was hit. `after_s` is the wait that the provider asked for, or 0."""
+    """The provider's rate limit was hit. `requested_wait_s` is the wait that the provider asked for, or 0."""
 
     after_s = 0.0
 
@@ -49,7 +50,7 @@ def _any_of(*parts: str) -> re.Pattern[str]:
     return re.compile("|".join(parts), re.IGNORECASE)
 
 
-_BUSY = _any_of(r"\brate\b", "request count", "request limit", "too many requests", "units per second", "quota")
+_RATE_LIMITED = _any_of(r"\brate\b", "request count", "request limit", "too many requests", "units per second", "quota")
 _ALREADY_KNOWN = _any_of("already known", "alreadyknown", "known transaction", "same hash", "already imported")
 _ERROR_PATTERNS: tuple[tuple[re.Pattern[str], type[EdgoraError]], ...] = (
     (
@@ -92,10 +93,10 @@ def _revert_data(code: object, message: str, data: object) -> bytes | None:
 def rpc_exception(method: str, error: Mapping[str, Any], status: int = 200) -> EdgoraError:
     """Convert the `error` object of a JSON-RPC response to an exception. `status` is the HTTP status."""
     code, message, data = error.get("code"), str(error.get("message", "")), error.get("data")
-    if 429 in {status, code} or (code in _LIMIT_CODES and _BUSY.search(message)):
-        busy = Busy(f"the chain's provider limits requests: {message}")
-        busy.after_s = float(data.get("backoff_seconds", 0)) if isinstance(data, Mapping) else 0.0
-        return busy
+    if HTTPStatus.TOO_MANY_REQUESTS in {status, code} or (code in _LIMIT_CODES and _RATE_LIMITED.search(message)):
+        rate_limited = Busy(f"the chain's provider limits requests: {message}")
+        rate_limited.after_s = float(data.get("backoff_seconds", 0)) if isinstance(data, Mapping) else 0.0
+        return rate_limited
     if (revert_data := _revert_data(code, message, data)) is not None:
         return interface().refusal(revert_data)
     detail = f"the chain refused {method}: {message}"
@@ -127,7 +128,7 @@ class JsonRpc:
     async def close(self) -> None:
         await self._http.aclose()
 
-    async def call(self, method: str, *params: object, tries: int = _TRIES) -> Any:
+    async def call(self, method: str, *params: object, tries: int = _DEFAULT_TRIES) -> Any:
         """Call a method and return its result. Retry with backoff while the node is rate-limited or behind.
 
         Raises Unavailable, RuleRefused for a revert, or Refused with the node's message.
@@ -142,12 +143,12 @@ class JsonRpc:
                 return await self._post(method, params)
             except (Busy, Behind) as error:
                 tries -= 1
-                after_s = error.after_s if isinstance(error, Busy) else 0.0
-                if tries <= 0 or after_s > _MAX_BACKOFF_S:
+                requested_s = error.after_s if isinstance(error, Busy) else 0.0
+                if tries <= 0 or requested_s > _MAX_BACKOFF_S:
                     raise
                 if isinstance(error, Busy):
                     async with self._backoff_lock:
-                        await self._sleep(max(backoff_s, after_s))
+                        await self._sleep(max(backoff_s, requested_s))
                 else:
                     await self._sleep(backoff_s)
                 backoff_s = min(2 * backoff_s, _MAX_BACKOFF_S)
@@ -163,7 +164,7 @@ class JsonRpc:
         except ValueError:
             body = None
         if not isinstance(body, Mapping) or ("result" not in body and body.get("error") is None):
-            if reply.status_code in {413, 429}:  # too large, too many requests
+            if reply.status_code in {HTTPStatus.REQUEST_ENTITY_TOO_LARGE, HTTPStatus.TOO_MANY_REQUESTS}:
                 raise rpc_exception(method, {"message": reply.reason_phrase}, reply.status_code)
             raise Unavailable(
                 f"the chain at {self.name} answers {method} with HTTP {reply.status_code} and no JSON-RPC"

@@ -1,11 +1,12 @@
 """The frame format of links, the send queue and the receive rate limits (ledger.md 16, 17).
 
 A frame is u32 length (big endian) | u8 kind | content. The length is checked before the content is read, so an
-excessive length allocates no memory. A connection carries the frames of one traffic class, and these control frames:
+excessive length allocates no memory. A connection carries the frames of one traffic class (consensus, sync for catching
+up, or gossip), and these control frames:
 
 - HELLO, once, as the first frame;
 - PING, after a second in which nothing else was sent;
-- REQUEST and ANSWER, between API halves, in the sync class only.
+- REQUEST and ANSWER, between the API halves of two nodes, in the sync class only.
 """
 
 import struct
@@ -38,9 +39,9 @@ class Kind(IntEnum):
     """Sent instead of a HELLO, with the reason in one sentence. The connection is then closed."""
     PING = 18
     REQUEST = 19
-    """u64 id | request."""
+    """u64 request number | request."""
     ANSWER = 20
-    """u64 id | u8 0 | answer, or u64 id | u8 1 | error message."""
+    """u64 request number | u8 0 | answer, or u64 request number | u8 1 | error message."""
 
 
 class Hello(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -51,7 +52,9 @@ class Hello(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=
     epoch: U64
     traffic: U8
     boot_nonce: U64
+    """Drawn at each start of the sender, so that two instances with one key can be told apart."""
     statement: SignedStatement
+    """The validator's signature that this link key is its own."""
 
     @property
     def lane(self) -> int:  # backward compatibility
@@ -95,6 +98,7 @@ class EgressQueue:
         self._queues: dict[TrafficClass, deque[bytes]] = {traffic: deque() for traffic in TrafficClass}
         self._sizes = dict.fromkeys(TrafficClass, 0)
         self.dropped = 0
+        """The number of frames that were dropped unsent."""
 
     @property
     def octets(self) -> int:
@@ -105,9 +109,9 @@ class EgressQueue:
         """Queue a frame. Return False if consensus frames alone exceed the limit: the peer has stopped reading."""
         self._queues[traffic].append(data)
         self._sizes[traffic] += len(data)
-        for victim in (TrafficClass.GOSSIP, TrafficClass.SYNC):
-            while self._queues[victim] and self.octets > self._limit:
-                self._drop(victim)
+        for expendable in (TrafficClass.GOSSIP, TrafficClass.SYNC):
+            while self._queues[expendable] and self.octets > self._limit:
+                self._drop(expendable)
         return self.octets <= self._limit
 
     @released_keywords(lane="traffic")
@@ -138,7 +142,7 @@ class EgressQueue:
 
 
 class LinkLimits(msgspec.Struct, frozen=True):
-    """Receive rate limits per peer and traffic class, in bytes per second (the [param]s of ledger.md 16).
+    """Receive rate limits per peer and traffic class, in bytes per second (ledger.md 16).
 
     The consensus limit allows a full window of full blocks per round trip, and far more than 2,000 votes per second.
     """

@@ -20,7 +20,7 @@ from edgora.wire.pbft import TrafficClass
 __all__ = ["Handshake", "HandshakeError", "Identity", "Stream", "read_hello", "refuse"]
 
 _VERSION = 1
-_STATEMENT_LIFE_MS = 3_600_000
+_STATEMENT_VALIDITY_MS = 3_600_000
 _MAX_HELLO_OCTETS = 4_096
 
 
@@ -68,7 +68,7 @@ class Handshake:
 
     def hello(self, traffic: TrafficClass) -> bytes:
         """Return the HELLO frame for a connection of this traffic class."""
-        expires_ms = self._clock.now_ms() + _STATEMENT_LIFE_MS
+        expires_ms = self._clock.now_ms() + _STATEMENT_VALIDITY_MS
         key = self._identity.signing_key
         epoch = self._identity.epoch
         statement = SignedStatement.make(
@@ -98,7 +98,7 @@ class Handshake:
 
 async def read_hello(stream: Stream) -> Hello:
     """Read the peer's HELLO. Raises HandshakeError if it is too long, or if the peer refuses the connection."""
-    length, kind = parse_header(await stream.readexactly(HEADER.size), None)
+    length, kind = parse_header(await stream.readexactly(HEADER.size), traffic=None)
     if length > _MAX_HELLO_OCTETS:
         raise HandshakeError("its HELLO is too long")
     content = await stream.readexactly(length)

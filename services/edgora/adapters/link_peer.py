@@ -18,6 +18,7 @@ class Connection:
         self.wake = asyncio.Event()
         """Wakes the writer task, when frames are queued or the connection closes."""
         self.heard_at = self.sent_at = now
+        """When the last frame was received, and when the last one was written."""
         self.closed = False
 
     def close(self) -> None:
@@ -38,7 +39,7 @@ class Peer:
         self.queue = EgressQueue()
         self.connections: dict[TrafficClass, Connection] = {}
         self.nonce = 0
-        """The peer's boot nonce on the current connections."""
+        """The number that the peer drew at its start, as its current connections report it."""
         self.heard_at: float | None = None
         self.refused = ""
         """Why the latest connection failed or was cut. A new connection clears it."""

@@ -18,23 +18,23 @@ _BUFFERED_CHUNKS = 64
 
 
 class Direction:
-    """One direction of a relay."""
+    """The faults of one direction of a relay: a delay, and whether it is cut."""
 
     def __init__(self) -> None:
         self.delay_s = 0.0
-        self._open = asyncio.Event()
-        self._open.set()
+        self._uncut = asyncio.Event()
+        self._uncut.set()
 
     def set(self, *, cut: bool, delay_s: float = 0.0) -> None:
         self.delay_s = delay_s
         if cut:
-            self._open.clear()
+            self._uncut.clear()
         else:
-            self._open.set()
+            self._uncut.set()
 
     async def open(self) -> None:
         """Wait until this direction is not cut."""
-        await self._open.wait()
+        await self._uncut.wait()
 
 
 class LinkRelay:
@@ -44,7 +44,6 @@ class LinkRelay:
         """`host` and `port` are the target address."""
         self.port = free_port()
         self.there, self.back = Direction(), Direction()
-        """`there` is the direction to the target, and `back` the direction from it."""
         self._target = (host, port)
         self._background = Background()
         self._server: asyncio.Server | None = None
@@ -92,8 +91,8 @@ async def _forward(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, d
     read_task = asyncio.create_task(read())
     try:
         while True:
-            arrived_at, data = await chunks.get()
-            await asyncio.sleep(arrived_at + direction.delay_s - now())
+            arrived_s, data = await chunks.get()
+            await asyncio.sleep(arrived_s + direction.delay_s - now())
             await direction.open()
             if not data:
                 break

@@ -35,10 +35,10 @@ _log = logging.getLogger(__name__)
 
 SILENCE_S = 5.0
 """A connection that receives no frame for this long is closed. An idle connection sends a PING every second."""
-_WRITE_OCTETS = 256 * 1024
+_MAX_WRITE_OCTETS = 256 * 1024
 """Queued frames are joined into writes of up to this many bytes."""
-_OFFLINE_OCTETS = 2**20
-"""Bytes of consensus, and bytes of gossip, that stay queued for a disconnected peer."""
+_OFFLINE_QUEUE_OCTETS = 2**20
+"""A disconnected peer's queue keeps this many bytes of consensus frames, and as many of gossip."""
 _MAX_REQUESTS = 16
 """The limit on concurrent requests from one peer."""
 _FIRST_BACKOFF_S = 0.05
@@ -72,7 +72,7 @@ class Links:
         self._identity, self._carrier, self._clock = identity, carrier, clock
         self._limits = limits or LinkLimits()
         founders = enumerate(identity.genesis.validators)
-        self._peers = {i: Peer(i, v.address, v.link_key) for i, v in founders if i != identity.index}
+        self._peers = {i: Peer(i, peer.address, peer.link_key) for i, peer in founders if i != identity.index}
         self._peer_by_key = {peer.link_key: peer for peer in self._peers.values()}
         self._background = Background()
         self._stopping = False
@@ -100,6 +100,7 @@ class Links:
             self._start_dialling(peer)
 
     def admit(self, member: Member) -> None:
+        """Link with a member that joined after genesis, or switch to a known member's new link key."""
         if member.server == self._identity.index:
             return
         try:
@@ -122,12 +123,12 @@ class Links:
         """Start the dial loops for a peer, if this validator has the higher index."""
         if peer.index < self._identity.index:
             for traffic in TrafficClass:
-                self._background.start(self._dial(peer, traffic))
+                self._background.start(self._dial_loop(peer, traffic))
 
     @released_keywords(lane="traffic")
     def send(self, peer: int, traffic: TrafficClass, data: bytes) -> None:
         if peer in self._peers:  # `admit` may have failed for this peer
-            self._push(self._peers[peer], traffic, frame(traffic, data))
+            self._enqueue(self._peers[peer], traffic, frame(traffic, data))
 
     async def call(self, peer: int, request: bytes, timeout_ms: int) -> bytes:
         remote = self._peers.get(peer)
@@ -137,7 +138,8 @@ class Links:
             raise Unavailable(f"server {peer} is not connected: {(remote and remote.refused) or 'no link is up'}")
 
         def send(number: int) -> None:
-            self._push(remote, TrafficClass.SYNC, frame(Kind.REQUEST, number.to_bytes(_NUMBER_OCTETS, "big") + request))
+            content = number.to_bytes(_NUMBER_OCTETS, "big") + request
+            self._enqueue(remote, TrafficClass.SYNC, frame(Kind.REQUEST, content))
 
         try:
             async with asyncio.timeout(timeout_ms / 1000):
@@ -146,6 +148,7 @@ class Links:
             raise Unavailable(f"server {peer} did not answer within {timeout_ms} ms") from None
 
     def cut(self, peer: int, reason: str) -> None:
+        """Disconnect a peer that broke the protocol, and ban it for `LinkLimits.penalty_s`."""
         remote = self._peers[peer]
         remote.refused = reason
         remote.banned_until = self._now() + self._limits.penalty_s
@@ -173,11 +176,11 @@ class Links:
 
     # ---- sending -----------------------------------------------------------------------------------------------------
 
-    def _push(self, peer: Peer, traffic: TrafficClass, data: bytes) -> None:
+    def _enqueue(self, peer: Peer, traffic: TrafficClass, data: bytes) -> None:
         fits = peer.queue.push(traffic, data)
         connection = peer.connections.get(traffic)
         if not peer.connections:
-            peer.queue.clear(keep=_OFFLINE_OCTETS)
+            peer.queue.clear(keep=_OFFLINE_QUEUE_OCTETS)
         elif connection is None:  # only other classes are connected: the frame waits in the queue
             return
         elif fits:
@@ -187,9 +190,9 @@ class Links:
             peer.queue.clear()
             peer.close()
 
-    async def _write(self, peer: Peer, connection: Connection) -> None:
+    async def _write_loop(self, peer: Peer, connection: Connection) -> None:
         while not connection.closed:
-            batch = peer.queue.take(connection.traffic, _WRITE_OCTETS)
+            batch = peer.queue.take(connection.traffic, _MAX_WRITE_OCTETS)
             if not batch:
                 connection.wake.clear()
                 await connection.wake.wait()
@@ -200,13 +203,13 @@ class Links:
 
     # ---- receiving ---------------------------------------------------------------------------------------------------
 
-    async def _read(self, peer: Peer, connection: Connection) -> None:
+    async def _read_loop(self, peer: Peer, connection: Connection) -> None:
         traffic, stream = connection.traffic, connection.stream
-        pacer = Pacer(getattr(self._limits, traffic.name.lower()), self._now)
+        pacer = Pacer(getattr(self._limits, traffic.name.lower()), self._now)  # each class has a limit of its name
         while True:
             length, kind = parse_header(await stream.readexactly(HEADER.size), traffic)
-            if pause := pacer.take(HEADER.size + length):
-                await asyncio.sleep(pause)
+            if pause_s := pacer.take(HEADER.size + length):
+                await asyncio.sleep(pause_s)
             content = await stream.readexactly(length)
             connection.heard_at = peer.heard_at = self._now()
             if kind == traffic:  # a data frame
@@ -224,7 +227,7 @@ class Links:
             raise WireError("a request without its number")
         number = content[:_NUMBER_OCTETS]
         if peer.serving >= _MAX_REQUESTS:
-            self._answer(peer, number, _STATUS_ERROR, b"busy: too many requests are in progress")
+            self._send_answer(peer, number, _STATUS_ERROR, b"busy: too many requests are in progress")
             return
         peer.serving += 1
         self._background.start(self._serve_request(peer, number, content[_NUMBER_OCTETS:]))
@@ -234,14 +237,14 @@ class Links:
             answer = await self._receiver.asked(peer.index, request)
             if len(answer) > MAX_ANSWER:
                 raise TooLarge(f"the answer has {len(answer)} octets")
-            self._answer(peer, number, _STATUS_OK, answer)
+            self._send_answer(peer, number, _STATUS_OK, answer)
         except EdgoraError as error:
-            self._answer(peer, number, _STATUS_ERROR, error.detail.encode())
+            self._send_answer(peer, number, _STATUS_ERROR, error.detail.encode())
         finally:
             peer.serving -= 1
 
-    def _answer(self, peer: Peer, number: bytes, status: int, answer: bytes) -> None:
-        self._push(peer, TrafficClass.SYNC, frame(Kind.ANSWER, number + bytes((status,)) + answer))
+    def _send_answer(self, peer: Peer, number: bytes, status: int, answer: bytes) -> None:
+        self._enqueue(peer, TrafficClass.SYNC, frame(Kind.ANSWER, number + bytes((status,)) + answer))
 
     @staticmethod
     def _on_answer(peer: Peer, content: bytes) -> None:
@@ -258,7 +261,7 @@ class Links:
 
     # ---- connections -------------------------------------------------------------------------------------------------
 
-    async def _dial(self, peer: Peer, traffic: TrafficClass) -> None:
+    async def _dial_loop(self, peer: Peer, traffic: TrafficClass) -> None:
         backoff_s = _FIRST_BACKOFF_S
         while True:
             await asyncio.sleep(max(0.0, peer.banned_until - self._now()))
@@ -269,7 +272,7 @@ class Links:
                 peer.refused = str(error) or f"cannot be reached: {type(error).__name__}"
             else:
                 connected_at = self._now()
-                if failure := await self._serve(stream, (peer, traffic)):
+                if failure := await self._run_connection(stream, (peer, traffic)):
                     peer.refused = failure
                 if self._now() - connected_at > 1:  # it lasted a second, so it counts as a success
                     backoff_s = _FIRST_BACKOFF_S
@@ -281,9 +284,9 @@ class Links:
             stream.close()
         else:
             # As a background task, so that `stop` cancels it.
-            await asyncio.wait([self._background.start(self._serve(stream, None))])
+            await asyncio.wait([self._background.start(self._run_connection(stream, dialled=None))])
 
-    async def _serve(self, stream: Stream, dialled: tuple[Peer, TrafficClass] | None) -> str:
+    async def _run_connection(self, stream: Stream, dialled: tuple[Peer, TrafficClass] | None) -> str:
         """Do the handshake, then read and write until the stream ends.
 
         `dialled` is None for an accepted stream. Return the reason if the handshake failed or an unexpected error
@@ -314,7 +317,7 @@ class Links:
 
     async def _read_and_write(self, peer: Peer, connection: Connection) -> None:
         connection.wake.set()
-        tasks = [asyncio.create_task(work(peer, connection)) for work in (self._read, self._write)]
+        tasks = [asyncio.create_task(loop(peer, connection)) for loop in (self._read_loop, self._write_loop)]
         try:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             for task in done:
@@ -330,7 +333,7 @@ class Links:
                 if connection.traffic is TrafficClass.SYNC:
                     peer.calls.fail(Unavailable(f"the link to server {peer.index} broke"))
                 if not peer.connections:
-                    peer.queue.clear(keep=_OFFLINE_OCTETS)
+                    peer.queue.clear(keep=_OFFLINE_QUEUE_OCTETS)
 
     # ---- handshake ---------------------------------------------------------------------------------------------------
 
@@ -380,4 +383,4 @@ class Links:
                         peer.refused = f"silent for {SILENCE_S:.0f} s"
                         connection.close()
                     elif now - connection.sent_at >= 1:
-                        self._push(peer, connection.traffic, ping)
+                        self._enqueue(peer, connection.traffic, ping)

@@ -14,7 +14,7 @@ __all__ = ["free_port", "is_free", "listener"]
 
 _LOW = 20_000
 _HIGH = 32_767
-"""The range ends below the ephemeral ports, so that no outgoing connection takes a chosen port."""
+"""Ports are drawn from _LOW to _HIGH. The range ends below the ephemeral ports, which outgoing connections take."""
 
 _rng = random.SystemRandom()  # not seeded: processes that start together must not choose the same port
 _handed_out: set[int] = set()  # ports that this process handed out; their servers may not be listening yet

@@ -19,7 +19,7 @@ __all__ = ["MemoryBus"]
 class _Group:
     """The delivery state of one consumer group."""
 
-    seen: int = 0
+    last_delivered: int = 0
     """The number of the last entry that was delivered to the group."""
     pending: dict[int, float] = field(default_factory=dict)
     """The delivery time of each unacknowledged entry, by entry number, oldest first."""
@@ -28,15 +28,20 @@ class _Group:
 @dataclass(slots=True)
 class _Topic:
     entries: OrderedDict[int, tuple[float, bytes]] = field(default_factory=OrderedDict)
-    """The publication time and the data of each entry, by entry number."""
-    last: int = 0
+    """The publication time and the data of each entry, by entry number, oldest first."""
+    last_number: int = 0
     """The number of the newest entry. Numbers start at 1."""
     groups: dict[str, _Group] = field(default_factory=dict)
     arrival: asyncio.Event = field(default_factory=asyncio.Event)
+    """Wakes the consumers that wait in `take`."""
 
     def oldest_time(self) -> float:
         published_at, _ = next(iter(self.entries.values()))
         return published_at
+
+    def delivery(self, number: int) -> Delivery:
+        _, data = self.entries[number]
+        return Delivery(str(number), data)
 
 
 class MemoryBus:
@@ -64,8 +69,8 @@ class MemoryBus:
         self._check_open()
         stream = self._topics.setdefault(topic, _Topic())
         now = self._clock()
-        stream.last += 1
-        stream.entries[stream.last] = now, data
+        stream.last_number += 1
+        stream.entries[stream.last_number] = now, data
         while len(stream.entries) > self._max_entries or stream.oldest_time() < now - self._max_age_s:
             stream.entries.popitem(last=False)
         stream.arrival.set()
@@ -74,14 +79,14 @@ class MemoryBus:
         del consumer  # any consumer of a group may get a stale entry
         self._check_open()
         stream = self._topics.setdefault(topic, _Topic())
-        state = stream.groups.setdefault(group, _Group())
+        group_state = stream.groups.setdefault(group, _Group())
         deadline = self._clock() + wait_ms / 1000.0
         while True:
-            numbers = self._take_stale(stream, state, limit)
-            numbers += self._take_new(stream, state, limit - len(numbers))
+            numbers = self._take_stale(stream, group_state, limit)
+            numbers += self._take_new(stream, group_state, limit - len(numbers))
             remaining_s = deadline - self._clock()
             if numbers or remaining_s <= 0.0:
-                return [Delivery(str(number), stream.entries[number][1]) for number in numbers]
+                return [stream.delivery(number) for number in numbers]
             stream.arrival.clear()
             try:
                 await asyncio.wait_for(stream.arrival.wait(), remaining_s)
@@ -89,32 +94,32 @@ class MemoryBus:
                 return []
             self._check_open()
 
-    def _take_stale(self, stream: _Topic, state: _Group, limit: int) -> list[int]:
+    def _take_stale(self, stream: _Topic, group: _Group, limit: int) -> list[int]:
         now = self._clock()
-        for dropped in [number for number in state.pending if number not in stream.entries]:
-            del state.pending[dropped]
-        due = [number for number, delivered_at in state.pending.items() if now - delivered_at >= self._stale_s][:limit]
+        for dropped in [number for number in group.pending if number not in stream.entries]:
+            del group.pending[dropped]
+        due = [number for number, delivered_at in group.pending.items() if now - delivered_at >= self._stale_s][:limit]
         for number in due:
-            del state.pending[number]  # so that it moves to the end
-            state.pending[number] = now
+            del group.pending[number]  # so that it moves to the end
+            group.pending[number] = now
         return due
 
-    def _take_new(self, stream: _Topic, state: _Group, limit: int) -> list[int]:
-        oldest = next(iter(stream.entries), stream.last + 1)
-        first = max(state.seen + 1, oldest)
-        numbers = list(range(first, min(stream.last, first + limit - 1) + 1))
+    def _take_new(self, stream: _Topic, group: _Group, limit: int) -> list[int]:
+        oldest = next(iter(stream.entries), stream.last_number + 1)
+        first = max(group.last_delivered + 1, oldest)
+        numbers = list(range(first, min(stream.last_number, first + limit - 1) + 1))
         if numbers:
-            state.seen = numbers[-1]
-            state.pending.update(dict.fromkeys(numbers, self._clock()))
+            group.last_delivered = numbers[-1]
+            group.pending.update(dict.fromkeys(numbers, self._clock()))
         return numbers
 
     async def ack(self, topic: str, group: str, ids: Sequence[str]) -> None:
         self._check_open()
         stream = self._topics.get(topic)
-        state = stream.groups.get(group) if stream else None
-        if state:
+        group_state = stream.groups.get(group) if stream else None
+        if group_state:
             for number in ids:
-                state.pending.pop(int(number), None)
+                group_state.pending.pop(int(number), None)
 
     async def close(self) -> None:
         self._closed = True

@@ -14,7 +14,7 @@ from edgora.ports.clock import Clock
 
 __all__ = ["MemoryNetwork"]
 
-_MAX_UNREAD = 256 * 1024
+_MAX_UNREAD_OCTETS = 256 * 1024
 """The writer blocks while more than this many bytes are unread, as with a socket buffer."""
 
 
@@ -23,23 +23,24 @@ class _MemoryStream:
 
     other: "_MemoryStream"
 
-    def __init__(self, peer_key: bytes, delay_ms: Callable[[], int], held: Callable[[], bool]) -> None:
+    def __init__(self, peer_key: bytes, delay_ms: Callable[[], int], is_held: Callable[[], bool]) -> None:
         self.peer_key = peer_key
-        self._delay_ms, self._held = delay_ms, held
+        self._delay_ms, self._is_held = delay_ms, is_held
         self._reader = asyncio.StreamReader()
         self._backlog: list[bytes] = []
         """Data that arrived while either validator was held (`MemoryNetwork.hold`)."""
         self._in_flight = deque[bytes]()
-        self._unread = 0
+        """Data that is waiting out the link's delay, oldest first."""
+        self._unread_octets = 0
         self.has_space = asyncio.Event()
-        """Set while the other end may write on: at most _MAX_UNREAD bytes are unread here, or this end is closed."""
+        """Set while the other end may write: at most _MAX_UNREAD_OCTETS are unread here, or this end is closed."""
         self.has_space.set()
         self.closed = False
 
     async def readexactly(self, count: int) -> bytes:
         data = await self._reader.readexactly(count)
-        self._unread -= count
-        if self._unread <= _MAX_UNREAD:
+        self._unread_octets -= count
+        if self._unread_octets <= _MAX_UNREAD_OCTETS:
             self.has_space.set()
         return data
 
@@ -67,8 +68,8 @@ class _MemoryStream:
         """Deliver data to this end after the current delay, but never ahead of earlier data."""
         if self.closed:
             return
-        self._unread += len(data)
-        if self._unread > _MAX_UNREAD:
+        self._unread_octets += len(data)
+        if self._unread_octets > _MAX_UNREAD_OCTETS:
             self.has_space.clear()
         delay_ms = self._delay_ms()
         if not delay_ms and not self._in_flight:
@@ -79,7 +80,7 @@ class _MemoryStream:
         asyncio.get_running_loop().call_later(delay_ms / 1000, lambda: self._arrive(self._in_flight.popleft()))
 
     def _arrive(self, data: bytes) -> None:
-        if self._held() or self._backlog:
+        if self._is_held() or self._backlog:
             self._backlog.append(data)
         elif not self.closed:
             self._reader.feed_data(data)
@@ -98,8 +99,9 @@ class MemoryNetwork:
         self.listening: dict[int, _MemoryCarrier] = {}
         self._cut_pairs: set[frozenset[int]] = set()
         self._delay_ms: dict[frozenset[int], int] = {}
-        self._held: set[int] = set()
+        self._paused: set[int] = set()
         self._streams: dict[frozenset[int], list[_MemoryStream]] = {}
+        """The dialling end of each stream, by pair of validators."""
         self._background = Background()
 
     def links(self, identity: Identity, clock: Clock, limits: LinkLimits | None = None) -> Links:
@@ -122,10 +124,10 @@ class MemoryNetwork:
 
     def hold(self, index: int) -> None:
         """Simulate a paused validator: hold back all data to and from it until `release`."""
-        self._held.add(index)
+        self._paused.add(index)
 
     def release(self, index: int) -> None:
-        self._held.discard(index)
+        self._paused.discard(index)
         for pair, streams in self._streams.items():
             if index in pair:
                 for stream in streams:
@@ -140,9 +142,9 @@ class MemoryNetwork:
             raise ConnectionRefusedError(f"validator {peer} cannot be reached")
 
         def new_end(peer_key: bytes) -> _MemoryStream:
-            return _MemoryStream(peer_key, lambda: self._delay_ms.get(pair, 0), lambda: not self._held.isdisjoint(pair))
+            return _MemoryStream(peer_key, lambda: self._delay_ms.get(pair, 0), lambda: bool(pair & self._paused))
 
-        caller_end, callee_end = new_end(callee.key), new_end(caller.key)
+        caller_end, callee_end = new_end(callee.link_key), new_end(caller.link_key)
         caller_end.other, callee_end.other = callee_end, caller_end
         open_streams = [stream for stream in self._streams.get(pair, []) if not stream.closed]
         self._streams[pair] = [*open_streams, caller_end]
@@ -155,8 +157,8 @@ class _MemoryCarrier:
 
     accept: Callable[[Stream], Awaitable[None]]
 
-    def __init__(self, network: MemoryNetwork, index: int, key: bytes) -> None:
-        self._network, self.index, self.key = network, index, key
+    def __init__(self, network: MemoryNetwork, index: int, link_key: bytes) -> None:
+        self._network, self.index, self.link_key = network, index, link_key
 
     async def listen(self, accept: Callable[[Stream], Awaitable[None]]) -> None:
         self.accept = accept

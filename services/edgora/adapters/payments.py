@@ -32,13 +32,15 @@ _PAYMENT_EVENTS = frozenset(("EarningsWithdrawn", "Exited", "OfferRefunded", "St
 
 
 class _SavedTx(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A signed transaction as it is saved in the file. `wei`, `fee` and `before` are those of its `Bill`."""
+    """A signed transaction as it is saved in the JSON file. Amounts are in wei, as decimal strings."""
 
     contract: bytes
     data: bytes
     wei: str
     fee: str
+    """The maximum gas fee that the payer agreed to."""
     before: str
+    """The payer's balance before the transaction."""
     nonce: int
     raw: bytes
     earlier: tuple[bytes, ...] = ()
@@ -50,18 +52,17 @@ class _SavedTx(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Bill(NamedTuple):
-    """The cost of a transaction, in wei. `sent` is set if an interrupted run has already signed the transaction."""
+    """A transaction that is ready to be sent, and its cost in wei."""
 
     data: bytes
-    """The calldata."""
     wei: int
     """The amount that the call sends to the contract."""
     fee: int
     """The maximum gas fee, which also covers a replacement at a higher gas price."""
     before: int
-    """The payer's balance before the transaction."""
     fields: Fields
     sent: _SavedTx | None = None
+    """Set if an interrupted run has already signed the transaction."""
 
     @property
     def dearer(self) -> bool:
@@ -88,7 +89,7 @@ class Purse:
     def __init__(
         self, chain: RpcChain, key: SigningKey, folder: Path, tell: Callable[[str], None] = lambda _: None
     ) -> None:
-        """`folder` stores a transaction until it is mined. `tell` is called with a message when one is replaced."""
+        """`folder` stores a transaction until it is mined. `notify` is called with a message when one is replaced."""
         self.chain = chain
         self.address = key.address
         self._key, self._folder, self._notify = key, folder, tell
@@ -100,19 +101,19 @@ class Purse:
         transaction is another call and still pending.
         """
         data = interface().call(function, *arguments)
-        path = await self._path()
-        sent = _read_saved(path)
-        if sent is not None:
-            tx = await self._find_tx(sent)
-            same_call = (sent.contract, sent.data, int(sent.wei)) == (self.chain.market, data, wei)
+        path = await self._saved_tx_path()
+        saved = _read_saved(path)
+        if saved is not None:
+            tx = await self._find_tx(saved)
+            same_call = (saved.contract, saved.data, int(saved.wei)) == (self.chain.market, data, wei)
             if same_call and tx is None:
-                tx = await self._poll_for_tx(sent)
+                tx = await self._poll_for_tx(saved)
             # Resume if the chain knows the transaction, or if its nonce is still unused.
-            if same_call and (tx is not None or await self._nonce() == sent.nonce):
-                return await self._resume_bill(sent, tx)
+            if same_call and (tx is not None or await self._next_nonce() == saved.nonce):
+                return await self._resume_bill(saved, tx)
             if tx is not None and tx["blockNumber"] is None:
                 raise Conflict(
-                    f"transaction 0x{sent.hash.hex()} of this key is not mined yet",
+                    f"transaction 0x{saved.hash.hex()} of this key is not mined yet",
                     field="key",
                     fix="wait for it, or rerun the command that sent it",
                 )
@@ -121,32 +122,33 @@ class Purse:
         balance = await self.chain.balance(self.address)
         self._check_balance(balance, wei, fee=0)  # before the gas estimate, which needs the money to be there
         fields = await self.chain.fields(self.address, self.chain.market, data, wei)
-        self._check_balance(balance, wei, fields["gas"] * fields["maxFeePerGas"])
-        return Bill(data, wei, self._max_fee(fields, fields, balance - wei), balance, fields)
+        gas, gas_price = fields["gas"], fields["maxFeePerGas"]
+        self._check_balance(balance, wei, fee=gas * gas_price)
+        return Bill(data, wei, self._max_fee(gas, gas_price, balance - wei), balance, fields)
 
-    async def _resume_bill(self, sent: _SavedTx, tx: Mapping[str, Any] | None) -> Bill:
+    async def _resume_bill(self, saved: _SavedTx, tx: Mapping[str, Any] | None) -> Bill:
         """Return the bill of a saved transaction. Its fee is raised if it is unmined and no longer covers the gas."""
-        fields = signed_fields(sent.raw)
-        fee = int(sent.fee)
+        fields = signed_fields(saved.raw)
+        fee = int(saved.fee)
         if tx is None or tx["blockNumber"] is None:
             with suppress(Unavailable):  # gas is above the cap: the transaction keeps waiting at its old fee
-                fees = await self.chain.fees()
-                if fields["gas"] * fees["maxFeePerGas"] > fee:
-                    spendable = await self.chain.balance(self.address) - int(sent.wei)
-                    fee = max(fee, self._max_fee(fields, fees, spendable))
-        return Bill(sent.data, int(sent.wei), fee, int(sent.before), fields, sent)
+                gas_price = (await self.chain.fees())["maxFeePerGas"]
+                if fields["gas"] * gas_price > fee:
+                    spendable = await self.chain.balance(self.address) - int(saved.wei)
+                    fee = max(fee, self._max_fee(fields["gas"], gas_price, spendable))
+        return Bill(saved.data, int(saved.wei), fee, int(saved.before), fields, saved)
 
-    def _max_fee(self, fields: Fields, fees: Mapping[str, int], balance: int) -> int:
-        """Return the maximum gas fee: enough for twice the current maxFeePerGas, within the cap and `balance`."""
-        return min(int(fields["gas"]) * min(2 * fees["maxFeePerGas"], self.chain.most_fee_wei), balance)
+    def _max_fee(self, gas: int, gas_price: int, spendable: int) -> int:
+        """Return the maximum gas fee: enough for twice `gas_price`, within the chain's cap and what is `spendable`."""
+        return min(gas * min(2 * gas_price, self.chain.most_fee_wei), spendable)
 
     async def pay(self, bill: Bill, *, keep: bool = False) -> Paid:
         """Sign and send a transaction, and wait until it is mined. Raises Unknown on timeout; repeat the request then.
 
-        Set `keep` if the payer still waits for something after the payment. The saved transaction then stays until
-        `forget`, and repeating the request returns this payment instead of making another.
+        Set `keep_saved` if the payer still waits for something after the payment. The saved transaction then stays
+        until `delete_saved`, and repeating the request returns this payment instead of making another.
         """
-        path = await self._path()
+        path = await self._saved_tx_path()
         with self._locked(path):
             if bill.sent is None and path.exists():
                 raise Conflict("another command has just sent a transaction of this key", field="key")
@@ -167,62 +169,65 @@ class Purse:
         return Paid(mined.tx_hash, mined.block_number, bill.wei, fee, self._wei_received(receipt), bill.before, after)
 
     async def forget(self, paid: Paid) -> None:
-        """Delete the transaction that `pay(keep=True)` left saved. Repeating the request then makes a new payment."""
-        path = await self._path()
-        sent = _read_saved(path)
-        if sent is not None and paid.tx_hash in {sent.hash, *sent.earlier}:
+        """Delete the transaction that `pay(keep_saved=True)` kept. Repeating the request then makes a new payment."""
+        path = await self._saved_tx_path()
+        saved = _read_saved(path)
+        if saved is not None and paid.tx_hash in {saved.hash, *saved.earlier}:
             path.unlink(missing_ok=True)
 
-    async def _send_and_wait(self, bill: Bill, path: Path, tries: int = 4) -> Mapping[str, Any]:
-        """Send or resume the bill's transaction. Return its receipt, or the receipt of its replacement."""
-        sent = bill.sent
+    async def _send_and_wait(self, bill: Bill, path: Path, retries: int = 4) -> Mapping[str, Any]:
+        """Send or resume the bill's transaction. Return its receipt, or the receipt of its replacement.
+
+        If another program has taken the nonce, try the next one, up to `retries` times.
+        """
+        saved = bill.sent
         max_price_wei = bill.fee // bill.fields["gas"]
 
         def save(raw: bytes, fields: Fields) -> None:
             amounts = (str(bill.wei), str(bill.fee), str(bill.before))
-            earlier = tuple(sending.hashes)
+            earlier = tuple(sender.hashes)
             signed = _SavedTx(self.chain.market, bill.data, *amounts, fields["nonce"], raw, earlier)
             write_file(path, msgspec.json.encode(signed))
             if earlier:
                 price = f"up to {fields['maxFeePerGas'] / 1e9:.3g} gwei for a unit of gas"
                 self._notify(f"the transaction was not mined: 0x{keccak(raw).hex()} replaces it, and offers {price}")
 
-        hashes = () if sent is None else (*sent.earlier, sent.hash)
-        sending = Sending(self.chain, self._key, bill.fields, most_fee_wei=max_price_wei, hashes=hashes, keep=save)
-        if sent is not None:
+        hashes = () if saved is None else (*saved.earlier, saved.hash)
+        sender = Sending(self.chain, self._key, bill.fields, most_fee_wei=max_price_wei, hashes=hashes, keep=save)
+        if saved is not None:
             underpriced = bill.dearer
-            if await self._find_tx(sent) is None:
+            if await self._find_tx(saved) is None:
                 try:
-                    await self.chain.broadcast(sent.raw)
+                    await self.chain.broadcast(saved.raw)
                 except Underpriced:
                     underpriced = True
-            return await sending.wait_until_mined(stuck=underpriced)
+            return await sender.wait_until_mined(stuck=underpriced)
         try:
-            await sending.send()
+            await sender.send()
         except NonceTaken:  # a running node may use the same key
-            if tries == 0:
+            if retries == 0:
                 raise
-            retry_bill = bill._replace(fields={**bill.fields, "nonce": await self._nonce()})
-            return await self._send_and_wait(retry_bill, path, tries - 1)
-        return await sending.wait_until_mined()
+            retry_bill = bill._replace(fields={**bill.fields, "nonce": await self._next_nonce()})
+            return await self._send_and_wait(retry_bill, path, retries - 1)
+        return await sender.wait_until_mined()
 
     def _wei_received(self, receipt: Mapping[str, Any]) -> int:
         """Return the wei that the contract paid to this address in a transaction."""
-        gained = 0
-        market = int.from_bytes(self.chain.market, "big")
+        received = 0
         for log in receipt["logs"]:
             topics = tuple(bytes.fromhex(topic[2:]) for topic in log["topics"])
             data = bytes.fromhex(log["data"][2:])
-            name, values = interface().event(Log(0, b"", 0, 0, topics, data)) or ("", ())  # the position is not needed
+            unplaced_log = Log(block_number=0, block_hash=b"", tx_index=0, log_index=0, topics=topics, data=data)
+            name, values = interface().event(unplaced_log) or ("", ())
             if name in _PAYMENT_EVENTS:
                 *_, recipient, wei = values
                 if recipient == self.address:
-                    gained += wei
+                    received += wei
             elif name == "Deposited":
                 ue, wei = values
-                if ue == self.address and int(log["address"], 16) != market:
-                    gained -= wei  # the exit moved the money into another region, not to this address
-        return gained
+                if ue == self.address and int(log["address"], 16) != int.from_bytes(self.chain.market, "big"):
+                    received -= wei  # the exit moved the money into another region, not to this address
+        return received
 
     def _check_balance(self, balance: int, wei: int, fee: int) -> None:
         """Raise Refused if `balance` does not cover a payment and its fee."""
@@ -235,7 +240,7 @@ class Purse:
                 fix=f"send it {ether(missing)} or more from another wallet",
             )
 
-    async def _path(self) -> Path:
+    async def _saved_tx_path(self) -> Path:
         return self._folder / f"0x{self.address.hex()}.{await self.chain.chain_id()}.json"
 
     @contextmanager
@@ -253,30 +258,30 @@ class Purse:
                 ) from None
             yield
 
-    async def _find_tx(self, sent: _SavedTx) -> Mapping[str, Any] | None:
+    async def _find_tx(self, saved: _SavedTx) -> Mapping[str, Any] | None:
         """Look up the saved transaction and those it replaced. Return a mined one, else a pending one, else None."""
         pending = None
-        for tx_hash in (sent.hash, *sent.earlier):
+        for tx_hash in (saved.hash, *saved.earlier):
             tx = await self.chain.rpc("eth_getTransactionByHash", "0x" + tx_hash.hex())
             if tx is not None and tx["blockNumber"] is not None:
                 return cast("Mapping[str, Any]", tx)
             pending = pending or tx
         return pending
 
-    async def _poll_for_tx(self, sent: _SavedTx) -> Mapping[str, Any] | None:
-        """If the saved transaction's nonce is used, poll for the transaction for up to LAG_S. Return it, or None.
+    async def _poll_for_tx(self, saved: _SavedTx) -> Mapping[str, Any] | None:
+        """If the saved transaction's nonce is used, poll for the transaction for a while. Return it, or None.
 
         A lagging Ethereum node may not know the transaction yet, and paying again too early would pay twice.
         """
-        for _ in range(LAG_S):
-            if await self._nonce() == sent.nonce:
+        for _ in range(LAG_S):  # one poll per second
+            if await self._next_nonce() == saved.nonce:
                 return None
             await self.chain.sleep(1)
-            if tx := await self._find_tx(sent):
+            if tx := await self._find_tx(saved):
                 return tx
         return None
 
-    async def _nonce(self) -> int:
+    async def _next_nonce(self) -> int:
         return await self.chain.nonce(self.address, "pending")
 
 

@@ -50,19 +50,20 @@ class PoolRunner:
         self._free_slots = asyncio.Semaphore(slots)
         self._pool = ThreadPoolExecutor(slots, thread_name_prefix="edgora-slot")
         self._running: set[Stop] = set()
+        """The cancellation handles of the jobs that are computing."""
         self._prepare_lock = asyncio.Lock()
         self._closed = False
 
     async def run(self, job: Job) -> RunResult:
         async with self._free_slots:
             started_at = self._clock()
-            outcome = await self._compute(job)
+            result = await self._compute(job)
             if job.speed is not None:
-                duration_s = release_ms(outcome.fuel_used, job.speed, outcome.wall_ms) / 1000
+                duration_s = release_ms(result.fuel_used, job.speed, result.wall_ms) / 1000
                 remaining_s = started_at + duration_s - self._clock()
                 if remaining_s > 0:
                     await self._sleep(remaining_s)
-            return outcome
+            return result
 
     async def _compute(self, job: Job) -> RunResult:
         if self._closed:

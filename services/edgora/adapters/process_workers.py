@@ -39,14 +39,14 @@ class Processes:
                     worker = idle.pop() if idle else _Worker()
                     item, attempt = waiting.popleft()
                     busy[worker.connection] = worker, item, attempt
-                    worker.give(task, item)
+                    worker.send_task(task, item)
                 for ready in wait(list(busy)):
                     assert isinstance(ready, Connection)
                     worker, item, attempt = busy.pop(ready)
                     try:
-                        result: Result = worker.answer()
+                        result: Result = worker.receive_result()
                     except EOFError:
-                        exit_status = worker.end()
+                        exit_status = worker.stop()
                         if attempt < MAX_ATTEMPTS:
                             waiting.appendleft((item, attempt + 1))
                         else:
@@ -58,7 +58,7 @@ class Processes:
         finally:
             busy_workers = [worker for worker, _, _ in busy.values()]
             for worker in idle + busy_workers:
-                worker.end()
+                worker.stop()
 
 
 class _Worker:
@@ -70,12 +70,12 @@ class _Worker:
         self._process.start()
         child_end.close()  # so that the pipe reports EOF when the process exits
 
-    def give(self, task: Callable[[Item], Result], item: Item) -> None:
+    def send_task(self, task: Callable[[Item], Result], item: Item) -> None:
         data = pickle.dumps((task, item))
-        with suppress(OSError):  # the process has exited; `answer` reports that
+        with suppress(OSError):  # the process has exited; `receive_result` reports that
             self.connection.send_bytes(data)
 
-    def answer(self) -> Any:
+    def receive_result(self) -> Any:
         """Return the task's result. Raises the task's exception, or EOFError if the process exited without a result."""
         try:
             data = self.connection.recv_bytes()
@@ -86,7 +86,7 @@ class _Worker:
             raise error
         return result
 
-    def end(self) -> int | None:
+    def stop(self) -> int | None:
         """Stop the process if it still runs, and return its exit status."""
         self.connection.close()
         self._process.terminate()

@@ -32,7 +32,7 @@ Item = TypeVar("Item")
 Result = TypeVar("Result")
 
 _MAX_IN_FLIGHT = 1_000
-"""The limit on pieces that are submitted at a time. An autoscaling cluster sees the demand from these pieces."""
+"""The limit on items that are submitted at a time. An autoscaling cluster sees the demand from these items."""
 _WORKER_ERRORS = (
     exceptions.WorkerCrashedError,
     exceptions.NodeDiedError,
@@ -61,6 +61,8 @@ def ray_workers(address: str | None) -> Iterator[Workers]:
 
 
 class _Cluster:
+    """`Workers` on the connected Ray cluster, one for each of its CPUs."""
+
     def __init__(self) -> None:
         self.count = int(ray.cluster_resources().get("CPU", 1))
 
@@ -75,10 +77,10 @@ class _Cluster:
             if isinstance(answer, Lost):
                 yield item, answer
                 continue
-            data, error = answer
-            if error:
-                raise Refused(error, field="--on")
-            yield item, pickle.loads(data)  # noqa: S301 - our own task, on the user's own cluster
+            pickled, error_message = answer
+            if error_message:
+                raise Refused(error_message, field="--on")
+            yield item, pickle.loads(pickled)  # noqa: S301 - our own task, on the user's own cluster
 
 
 def _remote_function() -> Callable[[bytes], tuple[bytes, str]]:
@@ -113,11 +115,11 @@ def _remote_function() -> Callable[[bytes], tuple[bytes, str]]:
 
 
 def _run_with_retries(
-    submit: Callable[[Item], "Future[Result]"], items: Sequence[Item], *lost: type[Exception]
+    submit: Callable[[Item], "Future[Result]"], items: Sequence[Item], *worker_errors: type[Exception]
 ) -> Iterator[tuple[Item, Result | Lost]]:
     """Submit all items and yield each with its result.
 
-    `lost` are the exceptions that mean that a worker died. The item is then retried, up to MAX_ATTEMPTS attempts in all.
+    `worker_errors` mean that a worker died. The item is then retried, up to MAX_ATTEMPTS attempts in all.
     """
     running: dict[Future[Result], tuple[Item, int]] = {}
     finished: SimpleQueue[Future[Result]] = SimpleQueue()
@@ -130,14 +132,14 @@ def _run_with_retries(
     unsubmitted = iter(items)
     while True:
         for item in islice(unsubmitted, _MAX_IN_FLIGHT - len(running)):
-            start(item, 1)
+            start(item, attempt=1)
         if not running:
             return
         future = finished.get()
         item, attempt = running.pop(future)
         try:
             result = future.result()
-        except lost as error:
+        except worker_errors as error:
             if attempt < MAX_ATTEMPTS:
                 start(item, attempt + 1)
             else:

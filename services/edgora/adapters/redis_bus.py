@@ -54,7 +54,8 @@ class RedisBus:
         self._max_entries = kept
         self._max_age_ms = kept_ms
         self._stale_ms = stale_ms
-        self._groups: set[tuple[str, str]] = set()
+        self._known_groups: set[tuple[str, str]] = set()
+        """The (topic, group) pairs that are known to exist in Redis."""
         self._closed = False
 
     async def publish(self, topic: str, data: bytes) -> None:
@@ -82,11 +83,12 @@ class RedisBus:
                 if not str(error).startswith(("NOGROUP", "UNBLOCKED")):
                     raise
                 # Redis has lost the stream, and the group with it.
-                self._groups.discard((topic, group))
+                self._known_groups.discard((topic, group))
                 await self._ensure_group(topic, group)
                 return await self._take(self._key(topic), group, consumer, limit, wait_ms)
 
     async def _take(self, key: str, group: str, consumer: str, limit: int, wait_ms: int) -> list[Delivery]:
+        """Claim stale entries, scanning from the oldest ("0-0"). Fill up to `limit` with undelivered ones (">")."""
         claimed: Any = await self._redis.xautoclaim(key, group, consumer, self._stale_ms, "0-0", count=limit)
         stale = _deliveries(claimed[1])  # the reply is (next cursor, entries, ...)
         if len(stale) >= limit:
@@ -113,14 +115,14 @@ class RedisBus:
         return f"{self._prefix}.{topic}"
 
     async def _ensure_group(self, topic: str, group: str) -> None:
-        if (topic, group) in self._groups:
+        if (topic, group) in self._known_groups:
             return
         try:
             await self._redis.xgroup_create(self._key(topic), group, id="0", mkstream=True)
         except ResponseError as error:
             if not str(error).startswith("BUSYGROUP"):  # BUSYGROUP: the group exists already
                 raise
-        self._groups.add((topic, group))
+        self._known_groups.add((topic, group))
 
     @asynccontextmanager
     async def _translate_errors(self) -> AsyncIterator[None]:

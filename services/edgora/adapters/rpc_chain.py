@@ -51,7 +51,7 @@ def _int(text: str) -> int:
 
 
 class RpcChain(ContractChain):
-    """`ports.chain.Chain` over HTTP."""
+    """`ports.chain.Chain` over HTTP. `market` is the contract's address; `block_timeout_s` is the wait for mining."""
 
     def __init__(
         self,
@@ -64,20 +64,21 @@ class RpcChain(ContractChain):
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
     ) -> None:
         super().__init__(market)
-        self._node = JsonRpc(url, timeout_s=call_timeout_s, sleep=sleep)
-        self.rpc = self._node.call
+        self._client = JsonRpc(url, timeout_s=call_timeout_s, sleep=sleep)
+        self.rpc = self._client.call
         self.most_fee_wei = most_fee_gwei * 10**9
         self.sleep = sleep
         self.block_timeout_s = block_timeout_s
         self._chain_id: int | None = None
         self._log_window = _MAX_LOG_WINDOW
+        """The number of blocks in the next eth_getLogs request."""
         self.waiting: set[tuple[bytes, int]] = set()
         """The sender and nonce of each transaction whose receipt is being awaited."""
         self._background = Background()
 
     async def close(self) -> None:
         await self._background.stop()
-        await self._node.close()
+        await self._client.close()
 
     # ---- the chain itself
 
@@ -89,7 +90,7 @@ class RpcChain(ContractChain):
     async def latest(self) -> ChainBlock:
         block = await self._block("latest")
         if block is None:
-            raise Unavailable(f"the chain at {self._node.name} has no block yet")
+            raise Unavailable(f"the chain at {self._client.name} has no block yet")
         return self._record_interval(block)
 
     async def block(self, number: int) -> ChainBlock | None:
@@ -123,7 +124,7 @@ class RpcChain(ContractChain):
         return await can_run(_TRANSIENT_PROBE) or not await can_run(_MEMORY_PROBE)  # if neither runs, assume support
 
     async def nonce(self, address: bytes, which: str) -> int:
-        """Return the next nonce. `which` is "latest" to count mined transactions, "pending" to count unmined too."""
+        """Return the next nonce. `tag` is "latest" to count mined transactions, "pending" to count unmined too."""
         return _int(await self.rpc("eth_getTransactionCount", _hex(address), which))
 
     # ---- primitives of ContractChain
@@ -142,14 +143,14 @@ class RpcChain(ContractChain):
         """
         logs: list[Log] = []
         while from_block <= to_block:
-            last = min(from_block + self._log_window - 1, to_block)
-            window = {"address": _hex(self.market), "fromBlock": hex(from_block), "toBlock": hex(last)}
+            window_end = min(from_block + self._log_window - 1, to_block)
+            window = {"address": _hex(self.market), "fromBlock": hex(from_block), "toBlock": hex(window_end)}
             try:
                 entries = await self.rpc("eth_getLogs", window)
             except Refused:
-                if last == from_block:
+                if window_end == from_block:
                     raise
-                self._log_window = (last - from_block + 1) // 2
+                self._log_window = (window_end - from_block + 1) // 2
                 continue
             logs += [
                 Log(
@@ -162,7 +163,7 @@ class RpcChain(ContractChain):
                 )
                 for log in entries
             ]
-            from_block = last + 1
+            from_block = window_end + 1
             self._log_window = min(self._log_window + self._log_window // 8 + 1, _MAX_LOG_WINDOW)
         return sorted(logs, key=lambda log: (log.block_number, log.log_index))
 
@@ -210,7 +211,7 @@ class RpcChain(ContractChain):
     async def fees(self) -> dict[str, int]:
         """Return fee fields with the median tip and headroom for the base fee to double.
 
-        Raises Unavailable if the current gas price is above `most_fee_wei`.
+        Raises Unavailable if the current gas price is above `max_gas_price_wei`.
         """
         base, tip = await self._base_fee_and_tip()
         if base + tip > self.most_fee_wei:
@@ -236,9 +237,9 @@ class RpcChain(ContractChain):
     ) -> asyncio.Future[Mined]:
         backoff_s = _FIRST_NONCE_BACKOFF_S
         while True:
-            sending = Sending(self, key, await self.fields(key.address, to, data, wei, most_gas))
+            tx_sender = Sending(self, key, await self.fields(key.address, to, data, wei, most_gas))
             try:
-                await sending.send()
+                await tx_sender.send()
             except NonceTaken:  # another program used this key, and the node's nonce count lags behind
                 if backoff_s > _MAX_NONCE_BACKOFF_S:
                     raise
@@ -246,27 +247,27 @@ class RpcChain(ContractChain):
                 backoff_s *= 4
                 continue
             except Unknown:
-                pass  # if the transaction did not arrive, `Sending.wait_until_mined` sends a replacement
-            return self._background.start(self._wait_for_outcome(sending, call_of(key.address, to, data, wei)))
+                pass  # if the transaction did not arrive, `wait_until_mined` sends a replacement
+            return self._background.start(self._wait_for_outcome(tx_sender, call_of(key.address, to, data, wei)))
 
-    async def _wait_for_outcome(self, sending: Sending, call: Mapping[str, str]) -> Mined:
-        return await self.outcome(await sending.wait_until_mined(), call)
+    async def _wait_for_outcome(self, tx_sender: Sending, call: Mapping[str, str]) -> Mined:
+        return await self.outcome(await tx_sender.wait_until_mined(), call)
 
     async def outcome(self, receipt: Mapping[str, Any], call: Mapping[str, str]) -> Mined:
         """Convert a receipt to `Mined`. Raises RuleRefused if the transaction reverted.
 
-        `call` is the transaction in the form of `call_of`. It is replayed to find the reason for a revert.
+        `call` is the transaction in the form of `eth_call_params`. It is replayed to find the reason for a revert.
         """
-        if _int(receipt["status"]) != 1:
+        if _int(receipt["status"]) != 1:  # it reverted
             # A receipt has no revert reason. Replaying the call on that block's state raises an error with the reason.
             await self.rpc("eth_call", call, receipt["blockNumber"])
-            raise interface().refusal(b"")
-        created = receipt.get("contractAddress")
+            raise interface().refusal(b"")  # the replay succeeded, so there is no revert data
+        new_contract = receipt.get("contractAddress")
         return Mined(
             _bytes(receipt["transactionHash"]),
             _int(receipt["blockNumber"]),
             _bytes(receipt["blockHash"]),
             _int(receipt["transactionIndex"]),
             _int(receipt["gasUsed"]),
-            _bytes(created) if created else None,
+            _bytes(new_contract) if new_contract else None,
         )

@@ -10,7 +10,7 @@ database file. That copy is slow, so storing a block never triggers it.
 
 SQLite writes a 4 KiB page for every ledger transaction that it indexes, ten times the size of the blocks themselves.
 Flushing all those pages together with the snapshot would stall the replica's log, which is on the same disk.
-`write_out` is therefore called often, to flush them in small portions.
+`sync_to_disk` is therefore called often, to flush them in small portions.
 """
 
 import os
@@ -57,7 +57,7 @@ CREATE TABLE events (
 CREATE TABLE snapshots (height INTEGER PRIMARY KEY, image BLOB NOT NULL);
 """
 _CREATE_WRITES = "CREATE TABLE IF NOT EXISTS writes (height INTEGER PRIMARY KEY, data BLOB NOT NULL)"
-"""Creates the `writes` table. A store from the first release lacks it until it is opened for writing."""
+"""Each block's changes to the state. A store from the first release lacks this table until it is opened for writing."""
 
 
 class SqliteReader:
@@ -92,10 +92,12 @@ class SqliteReader:
             return self._reader.execute(query, values).fetchall()
 
     def _one(self, query: str, *values: object) -> Any:
+        """Return the first row of a query's result, or None."""
         rows = self._all(query, *values)
         return rows[0] if rows else None
 
     def height(self) -> int:
+        # A snapshot can be ahead of the blocks: a replica that catches up from one lacks the blocks below it.
         rows = self._all("SELECT max(height) FROM blocks UNION ALL SELECT max(height) FROM snapshots")
         return max(height or 0 for (height,) in rows)
 
@@ -113,7 +115,7 @@ class SqliteReader:
 
     def headers(self, first: int, last: int) -> Sequence[Header]:
         rows = self._all("SELECT header FROM blocks WHERE height BETWEEN ? AND ? ORDER BY height", first, last)
-        return [decode(row[0], Header) for row in rows]
+        return [decode(header, Header) for (header,) in rows]
 
     def roots(self, after: int, limit: int) -> Sequence[tuple[int, bytes, bytes]]:
         """Return the height, hash and state root of up to `limit` blocks above the height `after`."""
@@ -132,8 +134,8 @@ class SqliteReader:
         return certified_height, decode(certificate, Certificate)
 
     def place_of(self, tx_hash: bytes) -> tuple[int, int] | None:
-        row = self._one("SELECT height, place FROM txs WHERE hash = ?", tx_hash)
-        return None if row is None else (row[0], row[1])
+        height_and_index: tuple[int, int] | None = self._one("SELECT height, place FROM txs WHERE hash = ?", tx_hash)
+        return height_and_index
 
     def events(self, after: int, limit: int) -> Sequence[StoredEvent]:
         rows = self._all("SELECT id, height, time_ms, data FROM events WHERE id > ? ORDER BY id LIMIT ?", after, limit)
@@ -179,7 +181,7 @@ class SqliteStore(SqliteReader):
                     f"INSERT INTO meta VALUES ('genesis', x'{genesis_id.hex()}'); COMMIT;"
                 )
             self._write.execute(_CREATE_WRITES)
-            self._wal = os.open(path.with_name(path.name + "-wal"), os.O_RDONLY)
+            self._wal_descriptor = os.open(path.with_name(path.name + "-wal"), os.O_RDONLY)
             """The file descriptor of SQLite's WAL, which holds the blocks since the last snapshot."""
         except (sqlite3.Error, OSError) as error:
             raise Broken(f"{path} cannot be opened as a block store: {error}") from error
@@ -188,9 +190,9 @@ class SqliteStore(SqliteReader):
     def close(self) -> None:
         super().close()
         self._write.close()
-        if self._wal >= 0:  # -1 once closed
-            os.close(self._wal)
-            self._wal = -1
+        if self._wal_descriptor >= 0:  # -1 once closed
+            os.close(self._wal_descriptor)
+            self._wal_descriptor = -1
 
     def append(self, stored: StoredBlock, events: Sequence[bytes], writes: Writes | None = None) -> None:
         """Store a block. Raises Broken on failure; the process must then stop. The replica's log has the block."""
@@ -200,13 +202,13 @@ class SqliteStore(SqliteReader):
         try:
             with self._write:
                 self._write.execute("BEGIN IMMEDIATE")
-                self._insert(header, stored, events, writes)
+                self._insert(stored, events, writes)
         except sqlite3.Error as error:
             raise Broken(f"block {header.height} cannot be stored: {error}") from error
 
-    def _insert(self, header: Header, stored: StoredBlock, events: Sequence[bytes], writes: Writes | None) -> None:
+    def _insert(self, stored: StoredBlock, events: Sequence[bytes], writes: Writes | None) -> None:
+        header = stored.block.header
         height = header.height
-        certificate = stored.certificate
         row = (
             height,
             header.hash,
@@ -214,7 +216,7 @@ class SqliteStore(SqliteReader):
             encode(stored.block.txs),
             encode(stored.receipts),
             stored.state_root,
-            None if certificate is None else encode(certificate),
+            None if stored.certificate is None else encode(stored.certificate),
         )
         cursor = self._write.execute("INSERT INTO blocks VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO NOTHING", row)
         if cursor.rowcount == 0:  # this height is stored already
@@ -243,11 +245,12 @@ class SqliteStore(SqliteReader):
 
     def write_out(self) -> None:
         try:
-            sync(self._wal, only_data=True)
+            sync(self._wal_descriptor, only_data=True)
         except OSError as error:
             raise Broken(f"the stored blocks cannot be written to the disk: {error}") from error
 
     def save_snapshot(self, image: SnapshotImage) -> None:
+        """Store a snapshot with an fsync, keep only the newest two, and copy the WAL into the database file."""
         try:
             self._write.execute("PRAGMA synchronous = FULL")
             with self._write:

@@ -22,18 +22,18 @@ class SystemClock:
     ) -> None:
         self._wall_ns = wall_ns
         self._steady_ns = steady_ns
-        self._now_ns = wall_ns()
-        self._read_at = steady_ns()
+        self._last_now_ns = wall_ns()
+        self._last_steady_ns = steady_ns()
 
     def now_ms(self) -> Millis:
-        steady = self._steady_ns()
-        elapsed_ns = steady - self._read_at
-        self._read_at = steady
+        steady_ns = self._steady_ns()
+        elapsed_ns = steady_ns - self._last_steady_ns
+        self._last_steady_ns = steady_ns
         now_ns = self._wall_ns()
-        if now_ns < self._now_ns + elapsed_ns:  # the system time was set back: advance at half speed
-            now_ns = max(now_ns, self._now_ns + elapsed_ns // 2)
-        self._now_ns = now_ns
-        return Millis(self._now_ns // 1_000_000)
+        if now_ns < self._last_now_ns + elapsed_ns:  # the system time was set back: advance at half speed
+            now_ns = max(now_ns, self._last_now_ns + elapsed_ns // 2)
+        self._last_now_ns = now_ns
+        return Millis(self._last_now_ns // 1_000_000)
 
     def call_at(self, deadline_ms: int, call: Callable[[], None]) -> Alarm:
         # Add a millisecond: the loop may wake slightly early, and the replica ignores a timer that fires too soon.

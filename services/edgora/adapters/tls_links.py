@@ -110,10 +110,10 @@ class TlsCarrier:
 
     async def dial(self, peer: int) -> Stream:
         endpoint = self._endpoints[peer]
-        turn = self._dial_counts[peer]
+        attempt = self._dial_counts[peer]
         self._dial_counts[peer] += 1
         reader, writer = await asyncio.open_connection(
-            sock=await connect(endpoint.host, endpoint.port, turn),
+            sock=await connect(endpoint.host, endpoint.port, attempt),
             ssl=self._client_context,
             server_hostname="",
             ssl_handshake_timeout=_HANDSHAKE_TIMEOUT_S,

@@ -1,7 +1,7 @@
 """Sends a transaction and waits until it is mined.
 
 A transaction that stays pending too long is replaced by one with a higher fee. Both have the same nonce, so at most one
-of them is mined.
+of them is mined. Fees follow EIP-1559: `maxFeePerGas` caps the gas price, and `maxPriorityFeePerGas` is the tip in it.
 """
 
 import math
@@ -26,12 +26,13 @@ _MAX_POLL_S = 1.0
 """The interval between polls for a receipt doubles up to this limit."""
 BLOCK_S = 120
 """How long to wait for a transaction to be mined."""
-_STUCK_S = 40
+_STUCK_AFTER_S = 40
 """A transaction that is pending for this long is replaced by one with a higher fee."""
 LAG_S = 10
 """How far the Ethereum nodes behind one URL may lag in learning that a transaction is mined."""
 
 Fields = dict[str, Any]
+"""An unsigned transaction, under the field names of JSON-RPC: chainId, nonce, to, value, data, gas and the two fees."""
 
 
 def call_of(sender: bytes, to: bytes | None, data: bytes, wei: int) -> dict[str, str]:
@@ -41,7 +42,7 @@ def call_of(sender: bytes, to: bytes | None, data: bytes, wei: int) -> dict[str,
 
 
 class _Chain(Protocol):
-    """The part of `RpcChain` that `Sending` uses."""
+    """The part of `RpcChain` that `TxSender` uses."""
 
     most_fee_wei: int
     block_timeout_s: float
@@ -55,7 +56,7 @@ class _Chain(Protocol):
 
 
 class Sending:
-    """A transaction and its replacements with higher fees."""
+    """Sends one transaction, and its replacements with higher fees."""
 
     def __init__(
         self,
@@ -70,16 +71,16 @@ class Sending:
         """Prepare a new transaction, or resume one that was signed earlier.
 
         `fields` describes the first transaction to sign, or the last one that was signed. `hashes` lists those already
-        signed. `most_fee_wei` caps the gas price; None means the chain's cap.
+        signed. `max_gas_price_wei` defaults to the chain's cap.
 
-        `keep` is called with each signed transaction before it is sent. Only a person's transactions (`Purse`) pass it.
-        If it is set, an older stuck transaction of the key is never cancelled, because it may come from the person's
-        wallet.
+        `save_tx` is called with each signed transaction before it is sent. Only `payments.Payer` passes it, for a
+        person's key. An older stuck transaction of such a key is never cancelled: it may come from the person's wallet.
         """
         self.fields = fields
         self.hashes = list(hashes)
         self._chain, self._key, self._save = chain, key, keep
-        self._max_fee_wei = chain.most_fee_wei if most_fee_wei is None else most_fee_wei
+        self._is_personal_key = keep is not None
+        self._max_gas_price_wei = chain.most_fee_wei if most_fee_wei is None else most_fee_wei
         self._sender_and_nonce = key.address, fields["nonce"]
 
     async def send(self) -> None:
@@ -89,7 +90,7 @@ class Sending:
         except Underpriced:  # this node's minimum tip is above the chain's median
             names = ("maxPriorityFeePerGas", "maxFeePerGas")
             higher_fees = {name: self.fields[name] + _EXTRA_TIP_WEI for name in names}
-            if higher_fees["maxFeePerGas"] > self._max_fee_wei:
+            if higher_fees["maxFeePerGas"] > self._max_gas_price_wei:
                 raise
             await self._sign_and_send({**self.fields, **higher_fees})
 
@@ -104,7 +105,7 @@ class Sending:
     async def wait_until_mined(self, *, stuck: bool = False) -> Mapping[str, Any]:
         """Wait until the transaction is mined, replacing it whenever it is stuck. Return the receipt.
 
-        With `stuck`, the first replacement is sent without waiting. Raises Unknown on timeout, and Unavailable if
+        With `is_stuck`, the first replacement is sent without waiting. Raises Unknown on timeout, and Unavailable if
         another transaction has used the nonce.
         """
         self._chain.waiting.add(self._sender_and_nonce)
@@ -112,24 +113,25 @@ class Sending:
         blocked = False  # an older transaction that we may not cancel is stuck before ours
         limit_s = self._chain.block_timeout_s
         try:
-            for attempt in range(math.ceil(limit_s / _STUCK_S)):
-                timeout_s = 0 if stuck and attempt == 0 else min(_STUCK_S, limit_s - attempt * _STUCK_S)
+            for attempt in range(math.ceil(limit_s / _STUCK_AFTER_S)):
+                timeout_s = 0 if stuck and attempt == 0 else min(_STUCK_AFTER_S, limit_s - attempt * _STUCK_AFTER_S)
                 if receipt := await self._poll_receipt(timeout_s):
                     return receipt
                 with suppress(Unavailable, Refused):  # an earlier attempt may still be mined
-                    lowest_nonce = await self._chain.nonce(self._key.address, "latest")  # the lowest unmined nonce
-                    nonce_taken = lowest_nonce > self.fields["nonce"]
+                    first_unmined = await self._chain.nonce(self._key.address, "latest")
+                    nonce_taken = first_unmined > self.fields["nonce"]
                     if nonce_taken:
                         break
-                    awaited = (self._key.address, lowest_nonce) in self._chain.waiting
-                    abandoned = lowest_nonce < self.fields["nonce"] and not awaited
-                    blocked = abandoned and self._save is not None  # never cancel a person's transaction
+                    # An older transaction that nobody in this process awaits would block ours for ever.
+                    is_awaited = (self._key.address, first_unmined) in self._chain.waiting
+                    is_abandoned = first_unmined < self.fields["nonce"] and not is_awaited
+                    blocked = is_abandoned and self._is_personal_key
                     if blocked:
                         continue
-                    if abandoned:
-                        await self._cancel_older(lowest_nonce)
+                    if is_abandoned:
+                        await self._cancel_older(first_unmined)
                     await self._sign_and_send(await self._with_higher_fees(self.fields))
-            if receipt := await self._poll_receipt(LAG_S):
+            if receipt := await self._poll_receipt(LAG_S):  # the receipt may only be late
                 return receipt
         finally:
             self._chain.waiting.discard(self._sender_and_nonce)
@@ -146,15 +148,15 @@ class Sending:
         raise Unknown(detail)
 
     async def _with_higher_fees(self, fields: Fields) -> Fields:
-        """Return `fields` with fees high enough for a replacement: nodes require 10 % more on both fee fields.
+        """Return `fields` with both fees raised by an eighth or more: nodes require 10 % more of a replacement.
 
         Raises Unavailable if that exceeds the cap on the gas price.
         """
         fees = await self._chain.fees()
-        higher_fees = {name: max(min(fees[name], self._max_fee_wei), fields[name] * 9 // 8 + 1) for name in fees}
-        if higher_fees["maxFeePerGas"] > self._max_fee_wei:
+        higher_fees = {name: max(min(fees[name], self._max_gas_price_wei), fields[name] * 9 // 8 + 1) for name in fees}
+        if higher_fees["maxFeePerGas"] > self._max_gas_price_wei:
             raise Unavailable(
-                f"a replacement would cost more than {self._max_fee_wei / 1e9:.1f} gwei for a unit of gas"
+                f"a replacement would cost more than {self._max_gas_price_wei / 1e9:.1f} gwei for a unit of gas"
             )
         return {**fields, **higher_fees}
 

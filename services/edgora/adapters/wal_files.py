@@ -21,19 +21,20 @@ from edgora.wire.pbft import WalRecord
 __all__ = ["DataDirectory", "WalFiles", "write_file"]
 
 _SUFFIX = ".wal"
-_BEGUN_FILE = "begun"
+_LOG_COMPLETE_FILE = "begun"
+"""An empty marker file. It tells a log that is still empty from a log that was lost."""
 
 
 def begin_log(folder: Path) -> None:
     """Durably mark that this directory's log holds everything that its validator signs, even if it is still empty."""
     folder.mkdir(parents=True, exist_ok=True)
     if not has_begun(folder):
-        write_file(folder / _BEGUN_FILE, b"")
+        write_file(folder / _LOG_COMPLETE_FILE, b"")
 
 
 def has_begun(folder: Path) -> bool:
     """Return whether this directory's log holds everything that its validator has signed (ledger.md 12)."""
-    return (folder / _BEGUN_FILE).exists()
+    return (folder / _LOG_COMPLETE_FILE).exists()
 
 
 class DataDirectory:
@@ -43,24 +44,24 @@ class DataDirectory:
         """Create and lock the directory. Raises Conflict if another instance holds the lock."""
         path.mkdir(parents=True, exist_ok=True)
         self.path = path
-        self._lock = os.open(path / "lock", os.O_RDWR | os.O_CREAT, 0o600)
+        self._lock_descriptor = os.open(path / "lock", os.O_RDWR | os.O_CREAT, 0o600)
         try:
-            fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            fcntl.flock(self._lock_descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            holder = os.pread(self._lock, 32, 0).decode(errors="replace").strip()
-            os.close(self._lock)
+            holder_pid = os.pread(self._lock_descriptor, 32, 0).decode(errors="replace").strip()
+            os.close(self._lock_descriptor)
             raise Conflict(
-                f"data directory {path} is in use by process {holder or 'unknown'}",
+                f"data directory {path} is in use by process {holder_pid or 'unknown'}",
                 fix="one validator key runs once: stop the other process, never copy a data directory to a second node",
             ) from None
-        os.ftruncate(self._lock, 0)
-        os.pwrite(self._lock, str(os.getpid()).encode(), 0)
+        os.ftruncate(self._lock_descriptor, 0)
+        os.pwrite(self._lock_descriptor, str(os.getpid()).encode(), 0)
 
     def close(self) -> None:
         """Release the lock. This is idempotent."""
-        if self._lock >= 0:  # -1 once closed
-            os.close(self._lock)
-            self._lock = -1
+        if self._lock_descriptor >= 0:  # -1 once closed
+            os.close(self._lock_descriptor)
+            self._lock_descriptor = -1
 
 
 class WalFiles:
@@ -72,39 +73,41 @@ class WalFiles:
         self._folder = folder
         self._segment_octets = segment_octets
         segments = sorted((int(path.stem), path) for path in folder.glob("*" + _SUFFIX))
-        recovered = scan([(first, path.read_bytes()) for first, path in segments], segment_octets)
+        recovered = scan([(first_index, path.read_bytes()) for first_index, path in segments], segment_octets)
         self.records: tuple[WalRecord, ...] = recovered.records
         """The records that the log held when it was opened, in order."""
         self._cursor = recovered.cursor
-        self._segment_starts = [first for first, _ in segments]
+        """Where the next record goes: its segment, offset and index."""
+        self._segment_starts = [first_index for first_index, _ in segments]
         """The index of each segment's first record, which is also the segment's name."""
-        self._mutex = threading.Lock()  # guards _waiting, _cursor and _segment_starts; never held during disk I/O
-        self._waiting: list[Write] = []
+        self._mutex = threading.Lock()
+        """Guards `_queued_writes`, `_cursor` and `_segment_starts`. It is never held during disk I/O."""
+        self._queued_writes: list[Write] = []
         self._descriptor: int | None = None  # of the last segment, once a write has opened it
-        self._unsynced = False
+        self._has_unsynced_writes = False
         """Whether the open segment has writes that no sync has covered."""
-        self._failure = ""
+        self._failure_reason = ""  # empty until a write or sync has failed
         self._cut_tail(recovered.torn)
         self._sync_recovered()
 
-    def _cut_tail(self, torn: int) -> None:
-        """Remove what a crash left half written: an empty last segment, or `torn` bytes after the last record."""
+    def _cut_tail(self, torn_octets: int) -> None:
+        """Remove what a crash left half written: an empty last segment, or `torn_octets` after the last record."""
         cursor = self._cursor
         if self._segment_starts and cursor.segment != self._segment_starts[-1]:
             # The last segment was created and nothing in it became durable.
-            self._path(self._segment_starts.pop()).unlink()
+            self._segment_path(self._segment_starts.pop()).unlink()
             sync_directory(self._folder)
-        elif torn and cursor.segment is not None:
-            with self._path(cursor.segment).open("r+b") as file:
+        elif torn_octets and cursor.segment is not None:
+            with self._segment_path(cursor.segment).open("r+b") as file:
                 file.seek(cursor.offset)
-                file.write(bytes(torn))
+                file.write(bytes(torn_octets))
                 file.flush()
                 sync(file.fileno())
 
     def _sync_recovered(self) -> None:
         """Sync the log that was just read. The previous process may have died between a write and its sync."""
         if self._segment_starts:
-            with self._path(self._segment_starts[-1]).open("r+b") as file:
+            with self._segment_path(self._segment_starts[-1]).open("r+b") as file:
                 sync(file.fileno())
             sync_directory(self._folder)
 
@@ -113,8 +116,8 @@ class WalFiles:
         with self._mutex:
             return self._cursor.next_index
 
-    def _path(self, first: int) -> Path:
-        return self._folder / f"{first:020d}{_SUFFIX}"
+    def _segment_path(self, first_index: int) -> Path:
+        return self._folder / f"{first_index:020d}{_SUFFIX}"
 
     def append(self, records: Sequence[WalRecord], *, compacted: bool = False) -> int:
         with self._mutex:
@@ -123,44 +126,44 @@ class WalFiles:
             for write in self._cursor.place(records):
                 if write.offset == 0:  # it starts a segment
                     self._segment_starts.append(write.segment)
-                self._waiting.append(write)
+                self._queued_writes.append(write)
             return self._cursor.next_index
 
     def write(self) -> None:
-        self._write_out(synced=False)
+        self._write_queued(with_sync=False)
 
     def flush(self) -> int:
-        return self._write_out(synced=True)
+        return self._write_queued(with_sync=True)
 
-    def _write_out(self, *, synced: bool) -> int:
-        """Write the queued records, and sync them if `synced` is set. Return the index after the last record."""
+    def _write_queued(self, *, with_sync: bool) -> int:
+        """Write the queued records, and sync them if `with_sync` is set. Return the index after the last record."""
         with self._mutex:
-            writes, self._waiting = self._waiting, []
+            writes, self._queued_writes = self._queued_writes, []
             end_index = self._cursor.next_index
-        if self._failure:
-            raise Broken(f"the log is closed for good: {self._failure}")
+        if self._failure_reason:
+            raise Broken(f"the log is closed for good: {self._failure_reason}")
         try:
             for write in writes:
                 self._write_to_segment(write)
-                self._unsynced = True
-            if synced and self._unsynced and self._descriptor is not None:
+                self._has_unsynced_writes = True
+            if with_sync and self._has_unsynced_writes and self._descriptor is not None:
                 sync(self._descriptor, only_data=True)
-                self._unsynced = False
+                self._has_unsynced_writes = False
         except OSError as error:
-            self._failure = str(error)
+            self._failure_reason = str(error)
             raise Broken(f"the log in {self._folder} cannot be made durable: {error}") from error
         return end_index
 
     def _write_to_segment(self, write: Write) -> None:
-        if write.offset == 0:
+        if write.offset == 0:  # it starts a segment
             self._close_segment()
-            path = self._path(write.segment)
+            path = self._segment_path(write.segment)
             descriptor = self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600)
             reserve(descriptor, max(self._segment_octets, len(write.data)))
             sync(descriptor)
             sync_directory(self._folder)
         elif self._descriptor is None:  # continue the segment that the previous process wrote
-            descriptor = self._descriptor = os.open(self._path(write.segment), os.O_RDWR)
+            descriptor = self._descriptor = os.open(self._segment_path(write.segment), os.O_RDWR)
         else:
             descriptor = self._descriptor
         written = os.pwrite(descriptor, write.data, write.offset)
@@ -176,10 +179,10 @@ class WalFiles:
     def drop_before(self, index: int) -> None:
         with self._mutex:
             # A segment ends where the next one begins; the last one is always kept.
-            obsolete = [first for first, end in pairwise(self._segment_starts) if end <= index]
+            obsolete = [first_index for first_index, end in pairwise(self._segment_starts) if end <= index]
             self._segment_starts = self._segment_starts[len(obsolete) :]
-        for first in obsolete:
-            self._path(first).unlink()
+        for first_index in obsolete:
+            self._segment_path(first_index).unlink()
         if obsolete:
             sync_directory(self._folder)
 

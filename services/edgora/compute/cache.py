@@ -3,8 +3,8 @@
 An evicted module is compiled again when it is next needed.
 
 The folder holds machine code that will be executed, so only the node may have write access to it. Each file is a
-SHA-256 checksum followed by the encoded Artifact. A damaged file counts as missing. Each value of `ENGINE` has its own
-subfolder.
+SHA-256 checksum followed by the encoded Artifact. A damaged file counts as missing. Each engine version and
+configuration (`ENGINE`) has its own subfolder.
 """
 
 import hashlib
@@ -41,8 +41,11 @@ class Artifact(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fiel
     """A module's machine code, and the properties from its ModuleInfo that a run needs."""
 
     wasi: bool
+    """Whether it is a WASI program, not a bare module."""
     has_start: bool
+    """Whether it has a start function, which runs when it is instantiated."""
     memory_pages: U16
+    """The initial size of its memory."""
     code: bytes
 
     def __repr__(self) -> str:
@@ -57,7 +60,7 @@ class ArtifactCache:
         self._memory_limit, self._folder_limit = octets, folder_octets
         self._in_memory: OrderedDict[bytes, Artifact] = OrderedDict()
         self._memory_used = 0
-        self._errors: OrderedDict[bytes, str] = OrderedDict()  # why each bad module is bad
+        self._bad_modules: OrderedDict[bytes, str] = OrderedDict()  # the error message, by digest
         self._build_locks: dict[bytes, threading.Lock] = {}
         self._lock = threading.Lock()
         self._folder = None if folder is None else folder / keccak(ENGINE.encode()).hex()[:16]
@@ -67,13 +70,13 @@ class ArtifactCache:
     def get(self, digest: ModuleDigest) -> Artifact | None:
         """Return the artifact from memory or disk, or None. Raises BadModule if the module is known to be bad."""
         with self._lock:
-            if digest in self._errors:
-                raise BadModule(self._errors[digest])
+            if digest in self._bad_modules:
+                raise BadModule(self._bad_modules[digest])
             artifact = self._in_memory.get(digest)
             if artifact is not None:
                 self._in_memory.move_to_end(digest)
                 return artifact
-        artifact = self._load(digest)
+        artifact = self._load_file(digest)
         if artifact is not None:
             self._store_in_memory(digest, artifact)
         return artifact
@@ -97,12 +100,12 @@ class ArtifactCache:
             artifact = make()
         except BadModule as error:
             with self._lock:
-                self._errors[digest] = error.detail
-                while len(self._errors) > _REFUSALS:
-                    self._errors.popitem(last=False)
+                self._bad_modules[digest] = error.detail
+                while len(self._bad_modules) > _REFUSALS:
+                    self._bad_modules.popitem(last=False)
             raise
         self._store_in_memory(digest, artifact)
-        self._save(digest, artifact)
+        self._save_file(digest, artifact)
         return artifact
 
     def _store_in_memory(self, digest: ModuleDigest, artifact: Artifact) -> None:
@@ -115,7 +118,7 @@ class ArtifactCache:
                 _, evicted = self._in_memory.popitem(last=False)
                 self._memory_used -= len(evicted.code)
 
-    def _load(self, digest: ModuleDigest) -> Artifact | None:
+    def _load_file(self, digest: ModuleDigest) -> Artifact | None:
         if self._folder is None:
             return None
         try:
@@ -129,7 +132,7 @@ class ArtifactCache:
             os.utime(path)  # marks the file as recently used
         return artifact
 
-    def _save(self, digest: ModuleDigest, artifact: Artifact) -> None:
+    def _save_file(self, digest: ModuleDigest, artifact: Artifact) -> None:
         """Write the file atomically. Ignore errors: a missing file only means that the module is compiled again."""
         if self._folder is None:
             return

@@ -26,7 +26,7 @@ _EXIT_INVALID = 3
 """The child's exit code for an invalid module."""
 _EXIT_NO_MEMORY = 4
 """The child's exit code when Python or wasmtime reports that an allocation failed."""
-_AT_MEMORY_LIMIT = (_EXIT_NO_MEMORY, -signal.SIGABRT, -signal.SIGSEGV)
+_MEMORY_LIMIT_STATUSES = (_EXIT_NO_MEMORY, -signal.SIGABRT, -signal.SIGSEGV)
 """How the child ends at its memory limit. Rust aborts when an allocation fails, and a stack that cannot grow faults."""
 _TIMEOUT_S = 120.0
 """The wall time limit of a child process. It applies when the machine is too busy to give the child its CPU time."""
@@ -35,7 +35,7 @@ _CHILD_LIMIT = threading.BoundedSemaphore(2)
 
 @released_keywords(wall_ms="cpu_ms")
 def compile_bounded(wasm: bytes, cpu_ms: Millis = COMPILE_MS, memory: int = COMPILE_MEMORY) -> bytes:
-    """Compile an untrusted module to machine code.
+    """Compile an untrusted module to machine code, within `cpu_ms` of CPU time and `memory` bytes of address space.
 
     Raises BadModule if the module is invalid or exceeds a limit, and Unavailable if the problem lies with this machine.
     """
@@ -56,7 +56,7 @@ def compile_bounded(wasm: bytes, cpu_ms: Millis = COMPILE_MS, memory: int = COMP
         raise Unavailable("the module could not be compiled: this machine has too little free memory")
     if child.returncode == -signal.SIGXCPU:
         raise BadModule(f"the module does not compile within {cpu_ms} ms")
-    if child.returncode in _AT_MEMORY_LIMIT:
+    if child.returncode in _MEMORY_LIMIT_STATUSES:
         raise BadModule(f"the module does not compile within {memory // 2**20} MiB")
     raise Unavailable(f"the module could not be compiled: the compiler process ended with status {child.returncode}")
 
@@ -69,7 +69,7 @@ def _child_main() -> int:
         memory, cpu_s = map(int, sys.argv[1:])
         with contextlib.suppress(ValueError, OSError):  # macOS defines this limit but refuses to set it
             resource.setrlimit(resource.RLIMIT_AS, (memory, memory))
-        resource.setrlimit(resource.RLIMIT_CPU, (cpu_s, cpu_s + 1))
+        resource.setrlimit(resource.RLIMIT_CPU, (cpu_s, cpu_s + 1))  # SIGXCPU first, SIGKILL a second later
         resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
         os.nice(5)
     except ImportError:  # Windows has no resource limits; the wall time limit still applies

@@ -20,10 +20,11 @@ from edgora.wire.errors import TooLarge
 from edgora.wire.hashing import keccak
 from edgora.wire.module import BadModule
 
-__all__ = ["ENGINE", "assemble", "compile_module", "new_engine", "validate"]
+__all__ = ["ENGINE", "assemble", "compile_module", "first_line", "new_engine", "validate"]
 
 STACK_OCTETS: Final = 512 * 1024
 """The maximum WASM stack size in bytes. It is far below the stack size of a Python thread."""
+_MAX_WAT_CHARACTERS: Final = 4 * MAX_MODULE
 
 _SETTINGS: Final[dict[str, bool | int | str]] = {
     "consume_fuel": True,
@@ -60,6 +61,7 @@ _TARGETS: Final[dict[tuple[str, str], tuple[str, tuple[str, ...]]]] = {
     ),
     ("Linux", "aarch64"): ("aarch64-unknown-linux-gnu", ()),
 }
+"""The target triple and the CPU features to compile for, by (system, machine). Other machines compile natively."""
 _METERING_VERSION: Final = 1
 """The version of the fuel accounting. Increase it whenever the same run is charged a different amount of fuel."""
 
@@ -91,8 +93,8 @@ def new_engine() -> wasmtime.Engine:
 
 def assemble(text: str) -> bytes:
     """Convert a module from the text format (WAT) to a binary. Raises BadModule or TooLarge."""
-    if len(text) > 4 * MAX_MODULE:
-        raise TooLarge(f"{len(text)} characters of WAT; at most {4 * MAX_MODULE} are allowed")
+    if len(text) > _MAX_WAT_CHARACTERS:
+        raise TooLarge(f"{len(text)} characters of WAT; at most {_MAX_WAT_CHARACTERS} are allowed")
     try:
         return bytes(wasmtime.wat2wasm(text))
     except wasmtime.WasmtimeError as error:
@@ -104,7 +106,7 @@ def validate(wasm: bytes) -> None:
     try:
         wasmtime.Module.validate(new_engine(), wasm)
     except wasmtime.WasmtimeError as error:
-        raise BadModule(f"not a valid module: {_first_line(error)}") from None
+        raise BadModule(f"not a valid module: {first_line(error)}") from None
 
 
 def compile_module(wasm: bytes) -> bytes:
@@ -112,8 +114,9 @@ def compile_module(wasm: bytes) -> bytes:
     try:
         return bytes(wasmtime.Module(new_engine(), wasm).serialize())
     except wasmtime.WasmtimeError as error:
-        raise BadModule(f"not a valid module: {_first_line(error)}") from None
+        raise BadModule(f"not a valid module: {first_line(error)}") from None
 
 
-def _first_line(error: wasmtime.WasmtimeError) -> str:
+def first_line(error: wasmtime.WasmtimeError) -> str:
+    """Shorten an engine's error for a message."""
     return str(error).strip().splitlines()[0][:200]

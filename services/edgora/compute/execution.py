@@ -1,5 +1,8 @@
 """One run of one compiled module.
 
+A bare module exports `alloc` and `run`, and gets its input in its memory. A WASI module exports `_start`, reads stdin
+and writes stdout.
+
 How a run can end, and the fuel that it is charged:
   OK            it returned (bare module) or exited with status 0 (WASI module)           fuel used
   TRAP          `unreachable`, env.abort, or an exit status other than 0                  fuel used
@@ -29,7 +32,7 @@ from wasmtime._exportable import AsExtern
 
 from edgora.compute import wasi
 from edgora.compute.cache import Artifact
-from edgora.compute.engine import assemble, compile_module, new_engine
+from edgora.compute.engine import assemble, compile_module, first_line, new_engine
 from edgora.compute.limits import MAX_TABLE_ELEMENTS, MAX_TABLES, PAGE, Limits, RunResult
 from edgora.compute.watchdog import watch
 from edgora.wire.hashing import keccak
@@ -42,11 +45,11 @@ __all__ = ["Ended", "Stop", "Stopped", "execute"]
 
 _U32_MASK: Final = 0xFFFFFFFF
 """The mask of the low 32 bits. It makes an i32 unsigned."""
-_SAMPLE_BYTES = 4_096
-"""The size in bytes of each memory sample that a trace hashes."""
-_SAMPLES = 64
+_TRACE_SAMPLE_OCTETS = 4_096
+"""A run's trace is a digest of samples of its final memory. This is the size of each sample."""
+_TRACE_SAMPLES = 64
 """The approximate number of samples that a trace takes from a large memory."""
-_UNTRACED_TAIL: Final = 16
+_UNTRACED_TAIL_OCTETS: Final = 16
 """The number of bytes at the end of memory that a trace leaves out.
 
 A store that crosses the end of memory traps, but some processors write part of it first.
@@ -65,6 +68,7 @@ class Stop:
         self._lock = threading.Lock()
         self._engine: wasmtime.Engine | None = None
         self.asked = False
+        """Whether `stop` was called."""
 
     def stop(self) -> None:
         """Cancel the run. `execute` then raises Stopped."""
@@ -101,9 +105,9 @@ def execute(artifact: Artifact, digest: ModuleDigest, task: TaskInput, limits: L
     finally:
         stop.watch(None)
         timeout.end()
-    if result.code is ResultCode.WALL and stop.asked:
+    if result.code is ResultCode.WALL and stop.asked:  # a cancellation interrupts the engine just as a timeout does
         raise Stopped
-    return replace(result, memory_pages=run.pages(), log=run.log(result.reason), trace=run.trace())
+    return replace(result, memory_pages=run.memory_pages(), log=run.log(result.reason), trace=run.trace())
 
 
 class _RunEnded(Exception):
@@ -135,12 +139,15 @@ class _Run:
         self._memory: wasmtime.Memory | None = None
         self._fuel_at_halt: Fuel | None = None
         """The fuel to charge, once a host call has halted the module by taking away its fuel; None until then."""
-        self._world: wasi.World | None = None
+        self._host: wasi.World | None = None
         self._exit_status: int | None = None
         self._abort_exports: _Exports | None = None
-        if any((i.module, i.name) == ABORT for i in self._module.imports):
-            adapter = wasmtime.Module.deserialize(engine, _compile_adapter(wasi.ABORT_ADAPTER))
-            self._abort_exports = wasmtime.Instance(self._store, adapter, []).exports(self._store)
+        if any((imported.module, imported.name) == ABORT for imported in self._module.imports):
+            self._abort_exports = self._instantiate_adapter(wasi.ABORT_ADAPTER).exports(self._store)
+
+    def _instantiate_adapter(self, text: str) -> wasmtime.Instance:
+        """Instantiate an adapter: a helper module of ours, given as WAT, that provides imports of the task's module."""
+        return wasmtime.Instance(self._store, wasmtime.Module.deserialize(self._engine, _compile_adapter(text)), [])
 
     # ---- the two module forms: bare and WASI
 
@@ -169,11 +176,10 @@ class _Run:
     def run_wasi(self, digest: ModuleDigest, task: TaskInput) -> RunResult:
         """Call `_start` with the task's arguments, and with its data on stdin. The output is stdout."""
         seed = keccak(b"edgora random" + digest + keccak(task.args) + keccak(task.data))
-        world = self._world = wasi.World(task.args, task.data, seed, self._limits.output_octets, self)
-        code = _compile_adapter(wasi.ADAPTER)
-        adapter = wasmtime.Instance(self._store, wasmtime.Module.deserialize(self._engine, code), [])
+        host = self._host = wasi.World(task.args, task.data, seed, self._limits.output_octets, self)
+        adapter = self._instantiate_adapter(wasi.ADAPTER)
         try:
-            exports = self._instantiate(lambda: self._link_module(world, adapter))
+            exports = self._instantiate(lambda: self._link_module(host, adapter))
             self._call(exports, "_start")
             status = 0
         except _RunEnded as early_end:
@@ -183,35 +189,35 @@ class _Run:
             if status == wasi.RUNNING and self._fuel_at_halt is None:
                 return early_end.result
         self._exit_status = None if status == wasi.RUNNING else status
-        if world.overflow:
+        if host.overflow:
             return self._result(ResultCode.OUTPUT, f"more than {self._limits.output_octets} octets of output")
         if self._fuel_at_halt is not None:
             return self._result(ResultCode.OUT_OF_FUEL, "out of fuel in a host call")
         if status != 0:
             return self._result(ResultCode.TRAP, f"exit status {status}")
-        return self._result(ResultCode.OK, "", bytes(world.output))
+        return self._result(ResultCode.OK, "", bytes(host.output))
 
-    def _link_module(self, world: wasi.World, adapter: wasmtime.Instance) -> wasmtime.Instance:
+    def _link_module(self, host: wasi.World, adapter: wasmtime.Instance) -> wasmtime.Instance:
         linker = wasmtime.Linker(self._engine)
         linker.define_instance(self._store, wasi.NAMESPACE, adapter)
         if self._abort_exports is not None:
             linker.define(self._store, *ABORT, self._abort_exports["abort"])
-        for name, (signature, function) in world.served().items():
+        for name, (signature, function) in host.served().items():
             # A signature has one letter per parameter: "i" for i32, "l" for i64.
-            param_types = [wasmtime.ValType.i32() if p == "i" else wasmtime.ValType.i64() for p in signature]
-            masks = [_U32_MASK if p == "i" else (1 << 64) - 1 for p in signature]
+            types = [wasmtime.ValType.i32() if letter == "i" else wasmtime.ValType.i64() for letter in signature]
+            masks = [_U32_MASK if letter == "i" else (1 << 64) - 1 for letter in signature]
             linker.define_func(
                 wasi.NAMESPACE,
                 name,
-                wasmtime.FuncType(param_types, [wasmtime.ValType.i32()]),
-                partial(self._host_call, world, function, masks),
+                wasmtime.FuncType(types, [wasmtime.ValType.i32()]),
+                partial(self._host_call, host, function, masks),
             )
         return linker.instantiate(self._store, self._module)
 
-    def _host_call(self, world: wasi.World, function: Callable[..., int], masks: list[int], *arguments: int) -> int:
+    def _host_call(self, host: wasi.World, function: Callable[..., int], masks: list[int], *arguments: int) -> int:
         """Perform a host call. It must not raise: wasmtime would re-raise the error in whichever thread traps next."""
-        unsigned = tuple(a & m for a, m in zip(arguments, masks, strict=True))
-        return world.call(function, self, unsigned)
+        unsigned = tuple(value & mask for value, mask in zip(arguments, masks, strict=True))
+        return host.call(function, self, unsigned)
 
     # ---- steps that may end the run
 
@@ -225,8 +231,7 @@ class _Run:
                 result = RunResult(ResultCode.BAD_MODULE, reason="a segment does not fit its memory or table")
             raise _RunEnded(result) from None
         except wasmtime.WasmtimeError as error:
-            reason = str(error).strip().splitlines()[0][:200]
-            raise _RunEnded(RunResult(ResultCode.BAD_MODULE, reason=f"it does not link: {reason}")) from None
+            raise _RunEnded(RunResult(ResultCode.BAD_MODULE, reason=f"it does not link: {first_line(error)}")) from None
         memory = exports["memory"]
         assert isinstance(memory, wasmtime.Memory)  # wire.module.inspect has checked this export
         self._memory = memory
@@ -263,7 +268,7 @@ class _Run:
 
     # ---- reporting after the run
 
-    def pages(self) -> int:
+    def memory_pages(self) -> int:
         """Return the final memory size in pages. WASM memory never shrinks, so this is also the peak."""
         return 0 if self._memory is None else self._memory.size(self._store)
 
@@ -271,15 +276,15 @@ class _Run:
         """Return a digest of the memory. To stay fast, hash only evenly spaced samples of a large memory."""
         memory = self._memory
         hasher = sha256()
-        if memory is not None and (size := memory.data_len(self._store) - _UNTRACED_TAIL) > 0:
+        if memory is not None and (size := memory.data_len(self._store) - _UNTRACED_TAIL_OCTETS) > 0:
             octets = memoryview(memory.get_buffer_ptr(self._store, size))
-            for offset in range(0, size, max(_SAMPLE_BYTES, size // _SAMPLES)):
-                hasher.update(octets[offset : offset + _SAMPLE_BYTES])
+            for offset in range(0, size, max(_TRACE_SAMPLE_OCTETS, size // _TRACE_SAMPLES)):
+                hasher.update(octets[offset : offset + _TRACE_SAMPLE_OCTETS])
         return hasher.digest()
 
     def log(self, reason: str) -> RunLog:
         """Return the log for the task's owner."""
-        errors = b"" if self._world is None else bytes(self._world.errors)
+        errors = b"" if self._host is None else bytes(self._host.errors)
         return RunLog(reason, self._exit_status, errors + self._abort_message().encode())
 
     def _abort_message(self) -> str:
@@ -287,7 +292,9 @@ class _Run:
         if self._abort_exports is None:
             return ""
         arguments = {
-            name: g.value(self._store) for name, g in self._abort_exports.items() if isinstance(g, wasmtime.Global)
+            name: export.value(self._store)
+            for name, export in self._abort_exports.items()
+            if isinstance(export, wasmtime.Global)
         }
         if not any(arguments.values()):
             return ""

@@ -30,6 +30,7 @@ __all__ = [
 ]
 
 PAGE: Final = 65_536
+"""The size of a page of WASM memory, in bytes."""
 MAX_MEMORY_PAGES: Final = MAX_PAGES
 MAX_WALL_MS: Final = 3_600_000
 COMPILE_MS: Final = Millis(10_000)
@@ -62,7 +63,7 @@ class Limits:
 
 @dataclass(frozen=True, slots=True)
 class RunResult:
-    """How a run ended. If `code` is in PAID_CODES, repeating the run gives the same code, output and fuel_used."""
+    """How a run ended. If its `code` is paid for, repeating the run gives the same code, output and fuel_used."""
 
     code: ResultCode
     output: bytes = field(default=b"", repr=False)

@@ -1,5 +1,7 @@
 """Measures a server's speed in fuel/s, and computes when a paced run releases its result.
 
+A paced run imitates a slower server: it holds its result back for as long as the run would take at the given speed.
+
 `calibrate` measures the slowest known modules, because a user may send one of them. Typical programs run at least a
 hundred times faster.
 """
@@ -28,7 +30,7 @@ SlotSpeed = int
 _ADVERTISED_FRACTION: Final = 4, 5
 """Only 4/5 of the measured speed is advertised, because other processes share the machine."""
 _CALIBRATION_LOCK: Final = threading.Lock()
-_LIMITS: Final = Limits(Fuel(MAX_FUEL), MAX_MEMORY_PAGES, Octets(16), Millis(MAX_WALL_MS))
+_LIMITS: Final = Limits(Fuel(MAX_FUEL), MAX_MEMORY_PAGES, output_octets=Octets(16), wall_ms=Millis(MAX_WALL_MS))
 
 
 def release_ms(fuel_used: Fuel, speed: SlotSpeed, wall_ms: Millis) -> Millis:
@@ -66,9 +68,9 @@ def calibrate(
     def measure() -> None:
         for wasm in digests:
             # Both the short and the long run include the setup cost, so their difference excludes it.
-            short_fuel, short_before_s = run(wasm, 1)
-            long_fuel, long_s = run(wasm, steps // 64 + 2)  # a round has 64 steps
-            _, short_after_s = run(wasm, 1)
+            short_fuel, short_before_s = run(wasm, rounds=1)
+            long_fuel, long_s = run(wasm, rounds=steps // 64 + 2)  # a round has 64 steps
+            _, short_after_s = run(wasm, rounds=1)
             if long_fuel > short_fuel > 0:
                 extra_s = long_s - min(short_before_s, short_after_s)
                 speeds.append((long_fuel - short_fuel) / max(extra_s, 1e-9))

@@ -93,6 +93,7 @@ class Sandbox:
                 raise Unavailable("the module is not on this server")
             info = self.check(wasm)
             is_bundled = digest.hex() in self._bundled_digests
+            # Our own kernels are trusted, so they skip the limits of `_compiler` and the cost of its child process.
             code = compile_module(wasm) if is_bundled else self._compiler(wasm)
             return Artifact(info.form is Form.WASI, info.has_start, info.memory_pages, code)
 

@@ -5,7 +5,7 @@ they return an errno. They run in Python and cost a lot of fuel, so programs sho
 
 There are no files, sockets or signals, and the environment is empty. The unsupported functions exist so that common
 toolchains can link, and they return a constant. They are compiled from `ADAPTER`. The supported functions are methods
-of `World`.
+of `WasiHost`.
 """
 
 import hashlib
@@ -42,10 +42,11 @@ EXIT_CODE: Final = "exit_code"
 RUNNING: Final = -1
 
 _VALUE_TYPES: Final = {"i": "i32", "l": "i64"}
+"""`wire.wasi` gives a function's parameter types as a string, with one of these letters per parameter."""
 
 
 def _constant_function(name: str, parameters: str, errno: int) -> str:
-    param_types = " ".join(_VALUE_TYPES[p] for p in parameters)
+    param_types = " ".join(_VALUE_TYPES[letter] for letter in parameters)
     return f'  (func (export "{name}") (param {param_types}) (result i32) (i32.const {errno}))'
 
 
@@ -55,7 +56,7 @@ ADAPTER: Final = "\n".join(
         f'  (global $exit_code (export "{EXIT_CODE}") (mut i64) (i64.const {RUNNING}))',
         '  (func (export "proc_exit") (param i32)',
         "    (global.set $exit_code (i64.extend_i32_u (local.get 0))) (unreachable))",
-        *(_constant_function(name, *shape) for name, shape in CONSTANT.items()),
+        *(_constant_function(name, parameters, errno) for name, (parameters, errno) in CONSTANT.items()),
         ")",
     )
 )
@@ -78,7 +79,7 @@ _MAX_IOVECS: Final = 1024
 """The maximum number of buffers in one call. A call with more returns INVAL, as in preview 1."""
 _STDIN, _STDOUT, _STDERR = 0, 1, 2
 _MONOTONIC_CLOCK = 1
-_CLOCK_COUNT = 4
+_CLOCK_COUNT = 4  # WASI's clock ids are 0 to 3
 
 
 class GuestMemory(Protocol):
@@ -102,7 +103,7 @@ class Meter(Protocol):
 
 
 class World:
-    """The WASI state and host functions of one run. `overflow` is set once stdout would exceed the output limit."""
+    """The WASI host of one run: its state and its host functions."""
 
     def __init__(self, args: bytes, stdin: bytes, seed: bytes, output_limit: int, meter: Meter) -> None:
         """`args` holds the program's arguments, separated by NUL bytes."""
@@ -115,13 +116,15 @@ class World:
         self._output_limit = output_limit
         self._meter = meter
         self.output = bytearray()
+        """All of standard output."""
         self.errors = bytearray()
         """The end of standard error."""
         self.overflow = False
+        """Set once stdout would exceed the output limit."""
 
     def served(self) -> dict[str, tuple[str, Callable[..., int]]]:
         """Map each host function's name to its parameter types and its method. Each method takes the memory first."""
-        return {name: (shape, getattr(self, f"_{name}")) for name, shape in SERVED.items()}
+        return {name: (parameters, getattr(self, f"_{name}")) for name, parameters in SERVED.items()}
 
     def call(self, function: Callable[..., int], memory: GuestMemory, arguments: tuple[int, ...]) -> int:
         """Charge for a host call and perform it. Without enough fuel, skip the call; the module then stops."""
@@ -130,7 +133,7 @@ class World:
     # ---- arguments and environment
 
     def _args_sizes_get(self, memory: GuestMemory, count_ptr: int, size_ptr: int) -> int:
-        return _write_errno(
+        return _ok_or_fault(
             memory.write(count_ptr, _u32(self._arg_count)) and memory.write(size_ptr, _u32(len(self._args)))
         )
 
@@ -141,10 +144,10 @@ class World:
         for argument in self._args.split(b"\0")[:-1]:
             pointers += _u32(address & 0xFFFFFFFF)
             address += len(argument) + 1
-        return _write_errno(memory.write(argv_ptr, bytes(pointers)) and memory.write(buffer_ptr, self._args))
+        return _ok_or_fault(memory.write(argv_ptr, bytes(pointers)) and memory.write(buffer_ptr, self._args))
 
     def _environ_sizes_get(self, memory: GuestMemory, count_ptr: int, size_ptr: int) -> int:
-        return _write_errno(memory.write(count_ptr, _u32(0)) and memory.write(size_ptr, _u32(0)))
+        return _ok_or_fault(memory.write(count_ptr, _u32(0)) and memory.write(size_ptr, _u32(0)))
 
     def _environ_get(self, _memory: GuestMemory, _environ_ptr: int, _buffer_ptr: int) -> int:
         return _OK
@@ -153,12 +156,12 @@ class World:
 
     def _clock_res_get(self, memory: GuestMemory, clock: int, result_ptr: int) -> int:
         """Report a resolution of 1 ns."""
-        return _write_errno(memory.write(result_ptr, (1).to_bytes(8, "little"))) if clock < _CLOCK_COUNT else _INVAL
+        return _ok_or_fault(memory.write(result_ptr, (1).to_bytes(8, "little"))) if clock < _CLOCK_COUNT else _INVAL
 
     def _clock_time_get(self, memory: GuestMemory, clock: int, precision: int, result_ptr: int) -> int:
         """Report time 0, but 1 for the monotonic clock with precision 0: Go's runtime uses it and fails on 0."""
         now = 1 if clock == _MONOTONIC_CLOCK and precision == 0 else 0
-        return _write_errno(memory.write(result_ptr, now.to_bytes(8, "little"))) if clock < _CLOCK_COUNT else _INVAL
+        return _ok_or_fault(memory.write(result_ptr, now.to_bytes(8, "little"))) if clock < _CLOCK_COUNT else _INVAL
 
     def _random_get(self, memory: GuestMemory, buffer_ptr: int, count: int) -> int:
         """Fill the buffer with SHAKE-256(seed || call number)."""
@@ -169,7 +172,7 @@ class World:
             return _FAULT
         self._random_calls += 1
         octets = hashlib.shake_256(self._seed + self._random_calls.to_bytes(8, "big")).digest(count)
-        return _write_errno(memory.write(buffer_ptr, octets))
+        return _ok_or_fault(memory.write(buffer_ptr, octets))
 
     # ---- stdin, stdout, stderr
 
@@ -179,7 +182,7 @@ class World:
             return _BADF
         rights = 1 << 1 if fd == _STDIN else 1 << 6  # fd_read, fd_write
         # An fdstat: file type and flags, rights, inherited rights.
-        return _write_errno(memory.write(result_ptr, bytes(8) + rights.to_bytes(8, "little") + bytes(8)))
+        return _ok_or_fault(memory.write(result_ptr, bytes(8) + rights.to_bytes(8, "little") + bytes(8)))
 
     def _fd_read(self, memory: GuestMemory, fd: int, iovecs_ptr: int, count: int, result_ptr: int) -> int:
         if fd != _STDIN:
@@ -200,7 +203,7 @@ class World:
                 return _FAULT
             self._stdin_position += len(chunk)
             total += len(chunk)
-        return _write_errno(memory.write(result_ptr, _u32(total)))
+        return _ok_or_fault(memory.write(result_ptr, _u32(total)))
 
     def _fd_write(self, memory: GuestMemory, fd: int, iovecs_ptr: int, count: int, result_ptr: int) -> int:
         if fd not in {_STDOUT, _STDERR}:
@@ -220,6 +223,7 @@ class World:
         if not self._meter.charge(total):
             return _NOTSUP
         for address, length in iovecs:
+            # Only the end of standard error is kept, so only the end of its buffers is read.
             tail_length = length if fd == _STDOUT else min(length, LOG_OCTETS)
             chunk = memory.read(address + length - tail_length, tail_length)
             if chunk is None:
@@ -229,21 +233,21 @@ class World:
             else:
                 self.errors += chunk
                 del self.errors[:-LOG_OCTETS]
-        return _write_errno(memory.write(result_ptr, _u32(total & 0xFFFFFFFF)))
+        return _ok_or_fault(memory.write(result_ptr, _u32(total & 0xFFFFFFFF)))
 
 
 def _u32(value: int) -> bytes:
     return value.to_bytes(4, "little")
 
 
-def _write_errno(written: bool) -> int:
+def _ok_or_fault(written: bool) -> int:
     """Return the errno for a write to the module's memory."""
     return _OK if written else _FAULT
 
 
 def _read_iovecs(memory: GuestMemory, address: int, count: int) -> list[tuple[int, int]] | None:
     """Return the (pointer, length) pairs of an iovec array, or None if the array is out of bounds."""
-    table = memory.read(address, 8 * count)
+    table = memory.read(address, 8 * count)  # an iovec is two u32
     if table is None:
         return None
     words = [int.from_bytes(table[i : i + 4], "little") for i in range(0, len(table), 4)]

@@ -16,7 +16,7 @@ __all__ = ["Watch", "watch"]
 
 
 class Watch:
-    """A pending timeout for one engine. `end` cancels it."""
+    """A pending timeout for one engine. `cancel` clears its engine, so that nothing is interrupted."""
 
     def __init__(self, engine: wasmtime.Engine) -> None:
         self.engine: wasmtime.Engine | None = engine
@@ -29,18 +29,18 @@ class _Watchdog:
     def __init__(self) -> None:
         self._changed = threading.Condition()
         self._deadlines: list[tuple[float, int, Watch]] = []
-        """A heap of (deadline, sequence number, watch). The number breaks ties."""
+        """A heap of (deadline, sequence number, timeout). The number breaks ties."""
         self._sequence = itertools.count()
         self._thread: threading.Thread | None = None
 
-    def add(self, watch: Watch, seconds: float) -> None:
-        entry = (time.monotonic() + seconds, next(self._sequence), watch)
+    def add(self, timeout: Watch, seconds: float) -> None:
+        entry = (time.monotonic() + seconds, next(self._sequence), timeout)
         with self._changed:
             heapq.heappush(self._deadlines, entry)
             if self._thread is None:
                 self._thread = threading.Thread(target=self._run, name="edgora-watchdog", daemon=True)
                 self._thread.start()
-            elif self._deadlines[0] is entry:
+            elif self._deadlines[0] is entry:  # the earliest deadline has changed
                 self._changed.notify()
 
     def _run(self) -> None:
@@ -74,7 +74,7 @@ if hasattr(os, "register_at_fork"):
 
 
 def watch(engine: wasmtime.Engine, seconds: float) -> Watch:
-    """Interrupt `engine` after `seconds`, unless `end` is called on the returned Watch first."""
-    handle = Watch(engine)
-    _process_watchdog().add(handle, seconds)
-    return handle
+    """Interrupt `engine` after `seconds`, unless the returned timeout is cancelled first."""
+    timeout = Watch(engine)
+    _process_watchdog().add(timeout, seconds)
+    return timeout

@@ -12,6 +12,7 @@ __all__ = ["MIXES", "module"]
 
 _UNROLL: Final = 64
 """How many times a loop body repeats its slow instruction."""
+# Setup code that links cache lines in a pseudo-random cycle, so that following the links misses the cache.
 _POINTER_CYCLE: Final = """
     ;; 2^19 lines of 64 octets. Each holds the address of another one, in one circle through all of them.
     ;; Each address lies across the border of two lines.

@@ -27,6 +27,7 @@ def source(name: str) -> str:
 
 
 def binary(name: str) -> bytes:
+    """Build a kernel's WASM binary from its source."""
     return assemble(source(name))
 
 

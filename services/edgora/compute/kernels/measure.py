@@ -36,11 +36,11 @@ _BENCHMARKS: Final[tuple[tuple[str, dict[str, Value], int], ...]] = (
 def table() -> str:
     """Return one row per kernel: fuel used, fuel bound, wall time (best of three runs), fuel/s and compile time."""
     sandbox = Sandbox()
-    limits = Limits(Fuel(MAX_FUEL), MAX_MEMORY_PAGES, Octets(MAX_OUTPUT), Millis(120_000))
+    limits = Limits(Fuel(MAX_FUEL), MAX_MEMORY_PAGES, Octets(MAX_OUTPUT), wall_ms=Millis(120_000))
     lines = [ENGINE, f"{'kernel':<12}{'fuel':>16}{'bound':>16}{'ms':>9}{'fuel/s':>10}{'compile ms':>12}"]
-    for name, arguments, octets in _BENCHMARKS:
+    for name, arguments, input_octets in _BENCHMARKS:
         kernel = load(name)
-        data = random.Random(1).randbytes(octets)  # noqa: S311 - filler, not a secret
+        data = random.Random(1).randbytes(input_octets)  # noqa: S311 - filler, not a secret
         plaintext = TaskInput(kernel.manifest.pack(arguments), data).pack()
         start = time.perf_counter()
         compile_module(kernel.wasm)
@@ -53,7 +53,7 @@ def table() -> str:
             fuel = sandbox.run(kernel.wasm, plaintext, limits, digest=kernel.digest).fuel_used
             wall_times.append(time.perf_counter() - start)
         wall_s = min(wall_times)
-        fuel_bound = kernel.manifest.fuel_limit(octets, arguments)
+        fuel_bound = kernel.manifest.fuel_limit(input_octets, arguments)
         lines.append(
             f"{name:<12}{fuel:>16,}{fuel_bound:>16,}{1e3 * wall_s:>9.1f}{fuel / wall_s:>10.1e}{1e3 * compile_s:>12.1f}"
         )
