@@ -28,10 +28,9 @@ IMAGES = {"genesis": "edgora-node", "allocator": "edgora-allocator", "fleet": "e
 """Image names, keyed by the service in docker-compose.yml that builds each image."""
 
 
-def run(*command: str | Path, cwd: Path, **environment: str) -> str:
-    result = subprocess.run(
-        command, cwd=cwd, env={**os.environ, **environment}, stdout=subprocess.PIPE, text=True, check=False
-    )
+def run(*command: str | Path, cwd: Path) -> str:
+    """Run a command and return its output. Exit if it fails."""
+    result = subprocess.run(command, cwd=cwd, stdout=subprocess.PIPE, text=True, check=False)
     if result.returncode:
         sys.exit(f"{result.stdout}\n{' '.join(map(str, command))} ended with {result.returncode}")
     return result.stdout
@@ -59,6 +58,7 @@ def bill_of_materials(source: Path, wheel: Path, version: str) -> dict[str, Any]
     run("npm", "version", version, "--no-git-tag-version", "--allow-same-version", cwd=source)
     npm_json = run("npm", "sbom", "--sbom-format=cyclonedx", "--package-lock-only", "--omit=dev", cwd=source)
 
+    # Merge the npm packages into the Python bill, as dependencies of its root.
     bill: dict[str, Any] = json.loads(python_json)
     npm_bill = json.loads(npm_json)
     root = bill["metadata"]["component"]
@@ -105,7 +105,7 @@ def save_images(source: Path, out: Path, version: str) -> None:
         sys.exit(f"docker save ended with {process.returncode}")
 
 
-def digest(path: Path) -> str:
+def sha256_hex(path: Path) -> str:
     with path.open("rb") as file:
         return hashlib.file_digest(file, "sha256").hexdigest()
 
@@ -135,7 +135,7 @@ def main() -> None:
         pins = source / "constraints.txt"
         run(*UV, "build", "--quiet", "--no-create-gitignore", "--build-constraints", pins, "--out-dir", out, cwd=source)
         [wheel] = out.glob("*.whl")
-        version = wheel.name.split("-")[1]
+        _, version, *_ = wheel.name.split("-")
         shutil.copyfile(pins, out / "constraints.txt")
         print("manual", flush=True)
         site = ("--from", "zensical", "--with", "latex2mathml", "--constraints", pins, "python", "docs/site.py")
@@ -152,7 +152,7 @@ def main() -> None:
         bill = bill_of_materials(source, wheel, version)
         (out / f"edgora-{version}.cdx.json").write_text(json.dumps(bill, indent=2, sort_keys=True) + "\n")
 
-    sums = "".join(f"{digest(path)}  {path.name}\n" for path in sorted(out.iterdir()))
+    sums = "".join(f"{sha256_hex(path)}  {path.name}\n" for path in sorted(out.iterdir()))
     (out / "SHA256SUMS").write_text(sums)
     print(sums, end="")
 

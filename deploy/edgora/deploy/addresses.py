@@ -1,4 +1,7 @@
-"""Addresses of members that run on separate hosts: checks of member documents, and default listen addresses."""
+"""Addresses of members that run on separate hosts: checks of member documents, and default listen addresses.
+
+A node has two addresses: the URL of its REST API, and its link address (`links`), at which other validators connect.
+"""
 
 from collections.abc import Sequence
 from ipaddress import ip_address

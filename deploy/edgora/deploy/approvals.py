@@ -1,7 +1,7 @@
 """Submits a validator's approval of new rules or new validators, and the voucher that funds the reward pool.
 
-An approval is signed with the key in the node's home, so only the node's operator can approve. The voucher, which pays
-the rewards for publishing batches, is signed with the deployer's key.
+An approval is signed with the key in the node's folder (`home`), so only its operator can approve. The voucher, which
+pays the rewards for publishing batches, is signed with the deployer's key.
 """
 
 from pathlib import Path
@@ -28,12 +28,13 @@ __all__ = ["TIMEOUT_S", "file_approval", "file_pool", "request_json"]
 
 R = TypeVar("R")
 TIMEOUT_S = 30.0
-POOL_VALID_S = 10 * 365 * 86_400
+_POOL_VALID_S = 10 * 365 * 86_400
+"""How long the voucher for the reward pool stays valid: ten years."""
 _MSGPACK_HEADERS = {"content-type": "application/msgpack"}
 
 
 def request_json(http: httpx2.Client, address: str, kind: type[R], tx: bytes | None = None) -> R:
-    """GET `address`, or POST `tx` to it if one is given, and decode the JSON response as `kind`."""
+    """GET `url`, or POST `tx` to it if one is given, and decode the JSON response as `response_type`."""
     try:
         response = http.get(address) if tx is None else http.post(address, content=tx, headers=_MSGPACK_HEADERS)
     except (httpx2.HTTPError, httpx2.InvalidURL) as error:
@@ -51,12 +52,15 @@ def file_approval(home: Path, approved: Upgrade | NextMembers) -> None:
 
 
 def file_pool(homes: Path, url: str, cap: int) -> None:
-    """Allow rewards to draw up to `cap` wei in total from the deployer's deposit (market.md 11). Raises RuleRefused."""
+    """Allow rewards to draw up to `cap_wei` in total from the deployer's deposit (market.md 11).
+
+    `homes` is the folder that holds the deployer's key. Raises RuleRefused if the ledger rejects the voucher.
+    """
     with httpx2.Client(timeout=TIMEOUT_S) as http:
         info = request_json(http, f"{url}/v1/info", rest.Info)
     genesis = Genesis.read(bytes.fromhex(info.genesis[2:]))
     key = read_deployer_key(homes, genesis)
-    valid_until = info.time_ms // 1_000 + POOL_VALID_S
+    valid_until = info.time_ms // 1_000 + _POOL_VALID_S
     signature = key.sign(Voucher(cap, valid_until).digest(genesis.market_domain()))
     _submit(url, key, Kind.POOL, VoucherPart(to_u96(cap), valid_until, signature))
 

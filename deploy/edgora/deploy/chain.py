@@ -44,8 +44,10 @@ __all__ = [
 
 EVM_CHAIN_ID = 131277322940537
 """The chain id of eth-tester's py-evm."""
-GAS_MONEY = Wei(100 * 10**18)
-FAUCET_MONEY = Wei(10**6 * 10**18)
+_VALIDATOR_BALANCE = Wei(100 * 10**18)
+"""What a validator gets on a development chain, for its stake and for gas: 100 ether."""
+_DEPLOYER_BALANCE = Wei(10**6 * 10**18)
+"""What the deployer gets on a development chain. It is also the faucet for users."""
 
 
 class GasMeter:
@@ -102,7 +104,7 @@ def chain_kind(wanted: str) -> str:
 
 
 async def fund(chain: RpcChain, addresses: Sequence[tuple[bytes, int]]) -> None:
-    """Top up each address to the given number of wei. This works on development chains only.
+    """Top up balances; `addresses` holds (address, wei) pairs. This works on development chains only.
 
     On any other chain the balances stay as they are. Raises Refused if one of them is then zero.
     """
@@ -122,8 +124,8 @@ async def fund(chain: RpcChain, addresses: Sequence[tuple[bytes, int]]) -> None:
 
 
 def accounts(genesis: Genesis) -> list[tuple[bytes, int]]:
-    """Return the accounts that pay gas, with their starting balances: the deployer (also the faucet) and validators."""
-    return [(genesis.deployer, FAUCET_MONEY), *((v.address, GAS_MONEY) for v in genesis.validators)]
+    """Return the accounts that pay gas, with their starting balances: the deployer and the validators."""
+    return [(genesis.deployer, _DEPLOYER_BALANCE), *((v.address, _VALIDATOR_BALANCE) for v in genesis.validators)]
 
 
 async def server_number(chain: RpcChain, genesis: Genesis, signer: bytes) -> int:
@@ -140,7 +142,7 @@ async def server_number(chain: RpcChain, genesis: Genesis, signer: bytes) -> int
         return server_id
     stake = Wei(genesis.min_stake_gwei * 10**9)
     if genesis.chain_id == DEVELOPMENT_CHAIN:
-        await fund(chain, [(signer, GAS_MONEY)])
+        await fund(chain, [(signer, _VALIDATOR_BALANCE)])
     if await chain.balance(signer) <= stake:
         raise Unavailable(f"0x{signer.hex()} needs ether for gas and its stake: send it more than {ether(stake)}")
     return await chain.id_for(signer, stake)
@@ -170,7 +172,10 @@ async def deploy_once(chain: Chain, deployer: SigningKey, genesis: Genesis, fold
 
 @released_keywords(ground="setup")
 async def open_chain(kind: str, setup: Setup, port: int = 0) -> RunningChain:
-    """Start a chain ("anvil", "evm") or connect to the scenario's ("rpc"). Then fund the accounts and deploy."""
+    """Start a chain ("anvil", "evm") or connect to the scenario's ("rpc"). Then fund the accounts and deploy.
+
+    `port` is the port for anvil; 0 picks a free one.
+    """
     market = setup.genesis.market_address
     if kind == "evm":
         from edgora.adapters.evm_chain import EvmChain  # py-evm is not installed in a node's image

@@ -1,5 +1,7 @@
 """`edgora demo`: runs a whole platform in one process, loads it with simulated UEs, and makes a report.
 
+A UE is a phone or headset that hands out tasks. The "built-in city" is the default scenario, with four servers.
+
 Every result is recomputed outside the sandbox, and every balance is read from the contract. `edgora demo --serve` keeps
 the platform running instead.
 """
@@ -49,19 +51,19 @@ SERVED_PER_MINUTE = 30.0
 class _Progress:
     """Shows progress: a live table on a terminal, otherwise one line for each finished task."""
 
-    def __init__(self, progress: Console, total: int) -> None:
-        self._progress = progress
+    def __init__(self, console: Console, total: int) -> None:
+        self._console = console
         self._total = total
         self._records: dict[int, TaskRecord] = {}
         self._start = time.monotonic()
-        self.live = Live(console=progress, refresh_per_second=4, transient=True) if progress.is_terminal else None
+        self.live = Live(console=console, refresh_per_second=4, transient=True) if console.is_terminal else None
 
-    def changed(self, record: TaskRecord) -> None:
+    def update(self, record: TaskRecord) -> None:
         self._records[record.number] = record
         if self.live is not None:
             self.live.update(self._table())
         elif record.done:
-            self._progress.print(
+            self._console.print(
                 f"{time.monotonic() - self._start:6.1f} s  task {record.number:2d}  UE {record.ue}  {record.kernel:<10} "
                 f"{record.state:<9} {record.error or record.reason}",
                 markup=False,
@@ -107,7 +109,7 @@ async def wait_live(urls: Sequence[str]) -> None:
     raise Unavailable(f"not every server went live within {_LIVE_S:.0f} s", fix="look at GET /v1/status of each node")
 
 
-async def _until_live(cluster: Cluster, progress: Console) -> None:
+async def _announce_when_live(cluster: Cluster, progress: Console) -> None:
     began = time.monotonic()
     await wait_live(list(cluster.urls.values()))
     elapsed_s = time.monotonic() - began
@@ -142,22 +144,22 @@ async def run_scenario(scenario: Scenario, keep: Path | None, progress: Console)
     began = time.monotonic()
     arrivals = draw_arrivals(scenario.fleet, scenario.plan, scenario.seed)
     async with Cluster(scenario, keep) as cluster:
-        await _until_live(cluster, progress)
+        await _announce_when_live(cluster, progress)
         table = _Progress(progress, len(arrivals))
         with table.live if table.live is not None else nullcontext():
-            run = await _run_load(cluster, scenario.fleet, arrivals, table.changed)
+            run = await _run_load(cluster, scenario.fleet, arrivals, table.update)
         report = await report_run(
             cluster.setup.genesis,
-            scenario.name,
-            scenario.seed,
-            cluster.chain.kind,
-            cluster.chain.chain,
-            cluster.nodes[0].consensus.store,
-            run,
-            cluster.chain.gas.summary,
-            cluster.skipped(),
-            cluster.paces(),
-            scenario.fleet.mining,
+            name=scenario.name,
+            seed=scenario.seed,
+            chain_kind=cluster.chain.kind,
+            chain=cluster.chain.chain,
+            store=cluster.nodes[0].consensus.store,
+            run=run,
+            settle_gas=cluster.chain.gas.summary,
+            skipped=cluster.skipped(),
+            paces=cluster.paces(),
+            mining=scenario.fleet.mining,
         )
         report.wall_s = round(time.monotonic() - began, 1)
         return report
@@ -189,7 +191,7 @@ async def serve(
     fleet = with_duration(scenario.fleet, per_minute, MAX_MINUTES)
     arrivals = draw_arrivals(fleet, scenario.plan, scenario.seed)
     async with Cluster(scenario, keep, scenario.ports.board, own_ports=True, phones=phone_address) as cluster:
-        await _until_live(cluster, progress)
+        await _announce_when_live(cluster, progress)
         progress.print(f"board: {cluster.board_url}; Ctrl-C ends it", highlight=False)
         if phone_address:
             invite(cluster.phones_url, interfaces, progress)
@@ -200,7 +202,7 @@ async def serve(
 
         interrupted = until_interrupted(progress.print)
         run = await _run_load(cluster, fleet, arrivals, print_error, interrupted)
-        await interrupted.wait()
+        await interrupted.wait()  # keep serving if the load has ended first
         return run
 
 

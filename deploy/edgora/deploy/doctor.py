@@ -27,7 +27,7 @@ __all__ = ["Finding", "examine"]
 _MAX_SKEW_MS = 1_000
 """A clock offset this large between a node and this machine is an error."""
 _MIN_FREE_BYTES = 2 * 1024**3
-_SYNCS = 32
+_TIMED_WRITES = 32
 """How many synced writes are timed to measure the disk."""
 _SLOW_SYNC_MS = 20
 """A median latency of synced writes above this gives a warning."""
@@ -58,7 +58,7 @@ def _check_disk(folder: Path) -> Finding:
     free = shutil.disk_usage(folder).free
     times = []
     with tempfile.TemporaryFile(dir=folder) as file:
-        for _ in range(_SYNCS):
+        for _ in range(_TIMED_WRITES):
             start = time.perf_counter()
             file.write(bytes(65_536))
             file.flush()
@@ -76,6 +76,7 @@ def _check_disk(folder: Path) -> Finding:
 
 
 def _check_speed(slots: int, advertised: int) -> Finding:
+    """Measure the fuel per second that each of `slots` parallel tasks gets, and compare it with `advertised`."""
     speed = local_speed(slots)
     sentence = f"{speed:,} fuel/s in each of {slots} slots, all busy, whatever a module does: advertise at most that"
     numbers = {"fuel_per_s": speed, "slots": slots}
@@ -170,7 +171,7 @@ async def examine(
     findings += [await asyncio.to_thread(_check_disk, folder), _check_engine(genesis_engine)]
     if chain_rpc is not None:
         findings.append(await _check_chain(chain_rpc))
-    elif not links:
+    elif not links:  # no consortium is given, so this machine would start its own chain
         findings.append(_check_anvil())
     findings += await asyncio.gather(*map(_check_link, links))
     async with httpx2.AsyncClient(timeout=3.0) as http:

@@ -1,4 +1,4 @@
-"""A whole platform in this process: chain, nodes, allocators, and optionally the web page.
+"""A whole platform in this process: chain, nodes, allocators, and optionally the web page (the board).
 
 The links between nodes and the bus to the allocators are in memory. By default the chain is anvil if it is installed,
 else an in-process EVM. Consensus, log files, block store, sandbox and REST are the same as in separate processes.
@@ -32,7 +32,7 @@ from edgora.client import Done
 from edgora.compute.sandbox import Sandbox
 from edgora.deploy.chain import EVM_CHAIN_ID, RunningChain, chain_kind, open_chain
 from edgora.deploy.phones import ensure_certificate, phones_url
-from edgora.deploy.run_folder import Endpoint, Setup, draw_setup
+from edgora.deploy.run_folder import Setup, draw_setup, loopback_endpoints
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.web_server import Uvicorn, WebServer
 from edgora.market.machine import Market
@@ -119,7 +119,8 @@ class Cluster:
         self._cleanup = AsyncExitStack()
         self.on_done: Callable[[Done], None] | None = None
         """A callback for a fleet's clients that records a trace span for each finished operation. Set by `start`."""
-        self._own_ports, self._allocators = own_ports, allocators
+        self._uses_scenario_ports = own_ports
+        self._runs_allocators = allocators
         self._board_port = free_port() if board == 0 else board
         self._phone_address = phones
         self.faults = self._build_faults()
@@ -185,10 +186,8 @@ class Cluster:
         clock = SystemClock()
         kind = chain_kind(scenario.chain.kind)
         chain_id = EVM_CHAIN_ID if kind == "evm" else scenario.chain.chain_id
-        first_port = scenario.ports.api if self._own_ports else 0  # 0 picks free ports
         count = scenario.consortium.nodes
-        ports = [first_port + i * scenario.ports.api_step if first_port else free_port() for i in range(count)]
-        endpoints = [Endpoint(f"http://127.0.0.1:{p}", f"http://127.0.0.1:{p}") for p in ports]
+        endpoints = loopback_endpoints(scenario, first_port=scenario.ports.api if self._uses_scenario_ports else 0)
         self.setup = await asyncio.to_thread(draw_setup, scenario, endpoints, clock.now_ms(), chain_id)
         if self._kept_folder is None:
             self.folder = Path(tempfile.mkdtemp(prefix="edgora-"))
@@ -199,9 +198,9 @@ class Cluster:
         self._cleanup.push_async_callback(self._stop_nodes)
         for index in range(count):
             self.nodes.append(await self.start_node(index))
-        if self._allocators:
+        if self._runs_allocators:
             for index in range(count):
-                await self._start_worker(index)
+                await self._start_allocator(index)
         self.on_done = partial(client_span, self._open_tracing("client", "fleet"))
         if self._board_port is not None:
             await self._start_board(self._board_port)
@@ -269,8 +268,8 @@ class Cluster:
             page = await WebServer.start(port, board, lifespan="on", host=self._phone_address, certificate=certificate)
             self._cleanup.push_async_callback(page.stop, at_once=True)  # the phones' event streams never end
         settings = BoardSettings(nodes=nodes, port=port, scenario=name, phones=self.phones_url)
-        panel = () if self.faults is None else fault_routes(self.faults)
-        page = await WebServer.start(port, build_board(settings, BoardNodes(settings), panel), lifespan="on")
+        fault_panel = () if self.faults is None else fault_routes(self.faults)
+        page = await WebServer.start(port, build_board(settings, BoardNodes(settings), fault_panel), lifespan="on")
         self._cleanup.push_async_callback(page.stop, at_once=True)
 
     def _open_tracing(self, service: str, instance: str) -> Tracing:
@@ -279,8 +278,7 @@ class Cluster:
         self._cleanup.callback(spans.close)
         return spans
 
-    async def _start_worker(self, index: int) -> None:
-        """Start the allocator of one node."""
+    async def _start_allocator(self, index: int) -> None:
         name = self.scenario.server(index).policy
         # Load in a thread: if numba is installed, a solver's first use on this machine triggers JIT compilation.
         policy = await asyncio.to_thread(live_policy, name, seed=self.scenario.seed)

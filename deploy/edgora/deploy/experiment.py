@@ -1,4 +1,7 @@
-"""Lets an experiment sweep over platform runs: each piece is one run of `edgora demo` with its own settings."""
+"""Lets an experiment sweep over platform runs.
+
+Each piece of the experiment (one combination of settings with one seed) is one run of `edgora demo`.
+"""
 
 import asyncio
 import json
@@ -17,16 +20,18 @@ from edgora.deploy.scenario import Scenario
 __all__ = ["CITY", "ScenarioWork", "report_metrics"]
 
 CITY = "demo"
-"""Name of the built-in city."""
+"""The name that selects the default scenario of `edgora demo`."""
+_MAX_WHY_CHARS = 1_000
 
 
 class ScenarioWork:
     """Implements `allocator.experiment.pieces.Work`. Settings are dotted scenario keys, such as `fleet.ues`."""
 
     shown: tuple[str, ...] = ("total_p50_ms", "utility_share")
+    """The metrics that are plotted by default."""
 
     def __init__(self, name: str) -> None:
-        """`name` is a scenario file, the name of a bundled scenario, or `CITY`. Raises Refused if it is invalid."""
+        """`name` is a scenario file, the name of a bundled scenario, or `DEMO_SCENARIO`. Raises Refused."""
         self.name = name
         self._scenario({}, seed=0)  # only to validate the name
 
@@ -36,7 +41,7 @@ class ScenarioWork:
 
     def run(self, settings: Settings, seed: int) -> Mapping[str, Cell]:
         scenario = self._scenario(settings, seed)
-        report = asyncio.run(run_scenario(scenario, None, Console(quiet=True)))
+        report = asyncio.run(run_scenario(scenario, keep=None, progress=Console(quiet=True)))
         return report_metrics(report)
 
     def _scenario(self, settings: Settings, seed: int) -> Scenario:
@@ -50,10 +55,13 @@ def _mean(values: Iterable[float | None]) -> float | None:
 
 
 def report_metrics(report: Report) -> dict[str, Cell]:
-    """Flatten a report into named values. `problems` counts the report's problems, and `why` lists them."""
+    """Flatten a report into named values. `problems` counts the report's problems, and `why` lists them.
+
+    In the names, "met" means measured, as opposed to planned.
+    """
     metrics: dict[str, Cell] = {
         "problems": len(report.problems),
-        "why": "; ".join(report.problems)[:1000],
+        "why": "; ".join(report.problems)[:_MAX_WHY_CHARS],
         **{name: getattr(report, name) for name in ("tasks", "settled", "refunded", "verified", "height", "wall_s")},
         "utility_wei": report.utility,
         "optimum_wei": report.optimum,

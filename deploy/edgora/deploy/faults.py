@@ -74,10 +74,12 @@ class EmbeddedFaults:
         clock: Clock,
     ) -> None:
         """`nodes` is the node count. `kill` crashes the node with a given index, and `restart` starts it again."""
-        self._network, self._count, self._clock = network, nodes, clock
+        self._network = network
+        self._node_count = nodes
+        self._clock = clock
         self._kill, self._restart = kill, restart
         self._lock = asyncio.Lock()
-        self._nodes: dict[int, NodeFault] = {}
+        self._states: dict[int, NodeFault] = {}
         self._gates: dict[int, Gate] = {}
 
     # ---- wrappers that inject the faults into the parts of a node
@@ -108,18 +110,18 @@ class EmbeddedFaults:
     let_go = resume_all  # backward compatibility
 
     def _current_lie(self, index: int) -> Lie | None:
-        fault = self._nodes.get(index)
+        fault = self._states.get(index)
         return None if fault is None else fault.lie
 
     # ---- the interface of `ports.faults`
 
     async def nodes(self) -> Sequence[NodeFault]:
-        return [self._node(index) for index in range(self._count)]
+        return [self._state_of(index) for index in range(self._node_count)]
 
-    def _node(self, index: int) -> NodeFault:
-        if index not in self._nodes:
-            self._nodes[index] = NodeFault(index=index, state=State.UP, lie=None, since_ms=self._clock.now_ms())
-        return self._nodes[index]
+    def _state_of(self, index: int) -> NodeFault:
+        if index not in self._states:
+            self._states[index] = NodeFault(index=index, state=State.UP, lie=None, since_ms=self._clock.now_ms())
+        return self._states[index]
 
     async def act(self, order: FaultOrder) -> NodeFault:
         async with self._lock:
@@ -137,8 +139,8 @@ class EmbeddedFaults:
                     target = replace(current, state=State.UP, lie=None)
             if target != current:
                 await self._transition(current, target)
-                self._nodes[current.index] = replace(target, since_ms=self._clock.now_ms())
-            return self._nodes[current.index]
+                self._states[current.index] = replace(target, since_ms=self._clock.now_ms())
+            return self._states[current.index]
 
     async def _transition(self, current: NodeFault, target: NodeFault) -> None:
         """Take a node from one state to another."""
@@ -154,16 +156,16 @@ class EmbeddedFaults:
                 self._network.hold(index)
             case State.UP if current.state is State.KILLED:
                 # Clear the lie first, or the restarted node would begin by lying again.
-                self._nodes[index] = replace(current, lie=None)
+                self._states[index] = replace(current, lie=None)
                 await self._restart(index)
             case State.UP | State.CUT:
                 pass
-        self._apply_cuts({**self._nodes, index: target})
+        self._apply_cuts({**self._states, index: target})
 
     def _apply_cuts(self, nodes: dict[int, NodeFault]) -> None:
         """Cut every link of the nodes in state CUT, and restore all other links."""
         isolated = {index for index, node in nodes.items() if node.state is State.CUT}
-        for a, b in combinations(range(self._count), 2):
+        for a, b in combinations(range(self._node_count), 2):
             if a in isolated or b in isolated:
                 self._network.cut(a, b)
             else:

@@ -53,6 +53,7 @@ class FolderLock:
 
 
 def _open(path: Path) -> int:
+    """Open or create a lock file, and return its descriptor."""
     return os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
 
 

@@ -4,7 +4,8 @@
     <genesis folder>/members/<i>.json      the member documents that the genesis document was made from
     <genesis folder>/agreed/<i>.txt        each member's signature of the genesis document, in hex
 
-A node whose home has a member document starts only with a genesis document that all its members have signed.
+<home> is the folder of one node's keys and data. A node whose home has a member document starts only with a genesis
+document that all its members have signed.
 """
 
 import os

@@ -10,14 +10,14 @@ __all__ = ["Wires"]
 
 
 class Wires:
-    """One relay for each pair of nodes. Call `rewire` for each node first; the relays run inside `async with`."""
+    """One relay for each pair of nodes. Call `reroute` for each node first; the relays run inside `async with`."""
 
     def __init__(self) -> None:
         self._relays: dict[tuple[int, int], LinkRelay] = {}
         """Keyed by (connecting node, listening node). The node with the higher index connects."""
 
     def rewire(self, plan: NodePlan) -> NodePlan:
-        """Return a copy of `plan` in which the node's outgoing connections go through relays."""
+        """Return a copy of `config` in which the node's outgoing connections go through relays."""
         links = list(plan.links)
         for peer in range(plan.index):
             host, _, port = links[peer].rpartition(":")

@@ -24,15 +24,15 @@ __all__ = ["measure"]
 def measure(item: str, out: Path, setting: Setting, note: Note, work: Callable[[str], Work] = ScenarioWork) -> Live:
     """Run the item's points and write ITEM.live.json into `out`.
 
-    `work` builds the experiment's work from a scenario name. Raises Unavailable if a run fails, and KeyboardInterrupt
-    on Ctrl-C.
+    `item` names a figure or table, such as "tcr.fig6". `note` receives progress messages. `make_work` builds the
+    experiment's work from a scenario name. Raises Unavailable if a run fails, and KeyboardInterrupt on Ctrl-C.
     """
     make_folder(out)
-    points = LIVE.get(item, "none: its paper does not say how a platform could show it")
-    if isinstance(points, str):  # the reason why the item has no live runs
-        result = Live(item=item, none=points)
+    spec = LIVE.get(item, "none: its paper does not say how a platform could show it")
+    if isinstance(spec, str):  # the reason why the item has no live runs
+        result = Live(item=item, none=spec)
     else:
-        result = _measure_points(item, points, out, setting, note, work)
+        result = _measure_points(item, spec, out, setting, note, work)
     (out / f"{item}.live.json").write_bytes(msgspec.json.format(msgspec.json.encode(result)) + b"\n")
     return result
 
@@ -41,14 +41,14 @@ def _measure_points(
     item: str, spec: Points, out: Path, setting: Setting, note: Note, work: Callable[[str], Work]
 ) -> Live:
     platform = work(spec.scenario)
-    seeds = setting.seeds(spec.seeds, 1)
+    seeds = setting.seeds(spec.seeds, quick=1)
     names = list(spec.points)
     if setting.quick:
         names = list(dict.fromkeys([names[0], names[-1]]))  # only the first and the last point
     pieces: dict[str, list[Piece]] = {}
     for name in names:
         note(f"{spec.across} {name}")
-        outcome = run(platform, Plan({**spec.fixed, **spec.points[name]}, {}, seeds), out)
+        outcome = run(platform, Plan(fixed={**spec.fixed, **spec.points[name]}, swept={}, seeds=seeds), out)
         if not outcome.finished:
             raise KeyboardInterrupt
         if outcome.failed:

@@ -1,4 +1,9 @@
-"""For each figure of the papers: the runs that measure it on a live platform, or the reason why there are none."""
+"""For each figure of the papers: the runs that measure it on a live platform, or the reason why there are none.
+
+Settings are dotted scenario keys. The papers: mta (who computes which task), tcr (trust-cost ratio), dpe (data
+processing efficiency), baas (servers that compute and mine), privacy (UEs that mine). Names such as gucaa, dashf and
+daur are their solvers. "Met" means measured, as opposed to planned.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -25,18 +30,19 @@ class Column(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Points:
-    """The runs behind one figure. Each point is a run of `scenario` with `fixed` plus the point's own settings.
-
-    `reproduce.live.Live` describes `across`, `simulated` and `differs`.
-    """
+    """The runs behind one figure. Each point is a run of `scenario` with `fixed` plus the point's own settings."""
 
     scenario: str
     fixed: Settings
     across: str
+    """The label of the parameter that varies from point to point."""
     points: Mapping[str, Settings]
+    """The settings of each point, by its label."""
     columns: tuple[Column, ...]
     simulated: Trend = ""
+    """Whether the quantity rises or falls over the points in the simulation; "" if there is no trend."""
     differs: str
+    """How the live runs differ from the paper's setup."""
     seeds: int = 1
     """The number of seeds with which each point is run."""
 
@@ -56,13 +62,13 @@ def _on_all_servers(key: str, value: object) -> Settings:
 
 # ---- mta: what servers earn together ---------------------------------------------------------------------------------
 
-_CITY: Settings = {**_NO_REFUNDS, **_NO_MINING, "fleet.rate_per_s": 10}
+_MTA_LOAD: Settings = {**_NO_REFUNDS, **_NO_MINING, "fleet.rate_per_s": 10}
 _UTILITY_COLUMNS = (Column("optimum_wei", "best possible, gwei", _GWEI), Column("utility_wei", "utility, gwei", _GWEI))
 
 _MTA: _Figures = {
     "mta.fig2": Points(
         scenario="demo",
-        fixed=_CITY,
+        fixed=_MTA_LOAD,
         across="tasks",
         points={str(tasks): {"fleet.tasks": tasks} for tasks in (6, 12, 24)},
         columns=_UTILITY_COLUMNS,
@@ -71,7 +77,7 @@ _MTA: _Figures = {
     ),
     "mta.fig3": Points(
         scenario="demo",
-        fixed={**_CITY, "fleet.tasks": 12},
+        fixed={**_MTA_LOAD, "fleet.tasks": 12},
         across="bid above the dearest ask, gwei/Mfuel",
         points={str(margin): {"fleet.margin": [margin, margin]} for margin in (5, 20, 80)},
         columns=_UTILITY_COLUMNS,
@@ -84,6 +90,7 @@ _MTA: _Figures = {
 # ---- tcr and dpe: the objective with planned delays and with measured delays ----------------------------------------
 
 _ONE_WAVE: Settings = {**_NO_REFUNDS, "fleet.planning.every_s": 600, "fleet.planning.budget_s": 20}
+"""A wave is one plan and the tasks that follow it. With ten minutes between plans, a run has only one."""
 _TWELVE_TASKS: Settings = {**_ONE_WAVE, "fleet.tasks": 12, "fleet.planning.tasks": 12}
 _DELAY_CAVEAT = (
     "Tasks also wait for consensus and for the market's rounds, of which plans know nothing, and NFT checks go whole, "
@@ -200,7 +207,7 @@ _DPE: _Figures = {
 # ---- baas: the paper's blocks are batches here, and its time slots are rounds ---------------------------------------
 
 _SIXTEEN_TASKS: Settings = {**_NO_REFUNDS, **_NO_MINING, "fleet.tasks": 16, "fleet.rate_per_s": 4}
-_BATCH_POINTS: Mapping[str, Settings] = {  # nobody mines for the first batch, so there must be several
+_ARRIVAL_RATE_POINTS: Mapping[str, Settings] = {  # nobody mines for the first batch, so there must be several
     str(rate): {"fleet.rate_per_s": rate, "fleet.tasks": tasks} for rate, tasks in ((1, 16), (4, 32), (12, 48))
 }
 _BATCH_SIZE_COLUMN = Column("tasks_per_batch", "tasks in a batch")
@@ -231,7 +238,7 @@ _BAAS: _Figures = {
         scenario="baas",
         fixed={**_NO_REFUNDS, **_NO_MINING},
         across="tasks that arrive in a second",
-        points=_BATCH_POINTS,
+        points=_ARRIVAL_RATE_POINTS,
         columns=(_BATCH_SIZE_COLUMN, Column("reward_gwei", "reward for a batch, gwei")),
         simulated="rises",
         differs="A batch is what is mined for, and its reward is what the contract paid. Nobody mines for the first batch, so "
@@ -255,7 +262,7 @@ _BAAS: _Figures = {
         scenario="baas",
         fixed={**_NO_REFUNDS, **_NO_MINING},
         across="tasks that arrive in a second",
-        points=_BATCH_POINTS,
+        points=_ARRIVAL_RATE_POINTS,
         columns=(_BATCH_SIZE_COLUMN, Column("gas_per_settled_task", "gas for a task")),
         differs="This is the gas of all transactions that settle; deposits are apart.",
     ),
@@ -265,6 +272,7 @@ _BAAS: _Figures = {
 
 
 def _mining_points(beta: float) -> Points:
+    """Return the runs that compare mining policies. `beta` is the weight of energy against latency."""
     mining = {"fleet.mining.ues": 4, "fleet.mining.slots": 5, "fleet.mining.beta": beta}
     small_fleet = {"fleet.ues": 4, "fleet.tasks": 4, "fleet.rate_per_s": 4, "fleet.kernels": {"hashpuzzle": 1}}
     return Points(
@@ -289,8 +297,8 @@ _PRIVACY: _Figures = {
     "privacy.fig5": _ONE_STREAM,
     "privacy.fig6": _ONE_STREAM,
     "privacy.fig7": "none: the new data of a UE are of the same sizes in every run",
-    "privacy.table2": _mining_points(0.5),
-    "privacy.table3": _mining_points(0.8),
+    "privacy.table2": _mining_points(beta=0.5),
+    "privacy.table3": _mining_points(beta=0.8),
 }
 
 LIVE: _Figures = {**_MTA, **_TCR, **_DPE, **_BAAS, **_PRIVACY}

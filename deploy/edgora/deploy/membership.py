@@ -112,11 +112,10 @@ def next_validators(
     present = {validator.server: _member(validator) for validator in status.validators}
     for server in leaving:
         if server not in present:
-            raise Refused(
-                f"server {server} is not a validator", field="server", fix=f"give one of {_format_ids(present)}"
-            )
+            server_ids = ", ".join(map(str, present))
+            raise Refused(f"server {server} is not a validator", field="server", fix=f"give one of {server_ids}")
     newcomers = [_newcomer(document, status, registered) for document in joining]
-    max_changes = faulty(len(present))
+    max_changes = faulty(len(present))  # f, the number of faulty validators that PBFT tolerates
     for action, count in (("join", len(newcomers)), ("leave", len(set(leaving)))):
         if count > max_changes:
             raise Refused(
@@ -160,7 +159,3 @@ def _newcomer(document: MemberDocument, status: Validators, registered: Mapping[
 
 def _from_hex(text: str) -> bytes:
     return bytes.fromhex(text[2:])
-
-
-def _format_ids(servers: Mapping[int, object]) -> str:
-    return ", ".join(map(str, servers))

@@ -28,7 +28,7 @@ from edgora.board.settings import CLIENT_HEADER, board_origins
 from edgora.deploy import chain as chains
 from edgora.deploy.folder_lock import FolderLock
 from edgora.deploy.phones import choose_address, ensure_certificate, invite, own_addresses, phones_url
-from edgora.deploy.run_folder import Endpoint, Setup, describe_differences, lay_out, read_setup
+from edgora.deploy.run_folder import Setup, describe_differences, lay_out, loopback_endpoints, read_setup
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.supervise import (
     Child,
@@ -74,7 +74,7 @@ def _launch_redis(port: int, group: ChildGroup) -> Program:
     deadline = time.monotonic() + _REDIS_START_S
     while redis.status() is None and time.monotonic() < deadline:
         try:
-            socket.create_connection(("127.0.0.1", port), 0.2).close()
+            socket.create_connection(("127.0.0.1", port), timeout=0.2).close()
         except OSError:
             time.sleep(0.02)
         else:
@@ -83,12 +83,11 @@ def _launch_redis(port: int, group: ChildGroup) -> Program:
     raise Unavailable(f"redis-server did not come up on 127.0.0.1:{port}")
 
 
-_Part = Callable[[], Sequence[Child]]
+_ChildFactory = Callable[[], Sequence[Child]]
 """A factory for processes that start and stop together. It is called again for each restart."""
 
 
-def _single_process(child: Child) -> _Part:
-    """Return a `_Part` that consists of a single process."""
+def _single_process(child: Child) -> _ChildFactory:
     return lambda: [child]
 
 
@@ -134,15 +133,15 @@ def node_plans(
 
     Only node 0 is a faucet: two processes that send from the same chain account would use the same nonces.
     """
-    hosts = [f"127.0.0.1:{port}" for port in links]
+    link_addresses = [f"127.0.0.1:{port}" for port in links]
     board_access = {"EDGORA_CORS_ORIGINS": msgspec.json.encode(origins).decode(), "EDGORA_CLIENT_HEADER": CLIENT_HEADER}
     return [
         NodePlan(
             home=folder / f"node{i}",
             genesis=folder,
             index=i,
-            links=hosts,
-            link_bind=hosts[i],
+            links=link_addresses,
+            link_bind=link_addresses[i],
             listen=endpoint.public_url.removeprefix("http://"),
             chain_rpc=rpc,
             redis_url=redis_url,
@@ -159,13 +158,11 @@ def lay_out_local(scenario: Scenario, folder: Path) -> Setup:
 
     The REST ports are chosen only once, because the URLs are part of the certified key documents.
     """
-    count = scenario.consortium.nodes
     first_port = scenario.ports.api  # 0 picks free ports
     if not first_port and (folder / "genesis.bin").exists():
         endpoints = list(read_setup(folder).endpoints)
     else:
-        ports = [first_port + i * scenario.ports.api_step if first_port else free_port() for i in range(count)]
-        endpoints = [Endpoint(url, url) for url in (f"http://127.0.0.1:{port}" for port in ports)]
+        endpoints = loopback_endpoints(scenario, first_port)
     for endpoint in endpoints:
         fix = "stop it, or add `--set ports.api=0` for free ports, and another --folder if this one has run before"
         rest_port = int(endpoint.public_url.rpartition(":")[2])
@@ -174,17 +171,15 @@ def lay_out_local(scenario: Scenario, folder: Path) -> Setup:
 
 
 class Services(NamedTuple):
-    """The running chain and Redis (`backing`), and the node and allocator processes still to start (`parts`)."""
+    """What `start_services` has started, and what its caller still has to start."""
 
     chain_url: str
     allocator_url: str | None
     """The URL of the first allocator. None without Redis, because there are no allocators then."""
-    parts: Mapping[str, _Part]
+    parts: Mapping[str, _ChildFactory]
+    """The nodes and allocators, not started yet, by names such as "node 0" and "allocator 1"."""
     backing: Mapping[str, _BackingService]
-
-    @property
-    def children(self) -> list[Child]:
-        return [child for part in self.parts.values() for child in part()]
+    """The running chain and Redis."""
 
 
 def start_services(
@@ -201,15 +196,14 @@ def start_services(
 ) -> Services:
     """Start anvil and Redis until `stack` closes, and deploy the contract. The caller starts nodes and allocators.
 
-    anvil is skipped if the scenario names a chain by URL. Redis is skipped if it is not installed or `allocators` is
-    False.
+    anvil is skipped if the scenario names a chain by URL. Redis is skipped if it is not installed or
+    `with_allocators` is False.
 
-    `origins` are the CORS origins that the nodes allow. With `jobs`, the first allocator accepts `edgora jobs`. anvil
-    and Redis run in `group`, by default the group that ends with this process. `rewire` may change each node's launch
-    configuration.
+    With `accept_jobs`, the first allocator accepts `edgora jobs`. anvil and Redis run in `group`, by default the group
+    that ends with this process. `reroute` may change each node's launch configuration.
     """
     group = group or own_group()
-    anvil = partial(
+    launch_anvil = partial(
         start_anvil,
         port=chain_port,
         block_time_s=2,
@@ -218,25 +212,25 @@ def start_services(
         group=group,
     )
     chain_url = _external_chain_url(setup.scenario)
-    backing = {} if chain_url else {"the chain": _BackingService("anvil", anvil, stack)}
+    backing = {} if chain_url else {"the chain": _BackingService("anvil", launch_anvil, stack)}
     if allocators and shutil.which("redis-server") is not None:
         backing["Redis"] = _BackingService("redis-server", partial(_launch_redis, free_port(), group), stack)
     chain_url = chain_url or backing["the chain"].running.url
     redis_url = backing["Redis"].running.url if "Redis" in backing else ""
     asyncio.run(prepare_chain(chain_url, setup, folder))
     first_port = setup.scenario.ports.links
-    links = [first_port + i if first_port else free_port() for i in range(len(setup.nodes))]
-    plans = node_plans(setup, folder, links, chain_url, redis_url, origins)
+    link_ports = [first_port + i if first_port else free_port() for i in range(len(setup.nodes))]
+    configs = node_plans(setup, folder, link_ports, chain_url, redis_url, origins)
     if rewire is not None:
-        plans = list(map(rewire, plans))
-    parts: dict[str, _Part] = {f"node {p.index}": partial(node_children, p) for p in plans}
+        configs = list(map(rewire, configs))
+    parts: dict[str, _ChildFactory] = {f"node {p.index}": partial(node_children, p) for p in configs}
     if not redis_url:
         return Services(chain_url, None, parts, backing)
-    ports = [free_port() for _ in setup.nodes]
+    allocator_ports = [free_port() for _ in setup.nodes]
     jobs_folder = folder / "jobs" if jobs else None
-    for i, child in enumerate(allocator_children(setup.scenario, redis_url, ports, jobs=jobs_folder)):
+    for i, child in enumerate(allocator_children(setup.scenario, redis_url, allocator_ports, jobs=jobs_folder)):
         parts[f"allocator {i}"] = _single_process(child)
-    return Services(chain_url, f"http://127.0.0.1:{ports[0]}", parts, backing)
+    return Services(chain_url, f"http://127.0.0.1:{allocator_ports[0]}", parts, backing)
 
 
 def run_platform(
@@ -262,7 +256,7 @@ def run_platform(
 
     scenario = load(scenario_file, settings)
     interfaces = own_addresses()
-    address = "" if lan is None else choose_address(lan, interfaces)
+    phone_address = "" if lan is None else choose_address(lan, interfaces)
     with ExitStack() as stack:
         lock = FolderLock(folder, report)
         stack.callback(lock.close)
@@ -270,28 +264,28 @@ def run_platform(
         if differences := describe_differences(setup, scenario):
             report(f"{folder} goes on with the scenario that it was made from: {differences}")
         ports = setup.scenario.ports
-        nodes = [endpoint.public_url for endpoint in setup.endpoints]
+        node_urls = [endpoint.public_url for endpoint in setup.endpoints]
         board_port = _choose_port(ports.board, "the board", report)
         origins = board_origins("127.0.0.1", board_port)
-        phones = phones_url(address, board_port) if address else ""
-        if address:  # check that the port is free on that address, too
-            bind_socket(board_port, "ports.board", "stop it, or give another address or port", address).close()
+        phones = phones_url(phone_address, board_port) if phone_address else ""
+        if phone_address:  # check that the port is free on that address, too
+            bind_socket(board_port, "ports.board", "stop it, or give another address or port", phone_address).close()
         chain_port = 0
         if not _external_chain_url(setup.scenario):
             chain_port = _choose_port(ports.chain or _ANVIL_PORT, "the chain", report)
         services = start_services(
             setup, folder, stack, chain_port=chain_port, origins=origins, jobs=True, group=lock.group
         )
-        board_args = ["--scenario", setup.scenario.name, *(f"--node={url}" for url in nodes)]
+        board_args = ["--scenario", setup.scenario.name, *(f"--node={url}" for url in node_urls)]
         local_args = [*board_args, "--listen", f"127.0.0.1:{board_port}", "--phones", phones]
         parts = {**services.parts, "the board": _single_process(Child("board", "edgora.board.app", local_args))}
-        if address:
-            certificate = ensure_certificate(folder, address)
-            phone_args = [*board_args, "--listen", f"{address}:{board_port}", "--certificate", str(certificate)]
+        if phone_address:
+            certificate = ensure_certificate(folder, phone_address)
+            phone_args = [*board_args, "--listen", f"{phone_address}:{board_port}", "--certificate", str(certificate)]
             parts["the page for phones"] = _single_process(Child("phones", "edgora.board.app", phone_args))
-        report(f"starting {len(nodes)} nodes")
+        report(f"starting {len(node_urls)} nodes")
         locations = {
-            "nodes": nodes,
+            "nodes": node_urls,
             "allocator": services.allocator_url,
             "board": origins[0],
             "phones": phones or None,
@@ -303,7 +297,7 @@ def run_platform(
             if ready is not None:
                 ready(locations)
                 return
-            for i, url in enumerate(nodes):
+            for i, url in enumerate(node_urls):
                 print_line(f"node {i}: {url}  (API: {url}/openapi.json)")
             print_line(f"allocator: {locations['allocator'] or 'none, because redis-server is not installed'}")
             print_line(f"board: {locations['board']}")
@@ -313,9 +307,9 @@ def run_platform(
 
         async def run() -> int | None:
             supervisors = [keep_running(name, backing.run, report) for name, backing in services.backing.items()]
-            for name, part in parts.items():
-                supervisors.append(keep_running(name, partial(_run_part, part, lock.group), report))
-            announcer = asyncio.create_task(_announce_when_ready(nodes, announce))
+            for name, factory in parts.items():
+                supervisors.append(keep_running(name, partial(_run_fresh_children, factory, lock.group), report))
+            announcer = asyncio.create_task(_announce_when_ready(node_urls, announce))
             try:
                 return await until_signal(supervisors)
             finally:
@@ -344,8 +338,8 @@ def _external_chain_url(scenario: Scenario) -> str:
     return scenario.chain.rpc_url if scenario.chain.kind == "rpc" else ""
 
 
-async def _run_part(part: _Part, group: ChildGroup) -> tuple[str, int]:
-    return await run_until_one_ends(part(), group)
+async def _run_fresh_children(factory: _ChildFactory, group: ChildGroup) -> tuple[str, int]:
+    return await run_until_one_ends(factory(), group)
 
 
 def _choose_port(wanted: int, service: str, report: Callable[[str], None]) -> int:

@@ -8,7 +8,8 @@
     <folder>/node<i>/link.spki endpoint.json           the node's public link key and its URLs
     <folder>/phones/<address>.pem                      key and certificate of the page for phones (`deploy.phones`)
 
-Each node has a folder of its own, so that a container mounts its own secrets and nobody else's.
+Each node has a folder of its own, its `home`, so that a container mounts its own secrets and nobody else's. `homes` is
+the folder that holds the homes and the deployer's key; by default it is the run folder.
 """
 
 import os
@@ -18,6 +19,7 @@ from pathlib import Path
 
 import msgspec
 
+from edgora.adapters.loopback import free_port
 from edgora.compute.engine import ENGINE
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.links import LinkKey
@@ -51,6 +53,7 @@ __all__ = [
     "draw_ground",
     "draw_setup",
     "lay_out",
+    "loopback_endpoints",
     "make_genesis",
     "read_deployer_key",
     "read_endpoint",
@@ -76,7 +79,9 @@ class Endpoint:
     """URLs of a node. They are part of its certified key document, so they are fixed before anything runs."""
 
     network_url: str
+    """Where other nodes reach its REST API."""
     public_url: str
+    """Where clients reach it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,13 +90,16 @@ class NodeKeys:
 
     signing: SigningKey
     sealing: SealingKey
+    """Decrypts the inputs of tasks."""
     link: LinkKey
+    """Authenticates the connections to other validators."""
 
     @classmethod
     def generate(cls) -> "NodeKeys":
         return cls(SigningKey(os.urandom(32)), SealingKey.generate(), LinkKey.generate())
 
     def metadata(self, endpoint: Endpoint) -> ServerMetadata:
+        """Return the node's key document: its URLs and public keys."""
         return ServerMetadata(endpoint.network_url, endpoint.public_url, self.sealing.public.spki, self.link.spki)
 
 
@@ -104,6 +112,13 @@ class Setup:
     deployer: SigningKey
     nodes: tuple[NodeKeys, ...]
     endpoints: tuple[Endpoint, ...]
+
+
+def loopback_endpoints(scenario: Scenario, first_port: int) -> list[Endpoint]:
+    """Return the URLs of the scenario's nodes on 127.0.0.1, from `first_port` on. 0 picks free ports."""
+    step = scenario.ports.api_step
+    ports = [first_port + i * step if first_port else free_port() for i in range(scenario.consortium.nodes)]
+    return [Endpoint(f"http://127.0.0.1:{port}", f"http://127.0.0.1:{port}") for port in ports]
 
 
 def draw_setup(scenario: Scenario, endpoints: Sequence[Endpoint], time_ms: int, chain_id: int | None = None) -> Setup:
@@ -165,7 +180,7 @@ _IDENTITY_FIELDS = ("name", "seed", "consortium", "chain")
 
 
 def describe_differences(setup: Setup, asked: Scenario) -> str:
-    """Describe the settings in which the setup's stored scenario differs from `asked`; "" if there are none.
+    """Describe the settings in which the setup's stored scenario differs from `wanted`; "" if there are none.
 
     The text shows the stored values, because those stay in force.
     """
@@ -246,7 +261,7 @@ def write_deployer(homes: Path, key: SigningKey) -> None:
 def write_genesis(folder: Path, scenario: Scenario, genesis: Genesis) -> None:
     """Write the public part of a setup."""
     _write_public(folder / "scenario.json", msgspec.json.format(msgspec.json.encode(scenario)))
-    _write_public(folder / "genesis.json", msgspec.json.format(msgspec.json.encode(_readable(genesis))))
+    _write_public(folder / "genesis.json", msgspec.json.format(msgspec.json.encode(_readable_genesis(genesis))))
     _write_public(folder / "genesis.bin", encode(genesis))  # written last: it marks the folder as complete
 
 
@@ -318,7 +333,7 @@ def read_endpoint(home: Path) -> Endpoint:
 
 
 def read_setup(folder: Path, homes: Path | None = None) -> Setup:
-    """Read the setup that `lay_out` wrote."""
+    """Read the setup that `ensure_setup` wrote."""
     homes = homes or folder
     genesis = read_genesis(folder)
     scenario = read_scenario(folder)
@@ -331,7 +346,7 @@ def read_setup(folder: Path, homes: Path | None = None) -> Setup:
 read_ground = read_setup  # backward compatibility
 
 
-def _readable(genesis: Genesis) -> dict[str, object]:
+def _readable_genesis(genesis: Genesis) -> dict[str, object]:
     work = work_params(genesis)
     return {
         "genesis_id": "0x" + genesis.id.hex(),

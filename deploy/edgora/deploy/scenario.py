@@ -42,10 +42,13 @@ _BUNDLED_FOLDERS = (Path(__file__).with_name("scenarios"), Path(__file__).parent
 """The folder of the bundled scenarios: first its location in a wheel, then in a source checkout."""
 
 _AUDIT_MAX_MS = 720_000
-"""Long enough for two servers of `_CITY` to audit a task of two billion fuel, the credit of a new server."""
+"""Long enough for two of `_CITY_SERVERS` to audit a task of two billion fuel, the credit of a new server."""
 
 _MAX_U64 = 2**64 - 1
 """The largest number that a genesis document can hold."""
+
+_MAX_WINDOW = 16
+"""The most blocks that the ledger can have in flight at once."""
 
 _NEVER_ZERO = ("block_txs", "block_octets", "timeout_ms", "timeout_cap_ms", "checkpoint_every", "valid_blocks")
 """Consensus parameters that must be positive. If one of them is 0, no transaction is ever ordered."""
@@ -166,26 +169,27 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
     """Parameters of work rounds (market.md 11) that differ from their defaults. No table means no work rounds."""
 
     def server(self, index: int) -> Server:
-        return self.servers[index] if index < len(self.servers) else _CITY[index % len(_CITY)]
+        return self.servers[index] if index < len(self.servers) else _CITY_SERVERS[index % len(_CITY_SERVERS)]
 
     def market_params(self) -> MarketParams:
+        # `faulty` gives f, the number of faulty validators that PBFT tolerates.
         defaults = {"auditors": max(2, 2 * faulty(self.consortium.nodes)), "audit_max_ms": _AUDIT_MAX_MS}
-        priced = _params(PricedParams, {**defaults, **self.market}, "market")
+        priced = _with_changes(PricedParams, {**defaults, **self.market}, "market")
         if priced.gas_price:
             return priced
         # Without a gas price, drop the fields that `PricedParams` adds.
         return MarketParams(**{name: getattr(priced, name) for name in MarketParams.__struct_fields__})
 
     def consensus_params(self) -> ConsensusParams:
-        return _params(ConsensusParams, self.consensus, "consensus")
+        return _with_changes(ConsensusParams, self.consensus, "consensus")
 
     def work_params(self) -> WorkParams | None:
-        return None if self.work is None else _params(WorkParams, self.work, "work")
+        return None if self.work is None else _with_changes(WorkParams, self.work, "work")
 
 
 # The built-in city: a fast, expensive server in the middle, and slower, cheaper ones around it. An ordinary laptop
 # sustains these speeds for any WASM module; typical programs run a hundred times as fast.
-_CITY = (
+_CITY_SERVERS = (
     Server(speed=4_000_000, ask=24, x_m=200, y_m=200, policy="exact"),
     Server(speed=2_500_000, ask=16, x_m=60, y_m=80),
     Server(speed=3_000_000, ask=20, x_m=340, y_m=90, policy="random"),
@@ -193,7 +197,7 @@ _CITY = (
 )
 
 
-def _params(kind: type[P], changes: Mapping[str, object], table: str) -> P:
+def _with_changes(kind: type[P], changes: Mapping[str, object], table: str) -> P:
     """Return the defaults of `kind` with `changes` applied. `table` names the TOML table in error messages."""
     field_types = {f.name: f.type for f in msgspec.structs.fields(kind)}
     for name, value in changes.items():
@@ -227,13 +231,13 @@ def parse(tables: Mapping[str, Any]) -> Scenario:
 def _check_rules(scenario: Scenario) -> None:
     """Refuse parameters with which the consortium could not work."""
     consensus = scenario.consensus_params()
-    ranges = [
+    limits = [  # (name, value, maximum)
         ("consortium.id", scenario.consortium.id, _MAX_U64),
         ("chain.chain_id", scenario.chain.chain_id, _MAX_U64),
-        ("consensus.window", consensus.window, 16),
+        ("consensus.window", consensus.window, _MAX_WINDOW),
         *((f"consensus.{name}", getattr(consensus, name), _MAX_U64) for name in _NEVER_ZERO),
     ]
-    for name, value, maximum in ranges:
+    for name, value, maximum in limits:
         if not 1 <= value <= maximum:
             raise Refused(f"{name} is {value}; it must be within 1..{maximum:,}", field=name)
     if scenario.chain.regions not in {"", NEW}:

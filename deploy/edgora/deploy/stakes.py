@@ -1,4 +1,8 @@
-"""The stake that each server of a new consortium must deposit on the chain, so that cheating does not pay."""
+"""The stake that each server of a new consortium must deposit on the chain, so that cheating does not pay.
+
+`audit_bps` is the share of results that are computed again, in basis points (10,000 is all). `credit0` is the fuel that
+a new server may take on. The rarer the audits, the higher the fines that the stake must cover.
+"""
 
 from edgora.deploy.scenario import Scenario
 from edgora.market.stakes import least_stake

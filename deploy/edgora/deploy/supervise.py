@@ -80,7 +80,9 @@ class NodePlan:
     """The listen address for REST, in the same format."""
     chain_rpc: str
     redis_url: str = ""
+    """The bus to the allocators; "" if there are none."""
     faucet_key: Path | None = None
+    """The deployer's key file, if this node is to hand out ether to users."""
     environment: Mapping[str, str] = field(default_factory=dict)
     faults: bool = False
     """Whether the node can be made to lie (`node.lies`)."""
@@ -92,7 +94,7 @@ def lie_file(home: Path) -> Path:
 
 
 def node_children(plan: NodePlan) -> list[Child]:
-    """Return the two processes of a node, and write consensus.toml into its home.
+    """Return the two processes of the node that `plan` configures, and write consensus.toml into its home.
 
     A node that was restored from a backup runs as an observer and does not vote, because the backup may be stale.
     """
@@ -115,8 +117,8 @@ def node_children(plan: NodePlan) -> list[Child]:
     }
     if plan.faults:
         config["lie_file"] = str(lie_file(plan.home).resolve())
-    path = plan.home / "consensus.toml"
-    path.write_text(tomlkit.dumps(config), "utf-8")
+    config_path = plan.home / "consensus.toml"
+    config_path.write_text(tomlkit.dumps(config), "utf-8")
     host, _, port = plan.listen.rpartition(":")
     deployment = plan.genesis / "deployment.json"
     environment = {
@@ -143,7 +145,7 @@ def node_children(plan: NodePlan) -> list[Child]:
         contract = msgspec.json.decode(deployment.read_bytes())
         environment |= {"EDGORA_CONTRACT_CODE_HASH": contract["code_hash"], "EDGORA_CONTRACT_BLOCK": contract["block"]}
     return [
-        Child(f"node{plan.index}.consensus", "edgora.node.consensus", ("--config", str(path))),
+        Child(f"node{plan.index}.consensus", "edgora.node.consensus", ("--config", str(config_path))),
         Child(f"node{plan.index}.api", "edgora.node.app", ("api",), {k: str(v) for k, v in environment.items()}),
     ]
 

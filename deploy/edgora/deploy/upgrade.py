@@ -1,4 +1,8 @@
-"""Switching a consortium to newer rules (ledger.md 13): query the status, and approve the switch as one node."""
+"""Switching a consortium to newer rules (ledger.md 13): query the status, and approve the switch as one node.
+
+"Rules" are what the ledger does with a transaction. They have a version of their own; a release of the software knows
+all versions up to some newest one.
+"""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -54,17 +58,17 @@ def rules_status(url: str) -> RulesStatus:
         for number in urls.keys() - infos.keys():
             try:
                 infos[number] = request_json(http, f"{urls[number]}/v1/info", rest.Info)
-            except EdgoraError:
+            except EdgoraError:  # the node is then listed as not answering
                 continue
     # A release that does not report its rules knows only the first version.
     rules = info.rules or rest.Rules(version=1, newest=1, upcoming=None, approvals=[])
     return RulesStatus(
-        rules.version,
-        rules.upcoming,
-        NEWEST,
-        VERSIONS[NEWEST],
-        info.quorum,
-        [_node_rules(number, urls.get(number, ""), infos.get(number), rules) for number in _validator_ids(info)],
+        version=rules.version,
+        upcoming=rules.upcoming,
+        newest=NEWEST,
+        changes=VERSIONS[NEWEST],
+        quorum=info.quorum,
+        nodes=[_node_rules(number, urls.get(number, ""), infos.get(number), rules) for number in _validator_ids(info)],
     )
 
 

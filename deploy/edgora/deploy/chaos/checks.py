@@ -27,11 +27,15 @@ __all__ = ["Proof", "check_new_task", "contradictions", "forks", "lost_tasks", "
 
 _POLL_S = 0.25
 _PAGE_SIZE = 10_000
+_DEPOSIT_WEI = 10**15
+"""What the new user deposits for the final test task."""
 _MAX_FORKS_LISTED = 5
 """The most differing heights reported per node. After the first one, all later heights differ too."""
 
 
 class Proof(msgspec.Struct, kw_only=True):
+    """What the checks counted, and the losses that they found."""
+
     accepted: int
     """The number of tasks whose client was told that they are on the ledger."""
     settled: int
@@ -71,7 +75,7 @@ async def check_new_task(urls: Mapping[int, str], wallet: Wallet) -> list[str]:
     """Check that a new user's task is computed and settled. Return the failure message in a list; [] on success."""
     async with AsyncClient(list(urls.values()), wallet) as ue:
         try:
-            await ue.fund(10**15)
+            await ue.fund(_DEPOSIT_WEI)
             task = (await ue.submit(order_for_kernel("spin", b"", {"rounds": 1_000}))).task
             state = (await ue.finish(task)).state
         except EdgoraError as error:
@@ -83,10 +87,10 @@ async def prove(nodes: NodeProcesses, run: FleetRun) -> Proof:
     """Check the nodes' ledgers against each other, against the clients' records, and against the chain."""
     with ExitStack() as stack:
         stores = {node: stack.enter_context(nodes.store_of(node)) for node in nodes.urls}
-        return await _prove(nodes, stores, run)
+        return await _check_stores(nodes, stores, run)
 
 
-async def _prove(nodes: NodeProcesses, stores: Mapping[int, SqliteReader], run: FleetRun) -> Proof:
+async def _check_stores(nodes: NodeProcesses, stores: Mapping[int, SqliteReader], run: FleetRun) -> Proof:
     events = read_events(*stores.values())
     genesis = nodes.genesis
     chain = RpcChain(nodes.chain_url, genesis.market_address)
@@ -94,16 +98,7 @@ async def _prove(nodes: NodeProcesses, stores: Mapping[int, SqliteReader], run: 
         money = await count_money(genesis, events, chain, [bytes.fromhex(address[2:]) for address in run.addresses])
     finally:
         await chain.close()
-    losses = [
-        *lost_tasks(run.records, events),
-        *(
-            f"{what}: {on_ledger} wei by the ledger, {on_chain} on the chain"
-            for what, (on_ledger, on_chain) in money.checks.items()
-            if on_ledger != on_chain
-        ),
-        *forks(stores),
-        *await contradictions(nodes.urls),
-    ]
+    losses = [*lost_tasks(run.records, events), *money.mismatches(), *forks(stores), *await contradictions(nodes.urls)]
     return Proof(
         accepted=sum(record.task is not None for record in run.records),
         settled=len(_settled_ids(events)),

@@ -1,7 +1,7 @@
 """Applies faults to the processes, links, disks and clocks of a running platform.
 
-`FaultInjector.set` takes the full set of faults that should be active, and applies the difference from the previous set.
-Faults may therefore overlap and end in any order.
+`FaultInjector.set_active` takes all faults that should be active, and applies the difference from the previous call.
+Faults may therefore overlap and end in any order. A node is two processes, its halves: consensus and API.
 
     kill       SIGKILL to both halves of the node; they start again when the fault ends
     pause      SIGSTOP to both halves, and SIGCONT when the fault ends
@@ -38,7 +38,10 @@ class FaultInjector:
     """The active faults of a running platform. `run` keeps all nodes up, except those that a fault has killed."""
 
     def __init__(self, nodes: NodeProcesses, wires: Wires, folder: Path, report: Callable[[str], None]) -> None:
-        self._nodes, self._wires, self._folder, self._report = nodes, wires, folder, report
+        self._nodes = nodes
+        self._relays = wires
+        self._folder = folder
+        self._report = report
         self._lock = asyncio.Lock()
         self._down: set[int] = set()
         self._paused: set[int] = set()
@@ -61,6 +64,7 @@ class FaultInjector:
             self._paused -= down | starting  # a pause ends with the process that was paused
             for node in self._paused - paused:
                 self._signal(node, signal.SIGCONT)
+            # The disks that were full until now, including those that this call heals.
             self._last_full_at |= dict.fromkeys(self._size_limits, time.monotonic())
             # A disk that stays full keeps its limit.
             self._size_limits = {node: self._size_limits.get(node) or self._store_size(node) for node in disk_full}
@@ -138,7 +142,7 @@ class FaultInjector:
                     cut |= outbound or (inbound and not fault.one_way)
                 elif fault.kind == "slow" and (outbound or inbound):
                     delay_ms += fault.ms
-            self._wires.way(source, target).set(cut=cut, delay_s=delay_ms / 1000)
+            self._relays.way(source, target).set(cut=cut, delay_s=delay_ms / 1000)
 
 
 def _affected_nodes(faults: Sequence[PlannedFault], kind: str) -> set[int]:
@@ -146,5 +150,4 @@ def _affected_nodes(faults: Sequence[PlannedFault], kind: str) -> set[int]:
 
 
 def _affects_link(fault: PlannedFault, node: int, peer: int) -> bool:
-    """Whether a fault is about the link from one of its nodes to one of its peers."""
     return node in fault.nodes and peer in fault.peers

@@ -39,7 +39,7 @@ CHAOS_SETTINGS = (
 """Short deadlines and batch times, so that a short run can wait for every task to end."""
 _EXTRA_LOAD_S = 5.0
 """How long new tasks keep arriving after all faults are healed."""
-_CATCH_UP_S = 120.0
+_CATCH_UP_TIMEOUT_S = 120.0
 
 
 class ChaosResult(msgspec.Struct, kw_only=True):
@@ -98,17 +98,18 @@ def _is_occupied(path: Path) -> bool:
 async def _run(scenario: Scenario, folder: Path, progress: Console) -> ChaosResult:
     machine = Machine.now()
     chaos = scenario.chaos
-    wires = Wires()
+    relays = Wires()
     minutes = (chaos.seconds + _EXTRA_LOAD_S) / 60
-    fleet = with_duration(scenario.fleet, 60 * scenario.fleet.rate_per_s, minutes)
+    tasks_per_minute = 60 * scenario.fleet.rate_per_s
+    fleet = with_duration(scenario.fleet, tasks_per_minute, minutes)
     arrivals = draw_arrivals(fleet, scenario.plan, scenario.seed)
     started = time.monotonic()
 
     def report(line: str) -> None:
         progress.print(f"{time.monotonic() - started:7.1f} s  {line}", highlight=False, soft_wrap=True)
 
-    async with node_processes(scenario, progress, allocators=False, folder=folder, wires=wires) as nodes:
-        injector = FaultInjector(nodes, wires, folder, report)
+    async with node_processes(scenario, progress, allocators=False, folder=folder, wires=relays) as nodes:
+        injector = FaultInjector(nodes, relays, folder, report)
         first_change = asyncio.Event()
         tally = Counter[str]()
 
@@ -134,7 +135,7 @@ async def _run(scenario: Scenario, folder: Path, progress: Console) -> ChaosResu
             report("everything is healed")
             run = await load
             report("the clients are done")
-            failures = await until_caught_up(nodes, _CATCH_UP_S)
+            failures = await until_caught_up(nodes, _CATCH_UP_TIMEOUT_S)
             caught_up_s = round(time.monotonic() - healed_at, 1)
             newcomer = Wallet.generate()
             if not failures:
@@ -176,6 +177,6 @@ async def _inject_faults(
 
 
 def _describe_tally(tally: Counter[str]) -> str:
-    labels = {"SEALING": "never accepted"}
+    labels = {"SEALING": "never accepted"}  # a task that ends in this state never reached the ledger
     counts = [f"{n} {labels.get(state, state.lower())}" for state, n in sorted(tally.items())]
     return ", ".join(counts) or "none has ended"

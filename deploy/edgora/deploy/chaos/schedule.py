@@ -22,6 +22,8 @@ _MIN_FAULT_S = 0.5
 """No random fault starts when less than this is left of the fault phase."""
 _KIND_WEIGHTS = {"kill": 4, "pause": 3, "cut": 4, "slow": 3, "full_disk": 2, "clock": 2}
 """The relative frequency of each kind among random faults."""
+_LINK_DELAYS_MS = (20, 100, 400)
+_CLOCK_OFFSETS_MS = (-10_000, -1_500, 1_500, 10_000)
 
 
 def plan_faults(scenario: Scenario) -> Scenario:
@@ -37,8 +39,7 @@ def plan_faults(scenario: Scenario) -> Scenario:
             problem = f"there is no node {unknown_nodes[0]}" if unknown_nodes else "it names no node"
             raise Refused(f"{path}: {problem}", field=f"{path}.nodes", fix=f"name some of 0 to {nodes[-1]}")
         if fault.kind == "full_disk" and sys.platform != "linux":
-            problem = "full_disk works only on Linux"
-            raise Refused(f"{path}: {problem}", field=f"{path}.kind", fix="leave it out")
+            raise Refused(f"{path}: full_disk works only on Linux", field=f"{path}.kind", fix="leave it out")
         end_s = round(fault.at_s + fault.for_s, 3)
         if end_s > chaos.seconds:
             raise Refused(
@@ -57,7 +58,11 @@ def _with_peers(fault: PlannedFault, nodes: Sequence[int]) -> PlannedFault:
 
 
 def _draw_faults(scenario: Scenario) -> Iterable[PlannedFault]:
-    """Generate random faults. 75 % hit at most the f nodes that PBFT tolerates, 15 % hit f + 1, and 10 % hit all."""
+    """Generate random faults. 10 % hit all nodes, 15 % hit f + 1, and 75 % at most the f that PBFT tolerates.
+
+    A fault lasts 0.3 to 1.5 times `chaos.every_s`, and the next one starts after 0.5 to 1.5 times. 40 % of the cuts
+    are one-way.
+    """
     rng = random.Random(f"chaos {scenario.seed}")
     count = scenario.consortium.nodes
     chaos = scenario.chaos
@@ -82,9 +87,9 @@ def _draw_faults(scenario: Scenario) -> Iterable[PlannedFault]:
                 peers = rng.sample(others, rng.randint(1, len(others))) if others else ()
                 fault = replace(fault, peers=tuple(sorted(peers)), one_way=rng.random() < 0.4)
             case "slow":
-                fault = replace(fault, ms=rng.choice((20, 100, 400)))
+                fault = replace(fault, ms=rng.choice(_LINK_DELAYS_MS))
             case "clock":
-                fault = replace(fault, ms=rng.choice((-10_000, -1_500, 1_500, 10_000)))
+                fault = replace(fault, ms=rng.choice(_CLOCK_OFFSETS_MS))
         yield fault
         at_s = round(at_s + chaos.every_s * rng.uniform(0.5, 1.5), 1)
 

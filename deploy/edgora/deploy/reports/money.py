@@ -1,4 +1,8 @@
-"""Reconciles the money of a run: compares the balances that follow from the ledger with those on the chain."""
+"""Reconciles the money of a run: compares the balances that follow from the ledger with those on the chain.
+
+A user's (UE's) payment for a task goes to the executor that computed it, the source that it was uploaded to, and any
+auditors that computed it again. A settler is the server that sent a batch of payments to the chain.
+"""
 
 from collections import defaultdict
 from collections.abc import Sequence
@@ -41,11 +45,20 @@ class Money(msgspec.Struct, kw_only=True):
     checks: dict[str, tuple[int, int]]
     """Named pairs of (amount according to the ledger, amount on the chain). The two must be equal."""
 
+    def mismatches(self) -> list[str]:
+        """Return one sentence for each check whose two amounts differ."""
+        return [
+            f"{what}: {on_ledger} wei by the ledger, {on_chain} on the chain"
+            for what, (on_ledger, on_chain) in self.checks.items()
+            if on_ledger != on_chain
+        ]
+
 
 async def count_money(
     genesis: Genesis, events: Sequence[TimedEvent], chain: Chain, addresses: Sequence[bytes]
 ) -> Money:
     """Total the ledger's payments and compare them with the chain. `addresses` are the accounts of all users."""
+    # First, what the ledger says.
     deposits: dict[bytes, int] = defaultdict(int)
     for _, applied in of_kind(events, FactApplied):
         if isinstance(applied.fact, Deposited):
@@ -54,33 +67,35 @@ async def count_money(
     finals = {e.offer_id: e for _, e in of_kind(events, TaskFinal)}
     executors = {e.offer_id: e.executor for _, e in of_kind(events, TaskAssigned)}
     charged: dict[bytes, int] = defaultdict(int)
-    earned: dict[int, int] = defaultdict(int)
+    credited: dict[int, int] = defaultdict(int)  # by server
     auditor_pay = {e.offer_id: e.auditors for _, e in of_kind(events, AuditorsPaid)}
     to_executors = to_sources = to_auditors = 0
     for _, task in of_kind(events, TaskSettled):
         receipt, offer = finals[task.offer_id], offers[task.offer_id]
         charged[offer.ue] += from_u96(task.paid)
-        earned[executors[task.offer_id]] += from_u96(receipt.executor_share)
-        earned[offer.source] += from_u96(receipt.source_share)
+        credited[executors[task.offer_id]] += from_u96(receipt.executor_share)
+        credited[offer.source] += from_u96(receipt.source_share)
         to_executors += from_u96(receipt.executor_share)
         to_sources += from_u96(receipt.source_share)
         for pay in auditor_pay.get(task.offer_id, ()):
-            earned[pay.server] += from_u96(pay.wei)
+            credited[pay.server] += from_u96(pay.wei)
             to_auditors += from_u96(pay.wei)
     to_settlers = 0
-    for _, settled in of_kind(events, SettlerPaid):
-        earned[settled.server] += from_u96(settled.wei)
-        to_settlers += from_u96(settled.wei)
+    for _, settler_pay in of_kind(events, SettlerPaid):
+        credited[settler_pay.server] += from_u96(settler_pay.wei)
+        to_settlers += from_u96(settler_pay.wei)
     rewards = 0
     for _, reward in of_kind(events, RewardPaid):
-        earned[reward.server] += from_u96(reward.wei)
+        credited[reward.server] += from_u96(reward.wei)
         rewards += from_u96(reward.wei)
     charged[genesis.deployer] += rewards  # the deployer's deposit is the pool for rewards
     if deposits[genesis.deployer]:
         addresses = [*addresses, genesis.deployer]
     # The earnings of servers that receive part of a fine cannot be checked one by one. The amount depends on how much
     # the fined server can pay, which the ledger does not know.
-    fine_recipients = {part.to for _, verdict in of_kind(events, Verdict) for part in verdict.penalties}
+    fine_recipients = {penalty.to for _, verdict in of_kind(events, Verdict) for penalty in verdict.penalties}
+
+    # Second, what the chain holds.
     checks: dict[str, tuple[int, int]] = {}
     in_accounts = 0
     for address in addresses:
@@ -100,7 +115,7 @@ async def count_money(
         else:
             server_left = True  # the server withdrew its stake, so its fines are unknown
         if server.id not in fine_recipients:
-            checks[f"earnings of server {server.id}"] = (earned[server.id], earnings.balance)
+            checks[f"earnings of server {server.id}"] = (credited[server.id], earnings.balance)
     balance = await chain.balance(genesis.market_address)
     total_charged = sum(charged.values())
     checks["charged = executors + sources"] = (
@@ -108,7 +123,7 @@ async def count_money(
         to_executors + to_sources,
     )
     if fined and not server_left:
-        checks["all earnings, with fines that were not burnt"] = (sum(earned.values()) + fined - burnt, in_earnings)
+        checks["all earnings, with fines that were not burnt"] = (sum(credited.values()) + fined - burnt, in_earnings)
     checks["contract = accounts + earnings + stakes + burnt"] = (in_accounts + in_earnings + stakes + burnt, balance)
     return Money(
         deposited=sum(deposits.values()),

@@ -15,7 +15,7 @@ _BUILT_IN_POLICIES = {"greedy", "greedy-global", "associated"}
 
 
 def paper_parts(run: FleetRun, mining: str, rounds: Sequence[RoundLine], miners: Sequence[MinerLine]) -> dict[str, str]:
-    """Return a summary for each paper that took part in the run. `mining` is the policy of the mining UEs."""
+    """Return a summary for each paper that took part in the run."""
     sentences = {part.paper: [part.says] for part in fleet_parts(run.waves, run.records, run.mined, mining)}
     rounds_won: dict[str, list[RoundLine]] = {}
     for line in rounds:

@@ -1,7 +1,8 @@
 """Compares what a fleet's allocation policy planned for each UE with what was measured for that UE's tasks.
 
-A wave is one plan and the tasks that follow it. In field names, "met" means measured. The UE measures radio times and
-its local computing time. Run times come from ledger time, and speeds from the executors.
+A wave is one plan and the tasks that follow it. In field names, "met" means measured, and `phi` is the share of a task
+that the server computes. The UE measures radio times and its local computing time. Run times come from ledger time, and
+speeds from the executors.
 """
 
 import statistics
@@ -27,8 +28,9 @@ class WaveLine(msgspec.Struct, kw_only=True):
     at_ms: int
     policy: str
     objective: float | None
-    """The plan's objective value: TCR or DPE, depending on the policy's paper."""
+    """The plan's objective value: trust-cost ratio or data processing efficiency, depending on the policy's paper."""
     bound: float | None
+    """A proven limit that no plan's objective can beat."""
     solver_s: float
     status: str
     ues: int
@@ -54,8 +56,8 @@ class PlanLine(msgspec.Struct, kw_only=True):
     server: int
     tasks: int
     at_source: int
+    """How many of its tasks ran on `server`."""
     phi: float
-    """The planned share of each task that the server computes."""
     phi_met: float | None
     bandwidth_hz: int
     power_up_uw: int
@@ -89,6 +91,7 @@ def _mean_delays(delays: Iterable[Mapping[str, float]]) -> dict[str, float]:
 
 
 def _wave_records(records: Sequence[TaskRecord], wave: int) -> list[TaskRecord]:
+    """Return the tasks that followed the plan of a wave. `TaskRecord.followed` holds a task's plan and its times."""
     return [r for r in records if r.followed is not None and r.followed.wave == wave]
 
 

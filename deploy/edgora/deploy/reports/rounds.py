@@ -36,6 +36,7 @@ class RoundLine(msgspec.Struct, kw_only=True):
     greedy: int
     """The value of the nodes' built-in greedy plan."""
     bound: int | None
+    """The lowest upper bound on the value that a proposer claimed or the ledger proved; None if there is none."""
     optimum: int
     proven: bool
     proposals: int
@@ -55,7 +56,7 @@ def _optimum(instance: RoundInstance) -> tuple[int, bool]:
     An unproven value is an upper bound, or the best value found if the solver gives no bound.
     """
     live = LiveRound(instance)
-    if not live.wanted.any():
+    if not live.wanted.any():  # no task has a server that can take it without a loss
         return 0, True
     try:
         solution = live_policy("exact").propose(live, _SOLVER_LIMIT_S)
@@ -66,7 +67,7 @@ def _optimum(instance: RoundInstance) -> tuple[int, bool]:
     if solution.bound is None:
         return value, False
     bound = live.bound(solution.bound, value)
-    # The solver works on values scaled to floats (W / max W), so a gap within its tolerance counts as optimal.
+    # The solver works on values scaled to floats of at most 1, so a gap within its tolerance counts as optimal.
     tolerance = max(1, value // 10**7)
     return (value, True) if bound - value <= tolerance else (bound, False)
 
@@ -87,7 +88,7 @@ def late_proposals(store: BlockReader) -> Counter[int]:
 def round_lines(
     events: Sequence[TimedEvent], late: Mapping[int, int], skipped: Mapping[int, Sequence[Skipped]], prefer: str
 ) -> list[RoundLine]:
-    """Return one line for each closed round. `late` and `skipped` are by round; `prefer` is `market.prefer`."""
+    """Return one line for each closed round. `late` and `skipped` are by round."""
     instances = {e.instance.round: e.instance for _, e in of_kind(events, RoundOpened)}
     lines = []
     for _, closed in of_kind(events, RoundClosed):

@@ -69,18 +69,21 @@ class Report(msgspec.Struct, kw_only=True):
     refunded: int
     refunds_planned: int
     verified: int
+    """The number of tasks whose UE found the result correct."""
     kernels: dict[str, int]
+    """The number of tasks for each kernel."""
     latency_ms: list[Latency]
     gas: dict[str, float]
     rounds: list[RoundLine]
     utility: int
     """The total value of the winning plans, in wei."""
     optimum: int
+    """The total value of the best possible plans, in wei."""
     money: Money
     policies: dict[str, int]
     """The number of rounds that each policy won. "greedy" is the nodes' built-in algorithm."""
     waves: list[WaveLine] = []
-    """The plans of the fleet's allocation policy; empty if the fleet has no such policy."""
+    """The plans of the fleet's allocation policy, each with the tasks that followed it; empty without a policy."""
     plans: list[PlanLine] = []
     """The planned and measured values for each UE in each wave."""
     privacy: list[Means] = []
@@ -109,6 +112,7 @@ def percentile(values: Sequence[float], share: float) -> float:
 
 def latencies(events: Sequence[TimedEvent], records: Sequence[TaskRecord]) -> list[Latency]:
     """p50 and p99 of each stage that a task of the run went through."""
+    # When each task reached each stage on the ledger, in ms, by offer id.
     opened = {e.offer_id: t for t, e in of_kind(events, TaskOpened)}
     assigned: dict[bytes, int] = {e.offer_id: t for t, e in of_kind(events, TaskAssigned)}
     filed = {e.offer_id: e.done_ms for _, e in of_kind(events, ResultFiled)}
@@ -138,7 +142,7 @@ def latencies(events: Sequence[TimedEvent], records: Sequence[TaskRecord]) -> li
             stage=stage,
             tasks=len(times),
             p50=round(statistics.median(times), 1),
-            p99=percentile(times, 0.99),
+            p99=percentile(times, share=0.99),
             what=what,
         )
         for stage, times, what in rows
@@ -169,11 +173,7 @@ def problems_of(
             problems.append(
                 f"{name} gave {record.code}, verified {record.verified}: {record.error or 'a wrong output'}"
             )
-    problems += [
-        f"{what}: {ledger} wei by the ledger, {chain} on the chain"
-        for what, (ledger, chain) in money.checks.items()
-        if ledger != chain
-    ]
+    problems += money.mismatches()
     problems += [
         f"round {line.round} was won by {line.value} wei, above its optimum {line.optimum}"
         for line in rounds

@@ -1,4 +1,8 @@
-"""Compares the work rounds of a run with the simulation's predictions for the same grants (market.md 11)."""
+"""Compares the work rounds of a run with the simulation's predictions for the same grants (market.md 11).
+
+A work round is a race by proof of work for the first turn to publish a batch. A grant is the hash power that a server
+has in it. An orphan is a valid proof that came after the winner's.
+"""
 
 import random
 import statistics
@@ -25,7 +29,7 @@ from edgora.wire.work import (
 __all__ = ["Compared", "MinerLine", "compare_predictions", "miner_lines"]
 
 _GWEI = 10**9
-_DRAWS = 1_000
+_SAMPLES = 1_000
 """The number of Monte Carlo samples behind each prediction."""
 
 
@@ -65,8 +69,8 @@ def miner_lines(events: Sequence[TimedEvent]) -> list[MinerLine]:
     for round_ in opened:
         for server, power in round_.grants:
             powers[server].append(power)
-    trust = dict(opened[-1].trusted) if opened else {}
-    trust |= {e.server: e.trust_ppm for _, e in of_kind(events, TrustChanged)}
+    reputation_ppm = dict(opened[-1].trusted) if opened else {}
+    reputation_ppm |= {e.server: e.trust_ppm for _, e in of_kind(events, TrustChanged)}
     wins = Counter(e.server for _, e in of_kind(events, WorkWon))
     orphans = Counter(e.server for _, e in of_kind(events, WorkOrphaned))
     published = Counter(e.server for _, e in of_kind(events, BatchPublisher))
@@ -76,7 +80,7 @@ def miner_lines(events: Sequence[TimedEvent]) -> list[MinerLine]:
     return [
         MinerLine(
             server=server,
-            reputation=round(trust[server] / PPM, 3),
+            reputation=round(reputation_ppm[server] / PPM, 3),
             granted=round(statistics.fmean(granted), 1),
             wins=wins[server],
             orphans=orphans[server],
@@ -93,15 +97,15 @@ def compare_predictions(events: Sequence[TimedEvent], params: WorkParams) -> lis
     paid = {e.batch_id: from_u96(e.wei) // _GWEI for _, e in of_kind(events, RewardPaid)}
     rewards = {e.round: paid.get(e.batch_id, 0) for _, e in of_kind(events, BatchPublisher)}
     races = [
-        Race(int.from_bytes(e.base, "big"), e.grants, params.tries_per_s, rewards.get(e.round, 0))
+        Race(int.from_bytes(e.base, "big"), e.grants, params.tries_per_s, reward=rewards.get(e.round, 0))
         for _, e in of_kind(events, WorkRoundOpened)
         if e.round in won
     ]
     if not races:
         return []
-    # A lag is the part of a round's time that was not spent on hashing.
+    # A lag is the part of a round's time that was not spent on hashing. The winning nonce counts the tries.
     lags = [e.took_ms - 1_000 * e.nonce / params.tries_per_s for e in won.values()]
-    predictions = predict(races, max(statistics.median(lags), 0.0), _DRAWS)
+    predictions = predict(races, max(statistics.median(lags), 0.0), _SAMPLES)
     live = {  # with the same keys as `predictions`
         "orphans": float(len(of_kind(events, WorkOrphaned))),
         "round ms": statistics.fmean(e.took_ms for e in won.values()),
@@ -130,7 +134,7 @@ def _compare_latency(events: Sequence[TimedEvent]) -> list[Compared]:
         return []
     rng = random.Random("latency")
     times = [expected_ms[key] for key in keys]
-    means = [statistics.fmean(rng.choices(times, k=len(times))) for _ in range(_DRAWS)]  # a bootstrap of the mean
+    means = [statistics.fmean(rng.choices(times, k=len(times))) for _ in range(_SAMPLES)]  # a bootstrap of the mean
     return [
         _comparison("task, ms, mean", statistics.fmean(actual_ms[key] for key in keys), Prediction.from_samples(means))
     ]
