@@ -1,20 +1,34 @@
 """BaaS (blockchain as a service): which user each edge server serves, and its hash power for mining (baas.md).
 
-model       constants, the state of a time slot, and the result of an action (section 1)
-instance    random instances and their files (section 2); a batch simulator that uses the same random numbers
-solution    builds a solution from a plan and scores it against its instance
-problem     the problem's entry in the registry
-env         the Gymnasium environment
-flat_env    a second environment, with one discrete action per user
-rounds      runs the same policies in live rounds of the market
-paper       the entry points that the platform uses
+This folder holds all that is specific to that paper. It imports the allocator's shared modules, and no other paper.
 
-solvers     algorithms that know the model (sections 3 and 4)
-policies    trained policies, their input features, and all solvers by name
-training    code that all learners share
-learning    the entry points for training and evaluation
+model         constants, the state of a time slot, and the result of an action (section 1)
+instance      random instances and their files (section 2); a batch simulator that uses the same random numbers
+solution      builds a solution from a plan and scores it against its instance
 
-pair_q, struct_ddqn, ddqn and qlearning each hold one learning algorithm.
+Policies. A new one gets an entry in `policies.SOLVERS`:
+
+solvers       algorithms that know the model (sections 3 and 4)
+policies      trained policies, their input features, and all solvers by name
+
+Learning. A new algorithm is one file, with an entry in `policies.LEARNERS`:
+
+training      the base class, options and replay buffer that the learners share
+qlearning     the paper's tabular baseline
+ddqn          the paper's DQN and double DQN, and their ablations
+pair_q        regression on the results of served pairs of a user and a server
+struct_ddqn   double DQN with one small network that all pairs share
+
+What the platform and its users call:
+
+paper         the entry points that the platform uses
+problem       the problem's entry in the registry
+learning      training and evaluation
+rounds        the same policies in live rounds of the market
+env           the Gymnasium environment
+flat_env      a second environment, with one discrete action per user
+goals         measures scores and times against their limits
+reproduction  the paper's figures and tables
 """
 
 from edgora.allocator.baas.instance import Instance, draw

@@ -46,11 +46,13 @@ class Arguments(Options, frozen=True):
     hidden: Annotated[tuple[Width, ...], msgspec.Meta(min_length=1, max_length=8)] = (64, 32, 32)
     """Widths of the hidden layers."""
     output: Literal["linear", "sigmoid"] = "linear"
+    """The activation that is applied to Q. The paper uses `sigmoid`."""
     gamma: Discount = 0.85
     """Discount factor."""
     rate: Positive = 1e-3
     """Learning rate of Adam. The paper uses 0.01, which can be set."""
     batch: Count = 128
+    """Transitions per update."""
     updates_per_slot: Positive | None = None
     """Gradient updates per slot. Null means 1 with a single copy of the environment, and 0.1 with several."""
     warm_slots: Count = 320
@@ -74,7 +76,7 @@ class DeepQ(Learner):
     def start(self) -> None:
         options = self.options
         params = self.params
-        self._double = self.algo.startswith("ddqn")
+        self._is_double = self.algo.startswith("ddqn")
         self._ablation = self.algo.partition("dqn-")[2]  # "no-alloc", "no-select" or ""
         trained_for = {name: getattr(params, name) for name in ("U", "M", "profile", "obs")}
         self.header = {"form": "flat", "algo": self.algo, "ablation": self._ablation, **trained_for}
@@ -102,20 +104,20 @@ class DeepQ(Learner):
             return
         for _ in range(step.updates_due(options.updates_per_slot or (1.0 if options.copies == 1 else 0.1))):
             batch = self._memory.transitions(self.rng, options.batch)
-            next_x = flat_features(batch.after)
-            target_heads = self._network.target(next_x)
-            selector_heads = self._network(next_x) if self._double else target_heads
+            next_features = flat_features(batch.after)
+            target_heads = self._network.target(next_features)
+            selector_heads = self._network(next_features) if self._is_double else target_heads
             assign, level = greedy_heads(selector_heads, batch.after, self._ablation, self.rng)
             next_value = self._q_value(target_heads, self._head_mask(assign, level))
             target = self._scale_rewards(batch.reward) + options.gamma * next_value
-            x = flat_features(batch.slots)
+            features = flat_features(batch.slots)
             mask = self._head_mask(batch.assign, np.searchsorted(LEVELS, batch.power))
-            predicted = self._q_value(self._network(x), mask)
+            predicted = self._q_value(self._network(features), mask)
             error = predicted - target
-            slope = 2.0 * error / options.batch
+            loss_gradient = 2.0 * error / options.batch  # of the mean squared error, with respect to Q
             if options.output == "sigmoid":
-                slope *= predicted * (1.0 - predicted)  # the derivative of the sigmoid
-            self._network.descend(x, slope[:, None] * mask, options.rate)
+                loss_gradient *= predicted * (1.0 - predicted)  # the derivative of the sigmoid
+            self._network.descend(features, loss_gradient[:, None] * mask, options.rate)
             self.note(loss=np.square(error))
             self.updates += 1
 

@@ -36,8 +36,7 @@ from numpy.typing import NDArray
 import edgora.allocator.envs  # noqa: F401  # registers the id
 from edgora.allocator.arrays import Floats, Ints
 from edgora.allocator.baas.instance import Batch, Source, Stream, Streams
-from edgora.allocator.baas.model import IDLE, LEVELS, P_MAX, P_MIN, Choice, Params, Slots
-from edgora.allocator.baas.model import read as read_params
+from edgora.allocator.baas.model import IDLE, LEVELS, P_MAX, P_MIN, Choice, Params, Slots, read
 from edgora.wire.errors import Refused
 
 __all__ = ["ID", "BaaSEnv", "BaaSVectorEnv"]
@@ -47,6 +46,7 @@ ID = "edgora/BaaS-v0"
 Observation = dict[str, Floats]
 Action = dict[str, NDArray[Any]] | Ints
 Form = Literal["dict", "levels"]
+"""The two forms of an action that the module docstring describes."""
 
 
 class BaaSVectorEnv(VectorEnv[Observation, Action, NDArray[Any]]):
@@ -56,7 +56,7 @@ class BaaSVectorEnv(VectorEnv[Observation, Action, NDArray[Any]]):
 
     def __init__(self, num_envs: int = 1, action: Form = "dict", **settings: object) -> None:
         """`settings` are fields of `Params`. Raises Refused for an invalid setting."""
-        self.params = read_params(settings, ID)
+        self.params = read(settings, ID)
         self.num_envs = num_envs
         space = _observation_space(self.params)
         self.single_observation_space = space
@@ -80,14 +80,14 @@ class BaaSVectorEnv(VectorEnv[Observation, Action, NDArray[Any]]):
     def step(self, actions: Action) -> tuple[Observation, NDArray[Any], NDArray[Any], NDArray[Any], dict[str, Any]]:
         if self._batch is None:
             raise gymnasium.error.ResetNeeded("call reset before step")
-        outcome = self._batch.step(self._parse_action(actions))
-        info = {name: getattr(outcome, name) for name in ("revenue", "mining", "ecl", "served", "assign", "hash")}
+        result = self._batch.step(self._parse_action(actions))
+        info = {name: getattr(result, name) for name in ("revenue", "mining", "ecl", "served", "assign", "hash")}
         truncated = np.full(self.num_envs, self._batch.final is not None)
         if self._batch.final is not None:
             final_obs = self._observe(self._batch.final)
             rows = [{name: values[copy] for name, values in final_obs.items()} for copy in range(self.num_envs)]
-            info |= {"final_obs": np.array(rows, dtype=object), "_final_obs": truncated}
-        return self._observe(self._batch.slots), outcome.reward, np.zeros_like(truncated), truncated, info
+            info |= {"final_obs": np.array(rows, dtype=object), "_final_obs": truncated}  # Gymnasium's mask
+        return self._observe(self._batch.slots), result.reward, np.zeros_like(truncated), truncated, info
 
     def _random_source(self, seed: int | list[int | None] | None) -> Source:
         if not isinstance(seed, list):
@@ -144,7 +144,7 @@ class BaaSEnv(gymnasium.Env[Observation, Action]):
 
     def step(self, action: Action) -> tuple[Observation, float, bool, bool, dict[str, Any]]:
         observation, reward, _, truncated, info = self._vector_env.step(action)
-        if truncated[0]:
+        if truncated[0]:  # the vectorised form has reset already, but a single environment returns the last observation
             observation = {name: values[None] for name, values in info.pop("final_obs")[0].items()}
             del info["_final_obs"]
         return _unbatch(observation), float(reward[0]), False, bool(truncated[0]), _unbatch(info)

@@ -11,6 +11,9 @@ mining income. That sum is divided by the number of slots.
 
 Assignments change the servers' reputation, which caps their hash power in later slots. Set `slots` above 1 to let the
 agent learn this effect.
+
+Symbols: T slots, U users, M servers; a task's desired time tau; a server's block size b and reputation Y; the total hash
+power H. The arrays of a slot have a leading axis for copies of the environment, and index 0 is the only copy.
 """
 
 import numpy as np
@@ -37,7 +40,7 @@ class _BaaSEpisode(Episode):
         shape = (instance.T, self.servers)
         self._plan = Plan(np.full(shape, IDLE), np.zeros(shape))
         self._slot_index = 0
-        self._history = (instance.A, instance.B)
+        self._history = (instance.A, instance.B)  # the two sums from which each server's reputation is computed
         self._start_slot()
 
     def _start_slot(self) -> None:
@@ -52,10 +55,10 @@ class _BaaSEpisode(Episode):
         self._order = np.argsort(-self._worth.max(axis=1), kind="stable")
         self._position = 0
         params = self._state.params
-        value = mining_value(params, self._state.b)
-        power = fill(value, self._state.cap, params.H)
+        block_value = mining_value(params, self._state.b)
+        power = fill(block_value, self._state.cap, params.H)
         self._plan.request[self._slot_index] = power[0]
-        self._mining_per_step = float((value * power).sum()) / params.H / params.U
+        self._mining_per_step = float((block_value * power).sum()) / params.H / params.U
 
     @property
     def over(self) -> bool:
@@ -77,8 +80,8 @@ class _BaaSEpisode(Episode):
         free = self.allowed()
         desired = self._state.tau[0, user]
         slack = (desired - self._seconds[user]) / (desired + self._seconds[user])
-        value = self._worth[user] / max(self._worth.max(), _MIN_WORTH_SCALE)
-        per_server = np.stack((value * free, slack * free, self._state.Y[0] / 2.0, free), axis=1)
+        relative_worth = self._worth[user] / max(self._worth.max(), _MIN_WORTH_SCALE)
+        per_server = np.stack((relative_worth * free, slack * free, self._state.Y[0] / 2.0, free), axis=1)
         return per_server, np.array((self._position / len(self._order), free.mean()))
 
     def allowed(self) -> Bools:
@@ -98,8 +101,8 @@ class _BaaSEpisode(Episode):
             reward += float(self._worth[user, server])
         self._position += 1
         if self._position == len(self._order):
-            outcome = settle(self._state, Choice(self._plan.assign[t : t + 1], self._plan.request[t : t + 1]))
-            self._history = (outcome.A[0], outcome.B[0])
+            result = settle(self._state, Choice(self._plan.assign[t : t + 1], self._plan.request[t : t + 1]))
+            self._history = (result.A[0], result.B[0])
             self._slot_index = t + 1
             if not self.over:
                 self._start_slot()

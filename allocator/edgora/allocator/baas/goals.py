@@ -2,6 +2,9 @@
 
 Scores are defined in baas.md 6 and use its 64 layouts of 200 slots. A learner's score is the worst of five training
 seeds. A training time is the CPU time of the training call.
+
+U is the number of users and M the number of servers; "20 x 10" is U x M. `hetero` is the default profile of the model.
+Each goal is given as: label, description, measured value, unit, limit.
 """
 
 import tempfile
@@ -17,7 +20,7 @@ from edgora.allocator.learn.problem import never, silent
 
 __all__ = ["measure"]
 
-_SMALL = Params()
+_SMALL = Params()  # 20 x 10
 _MEDIUM = Params(U=100)
 _LARGE = Params(U=1000, M=100)
 _figure = partial(figure, "baas")
@@ -48,23 +51,23 @@ def measure(note: Note) -> Iterator[Measured]:
         label = f"score of the same weights, {len(seeds)} layouts of {slots} slots, worst of 5 seeds"
         worst = _worst_score(pair_q_policies, params, seeds, slots)
         yield _figure(f"2 pair-q {params.U} x {params.M}", label, worst, "", min_score, least=True)
-    for params, limits in ((_MEDIUM, (0.3, 2.0)), (_LARGE, (8.0, 15.0))):
-        for name, policy, max_ms in zip(("exact", "learned"), (exact, pair_q_policies[0]), limits, strict=True):
-            took_ms = play(params, policy, range(1), 40).decision_ms
+    for params, limits_ms in ((_MEDIUM, (0.3, 2.0)), (_LARGE, (8.0, 15.0))):
+        for name, policy, max_ms in zip(("exact", "learned"), (exact, pair_q_policies[0]), limits_ms, strict=True):
+            took_ms = play(params, policy, range(1), slots=40).decision_ms
             yield _figure(f"2 {name} decision", f"CPU at {params.U} x {params.M}, mean of 40", took_ms, "ms", max_ms)
 
 
 def _train_policies(algo: str, slots: int, note: Note) -> tuple[list[Policy], float]:
     """Train with five seeds. Return the policies and the longest CPU time."""
     policies: list[Policy] = []
-    times = []
+    cpu_times = []
     for seed in range(5):
         with tempfile.TemporaryDirectory() as folder:
             _, cpu_s = timed(LEARNING.train, algo, Path(folder), seed, {"slots": slots}, silent, never)
-            times.append(cpu_s)
+            cpu_times.append(cpu_s)
             policies.append(load_policy(Path(folder) / "policy.npz"))
         note(f"baas {algo} {slots} slots, seed {seed}: {cpu_s:.1f} s CPU")
-    return policies, max(times)
+    return policies, max(cpu_times)
 
 
 def _worst_score(

@@ -6,7 +6,8 @@ immutable. `draw` and `load` validate it, so models and solvers need no checks o
 In an instance with several slots, reputation carries over from slot to slot, starting from the history of slot 0. Each
 slot has its own speeds and rates, though they may all be equal.
 
-Array shapes use B for copies of the environment, T for slots, U for UEs and M for servers.
+Array shapes use B for copies of the environment, T for slots, U for UEs and M for servers. The arrays have the
+paper's symbols as names; `Instance` explains each. As fields, A and B are the two sums of the reputation history.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -23,6 +24,7 @@ from edgora.allocator.baas.model import (
     PAPER_SPEED,
     REFERENCE_M,
     SIDE_M,
+    SLOT_ARRAYS,
     Choice,
     Floats,
     Ints,
@@ -31,9 +33,9 @@ from edgora.allocator.baas.model import (
     SlotResult,
     Slots,
     check,
+    read,
     settle,
 )
-from edgora.allocator.baas.model import read as read_params
 from edgora.allocator.files import LARGEST, SMALLEST, check_seed, read_instance, read_settings, write_json
 from edgora.allocator.radio import PowerLaw, shannon
 from edgora.wire.errors import Refused
@@ -82,14 +84,15 @@ class Stream:
     def layout(self) -> Layout:
         """Draw server speeds and the positions of servers and UEs. The uplink rates follow from the distances."""
         params = self.params
-        B = self.copies
-        f = self.rng.uniform(params.f_lo, params.f_hi, (B, params.M))
-        servers = self.rng.uniform(0.0, SIDE_M, (B, 1, params.M, 2))
-        ues = self.rng.uniform(0.0, SIDE_M, (B, params.U, 1, 2))
-        if params.profile == "paper":
-            return Layout(np.full((B, params.M), PAPER_SPEED), None)
+        copies = self.copies
+        f = self.rng.uniform(params.f_lo, params.f_hi, (copies, params.M))
+        servers = self.rng.uniform(0.0, SIDE_M, (copies, 1, params.M, 2))
+        ues = self.rng.uniform(0.0, SIDE_M, (copies, params.U, 1, 2))
+        if params.profile == "paper":  # after the draws, so that both profiles get the same slots from a seed
+            return Layout(np.full((copies, params.M), PAPER_SPEED), None)
         distance = np.hypot(ues[..., 0] - servers[..., 0], ues[..., 1] - servers[..., 1])
-        return Layout(f, shannon(params.B_w, PowerLaw(params.snr_100, REFERENCE_M, params.a, NEAREST_M).gain(distance)))
+        snr = PowerLaw(params.snr_100, REFERENCE_M, params.a, NEAREST_M).gain(distance)  # `a` is the path loss exponent
+        return Layout(f, shannon(params.B_w, snr))  # `B_w` is the bandwidth
 
     def slot(self) -> Drawn:
         params = self.params
@@ -109,7 +112,7 @@ class Streams:
     def __init__(self, params: Params, seeds: Sequence[int]) -> None:
         self.params = params
         self.copies = len(seeds)
-        self._streams = [Stream(params, np.random.default_rng(seed), 1) for seed in seeds]
+        self._streams = [Stream(params, np.random.default_rng(seed), copies=1) for seed in seeds]
 
     def layout(self) -> Layout:
         speeds, rates = zip(*(stream.layout() for stream in self._streams), strict=True)
@@ -156,23 +159,23 @@ class Batch:
 
     def step(self, choice: Choice) -> SlotResult:
         """Play one slot. If that ends the episode, reset: `slots` is then the first slot of the next episode."""
-        outcome = settle(self.slots, choice)
+        result = settle(self.slots, choice)
         self.clock = np.asarray(self.clock + 1)
         self.final = None
-        self.slots = self._draw_slots(Layout(self.slots.f, self.slots.rate), outcome.A, outcome.B)
+        self.slots = self._draw_slots(Layout(self.slots.f, self.slots.rate), result.A, result.B)
         if self.clock == self.params.horizon:
             final = self.slots
             self.reset()
             self.final = final
-        return outcome
+        return result
 
     def _draw_slots(self, layout: Layout, A: Floats, B: Floats) -> Slots:
         return Slots(self.params, *self.source.slot(), layout.f, A, B, layout.rate)
 
     def arrays(self) -> dict[str, Any]:
         """Return the current state for a checkpoint. The state of the random generator is saved separately."""
-        names = ("d", "xi", "tau", "b", "f", "A", "B", *(["rate"] if self.params.profile == "hetero" else []))
-        return {"clock": self.clock, **{name: getattr(self.slots, name) for name in names}}
+        arrays = {name: array for name in _ARRAYS if (array := getattr(self.slots, name)) is not None}
+        return {"clock": self.clock, **arrays}
 
 
 MAX_NUMBERS = 20_000_000
@@ -248,7 +251,7 @@ class Instance:
     def slot(self, t: int, A: Floats, B: Floats) -> Slots:
         """Return the state of slot t, given the reputation history `A` and `B`, each (M,)."""
         row = slice(t, t + 1)
-        arrays = {name: getattr(self, name)[row] for name in ("d", "xi", "tau", "b", "f")}
+        arrays = {name: getattr(self, name)[row] for name in SLOT_ARRAYS}
         rate = None if self.rate is None else self.rate[row]
         return Slots(params=self.params, A=A[None, :], B=B[None, :], rate=rate, **arrays)
 
@@ -262,9 +265,9 @@ class Instance:
         A, B = self.A, self.B
         for t in range(self.T):
             slots = self.slot(t, A, B)
-            outcome = settle(slots, decide(t, slots))
-            A, B = outcome.A[0], outcome.B[0]
-            yield outcome
+            result = settle(slots, decide(t, slots))
+            A, B = result.A[0], result.B[0]
+            yield result
 
     def singles(self) -> Iterator["Instance"]:
         """Yield each slot as a separate instance, with the reputation history from before slot 0."""
@@ -294,18 +297,20 @@ def draw(seed: int, settings: Settings | None = None) -> Instance:
     check_seed(seed)
     remaining = dict(settings or {})
     draw_settings = {"slots": remaining.pop("slots", None)}
-    params = read_params(remaining, "baas draw")
+    params = read(remaining, "baas draw")
     slot_count = read_settings(draw_settings, DrawSettings, "baas draw").slots
     T = slot_count or 1
     if params.horizon < T:
         raise Refused(f"slots is {T}: an episode has {params.horizon} (horizon)", field="slots")
     _check_size(params, T)
-    stream = Stream(params, np.random.default_rng(seed), 1)
+    stream = Stream(params, np.random.default_rng(seed), copies=1)
     f, rate = stream.layout()
     d, xi, tau, b = map(np.concatenate, zip(*(stream.slot() for _ in range(T)), strict=True))
     rates = None if rate is None else np.repeat(rate, T, axis=0)
     A, B = np.zeros(params.M), np.zeros(params.M)
-    return _freeze(Instance(seed, params, d, xi, tau, b, np.repeat(f, T, axis=0), A, B, rates, slot_count is not None))
+    return _freeze(
+        Instance(seed, params, d, xi, tau, b, np.repeat(f, T, axis=0), A, B, rates, listed=slot_count is not None)
+    )
 
 
 def load(data: bytes) -> Instance:
@@ -326,6 +331,7 @@ def load(data: bytes) -> Instance:
             raise Refused(detail, field="slots")
     _check_size(params, len(entries))
     rows = [_read_arrays(entry, params, t, f"slots[{t}]." if listed else "") for t, entry in enumerate(entries)]
+    # The names come from the last row, because only slot 0 has a history. `history` then replaces A and B.
     stacked: dict[str, Any] = {name: np.stack([row[name] for row in rows]) for name in rows[-1]}
     history = {"A": rows[0]["A"], "B": rows[0]["B"]}
     return _freeze(Instance(document.seed, params, **{"rate": None, **stacked, **history}, listed=listed))
@@ -353,7 +359,7 @@ def _read_arrays(entry: Any, params: Params, t: int, prefix: str) -> dict[str, F
 
 def dump(instance: Instance) -> bytes:
     """Serialise the instance to JSON. `load` restores bit-identical values."""
-    names = [name for name in ("d", "xi", "tau", "b", "f", "rate") if getattr(instance, name) is not None]
+    names = [name for name in (*SLOT_ARRAYS, "rate") if getattr(instance, name) is not None]
     rows = [{name: getattr(instance, name)[t].tolist() for name in names} for t in range(instance.T)]
     rows[0] |= {"A": instance.A.tolist(), "B": instance.B.tolist()}
     params = msgspec.structs.replace(instance.params, profile="hetero")  # omitted: the file has its own field

@@ -2,6 +2,8 @@
 
 Settings are split by name. Fields of `Params` go to the environment, and the rest go to the algorithm or the
 evaluation.
+
+U is the number of UEs and M the number of servers. A and B are the two sums of the servers' reputation history.
 """
 
 import importlib
@@ -17,8 +19,7 @@ from numpy.typing import NDArray
 
 from edgora.allocator.arrays import Count, Seed, Settings, Strict
 from edgora.allocator.baas.instance import Batch, Streams
-from edgora.allocator.baas.model import Choice, Floats, Params, settle, split
-from edgora.allocator.baas.model import read as read_params
+from edgora.allocator.baas.model import SLOT_ARRAYS, Choice, Floats, Params, read, settle, split
 from edgora.allocator.baas.policies import LEARNERS, SOLVERS, WEIGHTS, Policy, load_policy
 from edgora.allocator.baas.problem import UserPolicy, write_trace
 from edgora.allocator.baas.solvers import Random, bound
@@ -55,7 +56,7 @@ METRICS = {
     "served": "served",
     "mean_Y": "rep",
 }
-"""Maps each metric to the field of `SlotResult` that it averages."""
+"""Maps each metric to the field of `SlotResult` that it averages. `ecl` is summed latency, and Y is reputation."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -111,11 +112,11 @@ def play(
             began = time.process_time()
             choice = policy.decide(state)
             cpu_s += time.process_time() - began
-            outcome = batch.step(choice)
-            row = {name: getattr(outcome, name) for name in METRICS.values()}
+            result = batch.step(choice)
+            row = {name: getattr(result, name) for name in METRICS.values()}
             if trace:
-                row |= {name: getattr(state, name) for name in ("d", "xi", "tau", "b", "f")}
-                row |= {"hash": outcome.hash, "assign": outcome.assign, "start": np.full(state.copies, episode_start)}
+                row |= {name: getattr(state, name) for name in SLOT_ARRAYS}
+                row |= {"hash": result.hash, "assign": result.assign, "start": np.full(state.copies, episode_start)}
                 if state.rate is not None:
                     row["rate"] = state.rate
             rows.append(row)
@@ -123,6 +124,7 @@ def play(
             progress(done)
         groups.append({name: np.stack([row[name] for row in rows], axis=1) for name in rows[0]})
     columns = {name: np.concatenate([group[name] for group in groups]) for name in groups[0]}
+    # A metric that has one value per server is averaged over the servers.
     metrics = {name: columns[field].reshape(len(seeds), slots, -1).mean(axis=2) for name, field in METRICS.items()}
     untraced = {"ecl", "revenue", "mining", "served"}
     traces = {name: array.reshape(-1, *array.shape[2:]) for name, array in columns.items() if name not in untraced}
@@ -132,9 +134,9 @@ def play(
 @cache
 def scale(params: Params, seeds: range, slots: int) -> Scale:
     """Compute the rewards for score 0 and score 1, on the same slots that `play` uses."""
-    policy = Random(1)
+    policy = Random(seed=1)
     floors = []
-    bounds = []
+    ceilings = []
     for group in _seed_groups(params, seeds):
         batch = Batch(Streams(params, group))
         floor, ceiling = np.zeros((2, len(group)))
@@ -144,14 +146,14 @@ def scale(params: Params, seeds: range, slots: int) -> Scale:
                 A = B = np.zeros((len(copy_index), params.M))
             ceiling += bound(batch.slots)
             replays = replace(batch.slots.select(copy_index), A=A, B=B)
-            outcome = settle(replays, policy.decide(replays))
-            A, B = outcome.A, outcome.B
-            floor += outcome.reward.reshape(REPLAYS, -1).mean(axis=0)
+            result = settle(replays, policy.decide(replays))
+            A, B = result.A, result.B
+            floor += result.reward.reshape(REPLAYS, -1).mean(axis=0)
             # Any choice advances the draws; take that of the first replay.
-            batch.step(Choice(outcome.assign[: len(group)], outcome.hash[: len(group)]))
+            batch.step(Choice(result.assign[: len(group)], result.hash[: len(group)]))
         floors.append(floor / slots)
-        bounds.append(ceiling / slots)
-    return Scale(np.concatenate(floors), np.concatenate(bounds))
+        ceilings.append(ceiling / slots)
+    return Scale(np.concatenate(floors), np.concatenate(ceilings))
 
 
 def _seed_groups(params: Params, seeds: range) -> list[range]:
@@ -182,7 +184,7 @@ class BaasLearning:
             raise NotFound(f"baas trains no {algo!r}: use one of {', '.join(self.algorithms)}", field="--algo")
         check_seed(seed)
         model_settings, algo_settings = split(settings)
-        params = read_params(model_settings, f"baas train {algo}")
+        params = read(model_settings, f"baas train {algo}")
         module: Any = importlib.import_module(f"edgora.allocator.baas.{LEARNERS[algo]}")
         arguments = read_settings(algo_settings, module.Arguments, f"baas algorithm {algo}")
         trained: Trained = module.train(algo, params, arguments, seed, out, note, stopped)
@@ -192,20 +194,21 @@ class BaasLearning:
         self, policy: str | Proposer, seeds: range, settings: Settings, trace: Path | None, note: Note
     ) -> Evaluation:
         began = time.process_time()
-        params, slots, name, player = _prepare_evaluation(policy, seeds, settings)
+        params, slots, name, loaded_policy = _prepare_evaluation(policy, seeds, settings)
 
         def progress(done: int) -> None:
             note(Progress(done, len(seeds) * slots, {}))
 
         try:
-            rollout = play(params, player, seeds, slots, trace=trace is not None, progress=progress)
+            rollout = play(params, loaded_policy, seeds, slots, trace=trace is not None, progress=progress)
         except Exception as error:
+            # Only an unexpected error in a user's own policy counts as bad input.
             if isinstance(policy, str) or isinstance(error, Refused):
                 raise
             raise Refused(f"policy {name} raised {type(error).__name__}: {error}", field="--policy") from error
         if trace is not None and rollout.trace is not None:
             write_trace(trace, params, rollout.trace)
-        score_scale = scale(params, seeds, slots)
+        reward_range = scale(params, seeds, slots)
         return Evaluation(
             problem="baas",
             policy=name,
@@ -213,8 +216,8 @@ class BaasLearning:
             slots=slots,
             settings=dict(settings),
             metrics=rollout.statistics(),
-            score=score_scale.score(rollout),
-            scale={"random": float(score_scale.random.mean()), "bound": float(score_scale.bound.mean())},
+            score=reward_range.score(rollout),
+            scale={"random": float(reward_range.random.mean()), "bound": float(reward_range.bound.mean())},
             decision_ms=rollout.decision_ms,
             cpu_s=round(time.process_time() - began, 3),
             trace=None if trace is None else str(trace),
@@ -225,15 +228,15 @@ class BaasLearning:
 
     def trial(self, settings: Settings) -> Trial:
         model_settings, _ = split(settings)
-        params = read_params(model_settings, "baas trial")
+        params = read(model_settings, "baas trial")
         data = f"{params.U} users and {params.M} servers, drawn as {params.profile}"
-        return Trial(data, "greedy", range(2000, 2016), model_settings)
+        return Trial(data, baseline="greedy", seeds=SCORE_SEEDS[:16], settings=model_settings)
 
 
 def _prepare_evaluation(policy: str | Proposer, seeds: range, settings: Settings) -> tuple[Params, int, str, Policy]:
     """Validate an evaluation request. Return the params, the slots per seed, the policy's name and the policy."""
     model_settings, other_settings = split(settings)
-    params = read_params(model_settings, "baas evaluate")
+    params = read(model_settings, "baas evaluate")
     options = read_settings(other_settings, EvaluateSettings, "baas evaluate")
     if not len(seeds) or seeds.start < 0:
         raise Refused(f"seeds are {seeds.start}..{seeds.stop - 1}: must be a range of integers >= 0", field="--seeds")

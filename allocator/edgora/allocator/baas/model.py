@@ -7,6 +7,8 @@ Array shapes use B for the number of copies, U for UEs and M for servers. As in 
 0..M-1 is a server; -1 means that a server is idle. A pair is one UE and one server.
 
 `settle` computes only the pairs that are served. `latency` and `worth` compute all pairs, for use by policies.
+
+The other one-letter names are the paper's symbols. They are explained where `Params` and `Slots` define them.
 """
 
 from dataclasses import dataclass, replace
@@ -26,8 +28,10 @@ __all__ = [
     "MAX_PAIRS",
     "PAPER_SPEED",
     "P_MAX",
+    "P_MEAN",
     "P_MIN",
     "SIDE_M",
+    "SLOT_ARRAYS",
     "Bools",
     "Choice",
     "Floats",
@@ -56,6 +60,8 @@ P_MIN = 20.0
 """Minimum hash power of a server, MHash/s."""
 P_MAX = 100.0
 """Maximum hash power of a server, MHash/s."""
+P_MEAN = 60.0
+"""Default mean hash power of a server, MHash/s."""
 LEVELS = (20.0, 40.0, 60.0, 80.0, 100.0)
 """The hash powers that a policy with discrete actions can request, MHash/s."""
 PAPER_SPEED = 5.0
@@ -111,7 +117,7 @@ class Params(Strict, frozen=True, omit_defaults=True):
     """Orphaning rate, 1/s."""
     z: NotNegative = 0.5
     """Propagation time of a block, s/KB."""
-    p_mean: Annotated[float, msgspec.Meta(ge=P_MIN, le=P_MAX)] = 60.0
+    p_mean: Annotated[float, msgspec.Meta(ge=P_MIN, le=P_MAX)] = P_MEAN
     """Mean hash power per server, MHash/s. The total hash power of the chain is H = p_mean * M."""
     lambda_r: Share = 0.9
     """Factor by which the history behind a server's reputation decays in each slot."""
@@ -156,6 +162,9 @@ def split(settings: Settings) -> tuple[dict[str, object], dict[str, object]]:
 
 
 IDLE = -1
+"""Stands in place of a UE for a server that serves nobody."""
+SLOT_ARRAYS = ("d", "xi", "tau", "b", "f")
+"""The fields of `Slots` that describe tasks, blocks and servers in every profile. No action changes them."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -197,7 +206,7 @@ class Slots:
     def select(self, copy: int | Ints) -> "Slots":
         """Select one copy, or several, by index."""
         chosen = np.atleast_1d(copy)
-        arrays = {name: getattr(self, name)[chosen] for name in ("d", "xi", "tau", "b", "f", "A", "B")}
+        arrays = {name: getattr(self, name)[chosen] for name in (*SLOT_ARRAYS, "A", "B")}
         return replace(self, rate=None if self.rate is None else self.rate[chosen], **arrays)
 
     of = select  # backward compatibility
@@ -263,10 +272,10 @@ def worth(slots: Slots, theta: float = 0.0) -> Floats:
     """
     params = slots.params
     seconds = latency(slots)
-    pairs = (params.mu * (slots.d * slots.xi))[:, :, None] - params.k_T * seconds
+    worths = (params.mu * (slots.d * slots.xi))[:, :, None] - params.k_T * seconds
     if theta:
-        pairs += theta * (slots.tau[:, :, None] - seconds)
-    return pairs
+        worths += theta * (slots.tau[:, :, None] - seconds)
+    return worths
 
 
 def mining_value(params: Params, b: Floats) -> Floats:
@@ -305,6 +314,7 @@ def execute(assign: Ints) -> Ints:
     """
     copies, M = assign.shape
     width = int(assign.max(initial=IDLE)) + 2  # one entry per UE, and one for IDLE
+    # Each (copy, chosen UE) gets its own cell in one flat array, which records the first server that chose it.
     cell = (assign + (1 + width * np.arange(copies))[:, None]).ravel()
     server_ids = np.arange(copies * M)
     first_server = np.empty(copies * width, dtype=np.int64)
@@ -326,20 +336,20 @@ def settle(slots: Slots, choice: Choice) -> SlotResult:
         seconds += data / slots.rate.take(task_index * params.M + np.arange(params.M))
     granted = grant(params, choice.request, slots.cap)
     income = mining_value(params, slots.b) * granted / params.H
-    pair_worth = params.mu * work - params.k_T * seconds
+    served_worth = params.mu * work - params.k_T * seconds
     mining = _sum(income)
     return SlotResult(
         assign=assign,
         rep=slots.Y,
         hash=granted,
-        worth=pair_worth,
+        worth=served_worth,
         seconds=seconds,
         income=income,
         revenue=params.mu * _sum(work),
         mining=mining,
         ecl=_sum(seconds),
         served=np.count_nonzero(served, axis=1),
-        reward=mining + _sum(pair_worth),
+        reward=mining + _sum(served_worth),
         A=params.lambda_r * slots.A + slots.tau.take(task_index) * served,
         B=params.lambda_r * slots.B + seconds,
     )

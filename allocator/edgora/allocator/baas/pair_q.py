@@ -19,7 +19,7 @@ import numpy as np
 
 from edgora.allocator.arrays import Count, Positive
 from edgora.allocator.baas import training
-from edgora.allocator.baas.model import Choice, Slots
+from edgora.allocator.baas.model import IDLE, Choice, SlotResult, Slots
 from edgora.allocator.baas.policies import (
     BLOCK_FEATURES,
     PAIR_FEATURES,
@@ -66,7 +66,7 @@ class PairQ(Learner):
         self._examples: dict[str, Replay] = {}
         for name, inputs, outputs in (("pair", PAIR_FEATURES, 2), ("block", BLOCK_FEATURES, 1)):
             self._networks[name] = Trainable(initial_weights(self.rng, inputs, options.units, outputs, skip=True))
-            fields = {"x": ((inputs,), np.float32), "y": ((outputs,), np.float32)}
+            fields = {"x": ((inputs,), np.float32), "y": ((outputs,), np.float32)}  # features and labels
             self._examples[name] = Replay(min(options.memory, options.slots * self.params.M), fields)
             self.parts |= {name: self._networks[name], f"{name}.outcomes": self._examples[name]}
         self._block_stats = self.tables["unit"] = np.zeros(2)
@@ -82,20 +82,9 @@ class PairQ(Learner):
         return epsilon_greedy(slots, PairPolicy(self.learned(), self.header).decide(slots), rng, epsilon)
 
     def learn(self, step: Step) -> None:
+        self._add_examples(step.slots, step.outcome)
         options = self.options
-        slots = step.slots
-        outcome = step.outcome
-        copies, servers = np.nonzero(outcome.assign >= 0)
-        served_features = pair_features(slots)[copies, outcome.assign[copies, servers], servers]
-        labels = np.stack((outcome.worth, outcome.seconds), axis=-1)[copies, servers] / LABEL_SCALES
-        self._examples["pair"].add(x=served_features, y=labels)
-        values = (outcome.income * slots.params.H / outcome.hash).reshape(-1, 1)
-        if not self._block_stats.any():  # the first step
-            self._block_stats[:] = values.mean(), max(float(values.std()), 1e-9)
-        blocks = block_features(slots).reshape(-1, BLOCK_FEATURES)
-        mean, std = self._block_stats
-        self._examples["block"].add(x=blocks, y=(values - mean) / std)
-        rate = options.rate * (1.0 - 0.9 * (step.before / options.slots))
+        rate = options.rate * (1.0 - 0.9 * (step.before / options.slots))  # decays to a tenth
         for _ in range(step.updates_due(options.updates_per_slot)):
             for name, network in self._networks.items():
                 if len(self._examples[name]):  # nobody may have been served yet
@@ -105,6 +94,19 @@ class PairQ(Learner):
                     if name == "pair":
                         self.note(loss=np.square(error).sum(axis=1))
             self.updates += 1
+
+    def _add_examples(self, slots: Slots, result: SlotResult) -> None:
+        """Store one labelled example for each served pair, and one for each server's block."""
+        copies, servers = np.nonzero(result.assign != IDLE)
+        served_features = pair_features(slots)[copies, result.assign[copies, servers], servers]
+        labels = np.stack((result.worth, result.seconds), axis=-1)[copies, servers] / LABEL_SCALES
+        self._examples["pair"].add(x=served_features, y=labels)
+        block_values = (result.income * slots.params.H / result.hash).reshape(-1, 1)
+        if not self._block_stats.any():  # the first step
+            self._block_stats[:] = block_values.mean(), max(float(block_values.std()), 1e-9)
+        blocks = block_features(slots).reshape(-1, BLOCK_FEATURES)
+        mean, std = self._block_stats
+        self._examples["block"].add(x=blocks, y=(block_values - mean) / std)
 
 
 train = partial(training.train, PairQ)

@@ -6,6 +6,9 @@ policy objects. Learned policies are loaded from a policy.npz. Weights for `pair
 package.
 
 Array shapes use B for copies, U for UEs and M for servers. A pair is one UE and one server.
+
+Symbols: a task has data size d, work per Mbit xi (so its work, or demand, is d xi) and desired time tau. A server has
+speed f, block size b and reputation Y. H is the total hash power, and `LEVELS` are the discrete hash power requests.
 """
 
 from collections.abc import Callable, Mapping
@@ -17,7 +20,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from edgora.allocator.arrays import CountOrNone, Floats32, NotNegative, Share
-from edgora.allocator.baas.model import IDLE, LEVELS, Choice, Floats, Ints, Params, Slots
+from edgora.allocator.baas.model import IDLE, LEVELS, P_MEAN, Choice, Floats, Ints, Params, Slots
 from edgora.allocator.baas.solvers import Exact, Genetic, Greedy, Random, fill, match, random_matching
 from edgora.allocator.learn.network import Arrays, Perceptron, read
 from edgora.allocator.solvers import Options
@@ -86,7 +89,7 @@ def block_features(slots: Slots) -> Floats32:
 
 
 def flat_size(params: Params) -> int:
-    """Length of `flat_features`."""
+    """Length of `flat_features`. In full: d, xi and tau per UE, Y, b and f per server, and a rate per pair."""
     if params.obs == "paper":
         return params.U + params.M
     return 3 * params.U + 3 * params.M + (params.U * params.M if params.profile == "hetero" else 0)
@@ -97,14 +100,14 @@ def flat_features(slots: Slots) -> Floats32:
     params = slots.params
 
     def centred(name: str) -> Floats:
-        values = getattr(slots, name)
+        """Map the named array from the range in which it is drawn to -1..1."""
         low = getattr(params, f"{name}_lo")
         high = getattr(params, f"{name}_hi")
-        scaled: Floats = (2.0 * values - low - high) / max(high - low, 1e-9)
+        scaled: Floats = (2.0 * getattr(slots, name) - low - high) / max(high - low, 1e-9)
         return scaled
 
     parts = [centred("xi"), slots.Y - 1.0]
-    if params.obs == "full":
+    if params.obs == "full":  # 5 Gcycle/s and 50 Mbit/s stand for a typical speed and rate
         parts += [centred("d"), centred("tau"), centred("b"), slots.f / 5.0 - 1.0]
         if slots.rate is not None:
             parts.append(np.log(slots.rate / 50.0).reshape(slots.copies, -1) / 2.0)
@@ -128,7 +131,7 @@ def load_policy(path: Path, seed: int = 0) -> LearnedPolicy:
     if header.get("problem") != "baas":
         raise Refused(f"policy {path} is one of {header.get('problem')}, not of baas", field="policy")
     try:
-        return _FORMS[header["form"]](arrays, header, seed)
+        return _POLICY_CLASSES[header["form"]](arrays, header, seed)
     except (KeyError, TypeError, ValueError, AttributeError) as error:
         detail = f"policy {path} does not hold what its form needs: {type(error).__name__}: {error}"
         raise Refused(detail[:400], field="policy") from None
@@ -222,7 +225,7 @@ def greedy_heads(heads: Floats32, slots: Slots, ablation: str, rng: np.random.Ge
     else:
         assign = match(heads[:, 1 : 1 + U * M].reshape(-1, U, M))
     if ablation == "no-alloc":
-        return assign, np.full_like(assign, LEVELS.index(60.0))
+        return assign, np.full_like(assign, LEVELS.index(P_MEAN))
     return assign, heads[:, 1 + U * M :].reshape(-1, M, len(LEVELS)).argmax(axis=2)
 
 
@@ -246,7 +249,8 @@ def table_states(slots: Slots) -> Ints:
 
     block = binned(slots.b, params.b_lo, params.b_hi, 4)
     speed = binned(slots.f, params.f_lo, params.f_hi, 3)
-    return (np.digitize(slots.Y, (0.9, 1.3)) * 4 + block) * 3 + speed
+    reputation = np.digitize(slots.Y, (0.9, 1.3))
+    return (reputation * 4 + block) * 3 + speed  # 4 block size bins, 3 speed bins
 
 
 def table_choice(slots: Slots, actions: Ints) -> Choice:
@@ -282,11 +286,12 @@ class TablePolicy:
         return table_choice(slots, self._table[table_states(slots)].argmax(axis=2))
 
 
-_FORMS: Mapping[str, Callable[[Arrays, Mapping[str, Any], int], LearnedPolicy]] = {
+_POLICY_CLASSES: Mapping[str, Callable[[Arrays, Mapping[str, Any], int], LearnedPolicy]] = {
     "pair": PairPolicy,
     "flat": FlatPolicy,
     "table": TablePolicy,
 }
+"""The policy class for each `form` that the header of a policy file can name."""
 
 
 WEIGHTS = Path(__file__).parent / "weights"
@@ -329,7 +334,7 @@ class ExactSolver(Solver, frozen=True):
     libraries = ("numpy", "scipy")
 
     def policy(self, seed: int) -> Policy:  # noqa: ARG002  # it draws nothing
-        return Exact(0.0)
+        return Exact(theta=0.0)
 
 
 class PricedSolver(Solver, frozen=True):
@@ -375,6 +380,7 @@ LEARNERS = {
 
 
 def _learned_solver(algo: str) -> type[Solver]:
+    """Create the subclass of `LearnedSolver` for this algorithm."""
     solver_class: type[Any] = msgspec.defstruct(algo, [], bases=(LearnedSolver,), namespace={"algo": algo}, frozen=True)
     return solver_class
 

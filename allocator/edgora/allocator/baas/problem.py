@@ -1,4 +1,7 @@
-"""The BaaS problem for the registry. It runs a solver or a user's policy on an instance, one slot at a time."""
+"""The BaaS problem for the registry. It runs a solver or a user's policy on an instance, one slot at a time.
+
+T is the number of slots and M the number of servers. An instance's A and B are its reputation history before slot 0.
+"""
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
@@ -11,11 +14,10 @@ from numpy.typing import NDArray
 from edgora.allocator.baas import instance as instances
 from edgora.allocator.baas import solution as solutions
 from edgora.allocator.baas.instance import Instance, of_slots
-from edgora.allocator.baas.model import IDLE, Choice, Params, SlotResult, Slots
+from edgora.allocator.baas.model import IDLE, P_MEAN, SLOT_ARRAYS, Choice, Params, SlotResult, Slots
 from edgora.allocator.baas.policies import SOLVERS, ExactSolver
 from edgora.allocator.baas.solution import Plan, plan, play
-from edgora.allocator.baas.solvers import bound as slot_bound
-from edgora.allocator.baas.solvers import optimum
+from edgora.allocator.baas.solvers import bound, optimum
 from edgora.allocator.files import write_arrays
 from edgora.allocator.learn.problem import Proposer
 from edgora.allocator.solvers import Found, Search, Status, Traced, TracedProblem, plan_and_bound
@@ -63,17 +65,17 @@ class BaasProblem(TracedProblem):
             if played < baas.T and search.over():
                 status = search.status()
                 break
-        bound = None
+        upper_bound = None
         if isinstance(solver.solver, ExactSolver) and status == "done":
-            max_reward = optimum if baas.T == 1 else slot_bound  # with several slots, the bound holds for any history
-            bound = sum(float(max_reward(baas.slot(t, baas.A, baas.B))[0]) for t in range(baas.T)) / baas.T
+            max_reward = optimum if baas.T == 1 else bound  # with several slots, the bound holds for any history
+            upper_bound = sum(float(max_reward(baas.slot(t, baas.A, baas.B))[0]) for t in range(baas.T)) / baas.T
             if baas.T == 1:
                 status = "optimal"
         info: dict[str, object] = {}
         if solver.trace is not None:
             _trace_plan(baas, plan, solver.trace)
             info["trace"] = str(solver.trace)
-        return Found(plan, bound=bound, status=status, info=info)
+        return Found(plan, bound=upper_bound, status=status, info=info)
 
     def nothing(self, instance: object) -> Found:
         """Return the fallback plan, in which all servers are idle and request 60 MHash/s."""
@@ -97,14 +99,14 @@ class BaasProblem(TracedProblem):
         have a `bound`.
         """
         baas: Instance = self.own(instance)
-        raw_plan, bound = plan_and_bound(answer)
-        return Found(plan(raw_plan, baas), bound)
+        raw_plan, claimed_bound = plan_and_bound(answer)
+        return Found(plan(raw_plan, baas), claimed_bound)
 
 
 def _idle_plan(instance: Instance) -> Plan:
     """Return a plan in which all servers are idle and request 60 MHash/s, the default mean hash power."""
     shape = (instance.T, instance.params.M)
-    return Plan(np.full(shape, IDLE), np.full(shape, 60.0))
+    return Plan(np.full(shape, IDLE), np.full(shape, P_MEAN))
 
 
 def _play_and_record(instance: Instance, plan: Plan, decide: Callable[[Slots], Choice]) -> Iterator[SlotResult]:
@@ -120,12 +122,12 @@ def _play_and_record(instance: Instance, plan: Plan, decide: Callable[[Slots], C
 
 
 def _trace_plan(instance: Instance, plan: Plan, path: Path) -> None:
-    outcomes = play(instance, plan)
-    trace = {name: np.concatenate([getattr(o, name) for o in outcomes]) for name in ("rep", "hash", "assign", "reward")}
-    for name in ("d", "xi", "tau", "b", "f", "rate"):
+    results = play(instance, plan)
+    trace = {name: np.concatenate([getattr(r, name) for r in results]) for name in ("rep", "hash", "assign", "reward")}
+    for name in (*SLOT_ARRAYS, "rate"):
         if getattr(instance, name) is not None:
             trace[name] = getattr(instance, name)
-    write_trace(path, instance.params, {**trace, "start": np.arange(instance.T) == 0})
+    write_trace(path, instance.params, {**trace, "start": np.arange(instance.T) == 0})  # only slot 0 starts an episode
 
 
 def write_trace(path: Path, params: Params, trace: Mapping[str, NDArray[Any]]) -> None:

@@ -8,6 +8,8 @@ observes only itself:
              the highest demand in that fifth
     reward   the worth of its task (revenue minus latency penalty) plus its mining income
 
+A UE is a user's device, and its demand is the work of its task.
+
 The servers choose in index order. When several servers or copies of the environment visit a cell in the same step,
 their targets are averaged before the update. So the step size is the same with 32 copies as with one.
 """
@@ -37,6 +39,8 @@ ARGUMENTS = Arguments  # backward compatibility
 
 
 class TableQ(Learner):
+    """Q-learning on the shared table. `decide` keeps its actions for the `learn` that follows."""
+
     def start(self) -> None:
         expect_full(self.algo, self.params)
         self.header = {"form": "table", "algo": self.algo}

@@ -3,6 +3,9 @@
 The paper's utility curves have no numbers, so no utility value is claimed as reproduced. All schemes are evaluated on
 the same random slots, from seeds that were not used in training. The deep learners are the paper's flat networks with
 an exact argmax. `pair-q` and `exact` are added to show what can be achieved with the same information.
+
+Symbols: U (or N) users, M servers, work per Mbit xi, block size b. Profile `paper` has equal servers and no radio;
+`hetero` has unequal speeds and uplinks. A `Comparison` holds a quantity, the paper's value, and ours.
 """
 
 import tempfile
@@ -15,7 +18,7 @@ import msgspec
 import numpy as np
 from matplotlib.figure import Figure
 
-from edgora.allocator.baas.learning import LEARNING, play
+from edgora.allocator.baas.learning import LEARNING, SCORE_SEEDS, play
 from edgora.allocator.baas.model import Params
 from edgora.allocator.baas.policies import LEARNERS, SOLVERS, Policy, load_policy
 from edgora.allocator.learn.problem import never, silent
@@ -58,7 +61,7 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
         settings = {"profile": "paper", "copies": 1, "log_slots": _WINDOW_SLOTS, "slots": slots} | warm_up
         curve = learning_curve(LEARNING, scheme, settings, "reward", seeds, note, f"baas.fig4: {scheme}")
         rows += [(scheme, *point) for point in curve]
-    optimum = play(params, SOLVERS["exact"]().policy(0), range(2000, 2004), 50).metrics["utility"].mean()
+    optimum = play(params, SOLVERS["exact"]().policy(0), SCORE_SEEDS[:4], slots=50).metrics["utility"].mean()
     ends = {name: f"ends at {mean:.2f} +- {std:.2f} of {optimum:.2f}" for name, _, mean, std in rows}  # last row wins
     points = ((f"per-slot optimum: {optimum:.2f}", name, xy) for name, *xy in rows)
     return Reproduction(
@@ -96,7 +99,7 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
         "above every flat network. Those read one long vector, so they learn the same thing U M times. The shared "
         "table of Q-learning is above them too: it looks at demand alone, and soon sees that heavy tasks pay.",
         [
-            Printed("utility over U = 5..30", "rises for all", _describe_ends(rows)),
+            Printed("utility over U = 5..30", "rises for all", _describe_endpoints(rows)),
             Printed(
                 "from lowest to highest", "GA, ..., double DQN", ", ".join(PAPER_NAMES[scheme] for scheme in order)
             ),
@@ -117,7 +120,7 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
         "Utility rises with demand for every scheme, because a served task is worth mu - k_T / f = 0.05 token for each "
         "Gcycle. Equation 11 adds tokens and seconds with weight 1. With that weight a task would be worth 0.15 - 0.2 "
         "token, the best policy would serve nobody, and the figure could not rise (`k_T=1` shows it).",
-        [Printed("utility over xi = 0.6..1.6", "rises", _describe_ends(rows))],
+        [Printed("utility over xi = 0.6..1.6", "rises", _describe_endpoints(rows))],
     )
 
 
@@ -137,7 +140,7 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
         "must be part of a block's reward. The full scheme gains little over its halves. What hash power can gain "
         "depends on how much blocks differ: with equal blocks and all of H spent, income would not depend on the split "
         "at all. Double and plain DQN lie within the noise of training.",
-        [Printed("utility over b = 1..10", "rises", _describe_ends(rows))]
+        [Printed("utility over b = 1..10", "rises", _describe_endpoints(rows))]
         + [
             Printed(f"joint against {ablation}", "higher", f"{means['ddqn'] - means[f'ddqn-{ablation}']:+.2f} token")
             for ablation in ("no-alloc", "no-select")
@@ -199,7 +202,7 @@ def _evaluate_schemes(
     item: str, points: Sequence[tuple[float, Params]], schemes: Sequence[str], setting: Setting, note: Note
 ) -> list[Row]:
     """Evaluate every scheme at every point on the same held-out layouts. Learners are trained first."""
-    train_slots, seeds, slots = (640, 4, 20) if setting.quick else (8_000, 16, 60)
+    train_slots, layouts, slots = (640, 4, 20) if setting.quick else (8_000, 16, 60)
     rows = []
     for point, params in points:
         for scheme in schemes:
@@ -209,7 +212,7 @@ def _evaluate_schemes(
                 policy = _train_policy(scheme, params, 1_000 if scheme == "pair-q" else train_slots)
             else:
                 policy = SOLVERS[scheme]().policy(0)
-            statistics = play(params, policy, range(2000, 2000 + seeds), slots).statistics()
+            statistics = play(params, policy, SCORE_SEEDS[:layouts], slots).statistics()
             cpu_s = time.process_time() - began
             utility = statistics["utility"]
             half_width = utility.mean - (utility.low or utility.mean)
@@ -252,7 +255,7 @@ def _sweep_reproduction(
     )
 
 
-def _describe_ends(rows: Sequence[Row]) -> str:
+def _describe_endpoints(rows: Sequence[Row]) -> str:
     """Describe each scheme's utility at the first and the last point of the sweep, for the last profile."""
     curves: dict[str, list[float]] = {}
     for row in rows:
@@ -282,6 +285,7 @@ def table3(setting: Setting, note: Note) -> Reproduction:
     table = gas_table() if setting.quick else measure_on_fresh_anvil()
     paper_total = sum(gas for gas, _ in _PAPER_COSTS.values())
     plain_total = sum(plain_gas.values())
+    # The table has the gas of whole transactions. `settle_100x10` pays a batch of 100 tasks of 10 users.
     lock = table["open"] + table["settle_100_locks"] / 100
     voucher = table["settle_1000x10"] / 1000
     trades = {

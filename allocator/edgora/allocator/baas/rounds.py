@@ -31,8 +31,8 @@ from edgora.allocator.baas.policies import SOLVERS, Policy, Solver
 from edgora.allocator.baas.problem import UserPolicy
 from edgora.allocator.learn.problem import Proposer
 from edgora.allocator.live import LiveRound
-from edgora.allocator.solvers import Found, Search, Status, solver_of
-from edgora.allocator.table import REJECTED, Plan
+from edgora.allocator.solvers import Found, Search, solver_of
+from edgora.allocator.table import REJECTED
 from edgora.wire.errors import Refused
 from edgora.wire.work import PPM, GrantsInstance
 
@@ -45,6 +45,8 @@ _TRAINING_MEANS = (26.4, 24.0, 5.0)
 """The means of the policies' training data: work in Gcycle, data in Mbit, and server speed in Gcycle/s."""
 _BLOCK_KB = 5.5
 """The block size that every server gets in a round of tasks."""
+_MAX_BLOCK_KB = 10.0
+"""The block size of the server with the highest reputation in a work round."""
 _REFUSED_UPLOAD_FACTOR = 20.0
 """Upload time of a refused pair, as a multiple of the slot's mean computing time."""
 _MIN_TIME_S = 1e-6
@@ -63,23 +65,24 @@ class BaasRounds:
         policy = solver.policy(search.seed)
         if isinstance(instance, GrantsInstance):
             return Found(powers(instance, policy))
-        plan, status = _build_plan(_expect_round(instance), policy, search)
-        return Found(plan, status=status)
+        return _build_plan(instance, policy, search)
 
     def ask(self, policy: Proposer, instance: object, budget_s: float) -> object:
         """Run a user's policy. It is called for one slot at a time, as in `edgora solve baas`."""
         if isinstance(instance, GrantsInstance):
             return powers(instance, UserPolicy(policy, lambda: budget_s))
-        search = Search(0)
+        search = Search(seed=0)
         search.deadline = search.clock() + budget_s
-        return _build_plan(_expect_round(instance), UserPolicy(policy, search.left_s), search)[0]
+        return _build_plan(instance, UserPolicy(policy, search.left_s), search).plan
 
-    def foreign(self, answer: object, instance: object) -> Found:  # noqa: ARG002  # `ask` has looked at every slot
+    def foreign(self, answer: object, instance: object) -> Found:  # noqa: ARG002  # `ask` has validated every slot
         return Found(answer)
 
 
-def _build_plan(live: LiveRound, policy: Policy, search: Search) -> tuple[Plan, Status]:
-    """Build a plan slot by slot. Return the plan and the reason for stopping."""
+def _build_plan(live: object, policy: Policy, search: Search) -> Found:
+    """Build a plan slot by slot. Raises Refused if `live` is not a live round."""
+    if not isinstance(live, LiveRound):
+        raise Refused(f"{PREFIX}... proposes in live rounds, not for a {type(live).__name__}", field="solver")
     table = live.table
     plan = table.rejected()
     room = table.room.copy()
@@ -88,9 +91,9 @@ def _build_plan(live: LiveRound, policy: Policy, search: Search) -> tuple[Plan, 
         fits = table.feasible & (weight <= room[:, None])
         tasks = np.flatnonzero((plan == REJECTED) & fits.any(axis=0))
         if not len(tasks):
-            return plan, "done"
+            return Found(plan)
         if search.over():
-            return plan, search.status()
+            return Found(plan, status=search.status())
         added = 0
         for server, ue in enumerate(policy.decide(slot_of(live, tasks, fits)).assign[0].tolist()):
             if ue == IDLE:
@@ -101,7 +104,7 @@ def _build_plan(live: LiveRound, policy: Policy, search: Search) -> tuple[Plan, 
                 room[server] -= weight[server, task]
                 added += 1
         if not added:
-            return plan, "done"
+            return Found(plan)
 
 
 def slot_of(live: LiveRound, tasks: Ints, fits: Bools) -> Slots:
@@ -114,8 +117,8 @@ def slot_of(live: LiveRound, tasks: Ints, fits: Bools) -> Slots:
     work, d, f = (
         values * (mean / values.mean()) for values, mean in zip((fuel, octets, speed), _TRAINING_MEANS, strict=True)
     )
-    time_scale = work[0] / fuel[0] * speed[0] / f[0]
-    """The factor that converts seconds of the round to seconds of the slot."""
+    # Every task and server was scaled by the same factors, so the first of each gives the ratio.
+    time_scale = work[0] / fuel[0] * speed[0] / f[0]  # seconds of the slot per second of the round
     computing = work[:, None] / f
     upload = np.maximum(time_scale * live.time_ms[:, tasks].T / 1000.0 - computing, _MIN_TIME_S)
     upload[~fits[:, tasks].T] = _REFUSED_UPLOAD_FACTOR * max(float(computing.mean()), _MIN_TIME_S)
@@ -134,48 +137,38 @@ def slot_of(live: LiveRound, tasks: Ints, fits: Bools) -> Slots:
     )
 
 
-def _expect_round(instance: object) -> LiveRound:
-    if not isinstance(instance, LiveRound):
-        raise Refused(f"{PREFIX}... proposes in live rounds, not for a {type(instance).__name__}", field="solver")
-    return instance
-
-
-BAAS_ROUNDS = BaasRounds()
-
-
-_MAX_BLOCK_KB = 10.0
-"""The block size of the server with the highest reputation in a work round."""
-
-
 def work_slot(instance: GrantsInstance) -> Slots:
     """Convert a work round to a slot. The slot has one dummy UE, which no server would profit from serving."""
-    params = instance.params
+    limits = instance.params  # the ledger's hash power per server: `least`, `mean` and `greatest`
     Y = np.array([[trust / PPM for _, trust in instance.trusted]])
-    mean_in_range = (params.mean - params.least) / max(params.greatest - params.least, 1)  # 0..1
+    mean_in_range = (limits.mean - limits.least) / max(limits.greatest - limits.least, 1)  # 0..1
     p_mean = P_MIN + (P_MAX - P_MIN) * mean_in_range
     # The huge latency penalty k_T makes the dummy task unprofitable. Its size and the speeds are placeholders.
-    model = Params(profile="paper", U=1, M=Y.shape[1], k_T=1e6, p_mean=p_mean, Y_star=params.best_ppm / PPM)
-    c = model.c_r  # the prior of the reputation
+    params = Params(profile="paper", U=1, M=Y.shape[1], k_T=1e6, p_mean=p_mean, Y_star=limits.best_ppm / PPM)
+    prior = params.c_r
     ones = np.ones((1, 1))
     return Slots(
-        params=model,
+        params=params,
         d=8.0 * ones,
         xi=ones,
         tau=4.0 * ones,
         b=_MAX_BLOCK_KB * Y / max(float(Y.max()), 1e-9),
         f=np.full_like(Y, 5.0),
-        A=c * np.maximum(Y - 1.0, 0.0),  # so that (A + c) / (B + c) = Y
-        B=c * np.maximum(1.0 / np.maximum(Y, 1e-9) - 1.0, 0.0),
+        A=prior * np.maximum(Y - 1.0, 0.0),  # so that the reputation (A + prior) / (B + prior) is Y
+        B=prior * np.maximum(1.0 / np.maximum(Y, 1e-9) - 1.0, 0.0),
         rate=None,
     )
 
 
 def powers(instance: GrantsInstance, policy: Policy) -> tuple[int, ...]:
     """Return the hash power that the policy grants each server, as integers within the ledger's limits."""
-    params = instance.params
+    limits = instance.params
     slots = work_slot(instance)
     granted = grant(slots.params, policy.decide(slots).request, slots.cap)[0]
     grant_in_range = (granted - P_MIN) / (P_MAX - P_MIN)  # 0..1
     # 1e-6 keeps a rounding error from costing a whole unit.
-    extras = np.floor(grant_in_range * (params.greatest - params.least) + 1e-6).astype(np.int64)
-    return tuple(params.least + extra for extra in extras.tolist())
+    extras = np.floor(grant_in_range * (limits.greatest - limits.least) + 1e-6).astype(np.int64)
+    return tuple(limits.least + extra for extra in extras.tolist())
+
+
+BAAS_ROUNDS = BaasRounds()

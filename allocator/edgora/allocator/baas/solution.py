@@ -1,4 +1,8 @@
-"""Builds, parses and scores BaaS solutions. Array shapes use T for slots and M for servers."""
+"""Builds, parses and scores BaaS solutions. Array shapes use T for slots, U for UEs and M for servers.
+
+Fields of a slot: `assign` is the UE of each server, `request` and `hash` are its requested and its granted hash power,
+`rep` is its reputation, and `ecl` is the sum of the latencies of the served tasks.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -110,19 +114,20 @@ def plan(source: object, instance: Instance) -> Plan:
 
 def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: float, cpu_s: float) -> Solution:
     """Play the plan and return a solution that records the results."""
-    outcomes = play(instance, found.plan)
+    slot_results = play(instance, found.plan)
     request = found.plan.request
-    in_range = ((request >= P_MIN) & (request <= P_MAX)).all()
-    objective = float(np.mean([outcome.reward for outcome in outcomes])) if in_range else None
+    is_feasible = ((request >= P_MIN) & (request <= P_MAX)).all()
+    objective = float(np.mean([result.reward for result in slot_results])) if is_feasible else None
     bound, info = checked_bound(found, objective, _TOLERANCE)
-    results = {"objective": objective, "bound": bound, **_slot_fields(instance, found.plan, outcomes), "info": info}
+    fields = {"objective": objective, "bound": bound, **_slot_fields(instance, found.plan, slot_results), "info": info}
     header = {"problem": "baas", "version": 1, "solver": solver, "seed": seed, "wall_s": wall_s, "cpu_s": cpu_s}
-    return msgspec.convert({**header, **results}, Solution)
+    return msgspec.convert({**header, **fields}, Solution)
 
 
 def load(data: bytes, instance: Instance) -> Solution:
     """Parse a solution file. Raises Refused for an unknown or missing field, a wrong shape or a value out of range."""
     solution = read_json(data, Solution, "baas solution")
+    # A solution has either the list `slots` or the fields of one slot, as its instance does.
     for name in ("slots", *SlotSolution.__struct_fields__):
         wanted = instance.listed if name == "slots" else not instance.listed
         if wanted != (getattr(solution, name) is not None):
@@ -131,27 +136,27 @@ def load(data: bytes, instance: Instance) -> Solution:
             raise Refused(f"baas solution: {name} {complaint}, the instance {form}", field=name)
     if solution.slots is not None and len(solution.slots) != instance.T:
         raise Refused(f"slots has {len(solution.slots)} entries: must have {instance.T}", field="slots")
-    _read_plan(solution, instance)  # only to validate it
+    _extract_plan(solution, instance)  # only to validate it
     return solution
 
 
 def score(instance: Instance, solution: Solution) -> Score:
     """Play the plan again and check every constraint and claim."""
-    stored_plan = _read_plan(solution, instance)
+    stored_plan = _extract_plan(solution, instance)
     params = instance.params
-    outcomes = play(instance, stored_plan)
+    slot_results = play(instance, stored_plan)
     names = ("assign", "hash", "rep", "reward", "revenue", "mining", "ecl", "served")
-    results = {name: np.concatenate([getattr(outcome, name) for outcome in outcomes]) for name in names}
+    columns = {name: np.concatenate([getattr(result, name) for result in slot_results]) for name in names}
     slack = {
-        "once": np.where(results["assign"] == stored_plan.assign, 0.0, -1.0),
+        "once": np.where(columns["assign"] == stored_plan.assign, 0.0, -1.0),
         "request": np.minimum(stored_plan.request - P_MIN, P_MAX - stored_plan.request),
-        "cap": caps(params, results["rep"]) - results["hash"],
-        "chain": params.H - results["hash"].sum(axis=1),
+        "cap": caps(params, columns["rep"]) - columns["hash"],
+        "chain": params.H - columns["hash"].sum(axis=1),
     }
     tolerance = {"once": 0.0, "request": 1e-9, "cap": 1e-9, "chain": 1e-6 * params.H}
     problems = [f"{name}: least slack is {s.min():.6g}" for name, s in slack.items() if s.min() < -tolerance[name]]
-    objective = None if problems else float(results["reward"].mean())
-    recomputed = {"objective": objective, **_slot_fields(instance, stored_plan, outcomes)}
+    objective = None if problems else float(columns["reward"].mean())
+    recomputed = {"objective": objective, **_slot_fields(instance, stored_plan, slot_results)}
     problems += differences(msgspec.to_builtins(solution), recomputed, _TOLERANCE)
     bound = solution.bound
     if bound is not None and objective is not None and bound < objective - _TOLERANCE * max(1.0, abs(objective)):
@@ -163,23 +168,23 @@ def score(instance: Instance, solution: Solution) -> Score:
         holds=not problems,
         objective=objective,
         bound=bound,
-        **{name: float(results[name].mean()) for name in ("revenue", "mining", "ecl", "served")},
-        mean_Y=float(results["rep"].mean()),
+        **{name: float(columns[name].mean()) for name in ("revenue", "mining", "ecl", "served")},
+        mean_Y=float(columns["rep"].mean()),
         slack={name: values.ravel().tolist() for name, values in slack.items()},
         problems=problems,
     )
 
 
-def _slot_fields(instance: Instance, plan: Plan, outcomes: Sequence[SlotResult]) -> dict[str, Any]:
+def _slot_fields(instance: Instance, plan: Plan, slot_results: Sequence[SlotResult]) -> dict[str, Any]:
     """Return the fields of the solution file that describe the slots."""
     rows = [
-        {"request": request.tolist()} | {name: getattr(outcome, name)[0].tolist() for name in _RESULT_FIELDS}
-        for outcome, request in zip(outcomes, plan.request, strict=True)
+        {"request": request.tolist()} | {name: getattr(result, name)[0].tolist() for name in _RESULT_FIELDS}
+        for result, request in zip(slot_results, plan.request, strict=True)
     ]
     return {"slots": rows} if instance.listed else rows[0]
 
 
-def _read_plan(solution: Solution, instance: Instance) -> Plan:
+def _extract_plan(solution: Solution, instance: Instance) -> Plan:
     if solution.slots is None:
         return plan(solution, instance)
     return plan({name: [getattr(row, name) for row in solution.slots] for name in ("assign", "request")}, instance)

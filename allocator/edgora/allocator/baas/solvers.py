@@ -2,7 +2,8 @@
 
 The worth w of a pair (a UE and a server) is its revenue minus its latency penalty. Worths are additive, and within a
 slot hash power does not depend on who is served. So the optimal choice is a maximum-weight matching plus the best split
-of hash power. Any policy that scores pairs, learned or not, turns its scores into a choice with `match` and `fill`.
+of hash power. Any policy that scores pairs, learned or not, turns its scores into a choice with `match` and
+`fill`.
 
 exact     the optimal choice for the slot
 priced    the same, with a bonus for tasks that finish early
@@ -11,7 +12,9 @@ greedy    the servers choose one after another
 ga        the paper's genetic algorithm
 random    the baseline that has score 0
 
-Array shapes use B for copies of the environment, U for UEs and M for servers.
+Array shapes use B for copies of the environment, U for UEs and M for servers. P_MIN and P_MAX are the limits of a
+server's hash power, and `LEVELS` are five discrete steps between them. H is the total hash power of the chain, Y a
+server's reputation, and b its block size.
 """
 
 from dataclasses import dataclass, replace
@@ -96,7 +99,8 @@ def optimum(slots: Slots) -> Floats:
 
 def bound(slots: Slots) -> Floats:
     """Return the maximum reward of the slot if every cap were 100 MHash/s (B,)."""
-    ample_history = np.full_like(slots.A, slots.params.Y_star * slots.params.c_r)  # enough to lift every cap to P_MAX
+    # Reputation is (A + c_r) / (B + c_r). This A and B = 0 put it above Y_star, which lifts every cap to P_MAX.
+    ample_history = np.full_like(slots.A, slots.params.Y_star * slots.params.c_r)
     return optimum(replace(slots, A=ample_history, B=np.zeros_like(slots.B)))
 
 
@@ -180,27 +184,28 @@ class Genetic:
     def decide(self, slots: Slots) -> Choice:
         rng = self._rng
         M = slots.params.M
-        copies = np.arange(slots.copies)[:, None]
-        repeated_slots = slots.select(copies.repeat(self._population))
+        copy_index = np.arange(slots.copies)[:, None]
+        repeated_slots = slots.select(copy_index.repeat(self._population))
         shape = (slots.copies, self._population, M, 2)  # a UE and a level for each server
         low, high = (IDLE, 0), (slots.params.U, len(LEVELS))
         genes = rng.integers(low, high, shape)
         for generation in range(self._generations + 1):
             ue, level = np.moveaxis(genes.reshape(-1, M, 2), 2, 0)
             fitness = settle(repeated_slots, Choice(ue, np.asarray(LEVELS)[level])).reward.reshape(shape[:2])
-            fittest = genes[copies, fitness.argmax(axis=1)[:, None]]
+            fittest = genes[copy_index, fitness.argmax(axis=1)[:, None]]
             if generation < self._generations:  # the last generation is only evaluated
-                mother, father = (genes[copies, self._tournament(fitness)] for _ in range(2))
+                mother, father = (genes[copy_index, self._tournament(fitness)] for _ in range(2))
                 genes = np.where(rng.random(shape) < 0.5, mother, father)
                 genes = np.where(rng.random(shape) < self._mutation, rng.integers(low, high, shape), genes)
                 genes[:, :1] = fittest
-        return Choice(fittest[:, 0, :, 0], np.asarray(LEVELS)[fittest[:, 0, :, 1]])
+        ue, level = fittest[:, 0].transpose(2, 0, 1)
+        return Choice(ue, np.asarray(LEVELS)[level])
 
     def _tournament(self, fitness: Floats) -> Ints:
         """Return the index of one parent per chromosome. Each parent is the fitter of two random chromosomes."""
         first, second = self._rng.integers(0, fitness.shape[1], (2, *fitness.shape))
-        copies = np.arange(len(fitness))[:, None]
-        fitter: Ints = np.where(fitness[copies, first] >= fitness[copies, second], first, second)
+        copy_index = np.arange(len(fitness))[:, None]
+        fitter: Ints = np.where(fitness[copy_index, first] >= fitness[copy_index, second], first, second)
         return fitter
 
 

@@ -29,7 +29,7 @@ import numpy as np
 
 from edgora.allocator.arrays import Count, Positive, Share
 from edgora.allocator.baas import training
-from edgora.allocator.baas.model import Choice, Floats, Ints, Slots
+from edgora.allocator.baas.model import IDLE, P_MEAN, Choice, Floats, Ints, Slots
 from edgora.allocator.baas.policies import (
     BLOCK_FEATURES,
     PAIR_FEATURES,
@@ -74,8 +74,9 @@ ARGUMENTS = Arguments  # backward compatibility
 class StructQ(Learner):
     def start(self) -> None:
         expect_full(self.algo, self.params)
-        self.header = {"form": "pair", "algo": self.algo, "theta": 0.0}
+        self.header = {"form": "pair", "algo": self.algo, "theta": 0.0}  # no bonus for finishing early: Q includes it
         options = self.options
+        # The state network reads the mean and the standard deviation of each pair feature.
         self._online = {
             name: Trainable(initial_weights(self.rng, inputs, options.units, 1, skip=True), options.polyak)
             for name, inputs in {"pair": PAIR_FEATURES, "block": BLOCK_FEATURES, "state": 2 * PAIR_FEATURES}.items()
@@ -112,12 +113,16 @@ class StructQ(Learner):
                 next_value -= _q_without_history(self._target, batch.after, next_choice.assign)
             target = batch.reward - self._centre + options.gamma * next_value
             error = _q_value(self._online, batch.slots, batch.assign, batch.power) - target
-            slope = (2.0 * error / len(error))[:, None]
-            served = batch.assign >= 0
-            slopes = {"pair": slope * served, "block": slope * _relative_power(batch.power), "state": slope}
-            rate = options.rate * (1.0 - 0.9 * (step.before / options.slots))
+            # The derivative of the mean squared error with respect to Q, then to each network's output.
+            loss_gradient = (2.0 * error / len(error))[:, None]
+            gradients = {
+                "pair": loss_gradient * (batch.assign != IDLE),
+                "block": loss_gradient * _relative_power(batch.power),
+                "state": loss_gradient,
+            }
+            rate = options.rate * (1.0 - 0.9 * (step.before / options.slots))  # decays to a tenth
             for name, x in _network_inputs(batch.slots, batch.assign).items():
-                self._online[name].descend(x.reshape(-1, x.shape[-1]), slopes[name].reshape(-1, 1), rate)
+                self._online[name].descend(x.reshape(-1, x.shape[-1]), gradients[name].reshape(-1, 1), rate)
             self.note(loss=np.square(error))
             self.updates += 1
 
@@ -136,7 +141,7 @@ def _network_inputs(slots: Slots, assign: Ints) -> dict[str, Floats32]:
 def _q_value(networks: Mapping[str, Perceptron], slots: Slots, assign: Ints, power: Floats) -> Floats:
     """Return Q(s, a) for each row of the batch."""
     q, v, V = (networks[name](x)[..., 0] for name, x in _network_inputs(slots, assign).items())
-    total: Floats = V + (q * (assign >= 0)).sum(axis=1) + (v * _relative_power(power)).sum(axis=1)
+    total: Floats = V + (q * (assign != IDLE)).sum(axis=1) + (v * _relative_power(power)).sum(axis=1)
     return total
 
 
@@ -145,6 +150,7 @@ def _q_without_history(networks: Mapping[str, Perceptron], slots: Slots, assign:
 
     Hash power is split again, under the caps that apply without a history.
     """
+    # A and B are the two sums from which the reputation is computed.
     cleared = replace(slots, A=np.zeros_like(slots.A), B=np.zeros_like(slots.B))
     v = networks["block"](block_features(cleared))[..., 0].astype(np.float64)
     return _q_value(networks, cleared, assign, fill(v, cleared.cap, slots.params.H))
@@ -152,7 +158,7 @@ def _q_without_history(networks: Mapping[str, Perceptron], slots: Slots, assign:
 
 def _relative_power(power: Floats) -> Floats:
     """Return the relative deviation of the hash power from 60 MHash/s, the default mean."""
-    return (power - 60.0) / 60.0
+    return (power - P_MEAN) / P_MEAN
 
 
 train = partial(training.train, StructQ)

@@ -1,6 +1,8 @@
 """The training loop that all BaaS learners share: play one slot in every copy of the environment, then learn from it.
 
 Each algorithm is one file with two classes: `Arguments`, the options that `--set` accepts, and a `Learner`.
+
+U is the number of UEs and M the number of servers. d, xi, tau, b, f, A, B and rate are the arrays of `model.Slots`.
 """
 
 from abc import abstractmethod
@@ -22,6 +24,7 @@ from edgora.released import ReleasedFields
 __all__ = ["Learner", "Memory", "Options", "Step", "Transitions", "Units", "train"]
 
 Units = Annotated[int, msgspec.Meta(ge=0, le=256)]
+"""The width of a hidden layer, as an option."""
 
 
 class Options(Strict, metaclass=ReleasedFields, frozen=True):
@@ -40,6 +43,7 @@ class Options(Strict, metaclass=ReleasedFields, frozen=True):
     log_slots: Count = 1_000
     """Slots between two lines of the log."""
     tensorboard: bool = False
+    """Whether to write the log as TensorBoard events too."""
 
 
 class Step(NamedTuple):
@@ -67,10 +71,10 @@ class Learner(Agent):
         """`options` are the algorithm's `Arguments`. Raises Refused if the algorithm does not support `params`."""
         self.algo, self.params, self.options = algo, params, options
         stream = Stream(params, np.random.default_rng(seed), min(options.copies, options.slots))
-        self._play_rng, self.rng = (np.random.default_rng(part) for part in np.random.SeedSequence(seed).spawn(2))
+        self._explore_rng, self.rng = (np.random.default_rng(part) for part in np.random.SeedSequence(seed).spawn(2))
         self._batch = Batch(stream)
         self.tables = Tables()
-        generators = (stream.rng, self._play_rng, self.rng)
+        generators = (stream.rng, self._explore_rng, self.rng)
         super().__init__(stream.copies, *generators, environment=self._batch, tables=self.tables)
         self._epsilon = Linear(options.epsilon, options.epsilon_last, options.epsilon_share * options.slots)
         self.header: dict[str, object] = {}
@@ -80,10 +84,10 @@ class Learner(Agent):
     def step(self, slot: int) -> None:
         slots = self._batch.slots
         epsilon = self._epsilon.at(slot)
-        choice = self.decide(slots, epsilon, self._play_rng)
-        outcome = self._batch.step(choice)
-        self.note(reward=outcome.reward, epsilon=epsilon)
-        self.learn(Step(slots, choice, outcome, self._batch.after, slot, slot + self.copies))
+        choice = self.decide(slots, epsilon, self._explore_rng)
+        result = self._batch.step(choice)
+        self.note(reward=result.reward, epsilon=epsilon)
+        self.learn(Step(slots, choice, result, self._batch.after, slot, slot + self.copies))
 
     @abstractmethod
     def start(self) -> None:
@@ -136,15 +140,22 @@ class Memory(Replay):
 
     def __init__(self, params: Params, capacity: int) -> None:
         self._params = params
-        U, M = (params.U,), (params.M,)  # shapes, so U + M is the shape per pair
-        self._slot_shapes = {"d": U, "xi": U, "tau": U, "b": M, "A": M, "B": M}
-        self._layout_shapes = {"f": M} | ({"rate": U + M} if params.profile == "hetero" else {})
+        per_ue, per_server = (params.U,), (params.M,)
+        self._slot_shapes = {
+            "d": per_ue,
+            "xi": per_ue,
+            "tau": per_ue,
+            "b": per_server,
+            "A": per_server,
+            "B": per_server,
+        }
+        self._layout_shapes = {"f": per_server} | ({"rate": (params.U, params.M)} if params.profile == "hetero" else {})
         next_shapes = {f"next.{name}": shape for name, shape in self._slot_shapes.items()}
         shapes = self._layout_shapes | self._slot_shapes | next_shapes
         fields: dict[str, tuple[tuple[int, ...], DTypeLike]] = {
             name: (shape, np.float32) for name, shape in shapes.items()
         }
-        fields |= {"assign": (M, np.int64), "power": (M, np.float64), "reward": ((), np.float64)}
+        fields |= {"assign": (per_server, np.int64), "power": (per_server, np.float64), "reward": ((), np.float64)}
         super().__init__(capacity, fields)
 
     def remember(self, slots: Slots, outcome: SlotResult, power: Floats, after: Slots) -> None:

@@ -3,6 +3,9 @@
     allocation    base classes for environments with a flat observation, which decide one task per step
     association   base classes for problems that give each user a server and resource shares (tcr, dpe)
 
+Only base classes live here, and they import no paper. A new environment goes into its paper's folder, and gets an id
+in the table below.
+
 Importing this package registers the environments. An id with the package as a prefix triggers that import, in any
 library that creates environments through Gymnasium:
 

@@ -23,7 +23,7 @@ from gymnasium import spaces
 from edgora.allocator.arrays import Bools, Floats, Floats32
 from edgora.wire.errors import Refused
 
-__all__ = ["Agent", "AllocationEnv", "Episode", "Floats32"]
+__all__ = ["Agent", "AllocationEnv", "Episode"]
 
 
 Agent = Callable[[Floats32, Bools], Any]
@@ -36,6 +36,7 @@ class Episode(ABC):
     """The state of an instance whose tasks are being assigned one by one."""
 
     servers: int
+    """The number of servers."""
 
     @property
     @abstractmethod
@@ -98,7 +99,7 @@ class AllocationEnv(gymnasium.Env[Floats32, Any], ABC):
         instance = (options or {}).get("instance")
         if instance is None:
             instance = self.draw(int(self.np_random.integers(_MAX_SEED)) if seed is None else seed, self._settings)
-        self._episode = self._new_episode(instance)
+        self._episode = self._checked_episode(instance)
         return self._observation(self._episode), {"action_mask": self.action_masks()}
 
     def step(self, action: Any) -> tuple[Floats32, float, bool, bool, dict[str, Any]]:
@@ -117,12 +118,13 @@ class AllocationEnv(gymnasium.Env[Floats32, Any], ABC):
 
         This does not affect the current episode, and several threads may call it at once.
         """
-        episode = self._new_episode(instance)
+        episode = self._checked_episode(instance)
         while not episode.over:
             self._apply_action(episode, agent(self._observation(episode), self._action_mask(episode)))
         return episode.plan()
 
-    def _new_episode(self, instance: Any) -> Episode:
+    def _checked_episode(self, instance: Any) -> Episode:
+        """Start an episode. Raises Refused if the instance has more servers than the spaces are sized for."""
         episode = self.begin(instance)
         if episode.servers > self.servers:
             detail = f"the instance has {episode.servers} servers: this environment was made for {self.servers}"
@@ -132,7 +134,7 @@ class AllocationEnv(gymnasium.Env[Floats32, Any], ABC):
     def _action_mask(self, episode: Episode) -> Bools:
         mask = np.ones(self._action_count, dtype=np.bool_)
         if not episode.over:
-            mask[: self.servers] = False
+            mask[: self.servers] = False  # including the servers that this instance lacks
             mask[: episode.servers] = episode.allowed()
         return mask
 

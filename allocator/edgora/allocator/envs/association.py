@@ -2,6 +2,8 @@
 
 The agent chooses a server for each user, in order of decreasing data size. What remains is a continuous problem, for
 which the paper's solver finds the best shares. So the last step yields the whole reward, which is the objective.
+
+Array shapes use N for users and M for servers.
 """
 
 from abc import abstractmethod
@@ -44,7 +46,7 @@ class _AssociationEpisode(Episode):
         columns = (radio.band / radio.band.max(), radio.clock / radio.clock.max(), radio.trust)
         self._server_features = np.stack(columns, axis=1)
         self._order = np.argsort(-radio.data, kind="stable")
-        self._server_of = np.full(N, -1)
+        self._server_of = np.full(N, -1)  # -1 until the user is assigned
 
     @property
     def over(self) -> bool:
@@ -62,8 +64,8 @@ class _AssociationEpisode(Episode):
         user_share = np.bincount(their_servers, minlength=self.servers) / len(self._order)
         data_share = np.bincount(their_servers, self._data_share_of[assigned], self.servers)
         per_server = np.column_stack((self._efficiency[user], user_share, data_share, self._server_features))
-        size = len(self._order) * self._data_share_of[user]  # 1 for a user with the mean data size
-        return per_server, np.array((size / (1.0 + size), self._position / len(self._order)))
+        relative_size = len(self._order) * self._data_share_of[user]  # 1 for a user with the mean data size
+        return per_server, np.array((relative_size / (1.0 + relative_size), self._position / len(self._order)))
 
     def allowed(self) -> Bools:
         return np.ones(self.servers, dtype=np.bool_)
@@ -86,7 +88,8 @@ class AssociationEnv(AllocationEnv):
     optional = False
 
     @abstractmethod
-    def radio(self, instance: Any) -> Radio: ...
+    def radio(self, instance: Any) -> Radio:
+        """Extract what the agent observes from an instance."""
 
     @abstractmethod
     def shared(self, instance: Any, assoc: Ints) -> tuple[Any, float]:

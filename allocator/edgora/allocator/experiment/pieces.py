@@ -1,5 +1,7 @@
 """Defines the pieces of an experiment and runs them, resuming where an earlier run stopped.
 
+A piece is one combination of settings (a point) with one seed.
+
 Each piece is appended to `pieces.jsonl` as soon as it finishes, so Ctrl-C or a crash loses only the pieces in progress.
 A stored piece is keyed by everything that determines its result: the release, the settings, the seed, and the contents
 of every file that a setting names, including a user's policy and a scenario. If any of these changes, the piece is run
@@ -87,6 +89,7 @@ class Plan:
 
 
 Cell = bool | str | int | float | None
+"""One result value of a piece."""
 PIECES_FILE = "pieces.jsonl"
 
 
@@ -114,6 +117,7 @@ class Piece(msgspec.Struct, frozen=True, kw_only=True):
     settings: Settings
     seed: int
     figures: Mapping[str, Cell]
+    """The result values by name."""
     took_s: float
     ended: str
     """The time at which the piece finished, in UTC and ISO 8601 format."""
@@ -134,7 +138,7 @@ class SweepProgress(NamedTuple):
 
 class SweepResult(NamedTuple):
     pieces: Sequence[Piece]
-    """The successful pieces, in the plan's order."""
+    """The successful pieces, in the grid's order."""
     failed: Sequence[tuple[Settings, int, str]]
     """The settings, seed and error of each failed piece, ordered by seed. The next run retries these pieces."""
     new: int
@@ -146,7 +150,7 @@ class SweepResult(NamedTuple):
 class _PendingPiece(NamedTuple):
     """A piece that is to be run."""
 
-    at: int
+    point_index: int
     """The index of the piece's settings in `Plan.points()`."""
     seed: int
     settings: Settings
@@ -167,7 +171,7 @@ def run(
     keys = [key_of(work.given(point)) for point in points]
     _verified_keys.update(keys)
     store = _PieceStore(out)
-    completed = {
+    completed = {  # a stored piece may spell equivalent settings differently, so it gets this run's
         (index, seed): msgspec.structs.replace(stored, settings=points[index])
         for index, key in enumerate(keys)
         for seed in plan.seeds
@@ -193,7 +197,7 @@ def run(
             else:
                 failed[seed, index] = piece_or_error
             done = len(completed) + len(failed)
-            note(SweepProgress(done, len(plan), took_s / done * (len(plan) - done) / workers.count))
+            note(SweepProgress(done, len(plan), left_s=took_s / done * (len(plan) - done) / workers.count))
         finished = True
     except KeyboardInterrupt:
         pass

@@ -57,6 +57,7 @@ class ProblemWork:
         return registry.problem(self.name)
 
     def given(self, settings: Settings) -> object:
+        """Validate the settings before any long work, by building the solver and drawing one instance."""
         solver, options, limit_s, draw_settings = _split_solver_settings(self._problem, settings)
         registry.policy(self.name, solver, settings=options)
         registry.draw(self._problem, 0, draw_settings, self._places)
@@ -104,7 +105,8 @@ def _split_solver_settings(
 
 EVALUATION_SEEDS = range(2000, 2016)
 """The environment seeds on which every trained policy is evaluated."""
-_ALGO_PREFIX, _PLAY_PREFIX = "algo.", "play."
+_ALGO_PREFIX = "algo."
+_EVALUATION_PREFIX = "play."
 
 
 class TrainingWork:
@@ -124,19 +126,19 @@ class TrainingWork:
 
     def given(self, settings: Settings) -> object:
         """Validate the settings before any long work, by starting a training and stopping it at once."""
-        algo, train_settings, play_settings = _split_training_settings(settings)
+        algo, train_settings, evaluation_settings = _split_training_settings(settings)
         learning = registry.learning(self.name)
         with tempfile.TemporaryDirectory() as folder:
             learning.train(algo, Path(folder), 0, train_settings, silent, lambda: True)
-        learning.check_evaluation("random", EVALUATION_SEEDS, play_settings)
-        return {"problem": self.name, "algo": algo, "own": train_settings, "play": play_settings}
+        learning.check_evaluation("random", EVALUATION_SEEDS, evaluation_settings)
+        return {"problem": self.name, "algo": algo, "own": train_settings, "play": evaluation_settings}
 
     def run(self, settings: Settings, seed: int) -> Mapping[str, Cell]:
-        algo, train_settings, play_settings = _split_training_settings(settings)
+        algo, train_settings, evaluation_settings = _split_training_settings(settings)
         folder = self._out / "policies" / f"{key_of([self.name, algo, train_settings])}-{seed}"
         learning = registry.learning(self.name)
         trained = learning.train(algo, folder, seed, train_settings, silent, never)
-        evaluation = learning.evaluate(str(trained.policy), EVALUATION_SEEDS, play_settings, None, silent)
+        evaluation = learning.evaluate(str(trained.policy), EVALUATION_SEEDS, evaluation_settings, None, silent)
         means = {name: value.mean for name, value in evaluation.metrics.items()}
         return {
             **means,
@@ -149,12 +151,14 @@ class TrainingWork:
 
 def _split_training_settings(settings: Settings) -> tuple[str, dict[str, object], dict[str, object]]:
     """Split the settings into the learner's name, the training settings, and the evaluation settings."""
-    shared = {name: value for name, value in settings.items() if not name.startswith((_ALGO_PREFIX, _PLAY_PREFIX))}
-    algo = shared.pop("algo")
+    env_settings = {
+        name: value for name, value in settings.items() if not name.startswith((_ALGO_PREFIX, _EVALUATION_PREFIX))
+    }
+    algo = env_settings.pop("algo")
     if not isinstance(algo, str):
         raise Refused(f"algo is {msgspec.json.encode(algo).decode()}", field="algo", fix="name a learner")
-    algo_options, play_options = (
+    algo_options, evaluation_options = (
         {name.removeprefix(prefix): value for name, value in settings.items() if name.startswith(prefix)}
-        for prefix in (_ALGO_PREFIX, _PLAY_PREFIX)
+        for prefix in (_ALGO_PREFIX, _EVALUATION_PREFIX)
     )
-    return algo, {**shared, **algo_options}, {**shared, **play_options}
+    return algo, {**env_settings, **algo_options}, {**env_settings, **evaluation_options}

@@ -54,7 +54,7 @@ class Results:
     """The finished pieces of one experiment, as a table, as means, or as a plot."""
 
     def __init__(self, plan: Plan, pieces: Sequence[Piece]) -> None:
-        self._plan, self._pieces = plan, pieces
+        self._grid, self._pieces = plan, pieces
 
     def figures(self) -> list[str]:
         """Names of all figures that are numbers."""
@@ -62,7 +62,7 @@ class Results:
         return list(dict.fromkeys(names))
 
     def lines(self, shown: Sequence[str]) -> list[Line]:
-        """Return the means of the `shown` figures with 95 % confidence intervals, in the plan's order.
+        """Return the means of the `shown` figures with 95 % confidence intervals, in the grid's order.
 
         Raises Refused for a figure that no piece has.
         """
@@ -75,7 +75,7 @@ class Results:
             by_point.setdefault(json.dumps(piece.settings), []).append(piece)
         lines = []
         for point_pieces in by_point.values():
-            swept = {name: point_pieces[0].settings[name] for name in self._plan.swept}
+            swept = {name: point_pieces[0].settings[name] for name in self._grid.swept}
             for name in shown:
                 values = [value for piece in point_pieces if _is_number(value := piece.figures.get(name))]
                 if values:
@@ -86,7 +86,7 @@ class Results:
         """Write `results.parquet` into `out` and return its name. `metadata` is stored in the file as JSON."""
         arrow = require_pyarrow()
         figure_names = dict.fromkeys(name for piece in self._pieces for name in piece.figures)
-        setting_names = [*self._plan.swept, *self._plan.fixed]
+        setting_names = [*self._grid.swept, *self._grid.fixed]
         columns = {name: [piece.settings[name] for piece in self._pieces] for name in setting_names}
         columns["seed"] = [piece.seed for piece in self._pieces]
         for name in figure_names:
@@ -114,6 +114,7 @@ class Results:
         for line in lines:
             low = line.value.mean if line.value.low is None else line.value.low
             label = _legend_label({key: value for key, value in line.settings.items() if key != x_setting})
+            # Without a numeric setting, the labels go on the x axis and there is one curve.
             x, curve = (label, "mean") if x_setting is None else (line.settings[x_setting], label)
             points.append((_escape(line.figure), curve, (x, line.value.mean, line.value.mean - low)))
         drawing = item.lines(points, _escape(x_setting or ""), "")
@@ -121,7 +122,7 @@ class Results:
         return drawing
 
     def _x_setting(self) -> str | None:
-        for name, values in self._plan.swept.items():
+        for name, values in self._grid.swept.items():
             if len(values) > 1 and all(map(_is_number, values)):
                 return name
         return None

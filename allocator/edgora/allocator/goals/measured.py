@@ -19,6 +19,7 @@ Note = Callable[[str], None]
 """A callback that receives one-line progress messages."""
 
 Measure = Callable[[Note], Iterator["Measured"]]
+"""A paper's function that measures its goals and yields them one by one."""
 
 
 class Measured(msgspec.Struct, frozen=True, kw_only=True):
@@ -44,8 +45,9 @@ def figure(
     problem: str, goal: str, what: str, value: float, unit: str, limit: float, *, least: bool = False
 ) -> Measured:
     """Build a `Measured` whose value must be at most `limit`, or at least `limit` if `least` is set."""
-    sense: Literal["<=", ">="] = ">=" if least else "<="
-    return Measured(problem=problem, goal=goal, what=what, value=float(value), unit=unit, sense=sense, limit=limit)
+    return Measured(
+        problem=problem, goal=goal, what=what, value=float(value), unit=unit, sense=">=" if least else "<=", limit=limit
+    )
 
 
 def timed(work: Callable[..., T], *arguments: object) -> tuple[T, float]:

@@ -27,10 +27,12 @@ class Speed(msgspec.Struct, frozen=True):
     """The measured speed of one environment at one batch size."""
 
     env: str
+    """The Gymnasium id."""
     settings: dict[str, object]
     batch: int
     slots_per_s: float
     goal: float | None
+    """The target in slots per second, or null if there is none."""
     reached: bool | None
 
 

@@ -7,6 +7,7 @@ the card when a training finishes. The card's commands are meant to be run from 
 import hashlib
 import shlex
 from collections.abc import Mapping
+from contextlib import suppress
 from importlib.metadata import version
 from pathlib import Path
 
@@ -29,9 +30,12 @@ class Judged(msgspec.Struct, frozen=True, kw_only=True):
     metrics: Mapping[str, float]
     """The mean of each metric."""
     command: str
+    """The command that repeats the evaluation."""
 
 
 class Card(Strict, frozen=True, kw_only=True):
+    """The contents of `policy.card.json`."""
+
     problem: str
     algo: str
     sha256: str
@@ -60,13 +64,12 @@ def train(
     if trained.policy is None or not hasattr(learning, "trial"):  # release 398c6e2 had no `trial`
         return trained, None
     policy = Path(trained.policy)
-    try:
+    with suppress(Refused):  # a missing or invalid card is written anew
         card = card_of(policy)
-    except Refused:
-        card = None
-    if card is None or not card.results:
-        card = _build_card(learning, trained, policy, settings, stopped)
-        write_whole(_card_path(policy), msgspec.json.format(msgspec.json.encode(card)) + b"\n")
+        if card.results:  # an earlier call left a complete card
+            return trained, card
+    card = _build_card(learning, trained, policy, settings, stopped)
+    write_whole(_card_path(policy), msgspec.json.format(msgspec.json.encode(card)) + b"\n")
     return trained, card
 
 

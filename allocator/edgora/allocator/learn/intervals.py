@@ -15,6 +15,7 @@ from edgora.allocator.learn.problem import Statistic
 __all__ = ["mean", "ratio"]
 
 _UPPER_QUANTILE = 0.975
+"""A two-sided 95 % interval leaves 2.5 % in each tail."""
 
 
 def mean(values: ArrayLike) -> Statistic:
@@ -36,5 +37,6 @@ def _with_interval(centre: float, residuals: np.ndarray) -> Statistic:
     n = residuals.size
     if n < 2:
         return Statistic(centre, None, None)
+    # `stdtrit` is the quantile function of Student's t. The square root is the standard error.
     half_width = float(stdtrit(n - 1, _UPPER_QUANTILE)) * math.sqrt(float(residuals @ residuals) / (n - 1) / n)
     return Statistic(centre, centre - half_width, centre + half_width)

@@ -100,7 +100,7 @@ class Perceptron:
 
     def __init__(self, layers: Weights | list[tuple[Floats, Floats]]) -> None:
         self.weights = layers if isinstance(layers, dict) else {}
-        if not isinstance(layers, dict):  # released: a list of pairs
+        if not isinstance(layers, dict):  # earlier releases took a list of (weight, bias) pairs
             for k, (weight, bias) in enumerate(layers):
                 self.weights |= {f"{k}.weight": weight, f"{k}.bias": bias}
         self._last_layer = sum(name.endswith("weight") for name in self.weights) - 1
@@ -117,10 +117,10 @@ class Perceptron:
             raise Refused(f"policy: no layers {prefix}.*", field="policy")
         try:
             network = cls({name: weight.astype(np.float32) for name, weight in weights.items()})
-            fits = bool(np.isfinite(network(np.zeros((1, network.inputs), np.float32))).all())
+            is_valid = bool(np.isfinite(network(np.zeros((1, network.inputs), np.float32))).all())
         except (KeyError, IndexError, ValueError):
-            fits = False
-        if not fits:
+            is_valid = False
+        if not is_valid:
             raise Refused(f"policy: the layers {prefix}.* do not fit each other", field="policy")
         return network
 
@@ -163,7 +163,7 @@ class Perceptron:
         delta = slope.T
         for k, layer_input in reversed(list(enumerate(self._layer_inputs(x.T)))):
             gradients |= {f"{k}.weight": delta @ layer_input.T, f"{k}.bias": delta.sum(axis=1)}
-            delta = self.weights[f"{k}.weight"].T @ delta * (layer_input > 0.0)
+            delta = self.weights[f"{k}.weight"].T @ delta * (layer_input > 0.0)  # the derivative of ReLU
         return gradients
 
 
@@ -174,13 +174,15 @@ class Trainable(Perceptron):
         """At each step, the target network moves the fraction `polyak` of the way to the current weights."""
         super().__init__(weights)
         self._polyak = polyak
-        self._steps = np.zeros((), np.int64)
+        self._steps = np.zeros((), np.int64)  # a 0-d array, so that a checkpoint can restore it in place
         self.target = Perceptron({name: weight.copy() for name, weight in weights.items()})
+        # Adam's moments: moving averages of the gradient and of its square.
         self._mean, self._square = ({name: np.zeros_like(w) for name, w in weights.items()} for _ in range(2))
 
     def descend(self, x: Floats, slope: Floats, rate: float) -> None:
         """Take one Adam step at learning rate `rate`, and update the target. See `gradient` for `x` and `slope`."""
         self._steps += 1
+        # The decays 0.9 and 0.999 and the 1e-8 below are Adam's usual beta1, beta2 and epsilon.
         mean_correction, square_correction = (1.0 - decay ** int(self._steps) for decay in (0.9, 0.999))
         for name, gradient in self.gradient(x, slope).items():
             mean, square = self._mean[name], self._square[name]

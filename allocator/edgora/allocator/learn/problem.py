@@ -3,6 +3,9 @@
 A training run is determined by its algorithm, seed and settings. If it is killed and restarted with the same `out`, it
 ends with bit-identical weights. Evaluation uses common random numbers: for a given seed, every policy, the floor and
 the bound see the same slots.
+
+A slot is one step of one copy of the environment. A layout is what stays fixed in an episode, such as the positions of
+users and servers.
 """
 
 from collections.abc import Callable, Mapping, Sequence

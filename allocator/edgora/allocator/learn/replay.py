@@ -9,6 +9,7 @@ from numpy.typing import DTypeLike, NDArray
 __all__ = ["Replay", "Rows"]
 
 Rows = dict[str, NDArray[Any]]
+"""Transitions by field name. Each array has one row per transition."""
 
 
 class Replay:
@@ -18,7 +19,7 @@ class Replay:
         """`fields` gives each field's shape for one transition, and its dtype."""
         self.capacity = capacity
         self._rows: Rows = {name: np.zeros((capacity, *shape), dtype) for name, (shape, dtype) in fields.items()}
-        self._added = np.zeros((), np.int64)
+        self._added = np.zeros((), np.int64)  # a 0-d array, so that a checkpoint can restore it in place
 
     def __len__(self) -> int:
         """Return the number of stored transitions."""
@@ -37,4 +38,5 @@ class Replay:
         return {name: field[positions] for name, field in self._rows.items()}
 
     def arrays(self) -> Rows:
+        """Return the state for a checkpoint."""
         return {"added": self._added, **self._rows}

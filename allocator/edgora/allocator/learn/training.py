@@ -63,7 +63,9 @@ class Run:
         tensorboard: bool = False,
         checkpoint_s: float = CHECKPOINT_S,
     ) -> None:
-        """`settings` must include the defaults. `total` is the number of slots to train for.
+        """`settings` must include the defaults. `total` is the number of slots (environment steps) to train for.
+
+        `note` receives progress reports, and `stopped` tells whether to stop early.
 
         Raises Refused if the folder is not writable or holds another run.
         """
@@ -83,15 +85,15 @@ class Run:
                 self._resume_from(Checkpoint(*read(out / "checkpoint.npz", "checkpoint", "--out")))
             elif (out / "policy.npz").exists():
                 raise Refused(f"--out {out} holds a policy of another run: choose an empty folder", field="--out")
-            logs_events = tensorboard and not self.finished
-            self._events = _TensorBoardLog(out / "tensorboard", self._record["done"]) if logs_events else None
+            uses_tensorboard = tensorboard and not self.finished
+            self._tensorboard = _TensorBoardLog(out / "tensorboard", self._record["done"]) if uses_tensorboard else None
             self._log = (out / "log.jsonl").open("ab")
         except OSError as error:
             raise Refused(f"--out {out} cannot be written: {error}", field="--out") from None
         self._log.truncate(self._record["log"])
         self._log.seek(self._record["log"])  # otherwise `tell` would return the length before truncation
-        self._saved_s = time.process_time()
-        self._began_s: float = self._saved_s - self._record["cpu_s"]
+        self._last_save_s = time.process_time()
+        self._began_s: float = self._last_save_s - self._record["cpu_s"]  # counts earlier resumptions too
 
     def _resume_from(self, checkpoint: Checkpoint) -> None:
         identity = json.loads(json.dumps(self._identity))  # as a checkpoint would hold it: tuples become lists
@@ -114,8 +116,8 @@ class Run:
         line = {"slot": done, "updates": updates, **figures, "cpu_s": self._cpu_s()}
         self._log.write(msgspec.json.encode(line) + b"\n")
         self._log.flush()
-        if self._events is not None:
-            self._events.add(done, figures)
+        if self._tensorboard is not None:
+            self._tensorboard.add(done, figures)
         self._note(Progress(done, self.total, dict(figures)))
 
     def should_stop(self, done: int, updates: int, save: Save) -> bool:
@@ -125,8 +127,8 @@ class Run:
         """
         self._record |= {"done": done, "updates": updates}
         stopped = self._stopped()
-        if stopped or time.process_time() - self._saved_s >= self._checkpoint_s:
-            self._save(save)
+        if stopped or time.process_time() - self._last_save_s >= self._checkpoint_s:
+            self._write_checkpoint(save)
         return stopped
 
     over = should_stop  # backward compatibility
@@ -138,7 +140,7 @@ class Run:
         """
         self._record |= {"done": done, "updates": updates}
         self.finished = True
-        self._save(save)
+        self._write_checkpoint(save)
         header = {"problem": self._identity["problem"], **header, "run": self._identity}
         write(self._out / "policy.npz", arrays, header)
         return self.trained()
@@ -146,8 +148,8 @@ class Run:
     def trained(self) -> Trained:
         """Close the logs and return a summary of the run."""
         self._log.close()
-        if self._events is not None:
-            self._events.close()
+        if self._tensorboard is not None:
+            self._tensorboard.close()
         return Trained(
             **self._identity,  # type: ignore[arg-type]  # fields by name
             slots=self._record["done"],
@@ -161,11 +163,11 @@ class Run:
     def _cpu_s(self) -> float:
         return round(time.process_time() - self._began_s, 3)
 
-    def _save(self, save: Save) -> None:
+    def _write_checkpoint(self, save: Save) -> None:
         arrays, state = save()
         info = {"identity": self._identity, "finished": self.finished, "log": self._log.tell(), "cpu_s": self._cpu_s()}
         write(self._out / "checkpoint.npz", arrays, {**state, "run": {**self._record, **info}})
-        self._saved_s = time.process_time()
+        self._last_save_s = time.process_time()
 
 
 class _TensorBoardLog:
@@ -223,11 +225,15 @@ class Agent(ABC):
     """Base class of a learning algorithm, which chooses actions and learns from their results."""
 
     updates = 0
+    """The number of gradient steps or table updates so far."""
     first = 0
     """The slot number at which training starts. Negative slots are a warm-up that does not count towards the total."""
 
     def __init__(self, copies: int, *generators: np.random.Generator, **parts: Part) -> None:
-        """`copies` is the number of parallel environments. All random numbers must come from `generators`."""
+        """`copies` is the number of parallel environments. All random numbers must come from `generators`.
+
+        A checkpoint stores the state of the generators and of the `parts`.
+        """
         self.copies, self.generators, self.parts = copies, generators, parts
         self.sums: dict[str, tuple[float, int]] = {}
         """The sum and count of each logged value since the last log entry."""
@@ -259,7 +265,7 @@ def play(agent: Agent, run: Run, log_every: int, header: Mapping[str, object]) -
     """
     slot = agent.first
 
-    def save() -> tuple[Arrays, dict[str, object]]:
+    def get_state() -> tuple[Arrays, dict[str, object]]:
         arrays: dict[str, NDArray[Any]] = {}
         for name, part in agent.parts.items():
             arrays |= with_prefix(name, part.arrays())
@@ -269,7 +275,7 @@ def play(agent: Agent, run: Run, log_every: int, header: Mapping[str, object]) -
     if run.checkpoint is not None:
         saved, state = run.checkpoint
         try:
-            live_arrays, _ = save()  # the agent's own arrays, not copies
+            live_arrays, _ = get_state()  # the agent's own arrays, not copies
             for name, array in live_arrays.items():
                 array[...] = saved[name]
             slot, agent.updates, agent.sums = (state[name] for name in ("slot", "updates", "sums"))
@@ -278,11 +284,11 @@ def play(agent: Agent, run: Run, log_every: int, header: Mapping[str, object]) -
             raise Refused(detail, field="--out") from None
         for rng, rng_state in zip(agent.generators, state["generators"], strict=True):
             rng.bit_generator.state = rng_state
-    while slot < run.total and not run.should_stop(max(slot, 0), agent.updates, save):
+    while slot < run.total and not run.should_stop(max(slot, 0), agent.updates, get_state):
         agent.step(slot)
-        before = slot
+        previous_slot = slot
         slot += agent.copies
-        if slot > 0 and (slot // log_every > before // log_every or slot >= run.total):
-            run.log(slot, agent.updates, agent.figures(before, slot))
+        if slot > 0 and (slot // log_every > previous_slot // log_every or slot >= run.total):
+            run.log(slot, agent.updates, agent.figures(previous_slot, slot))
     if slot >= run.total:
-        run.finish(slot, agent.updates, agent.learned(), header, save)
+        run.finish(slot, agent.updates, agent.learned(), header, get_state)

@@ -56,6 +56,7 @@ Rows = list[tuple[Cell, ...]]
 Points = list[tuple[str, str, Sequence[Any]]]
 """The points of a plot, as `lines` takes them."""
 Note = Callable[[str], None]
+"""A callback that receives one-line progress messages."""
 
 _DPI = 120
 
@@ -111,6 +112,7 @@ class Document(msgspec.Struct, frozen=True, kw_only=True):
     paragraph: str
     printed: Sequence[Printed]
     rows: int
+    """The number of data rows in ITEM.csv."""
     cpu_s: float
     wall_s: float
     machine: str
@@ -141,10 +143,10 @@ def reproduce(item: str, out: Path, setting: Setting, note: Note) -> Document:
     if items(item) != [item]:
         raise NotFound(f"{item!r} is more than one item: make them one by one", field="item")
     make_folder(out)
-    make: Make = getattr(papers.part(paper, "reproduction", "item"), name)
-    wall, cpu = time.perf_counter(), time.process_time()
-    result = make(setting, note)
-    wall, cpu = time.perf_counter() - wall, time.process_time() - cpu
+    reproducer: Make = getattr(papers.part(paper, "reproduction", "item"), name)
+    wall_began, cpu_began = time.perf_counter(), time.process_time()
+    result = reproducer(setting, note)
+    wall_s, cpu_s = time.perf_counter() - wall_began, time.process_time() - cpu_began
     document = Document(
         item=item,
         title=result.title,
@@ -153,8 +155,8 @@ def reproduce(item: str, out: Path, setting: Setting, note: Note) -> Document:
         paragraph=result.paragraph,
         printed=result.printed,
         rows=len(result.rows),
-        cpu_s=round(cpu, 2),
-        wall_s=round(wall, 2),
+        cpu_s=round(cpu_s, 2),
+        wall_s=round(wall_s, 2),
         machine=machine(),
         files=[*write_files(out, item, result.columns, result.rows, result.figure), f"{item}.json"],
     )
@@ -207,8 +209,8 @@ def write_files(out: Path, name: str, columns: Sequence[str], rows: Sequence[Seq
         writer = csv.writer(file, lineterminator="\n")
         writer.writerow(columns)
         for row in rows:
-            cells = [value for _, value in zip(columns, row, strict=True)]  # zip checks the length of the row
-            writer.writerow([f"{c:.10g}" if isinstance(c, float) else c for c in cells])
+            cells = zip(columns, row, strict=True)  # zip checks the length of the row
+            writer.writerow(f"{cell:.10g}" if isinstance(cell, float) else cell for _, cell in cells)
     return [f"{name}.csv", *save_figure(out, name, figure)]
 
 
@@ -219,7 +221,7 @@ def save_figure(out: Path, name: str, figure: Any) -> list[str]:
     figure.savefig(buffer, dpi=_DPI, format="png")
     # With a palette of 256 colours, a plot with overlapping shaded intervals takes a third of the bytes.
     Image.open(buffer).convert("RGB").quantize(256, dither=Image.Dither.NONE).save(out / png, optimize=True)
-    figure.savefig(out / svg, metadata={"Date": None})
+    figure.savefig(out / svg, metadata={"Date": None})  # no timestamp in the file
     return [png, svg]
 
 
@@ -257,6 +259,7 @@ class Spread:
     low: float
     high: float
     text: str
+    """The mean and the half-width, formatted as "1.23 ± 0.04"."""
 
     @property
     def ranged(self) -> str:
@@ -325,7 +328,7 @@ def lines(points: Iterable[tuple[str, str, Sequence[Any]]], xlabel: str, ylabel:
     for axis, (title, series) in zip(axes, panels.items(), strict=True):
         for name, data in list(series.items())[:12]:
             axis.errorbar(*zip(*data, strict=True), marker=".", capsize=2, lw=1, color=COLORS.get(name), label=name)
-            if isinstance(data[0][0], str):  # the x values are names
+            if isinstance(data[0][0], str):  # the x of the first point is a name, which needs room
                 axis.tick_params(axis="x", rotation=20)
         axis.set(title=title, xlabel=xlabel, ylabel=ylabel, **scales)
         axis.legend(fontsize=7, frameon=False)

@@ -57,12 +57,12 @@ class Live(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         The line gives the measured range, the range that the model predicts, and whether the measurements follow the
         simulated trend.
         """
-        means = self._means(-1)
+        means = self._means(column=-1)
         if not means:
             return self.none
-        text = f"{self.columns[-1]}: {_span(means)}"
+        text = f"{self.columns[-1]}: {_format_range(means)}"
         if self.model:
-            text += f", by the model {_span(self._means(self.columns.index(self.model)))}"
+            text += f", by the model {_format_range(self._means(self.columns.index(self.model)))}"
         if not self.simulated:
             return text
         pairs = list(combinations(means, 2))
@@ -75,7 +75,7 @@ class Live(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return [value.mean for row in self.rows if (value := row.values[column]) is not None]
 
 
-def _span(means: Sequence[float]) -> str:
+def _format_range(means: Sequence[float]) -> str:
     """Format the range of the means as "MIN to MAX", or as one number if both ends print the same."""
     return " to ".join(dict.fromkeys((shown(min(means)), shown(max(means)))))
 
