@@ -38,14 +38,14 @@ class Radio(NamedTuple):
 class _AssociationEpisode(Episode):
     def __init__(self, env: "AssociationEnv", instance: Any) -> None:
         self._env, self._instance = env, instance
-        radio = env.radio(instance)
-        N, self.servers = radio.snr.shape
+        inputs = env.radio(instance)
+        N, self.servers = inputs.snr.shape
         self._position = 0
-        self._efficiency = np.log2(1.0 + radio.snr) / _EFFICIENCY_SCALE
-        self._data_share_of = radio.data / radio.data.sum()
-        columns = (radio.band / radio.band.max(), radio.clock / radio.clock.max(), radio.trust)
+        self._efficiency = np.log2(1.0 + inputs.snr) / _EFFICIENCY_SCALE
+        self._data_share_of = inputs.data / inputs.data.sum()
+        columns = (inputs.band / inputs.band.max(), inputs.clock / inputs.clock.max(), inputs.trust)
         self._server_features = np.stack(columns, axis=1)
-        self._order = np.argsort(-radio.data, kind="stable")
+        self._order = np.argsort(-inputs.data, kind="stable")
         self._server_of = np.full(N, -1)  # -1 until the user is assigned
 
     @property

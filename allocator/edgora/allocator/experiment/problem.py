@@ -32,8 +32,8 @@ def sweep(
     workers: Workers = HERE,
 ) -> Results:
     """Run the equivalent of `edgora experiment PROBLEM` from Python. The pieces are stored in `out`."""
-    plan = Plan(fixed, swept, seeds)
-    return Results(plan, run(ProblemWork(problem, places), plan, out, workers=workers).pieces)
+    grid = Plan(fixed, swept, seeds)
+    return Results(grid, run(ProblemWork(problem, places), grid, out, workers=workers).pieces)
 
 
 class ProblemWork:
