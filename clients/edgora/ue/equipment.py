@@ -64,15 +64,15 @@ class _ActiveTask:
     record: TaskRecord
     deadline: float
     """The monotonic time after which the UE stops retrying."""
-    changed: Callable[[TaskRecord], None]
+    on_change: Callable[[TaskRecord], None]
     start: float = field(default_factory=time.monotonic)
 
     def record_stage(self, stage: str, state: str | None = None) -> None:
-        """Record when the task first reached `stage`, update its state, and call `changed`."""
+        """Record when the task first reached `stage`, update its state, and call `on_change`."""
         self.record.seen_ms.setdefault(stage, int(1000 * (time.monotonic() - self.start)))
         if state is not None:
             self.record.state = state
-        self.changed(self.record)
+        self.on_change(self.record)
 
 
 _active_task: ContextVar[_ActiveTask] = ContextVar("playing")
@@ -82,7 +82,7 @@ _active_task: ContextVar[_ActiveTask] = ContextVar("playing")
 class Equipment:
     """One UE: its keys, radio and client, and a processor if the fleet splits tasks or mines.
 
-    This class also implements `miner.Site`.
+    This class also implements `miner.MiningUe`.
     """
 
     def _without_fleet(  # old signature: the fleet comes with each task
@@ -128,7 +128,10 @@ class Equipment:
         inside: bool,
         on_done: Callable[[Done], None] | None,
     ) -> None:
-        """`servers` maps server ids to URLs, nearest server first. The keyword arguments go to the `AsyncClient`."""
+        """`servers` maps server ids to URLs, nearest server first. `works` holds the tasks of all arrivals.
+
+        The keyword arguments go to the `AsyncClient`; `inside` makes it use the servers' internal addresses.
+        """
         self._fleet = fleet
         self.index = index
         self.near = list(servers)
@@ -159,14 +162,14 @@ class Equipment:
     def _on_transmission(self, request: httpx2.Request, up: bool, seconds: float) -> None:
         """Record the transmission time of a planned task's input and result."""
         active = _active_task.get(None)
-        if active is None or active.record.followed is None:
+        if active is None or active.record.followed is None:  # `followed` is the plan that the task follows
             return
-        measured = active.record.followed.met_ms
+        measured_ms = active.record.followed.met_ms
         path = request.url.path
         if up and path.startswith("/v1/inputs/"):
-            measured["upload"] = measured.get("upload", 0.0) + 1000.0 * seconds
+            measured_ms["upload"] = measured_ms.get("upload", 0.0) + 1000.0 * seconds
         elif not up and path.endswith("/delivery"):
-            measured["download"] = 1000.0 * seconds  # the last delivery response carries the result
+            measured_ms["download"] = 1000.0 * seconds  # the last delivery response carries the result
 
     def _on_progress(self, progress: Tell) -> None:
         active = _active_task.get(None)
@@ -203,14 +206,14 @@ class Equipment:
         is called whenever the record changes.
         """
         active = self._begin(record, changed)
-        parts: Parts | None = None
+        split_task: Parts | None = None
         try:
-            work = await self._task_cache.get(record.number)
-            order = work.order
+            drawn = await self._task_cache.get(record.number)
+            order = drawn.order
             if planned is not None and arrival.fate == "settle":
                 wave, share = planned
-                parts = follow(work, record, wave, share, self.device)
-                order = parts.order
+                split_task = follow(drawn, record, wave, share, self.device)
+                order = split_task.order
             active.record_stage("sealing", "SEALING")
             ticket = await self._submit(arrival, order)
             self._record_ticket(record, ticket)
@@ -223,22 +226,22 @@ class Equipment:
                 record.executor, record.fuel_used = delivery.executor, delivery.fuel_used
                 record.code = delivery.code.name
                 output = delivery.output
-                if parts is not None and delivery.code is ResultCode.OK:
-                    output = await parts.merge(output)
+                if split_task is not None and delivery.code is ResultCode.OK:
+                    output = await split_task.merge(output)
                 active.record_stage("delivered", "DONE")
-                record.verified = await asyncio.to_thread(work.check, output)
-            await self._finish(active, ticket.task)
+                record.verified = await asyncio.to_thread(drawn.check, output)
+            await self._await_end(active, ticket.task)
             active.record_stage("ended")
         except EdgoraError as error:
             record.error = error.detail
             if record.task is not None:  # the ledger has accepted the task, so follow it to its end anyway
                 try:
-                    await self._finish(active, unhex(record.task))
+                    await self._await_end(active, unhex(record.task))
                 except EdgoraError as finish_error:
                     record.error += f"; {finish_error.detail}"
         finally:
-            if parts is not None:
-                await parts.cancel_local()
+            if split_task is not None:
+                await split_task.cancel_local()
                 measure(record)
             self._task_cache.forget(record.number)
             record.done = True
@@ -260,7 +263,8 @@ class Equipment:
         _active_task.set(active)
         return active
 
-    async def _finish(self, active: _ActiveTask, task: bytes) -> None:
+    async def _await_end(self, active: _ActiveTask, task: bytes) -> None:
+        """Wait until the task has ended on the ledger, and record how it ended."""
         final = await self._retry(partial(self.client.finish, task))
         record = active.record
         record.state, record.amount, record.reason = final.state, int(final.amount), final.why
@@ -284,7 +288,7 @@ class Equipment:
             raise Unavailable("no server is live", field="servers")
         candidates = [s for s in self.near if s in asks]
         followed = _active_task.get().record.followed
-        if followed is not None and followed.server in asks:
+        if followed is not None and followed.server in asks:  # the plan's server comes before the nearest
             candidates.insert(0, followed.server)
         if arrival.fate == "settle":
             price = max(asks.values()) + arrival.margin
@@ -310,7 +314,7 @@ class Equipment:
                     raise
                 await asyncio.sleep(_RETRY_S)
 
-    # ---- mining
+    # ---- mining: the methods of `miner.MiningUe`
 
     def fade(self, share: float) -> None:
         self.radio.fading = share
@@ -332,7 +336,7 @@ class Equipment:
     async def have_done(self, fleet: Fleet, bids: Arrival, order: Order) -> Sent:
         """Send a task that has no record in the run, and follow it to its end. Raises EdgoraError.
 
-        `bids` supplies the kernel and the margin from which the offer's price is computed.
+        The arrival `bids` supplies only the kernel and the margin from which the offer's price is computed.
         """
         self._fleet = fleet
         self._begin(TaskRecord(number=-1, ue=self.index, kernel=bids.kernel, fate="settle", at_ms=0))
@@ -353,4 +357,5 @@ def _is_transient(error: EdgoraError) -> bool:
     if isinstance(error, RuleRefused):
         return error.rule in _TRANSIENT_RULES
     # Conflict means that an earlier order, whose response was lost, is still pending.
+    # An error about "source" concerns the chosen server, and each try chooses again among the live ones.
     return isinstance(error, Unavailable | TooMany | Conflict) or error.field == "source"

@@ -71,11 +71,11 @@ async def run_fleet(
         raise Refused(f"the fleet has the policy {fleet.allocation} and no allocator to ask", field="fleet.allocation")
     positions = draw_positions(fleet, seed)
     fading = draw_fading(fleet, seed, places)
-    link_rates = rates(Channel(bandwidth_hz=fleet.bandwidth_hz), fleet.power_w, positions, places, fading)
-    keys = list(wallets or [])
-    while len(keys) < fleet.ues:
-        keys.append(await asyncio.to_thread(Wallet.generate))
-    addresses = [hex0x(wallet.address) for wallet in keys]
+    rates_bits_s = rates(Channel(bandwidth_hz=fleet.bandwidth_hz), fleet.power_w, positions, places, fading)
+    ue_wallets = list(wallets or [])
+    while len(ue_wallets) < fleet.ues:
+        ue_wallets.append(await asyncio.to_thread(Wallet.generate))
+    addresses = [hex0x(wallet.address) for wallet in ue_wallets]
     miner = await asyncio.to_thread(_load_mining_policy, fleet)
     task_cache = TaskCache(arrivals)
     devices = _make_devices(fleet)
@@ -83,9 +83,9 @@ async def run_fleet(
         Equipment(
             fleet,
             i,
-            keys[i],
+            ue_wallets[i],
             {server: urls[server] for server in nearest(positions[i], places)},
-            link_rates[i],
+            rates_bits_s[i],
             task_cache,
             devices[i] if devices else None,
             genesis_id=genesis_id,
@@ -94,7 +94,7 @@ async def run_fleet(
         )
         for i in range(fleet.ues)
     ]
-    waves: Waves | None = None
+    waves: Waves | None = None  # a wave is one plan of the run; `waves.made` lists those so far
     if planner is not None and fleet.allocation:
         waves = Waves(
             fleet,
@@ -156,7 +156,7 @@ async def run_fleet(
     return FleetRun(
         records=records,
         addresses=addresses,
-        rates_bits_s=link_rates,
+        rates_bits_s=rates_bits_s,
         positions_m=positions,
         wall_ms=int(1000 * (time.monotonic() - start)),
         waves=[] if waves is None else waves.made,
@@ -173,7 +173,10 @@ async def _wait_for_event(event: asyncio.Event, deadline: float) -> bool:
 
 
 def until_interrupted(say: Callable[[str], None]) -> asyncio.Event:
-    """Return an event that the first SIGINT or SIGTERM sets. A second signal ends the process as usual."""
+    """Return an event that the first SIGINT or SIGTERM sets. A second signal ends the process as usual.
+
+    `say` is called with a message for the user at the first signal.
+    """
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()
 
@@ -210,5 +213,5 @@ def _load_mining_policy(fleet: Fleet) -> Miner | None:
 
 def _mining_ues(fleet: Fleet, arrivals: Sequence[Arrival]) -> list[int]:
     """Return the UEs that mine: the first `fleet.mining.ues` that send a hash puzzle."""
-    puzzlers = dict.fromkeys(arrival.ue for arrival in arrivals if arrival.kernel == KERNEL)
-    return list(puzzlers)[: fleet.mining.ues]
+    puzzle_senders = dict.fromkeys(arrival.ue for arrival in arrivals if arrival.kernel == KERNEL)
+    return list(puzzle_senders)[: fleet.mining.ues]

@@ -66,6 +66,7 @@ class MinedSlot(msgspec.Struct, kw_only=True):
     level: int
     """The server's load level, from 0 to 2."""
     sent: bool
+    """Whether the data was sent to a server instead of kept."""
     privacy: float
     cost: float
     reward: float
@@ -102,8 +103,12 @@ class Puzzle(NamedTuple):
 
 
 class Sent(NamedTuple):
+    """A puzzle that the platform has solved."""
+
     task: str
+    """The task's id, in hex."""
     amount: int
+    """Wei paid."""
     output: bytes
 
 
@@ -165,17 +170,19 @@ async def mine(
 ) -> list[MinedSlot]:
     """Run one UE's slots and return their records once every puzzle has ended.
 
+    `ue` is the UE's index, and `site` the UE itself.
+
     A puzzle's failure is stored in its slot's `error`. `on_slot` is called with each slot as soon as the policy has
     decided. Once `enough` is set, no further slot begins.
     """
-    rng = np.random.default_rng([seed, ue, 11])
+    rng = np.random.default_rng([seed, ue, 11])  # the constant separates this stream from the seed's other streams
     channel_good = bool(rng.integers(0, 2))
     waiting_kb = 0.0
     start = time.monotonic()
     slots: list[MinedSlot] = []
     solving: list[asyncio.Task[None]] = []
     for number in range(mining.slots):
-        if number:
+        if number:  # the first slot begins at once
             slot_start = start + number * mining.slot_ms / 1000.0
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(max(0.0, slot_start - time.monotonic())):
@@ -194,9 +201,9 @@ async def mine(
         slots.append(slot)
         on_slot(slot)
         if slot.puzzle_kb > 0.0:
-            puzzle_seed = seed * 1_000_003 + ue * 1_009 + number
-            work = puzzle(slot.puzzle_kb, mining.bits, puzzle_seed)
-            solving.append(asyncio.create_task(_solve(slot, site, work)))
+            puzzle_seed = seed * 1_000_003 + ue * 1_009 + number  # the primes keep runs and UEs apart
+            slot_puzzle = puzzle(slot.puzzle_kb, mining.bits, puzzle_seed)
+            solving.append(asyncio.create_task(_solve(slot, site, slot_puzzle)))
         waiting_kb = left_kb
         if miner.turns(rng):
             channel_good = not channel_good
@@ -209,16 +216,17 @@ async def mine(
     return slots
 
 
-async def _solve(slot: MinedSlot, site: Site, work: Puzzle) -> None:
+async def _solve(slot: MinedSlot, site: Site, slot_puzzle: Puzzle) -> None:
+    """Solve the puzzle where the slot's decision says, and write the result or the error into `slot`."""
     start = time.monotonic()
     try:
         if slot.sent:
-            result = await site.send(work)
+            result = await site.send(slot_puzzle)
             slot.task, slot.amount, output = result.task, result.amount, result.output
         else:
-            output = await site.compute(work)
+            output = await site.compute(slot_puzzle)
         slot.met_ms = round(1000.0 * (time.monotonic() - start), 2)
-        slot.verified = await asyncio.to_thread(verify_output, KERNEL, work.plaintext, output)
+        slot.verified = await asyncio.to_thread(verify_output, KERNEL, slot_puzzle.plaintext, output)
     except EdgoraError as error:
         slot.error = error.detail
 

@@ -2,6 +2,9 @@
 
 The plan sets the server's share. If the kernel cannot be split, or the plan gives the server everything, the whole task
 is sent and the task's record holds the reason.
+
+Symbols: `phi` is the server's share of a task, and `phi_ppm` that share in parts per million. `met` in a field's name
+means actual or measured, as opposed to planned.
 """
 
 import asyncio
@@ -27,8 +30,11 @@ class Parts:
 
     order: Order
     halves: Halves | None
+    """The inputs of the server and of the UE; None if the task was not split."""
     local: "asyncio.Future[LocalRun] | None"
+    """The UE's own run; None if the task was not split."""
     followed: Followed
+    """The part of the task's record that compares planned and measured values."""
 
     async def merge(self, remote: bytes) -> bytes:
         """Wait for the UE's part, merge its output with the server's output `remote`, and return the result."""
@@ -51,7 +57,10 @@ class Parts:
 
 
 def follow(work: DrawnTask, record: TaskRecord, wave: int, share: UeShare, device: "Device | None") -> Parts:
-    """Split the task as the plan says, start the UE's part, and write the planned times into `record`."""
+    """Split the task as the plan says, start the UE's part, and write the planned times into `record`.
+
+    `wave` is the plan's number in the run, and `share` is what that plan gives this UE.
+    """
     followed = record.followed = Followed(
         wave=wave, server=share.server, speed=share.speed, local_speed=share.local_speed, phi=share.phi, met_ms={}
     )
@@ -59,7 +68,7 @@ def follow(work: DrawnTask, record: TaskRecord, wave: int, share: UeShare, devic
     halves = None
     local = None
     try:
-        if share.phi_ppm == PPM:  # phi, the server's part of the task, is 100 %
+        if share.phi_ppm == PPM:  # 100 %
             raise SplitRefused("; ".join(share.reasons) or "the plan gives the server everything")
         halves = split(work.kernel, work.order.plaintext, share.phi)
     except SplitRefused as refusal:

@@ -1,7 +1,7 @@
 """Summarises what each paper's policy has done in a fleet so far: the planners (tcr, dpe) and the mining policy.
 
 The final summary goes into the run's report. During the run, `positions` sends the summary to development nodes for the
-web page.
+web page. A wave is one allocation plan of the run.
 """
 
 from collections.abc import Sequence
@@ -19,20 +19,21 @@ def fleet_parts(
     waves: Sequence[Wave], records: Sequence[TaskRecord], mined: Sequence[MinedSlot], mining: str
 ) -> list[rest.PaperPart]:
     """Return one summary for each paper whose policy was used. `mining` is the name of the mining policy."""
-    parts = []
+    summaries = []
     for paper in dict.fromkeys(_paper_of(wave) for wave in waves):
+        # A fallback plan is not the work of the paper's policy.
         wave_numbers = {wave.number for wave in waves if _paper_of(wave) == paper and not wave.plan.fallback}
         planned = [r for r in records if r.followed is not None and r.followed.wave in wave_numbers]
         # `phi_met` is the share of a task that went to the server.
         split_count = sum(r.followed is not None and r.followed.phi_met < 1 for r in planned)
-        summary = f"{len(planned)} tasks planned, {split_count} split"
-        parts.append(rest.PaperPart(paper=paper, says=summary, task=_newest_task([r.task for r in planned])))
+        text = f"{len(planned)} tasks planned, {split_count} split"
+        summaries.append(rest.PaperPart(paper=paper, says=text, task=_newest_task([r.task for r in planned])))
     puzzles = [slot for slot in mined if slot.puzzle_kb > 0]
     if puzzles:
         paper, _ = papers.split(mining, "privacy")  # the paper of a policy without a `PAPER:` prefix
-        summary = f"{sum(slot.sent for slot in puzzles)} of {len(puzzles)} puzzles sent"
-        parts.append(rest.PaperPart(paper=paper, says=summary, task=_newest_task([slot.task for slot in puzzles])))
-    return parts
+        text = f"{sum(slot.sent for slot in puzzles)} of {len(puzzles)} puzzles sent"
+        summaries.append(rest.PaperPart(paper=paper, says=text, task=_newest_task([slot.task for slot in puzzles])))
+    return summaries
 
 
 def _paper_of(wave: Wave) -> str:

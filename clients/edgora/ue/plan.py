@@ -1,4 +1,7 @@
-"""A fleet's settings, and its task arrivals and UE positions, which are drawn from a seed before the run."""
+"""A fleet's settings, and its task arrivals and UE positions, which are drawn from a seed before the run.
+
+The settings are the scenario's tables `[fleet]`, `[fleet.planning]`, `[fleet.mining]` and, for `Refunds`, `[plan]`.
+"""
 
 import math
 import random
@@ -28,12 +31,15 @@ Share = Annotated[float, msgspec.Meta(ge=0)]
 Above0 = Annotated[float, msgspec.Meta(gt=0)]
 Part = Annotated[float, msgspec.Meta(ge=0, le=1)]
 Fate = Literal["settle", "cancel", "expire"]
+"""How a task is meant to end: paid, cancelled by its UE, or expired."""
 
 _POLICY_PATTERN = "[^:,]{1,100}:[^,]{1,190}"
+"""Matches `PAPER:SOLVER`."""
 MAX_PER_MINUTE = 600
 MAX_MINUTES = 1_440
 """The longest run is one day, so that a fleet always ends by itself."""
 MAX_SLOTS = 100_000
+"""The most time slots in which a UE mines."""
 _DEFAULT_KERNELS = {"sobel": 2.0, "blur": 1.0, "hashpuzzle": 2.0, "matmul": 2.0, "nftcheck": 1.0}
 
 
@@ -190,7 +196,7 @@ def draw_arrivals(fleet: Fleet, refunds: Refunds, seed: int) -> list[Arrival]:
     for number, (kernel, fate) in enumerate(zip(kernels, fates, strict=True)):
         at_s += next(intervals)
         margin = rng.randint(*fleet.margin)
-        input_seed = seed * 1_000_003 + number
+        input_seed = seed * 1_000_003 + number  # the large prime keeps the inputs of different runs apart
         arrivals.append(Arrival(int(1000 * at_s), number % fleet.ues, kernel, input_seed, margin, fate))
     return arrivals
 

@@ -37,14 +37,14 @@ def rates(
     fading: Sequence[Mapping[int, float]] = (),
 ) -> list[float]:
     """Return each UE's rate to its nearest server, in bits/s. The UEs of one server share its bandwidth evenly."""
-    homes = [nearest(position, servers)[0] for position in ues]
-    shares = [1.0 / homes.count(home) for home in homes]
+    home_servers = [nearest(position, servers)[0] for position in ues]
+    shares = [1.0 / home_servers.count(home) for home in home_servers]
     gains = [
         float(channel.path_loss.gain(math.dist(position, servers[home])))
-        for position, home in zip(ues, homes, strict=True)
+        for position, home in zip(ues, home_servers, strict=True)
     ]
     if fading:
-        gains = [gain * fading[ue][home] for ue, (gain, home) in enumerate(zip(gains, homes, strict=True))]
+        gains = [gain * fading[ue][home] for ue, (gain, home) in enumerate(zip(gains, home_servers, strict=True))]
     return [float(channel.rate(power_w, gain, share)) for gain, share in zip(gains, shares, strict=True)]
 
 
@@ -58,7 +58,10 @@ class RadioTransport(httpx2.AsyncBaseTransport):
         down_bits_s: float | None = None,
         aired: Aired | None = None,
     ) -> None:
-        """If `down_bits_s` is None, the downlink has the same rate as the uplink."""
+        """If `down_bits_s` is None, the downlink has the same rate as the uplink.
+
+        `aired` is called after each transmission.
+        """
         self._inner = inner
         self._on_transmission = aired
         self.up_bits_s = up_bits_s

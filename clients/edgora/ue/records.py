@@ -15,11 +15,13 @@ class Followed(msgspec.Struct, kw_only=True):
     """
 
     wave: int
+    """The plan's number in the run."""
     server: int
     """Server that the plan sent the task to."""
     speed: int
     """The speed at which the plan has the server run the task, in fuel/s."""
     local_speed: int
+    """The speed at which the plan has the UE run its own part, in fuel/s."""
     phi: float
     """Share of the work that the plan gives the server."""
     phi_met: float = 1.0
@@ -45,12 +47,17 @@ class TaskRecord(msgspec.Struct, kw_only=True):
     ue: int
     kernel: str
     fate: str
+    """How the task is meant to end: "settle", "cancel" or "expire"."""
     at_ms: int
     source: int | None = None
+    """The server that the UE uploaded to."""
     task: str | None = None
+    """The task's id in hex, once the ledger has accepted it."""
     state: str = "DRAWN"
+    """The task's state on the ledger; DRAWN and then SEALING before it gets there."""
     executor: int | None = None
     code: str | None = None
+    """The name of the run's `ResultCode`."""
     verified: bool | None = None
     """Whether the output matches a computation outside the sandbox; null if there was no output."""
     fuel_used: int = 0
@@ -67,6 +74,7 @@ class TaskRecord(msgspec.Struct, kw_only=True):
     followed: Followed | None = None
     """The task's plan and measured times, if the fleet has an allocation policy."""
     done: bool = False
+    """Whether the UE has stopped following the task, so that the record is final."""
 
 
 class FleetRun(msgspec.Struct, kw_only=True):
@@ -74,6 +82,7 @@ class FleetRun(msgspec.Struct, kw_only=True):
 
     records: list[TaskRecord]
     addresses: list[str]
+    """By UE, as are the radio rates and the positions."""
     rates_bits_s: list[float]
     positions_m: list[tuple[float, float]]
     wall_ms: int

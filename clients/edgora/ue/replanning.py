@@ -36,7 +36,7 @@ Places = Mapping[int, tuple[float, float]]
 _TIMEOUT_MARGIN_S = 30.0
 """Added to the solver's budget to give the timeout of a request to the allocator service."""
 HISTORY = 0.5
-"""The history score of a server whose tasks met their desired time (tcr.md 1: q is at most 0.5)."""
+"""The highest history score, for a server whose tasks met their desired time (`q` in tcr.md 1)."""
 
 
 class Planner(Protocol):
@@ -66,10 +66,10 @@ class PlanService:
         except (httpx2.HTTPError, msgspec.DecodeError, UnicodeDecodeError) as error:
             raise Unavailable(f"the allocator at {self._url} gave no plan: {type(error).__name__}: {error}") from None
         detail = str(problem.get("detail", reply.status_code))
-        field = str(problem.get("field"))
-        if reply.status_code in {429, 503}:
-            raise Unavailable(f"the allocator at {self._url} gave no plan: {detail}", field=field)
-        raise Refused(detail, field=field)
+        bad_field = str(problem.get("field"))
+        if reply.status_code in {429, 503}:  # busy or down
+            raise Unavailable(f"the allocator at {self._url} gave no plan: {detail}", field=bad_field)
+        raise Refused(detail, field=bad_field)
 
 
 class Wave(msgspec.Struct, kw_only=True, frozen=True):
@@ -114,6 +114,7 @@ class Waves:
     seed: int
     arrivals: Sequence[Arrival]
     works: TaskCache
+    """The tasks of the arrivals."""
     ues: Sequence[str]
     """The UEs' addresses, as 0x-prefixed hex."""
     positions: Sequence[tuple[float, float]]
@@ -130,7 +131,7 @@ class Waves:
     made: list[Wave] = field(default_factory=list)
     """The waves planned so far, oldest first."""
     _start: float = field(default_factory=time.monotonic)
-    _requested_s: float = 0.0
+    _attempted_at_s: float = 0.0
     """The monotonic time of the latest attempt at a wave."""
     _first_arrival: int = 0
     """The number of the first arrival that this attempt covers."""
@@ -147,7 +148,7 @@ class Waves:
     def arrived(self, number: int) -> None:
         """Start planning a new wave from this arrival if one is due. Earlier tasks keep their plan."""
         planning = self.fleet.planning
-        expired = time.monotonic() - self._requested_s >= planning.every_s
+        expired = time.monotonic() - self._attempted_at_s >= planning.every_s
         arrived_since = number - self._first_arrival
         due = arrived_since >= planning.tasks or (expired and arrived_since > 0)
         if due and self._making is None:
@@ -177,8 +178,8 @@ class Waves:
 
     async def _plan_wave(self, number: int) -> None:
         self._first_arrival = number
-        self._requested_s = time.monotonic()
-        at_ms = int(1000 * (self._requested_s - self._start))
+        self._attempted_at_s = time.monotonic()
+        at_ms = int(1000 * (self._attempted_at_s - self._start))
         request = await self.request(number)
         self._attempts += 1
         if request is None:
@@ -218,13 +219,14 @@ class Waves:
         if not servers:
             raise Unavailable("no server is live", field="servers")
         policies = policies_of(fleet.allocation)
+        min_offload, max_offload = planning.offload
         return PlanRequest(
             policy=policies[self._attempts % len(policies)],
             users=tuple(users),
             servers=servers,
-            costs=Costs(w_t=planning.w_t, w_e=planning.w_e),
-            phi_min=planning.offload[0],
-            phi_max=planning.offload[1],
+            costs=Costs(w_t=planning.w_t, w_e=planning.w_e),  # the weights of delay and energy
+            phi_min=min_offload,
+            phi_max=max_offload,
             seed=self.seed,
             budget_s=planning.budget_s,
             valid_s=planning.every_s + fleet.patience_ms / 1000,

@@ -3,6 +3,12 @@
 `python -m edgora.contracts.build` builds the artifacts in this package, and they are committed. With `--check` it
 rebuilds them and compares the bytes. Solidity immutables are part of the runtime code, so the code of a deployment
 depends on its parameters. `expected_code` fills in the immutables, and a node checks the code hash at every start.
+
+This package imports only `wire`, and talks to no chain. A new contract gets an entry in `build` and a loader here.
+
+build       compiles the Solidity sources
+artifacts/  one JSON file for each compiled contract
+gas.json    the gas table that `edgora.gas.measure` produces
 """
 
 import json
@@ -117,6 +123,7 @@ def expected_code(parameters: Parameters, chain_id: int, deployer: bytes, artifa
     artifact = artifact or settlement()
     address = market_address(deployer)
     # The address of the contract's first CREATE: the end of the hash of RLP(creator, nonce 1).
+    # That creates the "page" of the founders: a contract whose code is the list of the first validators.
     founders_page = keccak(b"\xd6\x94" + address + b"\x01")[12:]
     values: dict[str, int | bytes] = {
         "CONSORTIUM_ID": parameters.consortium_id,

@@ -56,9 +56,9 @@ def find_solc() -> Path:
         return Path(configured)
     if SOLC_VERSION in {str(version) for version in solcx.get_installed_solc_versions()}:
         return Path(solcx.install.get_executable(SOLC_VERSION))
-    shim = _ROOT / "tools" / "solc"
-    if (_NODE_MODULES / "solc").is_dir() and shim.exists():
-        return shim
+    npm_wrapper = _ROOT / "tools" / "solc"
+    if (_NODE_MODULES / "solc").is_dir() and npm_wrapper.exists():
+        return npm_wrapper
     try:
         solcx.install_solc(SOLC_VERSION)
     except Exception as error:
@@ -101,16 +101,16 @@ def compile_sources(sources: Mapping[str, str], settings: Mapping[str, object] =
     return output
 
 
-def _storage(layout: Mapping[str, Any]) -> list[dict[str, object]]:
+def _storage_rows(layout: Mapping[str, Any]) -> list[dict[str, object]]:
     """Flatten solc's storage layout, without AST ids: one row per variable, followed by rows for its struct members."""
     rows: list[dict[str, object]] = []
     types = layout["types"]
     for variable in layout["storage"]:
-        kind = types[variable["type"]]
-        rows.append({"slot": int(variable["slot"]), "name": variable["label"], "type": kind["label"]})
-        while "value" in kind:  # a mapping: descend to the type of its values
-            kind = types[kind["value"]]
-        for member in kind.get("members", ()):
+        type_info = types[variable["type"]]
+        rows.append({"slot": int(variable["slot"]), "name": variable["label"], "type": type_info["label"]})
+        while "value" in type_info:  # a mapping: descend to the type of its values
+            type_info = types[type_info["value"]]
+        for member in type_info.get("members", ()):
             width = int(types[member["type"]]["numberOfBytes"])
             rows.append(
                 {
@@ -156,10 +156,10 @@ def artifact_text(output: Mapping[str, Any], source: str = "src/Settlement.sol",
         "runtime": code,
         "runtimeHash": keccak(bytes.fromhex(code)).hex(),
         "immutables": {
-            names[key]: sorted(reference["start"] for reference in references)
-            for key, references in sorted(runtime["immutableReferences"].items(), key=lambda item: names[item[0]])
+            names[ast_id]: sorted(reference["start"] for reference in references)
+            for ast_id, references in sorted(runtime["immutableReferences"].items(), key=lambda item: names[item[0]])
         },
-        "storage": _storage(compiled["storageLayout"]),
+        "storage": _storage_rows(compiled["storageLayout"]),
     }
     return msgspec.json.format(msgspec.json.encode(fields, order="deterministic"), indent=1).decode() + "\n"
 

@@ -9,26 +9,28 @@ from edgora.wire.settlement import MIN_VALIDATORS
 __all__ = ["COINS", "LeastTask", "least_tasks"]
 
 COINS = (100, 1_000, 4_000)
-"""The coin prices to tabulate, in dollars."""
-_GAS_GWEI = (0.01, 0.1, 1, 10, 100)
+"""The prices of the chain's coin (10^18 wei) to tabulate, in dollars."""
+_GAS_PRICES_GWEI = (0.01, 0.1, 1, 10, 100)
 
 
 class LeastTask(NamedTuple):
     """The smallest worthwhile task at one gas price, with four validators."""
 
     gas_gwei: float
+    """The gas price."""
     pays_gwei: int
     """The minimum that a task must offer for computing. It equals the task's settlement cost in a full batch."""
     dollars: tuple[float, ...]
-    """`pays_gwei` in dollars, for each coin price in COINS."""
+    """`pays_gwei` in dollars, for each of `COIN_PRICES_USD`."""
     alone_gwei: int
     """What the task pays for gas, on top of `pays_gwei`, if it is alone in its batch."""
 
 
 def least_tasks() -> Iterator[LeastTask]:
-    for gwei in _GAS_GWEI:
+    for gwei in _GAS_PRICES_GWEI:
         params = PricedParams(gas_price=round(gwei * GAS_PRICE_UNIT))
         pay_wei = min_task_pay(params, MIN_VALIDATORS)
         alone_wei = max_settlement_fee(params, MIN_VALIDATORS)
         dollars = tuple(float(f"{pay_wei * coin / 1e18:.2g}") for coin in COINS)  # two significant digits
-        yield LeastTask(gwei, -(-pay_wei // 10**9), dollars, -(-alone_wei // 10**9))  # gwei, rounded up
+        # Both amounts are rounded up to whole gwei.
+        yield LeastTask(gwei, pays_gwei=-(-pay_wei // 10**9), dollars=dollars, alone_gwei=-(-alone_wei // 10**9))

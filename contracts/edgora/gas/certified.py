@@ -16,14 +16,14 @@ from edgora.wire.settlement import Batch, settlement_output
 __all__ = ["Quorum"]
 
 
-def _filler(label: str, number: int) -> bytes:
+def _placeholder_hash(label: str, number: int) -> bytes:
     """Return a 32-byte placeholder for a hash whose preimage is never checked."""
     return keccak(f"edgora lab {label} {number}".encode())
 
 
 @dataclass(frozen=True)
 class Quorum:
-    """The validators of one epoch, with all their signing keys."""
+    """All validators of one epoch, with their signing keys, so that any quorum of them can sign."""
 
     keys: tuple[SigningKey, ...]
     domain: Domain
@@ -60,12 +60,12 @@ class Quorum:
         return Header(
             epoch=self.epoch,
             height=height,
-            parent=parent if parent is not None else _filler("parent", height),
-            tx_root=_filler("txs", height),
+            parent=parent if parent is not None else _placeholder_hash("parent", height),
+            tx_root=_placeholder_hash("txs", height),
             tx_count=256,
             exec_height=height - 1,
-            state_root=_filler("state", height),
-            receipt_root=receipt_root if receipt_root is not None else _filler("receipts", height),
+            state_root=_placeholder_hash("state", height),
+            receipt_root=receipt_root if receipt_root is not None else _placeholder_hash("receipts", height),
             receipt_count=receipt_count,
             next_epoch=next_epoch,
             time_ms=1_900_000_000_000 + height,
@@ -89,8 +89,8 @@ class Quorum:
         The receipt is at index `leaf` among `receipts` receipts. The header that covers it is followed by `links` more
         headers, and the last header is certified.
         """
-        receipt = Receipt(_filler("tx", height), height, leaf, code, output)
-        hashes = [_filler("receipt", number) for number in range(receipts)]
+        receipt = Receipt(_placeholder_hash("tx", height), height, leaf, code, output)
+        hashes = [_placeholder_hash("receipt", number) for number in range(receipts)]
         hashes[leaf] = receipt.struct_hash()
         headers = [self.header(height + 1, receipt_root=merkle_root(hashes), receipt_count=receipts)]
         for _ in range(links):
@@ -101,7 +101,7 @@ class Quorum:
     def settlement(
         self, batch: Batch, *, height: int = 1_000, receipts: int = 1, leaf: int = 0, links: int = 0, view: int = 0
     ) -> ReceiptProof:
-        """Build a proof that a SETTLEMENT of `batch` was executed with code 0."""
+        """Build a proof that a SETTLEMENT of `batch` was executed successfully (code 0)."""
         output = settlement_output(batch.struct_hash())
         return self.receipt_proof(output, height=height, receipts=receipts, leaf=leaf, links=links, view=view)
 

@@ -1,4 +1,8 @@
-"""The gas of a paid task in Edgora and of a trade in other systems: the rows of `edgora gas --compare`."""
+"""The gas of a paid task in Edgora and of a trade in other systems: the rows of `edgora gas --compare`.
+
+A task is paid by voucher (from its user's deposit) or by lock (from money locked for that task). "BaaS" is the source
+paper on blockchain as a service. A measurement such as `settle_100x10` settles 100 tasks of 10 UEs (users).
+"""
 
 from collections.abc import Mapping
 from typing import NamedTuple

@@ -1,4 +1,7 @@
-"""Gas budgets for the contract's calls, and the gas of a trade relative to the BaaS paper's contract."""
+"""Gas budgets for the contract's calls, and the gas of a trade relative to the BaaS paper's contract.
+
+"BaaS" is the source paper on blockchain as a service. CreationTrade and Trading are its contract's two functions.
+"""
 
 from collections.abc import Mapping
 
@@ -75,11 +78,11 @@ def ratios(table: Mapping[str, int]) -> dict[str, tuple[float, float]]:
     This function was released, so it stays as it is: its keys say "lane" for the payment method, and the 251,440 gas of
     the plain implementation is that release's figure. `compare` has the current figures.
     """
-    plain = 188_557 + 62_883
+    plain_gas = 188_557 + 62_883  # CreationTrade + Trading
     trades = {
         "lock lane": table["open"] + table["settle_100_locks"] / 100,
         "voucher lane, 100 tasks of 100 UEs": table["settle_100x100"] / 100,
         "voucher lane, 100 tasks of 10 UEs": table["settle_100x10"] / 100,
         "voucher lane, 1000 tasks of 10 UEs": table["settle_1000x10"] / 1000,
     }
-    return {name: (PAPER_GAS / gas, plain / gas) for name, gas in trades.items()}
+    return {name: (PAPER_GAS / gas, plain_gas / gas) for name, gas in trades.items()}

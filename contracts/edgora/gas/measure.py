@@ -7,6 +7,8 @@ Each figure is the gas used by one transaction, with two exceptions. A `more_*` 
 A `check_*` figure is metered inside an eth_call, because a transaction that only checks would pay the calldata floor
 price (EIP-7623) instead of the gas that it used.
 
+A UE is a user. It pays for a task by voucher (from its deposit) or by lock (from money locked for that task).
+
 The chain must mine each transaction at once. Its state is restored afterwards.
 """
 
@@ -42,6 +44,9 @@ from edgora.wire.settlement import (
 
 __all__ = ["BUDGETS", "GOALS", "PAPER_GAS", "gas_json", "measure_gas", "measure_on_fresh_anvil", "ratios"]
 
+_VALID_UNTIL_S = TIME_S + 86_400
+"""The expiry of vouchers, locks and signed exits: a day after the start, later than any measurement."""
+
 
 class _SeededRandom:
     """Seeded random integers that are the same in every Python version."""
@@ -57,7 +62,9 @@ class _SeededRandom:
     def line(self, servers: int) -> Line:
         """Return a random task of 10^7 to 10^10 fuel, priced at 10^3 to 10^5 gwei/Mfuel."""
         fuel = 10 ** (7 + self.below(3)) * (1 + self.below(9)) + self.below(10**6)
-        return Line(self.below(servers), self.below(servers), fuel, 1_000 + self.below(99_000))
+        return Line(
+            receiver=self.below(servers), executor=self.below(servers), fuel=fuel, price=1_000 + self.below(99_000)
+        )
 
     def rows(self, servers: int) -> tuple[ServerRow, ...]:
         """Return a row for each server, with a random desired and actual latency."""
@@ -89,135 +96,137 @@ _CASES = (
 )
 
 
-async def _funded_ue(bench: Testbed, number: int) -> SigningKey:
+async def _funded_ue(testbed: Testbed, number: int) -> SigningKey:
     key = SigningKey.derived(f"gas ue {number}")
-    await bench.fund(key.address)
-    await bench.tick()
-    await bench.chain.deposit_for(key, key.address, 10**20)
+    await testbed.fund(key.address)
+    await testbed.tick()
+    await testbed.chain.deposit_for(key, key.address, 10**20)
     return key
 
 
-def _section(bench: Testbed, key: SigningKey, lines: Sequence[Line]) -> Section:
+def _section(testbed: Testbed, key: SigningKey, lines: Sequence[Line]) -> Section:
     """Return the part of a batch in which the UE with `key` pays for `lines` by voucher."""
-    cap = sum(map(line_amount, lines)) + 10**17
-    voucher = Voucher(cap, TIME_S + 86_400)
-    return Section(key.sign(voucher.digest(bench.domain)), voucher.cap, voucher.valid_until, tuple(lines))
+    cap = sum(map(line_amount, lines)) + 10**17  # the voucher allows more than this batch takes
+    voucher = Voucher(cap, _VALID_UNTIL_S)
+    return Section(key.sign(voucher.digest(testbed.domain)), voucher.cap, voucher.valid_until, tuple(lines))
 
 
-async def _case_payload(bench: Testbed, case: _Case) -> Payload:
+async def _case_payload(testbed: Testbed, case: _Case) -> Payload:
     """Make the deposits and open the locks that `case` needs, and return the payload of its batch."""
     rng = _SeededRandom(case.name)
     servers = 1 if case.tasks + case.locks == 1 else 4
     sections = []
     for number in range(case.ues):
-        key = await _funded_ue(bench, number)
-        sections.append(_section(bench, key, [rng.line(servers) for _ in range(case.tasks // case.ues)]))
+        key = await _funded_ue(testbed, number)
+        sections.append(_section(testbed, key, [rng.line(servers) for _ in range(case.tasks // case.ues)]))
     locks = []
     for number in range(case.locks):
         ue = SigningKey.derived("gas lock ue")
-        await bench.fund(ue.address)
+        await testbed.fund(ue.address)
         line = rng.line(servers)
         offer = keccak(b"gas offer" + bytes([number]))
-        await bench.tick()
+        await testbed.tick()
         # Without a remainder the lock is emptied, as when a task runs to its limit. Zeroing its word earns a refund.
-        await bench.chain.open(ue, offer, TIME_S + 86_400, line_amount(line) + case.remainder)
+        await testbed.chain.open(ue, offer, _VALID_UNTIL_S, line_amount(line) + case.remainder)
         locks.append(LockLine(lock_key(ue.address, offer), line))
     return Payload(rng.rows(servers), tuple(sections), tuple(locks))
 
 
-async def _measure_settles(bench: Testbed) -> None:
+async def _measure_settles(testbed: Testbed) -> None:
     for case in _CASES:
-        async with bench.revert_afterwards():
-            payload = await _case_payload(bench, case)
-            await bench.note(case.name, await bench.settle(payload))
-    async with bench.revert_afterwards():
-        payload = await _case_payload(bench, _SINGLE_TASK)
-        gas_with_link = (await bench.settle(payload, links=1)).gas_used
-        bench.table["more_link"] = gas_with_link - bench.table["settle_1"]
+        async with testbed.revert_afterwards():
+            payload = await _case_payload(testbed, case)
+            await testbed.note(case.name, await testbed.settle(payload))
+    async with testbed.revert_afterwards():
+        payload = await _case_payload(testbed, _SINGLE_TASK)
+        gas_with_link = (await testbed.settle(payload, links=1)).gas_used
+        testbed.table["more_link"] = gas_with_link - testbed.table["settle_1"]
 
 
-async def _measure_market(bench: Testbed) -> None:
+async def _measure_market(testbed: Testbed) -> None:
     """Measure the calls of UEs and of servers' owners: deposits, locks, exits and withdrawals."""
-    chain, note = bench.chain, bench.note
+    chain = testbed.chain
     ue = SigningKey.derived("gas market ue")
-    await bench.fund(ue.address)
-    await bench.tick()
-    await note("deposit_first", await chain.deposit_for(bench.relayer, ue.address, 10**19))
-    await bench.tick()
-    await note("deposit_later", await chain.deposit_for(bench.relayer, ue.address, 10**19))
+    await testbed.fund(ue.address)
+    await testbed.tick()
+    await testbed.note("deposit_first", await chain.deposit_for(testbed.relayer, ue.address, 10**19))
+    await testbed.tick()
+    await testbed.note("deposit_later", await chain.deposit_for(testbed.relayer, ue.address, 10**19))
     offer = keccak(b"gas offer")
-    await bench.tick()
-    await note("open", await chain.open(ue, offer, bench.now_s + 600, 10**16))
-    async with bench.revert_afterwards():
-        await bench.tick(601)  # past the lock's expiry
-        await note("refund", await chain.refund(ue, ue.address, offer))
-    await bench.tick(601)
-    await note("refund_by_another", await chain.refund(bench.relayer, ue.address, offer))
-    async with bench.revert_afterwards():
-        await bench.tick()
-        await note("request_exit", await chain.transact(ue, "requestExit"))
-        async with bench.revert_afterwards():
-            await bench.tick(EXIT_DELAY_S)
-            await note("finish_exit", await chain.transact(ue, "finishExit", ue.address))
-        await bench.tick(EXIT_DELAY_S)
-        await note("finish_exit_by_another", await chain.transact(bench.relayer, "finishExit", ue.address))
-    async with bench.revert_afterwards():
-        exit_ = Exit(nonce=0, valid_until=TIME_S + 86_400)
-        signature = ue.sign(exit_.digest(bench.domain))
-        await bench.tick()
-        relayed = await chain.transact(bench.relayer, "requestExitFor", ue.address, exit_.valid_until, signature)
-        await note("request_exit_for", relayed)
-    async with bench.revert_afterwards():
-        await bench.settle(await _case_payload(bench, _SINGLE_TASK))  # server 0 earns something to withdraw
-        owner = bench.quorum.keys[0]
-        await bench.tick()
-        await note("withdraw", await chain.transact(owner, "withdraw", 0, owner.address))
+    await testbed.tick()
+    await testbed.note("open", await chain.open(ue, offer, testbed.now_s + 600, 10**16))
+    async with testbed.revert_afterwards():
+        await testbed.tick(601)  # past the lock's expiry
+        await testbed.note("refund", await chain.refund(ue, ue.address, offer))
+    await testbed.tick(601)
+    await testbed.note("refund_by_another", await chain.refund(testbed.relayer, ue.address, offer))
+    async with testbed.revert_afterwards():
+        await testbed.tick()
+        await testbed.note("request_exit", await chain.transact(ue, "requestExit"))
+        async with testbed.revert_afterwards():
+            await testbed.tick(EXIT_DELAY_S)
+            await testbed.note("finish_exit", await chain.transact(ue, "finishExit", ue.address))
+        await testbed.tick(EXIT_DELAY_S)
+        await testbed.note("finish_exit_by_another", await chain.transact(testbed.relayer, "finishExit", ue.address))
+    async with testbed.revert_afterwards():
+        exit_ = Exit(nonce=0, valid_until=_VALID_UNTIL_S)
+        signature = ue.sign(exit_.digest(testbed.domain))
+        await testbed.tick()
+        relayed = await chain.transact(testbed.relayer, "requestExitFor", ue.address, exit_.valid_until, signature)
+        await testbed.note("request_exit_for", relayed)
+    async with testbed.revert_afterwards():
+        await testbed.settle(await _case_payload(testbed, _SINGLE_TASK))  # server 0 earns something to withdraw
+        owner = testbed.quorum.keys[0]
+        await testbed.tick()
+        await testbed.note("withdraw", await chain.transact(owner, "withdraw", 0, owner.address))
 
 
-async def _measure_slash(bench: Testbed) -> None:
+async def _measure_slash(testbed: Testbed) -> None:
     """Measure slashing a validator that voted for two different blocks at one height."""
-    accused = bench.quorum.keys[1]
+    accused = testbed.quorum.keys[1]
     epoch, view, height = 0, 3, 77
     hashes = (keccak(b"gas block a"), keccak(b"gas block b"))
-    digests = [Vote(Phase.COMMIT, epoch, view, height, block).digest(bench.quorum.domain) for block in hashes]
+    digests = [Vote(Phase.COMMIT, epoch, view, height, block).digest(testbed.quorum.domain) for block in hashes]
     first, second = [(block, accused.sign(digest)) for block, digest in zip(hashes, digests, strict=True)]
-    async with bench.revert_afterwards():
-        await bench.tick()
-        slashed = await bench.chain.transact(bench.relayer, "slash", Phase.COMMIT, epoch, view, height, *first, *second)
-        await bench.note("slash", slashed)
+    arguments = (Phase.COMMIT, epoch, view, height, *first, *second)
+    async with testbed.revert_afterwards():
+        await testbed.tick()
+        slashed = await testbed.chain.transact(testbed.relayer, "slash", *arguments)
+        await testbed.note("slash", slashed)
 
 
-async def _measure_epoch(bench: Testbed, name: str) -> None:
+async def _measure_epoch(testbed: Testbed, name: str) -> None:
+    """Measure handing the contract over to the validators of the next epoch."""
     # Reverse the same servers: they are registered and staked, yet the contract must store a new validator list.
-    next_validators = bench.quorum.addresses[::-1]
-    params = keccak(b"gas params")
-    header, certificate = bench.quorum.hand_over(2_047, next_validators, params)
-    async with bench.revert_afterwards():
-        await bench.tick()
+    next_validators = testbed.quorum.addresses[::-1]
+    params_hash = keccak(b"gas params")
+    header, certificate = testbed.quorum.hand_over(height=2_047, following=next_validators, params_hash=params_hash)
+    async with testbed.revert_afterwards():
+        await testbed.tick()
         exact = exact_quorum(certificate, len(next_validators))
-        arguments = epoch_arguments(header, exact, next_validators, params)
-        await bench.note(name, await bench.chain.transact(bench.relayer, "advanceEpoch", *arguments))
+        arguments = epoch_arguments(header, exact, next_validators, params_hash)
+        await testbed.note(name, await testbed.chain.transact(testbed.relayer, "advanceEpoch", *arguments))
 
 
-async def _measure_region(bench: Testbed) -> None:
+async def _measure_region(testbed: Testbed) -> None:
     """Measure beginning a region, settling in it, and moving a deposit to another region."""
-    chain, note = bench.chain, bench.note
-    bench.table["begin"] = bench.deploy_gas
+    chain = testbed.chain
+    testbed.table["begin"] = testbed.deploy_gas
     for case in _CASES:
         if case.name in {"settle_1", "settle_1000x10"}:
-            async with bench.revert_afterwards():
-                settled = await bench.settle(await _case_payload(bench, case))
-                await note(f"region_{case.name}", settled)
-    async with bench.revert_afterwards():
+            async with testbed.revert_afterwards():
+                settled = await testbed.settle(await _case_payload(testbed, case))
+                await testbed.note(f"region_{case.name}", settled)
+    async with testbed.revert_afterwards():
         shared_contract = market_address(SigningKey.derived("gas deployer 4").address)  # see `open_testbed`
         neighbour = await begin_region(
-            chain, bench.relayer, shared_contract, parameters_of(bench.quorum.keys, keccak(b"gas neighbour"))
+            chain, testbed.relayer, shared_contract, parameters_of(testbed.quorum.keys, keccak(b"gas neighbour"))
         )
-        ue = await _funded_ue(bench, 0)
-        await bench.tick()
-        await note("request_move", await chain.transact(ue, "requestMove", neighbour.market))
-        await bench.tick(EXIT_DELAY_S)
-        await note("finish_move", await chain.transact(bench.relayer, "finishExit", ue.address))
+        ue = await _funded_ue(testbed, 0)
+        await testbed.tick()
+        await testbed.note("request_move", await chain.transact(ue, "requestMove", neighbour.market))
+        await testbed.tick(EXIT_DELAY_S)
+        await testbed.note("finish_move", await chain.transact(testbed.relayer, "finishExit", ue.address))
 
 
 def _meter_code(market: bytes) -> bytes:
@@ -234,16 +243,21 @@ def _meter_code(market: bytes) -> bytes:
     return head + tail + bytes((0x60, ok_offset)) + bytes.fromhex("575f5ffd5b90035f5260205ff3")
 
 
-async def _measure_check(bench: Testbed) -> int:
+async def _measure_check(testbed: Testbed) -> int:
     """Measure the certificate and receipt checks of `verifyTask`, for a task whose Merkle path is empty."""
     leaf = keccak(b"gas task")
-    batch = Batch(bench.chain_id, bench.chain.market, 1, leaf, keccak(b"gas payload"))
-    proof = bench.quorum.settlement(batch, receipts=RECEIPTS, leaf=RECEIPTS - 2)
-    data = interface().call("verifyTask", 1, leaf, batch.payload_hash, certificate_arguments(proof), leaf, 0, 1, [])
+    batch = Batch(
+        testbed.chain_id, testbed.chain.market, batch_id=1, task_root=leaf, payload_hash=keccak(b"gas payload")
+    )
+    proof = testbed.quorum.settlement(batch, receipts=RECEIPTS, leaf=RECEIPTS - 2)
+    inclusion = (leaf, 0, 1, [])  # leaf, index, number of leaves, Merkle path
+    data = interface().call(
+        "verifyTask", batch.batch_id, leaf, batch.payload_hash, certificate_arguments(proof), *inclusion
+    )
     meter = "0x" + keccak(b"gas meter")[12:].hex()
     call = {"to": meter, "data": "0x" + data.hex(), "gas": hex(10**6)}
-    overrides = {meter: {"code": "0x" + _meter_code(bench.chain.market).hex()}}
-    answer: str = await bench.chain.rpc("eth_call", call, "latest", overrides)
+    overrides = {meter: {"code": "0x" + _meter_code(testbed.chain.market).hex()}}
+    answer: str = await testbed.chain.rpc("eth_call", call, "latest", overrides)
     return int(answer, 16)
 
 
@@ -252,27 +266,27 @@ async def measure_gas(anvil_url: str, profile: dict[str, dict[str, int]] | None 
 
     If `profile` is given, it is filled with each transaction's gas by cause. anvil must then run with --steps-tracing.
     """
-    async with open_testbed(anvil_url, 4) as bench:
-        bench.profile = profile
-        table = bench.table
-        table["deploy"] = bench.deploy_gas
-        table["register"], table["register_first"] = bench.register_gas[-1], bench.register_gas[0]
-        await _measure_market(bench)
-        await _measure_settles(bench)
-        table["check_4"] = await _measure_check(bench)
-        await _measure_epoch(bench, "advance_epoch_4")
-        await _measure_slash(bench)
-    async with open_testbed(anvil_url, 4, region=True) as bench:
-        table |= bench.table  # the setup has measured "share"
-        bench.table, bench.profile = table, profile
-        await _measure_region(bench)
-    async with open_testbed(anvil_url, 13) as bench:
-        bench.table, bench.profile = table, profile
-        async with bench.revert_afterwards():
-            gas_with_13 = (await bench.settle(await _case_payload(bench, _SINGLE_TASK))).gas_used
+    async with open_testbed(anvil_url, validators=4) as testbed:
+        testbed.profile = profile
+        table = testbed.table  # the later testbeds write into this table, too
+        table["deploy"] = testbed.deploy_gas
+        table["register"], table["register_first"] = testbed.register_gas[-1], testbed.register_gas[0]
+        await _measure_market(testbed)
+        await _measure_settles(testbed)
+        table["check_4"] = await _measure_check(testbed)
+        await _measure_epoch(testbed, "advance_epoch_4")
+        await _measure_slash(testbed)
+    async with open_testbed(anvil_url, validators=4, region=True) as testbed:
+        table |= testbed.table  # the setup has measured "share"
+        testbed.table, testbed.profile = table, profile
+        await _measure_region(testbed)
+    async with open_testbed(anvil_url, validators=13) as testbed:
+        testbed.table, testbed.profile = table, profile
+        async with testbed.revert_afterwards():
+            gas_with_13 = (await testbed.settle(await _case_payload(testbed, _SINGLE_TASK))).gas_used
             table["more_13_validators"] = gas_with_13 - table["settle_1"]
-        table["check_13"] = await _measure_check(bench)
-        await _measure_epoch(bench, "advance_epoch_13")
+        table["check_13"] = await _measure_check(testbed)
+        await _measure_epoch(testbed, "advance_epoch_13")
     return table
 
 

@@ -1,4 +1,7 @@
-"""Measures a plain implementation of the BaaS paper's two functions on anvil (contracts.md 10, reproductions.md)."""
+"""Measures a plain implementation of the BaaS paper's two functions on anvil (contracts.md 10, reproductions.md).
+
+"BaaS" is the source paper on blockchain as a service. CreationTrade records a trade's terms, and Trading pays for it.
+"""
 
 import asyncio
 
@@ -9,8 +12,12 @@ from edgora.wire.hashing import keccak
 
 __all__ = ["measure_paper_trading"]
 
+# The terms of the measured trade.
+_DATA_SIZE = 24_000_000
+_WORK_SIZE = 26_400_000_000
 _PRICE_WEI = 10**15
 _DEADLINE_S = 2_000_000_000
+
 _RECEIPT_TIMEOUT_S = 10.0
 _POLL_S = 0.01
 
@@ -31,18 +38,18 @@ async def _measure(url: str) -> tuple[int, int]:
         user, server = (await chain.rpc("eth_accounts"))[:2]
         deployed = await _transact(chain, {"from": user, "data": "0x" + paper_trading().bytecode.hex()})
         contract = deployed["contractAddress"]
-        trade_terms = (int(server, 16), 24_000_000, 26_400_000_000, _PRICE_WEI, _DEADLINE_S)
+        trade_terms = (int(server, 16), _DATA_SIZE, _WORK_SIZE, _PRICE_WEI, _DEADLINE_S)
         creation = {
             "from": user,
             "to": contract,
-            "data": _call("creationTrade(address,uint256,uint256,uint256,uint256)", *trade_terms),
+            "data": _calldata("creationTrade(address,uint256,uint256,uint256,uint256)", *trade_terms),
         }
         costs = []
         for trade in (1, 2):
             created = await _transact(chain, creation)
             paid = await _transact(
                 chain,
-                {"from": user, "to": contract, "value": hex(_PRICE_WEI), "data": _call("trading(uint256)", trade)},
+                {"from": user, "to": contract, "value": hex(_PRICE_WEI), "data": _calldata("trading(uint256)", trade)},
             )
             costs.append((int(created["gasUsed"], 16), int(paid["gasUsed"], 16)))
         return costs[-1]
@@ -52,17 +59,17 @@ async def _measure(url: str) -> tuple[int, int]:
 
 async def _transact(chain: RpcChain, transaction: dict[str, str]) -> dict[str, str]:
     """Send a transaction from one of anvil's accounts and poll for its receipt, because anvil replies before mining."""
-    digest = await chain.rpc("eth_sendTransaction", transaction)
+    tx_hash = await chain.rpc("eth_sendTransaction", transaction)
     receipt: dict[str, str] | None = None
     async with asyncio.timeout(_RECEIPT_TIMEOUT_S):
         while receipt is None:
             await asyncio.sleep(_POLL_S)
-            receipt = await chain.rpc("eth_getTransactionReceipt", digest)
+            receipt = await chain.rpc("eth_getTransactionReceipt", tx_hash)
     if receipt["status"] != "0x1":
         raise RuntimeError(f"PaperTrading reverted: {transaction}")
     return receipt
 
 
-def _call(signature: str, *words: int) -> str:
+def _calldata(signature: str, *words: int) -> str:
     """Return the calldata, in hex, of a function whose arguments take one word each."""
     return "0x" + keccak(signature.encode())[:4].hex() + b"".join(word.to_bytes(32, "big") for word in words).hex()

@@ -22,10 +22,12 @@ TIME_S = 2_000_000_000
 """The Unix time at which a testbed's clock starts."""
 RECEIPTS = 256
 """The number of receipts in the block that holds a settlement's receipt."""
-_LAMBDA_BPS = 1_000
+_SOURCE_SHARE_BPS = 1_000
+"""The share of a payment that goes to the task's source, in 1/10,000."""
 EXIT_DELAY_S = 7_200
-_STAKE = 10**18
-_GENESIS = keccak(b"edgora gas table")
+"""How long a user waits for a requested deposit."""
+_STAKE_WEI = 10**18
+_GENESIS_ID = keccak(b"edgora gas table")
 _CONSORTIUM_ID = 7
 
 
@@ -38,11 +40,13 @@ class Testbed:
     domain: Domain
     chain_id: int
     relayer: SigningKey
+    """An account that sends the transactions that anyone may send, such as settlements."""
     deploy_gas: int = 0
     register_gas: list[int] = field(default_factory=list)
     """The gas of each server's registration, in order."""
     now_s: int = TIME_S
     table: dict[str, int] = field(default_factory=dict)
+    """The gas of each measurement so far, by name."""
     profile: dict[str, dict[str, int]] | None = None
     """For each measurement, its gas by cause. None turns profiling off."""
 
@@ -64,12 +68,9 @@ class Testbed:
         self.now_s += seconds
         await self.chain.rpc("evm_setNextBlockTimestamp", self.now_s)
 
-    async def fund(self, address: bytes, wei: int = 10**24) -> None:
-        await self.chain.rpc("anvil_setBalance", "0x" + address.hex(), hex(wei))
-
-    def certified(self, batch_id: int, task_root: bytes, payload: bytes) -> Batch:
-        """Return the batch that validators would certify for `payload`."""
-        return Batch(self.chain_id, self.chain.market, batch_id, task_root, payload_hash(payload))
+    async def fund(self, address: bytes) -> None:
+        """Give `address` a million coins."""
+        await self.chain.rpc("anvil_setBalance", "0x" + address.hex(), hex(10**24))
 
     async def settle(self, payload: Payload, *, links: int = 0) -> Mined:
         """Certify `payload` and settle it as batch 1.
@@ -77,12 +78,12 @@ class Testbed:
         Its receipt is the second to last of 256. `links` is the number of further headers in the proof.
         """
         packed = encode_payload(payload)
-        root = keccak(b"edgora gas tasks")
-        proof = self.quorum.settlement(
-            self.certified(1, root, packed), receipts=RECEIPTS, leaf=RECEIPTS - 2, links=links
-        )
+        batch_id = 1
+        task_root = keccak(b"edgora gas tasks")
+        batch = Batch(self.chain_id, self.chain.market, batch_id, task_root, payload_hash(packed))
+        proof = self.quorum.settlement(batch, receipts=RECEIPTS, leaf=RECEIPTS - 2, links=links)
         await self.tick()
-        return await self.chain.settle(self.relayer, 1, root, packed, proof)
+        return await self.chain.settle(self.relayer, batch_id, task_root, packed, proof)
 
     @asynccontextmanager
     async def revert_afterwards(self) -> AsyncIterator[None]:
@@ -96,9 +97,10 @@ class Testbed:
             self.now_s = saved_now_s
 
 
-def parameters_of(keys: Sequence[SigningKey], genesis: bytes = _GENESIS) -> Parameters:
+def parameters_of(keys: Sequence[SigningKey], genesis: bytes = _GENESIS_ID) -> Parameters:
     addresses = tuple(key.address for key in keys)
-    return Parameters(addresses, _CONSORTIUM_ID, genesis, _LAMBDA_BPS, EXIT_DELAY_S, _STAKE, 2 * EXIT_DELAY_S)
+    unbond_delay_s = 2 * EXIT_DELAY_S
+    return Parameters(addresses, _CONSORTIUM_ID, genesis, _SOURCE_SHARE_BPS, EXIT_DELAY_S, _STAKE_WEI, unbond_delay_s)
 
 
 @asynccontextmanager
@@ -112,35 +114,37 @@ async def open_testbed(url: str, validators: int, *, region: bool = False) -> As
     address = market_address(deployer.address)
     chain = RpcChain(url, region_address(address, parameters_of(keys)) if region else address)
     chain_id = await chain.chain_id()
-    bench = Testbed(
+    testbed = Testbed(
         chain=chain,
-        quorum=Quorum(keys, Domain.ledger(_CONSORTIUM_ID, _GENESIS)),
-        domain=Domain.market(chain_id, chain.market, _GENESIS),
+        quorum=Quorum(keys, Domain.ledger(_CONSORTIUM_ID, _GENESIS_ID)),
+        domain=Domain.market(chain_id, chain.market, _GENESIS_ID),
         chain_id=chain_id,
         relayer=SigningKey.derived("gas relayer"),
     )
     try:
-        async with bench.revert_afterwards():
-            await _set_up(bench, deployer, region=region)
-            yield bench
+        async with testbed.revert_afterwards():
+            await _set_up(testbed, deployer, region=region)
+            yield testbed
     finally:
         await chain.close()
 
 
-async def _set_up(bench: Testbed, deployer: SigningKey, *, region: bool) -> None:
-    chain, keys = bench.chain, bench.quorum.keys
-    for key in (deployer, bench.relayer, *keys):
-        await bench.fund(key.address)
-    await bench.tick()
+async def _set_up(testbed: Testbed, deployer: SigningKey, *, region: bool) -> None:
+    """Fund the accounts, deploy the contract or begin the region, and register each validator as a server."""
+    chain = testbed.chain
+    keys = testbed.quorum.keys
+    for key in (deployer, testbed.relayer, *keys):
+        await testbed.fund(key.address)
+    await testbed.tick()
     parameters = parameters_of(keys)
     if region:
         deployment = await begin_region(chain, deployer, market_address(deployer.address), parameters)
         # The block before the region's holds the deployment of the shared contract.
-        bench.table["share"] = await bench.gas_of(deployment.block - 1)
+        testbed.table["share"] = await testbed.gas_of(deployment.block - 1)
     else:
         deployment = await deploy_settlement(chain, deployer, *parameters)
-    bench.deploy_gas = await bench.gas_of(deployment.block)
+    testbed.deploy_gas = await testbed.gas_of(deployment.block)
     for key in keys:
-        await bench.tick()
-        registered = await chain.register(key, key.address, keccak(key.address), _STAKE)
-        bench.register_gas.append(registered.gas_used)
+        await testbed.tick()
+        registered = await chain.register(key, key.address, keccak(key.address), _STAKE_WEI)
+        testbed.register_gas.append(registered.gas_used)

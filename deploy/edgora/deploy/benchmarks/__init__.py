@@ -1,20 +1,31 @@
 """Benchmarks of the whole platform: `edgora bench VERB`.
 
+A benchmark starts what it measures, and returns a Struct whose field names are the keys of the verb's JSON output.
+A new one gets a module here, and a verb in `cli.bench` that formats the result. Any package but `cli` may be imported.
 The benchmarks of allocators and gas are not here, but next to the code that they measure.
 
-The modules behind the verbs:
+The verbs:
 
-    spine, load     tasks from end to end: the latency of each stage, and the throughput under a steady load
-    ledger          the transactions per second that four nodes order
-    recovery        the outage after the primary is killed, and how fast a node catches up
-    history         the CPU time and storage that a node needs after many tasks
-    growth          scaling with servers and phones; uses `growth_live`, `growth_limits` and `growth_cpu_costs`
+spine             tasks from end to end: the latency of each stage
+load              `spine --clients`: the throughput and CPU time of tasks under a steady load
+ledger            the transactions per second that four nodes order
+recovery          the outage after the primary is killed, and how fast a node catches up
+history           the CPU time and storage that a node needs after many tasks
+growth            scaling with servers and phones, live and simulated
 
-Shared modules:
+The parts of `growth`:
 
-    nodes, etcd     run the measured services as processes
-    transactions    builds signed transactions, which `load_generator` sends
-    rates           measures the peak throughput and the latency of a service
-    profile         breaks CPU time down by cause
-    machine         describes the machine that ran the benchmark
+growth_live       live consortia of any size in one process
+growth_cpu_costs  the CPU cost of each operation, which the performance simulation needs
+growth_limits     how allocation time and gas scale
+
+Shared by the benchmarks:
+
+nodes             a platform's nodes as processes that can be killed and restarted
+etcd              an etcd cluster as a baseline, and writes to it
+transactions      signed no-op transactions as writes to the ledger
+load_generator    sends prebuilt HTTP requests and times the replies
+rates             the peak throughput and the latency of one kind of writes
+profile           CPU time by cause
+machine           the machine that ran the benchmark, and its speed
 """

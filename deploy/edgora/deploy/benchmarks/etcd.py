@@ -35,15 +35,15 @@ class Etcd:
 
     def __init__(self, folder: Path, stack: ExitStack) -> None:
         """Raises Refused if etcd is not installed."""
-        program = shutil.which("etcd")
-        if program is None:
+        executable = shutil.which("etcd")
+        if executable is None:
             raise Refused("etcd is not installed", field="against", fix="apt-get install etcd-server")
         self.urls = [f"http://127.0.0.1:{free_port()}" for _ in range(_MEMBERS)]
         peers = [f"http://127.0.0.1:{free_port()}" for _ in range(_MEMBERS)]
         cluster = ",".join(f"m{i}={peer}" for i, peer in enumerate(peers))
         self._commands = [
             [
-                program,
+                executable,
                 f"--name=m{i}",
                 f"--data-dir={folder / f'm{i}'}",
                 f"--listen-client-urls={url}",
@@ -124,7 +124,8 @@ class Puts(Writes):
         self.connections = connections
         self.urls = etcd.urls
         self.expected = Expected(b'"revision"', times=1)
-        self._etcd, self._octets = etcd, octets
+        self._etcd = etcd
+        self._octets = octets
         self._last_key = 0
 
     def cpu_ms(self) -> Mapping[str, float]:

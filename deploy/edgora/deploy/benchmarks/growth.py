@@ -1,8 +1,8 @@
 """`edgora bench growth`: how the platform scales with servers and phones.
 
 The benchmark runs live consortia as large as this machine allows, and simulates larger ones. The simulation runs the
-real ledger and the real market in virtual time (`simulation.performance`). Each simulated operation takes the CPU time that
-was measured on this machine; `growth_cpu_costs` calls that time its "price".
+real ledger and the real market in virtual time (`simulation.performance`). Each simulated operation takes the CPU
+time that `growth_cpu_costs` has measured on this machine. A phone is a client that submits small tasks.
 
 The simulation first repeats the live runs with all servers on one core, as they ran live. That comparison shows how
 accurate the simulation is. Then it gives each server its own host.
@@ -23,7 +23,7 @@ from edgora.deploy.benchmarks.growth_limits import Growth, allocation, exponent_
 from edgora.deploy.benchmarks.growth_live import Live, live_town
 from edgora.deploy.benchmarks.machine import Machine
 from edgora.deploy.reports.run import percentile
-from edgora.simulation.performance import Town
+from edgora.simulation.performance import Plan, Town
 from edgora.simulation.processors import Prices
 from edgora.wire.errors import Refused
 from edgora.wire.genesis import ConsensusParams
@@ -43,7 +43,7 @@ _CORES_PER_HOST = 2
 """The number of cores that the simulation gives a server on its own host."""
 _HOST_DELAY_MS = 1
 """The one-way latency between simulated hosts."""
-_SHARED_STRETCH = 4
+_ONE_CORE_STRETCH = 4
 """Simulations on one shared core run this many times longer, because they finish few tasks per second."""
 _TOTAL_SERVERS = 100
 """The total number of servers in the simulations of several consortia."""
@@ -57,7 +57,7 @@ class _Scale(NamedTuple):
     """How long each live load is measured."""
     steady_phones: int
     """The number of phones that submit tasks back to back in the live runs."""
-    warm_ms: int
+    warm_up_ms: int
     """Virtual time of a simulation's warm-up."""
     measure_ms: int
     """Virtual time of a simulation's measurement."""
@@ -72,14 +72,14 @@ class _Scale(NamedTuple):
 _FULL = _Scale(
     seconds=6.0,
     steady_phones=16,
-    warm_ms=1_000,
+    warm_up_ms=1_000,
     measure_ms=2_000,
     single_sizes=(4, 10, 16, 31, MAX_VALIDATORS),
     phones=200,
     split_sizes=(4, 10, 20, 50),
 )
 _QUICK = _Scale(
-    seconds=0.5, steady_phones=4, warm_ms=300, measure_ms=500, single_sizes=(4, 7), phones=16, split_sizes=(4,)
+    seconds=0.5, steady_phones=4, warm_up_ms=300, measure_ms=500, single_sizes=(4, 7), phones=16, split_sizes=(4,)
 )
 
 
@@ -125,7 +125,7 @@ class Many(msgspec.Struct, kw_only=True):
 class GrowthResult(msgspec.Struct, kw_only=True):
     machine: Machine
     prices: Prices
-    """The CPU microseconds of each operation, as measured in this run."""
+    """CPU costs, not money: the microseconds of each operation, as measured in this run."""
     steady: list[Compared]
     """For each consortium size, a few phones that submit tasks back to back."""
     live_end: str
@@ -137,60 +137,64 @@ class GrowthResult(msgspec.Struct, kw_only=True):
     many: list[Many]
     """Simulations of 100 servers split into equal consortia, one for each consortium size."""
     growth: list[Growth]
+    """How the messages per block, the allocation time and the gas scale."""
 
 
 class GrowthOptions(NamedTuple):
     phones: int = 1_000
+    """The number of phones in the crowd, and in total in the simulations of several consortia."""
     quick: bool = False
 
 
-def bench_growth(wanted: GrowthOptions, progress: Console) -> GrowthResult:
+def bench_growth(options: GrowthOptions, progress: Console) -> GrowthResult:
     """Run the benchmark. Raises Refused unless there are 1 to 10,000 phones, the market's limit on tasks."""
-    if not 1 <= wanted.phones <= 10_000:
-        raise Refused(f"phones is {wanted.phones}; 1 to 10,000 can have a task at a time", field="phones")
-    return _GrowthBenchmark(wanted, progress).run()
+    if not 1 <= options.phones <= 10_000:
+        raise Refused(f"phones is {options.phones}; 1 to 10,000 can have a task at a time", field="phones")
+    return _GrowthBenchmark(options, progress).run()
 
 
 class _GrowthBenchmark:
-    def __init__(self, wanted: GrowthOptions, progress: Console) -> None:
-        self._options, self._progress = wanted, progress
-        self._scale = _QUICK if wanted.quick else _FULL
-        self._prices, self._tls_us = measure_prices()
+    def __init__(self, options: GrowthOptions, progress: Console) -> None:
+        self._options = options
+        self._progress = progress
+        self._scale = _QUICK if options.quick else _FULL
+        self._cpu_costs, self._tls_us = measure_prices()
         self._sync_ms = sync_ms()
 
-    def _report(self, line: str) -> None:
+    def _print_progress(self, line: str) -> None:
         self._progress.print(f"bench growth: {line}", highlight=False)
 
     def run(self) -> GrowthResult:
         machine = Machine.now()
         scale = self._scale
         live = asyncio.run(self._run_live())
-        self._prices = live_prices(self._prices, live.idle_us, live.single_phone, live.steady[0])
-        self._report("simulating the same")
-        compared = list(map(self._compare, live.steady))
-        crowd = self._compare(live.crowd, once=True)
-        self._prices = replace(self._prices, message=self._tls_us)  # separate hosts talk over TLS
-        hosts = [self._simulate_hosts(1, n, scale.phones) for n in scale.single_sizes]
-        many = [
-            self._simulate_hosts(_TOTAL_SERVERS // n, n, max(1, self._options.phones * n // _TOTAL_SERVERS))
-            for n in scale.split_sizes
+        self._cpu_costs = live_prices(self._cpu_costs, live.idle_us, live.single_phone, live.steady[0])
+        self._print_progress("simulating the same")
+        steady = list(map(self._compare, live.steady))
+        crowd = self._compare(live.crowd, is_crowd=True)
+        self._cpu_costs = replace(self._cpu_costs, message=self._tls_us)  # separate hosts talk over TLS
+        single = [self._simulate_hosts(1, size, scale.phones) for size in scale.single_sizes]
+        split = [
+            self._simulate_hosts(_TOTAL_SERVERS // size, size, max(1, self._options.phones * size // _TOTAL_SERVERS))
+            for size in scale.split_sizes
         ]
         return GrowthResult(
             machine=machine,
-            prices=self._prices,
-            steady=compared,
+            prices=self._cpu_costs,
+            steady=steady,
             live_end=live.stop_reason,
             crowd=crowd,
-            hosts=hosts,
-            many=many,
-            growth=[_message_growth([*live.steady, *(many.one for many in hosts)], hosts), *allocation(), gas()],
+            hosts=single,
+            many=split,
+            growth=[_message_scaling(live.steady, single), *allocation(), gas()],
         )
 
     # ---- live
 
     async def _run_live(self) -> _LiveRuns:
         phones = self._options.phones
-        seconds, steady_phones = self._scale.seconds, self._scale.steady_phones
+        seconds = self._scale.seconds
+        steady_phones = self._scale.steady_phones
         spent_s = 0.0
         steady: list[Live] = []
         # These three are measured once, on the first and smallest consortium.
@@ -198,18 +202,18 @@ class _GrowthBenchmark:
         single_phone: Live | None = None
         crowd: Live | None = None
         for servers, next_size in zip(_LIVE_SIZES, (*_LIVE_SIZES[1:], 0), strict=True):
-            self._report(f"{servers} servers live")
+            self._print_progress(f"{servers} servers live")
             started = time.monotonic()
             funded_phones = max(phones, steady_phones) if crowd is None else steady_phones
-            async with live_town(servers, funded_phones) as town:
+            async with live_town(servers, funded_phones) as consortium:
                 if single_phone is None:
-                    idle_us = await town.idle(seconds)
-                    single_phone = await town.steady(1, seconds)
-                steady.append(await town.steady(steady_phones, seconds))
-                took_s = time.monotonic() - started
+                    idle_us = await consortium.idle(seconds)
+                    single_phone = await consortium.steady(1, seconds)
+                steady.append(await consortium.steady(steady_phones, seconds))
+                took_s = time.monotonic() - started  # the crowd does not count against the time budget
                 if crowd is None:
-                    self._report(f"{phones:,} phones at once")
-                    crowd = await town.once(phones, _CROWD_TIMEOUT_S)
+                    self._print_progress(f"{phones:,} phones at once")
+                    crowd = await consortium.once(phones, _CROWD_TIMEOUT_S)
             spent_s += took_s
             projected_s = spent_s + took_s * next_size / servers
             if stop_reason := self._stop_reason(steady[-1], projected_s):
@@ -236,10 +240,10 @@ class _GrowthBenchmark:
 
     # ---- simulated
 
-    def _compare(self, live: Live, *, once: bool = False) -> Compared:
+    def _compare(self, live: Live, *, is_crowd: bool = False) -> Compared:
         """Simulate a live run and compare the two. The servers share one core, as live nodes share one interpreter."""
-        town = Town(plan(live.servers, live.phones, self._prices, shared=True, once=once))
-        simulated = self._simulate(town, live.servers, live.phones, _SHARED_STRETCH, once=once)
+        settings = plan(live.servers, live.phones, self._cpu_costs)
+        simulated = self._simulate(replace(settings, shared=True, once=is_crowd), _ONE_CORE_STRETCH)
         return Compared(
             live=live,
             simulated=simulated,
@@ -249,9 +253,11 @@ class _GrowthBenchmark:
 
     def _simulate_hosts(self, consortia: int, servers: int, phones: int) -> Many:
         """Simulate one consortium with a host per server, and multiply the result by `consortia`."""
-        self._report(f"simulating {consortia * servers} servers with a host each, {phones * consortia:,} phones")
-        town = Town(plan(servers, phones, self._prices, delay_ms=_HOST_DELAY_MS, sync_ms=self._sync_ms))
-        result = self._simulate(town, servers, phones)
+        self._print_progress(
+            f"simulating {consortia * servers} servers with a host each, {phones * consortia:,} phones"
+        )
+        settings = replace(plan(servers, phones, self._cpu_costs), delay_ms=_HOST_DELAY_MS, sync_ms=self._sync_ms)
+        result = self._simulate(settings)
         used_core_ms = result.delivered * (result.cpu_ms or 0)
         available_core_ms = 1_000 * result.seconds * _CORES_PER_HOST * servers
         return Many(
@@ -263,33 +269,34 @@ class _GrowthBenchmark:
             one=result,
         )
 
-    def _simulate(self, town: Town, servers: int, phones: int, stretch: int = 1, *, once: bool = False) -> Live:
+    def _simulate(self, settings: Plan, stretch: int = 1) -> Live:
         """Run a simulation and report it in the form of a live run. `stretch` multiplies its duration.
 
-        With `once`, the run lasts until each phone has had one task, or until the crowd's timeout.
+        If each phone sends only one task, the run lasts until all are delivered, or until the crowd's timeout.
         """
-        town.start()
-        if once:
-            seen = town.watch(round(1_000 * _CROWD_TIMEOUT_S), tasks=phones)
+        simulation = Town(settings)
+        simulation.start()
+        if settings.once:
+            measured = simulation.watch(round(1_000 * _CROWD_TIMEOUT_S), tasks=settings.phones)
         else:
-            town.watch(stretch * self._scale.warm_ms)
-            seen = town.watch(stretch * self._scale.measure_ms)
-        blocks = max(1, seen.blocks)
-        delivered = seen.delivered
+            simulation.watch(stretch * self._scale.warm_up_ms)
+            measured = simulation.watch(stretch * self._scale.measure_ms)
+        blocks = max(1, measured.blocks)
+        delivered = measured.delivered
         return Live(
-            servers=servers,
-            phones=phones,
-            seconds=seen.seconds,
+            servers=settings.servers,
+            phones=settings.phones,
+            seconds=measured.seconds,
             delivered=delivered,
-            failed=phones - delivered if once else 0,
-            delivered_per_s=round(delivered / seen.seconds, 2),
-            p50_ms=percentile(seen.latency_ms, 0.5) if delivered else None,
+            failed=settings.phones - delivered if settings.once else 0,
+            delivered_per_s=round(delivered / measured.seconds, 2),
+            p50_ms=percentile(measured.latency_ms, 0.5) if delivered else None,
             blocks=blocks,
-            block_ms=round(1_000 * seen.seconds / blocks, 1),
-            messages=round(seen.messages / blocks, 1),
-            kib=round(seen.octets / blocks / 1_024, 1),
-            cpu_ms=round(seen.busy_us / delivered / 1_000, 1) if delivered else None,
-            views=seen.views,
+            block_ms=round(1_000 * measured.seconds / blocks, 1),
+            messages=round(measured.messages / blocks, 1),
+            kib=round(measured.octets / blocks / 1_024, 1),
+            cpu_ms=round(measured.busy_us / delivered / 1_000, 1) if delivered else None,
+            views=measured.views,
         )
 
 
@@ -297,15 +304,16 @@ def _ratio(simulated: float | None, live: float | None) -> float | None:
     return round(simulated / live, 2) if simulated and live else None
 
 
-def _message_growth(runs: Sequence[Live], hosts: Sequence[Many]) -> Growth:
+def _message_scaling(live_runs: Sequence[Live], simulations: Sequence[Many]) -> Growth:
     """Report how the messages per block scale with the servers, and up to which size blocks come in time."""
-    points = sorted({live.servers: live.messages for live in runs}.items())
-    best = max(hosts, key=lambda many: many.delivered_per_s)
-    too_slow = next((many for many in hosts if many.one.views or many.one.block_ms > _VIEW_TIMEOUT_MS), None)
+    runs = [*live_runs, *(run.one for run in simulations)]  # where both have a size, the simulation counts
+    points = sorted({run.servers: run.messages for run in runs}.items())
+    best = max(simulations, key=lambda run: run.delivered_per_s)
+    too_slow = next((run for run in simulations if run.one.views or run.one.block_ms > _VIEW_TIMEOUT_MS), None)
     if too_slow:
         limit = f"with {too_slow.servers} a block takes longer than the {_VIEW_TIMEOUT_MS:,} ms of a view"
     else:
-        limit = f"blocks come in time up to {hosts[-1].servers}, and a ledger takes {MAX_VALIDATORS}"
+        limit = f"blocks come in time up to {simulations[-1].servers}, and a ledger takes {MAX_VALIDATORS}"
     return Growth(
         what="messages of a block",
         against="servers",

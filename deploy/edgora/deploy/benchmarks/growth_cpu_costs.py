@@ -1,12 +1,10 @@
 """Measure the CPU cost of each operation of a server, as input for the simulation of `edgora bench growth`.
 
-A "price" here is a CPU cost in microseconds (`simulation.processors.Prices`), not money.
+`simulation.processors.CpuCosts` describes the operations. Their costs, in microseconds, are found in two steps:
 
-The prices are found in two steps:
-
-1. `measure_prices` times the operations that can run in isolation in this process: signing, verifying, sending a message,
-   a replica step, and executing a transaction.
-2. `live_prices` derives the rest from live runs of four servers. It attributes the CPU time that step 1 does not
+1. `measure_cpu_costs` times the operations that can run in isolation in this process: signing, verifying, sending a
+   message, a replica step, and executing a transaction.
+2. `fit_cpu_costs` derives the rest from live runs of four servers. It attributes the CPU time that step 1 does not
    explain to blocks and tasks.
 """
 
@@ -27,8 +25,9 @@ from edgora.adapters.memory_links import MemoryNetwork
 from edgora.adapters.system_clock import SystemClock
 from edgora.adapters.tls_links import tls_links
 from edgora.crypto.sign import SigningKey, recover
-from edgora.deploy.benchmarks.growth_live import SLOTS, Live, consortium
+from edgora.deploy.benchmarks.growth_live import Live, consortium
 from edgora.deploy.benchmarks.history import Scribe
+from edgora.deploy.benchmarks.load import SLOTS
 from edgora.deploy.run_folder import Endpoint, draw_setup
 from edgora.ledger.effects import Effects, Input, Recv
 from edgora.simulation.performance import Plan, Town
@@ -56,30 +55,33 @@ _WARM_UP_MS = 300
 _DELIVERED_TASKS = 24
 """A simulated load runs until this many tasks are delivered."""
 _MAX_RUN_MS = 60_000
-"""The limit on that run, in virtual milliseconds. A busy machine measures high prices, which slow the run."""
+"""The limit on that run, in virtual milliseconds. A busy machine measures high CPU costs, which slow the run."""
 _ITERATIONS = 2
-"""How often `live_prices` simulates the loads and solves for the unknown prices."""
-_WEIGHTS = {"request": 1.0, "run": 1.0, "phone": 1.0, "ask": 0.25}
-"""The relative CPU cost of a task's operations, taken from a profile of the platform (benchmarks.md)."""
+"""How often `fit_cpu_costs` simulates the loads and solves for the unknown CPU costs."""
+_TASK_WEIGHTS = {"request": 1.0, "run": 1.0, "phone": 1.0, "ask": 0.25}
+"""The relative CPU cost of a task's operations, taken from a profile of the platform (benchmarks.md).
+
+They are: answering a phone, running the task, the phone's own work, and answering another server.
+"""
 
 
-def plan(servers: int, phones: int, prices: Prices, **fields: Any) -> Plan:
-    """Return the simulation settings that match the consortium of `growth_live`. `fields` sets other `Plan` fields."""
+def plan(servers: int, phones: int, cpu_costs: Prices) -> Plan:
+    """Return the simulation settings that match the consortium of `growth_live`."""
     market = consortium(servers).market_params()
-    return Plan(servers=servers, phones=phones, prices=prices, slots=SLOTS, market=market, **fields)
+    return Plan(servers=servers, phones=phones, prices=cpu_costs, slots=SLOTS, market=market)
 
 
 class Measured(NamedTuple):
     prices: Prices
     tls_us: int
-    """The CPU microseconds of one message over TLS, as between hosts. `prices.message` is for in-memory links."""
+    """The CPU microseconds of one message over TLS, as between hosts. `cpu_costs.message` is for in-memory links."""
 
 
 def measure_prices() -> Measured:
-    """Measure the prices of the operations that can run in isolation.
+    """Measure the CPU costs of the operations that can run in isolation.
 
-    All prices but `check` and `sign` start as guesses, because `_step_us` needs prices to run its simulation. Those
-    for `block`, `request`, `ask`, `run` and `phone` remain until `live_prices` replaces them.
+    All costs but `check` and `sign` start as guesses, because `_step_us` needs costs to run its simulation. Those
+    for `block`, `request`, `ask`, `run` and `phone` remain until `fit_cpu_costs` replaces them.
     """
     key = SigningKey.derived("growth")
     digests = [keccak(b"%d" % i) for i in range(_SIGNATURES)]
@@ -97,9 +99,10 @@ def measure_prices() -> Measured:
         run=2_500,
         phone=2_500,
     )
-    execute, follow = _transaction_us()
-    memory, tls = asyncio.run(_memory_and_tls_us())
-    return Measured(replace(guess, execute=execute, follow=follow, step=_step_us(guess), message=memory), tls)
+    execute_us, follow_us = _transaction_us()
+    memory_us, tls_us = asyncio.run(_memory_and_tls_us())
+    cpu_costs = replace(guess, execute=execute_us, follow=follow_us, step=_step_us(guess), message=memory_us)
+    return Measured(cpu_costs, tls_us)
 
 
 def sync_ms() -> int:
@@ -115,40 +118,40 @@ def sync_ms() -> int:
     return max(1, round(sorted(times_ms)[_SYNCS // 2]))
 
 
-def live_prices(prices: Prices, idle: int, one: Live, many: Live) -> Prices:
-    """Complete `prices` with the costs that only live runs show: an idle second, a block, and a task's operations.
+def live_prices(cpu_costs: Prices, idle_us: int, one_phone: Live, many_phones: Live) -> Prices:
+    """Complete `cpu_costs` with those that only live runs show: an idle second, a block, and a task's operations.
 
-    `idle` is the CPU microseconds that an idle server uses per second. `one` and `many` are live runs of four servers,
-    with one phone and with many phones.
+    `idle_us` is the CPU microseconds that an idle server uses per second. `one_phone` and `many_phones` are live runs
+    of four servers.
 
     Each run is simulated to count its operations per task. The live CPU time per task, minus the cost of the operations
-    with known prices, leaves a remainder. Two unknowns must explain that remainder: the price of a block, and a `unit`
-    that `_WEIGHTS` scales into the prices of a task's operations. The two runs give two linear equations for them. The
-    counts depend on the prices, so the procedure is repeated with the new prices.
+    with known costs, leaves a remainder. Two unknowns must explain that remainder: the cost of a block, and a `unit`
+    that `_TASK_WEIGHTS` scales into the costs of a task's operations. The two runs give two linear equations for them.
+    The counts depend on the costs, so the procedure is repeated with the new costs.
     """
-    prices = replace(prices, second=idle)  # the price of an idle second
-    known_prices = replace(prices, block=0, request=0, ask=0, run=0, phone=0)
+    cpu_costs = replace(cpu_costs, second=idle_us)  # `second` is the cost of an idle second
+    known_costs = replace(cpu_costs, block=0, request=0, ask=0, run=0, phone=0)
     for _ in range(_ITERATIONS):
         equations = []
-        for live in (one, many):
-            town = Town(plan(live.servers, live.phones, prices, shared=True))
-            town.start()
-            town.watch(_WARM_UP_MS)
-            seen = town.watch(_MAX_RUN_MS, tasks=_DELIVERED_TASKS)
-            counts = seen.done
-            tasks = max(1, seen.delivered)
-            known_us = sum(counts.get(work, 0) * us for work, us in asdict(known_prices).items()) / tasks
+        for live in (one_phone, many_phones):
+            simulation = Town(replace(plan(live.servers, live.phones, cpu_costs), shared=True))
+            simulation.start()
+            simulation.watch(_WARM_UP_MS)
+            measured = simulation.watch(_MAX_RUN_MS, tasks=_DELIVERED_TASKS)
+            counts = measured.done
+            tasks = max(1, measured.delivered)
+            known_us = sum(counts.get(kind, 0) * us for kind, us in asdict(known_costs).items()) / tasks
             remainder_us = 1000 * (live.cpu_ms or 0) - known_us
-            units = sum(counts.get(work, 0) * weight for work, weight in _WEIGHTS.items()) / tasks
+            units = sum(counts.get(kind, 0) * weight for kind, weight in _TASK_WEIGHTS.items()) / tasks
             equations.append((counts.get("block", 0) / tasks, units, remainder_us))
         block, unit = _solve_block_and_unit(equations)
-        task_prices = {work: round(unit * weight) for work, weight in _WEIGHTS.items()}
-        prices = replace(prices, block=round(block), **task_prices)
-    return prices
+        task_costs = {kind: round(unit * weight) for kind, weight in _TASK_WEIGHTS.items()}
+        cpu_costs = replace(cpu_costs, block=round(block), **task_costs)
+    return cpu_costs
 
 
 def _solve_block_and_unit(equations: Sequence[tuple[float, float, float]]) -> tuple[float, float]:
-    """Solve a * block + b * unit = x and c * block + d * unit = y. A negative or undetermined price becomes 0."""
+    """Solve a * block + b * unit = x and c * block + d * unit = y. A negative or undetermined cost becomes 0."""
     (a, b, x), (c, d, y) = equations
     block = max(0.0, (x * d - y * b) / (a * d - c * b)) if a * d != c * b else 0.0
     unit = max(0.0, (y - c * block) / d) if d else 0.0
@@ -164,14 +167,14 @@ def _cpu_us_each(action: Callable[[], object], count: int) -> int:
 
 def _transaction_us() -> tuple[int, int]:
     """Return the CPU microseconds per transaction in the consensus half (execute, store) and in the API half."""
-    with tempfile.TemporaryDirectory(prefix="edgora-growth-") as name, closing(Scribe(Path(name))) as scribe:
-        while len(scribe.opened) < _TASKS // 4:
-            scribe.advance()
-        scribe.spent.clear()
-        while len(scribe.opened) < _TASKS:
-            scribe.advance()
-        spent = scribe.spent
-        scale = 1000 / spent["transactions"]  # from total milliseconds to microseconds per transaction
+    with tempfile.TemporaryDirectory(prefix="edgora-growth-") as name, closing(Scribe(Path(name))) as writer:
+        while len(writer.opened) < _TASKS // 4:
+            writer.advance()
+        writer.reset_totals()
+        while len(writer.opened) < _TASKS:
+            writer.advance()
+        spent = writer.spent
+        scale = 1000 / writer.counts["transactions"]  # from total milliseconds to microseconds per transaction
         return round(scale * (spent["execute"] + spent["store"])), round(scale * spent["follow"])
 
 
@@ -179,7 +182,8 @@ class _TimedReplica:
     """Wraps a replica and sums the CPU time of its steps on received messages, except steps that execute a block."""
 
     def __init__(self, replica: Any) -> None:
-        self._replica, self.status = replica, replica.status
+        self._replica = replica
+        self.status = replica.status
         self.spent_ns = self.steps = 0
 
     def step(self, now_ms: int, event: Input, *, more: bool = False) -> Effects:
@@ -191,15 +195,15 @@ class _TimedReplica:
         return effects
 
 
-def _step_us(prices: Prices) -> int:
+def _step_us(cpu_costs: Prices) -> int:
     """Return the mean CPU microseconds that a replica needs per received message, in a simulation of seven servers."""
-    town = Town(plan(servers=7, phones=14, prices=prices))
-    town.start()
-    town.watch(_WARM_UP_MS)
-    timed = [_TimedReplica(station.replica) for station in town.stations]
-    for station, replica in zip(town.stations, timed, strict=True):
-        station.replica = replica  # type: ignore[assignment]
-    town.watch(_WARM_UP_MS)
+    simulation = Town(plan(servers=7, phones=14, cpu_costs=cpu_costs))
+    simulation.start()
+    simulation.watch(_WARM_UP_MS)
+    timed = [_TimedReplica(host.replica) for host in simulation.stations]
+    for host, replica in zip(simulation.stations, timed, strict=True):
+        host.replica = replica  # type: ignore[assignment]
+    simulation.watch(_WARM_UP_MS)
     return round(sum(replica.spent_ns for replica in timed) / sum(replica.steps for replica in timed) / 1000)
 
 
@@ -222,12 +226,12 @@ class _CountingReceiver:
 
 async def _memory_and_tls_us() -> tuple[int, int]:
     """Return the CPU microseconds to send and receive one vote-sized message: over in-memory links, and over TLS."""
-    count = 4
+    servers = 4  # the smallest consortium; only two of its servers are linked
     unused_urls = Endpoint("http://127.0.0.1:1", "http://127.0.0.1:1")
-    setup = draw_setup(consortium(count), [unused_urls] * count, time_ms=0)
+    setup = draw_setup(consortium(servers), [unused_urls] * servers, time_ms=0)
     clock = SystemClock()
     network = MemoryNetwork()
-    endpoints = [LinkEndpoint("127.0.0.1", free_port()) for _ in range(count)]
+    endpoints = [LinkEndpoint("127.0.0.1", free_port()) for _ in range(servers)]
     pair = [Identity(setup.genesis, i, setup.nodes[i].signing, setup.nodes[i].link) for i in range(2)]
     return (
         await _message_us([network.links(identity, clock) for identity in pair]),

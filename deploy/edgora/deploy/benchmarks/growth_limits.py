@@ -22,7 +22,8 @@ _BATCH_SIZES = (1, 10, 100, 1_000)
 """The measured batch sizes, in tasks."""
 _POLICY = "greedy-global"
 """The policy that a server uses unless its scenario names another."""
-_SERVERS = 4
+_BATCH_SERVERS = 4
+"""The number of servers in a measured batch."""
 
 
 class Growth(msgspec.Struct, kw_only=True):
@@ -86,7 +87,10 @@ def _time_rounds(what: str, solve: Callable[[RoundInstance], None], limit_ms: in
 
 
 def _build_round(tasks: int, servers: int) -> RoundInstance:
-    """Build a round in which all tasks compete for the cheaper servers, which have room for only some of them."""
+    """Build a round in which all tasks compete for the cheaper servers, which have room for only some of them.
+
+    The other values are arbitrary, and no deadline is ever near.
+    """
     rng = Random(tasks)
     return RoundInstance(
         round=1,
@@ -130,7 +134,7 @@ def gas() -> Growth:
     `edgora gas` measures the same on a chain.
     """
     points = [(tasks, round(payload_gas(_build_batch(tasks)) / tasks)) for tasks in _BATCH_SIZES]
-    low, high = 1, 2**20  # bisect for the smallest batch that does not fit
+    low, high = 1, 2**20  # bisect: `low` tasks fit into one batch, and `high` tasks do not
     while high - low > 1:
         middle = (low + high) // 2
         low, high = (middle, high) if fits(_build_batch(middle)) else (low, middle)
@@ -144,7 +148,8 @@ def gas() -> Growth:
 
 
 def _build_batch(tasks: int) -> Payload:
+    """Build a batch of placeholders, with one task in each user's section."""
     line = Line(receiver=0, executor=1, fuel=10**7, price=20)
     section = Section(signature=bytes(65), cap=1, valid_until=1, lines=(line,))
-    rows = tuple(ServerRow(i, desired_ms=1, actual_ms=1) for i in range(_SERVERS))
+    rows = tuple(ServerRow(i, desired_ms=1, actual_ms=1) for i in range(_BATCH_SERVERS))
     return Payload(rows, (section,) * tasks)

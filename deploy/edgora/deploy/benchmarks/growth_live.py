@@ -26,10 +26,8 @@ from edgora.adapters.memory_links import MemoryNetwork
 from edgora.adapters.rpc_chain import RpcChain
 from edgora.client import AsyncClient
 from edgora.client.kernels import order_for_kernel
-from edgora.client.wallet import Wallet
-from edgora.crypto.keys import SealingKey
-from edgora.crypto.sign import SigningKey
-from edgora.deploy.benchmarks.load import picture
+from edgora.deploy.benchmarks.load import SLOTS, picture, spread_clients
+from edgora.deploy.benchmarks.transactions import new_wallets
 from edgora.deploy.embedded import Cluster
 from edgora.deploy.reports.run import percentile
 from edgora.deploy.scenario import Scenario, load
@@ -39,16 +37,15 @@ from edgora.wire.errors import EdgoraError, Unavailable
 from edgora.wire.ledger import faulty
 from edgora.wire.pbft import TrafficClass
 
-__all__ = ["SLOTS", "Live", "LiveTown", "consortium", "live_town"]
+__all__ = ["Live", "LiveTown", "consortium", "live_town"]
 
-SLOTS = 16
-"""The number of tasks that a server runs concurrently. It is high enough that small tasks never wait for a slot."""
-_DEPOSIT = 10**15
+_DEPOSIT_WEI = 10**15
 _DEPOSIT_TRIES = 3
 """How often missing deposits are sent."""
 _DEPOSIT_TIMEOUT_S = 60
 """How long each try waits for the deposits to reach the ledger."""
 _PATIENCE_MS = 120_000
+"""The time from a task's offer to its deadline, and the phone's timeout."""
 _RAM_DISK = Path("/dev/shm")  # noqa: S108 - only a private subfolder is used
 _LOG_OCTETS = 256 * 2**20
 """The free bytes that `_RAM_DISK` needs for each server's log."""
@@ -101,6 +98,7 @@ class _CountingNetwork(MemoryNetwork):
 
 def consortium(servers: int) -> Scenario:
     """Return a scenario with `servers` identical servers."""
+    # The time to file a result. The market requires at least 10 s times (f + 1), where f validators may fail.
     file_ms = max(20_000, 10_000 * (faulty(servers) + 1))
     scenario = load(
         None, ["name=bench", "market.batch_ms=3000", f"market.file_ms={file_ms}", f"consortium.nodes={servers}"]
@@ -113,7 +111,9 @@ class LiveTown:
     """A live consortium and its phones."""
 
     def __init__(self, cluster: Cluster, network: _CountingNetwork, phones: Sequence[AsyncClient]) -> None:
-        self._cluster, self._network, self._phones = cluster, network, phones
+        self._cluster = cluster
+        self._network = network
+        self._phones = phones
         self._order = replace_field(order_for_kernel("sobel", picture(), {}), patience_ms=_PATIENCE_MS)
 
     async def idle(self, seconds: float) -> int:
@@ -139,13 +139,13 @@ class LiveTown:
                 if len(latencies) >= 2 * phones:  # by now the phones no longer send in lockstep
                     warmed_up.set()
 
-        workers = [asyncio.create_task(repeat(phone)) for phone in self._phones[:phones]]
+        loops = [asyncio.create_task(repeat(phone)) for phone in self._phones[:phones]]
         await warmed_up.wait()
         latencies.clear()
         task_ended.clear()
         result = await self._measure(phones, latencies, asyncio.gather(asyncio.sleep(seconds), task_ended.wait()))
         running = False
-        await asyncio.gather(*workers)
+        await asyncio.gather(*loops)
         return result
 
     async def once(self, phones: int, seconds: float) -> Live:
@@ -172,7 +172,8 @@ class LiveTown:
 
     async def _measure(self, phones: int, latencies: Sequence[float | None], period: Awaitable[object]) -> Live:
         """Measure the platform until `period` completes. Meanwhile the caller appends task latencies to `latencies`."""
-        network, node = self._network, self._cluster.nodes[0]
+        network = self._network
+        node = self._cluster.nodes[0]
         messages_before, octets_before = network.messages, network.octets
         first_height = node.consensus.store.height()
         first_view = (await node.consensus.consensus.status()).view
@@ -200,7 +201,7 @@ class LiveTown:
         )
 
 
-def _folder(servers: int) -> TemporaryDirectory[str]:
+def _ledger_folder(servers: int) -> TemporaryDirectory[str]:
     """Create a temporary folder, in /dev/shm if that has enough space for the logs."""
     in_memory = (
         _RAM_DISK.is_dir() and os.access(_RAM_DISK, os.W_OK) and disk_usage(_RAM_DISK).free > servers * _LOG_OCTETS
@@ -231,14 +232,16 @@ async def _deposit(cluster: Cluster, phones: Sequence[bytes]) -> None:
     Over RPC the transactions are built here. The usual chain client makes ten RPC calls per transaction, which is too
     slow for a thousand phones.
     """
-    chain, payer = cluster.chain, cluster.setup.deployer
-    if chain.url is None:
-        await asyncio.gather(*(chain.chain.deposit_for(payer, phone, _DEPOSIT) for phone in phones))
+    chain = cluster.chain
+    payer = cluster.setup.deployer
+    if chain.url is None:  # the chain runs in this process
+        await asyncio.gather(*(chain.chain.deposit_for(payer, phone, _DEPOSIT_WEI) for phone in phones))
         return
     market = cluster.setup.genesis.market_address
     remote = RpcChain(chain.url, market)
     calls = [interface().call("depositFor", phone) for phone in phones]
-    fields = await remote.fields(payer.address, market, calls[0], _DEPOSIT)
+    # The first transaction's fields serve for all of them, except for the nonce and the data.
+    fields = await remote.fields(payer.address, market, calls[0], _DEPOSIT_WEI)
     for index, call in enumerate(calls):
         await remote.broadcast(signed_transaction(payer, {**fields, "nonce": fields["nonce"] + index, "data": call}))
     await remote.close()
@@ -249,16 +252,11 @@ async def live_town(servers: int, phones: int) -> AsyncIterator[LiveTown]:
     """Start `servers` identical servers, and `phones` connected phones with a deposit each."""
     network = _CountingNetwork()
     scenario = consortium(servers)
-    with short_gc_pauses(), _folder(servers) as name:
-        async with Cluster(scenario, Path(name), network=network, allocators=False) as cluster:
-            urls = list(cluster.urls.values())
-            sealing = SealingKey.generate()
-            wallets = [Wallet(SigningKey(os.urandom(32)), sealing) for _ in range(phones)]
+    with short_gc_pauses(), _ledger_folder(servers) as folder:
+        async with Cluster(scenario, Path(folder), network=network, allocators=False) as cluster:
+            wallets = new_wallets(phones)
             await _fund(cluster, [wallet.address for wallet in wallets])
-            # Rotate the URLs, so that the phones are spread evenly over the servers.
-            clients = [
-                AsyncClient([*urls[i % servers :], *urls[: i % servers]], wallet) for i, wallet in enumerate(wallets)
-            ]
+            clients = spread_clients(list(cluster.urls.values()), wallets)
             try:
                 for client in clients:  # keep the connection setup out of the task latencies
                     await client.connect()

@@ -48,7 +48,7 @@ _WINDOW_TASKS = 1_000
 """The number of tasks over which each cost is averaged."""
 _QUERIES = 200
 """How often each kind of query is timed."""
-_DEPOSIT = 10**20
+_DEPOSIT_WEI = 10**20
 
 
 class Costs(msgspec.Struct, kw_only=True):
@@ -95,13 +95,15 @@ class Scribe:
         self.chain.register_all()
         self.ues = [self.consortium.ue(number) for number in range(_UES)]
         for ue in self.ues:
-            self.chain.deposit(ue.address, _DEPOSIT)
+            self.chain.deposit(ue.address, _DEPOSIT_WEI)
         self.parent = genesis_header(self.genesis.id, self.genesis.time_ms)
         self.opened: list[bytes] = []
         """The offer ids of all tasks so far, oldest first."""
         self.settled = 0
         self.spent = defaultdict[str, float](float)
-        """CPU milliseconds by kind of work. The keys `snapshots` and `transactions` hold counts instead."""
+        """CPU milliseconds by kind of work."""
+        self.counts = Counter[str]()
+        """The numbers of "transactions" and "snapshots" that those milliseconds were spent on."""
         self._facts_reported = 0
         """The number of chain facts, from the first on, that every validator has reported."""
         self._next_seq = Counter[tuple[bytes, int]]()
@@ -113,6 +115,10 @@ class Scribe:
     def close(self) -> None:
         self.follower.archive.close()
         self.store.close()
+
+    def reset_totals(self) -> None:
+        self.spent.clear()
+        self.counts.clear()
 
     def advance(self) -> None:
         """Build the next block, then execute, store and follow it."""
@@ -129,7 +135,7 @@ class Scribe:
         with self.timed("follow"):
             self.follower.catch_up()
         self.parent = header
-        self.spent["transactions"] += len(txs)
+        self.counts["transactions"] += len(txs)
         self.opened += [event.offer_id for event in result.events if isinstance(event, TaskOpened)]
         self.settled += sum(isinstance(event, TaskSettled) for event in result.events)
         if header.height % self.params.checkpoint_interval == 0:
@@ -139,7 +145,7 @@ class Scribe:
         with self.timed("snapshot"):
             frozen = self.executor.freeze()
             self.store.save_snapshot(SnapshotImage(self.parent, frozen.root, frozen.merged()))
-        self.spent["snapshots"] += 1
+        self.counts["snapshots"] += 1
 
     @contextmanager
     def timed(self, kind: str) -> Iterator[None]:
@@ -185,7 +191,7 @@ class Scribe:
         while self._facts_reported < len(chain.facts) and self._is_reported(chain.facts[self._facts_reported]):
             self._facts_reported += 1
         duty = duties.settlement_duty(market)
-        if duty is not None and not duty.certify:
+        if duty is not None and not duty.certify:  # the batch is already certified, so pay it on the chain
             batch = duty.batch.record
             chain.settle(batch.id, batch.task_root, batch.payload, now_ms // 1000)
         for seller in self.consortium.sellers:
@@ -220,18 +226,17 @@ class Scribe:
         if duties.head_due(market, seller.id, now_ms, posted_ms=now_ms):
             now_s = now_ms // 1000
             head = Head(number=now_s, time_s=now_s)  # as if the chain made one block per second
-            yield self._signed(seller.key, Kind.CHAIN_FACT, ChainFact(bytes(32), 0, 0, head))
+            yield self._signed(seller.key, Kind.CHAIN_FACT, ChainFact(bytes(32), tx_index=0, log_index=0, fact=head))
         # `seller.chain` is the server's hash chain for draws, not the blockchain. An advert can announce a new tip.
         exhausted = record.tip is not None and not seller.chain.left(record.tip)
-        if exhausted or duties.advert_due(market, seller.id, now_ms, 60_000):
+        if exhausted or duties.advert_due(market, seller.id, now_ms, lead_ms=60_000):
             if exhausted:
                 seller.renew_chain()
-            advert = seller.advert(
-                until_ms=now_ms + 600_000, tip=exhausted or record.tip is None, slots=64, speed=10**9
-            )
+            needs_tip = exhausted or record.tip is None
+            advert = seller.advert(until_ms=now_ms + 600_000, tip=needs_tip, slots=64, speed=10**9)
             yield self._signed(seller.key, Kind.ADVERT, advert)
         for run in duties.runs_owed(market, seller.id):
-            filing = seller.result(run.offer_id, seen_ms=now_ms, holders=others[:2])
+            filing = seller.result(run.offer_id, seen_ms=now_ms, holders=others[:2])  # f+1 of four servers
             yield self._signed(seller.key, Kind.RESULT_HASH, filing)
         for audit in duties.audits_owed(market, seller.id):
             yield self._signed(seller.key, Kind.RESULT_HASH, seller.audit(audit.offer_id, proven=audit.proven))
@@ -239,9 +244,10 @@ class Scribe:
             yield self._signed(seller.key, Kind.DRAW, draw)
 
     def _signed(self, key: SigningKey, kind: Kind, payload: object) -> SignedTx:
-        lane = (key.address, int(kind))  # each kind of transaction uses the lane with its own number
-        tx = Tx(kind, key.address, kind, self._next_seq[lane], self.parent.height + 1_000, encode(payload))
-        self._next_seq[lane] += 1
+        lane = kind  # each kind of transaction uses the lane with its own number
+        valid_until = self.parent.height + 1_000
+        tx = Tx(kind, key.address, lane, self._next_seq[key.address, lane], valid_until, encode(payload))
+        self._next_seq[key.address, lane] += 1
         return SignedTx(tx, key.sign(tx_hash(tx, self.consortium.ledger_domain)))
 
 
@@ -252,49 +258,50 @@ def bench_history(tasks: int, progress: Console) -> HistoryResult:
     result = HistoryResult(machine=Machine.now(), costs=[])
     with (
         short_gc_pauses(),
-        tempfile.TemporaryDirectory(prefix="edgora-history-") as name,
-        closing(Scribe(Path(name))) as scribe,
+        tempfile.TemporaryDirectory(prefix="edgora-history-") as folder,
+        closing(Scribe(Path(folder))) as writer,
     ):
-        powers = [_WINDOW_TASKS * 10**exponent for exponent in range(9)]
-        for count in [*(power for power in powers if power < tasks), tasks]:
-            _advance_until(scribe, count)
-            result.costs.append(_measure_costs(scribe))
+        milestones = [_WINDOW_TASKS * 10**exponent for exponent in range(9)]
+        for count in [*(milestone for milestone in milestones if milestone < tasks), tasks]:
+            _advance_until(writer, count)
+            result.costs.append(_measure_costs(writer))
             progress.print(f"bench history: {count:,} of {tasks:,} tasks", highlight=False)
     return result
 
 
-def _advance_until(scribe: Scribe, settled: int) -> None:
-    while scribe.settled < settled:
-        scribe.advance()
+def _advance_until(writer: Scribe, settled: int) -> None:
+    while writer.settled < settled:
+        writer.advance()
 
 
-def _measure_costs(scribe: Scribe) -> Costs:
+def _measure_costs(writer: Scribe) -> Costs:
     """Write `_WINDOW_TASKS` more tasks, then time queries and a restart, and return the costs."""
-    scribe.spent.clear()
-    before = scribe.settled
-    _advance_until(scribe, before + _WINDOW_TASKS)
-    scribe.snapshot()
-    spent, archive = scribe.spent, scribe.follower.archive
-    count = scribe.settled - before  # may exceed `_WINDOW_TASKS`, because tasks are settled in batches
-    for offer_id in scribe.opened[:_QUERIES]:
-        with scribe.timed("find"):
+    writer.reset_totals()
+    before = writer.settled
+    _advance_until(writer, before + _WINDOW_TASKS)
+    writer.snapshot()
+    spent = writer.spent
+    archive = writer.follower.archive
+    count = writer.settled - before  # may exceed `_WINDOW_TASKS`, because tasks are settled in batches
+    for offer_id in writer.opened[:_QUERIES]:
+        with writer.timed("find"):
             archive.task(offer_id)
     for _ in range(_QUERIES):
-        with scribe.timed("list"):
+        with writer.timed("list"):
             list(islice(archive.list_records(archive.tasks, None), 50))
     archive.close()
-    with scribe.timed("start"):
-        scribe.follower = scribe.open_follower()
-        scribe.follower.catch_up()
+    with writer.timed("start"):
+        writer.follower = writer.open_follower()
+        writer.follower.catch_up()
     return Costs(
         tasks=before,
         execute_ms=round(spent["execute"] / count, 2),
         store_ms=round(spent["store"] / count, 2),
         follow_ms=round(spent["follow"] / count, 2),
-        snapshot_ms=round(spent["snapshot"] / spent["snapshots"], 1),
+        snapshot_ms=round(spent["snapshot"] / writer.counts["snapshots"], 1),
         find_ms=round(spent["find"] / _QUERIES, 3),
         list_ms=round(spent["list"] / _QUERIES, 3),
         start_ms=round(spent["start"], 1),
         memory_mib=psutil.Process().memory_info().rss // 2**20,
-        disk_mib=round(sum(file.stat().st_size for file in scribe.folder.iterdir()) / 2**20, 1),
+        disk_mib=round(sum(file.stat().st_size for file in writer.folder.iterdir()) / 2**20, 1),
     )

@@ -36,7 +36,7 @@ class LedgerResult(msgspec.Struct, kw_only=True):
     runs: int
     rates: list[Rates]
     causes: dict[str, dict[str, float]] | None
-    """CPU milliseconds per unbatched transaction, by cause and part. A separate profiling run finds them."""
+    """CPU milliseconds per unbatched transaction, by cause and node half. A separate profiling run finds them."""
 
 
 def bench_ledger(
@@ -68,25 +68,16 @@ async def _measure(
         progress.print("the senders make their deposits", highlight=False)
         senders = await Senders.with_deposits(list(nodes.urls.values()), connections)
         batch_connections = -(-connections // _CONNECTION_DIVISOR)  # rounded up
-        subjects: list[Writes] = [
-            Transactions(nodes, senders, connections, octets=_WRITE_OCTETS, goal_per_s=2_500),
-            Transactions(
-                nodes,
-                senders,
-                batch_connections,
-                octets=_WRITE_OCTETS,
-                each_post=_TXS_PER_POST,
-                lanes=8,
-                goal_per_s=6_000,
-            ),
-            *baselines,
-        ]
-        rates = await measure_rates(subjects, machine, seconds, runs, _GOAL_P99_MS, progress)
+        unbatched = Transactions(nodes, senders, connections, octets=_WRITE_OCTETS, goal_per_s=2_500)
+        batched = Transactions(
+            nodes, senders, batch_connections, octets=_WRITE_OCTETS, each_post=_TXS_PER_POST, lanes=8, goal_per_s=6_000
+        )
+        rates = await measure_rates([unbatched, batched, *baselines], machine, seconds, runs, _GOAL_P99_MS, progress)
         by_cause = None
         if causes:
             progress.print("once more, to see where the time goes", highlight=False)
             parts = {part: pids for part, pids in nodes.pids().items() if part in {"consensus", "api"}}
-            unbatched, unbatched_rates = subjects[0], rates[0]
+            unbatched_rates = rates[0]
             async with profile_processes(parts) as profile:
                 await closed_loop(unbatched, seconds, unbatched_rates.per_s)
             by_cause = profile.split(unbatched_rates.cpu_ms)

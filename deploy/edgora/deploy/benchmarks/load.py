@@ -1,11 +1,12 @@
 """`edgora bench spine --clients N`: the platform's throughput, latency and CPU time per task under a steady load.
 
 Each client has its own key, and submits its next small picture as soon as it has the previous result.
+
+CPU time is reported by part of the platform: consensus, api, sandbox, allocators, and the clients in this process.
 """
 
 import asyncio
 import io
-import os
 import statistics
 import time
 from collections import Counter
@@ -22,24 +23,23 @@ from edgora.client import AsyncClient
 from edgora.client.kernels import order_for_kernel
 from edgora.client.orders import Order
 from edgora.client.wallet import Wallet
-from edgora.crypto.keys import SealingKey
-from edgora.crypto.sign import SigningKey
 from edgora.deploy.benchmarks.machine import Machine, check_us
 from edgora.deploy.benchmarks.nodes import NodeProcesses, node_processes
 from edgora.deploy.benchmarks.profile import profile_processes, spy_program
+from edgora.deploy.benchmarks.transactions import new_wallets
 from edgora.deploy.reports.ledger_events import TimedEvent, of_kind, read_events
 from edgora.deploy.reports.run import percentile
 from edgora.deploy.scenario import load
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.market_events import BatchFrozen, TaskSettled
 
-__all__ = ["LoadOptions", "LoadResult", "Overload", "bench_load", "paid_per_s", "picture"]
+__all__ = ["SLOTS", "LoadOptions", "LoadResult", "Overload", "bench_load", "paid_per_s", "picture", "spread_clients"]
 
 _PICTURE_SIDE = 48
 """The width and height of the picture, in pixels."""
-_SLOTS = 16
+SLOTS = 16
 """The number of tasks that a server runs concurrently. It is high enough that these tasks never wait for a slot."""
-_DEPOSIT = 10**15
+_DEPOSIT_WEI = 10**15
 _PATIENCE_MS = 60_000
 """The client timeout in the overload run."""
 _TURNS = 3
@@ -119,8 +119,11 @@ class LoadOptions(NamedTuple):
     history: int = 0
     """The number of tasks to run before measuring. Above 0, the platform is also compared with a new one."""
     causes: bool = False
+    """Whether to add a profile of the CPU time by cause."""
     overload: bool = False
+    """Whether to add a run at three times the steady throughput."""
     allocators: bool = True
+    """Whether to start allocators. Without them, every round uses the nodes' own greedy plan."""
 
 
 def bench_load(clients: int, seconds: float, progress: Console, options: LoadOptions) -> LoadResult:
@@ -175,32 +178,32 @@ async def _platform(
 ) -> AsyncIterator[tuple[NodeProcesses, Sequence[AsyncClient]]]:
     """Start a new platform and funded clients, and warm them up with as many tasks as there are clients."""
     scenario = load(None, ["name=bench", "market.batch_ms=3000"])
-    servers = (replace(scenario.server(i), slots=_SLOTS) for i in range(scenario.consortium.nodes))
+    servers = (replace(scenario.server(i), slots=SLOTS) for i in range(scenario.consortium.nodes))
     scenario = replace(scenario, servers=tuple(servers))
     async with node_processes(scenario, progress, allocators=options.allocators) as nodes, AsyncExitStack() as stack:
-        urls = list(nodes.urls.values())
-        sealing = SealingKey.generate()
-        # Rotate the URLs, so that the clients are spread evenly over the servers.
-        ues = [
-            AsyncClient([*urls[i % len(urls) :], *urls[: i % len(urls)]], Wallet(SigningKey(os.urandom(32)), sealing))
-            for i in range(clients)
-        ]
+        ues = spread_clients(list(nodes.urls.values()), new_wallets(clients))
         for ue in ues:
             stack.push_async_callback(ue.aclose)
         progress.print(f"bench spine: {clients} clients make their deposits and warm up", highlight=False)
-        await asyncio.gather(*(ue.fund(_DEPOSIT) for ue in ues))
+        await asyncio.gather(*(ue.fund(_DEPOSIT_WEI) for ue in ues))
         await _run_tasks(ues, order, len(ues), progress)
         yield nodes, ues
 
 
+def spread_clients(urls: Sequence[str], wallets: Sequence[Wallet]) -> list[AsyncClient]:
+    """Return a client for each wallet. Their URLs are rotated, so that they are spread evenly over the servers."""
+    count = len(urls)
+    return [AsyncClient([*urls[i % count :], *urls[: i % count]], wallet) for i, wallet in enumerate(wallets)]
+
+
 def _compare_aged(tasks: int, turns: Sequence[tuple[Steady, Steady]]) -> Aged:
-    def cost(steady: Steady) -> float:
+    def nodes_cpu_ms(steady: Steady) -> float:
         return sum(ms for part, ms in steady.cpu_ms.items() if part != "client")
 
     return Aged(
         tasks=tasks,
         rate=round(statistics.median(old.delivered_per_s / new.delivered_per_s for old, new in turns), 2),
-        cost=round(statistics.median(cost(old) / cost(new) for old, new in turns), 2),
+        cost=round(statistics.median(nodes_cpu_ms(old) / nodes_cpu_ms(new) for old, new in turns), 2),
         old=[old for old, _ in turns],
         new=[new for _, new in turns],
     )
@@ -210,15 +213,15 @@ async def _measure_steady(nodes: NodeProcesses, ues: Sequence[AsyncClient], orde
     """Measure a closed loop for `seconds`. Raises Refused if no task was delivered."""
     first_ms = time.time_ns() // 1_000_000  # Unix time, to compare with ledger time
     start = time.monotonic()
-    before = nodes.cpu_ms()
-    own_before_s = time.process_time()
-    speed_samples: list[float] = []
-    sampler = asyncio.create_task(_sample_speed(speed_samples))
+    before_ms = nodes.cpu_ms()
+    client_before_s = time.process_time()
+    check_samples_us: list[float] = []
+    sampler = asyncio.create_task(_sample_speed(check_samples_us))
     latencies = await _run_closed_loop(ues, order, start + seconds)
     sampler.cancel()
     elapsed = time.monotonic() - start
-    own_cpu_s = time.process_time() - own_before_s
-    spent = {part: ms - before.get(part, 0.0) for part, ms in nodes.cpu_ms().items()}
+    client_cpu_s = time.process_time() - client_before_s
+    spent_ms = {part: ms - before_ms.get(part, 0.0) for part, ms in nodes.cpu_ms().items()}
     delivered = [ms for ms in latencies if ms is not None]
     if not delivered:
         raise Refused(f"no task was delivered within {seconds:g} s", field="seconds", fix="measure for longer")
@@ -231,9 +234,10 @@ async def _measure_steady(nodes: NodeProcesses, ues: Sequence[AsyncClient], orde
         p50_ms=percentile(delivered, 0.5),
         p99_ms=percentile(delivered, 0.99),
         cpu_ms={
-            part: round(ms / len(delivered), 1) for part, ms in sorted({**spent, "client": 1000 * own_cpu_s}.items())
+            part: round(ms / len(delivered), 1)
+            for part, ms in sorted({**spent_ms, "client": 1000 * client_cpu_s}.items())
         },
-        checks=round(1000 * sum(spent.values()) / len(delivered) / statistics.median(speed_samples), 1),
+        checks=round(1000 * sum(spent_ms.values()) / len(delivered) / statistics.median(check_samples_us), 1),
     )
 
 
@@ -281,12 +285,12 @@ async def _run_closed_loop(ues: Sequence[AsyncClient], order: Order, deadline: f
 
 
 async def _measure_overload(
-    nodes: NodeProcesses, ues: Sequence[AsyncClient], order: Order, best_per_s: float, seconds: float
+    nodes: NodeProcesses, ues: Sequence[AsyncClient], order: Order, steady_per_s: float, seconds: float
 ) -> Overload:
-    """Submit tasks at three times `best_per_s`, without waiting for earlier tasks (an open loop)."""
+    """Submit tasks at three times `steady_per_s`, without waiting for earlier tasks (an open loop)."""
     memory_before = nodes.memory_mib()
     start = time.monotonic()
-    per_s = 3 * best_per_s
+    per_s = 3 * steady_per_s
     count = int(per_s * seconds)
     deliveries: list[tuple[float, float]] = []  # (seconds after the start, latency in ms)
 
@@ -304,7 +308,7 @@ async def _measure_overload(
     return Overload(
         tasks_per_s=round(per_s, 2),
         delivered_per_s=round(delivered_per_s, 2),
-        share=round(delivered_per_s / best_per_s, 2),
+        share=round(delivered_per_s / steady_per_s, 2),
         given_up=count - len(deliveries),
         p99_ms=percentile([ms for _, ms in deliveries], 0.99) if deliveries else None,
         memory_mib=(memory_before, nodes.memory_mib()),

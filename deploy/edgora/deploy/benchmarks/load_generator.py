@@ -28,7 +28,7 @@ _DRAIN_TIMEOUT_S = 120.0
 
 
 class Expected(NamedTuple):
-    """Defines a good reply: it has status 200 and contains `text` exactly `times` times."""
+    """Defines a good reply: it has status 200, and contains `marker` once for each write in the request."""
 
     text: bytes
     times: int
@@ -72,39 +72,39 @@ async def drive(
     thread = threading.Thread(target=loop.run_forever, daemon=True)
     thread.start()
     try:
-        work = _drive(urls, requests, expected, seconds, per_s)
-        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, loop))
+        coroutine = _run_connections(urls, requests, expected, seconds, per_s)
+        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(coroutine, loop))
     finally:
         loop.call_soon_threadsafe(loop.stop)
         thread.join()
         loop.close()
 
 
-async def _drive(
+async def _run_connections(
     urls: Sequence[str], requests: Sequence[Sequence[bytes]], expected: Expected, seconds: float, per_s: float | None
 ) -> DriveResult:
-    load = _Load(expected, closed_loop=per_s is None)
-    connections = [_Connection(load, urls[i % len(urls)], queue) for i, queue in enumerate(requests)]
+    scheduler = _Scheduler(expected, closed_loop=per_s is None)
+    connections = [_Connection(scheduler, urls[i % len(urls)], queue) for i, queue in enumerate(requests)]
     await asyncio.gather(*(connection.open() for connection in connections))
-    load.free.extend(connections)
+    scheduler.free_connections.extend(connections)
     try:
-        await load.run(seconds, per_s)
+        await scheduler.run(seconds, per_s)
     finally:
         for connection in connections:
             connection.close()
-    return DriveResult(load.answers, load.repeated, [connection.used for connection in connections])
+    return DriveResult(scheduler.answers, scheduler.retries, [connection.answered for connection in connections])
 
 
-class _Load:
+class _Scheduler:
     """Schedules requests and assigns them to free connections."""
 
     def __init__(self, expected: Expected, *, closed_loop: bool) -> None:
         self.expected = expected
         self._send_on_reply = closed_loop
         """Whether each reply triggers the next request. True in a closed loop until its time is up."""
-        self.free: deque[_Connection] = deque()
+        self.free_connections: deque[_Connection] = deque()
         self.answers: list[tuple[float, float]] = []
-        self.repeated = 0
+        self.retries = 0
         self._backlog: deque[float] = deque()
         """The due times of the requests that wait for a free connection."""
         self._start = 0.0
@@ -118,7 +118,7 @@ class _Load:
         try:
             async with asyncio.timeout(seconds):
                 if per_s is None:
-                    for _ in range(len(self.free)):
+                    for _ in range(len(self.free_connections)):
                         self._send_or_queue(self._start)
                     await self._out_of_requests.wait()
                 else:
@@ -143,18 +143,19 @@ class _Load:
             self._send_or_queue(due)
             number += 1
 
-    def _send_or_queue(self, due_at: float) -> None:
-        if self.free:
-            self._send(self.free.popleft(), due_at)
+    def _send_or_queue(self, due: float) -> None:
+        if self.free_connections:
+            self._send(self.free_connections.popleft(), due)
         else:
-            self._backlog.append(due_at)
+            self._backlog.append(due)
 
     def _send(self, connection: "_Connection", due: float) -> None:
         self._in_flight += 1
         self._all_answered.clear()
         connection.send(due)
 
-    def answered(self, connection: "_Connection", due: float) -> None:
+    def on_reply(self, connection: "_Connection", due: float) -> None:
+        """Record a good reply, and give its connection the next request if one is due."""
         now = asyncio.get_running_loop().time()
         self.answers.append((now - self._start, now - due))
         self._in_flight -= 1
@@ -165,7 +166,7 @@ class _Load:
         elif self._backlog:
             self._send(connection, self._backlog.popleft())
         else:
-            self.free.append(connection)
+            self.free_connections.append(connection)
         if not self._in_flight:
             self._all_answered.set()
 
@@ -173,8 +174,9 @@ class _Load:
 class _Connection(asyncio.Protocol):
     """One connection. It reconnects when the server closes it, and retries a request until the reply is good."""
 
-    def __init__(self, load: _Load, url: str, requests: Sequence[bytes]) -> None:
-        self._load, self._requests = load, requests
+    def __init__(self, scheduler: _Scheduler, url: str, requests: Sequence[bytes]) -> None:
+        self._scheduler = scheduler
+        self._requests = requests
         parts = urlsplit(url)
         self._host, self._port = parts.hostname or "", parts.port or 80
         self._transport: asyncio.Transport | None = None
@@ -182,12 +184,12 @@ class _Connection(asyncio.Protocol):
         self._due: float | None = None
         """The due time of the request in flight, or None if there is no such request."""
         self._received = b""
-        self.used = 0
+        self.answered = 0
         """The number of answered requests, which is also the index of the next one."""
 
     @property
     def requests_left(self) -> int:
-        return len(self._requests) - self.used
+        return len(self._requests) - self.answered
 
     async def open(self) -> None:
         while self._transport is None:
@@ -209,11 +211,11 @@ class _Connection(asyncio.Protocol):
 
     def _write(self) -> None:
         if self._transport is None:
-            self._opening = asyncio.create_task(self._write_later())
+            self._opening = asyncio.create_task(self._reconnect_and_write())
         else:
-            self._transport.write(self._requests[self.used])
+            self._transport.write(self._requests[self.answered])
 
-    async def _write_later(self) -> None:
+    async def _reconnect_and_write(self) -> None:
         await self.open()
         self._write()
 
@@ -226,7 +228,7 @@ class _Connection(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - asyncio's signature
         self._transport = None
         if self._due is not None:
-            self._load.repeated += 1
+            self._scheduler.retries += 1
             self._write()
 
     def data_received(self, data: bytes) -> None:
@@ -234,19 +236,19 @@ class _Connection(asyncio.Protocol):
         if not _STATUS_OK.startswith(self._received[: len(_STATUS_OK)]):  # the status may be incomplete so far
             self._retry()
             return
-        body_start = self._received.find(b"\r\n\r\n") + 4
+        body_start = self._received.find(b"\r\n\r\n") + 4  # below 4 until the empty line after the head has come
         length = _CONTENT_LENGTH.search(self._received, 0, body_start)
         if body_start < 4 or length is None or len(self._received) < body_start + int(length[1]):
             return  # the head or the body is still incomplete
-        if self._received.count(self._load.expected.text) != self._load.expected.times:
+        if self._received.count(self._scheduler.expected.text) != self._scheduler.expected.times:
             self._retry()
             return
         due = self._due
         self._due = None
         self._received = b""
         assert due is not None
-        self.used += 1
-        self._load.answered(self, due)
+        self.answered += 1
+        self._scheduler.on_reply(self, due)
 
     def _retry(self) -> None:
         """Retry over a new connection, because the rest of the bad reply may still arrive on this one.

@@ -11,6 +11,7 @@ import msgspec
 __all__ = ["Machine", "check_us"]
 
 _CHECKS = 2_000
+"""How many signature checks are timed by default."""
 
 
 class Machine(msgspec.Struct, kw_only=True):
@@ -32,7 +33,7 @@ class Machine(msgspec.Struct, kw_only=True):
         )
 
     def checks(self, cpu_ms: Mapping[str, float], *, own: str) -> float:
-        """Express the total of `cpu_ms` as a number of signature checks, leaving out the benchmark's part `own`."""
+        """Express the total of `cpu_ms` as a number of signature checks, leaving out the part `excluding`."""
         return round(1000 * sum(ms for part, ms in cpu_ms.items() if part != own) / self.check_us, 1)
 
 

@@ -51,7 +51,9 @@ class NodeProcesses:
         self.places = {i: (server.x_m, server.y_m) for i, server in enumerate(map(setup.scenario.server, self.urls))}
         """The position of each server, in metres."""
         self.chain_url = services.chain_url
-        self._folder, self._services, self._settings = folder, services, settings
+        self._folder = folder
+        self._services = services
+        self._settings = settings
         self._running: dict[str, Process] = {}
         """The running processes by name, such as "node0.api"."""
         self._logs = logs
@@ -72,7 +74,7 @@ class NodeProcesses:
                 self._log_writers.start(_append_to_log(process.stderr, self._folder / f"{child.name}.log"))
 
     def halves(self, index: int) -> Mapping[str, Process]:
-        """Return the two processes of a node by name, or an empty mapping if the node was killed."""
+        """Return a node's consensus and API processes by name, or an empty mapping if the node was killed."""
         names = [f"node{index}.{half}" for half in ("consensus", "api")]
         return {name: self._running[name] for name in names if name in self._running}
 
@@ -193,13 +195,13 @@ async def node_processes(
 
     `folder` keeps the ledgers and logs. With None, the ledgers go to a temporary folder and the logs to stderr.
 
-    `wires` relays the connections between nodes; None connects them directly.
+    `relays` carries the connections between nodes; None connects them directly.
     """
     directory = tempfile.TemporaryDirectory(prefix="edgora-bench-") if folder is None else nullcontext(str(folder))
     with directory as name, ExitStack() as stack:
         logs = folder is not None
         folder = Path(name)
-        free_ports = msgspec.structs.replace(scenario.ports, api=0)
+        free_ports = msgspec.structs.replace(scenario.ports, api=0)  # 0 asks for free ports
         setup = lay_out_local(msgspec.structs.replace(scenario, ports=free_ports), folder)
         services = await asyncio.to_thread(
             start_services,

@@ -29,16 +29,17 @@ __all__ = ["Causes", "profile_processes", "spy_program"]
 _SAMPLES_PER_S = 100
 _CAUSES = {
     "signatures": r"coincurve|crypto/sign|crypto/keys|cryptography/",
-    "hashing": r"wire/hashing|wire/eip712|ledger/tree",
-    "encoding": r"wire/codec|wire/rest/|node/views|json/|pydantic",
+    "hashing": r"wire/hashing|wire/eip712|ledger/state_tree",
+    "encoding": r"wire/codec|wire/rest/|node/resources|json/|pydantic",
     "TLS and links": r"ssl\.py|sslproto|tls_links|adapters/links",
-    "disk": r"wal_files|durable|sqlite_store|shelf_db|blob_files|node_db|ledger/wal",
+    "disk": r"wal_files|durable|sqlite_store|archive_db|blob_files|journal_db|ledger/wal",
     "WASM": r"wasmtime|edgora/compute/",
     "HTTP": r"uvicorn|starlette|fastapi|httptools|h11|httpx2|httpcore2|anyio|node/api/",
     "market": r"edgora/market/",
     "consensus": r"edgora/ledger/|node/driver",
     "duties, queries": r"edgora/node/",
 }
+"""For each cause, a pattern of the paths of its source files. Where several match a frame, the first one counts."""
 _FSYNC_FILE = "adapters/durable.py"
 """A sample whose innermost frame is in this file is waiting in fsync."""
 _EVENT_LOOP_FILE = "asyncio/runners.py"
@@ -50,10 +51,10 @@ class Causes:
     """CPU milliseconds by part of the platform and by cause. `profile_processes` fills it when its `with` block ends."""
 
     def __init__(self) -> None:
-        self._spent = defaultdict[str, dict[str, float]](dict)
+        self._spent_ms = defaultdict[str, dict[str, float]](dict)
 
     def __bool__(self) -> bool:
-        return bool(self._spent)
+        return bool(self._spent_ms)
 
     def add(self, part: str, stacks: str, thread_ms: Mapping[int, float]) -> None:
         """Divide the CPU time of each thread in `thread_ms` among the causes of its samples.
@@ -70,12 +71,12 @@ class Causes:
         for thread_id, causes in by_thread.items():
             for cause, samples in causes.items():
                 ms = thread_ms.get(thread_id, 0.0) * samples / causes.total()
-                self._spent[part][cause] = self._spent[part].get(cause, 0.0) + ms
+                self._spent_ms[part][cause] = self._spent_ms[part].get(cause, 0.0) + ms
 
     def split(self, cpu_ms: Mapping[str, float]) -> dict[str, dict[str, float]]:
         """Divide each part's time in `cpu_ms` in the sampled proportions. Key the result by cause, largest first."""
         by_cause = defaultdict[str, dict[str, float]](dict)
-        for part, spent in self._spent.items():
+        for part, spent in self._spent_ms.items():
             total = sum(spent.values()) or 1.0
             for cause, ms in spent.items():
                 by_cause[cause][part] = round(cpu_ms[part] * ms / total, 3)
@@ -102,23 +103,23 @@ async def profile_processes(parts: Mapping[str, Sequence[int]]) -> AsyncIterator
         f"--format raw --threads --full-filenames --nonblocking --rate {_SAMPLES_PER_S} --duration unlimited".split()
     )
     with tempfile.TemporaryDirectory(prefix="edgora-causes-") as name:
-        spies = []
-        for part, pid in [(part, pid) for part, pids in parts.items() for pid in pids]:
-            file = Path(name) / str(pid)
-            spy = await asyncio.create_subprocess_exec(
+        targets = [(part, pid, Path(name) / str(pid)) for part, pids in parts.items() for pid in pids]
+        spies = [
+            await asyncio.create_subprocess_exec(
                 program, "record", *options, "--pid", str(pid), "--output", str(file), stdout=PIPE, stderr=STDOUT
             )
-            spies.append((part, pid, file, spy))
-        before = {pid: _thread_ms(pid) for _, pid, _, _ in spies}
+            for _, pid, file in targets
+        ]
+        before = {pid: _thread_ms(pid) for _, pid, _ in targets}
         try:
             yield causes
-            after = {pid: _thread_ms(pid) for _, pid, _, _ in spies}
+            after = {pid: _thread_ms(pid) for pid in before}
         finally:
-            for *_, spy in spies:
+            for spy in spies:
                 if spy.returncode is None:
                     spy.send_signal(signal.SIGINT)  # makes py-spy write its samples and exit
-            outputs = [(await spy.communicate())[0].decode() for *_, spy in spies]
-        for part, pid, file, _ in spies:
+            outputs = [(await spy.communicate())[0].decode() for spy in spies]
+        for part, pid, file in targets:
             if file.exists():
                 spent = {thread: ms - before[pid].get(thread, 0.0) for thread, ms in after[pid].items()}
                 causes.add(part, file.read_text(), spent)

@@ -1,6 +1,7 @@
 """Measure a service's peak throughput of small writes, and its latency at half of that throughput.
 
-Compared services are measured alternately (A B A B …), so that noise on the machine affects them equally.
+In a closed loop, each connection sends again as soon as it has a reply. In an open loop, requests go out at a fixed
+rate. Compared services are measured alternately (A B A B …), so that noise on the machine affects them equally.
 """
 
 import statistics
@@ -31,15 +32,16 @@ class Writes(Protocol):
     connections: int
     urls: Sequence[str]
     expected: Expected
-    """The expected reply to a POST. `expected.times` is the number of writes per POST."""
+    """The expected reply to a POST. It also says how many writes a POST carries."""
     goal_per_s: float | None
+    """The throughput to reach. None for a baseline, which has no goals."""
 
     def requests(self, each: int) -> Sequence[Sequence[bytes]]:
-        """Build `each` new POSTs per connection. Unsent POSTs from the previous call become invalid."""
+        """Build `per_connection` new POSTs for each connection. Unsent POSTs from the previous call become invalid."""
         ...
 
     def answered(self, used: Sequence[int]) -> None:
-        """Record how many of the last `requests` were answered on each connection."""
+        """Record how many of the POSTs that were built last were answered on each connection."""
         ...
 
     def cpu_ms(self) -> Mapping[str, float]:
@@ -53,7 +55,7 @@ class Rates(msgspec.Struct, kw_only=True):
     what: str
     connections: int
     per_s: float
-    """Writes per second in a closed loop, where each connection sends again as soon as it has a reply."""
+    """Writes per second in a closed loop."""
     goal_per_s: float | None
     half_p50_ms: float
     """The median latency in an open loop at half of `per_s`, from a POST's scheduled time to its reply."""
@@ -93,15 +95,15 @@ async def measure_rates(
         warm_ups.append(await _run(subject, seconds, _posts_needed(subject, _WARM_UP_WRITES)))
     for number in range(runs):
         progress.print(f"closed loop {number + 1} of {runs}", highlight=False)
-        for subject, warm_up, history in zip(subjects, warm_ups, closed_loops, strict=True):
-            last = history[-1] if history else warm_up
-            history.append(await closed_loop(subject, seconds, last.per_s))
-    peak_rates = [statistics.median(run.per_s for run in history) for history in closed_loops]
+        for subject, warm_up, results in zip(subjects, warm_ups, closed_loops, strict=True):
+            last = results[-1] if results else warm_up
+            results.append(await closed_loop(subject, seconds, last.per_s))
+    peak_rates = [statistics.median(run.per_s for run in results) for results in closed_loops]
     for number in range(runs):
         progress.print(f"open loop at half the rate {number + 1} of {runs}", highlight=False)
-        for subject, rate, history in zip(subjects, peak_rates, open_loops, strict=True):
+        for subject, rate, results in zip(subjects, peak_rates, open_loops, strict=True):
             posts = _posts_needed(subject, _HEADROOM * rate / 2 * seconds)
-            history.append(await _run(subject, seconds, posts, rate / 2))
+            results.append(await _run(subject, seconds, posts, rate / 2))
     return [
         _summarize(subject, closed_runs, open_runs, machine, goal_p99_ms)
         for subject, closed_runs, open_runs in zip(subjects, closed_loops, open_loops, strict=True)
@@ -109,7 +111,7 @@ async def measure_rates(
 
 
 async def closed_loop(subject: Writes, seconds: float, expected_per_s: float) -> Run:
-    """Run one closed loop: each connection sends again as soon as it has a reply.
+    """Run one closed loop.
 
     The run ends early if the rate is far above `expected_per_s`, because the prepared requests run out.
     """
@@ -127,17 +129,17 @@ async def _run(subject: Writes, seconds: float, posts: int, per_s: float | None 
     posts_per_s = None if per_s is None else per_s / writes_per_post
     requests = subject.requests(posts)
     before = subject.cpu_ms()
-    own_before_s = time.process_time()
-    driven = await drive(subject.urls, requests, subject.expected, seconds, posts_per_s)
-    own_cpu_s = time.process_time() - own_before_s
-    spent = {part: ms - before[part] for part, ms in subject.cpu_ms().items()} | {"generator": 1000 * own_cpu_s}
-    subject.answered(driven.used)
-    answered = writes_per_post * len(driven.answers)
+    generator_before_s = time.process_time()
+    generated = await drive(subject.urls, requests, subject.expected, seconds, posts_per_s)
+    generator_cpu_s = time.process_time() - generator_before_s
+    spent = {part: ms - before[part] for part, ms in subject.cpu_ms().items()} | {"generator": 1000 * generator_cpu_s}
+    subject.answered(generated.used)
+    answered = writes_per_post * len(generated.answers)
     return Run(
-        per_s=writes_per_post * driven.per_s,
-        times_ms=[1000 * latency_s for _, latency_s in driven.answers],
+        per_s=writes_per_post * generated.per_s,
+        times_ms=[1000 * latency_s for _, latency_s in generated.answers],
         cpu_ms={part: ms / answered for part, ms in spent.items()},
-        repeated=driven.repeated,
+        repeated=generated.repeated,
     )
 
 

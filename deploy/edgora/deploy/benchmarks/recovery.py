@@ -25,6 +25,7 @@ from edgora.wire.errors import Refused
 __all__ = ["Gaps", "RecoveryResult", "bench_recovery"]
 
 _SMALL_OCTETS = 150
+"""The size in bytes of an ordinary transaction or etcd put."""
 _REQUESTS_PER_S = 50.0
 """The request rate. It gives the gaps a resolution of 20 ms."""
 _CONNECTIONS = 200
@@ -42,7 +43,7 @@ _SMALL_PER_POST = 64
 _MAX_PRESIGNED = 8
 """The most POSTs per connection that are signed in advance."""
 _SEND_TIMEOUT_S = 600.0
-"""The time limit for sending one such portion."""
+"""The time limit for sending the POSTs that were signed in advance."""
 
 
 class Gaps(msgspec.Struct, kw_only=True):
@@ -153,10 +154,10 @@ async def _measure_gap(subject: Writes, leader: int, kill: Callable[[int], Await
     load_task = asyncio.create_task(drive(survivors, requests, subject.expected, _LOAD_S, _REQUESTS_PER_S))
     await asyncio.sleep(_KILL_AT_S)
     await kill(leader)
-    driven = await load_task
-    subject.answered(driven.used)
+    generated = await load_task
+    subject.answered(generated.used)
     # No request is due after _LOAD_S, so a pause between later replies is not a gap.
-    reply_times = sorted(min(at, _LOAD_S) for at, _ in driven.answers)
+    reply_times = sorted(min(at, _LOAD_S) for at, _ in generated.answers)
     return 1000 * max(after - before for before, after in pairwise(reply_times))
 
 
@@ -164,7 +165,10 @@ async def _measure_gap(subject: Writes, leader: int, kill: Callable[[int], Await
 
 
 async def _restart_backup(nodes: NodeProcesses, subject: Transactions, missed: int) -> float:
-    """Kill a backup, order `missed` transactions and restart the backup. Return the seconds it takes to catch up."""
+    """Kill a backup (a node that is not the primary), order `missed` transactions, and restart the backup.
+
+    Return the seconds that it takes to catch up.
+    """
     backup = (await nodes.primary() + 1) % len(nodes.urls)
     await nodes.kill(backup)
     await _commit_txs(subject, missed, [url for i, url in nodes.urls.items() if i != backup])
@@ -175,6 +179,6 @@ async def _commit_txs(subject: Transactions, count: int, urls: Sequence[str]) ->
     """Send transactions until at least `count` are ordered."""
     while count > 0:
         needed = -(-count // subject.expected.times // subject.connections)  # POSTs per connection, rounded up
-        driven = await drive(urls, subject.requests(min(needed, _MAX_PRESIGNED)), subject.expected, _SEND_TIMEOUT_S)
-        subject.answered(driven.used)
-        count -= len(driven.answers) * subject.expected.times
+        generated = await drive(urls, subject.requests(min(needed, _MAX_PRESIGNED)), subject.expected, _SEND_TIMEOUT_S)
+        subject.answered(generated.used)
+        count -= len(generated.answers) * subject.expected.times

@@ -42,11 +42,14 @@ __all__ = ["Direct", "ModeResult", "SpineResult", "bench_spine"]
 _REPEATS = 5
 """How often each kernel is called directly."""
 _WALL_LIMIT_MS = 60_000
+"""The time limit of a direct call."""
 _RATE_PER_S = 200.0
 """The arrival rate of tasks. It exceeds what the platform completes, so the platform limits the throughput."""
 
 
 class ModeResult(msgspec.Struct, kw_only=True):
+    """The result of one mode: "embedded" runs the platform in this process, and "processes" as separate ones."""
+
     mode: str
     tasks: int
     tasks_per_s: float
@@ -96,7 +99,7 @@ def bench_spine(tasks: int, modes: Sequence[str], progress: Console) -> SpineRes
             f"fleet.rate_per_s={_RATE_PER_S}",
             "fleet.bandwidth_hz=1e10",
             "fleet.power_w=10",
-            "plan.cancelled=0",
+            "plan.cancelled=0",  # no task is meant to end in a refund
             "plan.expired=0",
         ],
     )
@@ -166,6 +169,7 @@ _EXECUTOR_STAGES = {
     "run": "executor: opened, run in WASM",
     "hold": "executor: result sealed and kept by f+1 other servers",
 }
+"""The description of each stage. f is the number of servers that may fail."""
 
 
 async def _executor_stages(urls: Sequence[str]) -> list[Latency]:
@@ -202,24 +206,24 @@ def _time_kernels(records: Sequence[TaskRecord]) -> list[Direct]:
     """Time each kernel of the run directly in the sandbox: the median of a few precompiled calls on a demo input."""
     sandbox = Sandbox()
     results = []
-    delivered: dict[str, list[float]] = defaultdict(list)
+    latencies_by_kernel: dict[str, list[float]] = defaultdict(list)
     for record in records:
         if record.verified:
-            delivered[record.kernel].append(float(record.seen_ms["delivered"]))
-    for kernel in sorted(delivered):
+            latencies_by_kernel[record.kernel].append(float(record.seen_ms["delivered"]))
+    for kernel in sorted(latencies_by_kernel):
         plaintext = demo_input(kernel, 1)
         order = order_for_input(kernel, plaintext)
         limits = Limits(Fuel(order.fuel_limit), order.memory_pages, Octets(order.output_octets), Millis(_WALL_LIMIT_MS))
         digest = ModuleDigest(keccak(order.module))
         sandbox.prepare(order.module)
-        times = []
+        times_ms = []
         fuel = 0
         for _ in range(_REPEATS):
             start = time.perf_counter()
             fuel = sandbox.run(order.module, plaintext, limits, digest=digest).fuel_used
-            times.append(1000 * (time.perf_counter() - start))
-        direct_ms = statistics.median(times)
-        platform_ms = percentile(delivered[kernel], 0.5)
+            times_ms.append(1000 * (time.perf_counter() - start))
+        direct_ms = statistics.median(times_ms)
+        platform_ms = percentile(latencies_by_kernel[kernel], 0.5)
         results.append(
             Direct(
                 kernel=kernel,

@@ -1,7 +1,8 @@
 """Signed transactions that put load on the ledger alone.
 
 Each transaction is a NOOP of a chosen size. Its sender has a deposit, because the pools would refuse it otherwise. All
-transactions of a run are signed before the run begins.
+transactions of a run are signed before the run begins. A lane is one of a sender's independent sequences of
+transactions.
 """
 
 import asyncio
@@ -18,7 +19,7 @@ from edgora.deploy.benchmarks.rates import Writes
 from edgora.wire.codec import encode
 from edgora.wire.ledger import Kind, SignedTx, Tx
 
-__all__ = ["UNLIMITED", "Senders", "Transactions"]
+__all__ = ["UNLIMITED", "Senders", "Transactions", "new_wallets"]
 
 UNLIMITED = {
     f"EDGORA_LIMITS__{name}": "1000000000" for name in ("TX_PER_S", "TX_BURST", "REQUESTS_PER_S", "REQUEST_BURST")
@@ -28,8 +29,14 @@ _CONNECTIONS_PER_SENDER = 4
 """The number of single-lane connections that share a sender. One deposit per connection would slow the start."""
 
 
+def new_wallets(count: int) -> list[Wallet]:
+    """Return `count` wallets with random signing keys and one shared sealing key."""
+    sealing = SealingKey.generate()
+    return [Wallet(SigningKey(os.urandom(32)), sealing) for _ in range(count)]
+
+
 class Senders:
-    """Keys that have a deposit. Every call of `lanes` hands out lanes that are still unused."""
+    """Keys that have a deposit. Every call of `reserve_lanes` hands out lanes that are still unused."""
 
     def __init__(self, keys: Sequence[SigningKey]) -> None:
         self._keys = keys
@@ -38,17 +45,16 @@ class Senders:
     @classmethod
     async def with_deposits(cls, urls: Sequence[str], connections: int) -> "Senders":
         """Create and fund enough senders for `connections` single-lane connections."""
-        sealing = SealingKey.generate()
         count = -(-connections // _CONNECTIONS_PER_SENDER)  # rounded up
-        wallets = [Wallet(SigningKey(os.urandom(32)), sealing) for _ in range(count)]
+        wallets = new_wallets(count)
         clients = [AsyncClient(urls, wallet) for wallet in wallets]
-        await asyncio.gather(*(client.fund(1) for client in clients))
+        await asyncio.gather(*(client.fund(1) for client in clients))  # 1 wei
         await asyncio.gather(*(client.aclose() for client in clients))
         return cls([wallet.signing for wallet in wallets])
 
     def lanes(self, connections: int, count: int) -> Sequence[Sequence[tuple[SigningKey, int]]]:
         """Reserve `count` new lanes for every connection. Return each connection's pairs of key and lane number."""
-        per_key = _CONNECTIONS_PER_SENDER if count == 1 else 1  # connections that share a key
+        per_key = _CONNECTIONS_PER_SENDER if count == 1 else 1  # the number of connections that share a key
         first_lane = self._next_lane
         self._next_lane += per_key * count
         return [
@@ -73,10 +79,12 @@ class Transactions(Writes):
     ) -> None:
         """Prepare POSTs of `each_post` signed transactions of `octets` bytes, on `lanes` lanes per connection."""
         self.what = "one transaction a POST" if each_post == 1 else f"{each_post} transactions a POST"
-        self.connections, self.goal_per_s = connections, goal_per_s
+        self.connections = connections
+        self.goal_per_s = goal_per_s
         self.urls = list(nodes.urls.values())
         self.expected = Expected(b'"level":"COMMITTED"', each_post)
-        self._nodes, self._octets = nodes, octets
+        self._nodes = nodes
+        self._octets = octets
         self._txs_per_lane = each_post // lanes
         self._lanes = senders.lanes(connections, lanes)
         self._next_seq = [0] * connections
@@ -90,9 +98,9 @@ class Transactions(Writes):
 
     def requests(self, each: int) -> Sequence[Sequence[bytes]]:
         genesis = self._nodes.genesis
-        txs_per_post = self.expected.times
         domain = genesis.ledger_domain()
         valid_until = self._nodes.store.height() + genesis.consensus.valid_blocks
+        # Pad the payload so that a signed transaction has `octets` bytes. A large `seq` has a longer encoding.
         empty_tx = Tx(Kind.NOOP, sender=bytes(20), lane=0, seq=2**16, valid_until=valid_until, payload=b"")
         overhead = len(encode(SignedTx(empty_tx, signature=bytes(65))))
         payload = bytes(self._octets - overhead)
@@ -102,10 +110,10 @@ class Transactions(Writes):
             return SignedTx(tx, key.sign(tx.digest(domain)))
 
         def build_post(connection: int, number: int) -> bytes:
-            first = self._next_seq[connection] + number * self._txs_per_lane
-            numbers = range(first, first + self._txs_per_lane)
-            txs = tuple(sign_noop(key, lane, seq) for key, lane in self._lanes[connection] for seq in numbers)
-            path, body = ("/v1/tx", encode(txs[0])) if txs_per_post == 1 else ("/v1/txs", encode(txs))
+            first_seq = self._next_seq[connection] + number * self._txs_per_lane
+            seqs = range(first_seq, first_seq + self._txs_per_lane)
+            txs = tuple(sign_noop(key, lane, seq) for key, lane in self._lanes[connection] for seq in seqs)
+            path, body = ("/v1/tx", encode(txs[0])) if self.expected.times == 1 else ("/v1/txs", encode(txs))
             return post(f"{path}?timeout_ms=60000", body, "application/msgpack")
 
         return [[build_post(connection, number) for number in range(each)] for connection in range(self.connections)]
