@@ -44,15 +44,14 @@ LARGEST = 1e15
 Seed = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
 Count = Annotated[int, msgspec.Meta(ge=1, le=10**9)]
 CountOrNone = Annotated[int, msgspec.Meta(ge=0, le=10**9)]
-"""A count that may be 0. It is never None."""
 Share = Annotated[float, msgspec.Meta(ge=0, le=1)]
-Discount = Annotated[float, msgspec.Meta(ge=0, lt=1)]
+Discount = Annotated[float, msgspec.Meta(ge=0, lt=1)]  # a learner's discount factor for future rewards
 Positive = Annotated[float, msgspec.Meta(ge=SMALLEST, le=LARGEST)]
 NotNegative = Annotated[float, msgspec.Meta(ge=0, le=LARGEST)]
 Decibels = Annotated[float, msgspec.Meta(ge=-400, le=400)]
-Switch = Annotated[int, msgspec.Meta(ge=0, le=1)]
+Switch = Annotated[int, msgspec.Meta(ge=0, le=1)]  # 0 is off, 1 is on
 Settings = Mapping[str, object]
-"""Values by name, as given with `--set`."""
+"""Values by name, as given with `--set` on the command line."""
 Floats = NDArray[np.float64]
 Floats32 = NDArray[np.float32]
 Ints = NDArray[np.int64]
@@ -83,16 +82,16 @@ _FINITE = Field("N", -1e300, 1e300)
 def checked(name: str, values: ArrayLike, rule: Field, sizes: Mapping[str, int], *, fill: bool = False) -> Floats:
     """Check `values` against `rule` and return them as a read-only array.
 
-    `sizes` gives the length of each axis. With `fill`, a scalar is repeated to the full shape. Raises Refused.
+    `sizes` gives the length of each axis. With `broadcast`, a scalar is repeated to the full shape. Raises Refused.
     """
     shape = tuple(sizes[axis] for axis in rule.shape)
     try:
         array = np.array(values, dtype=np.float64)
     except (OverflowError, TypeError, ValueError):  # integers of hundreds of digits, text, rows of unequal length
-        array = np.empty((0, 0))
+        array = np.empty((0, 0))  # a wrong shape, which is refused below
     if fill and array.ndim == 0:
         array = np.full(shape, array)
-    if array.shape != shape or np.asarray(values).dtype.kind == "b":
+    if array.shape != shape or np.asarray(values).dtype.kind == "b":  # booleans are not numbers
         raise Refused(f"{name} must be {'integers' if rule.whole else 'numbers'} of the shape {shape}", field=name)
     valid = (array >= rule.low) & (array <= rule.high)
     if rule.whole:
@@ -112,8 +111,8 @@ def checked(name: str, values: ArrayLike, rule: Field, sizes: Mapping[str, int],
 def read_decision(kind: type[T], source: object, users: int, servers: int) -> T:
     """Build a decision of the dataclass `kind` from an object or a mapping.
 
-    Each field is an array with one entry per user. `assoc` must hold valid server indices, and all other fields finite
-    numbers. Raises Refused.
+    A decision is a plan whose fields are arrays with one entry per user. `assoc`, the user's server, must hold valid
+    server indices, and all other fields finite numbers. Raises Refused.
     """
     arrays = {}
     rules = {"assoc": Field("N", 0, servers - 1, whole=True)}

@@ -24,12 +24,12 @@ __all__ = [
     "slacks",
 ]
 
-Name = TypeVar("Name")
+PaperName = TypeVar("PaperName")
 
 
 class Solution(
     msgspec.Struct,
-    Generic[Name],
+    Generic[PaperName],
     metaclass=ReleasedFields,
     frozen=True,
     forbid_unknown_fields=True,
@@ -38,7 +38,7 @@ class Solution(
 ):
     """The fields of every solution's JSON document. A paper adds its plan and any further claims."""
 
-    problem: Name
+    problem: PaperName
     """The paper's name, as a `Literal`."""
     version: Literal[1]
     solver: str
@@ -66,7 +66,7 @@ class Score(msgspec.Struct, metaclass=ReleasedFields, frozen=True, kw_only=True)
     bound: float | None
     """The bound that the solution claims."""
     slack: Mapping[str, Sequence[float | None]]
-    """The slack of each constraint, in the constraint's own unit."""
+    """How far each constraint is from its limit, in the constraint's own unit. Negative beyond the limit."""
     problems: Sequence[str]
     """One sentence for each broken constraint and each wrong claim."""
 
@@ -95,7 +95,7 @@ def checked_bound(found: Found, objective: float | None, tolerance: float) -> tu
 def check_claim(
     name: str, claimed: float | None, true: float | None, tolerance: float, *, absolute: float = 0.0
 ) -> list[str]:
-    """Return one error sentence if `claimed` differs from the recomputed value `true`, else an empty list."""
+    """Return one error sentence if `claimed` differs from the recomputed value `actual`, else an empty list."""
     if claimed is None or true is None:
         same = claimed is true
     else:

@@ -35,7 +35,7 @@ COMPILED = _numba is not None
 
 
 def compiled(kernel: Callable[P, T]) -> Callable[P, T]:
-    """Return the function wrapped so that its first call compiles it. Without numba, return it unchanged."""
+    """Return the function `kernel` wrapped so that its first call compiles it. Without numba, return it unchanged."""
     if _numba is None:
         return kernel
     dispatcher: Callable[P, T]

@@ -1,4 +1,7 @@
-"""Shared code for problems whose plan is a "decision": a server and resource shares for each user."""
+"""Shared code for problems whose plan is a "decision": a server and resource shares for each user.
+
+An instance has N users and M servers. `assoc`, the association, holds the index of each user's server.
+"""
 
 import math
 from dataclasses import dataclass, replace
@@ -25,7 +28,7 @@ class Solver(solvers.Solver, Protocol):
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Resources:
-    """The resources of each user, as arrays of shape (N,). Clock rates are in cycles/s, or fuel/s for a live fleet."""
+    """The resources of the users, one array entry each. Clock rates are in cycles/s, or fuel/s for a live fleet."""
 
     assoc: Ints
     """The index of the user's server."""
@@ -50,7 +53,7 @@ class DecisionProblem(PaperProblem):
     """The dataclass of the paper's plans, as `read_decision` takes it."""
 
     def search(self, solver: Solver, instance: object, search: Search) -> Found:
-        """Run the solver. `own` refuses an instance of another problem."""
+        """Run the solver. Raises Refused for an instance of another problem."""
         return solver.solve(self.own(instance), search)
 
     def foreign(self, answer: object, instance: object) -> Found:
@@ -58,9 +61,9 @@ class DecisionProblem(PaperProblem):
 
         The answer may be a decision, a Solution, a mapping of arrays, or anything with `plan` and `bound`.
         """
-        own_instance = self.own(instance)
+        typed = self.own(instance)
         plan, bound = plan_and_bound(answer)
-        plan = read_decision(self.decision, plan, own_instance.N, own_instance.M)
+        plan = read_decision(self.decision, plan, typed.N, typed.M)
         return replace(answer, plan=plan) if isinstance(answer, Found) else Found(plan, bound)
 
 
@@ -79,7 +82,7 @@ def read_solution(data: bytes, kind: type[T], what: str, decision: type[Any], in
 
 
 def spread(gain: Floats) -> Ints:
-    """Return the association of the papers' greedy baseline, GUCAA.
+    """Return the association of the papers' greedy baseline, GUCAA, for channel gains of shape (N,M).
 
     In index order, each user joins the least loaded server. Ties go to the server with the higher channel gain.
     """

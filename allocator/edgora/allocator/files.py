@@ -1,7 +1,7 @@
 """Strict reading of instances, solutions and settings, and atomic writing of files.
 
 A reader returns a value of the requested type, or raises a one-line `Refused` that names the field with its index, the
-value found, and what was expected. msgspec does the parsing, and `arrays.checked` checks shape and range. In all
+value found, and what was expected. msgspec does the parsing, and `arrays.checked_array` checks shape and range. In all
 problems, positive quantities must lie within 1e-15 .. 1e15. No product in a model can then overflow or underflow, so
 solvers need not guard against that.
 """
@@ -42,7 +42,7 @@ __all__ = [
 
 T = TypeVar("T")
 
-_ERROR_PATH = re.compile(r"(?P<what>.*?)(?: - at `\$(?P<path>[^`]*)`)?$", re.DOTALL)
+_ERROR_PATH = re.compile(r"(?P<detail>.*?)(?: - at `\$(?P<path>[^`]*)`)?$", re.DOTALL)
 _ERROR_FIELD = re.compile(r"field `(?P<name>[^`]+)`")
 
 
@@ -88,23 +88,25 @@ class Format:
     """The JSON format of a paper's instances: problem, version, seed, params, then `fields` in order."""
 
     def __init__(self, problem: str, params: Any, fields: Mapping[str, Field], **sizes: str) -> None:
-        """`sizes` is passed to `read_instance`."""
+        """`params` is the Struct class of the field `params`. `sizes` is passed to `read_instance`."""
         self._problem = problem
         self._fields = fields
         self._sizes = sizes
         head = [("problem", Literal[problem]), ("version", Literal[1]), ("seed", Seed | None), ("params", params)]
         body = [(name, _JSON_TYPES[rule.whole, len(rule.shape)]) for name, rule in fields.items()]
-        self._kind: Any = msgspec.defstruct("InstanceFile", [*head, *body], frozen=True, forbid_unknown_fields=True)
+        self._document_type: Any = msgspec.defstruct(
+            "InstanceFile", [*head, *body], frozen=True, forbid_unknown_fields=True
+        )
 
     def read(self, data: bytes) -> tuple[int | None, Any, dict[str, Any]]:
         """Decode an instance and return its seed, its params, and its fields by name. Raises Refused."""
-        document = read_instance(data, self._kind, f"{self._problem} instance", self._sizes)
+        document = read_instance(data, self._document_type, f"{self._problem} instance", self._sizes)
         return document.seed, document.params, {name: getattr(document, name) for name in self._fields}
 
     def write(self, instance: Any) -> bytes:
         """Encode the instance as JSON. `read` restores every float exactly."""
         fields = {name: np.asarray(getattr(instance, name)).tolist() for name in self._fields}
-        return write_json(self._kind(self._problem, 1, instance.seed, instance.params, **fields))
+        return write_json(self._document_type(self._problem, 1, instance.seed, instance.params, **fields))  # version 1
 
 
 _JSON_TYPES: Mapping[tuple[bool, int], Any] = {
@@ -195,9 +197,10 @@ def indices(name: str, values: Sequence[int], length: int, low: int, high: int) 
 
 
 def _refusal(message: str, what: str, hint: str = "") -> Refused:
+    # Rewords msgspec's "Expected `int`, got `str` - at `$.params.n`" so that it starts with the document and the field.
     match = _ERROR_PATH.match(message)
     assert match is not None  # the pattern fits any text
-    detail = match["what"]
+    detail = match["detail"]
     field_match = _ERROR_FIELD.search(detail)
     field = (match["path"] or "").lstrip(".")
     if field_match:

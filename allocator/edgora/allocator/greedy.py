@@ -1,4 +1,7 @@
-"""Policies for live rounds that need no paper. Both are deterministic and fast enough to ignore the deadline."""
+"""Policies for live rounds that need no paper. Both are deterministic and fast enough to ignore the deadline.
+
+A table has n servers (index i) and m tasks (index j).
+"""
 
 from collections.abc import Callable
 

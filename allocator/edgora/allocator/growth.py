@@ -2,7 +2,7 @@
 
 Each solver runs on one instance of each size, smallest first, and stops after the first size that takes longer than
 `CAP_S`. The growth exponent is the least-squares slope of log(CPU time) against log(users x servers). Times below
-`LEAST_S` are mostly overhead and are left out of the fit. The papers used other machines and solvers, so compare only
+`_MIN_FIT_S` are mostly overhead and are left out of the fit. The papers used other machines and solvers, so compare only
 the slopes.
 """
 
@@ -20,7 +20,7 @@ from edgora.wire.errors import Refused
 __all__ = ["CAP_S", "Curve", "Point", "draw_growth", "measure_growth", "slope"]
 
 CAP_S = 5.0
-LEAST_S = 0.005
+_MIN_FIT_S = 0.005
 
 
 class Point(msgspec.Struct, frozen=True):
@@ -35,7 +35,7 @@ class Curve(msgspec.Struct, frozen=True, kw_only=True):
     """A solver's name, or the label of the times that a paper reports."""
     points: Sequence[Point]
     exponent: float | None
-    """The growth exponent in users x servers, or null if fewer than two sizes took at least `LEAST_S`."""
+    """The growth exponent in users x servers, or null if fewer than two sizes took at least `_MIN_FIT_S`."""
     ended: str = ""
     """Why larger sizes are missing."""
 
@@ -61,7 +61,7 @@ def _measure_curve(problem: str, growth: Growth, solver: str, note: Callable[[st
     paper_problem = registry.problem(problem)
     limit_s = growth.limited.get(solver)
     for users, servers in growth.sizes:
-        instance = paper_problem.draw(0, {growth.users: users, growth.servers: servers})
+        instance = paper_problem.draw(0, {growth.users: users, growth.servers: servers})  # seed 0
         try:
             solution = registry.solve(problem, solver, instance, time_limit_s=limit_s)
         except Refused as error:  # for example, an exhaustive solver refuses a large instance
@@ -76,7 +76,7 @@ def _measure_curve(problem: str, growth: Growth, solver: str, note: Callable[[st
 
 
 def _exponent(points: Sequence[Point]) -> float | None:
-    return slope([(p.users * p.servers, p.cpu_s) for p in points if p.cpu_s >= LEAST_S])
+    return slope([(p.users * p.servers, p.cpu_s) for p in points if p.cpu_s >= _MIN_FIT_S])
 
 
 def slope(pairs: Sequence[tuple[float, float]]) -> float | None:

@@ -10,6 +10,9 @@ j is a task, and o is the task's source server:
                 o live where i != o, and i not excluded for j
     W_ij      = 1000 fuelLimit_j (price_j - ask_i) - (i != o) forward_o ceil(inputOctets_j / 1024)                 wei
 
+T is the task's duration, ok says whether the market accepts the pair, and W is the pair's value. Prices and asks are in
+gwei per Mfuel, hence the factor 1000 in W. `forward` is the source's price for passing on 1024 bytes of input.
+
 These are the formulas of `market.rules.round_table` as array operations. Without them, a full round of 256 tasks
 and 64 servers would use up the time budget. A test checks that both implementations agree.
 
@@ -50,7 +53,7 @@ _REPLY_SHARE = 0.15
 
 
 class LivePolicy(Protocol):
-    """A policy as returned by `registry.policy`."""
+    """A named policy, as returned by `policies.live_policy`."""
 
     name: str
 
@@ -146,7 +149,7 @@ class LiveRound:
         return tuple((j, self.instance.servers[i].id) for j, i in enumerate(plan.tolist()) if i != REJECTED)
 
     def bound(self, found: float, value: int) -> int:
-        """Convert a solver's float bound to wei, rounding up. The result is never below the achieved `value`."""
+        """Convert `found`, a solver's float bound, to wei, rounding up. It is never below the achieved `value`."""
         return max(value, math.ceil(Fraction(found) * self.scale * _BOUND_MARGIN))
 
 
@@ -166,22 +169,22 @@ def propose(
         if not live.wanted.any():
             return Reason("EMPTY", policy.name, (instance.round, len(instance.tasks), len(instance.servers)))
         greedy_started = time.monotonic()
-        floor = live.value(live.greedy)
+        greedy_value = live.value(live.greedy)
         # Completing the policy's plan is one more pass over the pairs, so it takes about as long as greedy did.
         reserve_s = budget_s * _REPLY_SHARE + (time.monotonic() - greedy_started)
         left_s = started + budget_s - reserve_s - time.monotonic()
         found = policy.propose(live, max(left_s, 0.0))
     except EdgoraError as error:
         return Reason("FAILED", f"{policy.name}: {error.detail}"[:300], (instance.round,))
-    if not _in_range(found.plan, live.table) or not live.table.allows(found.plan):
+    if not _is_in_range(found.plan, live.table) or not live.table.allows(found.plan):
         return Reason("NOT_ALLOWED", policy.name, (instance.round,))
     plan = live.complete(found.plan)
     value = live.value(plan)
-    if 0 < floor - value <= floor // _RESOLUTION:  # the shortfall is within float rounding error
-        plan, value = live.greedy, floor
-    if value * 10_000 < floor * floor_bps:
+    if 0 < greedy_value - value <= greedy_value // _RESOLUTION:  # the shortfall is within float rounding error
+        plan, value = live.greedy, greedy_value
+    if value * 10_000 < greedy_value * floor_bps:
         # The value and the required minimum, both in millionths of the greedy plan's value.
-        return Reason("BELOW_FLOOR", policy.name, (instance.round, value * 1_000_000 // floor, floor_bps * 100))
+        return Reason("BELOW_FLOOR", policy.name, (instance.round, value * 1_000_000 // greedy_value, floor_bps * 100))
     return Allocation(
         round=instance.round,
         digest=live.digest,
@@ -193,7 +196,7 @@ def propose(
     )
 
 
-def _in_range(plan: Plan, table: Table) -> bool:
+def _is_in_range(plan: Plan, table: Table) -> bool:
     return plan.shape == (table.m,) and bool(((plan >= REJECTED) & (plan < table.n)).all())
 
 

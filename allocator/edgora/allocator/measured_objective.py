@@ -29,7 +29,7 @@ class TaskMeans(NamedTuple):
         return self.ms.get(part, 0.0) / 1000.0
 
     def joules(self, *parts: str) -> float:
-        """Return the modelled energy of these parts."""
+        """Return the modelled energy of these parts. A processor's power draw grows with the cube of its clock rate."""
         share, user, server = self.share, self.user, self.server
         watts = {
             "upload": share.power_up_uw / 1e6,
@@ -46,5 +46,5 @@ def reached(request: PlanRequest, ran: Sequence[TaskMeans]) -> float | None:
         plans = papers.part(request.policy.partition(":")[0], "plans", "policy")
     except EdgoraError:  # the plan was then a fallback, which already reports the error
         return None
-    compute_objective = getattr(plans, "reached", None)
+    compute_objective = getattr(plans, "reached", None)  # an optional method of `radio_plan.PlanConverter`
     return None if compute_objective is None or not ran else float(compute_objective(request, ran))

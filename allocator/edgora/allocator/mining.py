@@ -1,4 +1,7 @@
-"""The interface through which a mining UE (`ue.miner`) uses a paper's model and policies in each time slot."""
+"""The interface through which a mining UE (`ue.miner`) uses a paper's model and policies in each time slot.
+
+In each slot, new data arrives at the UE, which either offloads all its data to a server or keeps it.
+"""
 
 from typing import NamedTuple, Protocol
 

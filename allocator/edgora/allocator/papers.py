@@ -60,7 +60,7 @@ class Growth(NamedTuple):
     users: str
     """The name of the setting that holds the number of users or tasks."""
     servers: str
-    sizes: Sequence[tuple[int, int]]
+    sizes: Sequence[tuple[int, int]]  # (users, servers), smallest first
     limited: Mapping[str, float] = {}
     """The time limit in seconds for each solver that would otherwise use all the time it is given."""
     printed: tuple[str, Sequence[tuple[int, int, float]]] | None = None
@@ -75,7 +75,7 @@ class Environment(NamedTuple):
     module: str
     """The module that registers the id."""
     settings: dict[str, object]
-    batch: int
+    batch: int  # the number of copies that step together
     goal: float | None = None
     """The target speed in slots per second."""
 
@@ -89,9 +89,9 @@ class Paper:
     rounds: str = ""
     """`registry.Solvers` that take a `live.LiveRound`: policies for live rounds."""
     plans: str = ""
-    """`radio_plan.Plans`: converts a fleet's plan request to an instance, and the solution to resource shares."""
+    """`radio_plan.PlanConverter`: converts a fleet's plan request to an instance, and the solution to shares."""
     mining: str = ""
-    """`mining.Miners`: policies for UEs that mine."""
+    """`mining.MinerFactory`: policies for UEs that mine."""
     learners: str = ""
     """`learn.Learning`: trains and evaluates policies."""
     goals: str = ""
@@ -108,7 +108,7 @@ class Paper:
 def _registered() -> Mapping[str, str]:
     """Map each paper's name to the import path of its `Paper`. Among duplicates, the first on `sys.path` wins."""
     entries = reversed(importlib.metadata.entry_points(group=GROUP))
-    return {entry.name: entry.value.partition("[")[0].strip() for entry in entries}
+    return {entry.name: entry.value.partition("[")[0].strip() for entry in entries}  # without "[extras]"
 
 
 def names() -> tuple[str, ...]:
@@ -117,13 +117,13 @@ def names() -> tuple[str, ...]:
 
 
 def split(name: str, unprefixed: str) -> tuple[str, str]:
-    """Split `PAPER:POLICY` into (paper, policy). If the prefix is not a registered paper, return (unprefixed, name)."""
+    """Split `PAPER:POLICY` into (paper, policy). Without a registered paper as prefix, return (default_paper, name)."""
     prefix, _, policy = name.partition(":")
     return (prefix, policy) if policy and prefix in names() else (unprefixed, name)
 
 
 def paper(name: str, field: str = "problem") -> Paper:
-    """Return the named paper. Raises NotFound if it is not registered, and Unusable if it cannot be imported.
+    """Return the named paper. Raises NotFound if it is not registered, and UnusablePaper if it cannot be imported.
 
     `field` is the option or field that the name came from, for error messages.
     """
@@ -138,7 +138,7 @@ def paper(name: str, field: str = "problem") -> Paper:
 
 
 def part(name: str, kind: Part, field: str = "problem") -> Any:
-    """Import and return one part of a paper. Raises NotFound, Unusable, or Refused if the paper lacks that part."""
+    """Import and return one part of a paper. Raises NotFound, UnusablePaper, or Refused if it lacks the part."""
     path = getattr(paper(name, field), kind)
     if not path:
         raise Refused(f"{name} has no {kind}: use {' or '.join(offering(kind)) or 'another paper'}", field=field)
@@ -158,7 +158,7 @@ def offering(kind: Part | Literal["items", "growth", "environments"]) -> tuple[s
 
 
 def _import(name: str, path: str, field: str) -> Any:
-    """Import `path`, a module or `module:object`, for the paper `name`. Raises Unusable."""
+    """Import `path`, a module or `module:object`, for the paper `name`. Raises UnusablePaper."""
     module, _, attribute = path.partition(":")
     package = module.partition(".")[0]
     try:

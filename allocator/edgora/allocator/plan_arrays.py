@@ -1,10 +1,10 @@
 """A plan request as arrays, in the notation of the papers that model users, servers, radio links and clock rates.
 
     user n    a UE
-    d_n       the UE's data in bits: the mean fuel of its next tasks / eta
+    d_n       `data_bits`, the UE's data in bits: the mean fuel of its next tasks / eta
     eta       total fuel / total bits of the UEs' next tasks; 1 fuel is 1 cycle
-    F_m       speed x slots of the server's advert
-    kappa     power at full clock / clock^3
+    F_m       `server_clock`, the speed x slots of the server's advert
+    kappa     the energy coefficient of a processor: power at full clock / clock^3
     gain      path loss over the distance, times the link's fading
 
 The models assume the same work per bit for all users, but real kernels differ in this by a factor of a thousand. With
@@ -19,13 +19,13 @@ from edgora.allocator.arrays import Floats
 from edgora.allocator.plan_messages import PlanRequest
 from edgora.allocator.radio import LogDistance, distances
 
-__all__ = ["Floats", "PlanArrays", "chain_s"]
+__all__ = ["PlanArrays", "chain_s"]
 
 
 class PlanArrays:
     """The request's numbers as arrays over n users and m servers, in the request's order.
 
-    `clock`, `power`, `kappa` and `bandwidth` belong to the servers (m,); `data` and `user_*` belong to the users (n,).
+    `server_*` and `bandwidth` belong to the servers (m,); `data_bits` and `user_*` belong to the users (n,).
     """
 
     def __init__(self, request: PlanRequest) -> None:
@@ -44,8 +44,8 @@ class PlanArrays:
         self.power = _column(servers, "power_w")
         self.kappa = _column(servers, "compute_w") / self.clock**3
         self.bandwidth = _column(servers, "bandwidth_hz")
-        uplink = 8.0 * _column(servers, "uplink")
-        self.wire: Floats = np.minimum(uplink[:, None], uplink[None, :])
+        uplink_bits = 8.0 * _column(servers, "uplink")
+        self.wire: Floats = np.minimum(uplink_bits[:, None], uplink_bits[None, :])
         """The rate between two servers in bit/s, which is the slower of their uplinks (m,m). The diagonal is 0."""
         np.fill_diagonal(self.wire, 0.0)
         self.chain_s = chain_s(self.wire, 8.0 * request.costs.block_octets, request.costs.verify_fuel / self.clock)
@@ -55,6 +55,7 @@ def chain_s(wire: Floats, block_bits: float, verify_s: Floats) -> Floats:
     """Return the seconds needed to propagate and verify each server's block (m,), or 0 if there is only one server.
 
     This is the transfer time over the server's slowest link, plus the longest verification time of any other server.
+    `wire` holds the rates between servers in bit/s (m,m).
     """
     if len(verify_s) == 1:
         return np.zeros(1)

@@ -95,11 +95,11 @@ class RadioLink(Strict, frozen=True, kw_only=True):
     """Path loss at 1 km."""
     pl1_db: Annotated[float, msgspec.Meta(ge=0, le=100)] = 37.6
     """Additional path loss per tenfold increase in distance."""
-    nearest_m: Positive = 1.0
+    nearest_m: Positive = 1.0  # shorter distances count as this one
 
 
 class Costs(Strict, frozen=True, kw_only=True):
-    """Objective weights and blockchain costs, named as in tcr.md 1 and dpe.md 1.
+    """Objective weights and blockchain costs of the papers tcr and dpe, named as in tcr.md 1 and dpe.md 1.
 
     `w_t` and `w_e` weigh delay and energy. `v1` and `v2` are the constants of tcr's trust score.
     """
@@ -127,6 +127,7 @@ class PlanRequest(Strict, frozen=True, kw_only=True):
     servers: Annotated[tuple[PlanServer, ...], msgspec.Meta(min_length=1, max_length=MAX_SERVERS)]
     radio: RadioLink = RadioLink()
     costs: Costs = Costs()
+    # The allowed range of phi, the share of each task that the server computes.
     phi_min: Share = 0.5
     phi_max: Share = 1.0
     seed: Seed = 0
@@ -171,7 +172,7 @@ class UeShare(Strict, frozen=True, kw_only=True):
     phi_ppm: Annotated[int, msgspec.Meta(ge=0, le=PPM)]
     """Share of each task that the server computes."""
     bandwidth_hz: int
-    power_up_uw: int
+    power_up_uw: int  # transmit power in microwatts, like `power_down_uw`
     power_down_uw: int
     rate_up: int
     """The uplink rate in bit/s. `rate_down` has the same unit."""
@@ -210,7 +211,7 @@ class RadioPlan(Strict, frozen=True, kw_only=True):
     ues: tuple[UeShare, ...]
     """One share per UE, in the request's order."""
     objective: float | None
-    """The solution's objective (TCR or DPE), according to the paper's model."""
+    """The solution's objective, such as tcr's trust-cost ratio, according to the paper's model."""
     bound: float | None
     """A proven upper bound on the objective, or null."""
     status: str

@@ -46,16 +46,17 @@ class _UnavailablePolicy:
     """A placeholder for a solver whose paper cannot be used. It refuses every round with the reason."""
 
     def __init__(self, name: str, reason: str) -> None:
-        self.name, self._reason = name, reason
+        self.name = name
+        self._reason = reason
 
-    def propose(self, instance: object, budget_s: float) -> Found:  # noqa: ARG002  # it answers nobody
+    def propose(self, instance: object, budget_s: float) -> Found:  # noqa: ARG002  # the Protocol's signature
         raise Refused(self._reason)
 
 
 def live_policy(name: str, *, seed: int = 0) -> LivePolicy:
     """Return the named policy. Raises NotFound or Refused if the name is invalid."""
     if name in _BUILT_IN:
-        return Chosen(_BuiltInSolvers(), name, seed, {}, None)
+        return Chosen(_BuiltInSolvers(), name, seed, {}, None)  # no settings, and not a user's policy
     paper, unprefixed = papers.split(name, _DEFAULT_PAPER)
     if ":" in name and unprefixed == name:  # module:object, without a paper
         return Chosen(_BuiltInSolvers(), name, seed, {}, user_policy(name))

@@ -33,7 +33,7 @@ __all__ = [
 
 
 def shannon(bandwidth: ArrayLike, snr: ArrayLike) -> Floats:
-    """Bandwidth * log2(1 + snr); accurate for any snr >= 0, however small (log1p)."""
+    """Return the Shannon rate, bandwidth * log2(1 + snr). It is accurate even for a tiny signal-to-noise ratio."""
     rate: Floats = np.asarray(bandwidth, dtype=np.float64) * np.log1p(np.asarray(snr, dtype=np.float64)) / np.log(2.0)
     return rate
 

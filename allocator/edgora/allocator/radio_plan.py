@@ -1,10 +1,14 @@
 """Plans a fleet: each UE's server, offloaded share, bandwidth, transmit powers and clock rates.
 
 The request and the plan are plain data (`plan_messages`). The request names a policy as `PAPER:SOLVER`. The paper's
-`Plans` converts the request to an instance, the registry solves it, and the problem's `score` checks the solution.
+`PlanConverter` makes an instance of it, the registry solves that, and the problem's `score` checks the solution.
 
 If the policy fails or its solution breaks a constraint, each UE is assigned to its nearest server, and each server's
 resources are shared equally. `RadioPlan.fallback` then gives the reason.
+
+Symbols (`Resources`): `assoc` is the UE's server, `phi` the offloaded share and `b` the bandwidth. `pu` and `ps` are the
+transmit powers of UE and server, `fu` and `fs` their clock rates, and `gamma` is the share of `fs` that processes data;
+the rest makes blocks. A bit of data takes `eta` fuel to process, and `omega_b * eta_b` fuel to put into a block.
 """
 
 import time
@@ -36,17 +40,17 @@ class Plans(Protocol):
         """Convert a solution of that instance to the resources of each UE."""
         ...
 
-    # An optional method `reached(request, ran)` returns the objective that finished tasks achieved (`measured_objective`).
+    # An optional method `reached(request, task_means)` returns the objective that finished tasks achieved.
 
 
 def instance_of(request: PlanRequest) -> Any:
     """Return the instance that the request's policy would solve. Raises NotFound or Refused."""
-    return _plans(request).instance(request)
+    return _converter(request).instance(request)
 
 
-def _plans(request: PlanRequest) -> Plans:
-    plans: Plans = papers.part(request.policy.partition(":")[0], "plans", "policy")
-    return plans
+def _converter(request: PlanRequest) -> Plans:
+    converter: Plans = papers.part(request.policy.partition(":")[0], "plans", "policy")
+    return converter
 
 
 def solve_plan(request: PlanRequest) -> RadioPlan:
@@ -58,10 +62,10 @@ def solve_plan(request: PlanRequest) -> RadioPlan:
     problem, _, solver = request.policy.partition(":")
     started = time.monotonic()
     try:
-        plans = _plans(request)
+        converter = _converter(request)
     except papers.Unusable as error:
         return nearest_equal(request, error.detail)
-    instance = plans.instance(request)
+    instance = converter.instance(request)
     # Called only for its errors: an unknown solver or setting is refused, and gets no fallback plan.
     registry.policy(problem, solver, seed=request.seed, settings=request.settings)
     try:
@@ -78,7 +82,7 @@ def solve_plan(request: PlanRequest) -> RadioPlan:
     info = solution.info or {}
     return RadioPlan(
         policy=request.policy,
-        ues=_shares(request, PlanArrays(request), plans.resources(request, solution)),
+        ues=_shares(request, PlanArrays(request), converter.resources(request, solution)),
         objective=solution.objective,
         bound=solution.bound,
         status=str(info.get("status", "done")),
@@ -96,7 +100,7 @@ def nearest_equal(request: PlanRequest, reason: str, wall_s: float = 0.0) -> Rad
     load = sharers(assoc)
     # This split of a server's clock between data and blocks minimises the sum of the two times.
     gamma = 1.0 / (1.0 + np.sqrt(costs.omega_b * costs.eta_b / arrays.eta))
-    shares = Resources(
+    resources = Resources(
         assoc=assoc,
         phi=np.full(users, min(max(0.5, request.phi_min), request.phi_max)),  # half, as far as the range allows
         gamma=np.full(users, gamma),
@@ -108,7 +112,7 @@ def nearest_equal(request: PlanRequest, reason: str, wall_s: float = 0.0) -> Rad
     )
     return RadioPlan(
         policy=request.policy,
-        ues=_shares(request, arrays, shares),
+        ues=_shares(request, arrays, resources),
         objective=None,
         bound=None,
         status="fallback",
@@ -125,6 +129,7 @@ def _shares(request: PlanRequest, arrays: PlanArrays, resources: Resources) -> t
 
 
 def _share(request: PlanRequest, arrays: PlanArrays, plan: Resources, n: int) -> UeShare:
+    # User n is on server m.
     user = request.users[n]
     m = int(plan.assoc[n])
     server = request.servers[m]

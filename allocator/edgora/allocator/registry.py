@@ -46,7 +46,7 @@ __all__ = [
 
 PROBLEMS = papers.names()  # backward compatibility
 
-FOREIGN_BUDGET_S = 60.0
+_USER_BUDGET_S = 60.0
 """The `budget_s` that a user's policy gets when no time limit is given."""
 
 Instance = Any
@@ -109,14 +109,14 @@ class Chosen:
     """Wraps a configured solver or a user's policy as a `Policy` that returns a `Found`."""
 
     def __init__(self, room: Solvers, name: str, seed: int, settings: Settings, user: Policy | None) -> None:
-        """`room` is the problem's `Solvers` (kept for backward compatibility). If `user` is None, `name` selects one of its solvers."""
+        """`room` holds the problem's solvers. If there is no `user` policy, `name` selects one of them."""
         self._solvers = room
         self._seed = seed
         self._user = user
         self.name = name
         self._solver: Solver | None = None
         if user is None:
-            self._solver = room.solver(name.rpartition(":")[2], settings)
+            self._solver = room.solver(name.rpartition(":")[2], settings)  # without a `PAPER:` prefix
         elif settings:
             raise Refused(f"{name} is a user's policy and takes no settings", field=next(iter(settings)))
         self.libraries = self._solver.libraries if self._solver else ()
@@ -130,14 +130,14 @@ class Chosen:
         """Return the time limit `asked` for, or the policy's default. None means no limit."""
         if asked is not None:
             return asked
-        return self._solver.default_limit_s if self._solver else FOREIGN_BUDGET_S
+        return self._solver.default_limit_s if self._solver else _USER_BUDGET_S
 
     def search(self, instance: Instance, search: Search) -> Found:
         if self._user is None:
             return self._solvers.search(self._solver, instance, search)
         budget_s = search.left_s()
         if not math.isfinite(budget_s):
-            budget_s = FOREIGN_BUDGET_S
+            budget_s = _USER_BUDGET_S
         ask = getattr(self._solvers, "ask", None)
         try:
             answer = self._user.propose(instance, budget_s) if ask is None else ask(self._user, instance, budget_s)
@@ -201,26 +201,26 @@ def solve(
     search = Search(seed, None if limit_s is None else time.monotonic() + limit_s)
     search.stopped = stopped or search.stopped
     search.report = report or search.report
-    wall, cpu = time.perf_counter(), time.process_time()
+    wall_start, cpu_start = time.perf_counter(), time.process_time()
     try:
         found = chosen.search(instance, search)
     except KeyboardInterrupt:
         if stopped is None:
             raise
         found = search.best or paper_problem.nothing(instance)
-    wall, cpu = time.perf_counter() - wall, time.process_time() - cpu
+    wall_s, cpu_s = time.perf_counter() - wall_start, time.process_time() - cpu_start
     found = dataclasses.replace(found, info={**found.info, "versions": versions(chosen.libraries)})
-    return paper_problem.solution(instance, chosen.name, seed, found, wall, cpu)
+    return paper_problem.solution(instance, chosen.name, seed, found, wall_s, cpu_s)
 
 
 def draw(paper_problem: Problem, seed: int, settings: Settings, places: Places | None = None) -> Instance:
     """Draw an instance, with stations and users at real places if they are given. Raises Refused."""
     if places is None:
         return paper_problem.draw(seed, settings)
-    if not getattr(paper_problem, "mapped", False):  # see `PaperProblem.mapped`
+    if not getattr(paper_problem, "mapped", False):  # whether its `draw` takes places
         names = " or ".join(name for name in papers.names() if getattr(problem(name), "mapped", False))
         raise Refused(f"{paper_problem.name} has no places", field="--data", fix=f"use {names}")
-    return paper_problem.draw(seed, settings, places)  # type: ignore[call-arg]  # mapped problems only
+    return paper_problem.draw(seed, settings, places)  # type: ignore[call-arg]  # checked above
 
 
 def learning(problem_name: str) -> Learning:

@@ -1,6 +1,6 @@
 """Shared by all problems: the state of a search, creating a solver by name, and reading a user policy's answer.
 
-A solver checks `Search.over` between its steps, passes each better plan to `Search.keep`, and returns a `Found`. So a
+A solver checks `Search.should_stop` between steps, passes each better plan to `Search.keep`, and returns a `Found`. A
 caller that stops the search (on Ctrl-C, or when a round closes) still has the best plan so far.
 """
 
@@ -82,13 +82,13 @@ class Search:
         return self.stopped() or self.left_s() <= 0.0
 
     def status(self, own: Status = "done") -> Status:
-        """Return the status for a search that ends now: "interrupted" or "time_limit" if either applies, else `own`."""
+        """Return the status for a search that ends now: "interrupted" or "time_limit" if one applies, else `default`."""
         if self.stopped():
             return "interrupted"
         return "time_limit" if self.left_s() <= 0.0 else own
 
     def keep(self, found: Found, worth: float) -> None:
-        """Record and report an improved plan. It becomes the result if the search is interrupted."""
+        """Record and report an improved plan, whose objective is `worth`. An interrupted search returns it."""
         self.best = found
         self.report(worth, found.bound)
 
@@ -120,8 +120,8 @@ class PaperProblem(ABC):
     name: str
     places: Mapping[str, str | type[Any]]
     """The solvers by name. Each is a class or a `module:object` path, as described in `solver_of`."""
-    instances: Any
-    solutions: Any
+    instances: Any  # a module with `Instance`, `draw`, `load` and `dump`
+    solutions: Any  # a module with `build`, `load`, `dump` and `score`
     mapped: bool = False
     """Whether `draw` takes places of real stations and users."""
 

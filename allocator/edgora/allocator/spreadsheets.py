@@ -54,14 +54,16 @@ def write_table(document: Mapping[str, Any]) -> str:
 def read_table(text: str, kind: type[Any], what: str) -> dict[str, Any]:
     """Convert CSV text to a JSON-like document for the Struct `kind`. Raises Refused naming line, column and fix."""
     separator, rows = _read_rows(text, what)
-    kinds = {field.encode_name: msgspec.inspect.type_info(field.type) for field in msgspec.structs.fields(kind)}
-    heading_row = next((index for index, (_, cells) in enumerate(rows) if _is_heading(cells, kinds)), None)
+    field_types = {field.encode_name: msgspec.inspect.type_info(field.type) for field in msgspec.structs.fields(kind)}
+    heading_row = next((index for index, (_, cells) in enumerate(rows) if _is_heading(cells, field_types)), None)
     if heading_row is None:
         detail = f"{what} is neither a JSON document nor a table: no line names its columns"
-        raise Refused(detail, field="$", fix=f"name them as the fields: {', '.join(kinds)}")
+        raise Refused(detail, field="$", fix=f"name them as the fields: {', '.join(field_types)}")
     document: dict[str, Any] = {"seed": None, "params": {}}
     # A field with only one allowed value needs no column.
-    document |= {name: info.values[0] for name, info in kinds.items() if isinstance(info, msgspec.inspect.LiteralType)}
+    document |= {
+        name: info.values[0] for name, info in field_types.items() if isinstance(info, msgspec.inspect.LiteralType)
+    }
     heading_line, headings = rows[heading_row]
     where = f"{what}, line {heading_line}"
     seen = set()
@@ -74,7 +76,8 @@ def read_table(text: str, kind: type[Any], what: str) -> dict[str, Any]:
             continue
         if not heading:
             raise Refused(f"{where}: column {position + 1} has values and no name", field="$", fix="name it")
-        target = name, param, matrix_column = _parse_heading(heading, kinds, where)
+        target = _parse_heading(heading, field_types, where)
+        name, param, matrix_column = target
         if target in seen:
             raise Refused(f"{where}: there are two columns {heading}", field=heading, fix="leave one out")
         seen.add(target)
@@ -89,30 +92,32 @@ def read_table(text: str, kind: type[Any], what: str) -> dict[str, Any]:
         elif param:
             document[name][param] = values[0]
         else:
-            document[name] = values if _axes(kinds[name]) else values[0]
+            document[name] = values if _axes(field_types[name]) else values[0]
     return document
 
 
-def _parse_heading(heading: str, kinds: Mapping[str, msgspec.inspect.Type], where: str) -> tuple[str, str, int | None]:
+def _parse_heading(
+    heading: str, field_types: Mapping[str, msgspec.inspect.Type], where: str
+) -> tuple[str, str, int | None]:
     """Parse a heading into (field, name within `params` or "", matrix column index or None). Raises Refused."""
     prefix = _field_name(heading)
     param = heading.partition(".")[2]
     matrix_column = _matrix_column(heading)
-    name = _match_name(prefix, kinds)
+    name = _match_name(prefix, field_types)
     if name is not None:
-        kind = kinds[name]
+        kind = field_types[name]
         if isinstance(kind, msgspec.inspect.StructType):
             if param:
                 return name, _match_name(param, [field.encode_name for field in kind.fields]) or param, None
         elif not param and (matrix_column is None or _axes(kind) == 2):
             return name, "", matrix_column
-    similar = difflib.get_close_matches(prefix.casefold(), set(kinds) - {heading}, 1)
-    fix = f"perhaps {similar[0]}" if similar else f"fields are {', '.join(kinds)}"
+    similar = difflib.get_close_matches(prefix.casefold(), set(field_types) - {heading}, 1)
+    fix = f"perhaps {similar[0]}" if similar else f"fields are {', '.join(field_types)}"
     raise Refused(f"{where}: {heading} is not a field", field=heading, fix=fix)
 
 
 def parquet_rows(data: bytes, what: str) -> str:
-    """Convert a Parquet file to CSV text for `read_table`."""
+    """Convert a Parquet file to CSV text for `read_csv`."""
     try:
         from pyarrow import ArrowException, parquet
     except ImportError:
@@ -138,7 +143,7 @@ def separator_of(text: str) -> str:
     sample = text[:20_000]
     separator = max("\t;,", key=sample.count)
     if separator == "," and sample.count(";") * 3 > sample.count(","):
-        return ";"  # commas are decimal points
+        return ";"  # that many semicolons separate the cells, so the commas are decimal commas
     return separator
 
 
@@ -204,5 +209,5 @@ def with_point(cell: str, separator: str) -> str:
 
 def _axes(kind: msgspec.inspect.Type) -> int:
     """Return the number of axes: 0 for a scalar, 1 for a list, 2 for a matrix."""
-    kinds = kind.types if isinstance(kind, msgspec.inspect.UnionType) else (kind,)
-    return max((1 + _axes(t.item_type) for t in kinds if isinstance(t, msgspec.inspect.CollectionType)), default=0)
+    union = kind.types if isinstance(kind, msgspec.inspect.UnionType) else (kind,)
+    return max((1 + _axes(t.item_type) for t in union if isinstance(t, msgspec.inspect.CollectionType)), default=0)

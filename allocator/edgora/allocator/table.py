@@ -2,6 +2,7 @@
 
     maximise sum W_ij x_ij   subject to   sum_j w_ij x_ij <= room_i,   sum_i x_ij <= 1,   x_ij = 0 unless feasible
 
+W_ij is the value of task j on server i, w_ij the room that it takes there, and x_ij is 1 if it is assigned there.
 Both paper instances and live rounds are converted to this table. Every comparison is exact. If the problem allows a
 relative tolerance (1e-9 in mta.md 1), the code that builds the table adds the tolerance to `room`. Weights have shape
 (m,) if they do not depend on the server, else (n,m). Integer weights stay int64, so that their sums are exact too.
@@ -26,7 +27,7 @@ REJECTED = -1
 """The plan entry for a task that is not assigned to any server."""
 
 _CHUNK = 8192
-"""The number of pairs per chunk in `completed`. One vectorised step per chunk drops the pairs that no longer fit."""
+"""The number of pairs per chunk in `fill_greedily`. One vectorised step per chunk drops those that no longer fit."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -147,7 +148,7 @@ def completed(plan: Plan, value: NDArray[Any], weight: Weights, left: Weights, c
 
 
 def fill_servers(value: Floats, most: int) -> Plan:
-    """Give each user a server, by decreasing `value` (users, servers), with at most `most` users on a server."""
+    """Give each user a server, by decreasing `value` (users, servers), with at most `max_users` on a server."""
     users, servers = value.shape
     ones = np.ones((servers, users), dtype=np.int64)
     # Each user weighs 1 on every server, and every pair is a candidate.

@@ -67,10 +67,10 @@ class Layout(NamedTuple):
     """A further column that must be present, to distinguish this layout from others."""
 
 
-_OPENCELLID_COLUMNS = ["radio", "mcc", "net", "area", "cell", "unit", "lon", "lat", "range", "samples"]
-_OPENCELLID_COLUMNS += ["changeable", "created", "updated", "averagesignal"]
+_OPENCELLID_HEADING = "radio,mcc,net,area,cell,unit,lon,lat,range,samples,changeable,created,updated,averagesignal"
+_OPENCELLID_COLUMNS = _OPENCELLID_HEADING.split(",")
 """The column names of OpenCelliD. Its per-country files have the same columns, but no heading line."""
-_RADIOS = {"GSM", "UMTS", "LTE", "NR", "CDMA"}
+_RADIOS = {"GSM", "UMTS", "LTE", "NR", "CDMA"}  # the values of its first column, by which such a file is recognised
 LAYOUTS = (
     Layout("stations", _position_columns("latitude", "longitude"), "site_id"),
     Layout("stations", _position_columns("lat", "lon"), "radio"),

@@ -2,6 +2,8 @@
 
 The service holds no key. If it stops, fails or is late, the market falls back to its greedy plan and reports why.
 
+Solvers and models belong in the package above; this one only runs them and talks to the bus and to HTTP clients.
+
     worker     reads rounds from the bus and publishes a proposal for each, or the reason why there is none
     engine     runs the policy outside the event loop, in a thread or a child process
     planner    computes radio plans for fleets and sends each server its part

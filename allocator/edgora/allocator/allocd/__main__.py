@@ -30,7 +30,7 @@ from edgora.telemetry import logs
 from edgora.telemetry.tracing import from_environment, open_tracing
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
 
-LEAST_MEMORY_MB = 256
+_MIN_MEMORY_MB = 256
 """Lowest allowed --jobs-memory-mb. A job's libraries alone need this much."""
 
 
@@ -71,8 +71,8 @@ def _parse_arguments(arguments: list[str]) -> argparse.Namespace:
     jobs_only = settings.jobs is not None and not any(node_options)
     if not (all(node_options) or jobs_only):
         parser.error("give --redis, --node and --policy to serve a node, or --jobs alone to take jobs")
-    if settings.jobs_running < 1 or settings.jobs_memory_mb < LEAST_MEMORY_MB:
-        parser.error(f"--jobs-running must be at least 1, --jobs-memory-mb at least {LEAST_MEMORY_MB}")
+    if settings.jobs_running < 1 or settings.jobs_memory_mb < _MIN_MEMORY_MB:
+        parser.error(f"--jobs-running must be at least 1, --jobs-memory-mb at least {_MIN_MEMORY_MB}")
     return settings
 
 

@@ -32,7 +32,7 @@ class Lost(Unavailable):
 
 
 class Child:
-    """A handle on a running child process. The caller of `start` must call `end`."""
+    """A handle on a running child process. The caller of `start` must call `kill`."""
 
     def __init__(self, process: Process) -> None:
         assert process.stdin is not None
@@ -54,8 +54,8 @@ class Child:
     ) -> T:
         """Call the function in the child and return its result.
 
-        An exception in the child is raised here as an EdgoraError. Raises Lost if the child ends without replying.
-        `hear` is called with each value that the function passes to `send_to_parent` while it runs.
+        An exception in the child is raised here as an EdgoraError. Raises ChildDied if it ends without replying.
+        `on_message` is called with each value that the function passes to `send_to_parent` while it runs.
         """
         self._calls.write(pickle.dumps((function, arguments)))
         while True:
@@ -97,7 +97,7 @@ def _reply_stream() -> BinaryIO:
 
 
 def send_to_parent(value: object, kind: str = "told") -> None:
-    """Send a value to the parent. By default it is an interim message for the `hear` callback of `Child.call`."""
+    """Send a value to the parent. By default it is an interim message, for the `on_message` callback."""
     data = pickle.dumps((kind, value))
     with contextlib.suppress(BrokenPipeError):  # the parent is gone, so stdin is closed too and `serve` will return
         _reply_stream().write(_LENGTH.pack(len(data)) + data)

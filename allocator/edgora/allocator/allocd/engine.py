@@ -3,6 +3,8 @@
 An engine runs one computation at a time. If the caller stops waiting, the engine stays busy until the computation ends.
 A thread cannot be killed, so only the embedded platform uses `ThreadEngine`. The service uses `ProcessEngine`, which
 kills and replaces its child process when a computation takes too long.
+
+`floor_bps` is the least that the ledger accepts as a proposal's value, in basis points of its own greedy plan's value.
 """
 
 import asyncio
@@ -32,7 +34,9 @@ WARM_UP = RoundInstance(
     round=0,
     now_ms=0,
     slack_ms=0,
+    # Two tasks from server 0, with a fuel limit of 2, prices of 5 and 6, and a distant deadline.
     tasks=tuple(OpenTask(bytes(32), bytes(20), 0, 2, 5 + j, 1, 1, 1, 2**40, ()) for j in range(2)),
+    # Two idle servers with one slot, a capacity and a credit of 2, and asks of 1 and 2.
     servers=tuple(LiveServer(i, 1, 2, 1, 1 + i, 1, 0, 2, 0) for i in range(2)),
 )
 """A tiny round for warming up a policy. Two tasks compete for a server that fits one, so even `exact` must search."""
@@ -199,7 +203,7 @@ def _policy(name: str, seed: int) -> LivePolicy:
 
 def _warm_up(name: str, seed: int, floor_bps: int) -> None:
     """Solve a small round, so that imports do not use up the budget of the first real round."""
-    propose(WARM_UP, _policy(name, seed), 1.0, floor_bps=floor_bps)
+    propose(WARM_UP, _policy(name, seed), budget_s=1.0, floor_bps=floor_bps)
 
 
 def _propose(name: str, seed: int, floor_bps: int, instance: Round, budget_ms: int) -> Proposed:

@@ -99,5 +99,4 @@ class Planner:
         for server in request.servers:
             # The bus carries an address as bytes, without its prefix 0x.
             shares = tuple(Share(bytes.fromhex(share.ue[2:]), share.speed) for share in plan.at(server.id))
-            message = Shares(server.id, now, until, shares)
-            await self._bus.publish(shares_topic(server.id), encode(message))
+            await self._bus.publish(shares_topic(server.id), encode(Shares(server.id, now, until, shares)))

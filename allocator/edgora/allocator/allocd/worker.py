@@ -12,6 +12,9 @@ number; the numbers after it are shown in parentheses:
 The budget starts when the node sends the round. A plan that the policy finishes later is dropped, because the round has
 closed. The bus entry is acknowledged after the answer is published. A crash between the two causes a duplicate answer,
 which is harmless, because the node identifies rounds by number.
+
+The same topic carries work rounds, the servers' races by proof of work. For these the policy proposes grants: the hash
+power of each server. If it has none, nothing is published.
 """
 
 import asyncio
@@ -148,14 +151,14 @@ class AllocatorWorker:
                 began_ms = self._now_ms()
                 newest = max(rounds, key=lambda candidate: candidate.sent_ms)
                 newer_round = newest.instance.round if request.sent_ms < newest.sent_ms else None
-                answer = await self._answer(request, newer_round)
+                answer = await self._answer_round(request, newer_round)
                 await self._publish(request.instance.round, answer)
                 self._trace(request, answer, began_ms)
             await self._bus.ack(rounds_topic(self._node), self._engine.policy, [delivery.id])
         if work_rounds:
-            await self._grant(work_rounds[-1])
+            await self._answer_work_round(work_rounds[-1])
 
-    async def _grant(self, request: GrantsRequest) -> None:
+    async def _answer_work_round(self, request: GrantsRequest) -> None:
         """Publish the policy's hash power grants for a work round. Does nothing if the engine is busy."""
         if self._engine.busy_ms() is not None:
             return
@@ -178,7 +181,7 @@ class AllocatorWorker:
             _log.warning("policy %s passes over an unreadable entry: %s", self._engine.policy, error.detail)
             return None
 
-    async def _answer(self, request: RoundRequest, newer_round: int | None) -> Allocation | Reason:
+    async def _answer_round(self, request: RoundRequest, newer_round: int | None) -> Allocation | Reason:
         """Run the policy on a round. `newer_round` is the number of the round that supersedes it, if there is one."""
         name = self._engine.policy
         number = request.instance.round

@@ -1,5 +1,7 @@
 """Long-running jobs: training, evaluation and solver runs.
 
+Jobs need no bus and no node. A new kind of job gets its request type in `requests` and its code in `process`.
+
 queue      queues jobs, runs a limited number at a time, and cancels and resumes them
 requests   the JSON types of requests, job records and events
 folder     the files of a job on disk

@@ -29,7 +29,7 @@ from edgora.wire.errors import Broken, NotFound, Refused, Unavailable
 
 __all__ = ["Folder", "exclusive", "folders"]
 
-_LOG_TAIL = 2_000
+_LOG_TAIL_OCTETS = 2_000
 """Number of bytes at the end of the log in which `last_log_line` looks for the last line."""
 
 
@@ -119,7 +119,7 @@ class Folder:
     def last_log_line(self) -> str:
         """Return the last line that the job's process wrote to stderr, cut to 300 characters."""
         with contextlib.suppress(OSError):
-            lines = self.log.read_bytes()[-_LOG_TAIL:].decode(errors="replace").strip().splitlines()
+            lines = self.log.read_bytes()[-_LOG_TAIL_OCTETS:].decode(errors="replace").strip().splitlines()
             return lines[-1][:300] if lines else ""
         return ""
 

@@ -1,7 +1,7 @@
 """The child process of a job: how the service starts it, and the code that runs inside it.
 
-`check` validates a request by running only the job's setup. `run` runs the job. The process has operating system limits
-on memory and file size. A job also runs at a lower priority, so that live rounds on the same cores come first.
+A process either checks a request, by running only the job's setup, or runs the job. It has operating system limits on
+memory and file size. A job also runs at a lower priority, so that live rounds on the same cores come first.
 """
 
 import asyncio
@@ -59,7 +59,7 @@ class Ended(msgspec.Struct, frozen=True):
     result: dict[str, Any] | None = None
 
 
-class _Stopped(Exception):
+class _EvaluationStopped(Exception):
     """Aborts an evaluation, which has no checkpoint to save."""
 
 
@@ -86,10 +86,10 @@ async def check(request: JobRequest, root: Path, memory_mb: int) -> None:
 async def run(
     folder: Folder, memory_mb: int, stop: asyncio.Event, on_progress: Callable[[Step], Awaitable[None]]
 ) -> Ended:
-    """Run a job until it ends or `stop` is set. Raises the job's own errors, and Lost if its process dies."""
+    """Run a job until it ends or `stop` is set. Raises the job's own errors, and ChildDied if its process dies."""
     with folder.log.open("wb") as log:
         child = await _start(str(folder.path), log)
-    working = asyncio.create_task(child.call(_call_limited, memory_mb, _run_job, folder.path, hear=on_progress))
+    working = asyncio.create_task(child.call(_call_limited, memory_mb, _execute_job, folder.path, hear=on_progress))
     stopping = asyncio.create_task(stop.wait())
     try:
         await asyncio.wait((working, stopping), return_when=asyncio.FIRST_COMPLETED)
@@ -98,7 +98,7 @@ async def run(
             outcome: Ended = await working
             return outcome
     except TimeoutError:
-        raise Lost("signal 9") from None  # `child.end` below kills it
+        raise Lost("signal 9") from None  # the `finally` block kills it
     finally:
         working.cancel()
         stopping.cancel()
@@ -169,7 +169,7 @@ def _field_prefix(prefix: str, keys: Mapping[str, object] | None = None) -> Iter
         raise
 
 
-def _run_job(folder: Path) -> Ended:
+def _execute_job(folder: Path) -> Ended:
     """Run the job that is stored in `folder`."""
     os.nice(10)
     stop = threading.Event()
@@ -212,7 +212,7 @@ def _train(request: TrainJob, folder: Path, note: Note, stopped: Stopped) -> End
 def _evaluate(request: EvaluateJob, folder: Path, note: Note, stopped: Stopped) -> Ended:
     def note_or_stop(progress: Progress) -> None:
         if stopped():
-            raise _Stopped
+            raise _EvaluationStopped
         note(progress)
 
     learning = registry.learning(request.problem)
@@ -222,7 +222,7 @@ def _evaluate(request: EvaluateJob, folder: Path, note: Note, stopped: Stopped) 
     trace = files / "trace.npz" if request.trace else None
     try:
         evaluation = learning.evaluate(policy, _seeds(request), settings, trace, note_or_stop)
-    except _Stopped:
+    except _EvaluationStopped:
         return Ended(finished=False)
     result = {**document(evaluation), "policy": request.policy, "trace": None if trace is None else trace.name}
     write_whole(files / "evaluation.json", write_json(result))
@@ -234,7 +234,7 @@ def _solve(request: SolveJob, folder: Path, note: Note, stopped: Stopped) -> End
     files = folder / "files"
     instance_file = files / "instance.json"
     improvements = count(1)
-    if request.instance is None:
+    if request.instance is None:  # otherwise the queue has written the given instance to this file
         write_whole(instance_file, problem.dump_instance(problem.draw(request.draw_seed, request.draw)))
     settings = _resolve_settings(request.settings, folder.parent)
     if request.trace:

@@ -108,7 +108,7 @@ class Jobs:
         self._pending_checks = 0
         self._root_lock = ExitStack()
         self._closing = False
-        self._streams = 0
+        self._open_streams = 0
 
     async def open(self) -> None:
         """Lock the root folder and load its jobs. Raises Refused if the folder cannot be used.
@@ -180,7 +180,7 @@ class Jobs:
         """All jobs, or those in a state; newest first."""
         jobs = [self._describe(entry) for entry in self._entries.values() if state in {None, entry.job.state}]
         jobs.sort(key=lambda job: (job.submitted_ms, job.id), reverse=True)
-        return JobList(tuple(jobs), self._running, len(self._queue), self.limits.running, self.limits.kept)
+        return JobList(tuple(jobs), self._running_count, len(self._queue), self.limits.running, self.limits.kept)
 
     async def cancel(self, name: str) -> Job:
         """Cancel a job, and wait until it has saved any checkpoint and stopped. Raises NotFound, Conflict."""
@@ -227,8 +227,8 @@ class Jobs:
     def admit_stream(self, name: str) -> None:
         """Check that another event stream may be opened. Raises NotFound, TooMany."""
         self._find(name)
-        if self._streams >= self.limits.streams:
-            raise TooMany(f"{self._streams} streams are open already", retry_after_s=10, field="events")
+        if self._open_streams >= self.limits.streams:
+            raise TooMany(f"{self._open_streams} streams are open already", retry_after_s=10, field="events")
 
     async def events(self, name: str, after: int) -> AsyncIterator[JobEvent | None]:
         """Yield the job's events after the id `after`, until the job ends or is deleted.
@@ -236,7 +236,7 @@ class Jobs:
         None is the signal to send a keepalive while nothing happens. Raises NotFound.
         """
         entry = self._find(name)
-        self._streams += 1
+        self._open_streams += 1
         try:
             offset = last_id = 0
             while name in self._entries:
@@ -256,12 +256,12 @@ class Jobs:
                         continue  # woken by a change; a timeout skips this line
                 yield None
         finally:
-            self._streams -= 1
+            self._open_streams -= 1
 
     # ---- how a job runs ----
 
     @property
-    def _running(self) -> int:
+    def _running_count(self) -> int:
         return sum(entry.task is not None for entry in self._entries.values())
 
     @property
@@ -271,7 +271,7 @@ class Jobs:
         return sorted(waiting, key=lambda entry: entry.job.queued_ms)
 
     def _start_queued(self) -> None:
-        while self._queue and self._running < self.limits.running and not self._closing:
+        while self._queue and self._running_count < self.limits.running and not self._closing:
             entry = self._queue[0]
             entry.stop = asyncio.Event()
             entry.stop_state = "interrupted"
@@ -295,7 +295,7 @@ class Jobs:
         """Run a job, and return its final state and the reason for that state."""
         try:
             ended = await run(
-                entry.folder, self.limits.memory_mb, entry.stop, lambda s: self._record_progress(entry, s)
+                entry.folder, self.limits.memory_mb, entry.stop, lambda step: self._record_progress(entry, step)
             )
         except Lost as error:
             last_line = entry.folder.last_log_line()
@@ -321,7 +321,7 @@ class Jobs:
         why = entry.job.why
         queue = self._queue
         if entry in queue:
-            why = f"waits for {self._running} running and {queue.index(entry)} queued before it; "
+            why = f"waits for {self._running_count} running and {queue.index(entry)} queued before it; "
             why += f"{self.limits.running} run at a time"
         return msgspec.structs.replace(entry.job, why=why, files=entry.folder.listing())
 
@@ -361,9 +361,9 @@ class Jobs:
             entry.last_milestone = milestone
             await self._emit(entry, progress=step)
 
-    async def _emit(self, entry: _JobEntry, **what: Any) -> None:
-        """Append an event with the fields `what` to the job's event log, and wake the streams."""
-        event = JobEvent(entry.job.event + 1, self._now_ms(), "progress" if "progress" in what else "state", **what)
+    async def _emit(self, entry: _JobEntry, **fields: Any) -> None:
+        """Append an event with these fields to the job's event log, and wake the streams."""
+        event = JobEvent(entry.job.event + 1, self._now_ms(), "progress" if "progress" in fields else "state", **fields)
         entry.folder.append(event)
         async with entry.changed:
             entry.update(event=event.id)

@@ -47,7 +47,7 @@ _MAX_ECHO_OCTETS = 100
 
 _REF = "#/components/schemas/{name}"
 _SCHEMAS, _COMPONENTS = msgspec.json.schema_components([JobRequest, Job, JobList, JobEvent, Problem], ref_template=_REF)
-_REQUEST, _JOB, _LIST, _EVENT, _ = _SCHEMAS
+_REQUEST_SCHEMA, _JOB_SCHEMA, _LIST_SCHEMA, _EVENT_SCHEMA, _ = _SCHEMAS
 _JOB_ID_ERRORS = (400, 404)
 
 
@@ -88,8 +88,8 @@ def jobs_router(jobs: Jobs) -> APIRouter:
     @router.post(
         "/jobs",
         status_code=201,
-        responses=_responses(201, _JOB, 400, 409, 413, 429, 503),
-        openapi_extra={"requestBody": {"required": True, **_content("application/json", _REQUEST)}},
+        responses=_responses(201, _JOB_SCHEMA, 400, 409, 413, 429, 503),
+        openapi_extra={"requestBody": {"required": True, **_content("application/json", _REQUEST_SCHEMA)}},
     )
     async def submit(request: Request) -> Response:
         """Submit a training, evaluation or solver job."""
@@ -100,12 +100,12 @@ def jobs_router(jobs: Jobs) -> APIRouter:
             return _refusal(error, body)
         return _json(job, 201, {"Location": f"/jobs/{job.id}"})
 
-    @router.get("/jobs", responses=_responses(200, _LIST, 400))
+    @router.get("/jobs", responses=_responses(200, _LIST_SCHEMA, 400))
     async def listing(state: Annotated[JobState | None, Query()] = None) -> Response:
         """List the jobs, newest first."""
         return _json(jobs.listing(state))
 
-    @router.get("/jobs/{id}", responses=_responses(200, _JOB, *_JOB_ID_ERRORS))
+    @router.get("/jobs/{id}", responses=_responses(200, _JOB_SCHEMA, *_JOB_ID_ERRORS))
     async def job(id: str) -> Response:
         """Get the current state of a job."""
         return _json(jobs.job(check_id(id)))
@@ -115,7 +115,7 @@ def jobs_router(jobs: Jobs) -> APIRouter:
         responses={
             204: {"description": "the job has ended, and everything was told"},
             **errors(*_JOB_ID_ERRORS, 429),
-            200: {"description": "id: event id; event: its type; data: a JobEvent", **_content(MEDIA, _EVENT)},
+            200: {"description": "id: event id; event: its type; data: a JobEvent", **_content(MEDIA, _EVENT_SCHEMA)},
         },
     )
     async def events(
@@ -129,15 +129,15 @@ def jobs_router(jobs: Jobs) -> APIRouter:
         if jobs.is_drained(job_id, start):
             return Response(status_code=204)
         jobs.admit_stream(job_id)
-        headers = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}
-        return StreamingResponse(_frames(jobs.events(job_id, start)), media_type=MEDIA, headers=headers)
+        headers = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}  # proxies must not hold events back
+        return StreamingResponse(_sse_frames(jobs.events(job_id, start)), media_type=MEDIA, headers=headers)
 
-    @router.post("/jobs/{id}/cancel", responses=_responses(200, _JOB, *_JOB_ID_ERRORS, 409))
+    @router.post("/jobs/{id}/cancel", responses=_responses(200, _JOB_SCHEMA, *_JOB_ID_ERRORS, 409))
     async def cancel(id: str) -> Response:
         """Cancel a queued or running job. A running training job saves a checkpoint first."""
         return _json(await jobs.cancel(check_id(id)))
 
-    @router.post("/jobs/{id}/resume", responses=_responses(200, _JOB, *_JOB_ID_ERRORS, 409, 429))
+    @router.post("/jobs/{id}/resume", responses=_responses(200, _JOB_SCHEMA, *_JOB_ID_ERRORS, 409, 429))
     async def resume(id: str) -> Response:
         """Queue a failed, cancelled or interrupted job again."""
         return _json(await jobs.resume(check_id(id)))
@@ -198,7 +198,7 @@ def install_problems(app: FastAPI) -> None:
     app.openapi = openapi  # type: ignore[method-assign]  # FastAPI's way to extend it
 
 
-async def _frames(events: AsyncIterator[JobEvent | None]) -> AsyncIterator[bytes]:
+async def _sse_frames(events: AsyncIterator[JobEvent | None]) -> AsyncIterator[bytes]:
     async for event in events:
         if event is None:
             yield b": still here\n\n"  # an SSE comment, as a keepalive
