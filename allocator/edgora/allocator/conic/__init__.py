@@ -7,6 +7,7 @@
     rounding    rounding fractional associations to one server per user
 
 `rounding` needs only NumPy and SciPy. The other modules load cvxpy, so import them only where they are used.
+Code belongs here if it knows no paper's model: this package imports no paper. A paper builds its own programs from it.
 """
 
 __all__: list[str] = []

@@ -1,5 +1,9 @@
 """Solves a penalised iteration of the full lift with one small matrix per user (dpe.md 3).
 
+Symbols, as in `lift` and `rank`: there are N users and M servers. User n has the offloading ratio phi_n and the
+association row x_n., and the matrix S relaxes y y' for y = (phi, x, 1). f is the objective, tau the weight of the rank
+penalty, and u the leading eigenvector of the previous S.
+
 An iteration of `rank.alternate` maximises f(S) - tau (tr S - u'Su) over the matrix S of all users. f and the
 constraints use only each user's own block, but u'Su uses every entry, so S does not decompose into blocks. It does
 after one more row and column, the border (z, e). Every positive semidefinite (PSD) matrix [[S, z], [z', e]] satisfies
@@ -28,7 +32,7 @@ class Bordered(Lift):
 
     def __init__(self, users: int, servers: int, low: ArrayLike, high: ArrayLike, tight: Tight = 1) -> None:
         pairs = np.arange(users * servers).reshape(users, servers)
-        self._rows = np.column_stack((np.arange(users), users + pairs, np.full(users, users + pairs.size)))
+        self._block_rows = np.column_stack((np.arange(users), users + pairs, np.full(users, users + pairs.size)))
         """For each user, the rows of the full matrix that make up its block: phi_n, x_n. and the constant."""
         self._full_order = users + pairs.size + 1
         super().__init__(users, servers, low, high, "blocks", tight)
@@ -38,7 +42,7 @@ class Bordered(Lift):
         blocks, size = super()._layout()
         e_index = size + self._full_order
         index = np.pad(blocks, ((0, 0), (0, 1), (0, 1)), constant_values=e_index)
-        index[:, -1, :-1] = index[:, :-1, -1] = size + self._rows
+        index[:, -1, :-1] = index[:, :-1, -1] = size + self._block_rows
         return index, e_index + 1
 
     def coefficients(self, x: ArrayLike, product: ArrayLike, matrices: Floats | None = None) -> Floats:
@@ -49,7 +53,7 @@ class Bordered(Lift):
         u = np.linalg.eigh(matrices[0])[1][:, -1]
         objective = super().coefficients(x, product)
         objective[self._index.diagonal(axis1=1, axis2=2)[:, :-2]] -= tau  # tr S, without constant and border
-        objective[-len(u) - 1 :] = np.append(2.0 * tau * u, -tau)
+        objective[-len(u) - 1 :] = np.append(2.0 * tau * u, -tau)  # z and e, the last entries of the variable
         return objective
 
     def read(self, values: Mapping[str, Floats]) -> Lifted:
@@ -60,10 +64,10 @@ class Bordered(Lift):
         z = values["lifted"][-len(y) - 1 : -1]
         e = values["lifted"][-1]
         diagonal = np.empty_like(y)
-        diagonal[self._rows] = blocks.diagonal(axis1=1, axis2=2)
+        diagonal[self._block_rows] = blocks.diagonal(axis1=1, axis2=2)
         # Between users, S = y y' + q q'. Near rank one the quotient for q is only solver noise, so q is clipped.
         limit = np.sqrt(np.maximum(diagonal - y * y, 0.0))
         q = np.clip((z - z[-1] * y) / np.sqrt(max(e - z[-1] ** 2, 1e-300)), -limit, limit)
         matrix = np.outer(y, y) + np.outer(q, q)
-        matrix[self._rows[:, :, None], self._rows[:, None, :]] = blocks
+        matrix[self._block_rows[:, :, None], self._block_rows[:, None, :]] = blocks
         return Lifted(point.phi, point.x, point.product, matrix[None])

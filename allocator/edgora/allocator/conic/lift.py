@@ -1,6 +1,7 @@
 """The semidefinite relaxation of choosing a server and an offloading ratio for each user (tcr.md 3, dpe.md 3).
 
-x_nm is 1 if user n uses server m, and phi_n is the share of its data that user n offloads. With
+There are N users and M servers. x_nm is 1 if user n uses server m, and x_n. is that user's whole row. phi_n is the
+share of its data that user n offloads, between `low` and `high`. With
 
     y = (phi_1..phi_N, x_1., .., x_N., 1)   and   S = y y^T,
 
@@ -47,7 +48,7 @@ MAX_FULL_ORDER = 110
 
 CONSTANT = -1
 """In the index matrices of `Lift._layout`, marks the entry that is the constant 1."""
-_FREE = -2
+_UNNUMBERED = -2
 """In the index matrices of `Lift._layout`, marks an entry that has no variable index yet."""
 
 
@@ -90,17 +91,17 @@ class Lift:
         self.kind = kind
         self.tight = tight
         pairs = users * servers
-        self._x = slice(2 * users, 2 * users + pairs)
-        self._product = slice(2 * users + pairs, 2 * users + 2 * pairs)
+        self._x_slice = slice(2 * users, 2 * users + pairs)
+        self._product_slice = slice(2 * users + pairs, 2 * users + 2 * pairs)
         self._index, size = self._layout()
         self.entries = entries = cp.Variable(size, name="lifted")
         self.phi = entries[:users]
         square = entries[users : 2 * users]
-        self.x = cp.reshape(entries[self._x], (users, servers), order="C")
-        self.product = cp.reshape(entries[self._product], (users, servers), order="C")
+        self.x = cp.reshape(entries[self._x_slice], (users, servers), order="C")
+        self.product = cp.reshape(entries[self._product_slice], (users, servers), order="C")
         flat = self._index.ravel()
-        variable = np.flatnonzero(flat != CONSTANT)
-        selection = sp.csr_array((np.ones(len(variable)), (variable, flat[variable])), shape=(len(flat), size))
+        positions = np.flatnonzero(flat != CONSTANT)
+        selection = sp.csr_array((np.ones(len(positions)), (positions, flat[positions])), shape=(len(flat), size))
         self.matrices = cp.reshape(
             selection @ entries + (flat == CONSTANT).astype(np.float64), self._index.shape, order="C"
         )
@@ -135,21 +136,23 @@ class Lift:
         objective = np.zeros(self.entries.size)
         if matrices is not None:
             index = self._index.ravel()
-            variable = index != CONSTANT
-            objective += np.bincount(index[variable], weights=matrices.ravel()[variable], minlength=len(objective))
-        objective[self._x] += np.ravel(x)
-        objective[self._product] += np.ravel(product)
+            is_variable = index != CONSTANT
+            objective += np.bincount(
+                index[is_variable], weights=matrices.ravel()[is_variable], minlength=len(objective)
+            )
+        objective[self._x_slice] += np.ravel(x)
+        objective[self._product_slice] += np.ravel(product)
         return objective
 
     def read(self, values: Mapping[str, Floats]) -> Lifted:
-        """Extract the relaxation's solution from `Solved.values`."""
+        """Extract the relaxation's solution from `SolveResult.values`."""
         entries = values["lifted"]
         shape = (self.users, self.servers)
         extended = np.append(entries, 1.0)  # CONSTANT is index -1
         return Lifted(
             phi=entries[: self.users].copy(),
-            x=entries[self._x].reshape(shape),
-            product=entries[self._product].reshape(shape),
+            x=entries[self._x_slice].reshape(shape),
+            product=entries[self._product_slice].reshape(shape),
             matrices=extended[self._index],
         )
 
@@ -162,21 +165,22 @@ class Lift:
         all_users = np.arange(users)
         pairs = users * servers
         indices = []
-        count = 2 * users + 2 * pairs
+        size = 2 * users + 2 * pairs
         groups = all_users[:, None] if self.kind == "blocks" else all_users[None]  # the users of each matrix
         for group in groups:
-            x = (group[:, None] * servers + np.arange(servers)).ravel()
+            pair_ids = (group[:, None] * servers + np.arange(servers)).ravel()
             phi_rows = np.arange(len(group))
-            x_rows = len(group) + np.arange(len(x))
+            x_rows = len(group) + np.arange(len(pair_ids))
             owner = np.repeat(phi_rows, servers)
-            index = np.full((len(group) + len(x) + 1,) * 2, _FREE)
+            index = np.full((len(group) + len(pair_ids) + 1,) * 2, _UNNUMBERED)
+            # In this order: phi^2, phi, x (equal to x^2), phi x. See the class docstring for their offsets.
             index[phi_rows, phi_rows] = users + group
             index[phi_rows, -1] = index[-1, phi_rows] = group
-            index[x_rows, x_rows] = index[x_rows, -1] = index[-1, x_rows] = 2 * users + x
-            index[owner, x_rows] = index[x_rows, owner] = 2 * users + pairs + x
+            index[x_rows, x_rows] = index[x_rows, -1] = index[-1, x_rows] = 2 * users + pair_ids
+            index[owner, x_rows] = index[x_rows, owner] = 2 * users + pairs + pair_ids
             index[-1, -1] = CONSTANT
-            row, column = np.nonzero(np.triu(index == _FREE))
-            index[row, column] = index[column, row] = count + np.arange(len(row))
+            row, column = np.nonzero(np.triu(index == _UNNUMBERED))
+            index[row, column] = index[column, row] = size + np.arange(len(row))
             indices.append(index)
-            count += len(row)
-        return np.array(indices), count
+            size += len(row)
+        return np.array(indices), size

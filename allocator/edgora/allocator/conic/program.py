@@ -111,7 +111,7 @@ class Program:
 
     Set `careful` for a program with many exponential cones whose variables are all near 1. Clarabel then skips
     equilibration, which loses precision in such cones, and takes shorter steps, because long ones sometimes stall. If
-    it still stalls, the solve is retried with other step lengths. `Solved.attempts` counts the tries.
+    it still stalls, the solve is retried with other step lengths. `SolveResult.attempts` counts the tries.
 
     `refined` keeps Clarabel's iterative refinement, which is otherwise on only for a `careful` program.
     """
@@ -148,7 +148,7 @@ class Program:
         with self._lock:
             for name, value in values.items():
                 self._parameters[name].save_value(np.asarray(value, dtype=np.float64))
-            data, chain, inverse = self._data(solver)
+            data, chain, inverse = self._problem_data(solver)
             for attempts, step in enumerate(_CAREFUL_STEPS if careful else (None,), 1):  # noqa: B007 - read below
                 options = _options(solver, tolerance, time_limit_s, step)
                 if self._refined:
@@ -165,7 +165,7 @@ class Program:
             primal_residual, dual_residual = raw.r_prim, raw.r_dual
         elif solver == "scs":
             primal_residual, dual_residual = raw["info"]["res_pri"], raw["info"]["res_dual"]
-            if raw["info"]["status_val"] == 2:  # hit a limit, which cvxpy reports as inaccurate
+            if raw["info"]["status_val"] == 2:  # SCS's "solved inaccurate": it hit an iteration or time limit
                 solution.status = cp.USER_LIMIT
         return Solved(
             solver=solver,
@@ -184,7 +184,7 @@ class Program:
         import clarabel  # type: ignore[import-untyped]  # none are published
         from cvxpy.reductions.solvers.conic_solvers.clarabel_conif import dims_to_solver_cones
 
-        data, chain, inverse = self._data("clarabel")
+        data, chain, inverse = self._problem_data("clarabel")
         options = _options("clarabel", step=_CAREFUL_STEPS[0] if self._careful else None)
         settings = chain.solver.parse_solver_opts(False, options)
         cones = dims_to_solver_cones(data["dims"])  # type: ignore[no-untyped-call]
@@ -203,7 +203,7 @@ class Program:
         solver.solve()
         return steps
 
-    def _data(self, solver: str) -> Any:
+    def _problem_data(self, solver: str) -> Any:
         """Return cvxpy's (data, solving chain, inverse data) for the current values. Only the first call compiles."""
         return self.problem.get_problem_data(solver.upper(), enforce_dpp=True, canon_backend="SCIPY", solver_opts={})
 
@@ -215,7 +215,10 @@ _CAREFUL_STEPS = (0.9, 0.8, 0.95)
 def _options(
     solver: Solver, tolerance: float | None = None, time_limit_s: float | None = None, step: float | None = None
 ) -> dict[str, object]:
-    """Translate the options to the solver's own names. Solvers use one thread, so that results are bit-identical."""
+    """Translate the options to the solver's own names. Solvers use one thread, so that results are bit-identical.
+
+    `step` is one of _CAREFUL_STEPS, or None. Giving it also selects the other settings of a `careful` program.
+    """
     tolerance_names: tuple[str, ...]
     match solver:
         case "clarabel":
@@ -259,7 +262,7 @@ def compilable(users: int, servers: int) -> None:
         raise Refused(detail, field="N", fix="take priced, which compiles none, or a smaller instance")
 
 
-_VERDICTS: Mapping[str, tuple[type[ProgramError] | None, str]] = {
+_STATUSES: Mapping[str, tuple[type[ProgramError] | None, str]] = {
     cp.OPTIMAL: (None, "solved"),
     cp.OPTIMAL_INACCURATE: (None, "almost solved"),
     cp.INFEASIBLE: (ProgramInfeasible, "infeasible"),
@@ -274,7 +277,7 @@ _VERDICTS: Mapping[str, tuple[type[ProgramError] | None, str]] = {
 
 def _checked_status(solver: str, status: str) -> str:
     """Return our status text if the solve succeeded, else raise the matching `ProgramError`."""
-    error, text = _VERDICTS.get(status, (ProgramFailed, f"status {status}"))
+    error, text = _STATUSES.get(status, (ProgramFailed, f"status {status}"))
     if error is not None:
         raise error(f"{solver} ended with: {text}", solver=solver, solver_status=text)
     return text

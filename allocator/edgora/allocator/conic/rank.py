@@ -1,7 +1,8 @@
 """Drives a relaxation towards rank one by difference-of-convex iterations (dpe.md 3, "keep").
 
-A PSD matrix S has rank one exactly when its trace equals its largest eigenvalue. So the rank constraint that the
-relaxation drops can be restored as a penalty on the rank gap:
+The relaxation maximises f(S) over positive semidefinite matrices S. Such a matrix has rank one exactly when its trace
+equals its largest eigenvalue. So the rank constraint that the relaxation drops can be restored as a penalty on the rank
+gap, with the weight tau:
 
     gap(S) = sum over blocks of tr S - lambda_max(S) >= 0,        maximise  f(S) - tau gap(S)
 
@@ -12,7 +13,7 @@ iteration (`rounds` in the code) maximises
     f(S) - tau (tr S - <u u^T, S>) = f(S) - <tau (I - u u^T), S>
 
 This is a lower bound of the penalised objective that is tight at the previous point, so the penalised objective never
-decreases. The iterations can end at a critical point of higher rank, which shows in `Alternated.gaps`.
+decreases. The iterations can end at a critical point of higher rank, which shows in `RankIterations.gaps`.
 
 The penalty is a parameter of the program, with one weight matrix per block, so iterations need no recompilation.
 """

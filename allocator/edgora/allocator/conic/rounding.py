@@ -1,11 +1,14 @@
 """Rounds fractional associations to one server per user.
 
-A rounding takes X (N,M), whose row n holds the fractions of user n, and returns each user's server as integers (N,).
+There are N users and M servers. A rounding takes X (N,M), whose row n holds the fractions of user n, and returns each
+user's server as integers (N,).
+
 All roundings except `random` and `largest` put at most L = ceil(N/M) users on a server.
 """
 
 import numpy as np
-from scipy.optimize import linear_sum_assignment
+import scipy.sparse as sp
+from scipy.optimize import Bounds, LinearConstraint, linear_sum_assignment, milp
 
 from edgora.allocator.arrays import Floats, Ints
 from edgora.allocator.table import fill_servers
@@ -43,8 +46,8 @@ def random(fractions: Floats, rng: np.random.Generator) -> Servers:
     cumulative = np.cumsum(
         np.divide(weight, total, out=np.full_like(weight, 1.0 / weight.shape[1]), where=total > 0), axis=1
     )
-    assoc: Servers = (rng.random(len(weight))[:, None] >= cumulative[:, :-1]).sum(axis=1)
-    return assoc
+    server_of: Servers = (rng.random(len(weight))[:, None] >= cumulative[:, :-1]).sum(axis=1)
+    return server_of
 
 
 def nearest(fractions: Floats) -> Servers:
@@ -52,9 +55,6 @@ def nearest(fractions: Floats) -> Servers:
 
     Because x^2 = x, the objective ||x - X||^2 is linear, with weights 1 - 2 X ("secondary" in dpe.md 3).
     """
-    import scipy.sparse as sp
-    from scipy.optimize import Bounds, LinearConstraint, milp
-
     users, servers = fractions.shape
     ones_n, ones_m = np.ones((1, users)), np.ones((1, servers))
     constraints = [
@@ -66,8 +66,8 @@ def nearest(fractions: Floats) -> Servers:
         (1.0 - 2.0 * fractions).ravel(), integrality=integrality, bounds=Bounds(0, 1), constraints=constraints
     )
     assert result.x is not None, result.message  # always feasible with L users per server
-    assoc: Servers = result.x.reshape(users, servers).argmax(axis=1)
-    return assoc
+    server_of: Servers = result.x.reshape(users, servers).argmax(axis=1)
+    return server_of
 
 
 def greedy(fractions: Floats) -> Servers:
@@ -77,8 +77,8 @@ def greedy(fractions: Floats) -> Servers:
 
 def largest(fractions: Floats) -> Servers:
     """Give each user the server with its largest fraction. Ties go to the lower server index."""
-    assoc: Servers = fractions.argmax(axis=1)
-    return assoc
+    server_of: Servers = fractions.argmax(axis=1)
+    return server_of
 
 
 def rank_one(matrices: Floats, users: int, servers: int) -> Floats:
@@ -91,7 +91,7 @@ def rank_one(matrices: Floats, users: int, servers: int) -> Floats:
     leading = vectors[..., -1]
     last = leading[:, -1:]
     scaled = np.divide(leading, last, out=np.zeros_like(leading), where=np.abs(last) > 1e-12)
-    # Drop the entries for phi (one in a block, N in the full matrix) and the constant.
-    x = scaled[:, 1:-1] if len(matrices) == users and matrices.shape[-1] == servers + 2 else scaled[:, users:-1]
-    fractions: Floats = x.reshape(users, servers)
+    # Drop the offloading ratios phi (one in a block, N in the full matrix) and the constant.
+    phi_count = users // len(matrices)
+    fractions: Floats = scaled[:, phi_count:-1].reshape(users, servers)
     return fractions

@@ -1,15 +1,19 @@
 """An anytime search on an assignment table: it improves a plan and an upper bound until it is stopped (mta.md 4).
 
-The solvers `priced` and `exact` each call these steps in their own order. Every step can be interrupted.
+`solvers.priced` and `solvers.exact` each call these steps in their own order. Every step can be interrupted.
 
-    first     compute dual prices and their bound, and construct a plan from them
-    cool      refine the prices and construct new plans; for servers that hold many tasks
-    improve   run ruin and recreate with simulated annealing
-    tighten   minimize the Lagrangian bound, and eliminate the pairs that cannot be in a better plan
-    dive      round the fractional Lagrangian solution to a plan; works best if servers hold few tasks
-    select    search the plans near the Lagrangian bound by branch and bound; for small core problems
+    build_first_plan    compute dual prices and their bound, and construct a plan from them
+    refine_and_rebuild  refine the prices and construct new plans; for servers that hold many tasks
+    improve             run ruin and recreate with simulated annealing
+    tighten_bound       minimize the Lagrangian bound, and eliminate the pairs that cannot be in a better plan
+    dive                round the fractional Lagrangian solution to a plan; works best if servers hold few tasks
+    branch_and_bound    search the plans near the Lagrangian bound; for small core problems
 
 A step's `until` argument is the fraction of the whole budget (see `budget`) at which the step must stop.
+
+Terms: a pair is a server and a task. The core problem is the table without the tasks that no good plan contains. The
+incumbent is the best plan so far, and the gap is the bound minus its value (`worth`). `nu` holds the dual prices of the
+servers, `u` the Lagrange multipliers of the tasks. `rounds` counts ruin-and-recreate iterations.
 """
 
 from functools import cache, cached_property
@@ -34,13 +38,13 @@ PROOF = 1e-9
 """Relative gap at or below which the incumbent counts as proven optimal."""
 _EVALUATION_COST = 10
 """Budget charged for one evaluation of the Lagrangian, in ruin-and-recreate iterations."""
-_TEMPERATURES = (0.007, 0.0002)
+_ANNEALING_TEMPERATURES = (0.007, 0.0002)
 """Initial and final annealing temperature, as fractions of the mean value of an assigned task.
 
 A higher temperature accepts worse plans more often.
 """
 _SMALL_CORE_TEMPERATURES = (0.5, 0.02)
-"""Replaces _TEMPERATURES in a small core problem. Annealing starts so hot that the initial plan hardly matters."""
+"""The same for a small core problem. Annealing starts so hot that the initial plan hardly matters."""
 _SMALL_CORE_PAIRS = 2_000
 """A core problem with at most this many pairs counts as small."""
 _PRICE_NOISE = 0.03
@@ -53,26 +57,26 @@ _MAX_LAGRANGIAN_PAIRS = 1_000_000
 """The Lagrangian bound is skipped if its core problem would have more pairs than this."""
 _SCARCE_TASKS = 4.0
 """Capacity counts as `scarce` if the average server fits fewer than this many tasks of mean weight."""
-_SCARCE_COLD = 5e-3
-"""Final smoothing temperature (see `smoothed_dual`) if capacity is scarce. It is faster but rougher than COLD."""
+_SCARCE_TEMPERATURE = 5e-3
+"""Final smoothing temperature (see `smoothed_dual`) if capacity is scarce. It is faster but rougher than usual."""
 _GAP_TOLERANCE = 0.01
-"""`tighten` stops once a step's predicted decrease is at most this fraction of the gap, if _BOUND_TOLERANCE is met."""
+"""For `tighten_bound` to stop, a step's predicted decrease must be at most this fraction of the gap."""
 _BOUND_TOLERANCE = 5e-5
-"""For `tighten` to stop, the predicted decrease must also be at most this fraction of the bound."""
+"""That predicted decrease must also be at most this fraction of the bound."""
 _FIRST_BUILD_RESERVE = 0.5
 """Fraction of the time budget that pricing must leave for constructing the first plan."""
 _NEXT_BUILD_RESERVE = 1.5
 """Time that pricing must leave for each later plan, as a multiple of the duration of the previous construction."""
 _COOLING = 0.25
-"""Factor by which `cool` lowers the smoothing temperature before each new plan."""
-_COLDEST = 1e-7
-"""`cool` stays above this smoothing temperature, a fraction of the mean best task value."""
+"""Factor by which `refine_and_rebuild` lowers the smoothing temperature before each new plan."""
+_MIN_TEMPERATURE = 1e-7
+"""`refine_and_rebuild` stays above this smoothing temperature, a fraction of the mean best task value."""
 _FIRST_LOSS_LIMIT = 1 / 16
-"""The first pass of `select` searches the plans that are within this fraction of the gap from the Lagrangian bound."""
+"""The first pass of `branch_and_bound` searches the plans within this fraction of the gap from the Lagrangian bound."""
 _LOSS_LIMIT_GROWTH = 1.5
-"""Factor by which each further pass of `select` widens that distance."""
+"""Factor by which each further pass of `branch_and_bound` widens that distance."""
 _MAX_SETS = 10_000
-"""`select` gives up if it would have to enumerate more task sets than this for one server."""
+"""`branch_and_bound` gives up if it would have to enumerate more task sets than this for one server."""
 _SLICES_PER_OFFER = 16
 """`improve` updates the incumbent once per this many time slices, because an update is slow."""
 
@@ -82,11 +86,12 @@ def ready() -> None:
     """Compile all numba functions, or load them from the cache. Solvers call this before their clock starts."""
     if not COMPILED:
         return
+    # Call each of them once on a tiny table. The results do not matter.
     value = np.array([[2.0, 1.0, 1.0], [2.0, 1.0, 0.0]])
     ones = np.ones(3, dtype=np.int64)
-    pricing = priced(Table(value, ones, ones[:2], value > 0.0))
-    core = pricing.core
-    nu = pricing.nu
+    prices = priced(Table(value, ones, ones[:2], value > 0.0))
+    core = prices.core
+    nu = prices.nu
     plan = np.array([0, REJECTED, REJECTED])
     build(core, nu, np.arange(2))
     RuinRecreate(core, nu, plan, candidates(core, nu, plan, 1.0, 1), 0).run(1, 1.0, _PRICE_NOISE)
@@ -116,10 +121,9 @@ class Anytime:
         """Duration of the last plan construction, in seconds."""
         self._last_built: Ints = table.rejected()
         """The plan that was constructed last, indexed by the tasks of its core problem."""
-        self._pricing: Priced | None = None
-        self._improvement: RuinRecreate | None = None
-        self._relaxation: tuple[Lagrangian, CoreProblem] | None = None
-        """The Lagrangian relaxation, and its core problem before any pair was eliminated."""
+        self._prices: Priced | None = None
+        self._local_search: RuinRecreate | None = None
+        self._lagrangian: Lagrangian | None = None
 
     # ---- progress --------------------------------------------------------------------------------------------------
 
@@ -145,8 +149,8 @@ class Anytime:
     @property
     def pairs(self) -> int:
         """The number of pairs that have not been eliminated."""
-        assert self._pricing is not None
-        core = self._pricing.core if self._relaxation is None else self._relaxation[0].core
+        assert self._prices is not None
+        core = self._prices.core if self._lagrangian is None else self._lagrangian.core
         return int((core.value > 0.0).sum())
 
     @property
@@ -164,8 +168,8 @@ class Anytime:
 
     def first(self) -> None:
         """Compute dual prices and their bound, and construct the first plan from them."""
-        cold = _SCARCE_COLD if self.scarce else COLD
-        self._build(self._adopt_prices(priced(self.table, self.budget.without(self._build_reserve_s()), cold)))
+        temperature = _SCARCE_TEMPERATURE if self.scarce else COLD
+        self._build(self._adopt_prices(priced(self.table, self.budget.without(self._build_reserve_s()), temperature)))
 
     def cool(self, until: float) -> None:
         """Repeatedly refine the prices at a lower temperature, construct a plan, and improve it by cyclic exchanges.
@@ -173,70 +177,70 @@ class Anytime:
         Does nothing unless `exchanges_help`. Exchanges hardly change how many tasks of each weight a server holds,
         so each pass constructs a new plan from the better prices.
         """
-        pricing = self._pricing
+        prices = self._prices
+        assert prices is not None
         last_pass = 0.0  # the fraction of the budget that the previous pass took
-        assert pricing is not None
-        hot = TEPID if pricing.sampled else COLD
-        cold = _COOLING * COLD
-        while exchanges_help(pricing.core) and cold > _COLDEST and self._has_time_to_build():
+        initial_temperature = TEPID if prices.sampled else COLD
+        final_temperature = _COOLING * COLD
+        while exchanges_help(prices.core) and final_temperature > _MIN_TEMPERATURE and self._has_time_to_build():
             began = self.budget.share()
             if began + last_pass >= until:
                 return
             search = self.budget.without(self._build_reserve_s())
-            pricing = self._adopt_prices(colder(self.table, pricing, hot, cold, search))
+            prices = self._adopt_prices(colder(self.table, prices, initial_temperature, final_temperature, search))
             if self._has_time_to_build():
-                self._build(pricing)
+                self._build(prices)
             if not self.over():
                 self._offer_core(
-                    pricing.core, apply_exchanges(pricing.core, pricing.nu, self._last_built, self.budget.cut)
+                    prices.core, apply_exchanges(prices.core, prices.nu, self._last_built, self.budget.cut)
                 )
-            hot = cold
-            cold = _COOLING * cold
+            initial_temperature = final_temperature
+            final_temperature = _COOLING * final_temperature
             last_pass = self.budget.share() - began
 
-    def _adopt_prices(self, pricing: Priced) -> Priced:
+    def _adopt_prices(self, prices: Priced) -> Priced:
         """Adopt the prices, and their bound if it is tighter."""
-        self._pricing = pricing
-        self.bound = min(self.bound, pricing.bound)
-        return pricing
+        self._prices = prices
+        self.bound = min(self.bound, prices.bound)
+        return prices
 
-    def _build(self, pricing: Priced) -> None:
+    def _build(self, prices: Priced) -> None:
         """Construct a plan from the prices and offer it as the incumbent."""
         began = self._search.clock()
-        self._last_built = build(pricing.core, pricing.nu, np.argsort(-pricing.nu, kind="stable"), self.budget.cut)
-        self._offer_core(pricing.core, self._last_built)
+        self._last_built = build(prices.core, prices.nu, np.argsort(-prices.nu, kind="stable"), self.budget.cut)
+        self._offer_core(prices.core, self._last_built)
         self._build_s = self._search.clock() - began
 
     def improve(self, until: float) -> None:
         """Run ruin and recreate. The annealing temperature falls geometrically to its final value at `until`."""
-        assert self._pricing is not None
-        core = self._pricing.core
+        assert self._prices is not None
+        core = self._prices.core
         if not len(core.tasks) or self.over():
             return
-        if self._improvement is None:
+        if self._local_search is None:
             plan = self._incumbent_in(core)
             cap = core.value.size if core.value.size <= _UNCAPPED_PAIRS else _CANDIDATES_PER_SERVER
-            pairs = candidates(core, self._pricing.nu, plan, self._pricing.bound - self.worth, cap)
-            self._improvement = RuinRecreate(core, self._pricing.nu, plan, pairs, self._search.seed)
-        improvement = self._improvement
+            pairs = candidates(core, self._prices.nu, plan, self._prices.bound - self.worth, cap)
+            self._local_search = RuinRecreate(core, self._prices.nu, plan, pairs, self._search.seed)
+        local_search = self._local_search
         mean_value = self.worth / max(1, int((self.plan != REJECTED).sum()))
-        hot, cold = _SMALL_CORE_TEMPERATURES if core.value.size <= _SMALL_CORE_PAIRS else _TEMPERATURES
+        hot, cold = _SMALL_CORE_TEMPERATURES if core.value.size <= _SMALL_CORE_PAIRS else _ANNEALING_TEMPERATURES
         begin = self.budget.share()
         slices = 0
 
         def anneal(rounds: int) -> bool:
             nonlocal slices
             progress = min(1.0, (self.budget.share() - begin) / max(until - begin, 1e-9))
-            improvement.run(rounds, mean_value * hot * (cold / hot) ** progress, _PRICE_NOISE)
+            local_search.run(rounds, mean_value * hot * (cold / hot) ** progress, _PRICE_NOISE)
             self.rounds += rounds
             slices += 1
-            if slices % _SLICES_PER_OFFER == 0 or improvement.best_worth >= self.bound:
+            if slices % _SLICES_PER_OFFER == 0 or local_search.best_worth >= self.bound:
                 offer()
             return self.proven
 
         def offer() -> None:
-            if improvement.best_worth > self.worth * (1.0 + PROOF):
-                self._offer_core(core, improvement.best)
+            if local_search.best_worth > self.worth * (1.0 + PROOF):
+                self._offer_core(core, local_search.best)
 
         self.budget.in_slices(until, 1, anneal)
         offer()
@@ -245,13 +249,13 @@ class Anytime:
         """Minimize the Lagrangian bound, then eliminate the pairs that cannot be in a better plan."""
         if self.over():
             return
-        if self._relaxation is None:
-            assert self._pricing is not None
-            core = self._whole_core()
+        if self._lagrangian is None:
+            assert self._prices is not None
+            core = self._extended_core()
             if core is None:
                 return
-            self._relaxation = Lagrangian(core, self._pricing.nu, self.worth, self._pricing.bound), core
-        lagrangian, core = self._relaxation
+            self._lagrangian = Lagrangian(core, self._prices.nu, self.worth, self._prices.bound)
+        lagrangian = self._lagrangian
 
         def descend(evaluations: int) -> bool:
             before = lagrangian.evaluations
@@ -264,65 +268,67 @@ class Anytime:
         self.budget.in_slices(until, _EVALUATION_COST, descend)
         if not self.over() and lagrangian.evaluations >= lagrangian.probe_after:
             lagrangian.probe(self.worth, self._search.over)
+            # Probing solves about one knapsack per pair, and an evaluation one per server.
             self.budget.spend(_EVALUATION_COST * self.pairs // max(1, self.table.n))
-            self._restrict_improvement()
+            self._restrict_local_search()
 
     def dive(self) -> None:
         """Round the fractional Lagrangian solution to a plan, and offer that plan as the incumbent."""
-        if self._relaxation is not None and not self.over():
-            lagrangian, core = self._relaxation
-            self._offer_core(core, dive(lagrangian, self.budget.cut))
+        if self._lagrangian is not None and not self.over():
+            self._offer_core(self._lagrangian.core, dive(self._lagrangian, self.budget.cut))
 
     @property
     def can_select(self) -> bool:
-        """Whether `select` can run.
+        """Whether `branch_and_bound` can run.
 
         It needs the Lagrangian bound and few enough tasks for a bit mask. Under a time limit it also needs numba,
         because enumerating task sets in plain Python is too slow.
         """
         fast_enough = COMPILED or not self.budget.timed
-        return self._relaxation is not None and len(self._relaxation[1].tasks) <= MAX_SET_TASKS and fast_enough
+        return self._lagrangian is not None and len(self._lagrangian.core.tasks) <= MAX_SET_TASKS and fast_enough
 
     def select(self, until: float) -> None:
         """Search the plans near the Lagrangian bound, allowing a larger distance from the bound in each pass."""
-        assert self._relaxation is not None
-        lagrangian, core = self._relaxation
+        assert self._lagrangian is not None
+        lagrangian = self._lagrangian
         dual_value, _ = lagrangian.at(lagrangian.best_u)
         while not self.over() and self.budget.share() < until:
             gap = dual_value - self.worth
+            # A plan's loss is `dual_value` minus its value. Earlier passes found no plan above `self.bound`.
             max_loss = min(gap, max(_FIRST_LOSS_LIMIT * gap, _LOSS_LIMIT_GROWTH * (dual_value - self.bound)))
             sets = []
             for tasks, loss in lagrangian.sets(max_loss, _MAX_SETS):
                 if not len(tasks) or self.budget.cut():  # empty means more than _MAX_SETS sets
                     return
                 sets.append((tasks, loss))
-            selection = Selection(sets, lagrangian.best_u, max_loss)
-            self.budget.in_slices(until, 1, selection.run)
-            plan = selection.plan()
+            tree_search = Selection(sets, lagrangian.best_u, max_loss)
+            self.budget.in_slices(until, 1, tree_search.run)
+            plan = tree_search.plan()
             if plan is not None:
-                self._offer_core(core, plan)
-            if selection.ended:
-                self.adopt_bound(dual_value - selection.best_loss)
-            if not selection.ended or plan is not None:  # out of budget, or the plan is optimal
+                self._offer_core(lagrangian.core, plan)
+            if tree_search.ended:
+                self.adopt_bound(dual_value - tree_search.best_loss)
+            if not tree_search.ended or plan is not None:  # out of budget, or the plan is optimal
                 return
 
-    def _restrict_improvement(self) -> None:
+    def _restrict_local_search(self) -> None:
         """Restrict ruin and recreate to the remaining pairs and those of the incumbent, and restart it from there."""
-        assert self._pricing is not None
-        assert self._relaxation is not None
-        lagrangian, core = self._relaxation
-        if self._improvement is not None and core is self._pricing.core:
+        assert self._prices is not None
+        assert self._lagrangian is not None
+        core, reduced_core = self._prices.core, self._lagrangian.core
+        # Task indices only match if `_extended_core` added no task.
+        if self._local_search is not None and reduced_core.tasks is core.tasks:
             plan = self._incumbent_in(core)
-            self._improvement.restrict(Candidates.of(lagrangian.core.value > 0.0, plan))
-            self._improvement.restart(plan)
+            self._local_search.restrict(Candidates.of(reduced_core.value > 0.0, plan))
+            self._local_search.restart(plan)
 
     def reduced(self) -> Table:
         """Return the table with all eliminated pairs marked infeasible."""
-        if self._relaxation is None:
+        if self._lagrangian is None:
             return self.table
-        lagrangian, core = self._relaxation
+        core = self._lagrangian.core
         feasible = np.zeros_like(self.table.feasible)
-        feasible[:, core.tasks] = lagrangian.core.value > 0.0
+        feasible[:, core.tasks] = core.value > 0.0
         return Table(self.table.value, self.table.weight, self.table.room, feasible)
 
     # ---- between core and table ------------------------------------------------------------------------------------
@@ -359,12 +365,12 @@ class Anytime:
         plan[tasks[core.value[plan[tasks], tasks] <= 0.0]] = REJECTED
         return plan
 
-    def _whole_core(self) -> CoreProblem | None:
+    def _extended_core(self) -> CoreProblem | None:
         """Return the core problem plus every other task that a better plan may contain; None if that is too large."""
-        assert self._pricing is not None
-        core, outside = self._pricing.core, self._pricing.outside
-        # A task joins if using it costs less than the gap.
-        joining = np.flatnonzero(outside > self.worth - self._pricing.bound)
+        assert self._prices is not None
+        core, outside_profit = self._prices.core, self._prices.outside
+        # A task joins if its best reduced profit is so near 0 that using it costs less than the gap.
+        joining = np.flatnonzero(outside_profit > self.worth - self._prices.bound)
         if (len(core.tasks) + len(joining)) * self.table.n > _MAX_LAGRANGIAN_PAIRS:
             return None
         if not len(joining):

@@ -1,13 +1,15 @@
 """Branch and bound over the plans whose value is close to the Lagrangian bound (mta.md 4).
 
-At multipliers u, the value of a plan is L(u) minus its losses (see `lagrange`). Each server loses the profit difference
-between its optimal knapsack and its task set in the plan, and each unassigned task loses u_j. Few sets have a small
-loss, so their combinations can be searched exhaustively. The search either finds an improvement that ruin and recreate
-missed, or proves a tighter upper bound.
+At task multipliers u, the value of a plan is the Lagrangian bound L(u) minus the plan's losses (see `lagrange`). Each
+server loses the profit difference between its optimal knapsack and its task set in the plan, and each unassigned task j
+loses u_j. Few sets have a small loss, so their combinations can be searched exhaustively. The search either finds an
+improvement that ruin and recreate missed, or proves a tighter upper bound.
 
 The search is depth first. It branches on the server whose best available set has the largest loss; a set is available
 if none of its tasks is assigned yet. A branch is pruned once the loss so far, plus the minimum loss of the remaining
 servers, reaches the limit.
+
+Array shapes count n servers, c tasks, and k task sets.
 """
 
 from collections.abc import Sequence
@@ -39,21 +41,21 @@ class _Sets(NamedTuple):
 
 
 class _Path(NamedTuple):
-    """The stack of the depth-first search. All arrays except `given` are indexed by depth."""
+    """The stack of the depth-first search. All arrays except `has_set` are indexed by depth."""
 
     server: Ints
     """The server to branch on."""
-    row: Ints
+    set_index: Ints
     """Index of the set that is being tried for that server."""
-    held: Ints
+    assigned: Ints
     """Bit mask of the tasks assigned at smaller depths."""
-    lost: Floats
+    loss_so_far: Floats
     """Total loss of the sets chosen at smaller depths."""
-    others: Floats
+    loss_ahead: Floats
     """Lower bound on the loss still to come, not counting the branching server."""
-    free: Ints
-    """Index of each server's first set that is disjoint from `held` (depths,n)."""
-    given: Bools
+    first_available: Ints
+    """Index of each server's first set that is disjoint from `assigned` (depths,n)."""
+    has_set: Bools
     """Whether each server has been given a set (n,)."""
 
 
@@ -73,15 +75,16 @@ class Selection:
             np.cumsum([0, *map(len, orders)]),
             np.array([np.bitwise_or.reduce(tasks) for tasks, _ in sets]),
         )
-        server, row, held = np.zeros((3, n + 1), dtype=np.int64)
-        free = np.zeros((n + 1, n), dtype=np.int64)
-        given = np.zeros(n, dtype=np.bool_)
-        self._path = _Path(server, row, held, np.zeros(n + 1), np.zeros(n + 1), free, given)
-        self._path.free[0] = self._sets.start[:n]
+        server, set_index, assigned = np.zeros((3, n + 1), dtype=np.int64)
+        loss_so_far, loss_ahead = np.zeros((2, n + 1))
+        first_available = np.zeros((n + 1, n), dtype=np.int64)
+        first_available[0] = self._sets.start[:n]
+        has_set = np.zeros(n, dtype=np.bool_)
+        self._path = _Path(server, set_index, assigned, loss_so_far, loss_ahead, first_available, has_set)
         self._u = u
         self._depth = -1
         """The depth at which to resume; -1 before the search starts and after it ends."""
-        self._rows = np.full(n, -1)
+        self._best_sets = np.full(n, -1)
         """Each server's set in the best plan, as an index into `_sets`; -1 until a plan is found."""
         self.best_loss = max_loss
         """The loss of the best plan found, or else `max_loss`. After a complete search, no plan loses less."""
@@ -90,49 +93,50 @@ class Selection:
     def run(self, rounds: int) -> bool:
         """Search for about as long as `rounds` ruin-and-recreate iterations take. Return whether the search is done."""
         self._depth, self.best_loss = _search(
-            self._sets, self._u, self._path, self._depth, self.best_loss, self._rows, _NODES_PER_ITERATION * rounds
+            self._sets, self._u, self._path, self._depth, self.best_loss, self._best_sets, _NODES_PER_ITERATION * rounds
         )
         self.ended = self._depth < 0
         return self.ended
 
     def plan(self) -> Ints | None:
         """Return the best plan found (c,), or None."""
-        if self._rows[0] < 0:
+        if self._best_sets[0] < 0:
             return None
         plan = np.full(len(self._u), REJECTED)
-        for server, tasks in enumerate(self._sets.tasks[self._rows]):
+        for server, tasks in enumerate(self._sets.tasks[self._best_sets]):
             plan[(tasks >> np.arange(len(plan)) & 1) > 0] = server
         return plan
 
 
 @compiled
-def _search(sets: _Sets, u: Floats, path: _Path, depth: int, best_loss: float, best: Ints, nodes: int) -> Any:
+def _search(sets: _Sets, u: Floats, path: _Path, depth: int, best_loss: float, best_sets: Ints, nodes: int) -> Any:
     """Visit up to `nodes` nodes. Return the depth to resume at (-1 if the search is done) and the lowest loss found."""
     tasks, loss, start, union = sets
-    server, row, held, lost, others, free, given = path
+    server, set_index, assigned, loss_so_far, loss_ahead, first_available, has_set = path
     n = len(union)
     if depth < 0:
         depth = 0
         _choose_branch(sets, u, path, 0)
     for _ in range(nodes):
         i = server[depth]
-        k = row[depth] + 1
-        while k < start[i + 1] and tasks[k] & held[depth]:
+        k = set_index[depth] + 1
+        while k < start[i + 1] and tasks[k] & assigned[depth]:
             k += 1
-        row[depth] = k
-        given[i] = k < start[i + 1] and lost[depth] + loss[k] + others[depth] < best_loss
-        if given[i]:
+        set_index[depth] = k
+        has_set[i] = k < start[i + 1] and loss_so_far[depth] + loss[k] + loss_ahead[depth] < best_loss
+        if has_set[i]:
             depth += 1
-            held[depth] = held[depth - 1] | tasks[k]
-            lost[depth] = lost[depth - 1] + loss[k]
-            free[depth] = free[depth - 1]
+            assigned[depth] = assigned[depth - 1] | tasks[k]
+            loss_so_far[depth] = loss_so_far[depth - 1] + loss[k]
+            first_available[depth] = first_available[depth - 1]
             _choose_branch(sets, u, path, depth)
             if depth < n:
                 continue
-            if lost[n] + others[n] < best_loss:
-                best_loss = lost[n] + others[n]
+            # Every server has a set: this is a complete plan.
+            if loss_so_far[n] + loss_ahead[n] < best_loss:
+                best_loss = loss_so_far[n] + loss_ahead[n]
                 for d in range(n):
-                    best[server[d]] = row[d]
+                    best_sets[server[d]] = set_index[d]
         depth -= 1
         if depth < 0:
             break
@@ -146,20 +150,20 @@ def _choose_branch(sets: _Sets, u: Floats, path: _Path, depth: int) -> None:
     The lower bound includes u_j for every task that no open server can take.
     """
     tasks, loss, start, union = sets
-    held, free = path.held[depth], path.free[depth]
+    assigned, first_available = path.assigned[depth], path.first_available[depth]
     branch = 0
     branch_loss = 0.0
     total = 0.0
-    coverable = held
+    coverable = assigned
     for i in range(len(union)):
-        if path.given[i]:
+        if path.has_set[i]:
             continue
-        while free[i] < start[i + 1] and tasks[free[i]] & held:
-            free[i] += 1
-        if free[i] == start[i + 1]:  # no set of this server is available: a dead end
+        while first_available[i] < start[i + 1] and tasks[first_available[i]] & assigned:
+            first_available[i] += 1
+        if first_available[i] == start[i + 1]:  # no set of this server is available: a dead end
             branch, branch_loss, total = i, 0.0, np.inf
             break
-        min_loss = loss[free[i]]
+        min_loss = loss[first_available[i]]
         total += min_loss
         coverable |= union[i]
         if min_loss >= branch_loss:
@@ -168,5 +172,5 @@ def _choose_branch(sets: _Sets, u: Floats, path: _Path, depth: int) -> None:
         if not coverable >> j & 1:
             total += u[j]
     path.server[depth] = branch
-    path.row[depth] = free[branch] - 1  # `_search` advances the row before it tries a set
-    path.others[depth] = total - branch_loss
+    path.set_index[depth] = first_available[branch] - 1  # `_search` advances the index before it tries a set
+    path.loss_ahead[depth] = total - branch_loss

@@ -43,7 +43,7 @@ class Budget:
         return min(1.0, (self._search.clock() - self._began) / max(self.horizon_s, 1e-9))
 
     def after(self, share: float) -> float:
-        """Return the fraction of the whole budget that will be spent after using `share` of what remains."""
+        """Return the fraction of the whole budget that will be spent after using the fraction `share` of the rest."""
         spent = min(1.0, self.share())
         return spent + share * (1.0 - spent)
 
@@ -80,13 +80,13 @@ class Budget:
         """
         clock = self._search.clock
         slice_s = min(_SLICE_FRACTION * self.horizon_s, _MAX_SLICE_S)
-        size = 1 if self.timed else max(1, _SLICE_ITERATIONS // cost)
+        units = 1 if self.timed else max(1, _SLICE_ITERATIONS // cost)
         while self.share() < until and not self.over():
             before = clock()
-            done = work(size)
+            done = work(units)
             elapsed = clock() - before
-            self.spend(size * cost)
+            self.spend(units * cost)
             if self.timed:
-                size = max(1, min(2 * size, int(size * slice_s / max(elapsed, 1e-7))))
+                units = max(1, min(2 * units, int(units * slice_s / max(elapsed, 1e-7))))
             if done:
                 return

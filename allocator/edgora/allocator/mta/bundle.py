@@ -6,10 +6,10 @@ cutting plane below h_g:
 
     V_S - sum of u_j over the tasks j of S
 
-The model of h_g is the maximum of its cutting planes and 0. The stability centre c holds the best multipliers so far,
-and `reach` is the step size. Each step evaluates L at the minimizer of
+The model of h_g is the maximum of its cutting planes and 0. The stability centre holds the best multipliers so far.
+Each step evaluates L at the minimizer of
 
-    sum_j u_j + sum_g model_g(u) + |u - c|^2 / (2 reach)
+    sum_j u_j + sum_g model_g(u) + |u - centre|^2 / (2 step_size)
 
 If L decreases, the centre moves there. Either way, the sets chosen in the evaluation become new cutting planes. The
 method needs about twenty evaluations; the subgradient method needs hundreds and stalls above the minimum.
@@ -20,11 +20,12 @@ combination of each group's sets. Near the minimum of L, the shares solve the Da
 
 The caller evaluates L itself, in a loop:
 
-    propose(models, u)
-    total = ...                     # L(u), and the tasks that each group takes
-    settled = learn(models, total, taken, worth, u)
+    propose_multipliers(models, u)
+    dual_value, taken, worth = ...  # L(u), the task set that each group takes, and the values of these sets
+    converged = update_models(models, dual_value, taken, worth, u)
 """
 
+import copy
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -58,15 +59,15 @@ Either the step found no new set, or L rose by more than the predicted decrease.
 """
 _CONVERGED = 1e-9
 """The method has converged when the predicted decrease is at most this fraction of the bound."""
-_BOUND, _REACH, _PREDICTED, _GROWING, _EVALUATIONS, _MODEL = range(6)
+_BOUND, _STEP_SIZE, _PREDICTED, _GROWING, _EVALUATIONS, _MODEL_VALUE = range(6)
 """Indices into `Models.state`.
 
 _BOUND         the lowest L so far
-_REACH         the step size
+_STEP_SIZE     the step size
 _PREDICTED     the decrease of L that the models predicted for the last step
 _GROWING       1 if the step size grew after the last step, else 0
 _EVALUATIONS   the number of evaluations so far
-_MODEL         the predicted value of L at the proposed multipliers
+_MODEL_VALUE   the predicted value of L at the proposed multipliers
 """
 
 
@@ -91,28 +92,30 @@ class Models(NamedTuple):
     centre: Floats
     """The stability centre: the multipliers with the lowest L so far (c,)."""
     state: Floats
+    """The scalars, indexed by _BOUND, _STEP_SIZE and so on. An array, so that numba functions can update it."""
 
 
 class Bundle:
     """One run of the bundle method."""
 
-    def __init__(self, groups: int, most: int, centre: Floats, reach: float) -> None:
+    def __init__(self, groups: int, max_set_size: int, centre: Floats, step_size: float) -> None:
         """Start at the multipliers `centre`.
 
-        `most` is the maximum number of tasks in a set. `reach` is the initial step size: an estimate of how far the
+        `max_set_size` is the maximum number of tasks in a set. The initial `step_size` should estimate how far the
         multipliers are from their optimal values.
         """
-        share = np.zeros((groups, _MAX_SETS))
-        share[:, 0] = 1.0
+        shape = (groups, _MAX_SETS)
+        share = np.zeros(shape)
+        share[:, 0] = 1.0  # each group starts with the empty set
         self.models = Models(
-            np.zeros((groups, _MAX_SETS, most), dtype=np.int64),
-            np.zeros((groups, _MAX_SETS), dtype=np.int64),
-            np.zeros((groups, _MAX_SETS)),
-            share,
-            np.zeros((groups, _MAX_SETS), dtype=np.int64),
-            np.ones(groups, dtype=np.int64),
-            centre,
-            np.array([np.inf, max(reach, 1e-300), np.inf, 1.0, 0.0, 0.0]),  # in the order _BOUND, _REACH, ...
+            sets=np.zeros((*shape, max_set_size), dtype=np.int64),
+            size=np.zeros(shape, dtype=np.int64),
+            worth=np.zeros(shape),
+            share=share,
+            last_chosen=np.zeros(shape, dtype=np.int64),
+            set_count=np.ones(groups, dtype=np.int64),
+            centre=centre,
+            state=np.array([np.inf, max(step_size, 1e-300), np.inf, 1.0, 0.0, 0.0]),  # _BOUND, _STEP_SIZE, ...
         )
 
     @property
@@ -133,51 +136,51 @@ class Bundle:
         return bool(self.models.state[_PREDICTED] <= fall and not self.models.state[_GROWING])
 
     def copy(self) -> "Bundle":
-        other = Bundle(0, 0, self.models.centre, 0.0)  # an empty shell, whose models are replaced
+        other = copy.copy(self)
         other.models = Models._make(array.copy() for array in self.models)
         return other
 
     def forget(self, out: Bools) -> None:
         """Drop every set that contains a task masked for its group in `out` (g,c), and renormalize the shares."""
-        _forget(self.models, out)
+        _drop_sets(self.models, out)
 
     def held(self) -> Floats:
         """Return the fractional assignment of tasks to groups that the shares imply (g,c)."""
         held = np.zeros((len(self.models.set_count), len(self.models.centre)))
-        _add_held(self.models, held)
+        _add_assignments(self.models, held)
         return np.minimum(held, 1.0)  # rounding can push a sum of shares above 1
 
 
 @compiled
-def learn(models: Models, total: float, taken: Bools, worth: Floats, u: Floats) -> Any:
+def learn(models: Models, dual_value: float, taken: Bools, worth: Floats, u: Floats) -> Any:
     """Update the models, the centre and the step size after an evaluation. Return whether the method has converged.
 
-    `total` is L(u), `taken` (g,c) marks the set that each group chose, and `worth` (g,) holds the values of these sets.
+    `dual_value` is L(u), `taken` (g,c) marks the set that each group chose, and `worth` (g,) holds the sets' values.
     """
     state = models.state
     state[_EVALUATIONS] += 1.0
     any_new = _add_sets(models, taken, worth)
     if state[_BOUND] == np.inf:  # the first evaluation
-        state[_BOUND] = total
+        state[_BOUND] = dual_value
         return False
-    decrease = state[_BOUND] - total
-    predicted = state[_BOUND] - state[_MODEL]
+    decrease = state[_BOUND] - dual_value
+    predicted = state[_BOUND] - state[_MODEL_VALUE]
     state[_PREDICTED] = max(0.0, predicted)
     if decrease > 0.0:
-        state[_BOUND] = total
+        state[_BOUND] = dual_value
         models.centre[:] = u
     state[_GROWING] = decrease > _GOOD_STEP * predicted
     if state[_GROWING]:
-        state[_REACH] *= _STEP_GROWTH
+        state[_STEP_SIZE] *= _STEP_GROWTH
     elif -decrease > predicted or not any_new:  # no new set means an inexact step; shorter steps are more accurate
-        state[_REACH] *= _STEP_SHRINK
+        state[_STEP_SIZE] *= _STEP_SHRINK
     return predicted <= _CONVERGED * state[_BOUND]
 
 
 @compiled
 def _add_sets(models: Models, taken: Bools, worth: Floats) -> Any:
     """Add the chosen sets to their groups' models. Return whether any set was new."""
-    now = int(models.state[_EVALUATIONS])
+    evaluation = int(models.state[_EVALUATIONS])
     share = models.share
     tasks = np.empty(models.sets.shape[2], np.int64)
     any_new = False
@@ -189,7 +192,7 @@ def _add_sets(models: Models, taken: Bools, worth: Floats) -> Any:
                 count += 1
         index = _find_set(models, g, tasks[:count])
         if index >= 0:
-            models.last_chosen[g, index] = now
+            models.last_chosen[g, index] = evaluation
             continue
         any_new = True
         index = models.set_count[g]
@@ -204,7 +207,7 @@ def _add_sets(models: Models, taken: Bools, worth: Floats) -> Any:
             models.sets[g, index, :count] = tasks[:count]
             models.size[g, index], models.worth[g, index] = count, worth[g]
             share[g, index] = 0.0
-            models.last_chosen[g, index] = now
+            models.last_chosen[g, index] = evaluation
     return any_new
 
 
@@ -224,7 +227,7 @@ def _find_set(models: Models, g: int, tasks: Ints) -> Any:
 
 
 @compiled
-def _forget(models: Models, eliminated: Bools) -> None:
+def _drop_sets(models: Models, eliminated: Bools) -> None:
     sets, size, worth, share, last_chosen = models.sets, models.size, models.worth, models.share, models.last_chosen
     for g in range(len(models.set_count)):
         kept = 1
@@ -254,32 +257,32 @@ def _forget(models: Models, eliminated: Bools) -> None:
 def propose(models: Models, u: Floats) -> None:
     """Solve the step's subproblem: update the shares, and write the next multipliers to evaluate into `u`.
 
-    For given shares, the optimal u is max(0, c - reach (1 - held)), where held is each task's fractional assignment
-    summed over all groups. So only the shares are optimized. Group by group, share moves from the set with the lowest
-    profit at u to the set with the highest.
+    For given shares, the optimal u is max(0, centre - step_size (1 - assigned)), where `assigned` is each task's
+    fractional assignment summed over all groups. So only the shares are optimized. Group by group, share moves from the
+    set with the lowest profit at u to the set with the highest.
     """
     sets, size, worth, share = models.sets, models.size, models.worth, models.share
-    count = models.set_count
+    set_count = models.set_count
     state = models.state
     if state[_BOUND] == np.inf:  # the first evaluation
         u[:] = models.centre
         return
-    tolerance = _STEP_TOLERANCE * min(state[_PREDICTED], _PREDICTION_CAP * state[_BOUND]) / max(1, len(count))
-    held = np.zeros(len(u))
+    tolerance = _STEP_TOLERANCE * min(state[_PREDICTED], _PREDICTION_CAP * state[_BOUND]) / max(1, len(set_count))
+    assigned = np.zeros(len(u))
     delta = np.zeros(len(u), np.int64)
-    for g in range(len(count)):
-        for k in range(count[g]):
+    for g in range(len(set_count)):
+        for k in range(set_count[g]):
             if share[g, k] > 0.0:
                 for t in range(size[g, k]):
-                    held[sets[g, k, t]] += share[g, k]
+                    assigned[sets[g, k, t]] += share[g, k]
     for j in range(len(u)):
-        u[j] = max(0.0, models.centre[j] - state[_REACH] * (1.0 - held[j]))
+        u[j] = max(0.0, models.centre[j] - state[_STEP_SIZE] * (1.0 - assigned[j]))
     for _ in range(_MAX_PASSES):
         max_spread = 0.0
-        for g in range(len(count)):
+        for g in range(len(set_count)):
             for _move in range(_MAX_MOVES):
                 best, best_profit, worst, worst_profit = 0, -np.inf, 0, np.inf
-                for k in range(count[g]):
+                for k in range(set_count[g]):
                     profit = worth[g, k]
                     for t in range(size[g, k]):
                         profit -= u[sets[g, k, t]]
@@ -290,30 +293,30 @@ def propose(models: Models, u: Floats) -> None:
                 max_spread = max(max_spread, best_profit - worst_profit)
                 if best_profit - worst_profit <= tolerance:
                     break
-                _move_share(models, g, best, worst, best_profit - worst_profit, u, held, delta)
+                _move_share(models, g, best, worst, best_profit - worst_profit, u, assigned, delta)
         if max_spread <= tolerance:
             break
     # Predict L from the shares. Inexact shares underestimate the models, so they overstate the predicted decrease.
-    state[_MODEL] = 0.0
+    state[_MODEL_VALUE] = 0.0
     for j in range(len(u)):
-        state[_MODEL] += u[j] * (1.0 - held[j])
-    for g in range(len(count)):
-        for k in range(count[g]):
-            state[_MODEL] += share[g, k] * worth[g, k]
+        state[_MODEL_VALUE] += u[j] * (1.0 - assigned[j])
+    for g in range(len(set_count)):
+        for k in range(set_count[g]):
+            state[_MODEL_VALUE] += share[g, k] * worth[g, k]
 
 
 @compiled
 def _move_share(
-    models: Models, g: int, best: int, worst: int, gain: float, u: Floats, held: Floats, delta: Ints
+    models: Models, g: int, best: int, worst: int, gain: float, u: Floats, assigned: Floats, delta: Ints
 ) -> None:
-    """Move share from set `worst` to set `best` of group g, by a line search, and update `u` and `held`.
+    """Move share from set `worst` to set `best` of group g, by a line search, and update `u` and `assigned`.
 
     `gain` is the profit difference of the two sets. `delta` is scratch space that is all zero before and after.
     """
     sets = models.sets[g]
     size = models.size[g]
     share = models.share[g]
-    reach = models.state[_REACH]
+    step_size = models.state[_STEP_SIZE]
     distance = 0  # the number of tasks that are in exactly one of the two sets
     for t in range(size[best]):
         delta[sets[best, t]] = 1
@@ -324,8 +327,8 @@ def _move_share(
     for t in range(size[best]):
         distance += delta[sets[best, t]] != 0
     moved = share[worst]
-    if gain < reach * distance * moved:
-        moved = gain / (reach * distance)
+    if gain < step_size * distance * moved:
+        moved = gain / (step_size * distance)
         share[worst] -= moved
     else:
         share[worst] = 0.0
@@ -334,14 +337,14 @@ def _move_share(
         for t in range(size[k]):
             j = sets[k, t]
             if delta[j] != 0:
-                held[j] += moved * delta[j]
-                u[j] = max(0.0, models.centre[j] - reach * (1.0 - held[j]))
+                assigned[j] += moved * delta[j]
+                u[j] = max(0.0, models.centre[j] - step_size * (1.0 - assigned[j]))
                 delta[j] = 0
 
 
 @compiled
-def _add_held(models: Models, held: Floats) -> None:
+def _add_assignments(models: Models, assigned: Floats) -> None:
     for g in range(len(models.set_count)):
         for k in range(models.set_count[g]):
             for t in range(models.size[g, k]):
-                held[g, models.sets[g, k, t]] += models.share[g, k]
+                assigned[g, models.sets[g, k, t]] += models.share[g, k]

@@ -1,7 +1,7 @@
 """The core problem: a table restricted to the tasks that a good plan may contain. It keeps all servers.
 
 The term comes from knapsack problems (Balas and Zemel 1980): most items are clearly in or clearly out, so a solver
-only needs to consider the rest.
+only needs to consider the rest. Array shapes count n servers and c tasks of the core.
 """
 
 from typing import NamedTuple
@@ -14,9 +14,9 @@ from edgora.allocator.table import Table
 __all__ = ["CoreProblem", "core_of", "reachable"]
 
 _MAX_TASKS_FITTING = 8.0
-"""`reachable` skips a server that fits more tasks of mean weight than this: it can nearly always be filled exactly."""
+"""A server that fits more tasks of mean weight than this is not tightened: it can nearly always be filled exactly."""
 _MAX_SUBSET_SUM = 1 << 14
-"""`reachable` also skips capacities above this many weight units, because it needs one bit per unit."""
+"""Nor is a capacity above this many weight units, because tightening needs one bit per unit."""
 
 
 class CoreProblem(NamedTuple):
@@ -29,9 +29,13 @@ class CoreProblem(NamedTuple):
     weight: Floats
     """Weights w: (1,c) if they are the same on all servers, else (n,c). Server i uses row i % len(weight)."""
     room: Floats
-    """Capacity of each server (n,), possibly tightened by `reachable`."""
-    whole: bool
-    """Whether all weights are integers."""
+    """Capacity of each server (n,), possibly from `tightened_capacities`."""
+    integer_weights: bool
+
+    @property
+    def max_integer_room(self) -> float:
+        """The largest capacity if weights are integers, else 0. It sizes a `knapsack.workspace`."""
+        return float(self.room.max(initial=0.0)) if self.integer_weights else 0.0
 
 
 def core_of(table: Table, tasks: Ints, room: Floats | None = None) -> CoreProblem:
@@ -40,8 +44,8 @@ def core_of(table: Table, tasks: Ints, room: Floats | None = None) -> CoreProble
     value[~table.feasible[:, tasks] | (value <= 0.0)] = -np.inf
     weight = np.ascontiguousarray(table.weight[None, tasks] if table.shared_weight else table.weight[:, tasks])
     room = table.room.astype(np.float64) if room is None else room
-    whole = table.weight.dtype.kind == "i"
-    return CoreProblem(tasks, np.ascontiguousarray(value), weight.astype(np.float64), room, whole)
+    integer_weights = table.weight.dtype.kind == "i"
+    return CoreProblem(tasks, np.ascontiguousarray(value), weight.astype(np.float64), room, integer_weights)
 
 
 def reachable(table: Table) -> Floats:
@@ -54,21 +58,22 @@ def reachable(table: Table) -> Floats:
     room = table.room.astype(np.float64)
     if table.weight.dtype.kind != "i" or not table.shared_weight or not table.m:
         return room
-    order = np.argsort(table.weight, kind="stable")
-    sizes, first, counts = np.unique(table.weight[order], return_index=True, return_counts=True)
+    order = np.argsort(table.weight, k="stable")
+    distinct_weights, starts, counts = np.unique(table.weight[order], return_index=True, return_counts=True)
     tight_servers = np.flatnonzero(room <= min(_MAX_TASKS_FITTING * float(table.weight.mean()), _MAX_SUBSET_SUM))
     for i in tight_servers.tolist():
         capacity = int(table.room[i])
         sums = 1  # bit s of `sums` is set if some subset weighs s
         mask = (1 << (capacity + 1)) - 1
-        for kind in np.flatnonzero(np.logical_or.reduceat(table.feasible[i].take(order), first)).tolist():
-            size = int(sizes[kind])
-            step = 1
-            left = min(int(counts[kind]), capacity // size)
+        has_feasible_task = np.logical_or.reduceat(table.feasible[i].take(order), starts)  # for each distinct weight
+        for k in np.flatnonzero(has_feasible_task).tolist():
+            weight = int(distinct_weights[k])
+            batch = 1
+            left = min(int(counts[k]), capacity // weight)
             while left:  # add up to `left` tasks of this weight, by binary splitting
-                step = min(step, left)
-                sums |= (sums << (step * size)) & mask
-                left -= step
-                step *= 2
+                batch = min(batch, left)
+                sums |= (sums << (batch * weight)) & mask
+                left -= batch
+                batch *= 2
         room[i] = sums.bit_length() - 1
     return room

@@ -24,11 +24,11 @@ class _TaskEpisode(Episode):
         self.servers = table.n
         self._value = np.where(table.feasible & (table.value > 0.0), table.value, 0.0)
         self._weight = table.weights()
-        self._left = table.room.copy()
+        self._room_left = table.room.copy()
         self._plan = table.rejected()
         best = self._value.max(axis=0, initial=0.0)
         self._order = np.argsort(-best, kind="stable")
-        self._best_value = best[self._order]
+        self._value_scale = best.max(initial=0.0) or 1.0
         self._step = 0
 
     @property
@@ -49,15 +49,15 @@ class _TaskEpisode(Episode):
         task = self._task
         fits = self.allowed()
         room = np.maximum(self._table.room, 1e-9)
-        value = self._value[:, task] / (self._best_value[0] or 1.0)
+        value = self._value[:, task] / self._value_scale
         weight = self._weight[:, task] / room
-        per_server = np.stack((value * fits, weight * fits, self._left / room, fits), axis=1)
+        per_server = np.stack((value * fits, weight * fits, self._room_left / room, fits), axis=1)
         remaining = self._order[self._step :]
-        demand = self._weight[:, remaining].mean(axis=0).sum() / max(float(self._left.sum()), 1e-9)
+        demand = self._weight[:, remaining].mean(axis=0).sum() / max(float(self._room_left.sum()), 1e-9)
         return per_server, np.array((len(remaining) / self._table.m, demand / (1.0 + demand)))
 
     def allowed(self) -> Bools:
-        return (self._value[:, self._task] > 0.0) & (self._weight[:, self._task] <= self._left)
+        return (self._value[:, self._task] > 0.0) & (self._weight[:, self._task] <= self._room_left)
 
     def give(self, server: int | None) -> float:
         task = self._task
@@ -65,7 +65,7 @@ class _TaskEpisode(Episode):
         if server is None:
             return 0.0
         self._plan[task] = server
-        self._left[server] -= self._weight[server, task]
+        self._room_left[server] -= self._weight[server, task]
         return float(self._value[server, task])
 
     def plan(self) -> Plan:
@@ -73,7 +73,7 @@ class _TaskEpisode(Episode):
 
 
 class MtaEnv(AllocationEnv):
-    """The reward for assigning a task is its value, so the rewards of an episode add up to the settled utility."""
+    """The reward for assigning a task is its value, so the rewards of an episode add up to the plan's objective."""
 
     optional = True
 

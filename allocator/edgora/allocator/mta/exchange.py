@@ -12,6 +12,9 @@ improves the plan by the magnitude of its cost.
 
 Bellman-Ford starts with the dual prices as node potentials. Near the optimum, few edges violate these potentials, so it
 quickly finds a cycle or shows that there is none.
+
+In the code, nodes 0..n-1 are the servers and node n is the dummy. `nu` holds the dual prices, and `plan[j]` is the
+server of task j, or -1.
 """
 
 from collections.abc import Callable
@@ -35,7 +38,7 @@ def exchanges_help(core: CoreProblem) -> bool:
     Weights must be integers and the same on every server. On average, each distinct weight must have at least as many
     tasks as there are servers.
     """
-    if not core.whole or len(core.weight) != 1:
+    if not core.integer_weights or len(core.weight) != 1:
         return False
     return len(core.tasks) >= len(core.room) * len(np.unique(core.weight))
 
@@ -47,25 +50,26 @@ def apply_exchanges(core: CoreProblem, nu: Floats, plan: Ints, over: Callable[[]
     """
     improved = plan.copy()
     weight = core.weight[0]
-    left = core.room - np.bincount(improved[improved >= 0], weights=weight[improved >= 0], minlength=len(core.room))
+    assigned = improved >= 0
+    room_left = core.room - np.bincount(improved[assigned], weights=weight[assigned], minlength=len(core.room))
     min_gain = _MIN_GAIN * float(core.value.max(axis=0, initial=0.0).mean())
     for size in np.unique(weight).tolist():
         if over():
             break
-        _cancel_cycles(core.value, np.flatnonzero(weight == size), size, nu, min_gain, improved, left)
+        _cancel_cycles(core.value, np.flatnonzero(weight == size), size, nu, min_gain, improved, room_left)
     return improved
 
 
 @compiled
 def _update_edges(
-    value: Floats, tasks: Ints, size: float, plan: Ints, left: Floats, t: int, cost: Floats, mover: Ints
+    value: Floats, tasks: Ints, size: float, plan: Ints, room_left: Floats, t: int, cost: Floats, moved_task: Ints
 ) -> None:
     """Compute the cost of each edge out of node t, and the task that moves along it (-1 for none)."""
-    n = len(left)
-    cost[t, :], mover[t, :] = np.inf, -1
+    n = len(room_left)
+    cost[t, :], moved_task[t, :] = np.inf, -1
     if t == n:
         cost[t, :n] = 0.0  # no task enters: the chain starts at a server that only gives up a task
-    elif left[t] >= size:
+    elif room_left[t] >= size:
         cost[t, n] = 0.0
     holder = t if t < n else -1  # node n is the dummy node, whose tasks are unassigned
     for k in range(len(tasks)):
@@ -74,19 +78,19 @@ def _update_edges(
             continue
         current = value[t, j] if t < n else 0.0
         if t < n and current < cost[t, n]:
-            cost[t, n], mover[t, n] = current, j
+            cost[t, n], moved_task[t, n] = current, j
         for u in range(n):
             if u != t and current - value[u, j] < cost[t, u]:
-                cost[t, u], mover[t, u] = current - value[u, j], j
+                cost[t, u], moved_task[t, u] = current - value[u, j], j
 
 
 @compiled
-def _find_cycle(cost: Floats, dist: Floats, parent: Ints, min_gain: float) -> Any:
-    """Run Bellman-Ford from the potentials `dist`. Return a node on a negative cycle in `parent`, or -1.
+def _find_cycle(cost: Floats, potential: Floats, parent: Ints, min_gain: float) -> Any:
+    """Run Bellman-Ford from the node potentials. Return a node on a negative cycle in `parent`, or -1.
 
     Each pass relaxes only the edges out of nodes that changed in the previous pass.
     """
-    nodes = len(dist)
+    nodes = len(potential)
     parent[:] = -1
     active, next_active = np.ones(nodes, np.bool_), np.zeros(nodes, np.bool_)
     visited_from = np.empty(nodes, np.int64)
@@ -96,8 +100,8 @@ def _find_cycle(cost: Floats, dist: Floats, parent: Ints, min_gain: float) -> An
         for t in range(nodes):
             if active[t]:
                 for u in range(nodes):
-                    if dist[t] + cost[t, u] < dist[u] - min_gain:
-                        dist[u] = dist[t] + cost[t, u]
+                    if potential[t] + cost[t, u] < potential[u] - min_gain:
+                        potential[u] = potential[t] + cost[t, u]
                         parent[u] = t
                         next_active[u] = True
                         changed = True
@@ -118,45 +122,45 @@ def _find_cycle(cost: Floats, dist: Floats, parent: Ints, min_gain: float) -> An
 
 @compiled
 def _cancel_cycles(
-    value: Floats, tasks: Ints, size: float, nu: Floats, min_gain: float, plan: Ints, left: Floats
+    value: Floats, tasks: Ints, size: float, nu: Floats, min_gain: float, plan: Ints, room_left: Floats
 ) -> None:
-    """Apply negative cycles among `tasks`, which all weigh `size`, until none is left. Updates `plan` and `left`."""
-    n = len(left)
+    """Apply negative cycles among `tasks`, which all weigh `size`, until none is left. Edits `plan` and `room_left`."""
+    n = len(room_left)
     cost = np.empty((n + 1, n + 1))
-    mover = np.empty((n + 1, n + 1), np.int64)
+    moved_task = np.empty((n + 1, n + 1), np.int64)
     for t in range(n + 1):
-        _update_edges(value, tasks, size, plan, left, t, cost, mover)
-    dist = np.empty(n + 1)
+        _update_edges(value, tasks, size, plan, room_left, t, cost, moved_task)
+    potential = np.empty(n + 1)
     parent = np.empty(n + 1, np.int64)
     cycle = np.empty(n + 1, np.int64)
     while True:
-        dist[:n] = -size * nu
-        dist[n] = 0.0
-        begin = _find_cycle(cost, dist, parent, min_gain)
-        if begin < 0:
+        potential[:n] = -size * nu
+        potential[n] = 0.0
+        start = _find_cycle(cost, potential, parent, min_gain)
+        if start < 0:
             return
         count = 0
-        length = 0.0
-        u = begin
-        while count == 0 or u != begin:
-            length += cost[parent[u], u]
+        cycle_cost = 0.0
+        u = start
+        while count == 0 or u != start:
+            cycle_cost += cost[parent[u], u]
             cycle[count] = u
             count += 1
             u = parent[u]
-        if length >= 0.0:  # the cycle was only a rounding error
+        if cycle_cost >= 0.0:  # the cycle was only a rounding error
             return
         for k in range(count):
             u = cycle[k]
             t = parent[u]
-            j = mover[t, u]
+            j = moved_task[t, u]
             if j >= 0:
                 plan[j] = u if u < n else -1
                 if t < n:
-                    left[t] += size
+                    room_left[t] += size
                 if u < n:
-                    left[u] -= size
+                    room_left[u] -= size
         for k in range(count):
-            _update_edges(value, tasks, size, plan, left, cycle[k], cost, mover)
+            _update_edges(value, tasks, size, plan, room_left, cycle[k], cost, moved_task)
 
 
 exchanged = apply_exchanges  # backward compatibility

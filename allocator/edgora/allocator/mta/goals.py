@@ -3,6 +3,9 @@
 Budgets are CPU seconds of this process: the search's clock is `time.process_time`. Numba functions are compiled before
 anything is timed. At 20 x 50, gaps are measured against the optimum that `exact` proves first, or against its bound if
 it finds no proof.
+
+Sizes are servers x tasks. Each `_at_most` or `_at_least` reports one figure: the goal's name, what was measured, the
+value, its unit, and the limit that the goal sets.
 """
 
 import math
@@ -31,22 +34,22 @@ __all__ = ["live_round", "measure"]
 _at_most = partial(figure, "mta")
 _at_least = partial(figure, "mta", least=True)
 
-_DEFAULT_SEEDS = range(24)
+_SMALL_SEEDS = range(24)
 """Seeds of the 20 x 50 instances."""
-_SEEDS = range(5)
+_LARGE_SEEDS = range(5)
 """Seeds of the larger instances."""
-_LIMIT_S = 60.0
+_EXACT_LIMIT_S = 60.0
 """Time limit of `exact`, in CPU seconds."""
 
 
 @dataclass
-class _Timed:
+class _TimedRun:
     """The final result and the first plan of one run, each with its CPU seconds, which include building the table."""
 
     table: Table
     found: Found
     cpu_s: float
-    first: Found
+    first_found: Found
     first_s: float
 
     @property
@@ -55,12 +58,14 @@ class _Timed:
 
     def gap(self, best: float | None = None, *, first: bool = False) -> float:
         """Return the gap in percent to `best`, or else to the run's own bound. `first` selects the first plan."""
-        found = self.first if first else self.found
+        found = self.first_found if first else self.found
         reference = best or found.bound or math.inf
         return 100.0 * (reference - self.table.worth(found.plan)) / reference
 
 
-def _run(solver: Priced | Exact, seed: int, budget_s: float, settings: Settings, table: Table | None = None) -> _Timed:
+def _run(
+    solver: Priced | Exact, seed: int, budget_s: float, settings: Settings, table: Table | None = None
+) -> _TimedRun:
     """Time one run on the instance that `seed` and `settings` draw, or on `table` if it is given."""
     instance = draw(seed, settings)
     clock = time.process_time
@@ -75,14 +80,14 @@ def _run(solver: Priced | Exact, seed: int, budget_s: float, settings: Settings,
     search.report = on_report
     table = instance.table if table is None else table
     found = solver.on_table(table, search)
-    return _Timed(table, found, clock() - began, *first_report[0])
+    return _TimedRun(table, found, clock() - began, *first_report[0])
 
 
-def _runs(solver: Priced | Exact, seeds: Iterable[int], budget_s: float, **settings: object) -> list[_Timed]:
+def _runs(solver: Priced | Exact, seeds: Iterable[int], budget_s: float, **settings: object) -> list[_TimedRun]:
     return [_run(solver, seed, budget_s, settings) for seed in seeds]
 
 
-def _mean_gap(runs: Iterable[_Timed]) -> float:
+def _mean_gap(runs: Iterable[_TimedRun]) -> float:
     """Return the mean gap of the runs to their own bounds, in percent."""
     return fmean(run.gap() for run in runs)
 
@@ -91,7 +96,7 @@ def measure(note: Note) -> Iterator[Measured]:
     _run(Priced(), 0, 0.05, {})  # warm-up, so that one-time initialization is not measured
 
     note("exact, 20 x 50, 24 instances")
-    proofs = _runs(Exact(), _DEFAULT_SEEDS, _LIMIT_S)
+    proofs = _runs(Exact(), _SMALL_SEEDS, _EXACT_LIMIT_S)
     optima = [run.worth if run.found.status == "optimal" else float(run.found.bound or 0.0) for run in proofs]
     proven = sum(run.found.status == "optimal" for run in proofs)
     yield _at_least("exact 20x50", "proven, of 24", proven, "instances", 24)
@@ -102,18 +107,18 @@ def measure(note: Note) -> Iterator[Measured]:
 
     for n, m, budget_s, max_gap in ((50, 500, 0.1, 0.05), (50, 500, 3.0, 0.015), (200, 2_000, 2.0, 0.08)):
         goal = f"priced {n}x{m}, {budget_s:g} s"
-        note(f"{goal}, {len(_SEEDS)} instances")
-        gap = _mean_gap(_runs(Priced(), _SEEDS, budget_s, n=n, m=m))
+        note(f"{goal}, {len(_LARGE_SEEDS)} instances")
+        gap = _mean_gap(_runs(Priced(), _LARGE_SEEDS, budget_s, n=n, m=m))
         yield _at_most(goal, "mean gap to its own bound", gap, "%", max_gap)
 
     note("priced 200 x 20,000")
-    large = _runs(Priced(), _SEEDS, 1.0, n=200, m=20_000)
+    large = _runs(Priced(), _LARGE_SEEDS, 1.0, n=200, m=20_000)
     goal = "priced 200x20000"
     median_s = median(run.first_s for run in large)
     yield _at_most(goal, "first plan with a proven bound, median CPU time", median_s, "s", 0.3)
     gap = fmean(run.gap(first=True) for run in large)
     yield _at_most(goal, "gap of the first plan to its own bound, mean", gap, "%", 0.05)
-    roomy = _runs(Priced(), _SEEDS, 6.0, n=200, m=20_000, cap_scale=40.0)
+    roomy = _runs(Priced(), _LARGE_SEEDS, 6.0, n=200, m=20_000, cap_scale=40.0)
     goal = "priced 200x20000, cap_scale 40"
     median_s = median(run.first_s for run in roomy)
     yield _at_most(f"{goal}, 6 s", "mean gap to its own bound", _mean_gap(roomy), "%", 0.012)
@@ -121,19 +126,19 @@ def measure(note: Note) -> Iterator[Measured]:
 
     for n, m in ((50, 500), (20, 200)):
         goal = f"exact {n}x{m}, 60 s"
-        note(f"{goal}, {len(_SEEDS)} instances")
-        yield _at_most(goal, "mean gap", _mean_gap(_runs(Exact(), _SEEDS, _LIMIT_S, n=n, m=m)), "%", 0.02)
+        note(f"{goal}, {len(_LARGE_SEEDS)} instances")
+        yield _at_most(goal, "mean gap", _mean_gap(_runs(Exact(), _LARGE_SEEDS, _EXACT_LIMIT_S, n=n, m=m)), "%", 0.02)
 
     note("qlearning 20 x 50, K = 500")
     goal = "qlearning 20x50, K = 500"
-    median_s = median(solve("mta", "qlearning", draw(seed), seed=seed).cpu_s for seed in _SEEDS)
+    median_s = median(solve("mta", "qlearning", draw(seed), seed=seed).cpu_s for seed in _LARGE_SEEDS)
     yield _at_most(goal, "median CPU time, compiled", median_s, "s", 0.05)
     yield _at_most(goal, "median CPU time, without numba", _run_program(_WITHOUT_NUMBA), "s", 0.15)
 
     note("priced, real draws and live tables, 100 ms")
-    gap = _mean_gap(_runs(Priced(), _DEFAULT_SEEDS, 0.1, draw="real"))
+    gap = _mean_gap(_runs(Priced(), _SMALL_SEEDS, 0.1, draw="real"))
     yield _at_most("priced real 20x50, 100 ms", "mean gap to its own bound", gap, "%", 0.1)
-    gap = _mean_gap(_run(Priced(), seed, 0.1, {}, LiveRound(live_round(seed)).table) for seed in _SEEDS)
+    gap = _mean_gap(_run(Priced(), seed, 0.1, {}, LiveRound(live_round(seed)).table) for seed in _LARGE_SEEDS)
     yield _at_most("priced live 64x256, 100 ms", "mean gap to its own bound", gap, "%", 0.1)
 
     note("memory at 200 x 20,000")
@@ -142,16 +147,16 @@ def measure(note: Note) -> Iterator[Measured]:
 
 
 def _priced_against_optima(note: Note, optima: list[float]) -> Iterator[Measured]:
-    """Measure `priced` at 20 x 50 with three budgets. `optima` holds the optimum of each of `_DEFAULT_SEEDS`."""
+    """Measure `priced` at 20 x 50 with three budgets. `optima` holds the optimum of each of `_SMALL_SEEDS`."""
 
-    def gaps(runs: list[_Timed], *, first: bool = False) -> list[float]:
+    def gaps(runs: list[_TimedRun], *, first: bool = False) -> list[float]:
         return [run.gap(optimum, first=first) for optimum, run in zip(optima, runs, strict=True)]
 
-    def measure_gaps(budget_s: float, max_mean: float, max_worst: float) -> Generator[Measured, None, list[_Timed]]:
+    def measure_gaps(budget_s: float, max_mean: float, max_worst: float) -> Generator[Measured, None, list[_TimedRun]]:
         """Yield the mean and the worst gap at this budget, with their limits in percent. Return the runs."""
         goal = f"priced 20x50, {budget_s * 1000:g} ms"
         note(f"{goal}, 24 instances")
-        runs = _runs(Priced(), _DEFAULT_SEEDS, budget_s)
+        runs = _runs(Priced(), _SMALL_SEEDS, budget_s)
         yield _at_most(goal, "mean gap to the optimum", fmean(gaps(runs)), "%", max_mean)
         yield _at_most(goal, "worst gap to the optimum", max(gaps(runs)), "%", max_worst)
         return runs
@@ -162,7 +167,7 @@ def _priced_against_optima(note: Note, optima: list[float]) -> Iterator[Measured
     yield _at_most(goal, "mean gap to the optimum", fmean(gaps(runs, first=True)), "%", 0.45)
 
     goal = "against the learner"
-    learner_total = sum(solve("mta", "qlearning", draw(seed), seed=seed).objective for seed in _DEFAULT_SEEDS)
+    learner_total = sum(solve("mta", "qlearning", draw(seed), seed=seed).objective for seed in _SMALL_SEEDS)
     priced_total = sum(run.worth for run in runs)
     # The first goal is expected to fail: even the proven optima reach only 1.427. The second compares with them.
     yield _at_least(goal, "priced at 30 ms over qlearning, mean utilities", priced_total / learner_total, "", 1.43)
@@ -177,12 +182,12 @@ def _priced_against_optima(note: Note, optima: list[float]) -> Iterator[Measured
 def live_round(seed: int, servers: int = 64, tasks: int = 256) -> RoundInstance:
     """Generate a full, contended market round whose prices, asks and deadlines vary like those of a busy fleet."""
     rng = np.random.default_rng(seed)
-    now_ms = 1_800_000_000_000
+    now_ms = 1_800_000_000_000  # any fixed time
 
     def between(low: int, high: int) -> int:
         return int(rng.integers(low, high))
 
-    live = tuple(
+    live_servers = tuple(
         LiveServer(
             id=i,
             speed=between(20, 120) * 1_000_000,
@@ -211,7 +216,7 @@ def live_round(seed: int, servers: int = 64, tasks: int = 256) -> RoundInstance:
         )
         for j in range(tasks)
     )
-    return RoundInstance(seed, now_ms, 500, open_tasks, live)
+    return RoundInstance(seed, now_ms, 500, open_tasks, live_servers)
 
 
 _WITHOUT_NUMBA = """

@@ -1,6 +1,7 @@
 """Random generation, loading and validation of mta instances (mta.md 2).
 
 Every instance is validated here, whether it is drawn, loaded or built by hand. Models and solvers do not check again.
+An instance has n servers and m tasks. A task's origin is the server that submitted it.
 """
 
 from collections.abc import Mapping
@@ -19,7 +20,7 @@ __all__ = ["MAX_PAIRS", "DrawSettings", "Instance", "Params", "draw", "dump", "l
 MAX_PAIRS = 50_000_000
 """Limit on n * m. It keeps each (n,m) array within 400 MB, so that an absurd size cannot exhaust memory."""
 
-_RANGES = {
+_DRAW_RANGES = {
     "price": (1, 10),
     "size": (10, 20),
     "deadline": (1, 100),
@@ -47,7 +48,7 @@ _FIELDS: Mapping[str, Field] = {
     "fee": Field("", 0.0, 1.0),
     "noise": Field("", SMALLEST, 1.0),
 }
-"""Shape and valid range of each field, in the order of the JSON document (mta.md 2)."""
+"""Shape ("" for a scalar), minimum and maximum of each field, in the order of the JSON document (mta.md 2)."""
 _FORMAT = Format("mta", Params, _FIELDS, n="capacity", m="price")
 
 
@@ -78,9 +79,9 @@ def draw(seed: int, settings: Settings | None = None) -> Instance:
     _check_size(params.n, params.m)
     rng = np.random.default_rng(seed)
     values: dict[str, Any] = {"fee": params.fee, "noise": params.noise, "arch": np.full(params.n, params.arch)}
-    for name, (low, high) in _RANGES.items():
+    integers = params.draw == "integer"
+    for name, (low, high) in _DRAW_RANGES.items():
         count = params.m if _FIELDS[name].shape == "m" else params.n
-        integers = params.draw == "integer"
         values[name] = 1.0 * rng.integers(low, high + 1, count) if integers else rng.uniform(low, high, count)
     with np.errstate(over="ignore"):  # an absurd scale becomes inf here and is refused with the field's name below
         values["capacity"] *= params.cap_scale

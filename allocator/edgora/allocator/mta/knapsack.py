@@ -2,6 +2,8 @@
 
     maximise sum p_t x_t   subject to   sum w_t x_t <= room,   x binary,   p > 0
 
+Item t has profit p_t and weight w_t, and `room` is the capacity.
+
 1. A greedy solution takes the items in order of decreasing efficiency p/w. The first item that does not fit, the break
    item, gives Dantzig's upper bound. Items whose reduced cost exceeds the gap between the two are fixed.
 2. Depth-first branch and bound decides the free items (Horowitz and Sahni 1974). This usually takes microseconds.
@@ -32,10 +34,12 @@ _GRID = 2047
 """Approximate dynamic programming divides the capacity into this many units and rounds weights up to whole units."""
 _TOLERANCE = 1e-12
 """Relative tolerance within which two profits count as equal. It is also added to bounds as a safety margin."""
+_BEST_ROW = 2
+"""The row of `Workspace.ints` in which both searches leave their solution, as positions among the free items."""
 
 
 class Workspace(NamedTuple):
-    """Reusable buffers for `pack`: the items, which the caller fills in, the solution, and scratch space."""
+    """Reusable buffers for `solve_knapsack`: the items, which the caller fills in, the solution, and scratch space."""
 
     item: Ints
     """The caller's id of each item."""
@@ -44,9 +48,9 @@ class Workspace(NamedTuple):
     take: Bools
     """The solution: whether each item is packed."""
     floats: Floats
-    """Scratch rows of floats. Rows 0 and 1 hold the profits and weights of the free items."""
+    """Scratch rows: the free items' profits and weights, three for branch and bound, two for `_dynamic_program`."""
     ints: Ints
-    """Scratch rows of indices: the free items, the fixed items, the best solution, and the current search path."""
+    """Scratch rows: the free items, the fixed items, the best solution (_BEST_ROW), and the current search path."""
     decisions: Bools
     """The decision table of dynamic programming, flattened."""
 
@@ -67,20 +71,20 @@ def workspace(items: int, room: float = 0.0) -> Workspace:
 
 
 @compiled
-def pack(count: int, room: float, whole: bool, quick: bool, work: Workspace) -> Any:
+def pack(count: int, room: float, integer_weights: bool, quick: bool, work: Workspace) -> Any:
     """Solve the knapsack of the first `count` items of `work`. Set `work.take`; return the value and an upper bound.
 
-    Value and bound are equal up to rounding if the solution is proven optimal. `whole` says that all weights are
-    integers. `quick` asks for a good solution fast rather than for a tight bound.
+    Value and bound are equal up to rounding if the solution is proven optimal. `quick` asks for a good solution fast
+    rather than for a tight bound.
     """
     p, w, take = work.profit, work.weight, work.take
-    total, gain = 0.0, 0.0
+    total_weight, total_profit = 0.0, 0.0
     for t in range(count):
-        total += w[t]
-        gain += p[t]
+        total_weight += w[t]
+        total_profit += p[t]
         take[t] = True
-    if total <= room:
-        return gain, gain
+    if total_weight <= room:
+        return total_profit, total_profit
 
     order = _by_efficiency(np.flatnonzero(w[:count] <= room), p, w)
     take[:count] = False
@@ -99,55 +103,56 @@ def pack(count: int, room: float, whole: bool, quick: bool, work: Workspace) -> 
             at_break = at
             break_ratio = p[t] / w[t]
             bound = value + (room - used) * break_ratio
-    if bound <= value * (1.0 + _TOLERANCE):
+    if bound <= value * (1.0 + _TOLERANCE):  # the greedy solution is optimal
         return value, max(value, bound)
 
-    # Fix the items whose reduced cost exceeds the gap. The free items stay sorted by efficiency.
-    item = work.ints[0]
-    fixed = work.ints[1]
-    profit = work.floats[0]
-    weight = work.floats[1]
-    left = room
+    # Fix the items whose reduced cost exceeds the gap: those before the break item are packed, the others are dropped.
+    # The free items stay sorted by efficiency.
+    free_items = work.ints[0]
+    fixed_items = work.ints[1]
+    free_profits = work.floats[0]
+    free_weights = work.floats[1]
+    room_left = room
     free_count = 0
     fixed_profit = 0.0
     fixed_count = 0
     for at in range(len(order)):
         t = order[at]
-        loss = p[t] - break_ratio * w[t]
-        if at < at_break and loss >= bound - value:
-            fixed[fixed_count] = t
+        reduced_profit = p[t] - break_ratio * w[t]
+        if at < at_break and reduced_profit >= bound - value:
+            fixed_items[fixed_count] = t
             fixed_count += 1
-            left -= w[t]
+            room_left -= w[t]
             fixed_profit += p[t]
-        elif at < at_break or loss > value - bound:
-            item[free_count], profit[free_count], weight[free_count] = t, p[t], w[t]
+        elif at < at_break or reduced_profit > value - bound:
+            free_items[free_count], free_profits[free_count], free_weights[free_count] = t, p[t], w[t]
             free_count += 1
 
-    cells = math.floor(left) + 1.0 if whole else math.inf
+    cells = math.floor(room_left) + 1.0 if integer_weights else math.inf
     table_fits = cells * free_count <= len(work.decisions) and cells <= work.floats.shape[1]
-    packed = -1  # the number of free items in a solution that beats the greedy one; -1 if there is none
-    done = False
+    packed_count = -1  # the number of free items in a solution that beats the greedy one; -1 if there is none
+    proven = False
     free_profit = value - fixed_profit  # the profit of the free items in the greedy solution
     if not (quick and table_fits):
         max_visits = _MAX_QUICK_VISITS if quick else _MAX_VISITS
-        free_profit, packed, done = _branch_and_bound(free_count, left, free_profit, max_visits, work)
-    if not done:
+        free_profit, packed_count, proven = _branch_and_bound(free_count, room_left, free_profit, max_visits, work)
+    if not proven:
         if table_fits:
-            free_profit, dp_packed = _dynamic_program(free_count, int(cells), 1.0, free_profit, work)
-            done = True
-        elif quick and left > 0.0 and (_GRID + 1) * free_count <= len(work.decisions):
-            free_profit, dp_packed = _dynamic_program(free_count, _GRID + 1, left / _GRID, free_profit, work)
+            free_profit, dp_count = _dynamic_program(free_count, int(cells), 1.0, free_profit, work)
+            proven = True
+        elif quick and room_left > 0.0 and (_GRID + 1) * free_count <= len(work.decisions):
+            free_profit, dp_count = _dynamic_program(free_count, _GRID + 1, room_left / _GRID, free_profit, work)
         else:
-            dp_packed = -1
-        packed = dp_packed if dp_packed >= 0 else packed
-    if packed >= 0:
+            dp_count = -1
+        packed_count = dp_count if dp_count >= 0 else packed_count
+    if packed_count >= 0:
         take[:count] = False
         for k in range(fixed_count):
-            take[fixed[k]] = True
-        for k in range(packed):
-            take[item[work.ints[2, k]]] = True
+            take[fixed_items[k]] = True
+        for k in range(packed_count):
+            take[free_items[work.ints[_BEST_ROW, k]]] = True
         value = fixed_profit + free_profit
-    if done:
+    if proven:
         return value, min(bound, value * (1.0 + _TOLERANCE))
     return value, max(value, bound)
 
@@ -167,36 +172,37 @@ def _branch_and_bound(count: int, room: float, to_beat: float, max_visits: int, 
     """Search the free items by branch and bound for a solution with a profit above `to_beat`.
 
     Return the best profit, the number of items in that solution (-1 if nothing beats `to_beat`), and whether the search
-    completed. The solution's items are written to `work.ints[2]`.
+    completed. The solution's items are written to `work.ints[_BEST_ROW]`.
     """
     profit = work.floats[0]
     weight = work.floats[1]
     lightest = work.floats[2]  # the smallest weight from each item onwards
     gained = work.floats[3]  # the profit of the path at each depth
     left = work.floats[4]  # the capacity that it leaves
-    best, path = work.ints[2], work.ints[3]
+    best, path = work.ints[_BEST_ROW], work.ints[3]
     lightest[count] = math.inf
     for at in range(count - 1, -1, -1):
         lightest[at] = min(lightest[at + 1], weight[at])
     best_profit = to_beat
     margin = _TOLERANCE * abs(to_beat)
-    packed = -1
+    packed_count = -1
     gained[0], left[0] = 0.0, room
     depth = 0
     next_item = 0
     visits = 0
     while visits <= max_visits:
         while next_item < count and lightest[next_item] <= left[depth]:
-            reach = gained[depth]
-            free = left[depth]
+            greedy_profit = gained[depth]
+            greedy_left = left[depth]
             at = next_item
-            while at < count and weight[at] <= free:
-                reach += profit[at]
-                free -= weight[at]
+            while at < count and weight[at] <= greedy_left:
+                greedy_profit += profit[at]
+                greedy_left -= weight[at]
                 at += 1
             visits += at - next_item + 1
             # Prune by Dantzig's bound: the items that fit, plus a fraction of the next one.
-            if (reach if at == count else reach + free * profit[at] / weight[at]) <= best_profit + margin:
+            bound = greedy_profit if at == count else greedy_profit + greedy_left * profit[at] / weight[at]
+            if bound <= best_profit + margin:
                 break
             if left[depth] < 2.0 * lightest[next_item]:  # only one more item fits, so take the best
                 visits += count - next_item
@@ -204,43 +210,44 @@ def _branch_and_bound(count: int, room: float, to_beat: float, max_visits: int, 
                     if weight[t] <= left[depth] and gained[depth] + profit[t] > best_profit:
                         path[depth] = t
                         best_profit = gained[depth] + profit[t]
-                        packed = depth + 1
-                        best[:packed] = path[:packed]
+                        packed_count = depth + 1
+                        best[:packed_count] = path[:packed_count]
                 break
             for t in range(next_item, at):
                 path[depth] = t
                 gained[depth + 1], left[depth + 1] = gained[depth] + profit[t], left[depth] - weight[t]
                 depth += 1
             next_item = at + 1
-            if reach > best_profit:
-                best_profit, packed = reach, depth
+            if greedy_profit > best_profit:
+                best_profit, packed_count = greedy_profit, depth
                 best[:depth] = path[:depth]
         if depth == 0:
             break
         depth -= 1
         next_item = path[depth] + 1
-    return best_profit, packed, visits <= max_visits
+    return best_profit, packed_count, visits <= max_visits
 
 
 @compiled
-def _dynamic_program(count: int, cells: int, cell: float, to_beat: float, work: Workspace) -> Any:
-    """Pack the free items by dynamic programming, with weights rounded up to multiples of `cell`.
+def _dynamic_program(count: int, cells: int, cell_weight: float, to_beat: float, work: Workspace) -> Any:
+    """Pack the free items by dynamic programming, with weights rounded up to multiples of `cell_weight`.
 
     Return the best profit and the number of items in that solution (-1 if nothing beats `to_beat`). The solution's
-    items are written to `work.ints[2]`.
+    items are written to `work.ints[_BEST_ROW]`.
     """
     profit = work.floats[0]
     weight = work.floats[1]
-    best = work.ints[2]
+    best = work.ints[_BEST_ROW]
     current, updated = work.floats[5], work.floats[6]
     current[:cells] = 0.0
     for at in range(count):
-        need = math.ceil(weight[at] / cell)
+        item_cells = math.ceil(weight[at] / cell_weight)
         gain = profit[at]
         row = work.decisions[at * cells : (at + 1) * cells]
-        updated[: min(need, cells)] = current[: min(need, cells)]
-        row[: min(need, cells)] = False
-        taken, before, after = row[need:], current[need:], updated[need:]  # zero-based slices let the loop vectorize
+        updated[: min(item_cells, cells)] = current[: min(item_cells, cells)]
+        row[: min(item_cells, cells)] = False
+        # Zero-based slices let the loop vectorize.
+        taken, before, after = row[item_cells:], current[item_cells:], updated[item_cells:]
         for c in range(len(taken)):
             with_item = current[c] + gain
             taken[c], after[c] = with_item > before[c], max(with_item, before[c])
@@ -248,14 +255,14 @@ def _dynamic_program(count: int, cells: int, cell: float, to_beat: float, work: 
     best_profit = current[cells - 1]
     if best_profit <= to_beat:
         return to_beat, -1
-    packed = 0
+    packed_count = 0
     c = cells - 1
     for at in range(count - 1, -1, -1):
         if work.decisions[at * cells + c]:
-            best[packed] = at
-            packed += 1
-            c -= math.ceil(weight[at] / cell)
-    return best_profit, packed
+            best[packed_count] = at
+            packed_count += 1
+            c -= math.ceil(weight[at] / cell_weight)
+    return best_profit, packed_count
 
 
 Work = Workspace  # backward compatibility

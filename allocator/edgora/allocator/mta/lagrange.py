@@ -4,6 +4,9 @@ For task multipliers u >= 0, the problem splits into one knapsack per server:
 
     L(u) = sum_j u_j + sum_i max { sum_j (W_ij - u_j) x_ij : sum_j w_ij x_ij <= room_i, x binary }
 
+Task j has value W_ij and weight w_ij on server i, whose capacity is room_i. Array shapes count n servers and c tasks.
+The incumbent is the best plan so far, and the gap is the bound minus its value (`worth`).
+
 L(u) is an upper bound on the value of every plan. Its minimum equals the bound of column generation over the servers'
 task sets (Dantzig and Wolfe 1960), but needs no LP solver. If servers hold few tasks, it is far below the bound of the
 LP relaxation. The bundle method (`bundle`) minimizes L, starting from the multipliers that the servers' dual prices
@@ -41,6 +44,8 @@ _INITIAL_STEP = 0.05
 """Initial step size of the bundle method, as a fraction of the mean best task value."""
 _MIN_EVALUATIONS_TO_PROBE = 25
 """Minimum number of evaluations of L before probing, which itself costs as much as several evaluations."""
+_GAP_MARGIN = 1e-9
+"""The gap is widened by this fraction of the incumbent's value, so that rounding errors eliminate no pair."""
 
 
 class Lagrangian:
@@ -53,12 +58,13 @@ class Lagrangian:
         """
         reduced_profit = core.value - nu[:, None] * core.weight
         u = reduced_profit.max(axis=0, initial=0.0)
-        value = np.where(u - reduced_profit > lp_bound - least_worth * (1.0 - 1e-9), -np.inf, core.value)
-        self.core = core._replace(value=value, room=core.room if core.whole else core.room * (1.0 + _ROUNDING))
+        value = np.where(u - reduced_profit > lp_bound - least_worth * (1.0 - _GAP_MARGIN), -np.inf, core.value)
+        room = core.room if core.integer_weights else core.room * (1.0 + _ROUNDING)
+        self.core = core._replace(value=value, room=room)
         n, count = value.shape
-        self.work = workspace(count, float(core.room.max(initial=0.0)) if core.whole else 0.0)
+        self.work = workspace(count, core.max_integer_room)
         mean_best = float(core.value.max(axis=0, initial=0.0).mean()) if count else 0.0
-        self.bundle = Bundle(n, _max_held(self.core), u, _INITIAL_STEP * mean_best)
+        self.bundle = Bundle(n, _max_set_size(self.core), u, _INITIAL_STEP * mean_best)
         # The outputs of `evaluate`: each server's knapsack value, and its chosen tasks.
         self._knapsacks = np.zeros(n)
         self._taken = np.zeros((n, count), dtype=np.bool_)
@@ -81,6 +87,7 @@ class Lagrangian:
     @property
     def probe_after(self) -> int:
         """The number of evaluations after which the bound should be tight enough for probing to pay off."""
+        # By then the evaluations have solved a quarter as many knapsacks as probing may: one per pair.
         return max(_MIN_EVALUATIONS_TO_PROBE, int((self.core.value > 0.0).sum()) // (4 * max(1, len(self._nu))))
 
     probing = probe_after  # backward compatibility
@@ -127,33 +134,35 @@ class Lagrangian:
         Nothing is eliminated if `over` interrupts the probing.
         """
         u = self.best_u
-        gap = self.at(u)[0] - worth * (1.0 - 1e-9)
+        gap = self.at(u)[0] - worth * (1.0 - _GAP_MARGIN)
         loss = np.empty(self.core.value.shape)
-        removal = np.zeros(len(u))
+        removal_loss = np.zeros(len(u))
         for i in range(len(loss)):
             if over():
                 return
             _probe_server(
-                i, gap, self.core, u, self._nu[i], self._knapsacks[i], self._taken[i], loss[i], removal, self.work
+                i, gap, self.core, u, self._nu[i], self._knapsacks[i], self._taken[i], loss[i], removal_loss, self.work
             )
-        self.leave_out(loss + removal > gap)
+        self.leave_out(loss + removal_loss > gap)
 
-    def sets(self, loss: float, most: int) -> Iterator[tuple[Ints, Floats]]:
-        """Yield, server by server, the task sets (bit masks) whose loss is at most `loss`, and the loss of each set.
+    def sets(self, max_loss: float, max_sets: int) -> Iterator[tuple[Ints, Floats]]:
+        """Yield, server by server, the task sets (bit masks) whose loss is at most `max_loss`, and their losses.
 
         The loss of a set is how far its profit at the best multipliers is below the server's optimal knapsack. A plan's
         value is at most L(u) minus the losses of its sets, so a set that loses more than the gap is in no better plan.
-        A server with more than `most` such sets yields empty arrays.
+        A server with more than `max_sets` such sets yields empty arrays.
         """
         u = self.best_u
-        knapsacks = self.at(self.best_u)[1].tolist()
-        for i, optimum in enumerate(knapsacks):
+        _, knapsacks = self.at(u)
+        for i, optimum in enumerate(knapsacks.tolist()):
             weight = self.core.weight[i % len(self.core.weight)]
-            sets, profits = _enumerate_sets(self.core.value[i] - u, weight, self.core.room[i], optimum - loss, most)
+            sets, profits = _enumerate_sets(
+                self.core.value[i] - u, weight, self.core.room[i], optimum - max_loss, max_sets
+            )
             yield sets, optimum - profits
 
 
-def _max_held(core: CoreProblem) -> int:
+def _max_set_size(core: CoreProblem) -> int:
     """Return the largest number of tasks that fit on any one server."""
     max_tasks = 0
     for i, row in enumerate(core.value):
@@ -217,14 +226,14 @@ def _load_items(core: CoreProblem, i: int, u: Floats, work: Workspace) -> Any:
 
 
 @compiled
-def evaluate(core: CoreProblem, u: Floats, servers: Floats, taken: Bools, work: Workspace) -> Any:
-    """Return L(u). Write each server's knapsack bound into `servers` (n,), and its chosen tasks into `taken` (n,c)."""
+def evaluate(core: CoreProblem, u: Floats, knapsacks: Floats, taken: Bools, work: Workspace) -> Any:
+    """Return L(u). Write each server's knapsack bound into `knapsacks` (n,), and its chosen tasks into `taken` (n,c)."""
     total = 0.0
     taken[:] = False
-    for i in range(len(servers)):
+    for i in range(len(knapsacks)):
         count = _load_items(core, i, u, work)
-        _, servers[i] = pack(count, core.room[i], core.whole, False, work)
-        total += servers[i]
+        _, knapsacks[i] = pack(count, core.room[i], core.integer_weights, False, work)
+        total += knapsacks[i]
         for t in range(count):
             if work.take[t]:
                 taken[i, work.item[t]] = True
@@ -235,22 +244,22 @@ def evaluate(core: CoreProblem, u: Floats, servers: Floats, taken: Bools, work: 
 
 @compiled
 def _descend(
-    evaluations: int, target: float, core: CoreProblem, servers: Floats, taken: Bools, work: Workspace, models: Models
+    evaluations: int, target: float, core: CoreProblem, knapsacks: Floats, taken: Bools, work: Workspace, models: Models
 ) -> Any:
-    """The loop of `Lagrangian.run`. `servers` and `taken` receive the outputs of `evaluate`."""
+    """The loop of `Lagrangian.run`. `knapsacks` and `taken` receive the outputs of `evaluate`."""
     u = np.empty(taken.shape[1])
-    worth = np.empty(len(servers))
+    worth = np.empty(len(knapsacks))
     for _ in range(evaluations):
         propose(models, u)
-        total = evaluate(core, u, servers, taken, work)
-        for i in range(len(servers)):
+        dual_value = evaluate(core, u, knapsacks, taken, work)
+        for i in range(len(knapsacks)):
             worth[i] = 0.0
             for j in range(len(u)):
                 if taken[i, j]:
                     worth[i] += core.value[i, j]
-        if learn(models, total, taken, worth, u):  # converged
+        if learn(models, dual_value, taken, worth, u):  # converged
             return True
-        if total <= target:
+        if dual_value <= target:
             break
     return False
 
@@ -262,31 +271,30 @@ def _probe_server(
     core: CoreProblem,
     u: Floats,
     price: float,
-    best: float,
+    optimum: float,
     taken: Bools,
     loss: Floats,
-    removal: Floats,
+    removal_loss: Floats,
     work: Workspace,
 ) -> None:
-    """Probe server i, whose knapsack has the value `best`, and write the result for each task into `loss` (c,).
+    """Probe server i, whose knapsack has the value `optimum`, and write the result for each task into `loss` (c,).
 
     For a task outside the knapsack, loss[j] is the profit lost by forcing the task in. The exact computation is skipped
     if a cheap estimate from the dual price `price` already exceeds `gap`.
 
-    For a task in the knapsack, the profit lost by forcing the task out is added to removal[j], and loss[j] is its
-    negative. Once all servers are probed, assigning task j to server i therefore lowers L(u) by loss[j] + removal[j].
+    For a task in the knapsack, the profit lost by forcing the task out is added to removal_loss[j], and loss[j] is
+    its negative. Once all servers are probed, assigning task j to server i lowers L(u) by loss[j] + removal_loss[j].
     """
     value = core.value[i]
     weight = core.weight[i % len(core.weight)]
     room = core.room[i]
     count = _load_items(core, i, u, work)
-    p = work.profit
-    w = work.weight
-    dual_bound = price * room
+    item_profit = work.profit
+    item_weight = work.weight
+    price_bound = price * room
     for t in range(count):
-        dual_bound += max(0.0, p[t] - price * w[t])
+        price_bound += max(0.0, item_profit[t] - price * item_weight[t])
     next_item = 0  # items are in task order, so this is the index in `work` of task j, if it is an item
-    last_p, last_w = 0.0, 0.0
     for j in range(len(u)):
         loss[j] = math.inf
         if value[j] == -math.inf or weight[j] > room:
@@ -296,21 +304,21 @@ def _probe_server(
         k = next_item
         next_item += is_item
         if not taken[j]:
-            loss[j] = best - dual_bound + price * weight[j] - profit
+            loss[j] = optimum - price_bound + price * weight[j] - profit
             if loss[j] > gap:
                 continue
-        if is_item:  # temporarily remove task j from the items
-            last_p, last_w = p[count - 1], w[count - 1]
-            p[k], w[k] = last_p, last_w
-        _, others = pack(count - is_item, room if taken[j] else room - weight[j], core.whole, False, work)
+        if is_item:  # temporarily remove task j: overwrite it with the last item, and pack one item fewer
+            item_profit[k], item_weight[k] = item_profit[count - 1], item_weight[count - 1]
+        _, without_task = pack(
+            count - is_item, room if taken[j] else room - weight[j], core.integer_weights, False, work
+        )
         if is_item:
-            p[k], w[k] = profit, weight[j]
-            p[count - 1], w[count - 1] = last_p, last_w
+            item_profit[k], item_weight[k] = profit, weight[j]
         if taken[j]:
-            loss[j] = min(0.0, others - best)
-            removal[j] -= loss[j]
+            loss[j] = min(0.0, without_task - optimum)
+            removal_loss[j] -= loss[j]
         else:
-            loss[j] = max(0.0, best - profit - others)
+            loss[j] = max(0.0, optimum - profit - without_task)
 
 
 _FIX_THRESHOLD = 0.98
@@ -344,8 +352,8 @@ def dive(lagrangian: Lagrangian, over: Callable[[], bool]) -> Ints:
         for server in open_servers[order].tolist():
             if len(fixed_servers) >= wanted:
                 break
-            row = int(models.share[server].argmax())
-            tasks = models.sets[server, row, : models.size[server, row]]
+            top_set = int(models.share[server].argmax())
+            tasks = models.sets[server, top_set, : models.size[server, top_set]]
             if (fixed[tasks] == REJECTED).all():
                 fixed[tasks] = server
                 fixed_servers.append(server)

@@ -2,6 +2,7 @@
 
 Servers are i = 0..n-1, and tasks are j = 0..m-1 in arrival order. Units are the paper's abstract cycle, data unit, time
 unit and money. C1 is the capacity constraint and C2 the deadline constraint.
+The fields of `Instance` give the symbols.
 
 Every number reported about a plan comes from this module, never from the solver. A plan is first audited (length, index
 range, C1, C2) and then evaluated. Comparisons are `<=` with a relative tolerance of 1e-9.
@@ -26,7 +27,7 @@ from edgora.allocator.arrays import Bools, Count, CountOrNone, Floats, Ints, Not
 from edgora.allocator.radio import shannon
 from edgora.allocator.table import REJECTED, Plan, Table
 
-__all__ = ["TOLERANCE", "Audit", "Count", "CountOrNone", "DrawSettings", "Family", "Instance", "Model", "Params"]
+__all__ = ["TOLERANCE", "Audit", "DrawSettings", "Family", "Instance", "Model", "Params"]
 
 
 Family = Literal["integer", "real"]
@@ -196,10 +197,10 @@ class Pairs:
 
     @cached_property
     def reward(self) -> Floats:
-        """R_ij of Algorithm 1 (mta.md 3). T_ij is computed as if j were assigned to i, that is with 1_ij = 1."""
+        """R_ij, the reward of the paper's Q-learning (mta.md 3). Feasibility is judged as if j were assigned to i."""
         fee = self._inst.fee
-        consolation = fee * self.payment - self._model.send_energy[self._j]
-        at_origin = np.where(self.feasible, self.payment - self.compute_energy, consolation)
+        origin_earnings = fee * self.payment - self._model.send_energy[self._j]  # if it hands the task on
+        at_origin = np.where(self.feasible, self.payment - self.compute_energy, origin_earnings)
         elsewhere = np.where(self.feasible, (1.0 - fee) * self.payment - self.compute_energy, 0.0)
         return np.where(self.own, at_origin, elsewhere)
 
@@ -248,8 +249,8 @@ class Model(Pairs):
         integer_sizes = (inst.size == np.floor(inst.size)).all()
         if integer_sizes and math.fsum(inst.size) <= _MAX_EXACT_INTEGER:
             total = int(inst.size.sum())
-            whole = np.minimum(np.floor(room), total).astype(np.int64)  # capacity beyond the total size is never used
-            return Table(value, inst.size.astype(np.int64), whole, feasible)
+            integer_room = np.minimum(np.floor(room), total).astype(np.int64)  # more than the total size is never used
+            return Table(value, inst.size.astype(np.int64), integer_room, feasible)
         return Table(value, inst.size, room, feasible)
 
     # ---- a plan ------------------------------------------------------------------------------------------------------
@@ -257,36 +258,34 @@ class Model(Pairs):
     def audit(self, plan: Sequence[int] | Plan) -> Audit:
         """Check length, index range, C1 and C2."""
         inst = self.instance
-        empty = np.empty(0)
         entries = np.asarray(plan)
         if entries.shape != (inst.m,):
-            return Audit(False, empty, empty, (f"plan has shape {entries.shape}: must hold {inst.m} entries",))
+            return _malformed(f"plan has shape {entries.shape}: must hold {inst.m} entries")
         if inst.m and entries.dtype.kind not in "iu":
-            return Audit(False, empty, empty, (f"plan holds {entries.dtype}: must hold integers",))
+            return _malformed(f"plan holds {entries.dtype}: must hold integers")
         wrong = np.flatnonzero((entries < REJECTED) | (entries >= inst.n))
         if len(wrong):
             task = int(wrong[0])
-            sentence = f"plan[{task}] is {int(entries[task])}: must be within -1..{inst.n - 1}"
-            return Audit(False, empty, empty, (sentence,))
+            return _malformed(f"plan[{task}] is {int(entries[task])}: must be within -1..{inst.n - 1}")
         server_of = entries.astype(np.int64)
         tasks = np.flatnonzero(server_of != REJECTED)
         chosen = self.pairs(server_of[tasks], tasks)
         used: Floats = np.bincount(server_of[tasks], weights=chosen.cycles, minlength=inst.n).astype(np.float64)
-        needed = np.full(inst.m, np.nan)
-        needed[tasks] = chosen.time
+        duration = np.full(inst.m, np.nan)
+        duration[tasks] = chosen.time
         overloaded = np.flatnonzero(~_within(used, inst.capacity))
-        late = tasks[~_within(needed[tasks], inst.deadline[tasks])]
+        late = tasks[~_within(duration[tasks], inst.deadline[tasks])]
         violations = [
             f"C1: server {i} would run {used[i]:.12g} cycles of {inst.capacity[i]:.12g}" for i in overloaded.tolist()
         ] + [
-            f"C2: task {j} would take {needed[j]:.12g} on server {server_of[j]}, allowed {inst.deadline[j]:.12g}"
+            f"C2: task {j} would take {duration[j]:.12g} on server {server_of[j]}, allowed {inst.deadline[j]:.12g}"
             for j in late.tolist()
         ]
-        return Audit(not violations, inst.capacity - used, inst.deadline - needed, tuple(violations))
+        return Audit(not violations, inst.capacity - used, inst.deadline - duration, tuple(violations))
 
     def settled_utility(self, plan: Plan) -> float:
         """Return the objective U(a) of a plan that passes the audit."""
-        return math.fsum(self._chosen(plan).value)
+        return math.fsum(self._pairs_of(plan).value)
 
     def literal_utility(self, plan: Plan) -> float:
         """Return U_lit(a), the utility as printed in the paper.
@@ -294,18 +293,18 @@ class Model(Pairs):
         An origin that does not execute its own task gets lambda p_j mu_oj - Ecomm_j, even if the task is rejected.
         """
         all_tasks = np.arange(self.instance.m)
-        at_home = self.pairs(self.instance.origin, all_tasks)
-        chosen = self._chosen(plan)
-        consolation = self.instance.fee * at_home.payment - self.send_energy
+        at_origin = self.pairs(self.instance.origin, all_tasks)
+        chosen = self._pairs_of(plan)
+        origin_earnings = self.instance.fee * at_origin.payment - self.send_energy
         paid = np.where(chosen.own, 1.0, 1.0 - self.instance.fee) * chosen.payment - chosen.compute_energy
-        run_at_home = np.flatnonzero(plan == self.instance.origin)
-        return math.fsum(np.concatenate((consolation, paid, -consolation[run_at_home])))
+        run_at_origin = np.flatnonzero(plan == self.instance.origin)
+        return math.fsum(np.concatenate((origin_earnings, paid, -origin_earnings[run_at_origin])))
 
     def reward_sum(self, plan: Plan) -> float:
         """Return TS(a), the sum of the rewards of the plan's pairs, whether or not they are feasible."""
-        return math.fsum(self._chosen(plan).reward)
+        return math.fsum(self._pairs_of(plan).reward)
 
-    def _chosen(self, plan: Plan) -> Pairs:
+    def _pairs_of(self, plan: Plan) -> Pairs:
         """The plan's pairs, in task order."""
         tasks = np.flatnonzero(plan != REJECTED)
         return self.pairs(plan[tasks], tasks)
@@ -315,7 +314,7 @@ class Model(Pairs):
         inst = self.instance
         admitted = np.full(inst.m, REJECTED, dtype=np.int64)
         used = [0.0] * inst.n
-        chosen = self._chosen(plan)
+        chosen = self._pairs_of(plan)
         tasks = np.flatnonzero(plan != REJECTED)
         for j, i, feasible, cycles in zip(
             tasks.tolist(), plan[tasks].tolist(), chosen.feasible.tolist(), chosen.cycles.tolist(), strict=True
@@ -329,13 +328,18 @@ class Model(Pairs):
     def server_utility(self, plan: Plan) -> Floats:
         """Return each server's earnings after fees and energy costs (n,). They add up to the settled utility."""
         inst = self.instance
-        chosen = self._chosen(plan)
+        chosen = self._pairs_of(plan)
         tasks = np.flatnonzero(plan != REJECTED)
         fee = np.where(chosen.own, 0.0, inst.fee * chosen.payment)
         earned = np.bincount(plan[tasks], weights=chosen.payment - fee - chosen.compute_energy, minlength=inst.n)
-        sent = np.where(chosen.own, 0.0, self.send_energy[tasks])
-        brokered = np.bincount(inst.origin[tasks], weights=fee - sent, minlength=inst.n)
+        send_cost = np.where(chosen.own, 0.0, self.send_energy[tasks])
+        brokered = np.bincount(inst.origin[tasks], weights=fee - send_cost, minlength=inst.n)
         return (earned + brokered).astype(np.float64)
+
+
+def _malformed(violation: str) -> Audit:
+    """Return the audit of a plan whose constraints cannot even be checked."""
+    return Audit(False, np.empty(0), np.empty(0), (violation,))
 
 
 def _within(amount: Floats, limit: Floats) -> Bools:

@@ -1,5 +1,8 @@
 """Dual prices of the server capacities, the upper bound that they give, and the choice of the core problem (mta.md 4).
 
+nu_i is the price of one unit of weight on server i. The reduced profit of a (server, task) pair is its value minus
+nu_i times its weight. Array shapes count n servers and m tasks; `room` holds the capacities.
+
 A table with up to _MAX_UNSAMPLED_PAIRS pairs is priced directly (`smoothed_dual`). A larger table takes four steps:
 
 1. Compute prices on a sample of the tasks with the highest value per weight.
@@ -45,7 +48,7 @@ _NEGLIGIBLE = 1e-5
 """The core stops growing once the reduced profits outside it add up to at most this fraction of the bound."""
 TEPID = 4e-3
 """Initial smoothing temperature (see `smoothed_dual`) for refining prices that came from a sample."""
-_WARM = 1e-3
+_REPRICING_TEMPERATURE = 1e-3
 """Initial smoothing temperature for repricing after tasks have joined the core."""
 _ROUNDING = 1e-12
 """Relative margin added to the bound. It exceeds the rounding error of the sums."""
@@ -60,7 +63,7 @@ class Priced:
     core: CoreProblem
     nu: Floats
     bound: float
-    """L(nu), an upper bound for the whole table."""
+    """The dual bound of these prices: an upper bound for the whole table."""
     sampled: bool
     """Whether the prices come from a sample and have had only a few refinement steps on the core."""
     outside: Floats
@@ -74,19 +77,19 @@ def priced(table: Table, search: Search | None = None, cold: float = COLD) -> Pr
     """
     room = reachable(table)
     density = _densities(table)
-    useful = np.flatnonzero(density > 0.0)
-    if table.n * len(useful) <= _MAX_UNSAMPLED_PAIRS:
-        core = core_of(table, useful, room)
+    useful_tasks = np.flatnonzero(density > 0.0)
+    if table.n * len(useful_tasks) <= _MAX_UNSAMPLED_PAIRS:
+        core = core_of(table, useful_tasks, room)
         none_outside = np.full(table.m, -np.inf)
-        if not len(useful):
+        if not len(useful_tasks):
             return Priced(core, np.zeros(table.n), 0.0, sampled=False, outside=none_outside)
         nu = least(core, _initial_prices(core), HOT, search, cold)
         return Priced(core, nu, dual(core, nu) * (1.0 + _ROUNDING), sampled=False, outside=none_outside)
-    sampled, stride = _sample(table, density, room)
-    sample = core_of(table, sampled, room / stride)
+    sampled_tasks, stride = _sample(table, density, room)
+    sample = core_of(table, sampled_tasks, room / stride)
     nu = _reprice_undersampled(table, sample, least(sample, _initial_prices(sample), HOT, search), room)
-    inside = _reduced_profits(table, nu) > -_CORE_SLACK * scale_of(sample)
-    core = core_of(table, np.flatnonzero(inside & (density > 0.0)), room)
+    in_core = _reduced_profits(table, nu) > -_CORE_SLACK * scale_of(sample)
+    core = core_of(table, np.flatnonzero(in_core & (density > 0.0)), room)
     return _grow_core(table, core, least(core, nu, COLD, search), search, sampled=True)
 
 
@@ -100,14 +103,14 @@ def _grow_core(table: Table, core: CoreProblem, nu: Floats, search: Search | Non
     while True:
         outside = _reduced_profits(table, nu)
         outside[core.tasks] = -np.inf
-        joining = np.maximum(outside, 0.0)
-        bound = dual(core, nu) + math.fsum(joining)
-        if joining.sum() <= _NEGLIGIBLE * bound or (search is not None and search.over()):
+        profit_outside = np.maximum(outside, 0.0)
+        bound = dual(core, nu) + math.fsum(profit_outside)
+        if profit_outside.sum() <= _NEGLIGIBLE * bound or (search is not None and search.over()):
             return Priced(core, nu, bound * (1.0 + _ROUNDING), sampled, outside)
-        inside = outside > -_CORE_SLACK * scale_of(core)
-        inside[core.tasks] = True
-        core = core_of(table, np.flatnonzero(inside), core.room)
-        nu = least(core, nu, _WARM, search)
+        in_core = outside > -_CORE_SLACK * scale_of(core)
+        in_core[core.tasks] = True
+        core = core_of(table, np.flatnonzero(in_core), core.room)
+        nu = least(core, nu, _REPRICING_TEMPERATURE, search)
 
 
 def _densities(table: Table) -> Floats:
@@ -156,15 +159,15 @@ def _reprice_undersampled(table: Table, sample: CoreProblem, nu: Floats, room: F
         return nu
     nu = nu.copy()
     nu[servers] = 1e300  # makes every task unprofitable on these servers
-    elsewhere = np.maximum(_reduced_profits(table, nu), 0.0)
+    best_alternative = np.maximum(_reduced_profits(table, nu), 0.0)
     for i in servers[np.argsort(-table.value[servers].max(axis=1), kind="stable")].tolist():
         weight = table.weights()[i]
-        tasks = np.flatnonzero(table.feasible[i] & (table.value[i] > elsewhere))
-        gain = (table.value[i, tasks] - elsewhere[tasks]) / weight[tasks]
+        tasks = np.flatnonzero(table.feasible[i] & (table.value[i] > best_alternative))
+        gain = (table.value[i, tasks] - best_alternative[tasks]) / weight[tasks]
         order = np.argsort(-gain, kind="stable")
         marginal = int(np.searchsorted(np.cumsum(weight[tasks[order]]), room[i], side="right"))
         nu[i] = gain[order[marginal]] if marginal < len(order) else 0.0
-        elsewhere[tasks] = np.maximum(elsewhere[tasks], table.value[i, tasks] - nu[i] * weight[tasks])
+        best_alternative[tasks] = np.maximum(best_alternative[tasks], table.value[i, tasks] - nu[i] * weight[tasks])
     return nu
 
 

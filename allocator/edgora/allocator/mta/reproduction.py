@@ -3,6 +3,9 @@
 The paper prints curves without numbers. The values quoted as "read off" come from the authors' notebook and are only a
 rough guide. Every plan is audited and evaluated by its settled utility. The reward sum, which the paper plots, is shown
 next to it. The points of a size sweep are nested instances of one draw (mta.md 2). All methods get the same instances.
+
+Sizes are n servers x m tasks, and K is the number of Q-learning episodes. In the reports, C1 is the capacity
+constraint, and R3 to R10 name defects of the authors' program (mta.md 5).
 """
 
 import statistics
@@ -16,8 +19,8 @@ from edgora.allocator.reproduce.item import Cell, Note, Printed, Reproduction, S
 
 __all__ = ["fig2", "fig3", "fig4"]
 
-_SEEDS = 24
-_ROUNDS = 20_000
+_SEED_COUNT = 24
+_PRICED_ROUNDS = 20_000
 """Iteration budget of `priced`. It takes about 0.1 s at 20 x 50 and, unlike a time limit, is reproducible."""
 _METHODS = (
     "random-naive",
@@ -51,13 +54,13 @@ class Panel(NamedTuple):
 
 def fig2(setting: Setting, note: Note) -> Reproduction:
     """Total reward over the number of servers (a), and of tasks (b)."""
-    seeds = setting.seeds(_SEEDS)
+    seeds = setting.seeds(_SEED_COUNT)
     servers = (10, 30) if setting.quick else (5, 10, 20, 30, 40, 50, 60)
     tasks = (50, 100) if setting.quick else (50, 60, 70, 80, 90, 100, 200, 500)
-    by_n = [draw(seed, {"n": servers[-1], "m": 50}) for seed in seeds]
-    by_m = [draw(seed, {"n": 20, "m": tasks[-1]}) for seed in seeds]
-    a = _sweep("a", "servers n, m = 50", servers, lambda n: [nested(inst, n, 50) for inst in by_n], note)
-    b = _sweep("b", "tasks m, n = 20", tasks, lambda m: [nested(inst, 20, m) for inst in by_m], note)
+    largest_n = [draw(seed, {"n": servers[-1], "m": 50}) for seed in seeds]
+    largest_m = [draw(seed, {"n": 20, "m": tasks[-1]}) for seed in seeds]
+    a = _sweep("a", "servers n, m = 50", servers, lambda n: [nested(inst, n, 50) for inst in largest_n], note)
+    b = _sweep("b", "tasks m, n = 20", tasks, lambda m: [nested(inst, 20, m) for inst in largest_m], note)
     best_a, best_b = _format_means(a.means("priced")), _format_means(b.means("priced"))
     printed = []
     for name, paper_a, paper_b, method in (
@@ -87,13 +90,15 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
         "near 35,000 at 20 servers are beyond what is feasible at m = 50: the program counts D_j where it should count "
         f"D_j theta_i (R3). `priced` is at most {_max_gap([a, b]):.2f} % below its own proven bound at every point."
     )
-    how = f"nested instances; `priced` with {_ROUNDS} rounds; K = 500; 95 % intervals"
-    return _sweep_report("Total reward over servers and over tasks", _how(seeds, how), (a, b), paragraph, printed)
+    how = f"nested instances; `priced` with {_PRICED_ROUNDS} rounds; K = 500; 95 % intervals"
+    return _sweep_report(
+        "Total reward over servers and over tasks", _setup_text(seeds, how), (a, b), paragraph, printed
+    )
 
 
 def fig3(setting: Setting, note: Note) -> Reproduction:
     """Total reward over prices (a), and over data sizes (b), raised by 0..100 %."""
-    seeds = setting.seeds(_SEEDS)
+    seeds = setting.seeds(_SEED_COUNT)
     scales = (1.0, 2.0) if setting.quick else tuple(1.0 + k / 10 for k in range(11))
     a = _sweep("a", "price scale", scales, lambda x: [draw(seed, {"price_scale": x}) for seed in seeds], note)
     b = _sweep("b", "data size scale", scales, lambda x: [draw(seed, {"size_scale": x}) for seed in seeds], note)
@@ -116,13 +121,15 @@ def fig3(setting: Setting, note: Note) -> Reproduction:
         f"(R6): it never varies D_j. `priced` is at most {_max_gap([a, b]):.2f} % below its own proven bound "
         "throughout."
     )
-    how = f"20 x 50, one instance set for all points; `priced` with {_ROUNDS} rounds; K = 500"
-    return _sweep_report("Total reward over prices and over data sizes", _how(seeds, how), (a, b), paragraph, printed)
+    how = f"20 x 50, one instance set for all points; `priced` with {_PRICED_ROUNDS} rounds; K = 500"
+    return _sweep_report(
+        "Total reward over prices and over data sizes", _setup_text(seeds, how), (a, b), paragraph, printed
+    )
 
 
 def fig4(setting: Setting, note: Note) -> Reproduction:
     """Total reward of each episode, over learning rates (a), discounts (b), and exploit probabilities (c)."""
-    seeds = setting.seeds(_SEEDS)
+    seeds = setting.seeds(_SEED_COUNT)
     episodes = 60 if setting.quick else 500
     sizes = {"20x20": {"n": 20, "m": 20}, "20x50": {"n": 20, "m": 50}}
     sweeps: dict[str, Sequence[float]] = {
@@ -158,6 +165,7 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
             ("(b) as its program swept it: epsilon", "larger is better", "epsilon"),
         )
     ]
+    # Both at the learning rate that the paper prints.
     first = early["20x50", "rate", 0.01]
     last = late["20x50", "rate", 0.01]
     better = [f"{v:g}" for v in sweeps["rate"] if late["20x50", "rate", v] > 1.02 * last]
@@ -175,7 +183,9 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
     points = ((f"{size}, {key}", f"{key} {value}", (k, mean)) for size, key, value, k, mean, _ in rows)
     return Reproduction(
         title="Reward of each episode over the learner's parameters",
-        how=_how(seeds, f"mode `paper`, K = {episodes}, other parameters as printed; every fifth episode is shown"),
+        how=_setup_text(
+            seeds, f"mode `paper`, K = {episodes}, other parameters as printed; every fifth episode is shown"
+        ),
         columns=("size", "parameter", "value", "episode", "mean", "interval"),
         rows=rows,
         paragraph=paragraph,
@@ -187,16 +197,16 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
 # ---- sweeps ----------------------------------------------------------------------------------------------------------
 
 
-def _sweep(name: str, label: str, points: Sequence[float], instances: Any, note: Note) -> Panel:
-    """Run every method on `instances(point)` for each point."""
+def _sweep(name: str, label: str, points: Sequence[float], instances_at: Any, note: Note) -> Panel:
+    """Run every method on `instances_at(point)` for each point."""
     panel = Panel(name, label, points, {})
     for point in points:
-        at_point = instances(point)
+        instances = instances_at(point)
         for method in _METHODS:
             note(f"{label} {point:g}: {method}")
-            settings = {"rounds": _ROUNDS} if method == "priced" else {}
-            solutions = _solve_all(method, at_point, settings)
-            metrics = {
+            settings = {"rounds": _PRICED_ROUNDS} if method == "priced" else {}
+            solutions = _solve_all(method, instances, settings)
+            metrics = {  # an infeasible plan has no objective, so its admissible part counts
                 (method, "settled utility"): [s.settlement if s.objective is None else s.objective for s in solutions],
                 (method, "reward sum"): [s.reward_sum for s in solutions],
             }
@@ -256,5 +266,5 @@ def _max_gap(sweeps: Sequence[Panel]) -> float:
     )
 
 
-def _how(seeds: range, details: str) -> str:
+def _setup_text(seeds: range, details: str) -> str:
     return f"Seeds {seeds[0]}..{seeds[-1]}, solver seed = instance seed; {details}."

@@ -6,6 +6,9 @@ A task's profit is its value on this server minus its opportunity cost: its best
 Each iteration of ruin and recreate empties a few servers that compete for tasks and refills them in the same way, with
 slightly perturbed prices, in price order or in random order. Simulated annealing decides whether to accept a worse
 plan. The search only uses candidate pairs, which are those with the lowest reduced costs.
+
+`nu` holds the servers' dual prices. The reduced profit of task j on server i is its value minus nu_i times its weight,
+and its reduced cost is the distance to the task's best reduced profit. Array shapes count n servers and c tasks.
 """
 
 from collections.abc import Callable
@@ -25,6 +28,10 @@ _ROUNDING = 1e-12
 """Relative margin taken off capacities if weights are real, so that a load still fits when summed in another order."""
 _MAX_FREED = 8
 """Maximum number of servers that one iteration empties and refills."""
+_CANDIDATES_PER_TASK = 3
+"""Extra candidates that a server keeps for each task that it holds."""
+_CURRENT, _BEST = 0, 1
+"""Indices into the array that holds the values of the current plan and of the best plan."""
 
 
 class Candidates(NamedTuple):
@@ -46,21 +53,21 @@ class Candidates(NamedTuple):
 def candidates(core: CoreProblem, nu: Floats, plan: Ints, most_regret: float, cap: int) -> Candidates:
     """Select the pairs whose reduced cost is at most `most_regret`, plus the pairs of `plan`.
 
-    Each server keeps only its best candidates: `cap` of them, plus three for each task that it holds in `plan`.
+    Each server keeps only its best candidates: `cap` of them, plus a few for each task that it holds in `plan`.
     """
     reduced_profit = core.value - nu[:, None] * core.weight
     reduced_cost = np.where(core.value > 0.0, reduced_profit.max(axis=0, initial=0.0) - reduced_profit, np.inf)
     selected = reduced_cost <= most_regret
-    held = np.bincount(plan[plan >= 0], minlength=len(nu))
-    for i in np.flatnonzero(selected.sum(axis=1) > cap + 3 * held).tolist():
-        limit = cap + 3 * int(held[i])
+    limits = cap + _CANDIDATES_PER_TASK * np.bincount(plan[plan != REJECTED], minlength=len(nu))
+    for i in np.flatnonzero(selected.sum(axis=1) > limits).tolist():
+        limit = limits[i]
         selected[i, np.argpartition(reduced_cost[i], limit)[limit:]] = False
     return Candidates.of(selected, plan)
 
 
 def _safe_room(core: CoreProblem) -> Floats:
     """Return the capacities, less a margin for rounding errors if weights are real."""
-    return core.room if core.whole else core.room * (1.0 - _ROUNDING)
+    return core.room if core.integer_weights else core.room * (1.0 - _ROUNDING)
 
 
 def build(core: CoreProblem, nu: Floats, order: Ints, over: Callable[[], bool] = lambda: False) -> Ints:
@@ -72,7 +79,7 @@ def build(core: CoreProblem, nu: Floats, order: Ints, over: Callable[[], bool] =
     plan = np.full(count, REJECTED, dtype=np.int64)
     if count:
         core = core._replace(room=_safe_room(core))
-        work = workspace(count, float(core.room.max()) if core.whole else 0.0)
+        work = workspace(count, core.max_integer_room)
         opportunity = np.zeros((len(order), count))
         _opportunity_costs(core, nu, order, opportunity)
         for k, i in enumerate(order.tolist()):
@@ -99,10 +106,10 @@ def _fill_server(i: int, core: CoreProblem, opportunity: Floats, plan: Ints, wor
     weight = core.weight[i % len(core.weight)]
     count = 0
     for j in range(len(value)):
-        if plan[j] < 0 and value[j] > opportunity[j]:
+        if plan[j] == REJECTED and value[j] > opportunity[j]:
             work.item[count], work.profit[count], work.weight[count] = j, value[j] - opportunity[j], weight[j]
             count += 1
-    pack(count, core.room[i], core.whole, True, work)
+    pack(count, core.room[i], core.integer_weights, True, work)  # True: quick
     for t in range(count):
         if work.take[t]:
             plan[work.item[t]] = i
@@ -115,32 +122,30 @@ class RuinRecreate:
         self._core = core._replace(room=_safe_room(core))
         self._nu = nu
         self.plan, self.best = plan.copy(), plan.copy()
-        self._worth = np.zeros(2)
-        """The values of the current plan and of the best plan."""
+        self._worth = np.zeros(2)  # indexed by _CURRENT and _BEST
         self._rng = np.random.default_rng(seed)
         self.restrict(pairs)
         self.restart(plan)
 
     def restrict(self, pairs: Candidates) -> None:
         """Use only these pairs from now on. They must include every pair of the current plan."""
-        longest = int(np.diff(pairs.start).max(initial=0))
-        room = self._core.room
+        max_candidates = int(np.diff(pairs.start).max(initial=0))
         self._pairs = pairs
-        self._work = workspace(longest, float(room.max(initial=0.0)) if self._core.whole else 0.0)
+        self._work = workspace(max_candidates, self._core.max_integer_room)
 
     def restart(self, plan: Ints) -> None:
         """Make `plan` the current plan, and also the best plan if it is better."""
-        tasks = np.flatnonzero(plan >= 0)
+        tasks = np.flatnonzero(plan != REJECTED)
         worth = float(self._core.value[plan[tasks], tasks].sum())
         self.plan[:] = plan
-        self._worth[0] = worth
-        if worth > self._worth[1]:
+        self._worth[_CURRENT] = worth
+        if worth > self._worth[_BEST]:
             self.best[:] = plan
-            self._worth[1] = worth
+            self._worth[_BEST] = worth
 
     @property
     def best_worth(self) -> float:
-        return float(self._worth[1])
+        return float(self._worth[_BEST])
 
     def run(self, rounds: int, temperature: float, shake: float) -> None:
         """Run `rounds` iterations at one temperature. `shake` is the maximum relative perturbation of a price."""
@@ -177,10 +182,10 @@ def _choose_servers(freed: Ints, pairs: Candidates, plan: Ints, rng: np.random.G
     for _ in range(4 * _MAX_FREED):  # limited attempts, because a draw can repeat a server
         if count == wanted:
             break
-        i = -1
+        i = REJECTED
         if high > low:
             i = plan[pairs.tasks[low + int(rng.random() * (high - low))]]
-        if i < 0:
+        if i == REJECTED:
             i = int(rng.random() * n)
         if i not in freed[:count]:
             freed[count] = i
@@ -202,15 +207,15 @@ def _iterate(
     rng: np.random.Generator,
     work: Workspace,
 ) -> None:
-    """The loop of `RuinRecreate.run`. `worth[0]` is the value of `plan`, and `worth[1]` that of `best`."""
+    """The loop of `RuinRecreate.run`. `worth` holds the values of `plan` and `best`."""
     value = core.value
     weights = core.weight
     start = pairs.start
     tasks = pairs.tasks
     freed = np.empty(_MAX_FREED, np.int64)
     price = np.empty(_MAX_FREED)
-    held = np.empty(_MAX_FREED * len(work.item), np.int64)
-    bounds = np.zeros(_MAX_FREED + 1, np.int64)
+    removed = np.empty(_MAX_FREED * len(work.item), np.int64)
+    offsets = np.zeros(_MAX_FREED + 1, np.int64)
     for _ in range(rounds):
         count = _choose_servers(freed, pairs, plan, rng)
         for k in range(count):
@@ -222,28 +227,28 @@ def _iterate(
                     price[at - 1], price[at] = price[at], price[at - 1]
                     freed[at - 1], freed[at] = freed[at], freed[at - 1]
                     at -= 1
-        # Ruin. The tasks of server freed[k] are saved in held[bounds[k] : bounds[k + 1]], for undoing the move.
-        saved = 0
-        before = 0.0
+        # Ruin. The tasks of server freed[k] are saved in removed[offsets[k] : offsets[k + 1]], for undoing.
+        removed_count = 0
+        value_before = 0.0
         for k in range(count):
             i = freed[k]
             for at in range(start[i], start[i + 1]):
                 j = tasks[at]
                 if plan[j] == i:
-                    held[saved] = j
-                    before += value[i, j]
-                    saved += 1
-            bounds[k + 1] = saved
-        plan[held[:saved]] = -1
+                    removed[removed_count] = j
+                    value_before += value[i, j]
+                    removed_count += 1
+            offsets[k + 1] = removed_count
+        plan[removed[:removed_count]] = REJECTED
         # Recreate.
-        after = 0.0
+        value_after = 0.0
         for k in range(count):
             i = freed[k]
             weight = weights[i % len(weights)]
-            items = 0
+            item_count = 0
             for at in range(start[i], start[i + 1]):
                 j = tasks[at]
-                if plan[j] >= 0:
+                if plan[j] != REJECTED:
                     continue
                 profit = value[i, j]
                 for later in range(k + 1, count):
@@ -251,18 +256,18 @@ def _iterate(
                     opportunity = value[other, j] - price[later] * weights[other % len(weights), j]
                     profit = min(profit, value[i, j] - opportunity)
                 if profit > 0.0:
-                    work.item[items], work.profit[items], work.weight[items] = j, profit, weight[j]
-                    items += 1
-            pack(items, core.room[i], core.whole, True, work)
-            for t in range(items):
+                    work.item[item_count], work.profit[item_count], work.weight[item_count] = j, profit, weight[j]
+                    item_count += 1
+            pack(item_count, core.room[i], core.integer_weights, True, work)  # True: quick
+            for t in range(item_count):
                 if work.take[t]:
                     plan[work.item[t]] = i
-                    after += value[i, work.item[t]]
-        gain = after - before
+                    value_after += value[i, work.item[t]]
+        gain = value_after - value_before
         if gain >= 0.0 or (temperature > 0.0 and rng.random() < np.exp(gain / temperature)):
-            worth[0] += gain
-            if worth[0] > worth[1] * (1.0 + 1e-13):
-                worth[1] = worth[0]
+            worth[_CURRENT] += gain
+            if worth[_CURRENT] > worth[_BEST] * (1.0 + 1e-13):  # more than a rounding error
+                worth[_BEST] = worth[_CURRENT]
                 best[:] = plan
             continue
         # The move is rejected: undo it.
@@ -270,6 +275,6 @@ def _iterate(
             i = freed[k]
             for at in range(start[i], start[i + 1]):
                 if plan[tasks[at]] == i:
-                    plan[tasks[at]] = -1
+                    plan[tasks[at]] = REJECTED
         for k in range(count):
-            plan[held[bounds[k] : bounds[k + 1]]] = freed[k]
+            plan[removed[offsets[k] : offsets[k + 1]]] = freed[k]

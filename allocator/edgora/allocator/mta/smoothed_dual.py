@@ -4,9 +4,12 @@ For dual prices nu >= 0 per unit of weight,
 
     L(nu) = sum_i nu_i room_i + sum_j max(0, max_i (W_ij - nu_i w_ij))
 
-is an upper bound on the value of every plan. L is convex and piecewise linear. Replacing every max by
-T log sum exp(. / T) makes it smooth, so projected Newton steps can minimize it. As the smoothing temperature T falls
-geometrically, the minimizer approaches that of L. Temperature constants and arguments are fractions of `scale_of`.
+is an upper bound on the value of every plan. Here task j has value W_ij and weight w_ij on server i, whose capacity is
+room_i, and W_ij - nu_i w_ij is called the reduced profit. Array shapes count n servers and c tasks.
+
+L is convex and piecewise linear. Replacing every max by T log sum exp(. / T) makes it smooth, so projected Newton steps
+can minimize it. As the smoothing temperature T falls geometrically, the minimizer approaches that of L. Temperature
+constants and arguments are fractions of `mean_best_value`.
 """
 
 import math
@@ -27,16 +30,18 @@ COLD = 2e-5
 """Default final temperature, in the same unit. A lower one gives more accurate prices and takes more steps."""
 _COOLING = 0.4
 """Factor by which the temperature falls from one stage to the next."""
-_STEPS = 2
+_USUAL_STEPS = 2
 """Usual number of Newton steps per temperature."""
 _MAX_STEPS = 6
-"""Maximum number of Newton steps per temperature. Steps beyond _STEPS run only while a price hits its step limit."""
+"""Maximum number of Newton steps per temperature. Extra steps run only while a price hits its step limit."""
 _MIN_DECREASE = 1e-3
 """A stage ends when the next step's predicted decrease is below this fraction of temperature * number of tasks."""
 _STEP_LIMIT = 8.0
 """Limit on a price's change per step, in units of temperature / mean weight. The quadratic model fails beyond it."""
 _STEP_LIMIT_GROWTH = 4.0
 """Factor by which a price's step limit grows if the price hit the limit and the gradient still pushes the same way."""
+_ARMIJO_FRACTION = 0.1
+"""The line search accepts a step that achieves this fraction of the decrease that the slope predicts."""
 _BACKTRACK = 0.4
 """Factor by which the line search shortens a step that does not decrease the function enough."""
 _MIN_STEP_LENGTH = 1e-3
@@ -52,16 +57,16 @@ _DENSE_FRACTION = 0.2
 class _Point(NamedTuple):
     """The softmax terms of the smoothed dual at one price vector.
 
-    The servers with a non-negligible term for task j are server[j, : listed[j]].
+    The servers with a non-negligible term for task j are server[j, : term_count[j]].
     """
 
-    top: Floats
+    best_profit: Floats
     """Each task's best reduced profit, at least 0 (c,)."""
-    listed: Ints
+    term_count: Ints
     server: Ints
-    share: Floats
-    """The term of each listed server: exp((reduced profit - top) / temperature) (c,n)."""
-    mass: Floats
+    term: Floats
+    """The term of each listed server: exp((reduced profit - best_profit) / temperature) (c,n)."""
+    denominator: Floats
     """Each task's softmax denominator: the sum of its terms, plus the term for rejecting the task (c,)."""
 
 
@@ -78,44 +83,45 @@ def dual(core: CoreProblem, nu: Floats) -> float:
 
 def least(core: CoreProblem, nu: Floats, hot: float = HOT, search: Search | None = None, cold: float = COLD) -> Floats:
     """Minimize L, starting at `nu` and cooling from `hot` to `cold`. Return the prices with the lowest L seen."""
-    n, tasks = core.value.shape
+    n, task_count = core.value.shape
     scale = scale_of(core)
     mean_weight = float(core.weight.mean())
     point = _Point(
-        np.empty(tasks),
-        np.empty(tasks, dtype=np.int64),
-        np.empty((tasks, n), dtype=np.int64),
-        np.empty((tasks, n)),
-        np.empty(tasks),
+        np.empty(task_count),
+        np.empty(task_count, dtype=np.int64),
+        np.empty((task_count, n), dtype=np.int64),
+        np.empty((task_count, n)),
+        np.empty(task_count),
     )
     gradient, hessian, step = np.empty(n), np.empty((n, n)), np.empty(n)
-    best = np.zeros(n)
-    lowest = float(_unsmoothed(core, best, point.top))
+    best_nu = np.zeros(n)
+    lowest = float(_unsmoothed(core, best_nu, point.best_profit))
 
-    def smoothed(at: Floats) -> float:
-        """Return the smoothed dual at the prices `at`, and remember them if their unsmoothed L is the lowest."""
-        nonlocal best, lowest
-        exact, value = _smoothed(core, at, temperature, point)
+    def smoothed(prices: Floats) -> float:
+        """Return the smoothed dual at these prices, and remember them if their unsmoothed L is the lowest."""
+        nonlocal best_nu, lowest
+        exact, value = _smoothed(core, prices, temperature, point)
         if exact < lowest:
-            best, lowest = at, exact
+            best_nu, lowest = prices, exact
         return float(value)
 
     temperature = hot * scale
     while temperature >= min(hot, cold) * scale:
         value = smoothed(nu)
-        step_limit = np.full(n, _STEP_LIMIT * temperature / mean_weight)
+        base_limit = _STEP_LIMIT * temperature / mean_weight
+        step_limit = np.full(n, base_limit)
         _derivatives(core, temperature, point, gradient, hessian)
         for steps in range(_MAX_STEPS):
             if search is not None and search.over():
-                return best
-            slope = float(_newton(gradient, hessian, nu, step_limit, step))
-            if slope > -_MIN_DECREASE * temperature * tasks:
+                return best_nu
+            slope = float(_newton_step(gradient, hessian, nu, step_limit, step))
+            if slope > -_MIN_DECREASE * temperature * task_count:
                 break
             length = 1.0
             while length > _MIN_STEP_LENGTH:
                 trial = np.maximum(nu + length * step, 0.0)
                 trial_value = smoothed(trial)
-                if trial_value < value + 0.1 * length * slope:  # Armijo's condition
+                if trial_value < value + _ARMIJO_FRACTION * length * slope:
                     break
                 length *= _BACKTRACK
             else:  # the line search failed
@@ -123,27 +129,27 @@ def least(core: CoreProblem, nu: Floats, hot: float = HOT, search: Search | None
             nu, value = trial, trial_value
             _derivatives(core, temperature, point, gradient, hessian)
             at_limit = (np.abs(step) >= step_limit) & (gradient * step < 0.0)
-            if steps >= _STEPS - 1 and not at_limit.any():
+            if steps >= _USUAL_STEPS - 1 and not at_limit.any():
                 break
-            step_limit = np.where(at_limit, _STEP_LIMIT_GROWTH * step_limit, _STEP_LIMIT * temperature / mean_weight)
+            step_limit = np.where(at_limit, _STEP_LIMIT_GROWTH * step_limit, base_limit)
         temperature *= _COOLING
-    return best
+    return best_nu
 
 
 @compiled
-def _unsmoothed(core: CoreProblem, nu: Floats, top: Floats) -> Any:
-    """Return the unsmoothed L(nu), and write each task's best reduced profit (at least 0) into `top`."""
-    top[:] = 0.0
+def _unsmoothed(core: CoreProblem, nu: Floats, best_profit: Floats) -> Any:
+    """Return the unsmoothed L(nu), and write each task's best reduced profit (at least 0) into `best_profit`."""
+    best_profit[:] = 0.0
     total = 0.0
     for i in range(len(nu)):
         price = nu[i]
         value = core.value[i]
         weight = core.weight[i % len(core.weight)]
-        for j in range(len(top)):
-            top[j] = max(top[j], value[j] - price * weight[j])
+        for j in range(len(best_profit)):
+            best_profit[j] = max(best_profit[j], value[j] - price * weight[j])
         total += price * core.room[i]
-    for j in range(len(top)):
-        total += top[j]
+    for j in range(len(best_profit)):
+        total += best_profit[j]
     return total
 
 
@@ -153,33 +159,33 @@ def _smoothed(core: CoreProblem, nu: Floats, temperature: float, point: _Point) 
 
     Only terms with an exponent above _MIN_EXPONENT are kept, which often leaves a few servers per task.
     """
-    top, listed, server, share, mass = point
-    exact = _unsmoothed(core, nu, top)
+    best_profit, term_count, server, term, denominator = point
+    exact = _unsmoothed(core, nu, best_profit)
     total = exact
-    listed[:] = 0
+    term_count[:] = 0
     for i in range(len(nu)):
         price = nu[i]
         value = core.value[i]
         weight = core.weight[i % len(core.weight)]
-        for j in range(len(top)):
-            below = value[j] - price * weight[j] - top[j]
-            if below > _MIN_EXPONENT * temperature:
-                server[j, listed[j]] = i
-                share[j, listed[j]] = math.exp(below / temperature)
-                listed[j] += 1
-    for j in range(len(top)):
-        mass[j] = math.exp(-top[j] / temperature)
-        for k in range(listed[j]):
-            mass[j] += share[j, k]
-        total += temperature * math.log(mass[j])
+        for j in range(len(best_profit)):
+            shifted_profit = value[j] - price * weight[j] - best_profit[j]
+            if shifted_profit > _MIN_EXPONENT * temperature:
+                server[j, term_count[j]] = i
+                term[j, term_count[j]] = math.exp(shifted_profit / temperature)
+                term_count[j] += 1
+    for j in range(len(best_profit)):
+        denominator[j] = math.exp(-best_profit[j] / temperature)
+        for k in range(term_count[j]):
+            denominator[j] += term[j, k]
+        total += temperature * math.log(denominator[j])
     return exact, total
 
 
 @compiled
-def _subtract(row: Floats, times: float, other: Floats) -> None:
-    """Compute row -= times * other. The zero-based loop lets the compiler vectorize it."""
+def _subtract(row: Floats, factor: float, other: Floats) -> None:
+    """Compute row -= factor * other. The zero-based loop lets the compiler vectorize it."""
     for t in range(len(row)):
-        row[t] -= times * other[t]
+        row[t] -= factor * other[t]
 
 
 @compiled
@@ -188,39 +194,39 @@ def _derivatives(core: CoreProblem, temperature: float, point: _Point, gradient:
 
     This overwrites the lists in `point`, so call it only once after each `_smoothed`.
     """
-    _, listed, server, share, mass = point
+    _, term_count, server, term, denominator = point
     n = len(gradient)
     gradient[:] = core.room
     hessian[:] = 0.0
-    for j in range(len(mass)):
+    for j in range(len(denominator)):
         servers = server[j]
-        shares = share[j]
+        terms = term[j]
         kept = 0
-        for k in range(listed[j]):
+        for k in range(term_count[j]):
             i = servers[k]
             weight = core.weight[i if len(core.weight) > 1 else 0, j]
-            part = shares[k] / mass[j]
-            gradient[i] -= part * weight
-            hessian[i, i] += part * (1.0 - part) * weight * weight
-            if part > _MIN_PROBABILITY:
-                servers[kept], shares[kept] = i, part * weight
+            probability = terms[k] / denominator[j]
+            gradient[i] -= probability * weight
+            hessian[i, i] += probability * (1.0 - probability) * weight * weight
+            if probability > _MIN_PROBABILITY:
+                servers[kept], terms[kept] = i, probability * weight  # the expected load on server i
                 kept += 1
         if kept > _DENSE_FRACTION * n:
             dense = np.zeros(n)
-            dense[servers[:kept]] = shares[:kept]
+            dense[servers[:kept]] = terms[:kept]
             for i in servers[:kept]:
                 _subtract(hessian[i, i + 1 :], dense[i], dense[i + 1 :])
         else:
             for k in range(kept):
                 row = hessian[servers[k]]
-                part = shares[k]
+                load = terms[k]
                 for k2 in range(k + 1, kept):
-                    row[servers[k2]] -= part * shares[k2]
+                    row[servers[k2]] -= load * terms[k2]
     hessian /= temperature
 
 
 @compiled
-def _newton(gradient: Floats, hessian: Floats, nu: Floats, step_limit: Floats, step: Floats) -> Any:
+def _newton_step(gradient: Floats, hessian: Floats, nu: Floats, step_limit: Floats, step: Floats) -> Any:
     """Write the Newton step, clipped to `step_limit`, into `step`. Return the directional derivative along the step.
 
     The Cholesky factorization overwrites the upper triangle of `hessian`. A price at 0 that would fall stays at 0.

@@ -1,9 +1,10 @@
 """Solutions of mta: building one from a plan, loading one strictly, and scoring one against its instance (mta.md 2).
 
-The values in a solution are computed here from the audited plan, never taken from the solver. If the plan breaks C1 or
-C2, the objective is null, `settlement` is the value of the plan's admissible part, and `server_utility` splits that
-value among the servers. Scoring recomputes and compares every value, so it catches errors in a file that was edited or
-written by another program.
+The values in a solution are computed here from the audited plan, never taken from the solver. If the plan breaks a
+capacity (C1) or a deadline (C2), the objective is null. `settlement` is then the value of the plan's admissible part,
+the tasks that still fit when admitted in arrival order, and `server_utility` splits that value among the servers.
+Scoring recomputes and compares every value, so it catches errors in a file that was edited or written by another
+program.
 """
 
 from collections.abc import Sequence
@@ -52,6 +53,7 @@ class Score(claims.Score, frozen=True, kw_only=True):
     settlement: float
     """Value of the admissible part; equals objective where the plan is feasible."""
     literal: float | None
+    """The utility by the formula as printed in the paper; null if the plan is infeasible."""
     gap: float | None
     reward_sum: float
     server_utility: Sequence[float]
@@ -62,7 +64,7 @@ def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: floa
     audit = instance.model.audit(found.plan)
     if not len(audit.capacity_slack):  # the audit leaves it empty for a malformed plan
         raise Refused(f"solver {solver}: {audit.violations[0]}", field="plan")
-    fields = _claims(instance, found.plan, audit)
+    fields = _derived_fields(instance, found.plan, audit)
     objective: float | None = fields["objective"]
     bound, info = checked_bound(found, objective, _CLAIM_TOLERANCE)
     return Solution(
@@ -81,15 +83,15 @@ def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: floa
     )
 
 
-def _claims(instance: Instance, plan: Plan, audit: Audit) -> dict[str, Any]:
+def _derived_fields(instance: Instance, plan: Plan, audit: Audit) -> dict[str, Any]:
     """Compute the fields of a solution that follow from its plan."""
     model = instance.model
-    settled = instance.model.settle(plan)
+    admitted = model.settle(plan)
     return {
         "objective": model.settled_utility(plan) if audit.feasible else None,
         "reward_sum": model.reward_sum(plan),
-        "server_utility": model.server_utility(settled).tolist(),
-        "settlement": None if audit.feasible else model.settled_utility(settled),
+        "server_utility": model.server_utility(admitted).tolist(),
+        "settlement": None if audit.feasible else model.settled_utility(admitted),
     }
 
 
@@ -108,25 +110,23 @@ def score(instance: Instance, solution: Solution) -> Score:
     model = instance.model
     plan = np.array(solution.plan, dtype=np.int64)
     audit = model.audit(plan)
-    fields = _claims(instance, plan, audit)
+    fields = _derived_fields(instance, plan, audit)
     objective = fields["objective"]
-    settlement = fields.pop("settlement")
-    gap = _gap(objective, solution.bound)
-    recomputed = {**fields, "settlement": settlement, "gap": gap}
+    fields["gap"] = _gap(objective, solution.bound)
     problems = [
         *audit.violations,
-        *differences(msgspec.to_builtins(solution), recomputed, _CLAIM_TOLERANCE),
+        *differences(msgspec.to_builtins(solution), fields, _CLAIM_TOLERANCE),
         *_check_bound(instance, solution, objective),
     ]
+    if audit.feasible:  # unlike a solution, a score always has a settlement
+        fields["settlement"] = objective
     return Score(
         problem="mta",
         solver=solution.solver,
         feasible=audit.feasible,
         holds=not problems,
-        settlement=objective if settlement is None else settlement,
         literal=model.literal_utility(plan) if audit.feasible else None,
         bound=solution.bound,
-        gap=gap,
         slack=slacks(
             {
                 "capacity": audit.capacity_slack,
@@ -154,9 +154,9 @@ def _check_bound(instance: Instance, solution: Solution, objective: float | None
     if bound is None:
         return ["proven is claimed without a bound"] if solution.proven else []
     table = instance.table
-    reached = max(table.worth(table.fill(table.rejected())), objective or 0.0)
-    if bound < reached - _CLAIM_TOLERANCE * abs(reached):
-        return [f"bound is claimed {format_value(bound)}, but a plan is worth {format_value(reached)}"]
+    best_known = max(table.worth(table.fill(table.rejected())), objective or 0.0)
+    if bound < best_known - _CLAIM_TOLERANCE * abs(best_known):
+        return [f"bound is claimed {format_value(bound)}, but a plan is worth {format_value(best_known)}"]
     if solution.proven and (objective is None or bound - objective > _CLAIM_TOLERANCE * abs(bound)):
         return [
             f"proven is claimed, but the bound is {format_value(bound)} and the objective {format_value(objective)}"

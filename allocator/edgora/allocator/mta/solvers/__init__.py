@@ -1,7 +1,15 @@
 """The solvers of mta.md 3 and 4, by the name that `--solver` takes.
 
 Most solvers work on the assignment table, so they handle both paper instances and live rounds. The solvers that follow
-the paper literally need the model of a paper instance. Like the paper's algorithms, they may break C1 or C2.
+the paper literally need the model of a paper instance. Like the paper's algorithms, they may break a capacity (C1) or
+a deadline (C2).
+
+baselines   the paper's random and greedy assignments
+qlearning   the paper's Q-learning, as printed and repaired
+priced      an anytime heuristic with a proven bound
+exact       a proven optimum, by HiGHS
+
+A new solver is a frozen struct whose fields are its settings. It gets a module here and an entry in a table below.
 """
 
 from typing import Protocol, runtime_checkable

@@ -1,7 +1,7 @@
 """The paper's baselines (mta.md 3). Ties go to the server with the lower index.
 
-The naive solvers ignore how full a server is, so their plans usually break C1. The others take the tasks in arrival
-order and choose among the servers that can still take the task.
+The naive solvers ignore how full a server is, so their plans usually exceed capacities. The others take the tasks in
+arrival order and choose among the servers that can still take the task.
 """
 
 import numpy as np
@@ -25,7 +25,7 @@ class RandomNaive(Options, frozen=True):
 class GreedyNaive(Options, frozen=True):
     """Assigns each task to the server with the largest reward, or rejects the task if that reward is 0.
 
-    On default instances, most tasks go to the few servers with the largest theta, so the settlement has a low value.
+    On default instances, most tasks go to the few servers that bill the most cycles, so only a few tasks fit.
     """
 
     def on_paper(self, model: Model, search: Search) -> Found:  # noqa: ARG002 - draws nothing and ends at once
@@ -42,7 +42,7 @@ class RandomFeasible(Options, frozen=True):
 
 
 class Greedy(Options, frozen=True):
-    """Assigns each task to the server with the largest value W > 0 among those that can still take it."""
+    """Assigns each task to the server with the largest positive value among those that can still take it."""
 
     def on_table(self, table: Table, search: Search) -> Found:  # noqa: ARG002 - draws nothing and ends by its own rule
         useful = table.feasible & (table.value > 0.0)

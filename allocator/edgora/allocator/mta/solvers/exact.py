@@ -5,6 +5,9 @@
 
     maximise sum W_ij x_ij,  sum_i x_ij <= 1 for each task,  sum_j w_ij x_ij <= room_i for each server,  x binary
 
+A pair is a server i and a task j, with value W_ij and weight w_ij; room_i is the capacity. The incumbent is the best
+plan so far.
+
 The program also has integer variables for sums of x, such as the number of tasks on a server. Branching on these cuts
 a proof at 20 x 50 from thousands of nodes to a few hundred.
 
@@ -32,7 +35,7 @@ _log = logging.getLogger(__name__)
 
 
 _FIRST_PLAN_UNTIL = 0.1
-"""Fraction of the time limit at which the initial `cool` and `tighten` steps must stop."""
+"""Fraction of the time limit at which the initial `refine_and_rebuild` and `tighten_bound` steps must stop."""
 _TURNS = 2
 """How many times ruin and recreate and the Lagrangian bound alternate before HiGHS starts."""
 _TURN_S = 0.1
@@ -42,7 +45,7 @@ _MAX_TURN_FRACTION = 0.08
 _MAX_MIP_PAIRS = 50_000
 """If more pairs than this remain, HiGHS would not finish a proof, so ruin and recreate gets the remaining time."""
 _MAX_PAIRS_WITH_SUMS = 5_000
-"""The sum variables (`_sums`) are added only if at most this many pairs remain."""
+"""The `_sum_variables` are added only if at most this many pairs remain."""
 _GROUP_DROP = 0.1
 """In a list sorted by decreasing value, a relative drop larger than this ends a group (see `_top_groups`)."""
 _POLL_S = 0.05
@@ -80,21 +83,22 @@ class _Program:
         self.servers, self.tasks = np.nonzero(table.feasible & (table.value > 0.0))
         value = table.value[self.servers, self.tasks]
         weights = table.weights()
+        # frexp gives the binary exponent. Scaling by a power of two causes no rounding error.
         self.scale = _OBJECTIVE_SCALE / 2.0 ** math.frexp(float(value.max(initial=1.0)))[1]
-        self._sums, sum_bounds = _sums(table, self.servers, self.tasks, value)
+        self._sums, sum_bounds = _sum_variables(table, self.servers, self.tasks, value)
         # The rows: one server per task, then the capacity of each server, then the definition of each sum.
-        served, row = np.unique(self.tasks, return_inverse=True)
-        rows = [sp.eye_array(len(served), format="csr")[:, row]]
-        room = []
+        distinct_tasks, task_row = np.unique(self.tasks, return_inverse=True)
+        rows = [sp.eye_array(len(distinct_tasks), format="csr")[:, task_row]]
+        capacities = []
         for i in np.unique(self.servers).tolist():
             columns = np.flatnonzero(self.servers == i)
             weight, limit = _capacity_row(weights[i, self.tasks[columns]], table.room[i])
             rows.append(sp.csr_array((weight, (np.zeros_like(columns), columns)), (1, len(value))))
-            room.append(limit)
+            capacities.append(limit)
         inequalities = sp.vstack(rows)
         zeros = np.zeros(len(sum_bounds))
         self.rows = sp.block_array([[inequalities, None], [self._sums, -sp.eye_array(len(sum_bounds))]], format="csc")
-        self.upper = np.concatenate((np.ones(inequalities.shape[0] - len(room)), room, zeros))
+        self.upper = np.concatenate((np.ones(len(distinct_tasks)), capacities, zeros))
         self.lower = np.append(np.full(inequalities.shape[0], -np.inf), zeros)
         self.cost = np.append(value * self.scale, zeros)
         self.col_upper = np.append(np.ones(len(value)), sum_bounds)
@@ -129,7 +133,7 @@ class _Program:
         return lp
 
 
-def _sums(table: Table, servers: Ints, tasks: Ints, value: Floats) -> tuple[Any, Floats]:
+def _sum_variables(table: Table, servers: Ints, tasks: Ints, value: Floats) -> tuple[Any, Floats]:
     """Define the sum variables. Return their 0/1 matrix (sums,pairs) and the upper bound of each sum.
 
     The sums count the tasks on each server, the tasks on the most valuable servers together, and whether a task runs on
@@ -140,14 +144,14 @@ def _sums(table: Table, servers: Ints, tasks: Ints, value: Floats) -> tuple[Any,
     bounds = []
     if len(value) <= _MAX_PAIRS_WITH_SUMS:
         weights = table.weights()
-        max_held = np.zeros(table.n)
+        max_tasks = np.zeros(table.n)
         for i in range(table.n):
             load = np.cumsum(np.sort(weights[i, tasks[servers == i]]))
-            max_held[i] = np.searchsorted(load, table.room[i] * (1.0 + _ROUNDING), side="right")
+            max_tasks[i] = np.searchsorted(load, table.room[i] * (1.0 + _ROUNDING), side="right")
         groups = [np.array([i]) for i in range(table.n)] + _top_groups(table.value.sum(axis=1))
         for group in groups:
             pairs.append(np.flatnonzero(np.isin(servers, group)))
-            bounds.append(max_held[group].sum())
+            bounds.append(max_tasks[group].sum())
         for task in np.unique(tasks):
             columns = np.flatnonzero(tasks == task)
             best = _top_groups(value[columns])
@@ -179,7 +183,7 @@ def _capacity_row(weight: Ints | Floats, room: float) -> tuple[Floats, float]:
     return weight / heaviest, float(room) / heaviest
 
 
-class _Run:
+class _HighsRun:
     """One HiGHS run in a separate thread, with the incumbent and the bound so far.
 
     HiGHS can only be interrupted between its steps, and a step can take long. So at the deadline the caller takes the
@@ -189,7 +193,7 @@ class _Run:
     def __init__(self, anytime: Anytime, search: Search) -> None:
         self._anytime = anytime
         self._search = search
-        self.best = anytime.plan
+        self.plan = anytime.plan
         self.worth = anytime.worth
         self.bound = anytime.bound
         self.nodes = 0
@@ -209,7 +213,7 @@ class _Run:
 
     def _solve(self, finished: threading.Event) -> None:
         try:
-            self._highs(_Program(self._anytime.reduced()))
+            self._call_highs(_Program(self._anytime.reduced()))
         except Exception:  # no caller can catch it in this thread, and the incumbent is still valid
             if not self._abandoned:
                 self.status = "numerical"
@@ -217,7 +221,7 @@ class _Run:
         finally:
             finished.set()
 
-    def _highs(self, program: _Program) -> None:
+    def _call_highs(self, program: _Program) -> None:
         import highspy as library  # only this solver needs it
 
         highspy: Any = library  # partly typed
@@ -230,7 +234,7 @@ class _Run:
             plan = program.plan(np.asarray(columns, dtype=np.float64))
             worth = program.table.worth(plan)
             if worth > self.worth and not self._abandoned:
-                self.best, self.worth = plan, worth
+                self.plan, self.worth = plan, worth
                 self._search.keep(Found(plan, max(self.bound, worth), "interrupted"), worth)
 
         def adopt_bound(bound: float) -> None:
@@ -251,7 +255,7 @@ class _Run:
             highs.setOptionValue(option, setting)
         highs.passModel(program.model(highspy))
         warm = highspy.HighsSolution()
-        warm.col_value = program.start(self.best).tolist()
+        warm.col_value = program.start(self.plan).tolist()
         highs.setSolution(warm)
         highs.cbMipImprovingSolution += lambda event: offer(event.data_out.mip_solution)
         highs.cbMipInterrupt += on_progress
@@ -284,9 +288,9 @@ class Exact(Options, frozen=True):
         self._prepare(anytime)
         if anytime.over():
             return anytime.found()
-        run = _Run(anytime, search)
+        run = _HighsRun(anytime, search)
         run.run()
-        anytime.offer(run.best)
+        anytime.offer(run.plan)
         anytime.adopt_bound(run.bound)
         found = anytime.found()
         status: Status = run.status
@@ -302,12 +306,12 @@ class Exact(Options, frozen=True):
         budget = anytime.budget
         anytime.first()
         anytime.cool(_FIRST_PLAN_UNTIL)
-        if anytime.scarce:
+        if anytime.scarce:  # servers hold few tasks
             anytime.tighten(_FIRST_PLAN_UNTIL)
             anytime.dive()
-        turn = min(_MAX_TURN_FRACTION, _TURN_S * anytime.pairs / 1_000.0 / max(budget.horizon_s, 1e-9))
+        turn_fraction = min(_MAX_TURN_FRACTION, _TURN_S * anytime.pairs / 1_000.0 / max(budget.horizon_s, 1e-9))
         for _ in range(_TURNS):
-            anytime.improve(budget.share() + turn)
-            anytime.tighten(budget.share() + 4.0 * turn)
+            anytime.improve(budget.share() + turn_fraction)
+            anytime.tighten(budget.share() + 4.0 * turn_fraction)
         if anytime.pairs > _MAX_MIP_PAIRS:
             anytime.improve(1.0)

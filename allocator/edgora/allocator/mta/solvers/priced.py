@@ -16,13 +16,13 @@ from edgora.allocator.table import Table
 
 __all__ = ["Priced"]
 
-_COOL_UNTIL = 0.9
+_REFINE_UNTIL = 0.9
 """Refining the prices ends at this fraction of the whole budget, at the latest."""
 _IMPROVE_UNTIL = 0.4
 """The first run of ruin and recreate ends at this fraction of the budget that remains when that run starts."""
 _TIGHTEN_UNTIL = 0.55
 """Minimizing the Lagrangian bound ends at this fraction of the same remaining budget."""
-_SELECT_UNTIL = 0.7
+_BRANCH_UNTIL = 0.7
 """The search near the bound ends at this fraction of the same remaining budget. Ruin and recreate gets the rest."""
 _DIVE_AT = 0.7
 """If capacity is scarce, the Lagrangian bound may use this fraction of the remaining budget before the dive starts."""
@@ -45,14 +45,14 @@ class Priced(Strict, frozen=True):
         anytime = Anytime(table, search, self.rounds)
         budget = anytime.budget
         anytime.first()
-        anytime.cool(_COOL_UNTIL)
-        if anytime.scarce:
+        anytime.cool(_REFINE_UNTIL)
+        if anytime.scarce:  # servers hold few tasks
             anytime.tighten(budget.after(_DIVE_AT))
             anytime.dive()
-        improve_until, tighten_until, select_until = map(budget.after, (_IMPROVE_UNTIL, _TIGHTEN_UNTIL, _SELECT_UNTIL))
+        improve_until, tighten_until, branch_until = map(budget.after, (_IMPROVE_UNTIL, _TIGHTEN_UNTIL, _BRANCH_UNTIL))
         anytime.improve(improve_until)
         anytime.tighten(tighten_until)
         if anytime.can_select:
-            anytime.select(select_until)
+            anytime.select(branch_until)
         anytime.improve(1.0)
         return anytime.found()

@@ -1,14 +1,14 @@
 """The paper's Q-learning, both as printed and in a repaired version (mta.md 3).
 
-The state is the task, in arrival order, and the action is a server. The table Q (m,n) starts at 0.
+The state is the task j (of m, in arrival order), and the action is a server i (of n). The table Q (m,n) starts at 0.
 
     Q[j,i] += rate * (R_ij + discount * max Q[j+1,.] - Q[j,i])
 
 The maximum covers only the *rewarded* servers of a task: those whose reward R is not 0.
 
-The printed version may break C1, or choose a task's origin although the origin cannot run it. With the printed
-parameters it does not learn: all rewards are positive and Q starts at 0, so the first action tried in a state wins
-every later argmax, and a rate of 0.01 never lets another action overtake it.
+The printed version may exceed a capacity, or leave a task on the server that submitted it although that server cannot
+run it. With the printed parameters it does not learn: all rewards are positive and Q starts at 0, so the first action
+tried in a state wins every later argmax, and a rate of 0.01 never lets another action overtake it.
 
 The two versions differ in which servers a task may choose and in how episodes are ranked. Random numbers are drawn as
 mta.md 3 specifies: each choice exploits if `random() < epsilon`, and otherwise takes `c[integers(len(c))]` of the
@@ -62,7 +62,7 @@ class _State(NamedTuple):
     """The score of the best episode, in a container of length 1 so that the loops can update it."""
     plan: Any
     """The plan of the current episode."""
-    open: Any
+    choosable: Any
     """Scratch space: the servers that a task may choose."""
 
 
@@ -70,22 +70,22 @@ class Learner:
     """One training run: the Q table, the best episode's plan, and the score of every episode so far (`curve`)."""
 
     def __init__(self, reward: Floats, worth: Floats, parameters: Parameters, seed: int) -> None:
-        """`reward` (n,m) is the reward R. `worth` (n,m) holds the values by which `feasible` scores its episodes."""
+        """`reward` (n,m) is the reward R. `worth` (n,m) holds the values by which `run_repaired` scores episodes."""
         n, m = reward.shape
         self._rng = np.random.default_rng(seed)
-        self._worth = _rows(worth)
+        self._worth = _by_task(worth)
         self._state = _State(
             parameters.rate,
             parameters.discount,
             parameters.epsilon,
-            reward=_rows(reward),
-            rewarded=_rows(reward != 0.0),
+            reward=_by_task(reward),
+            rewarded=_by_task(reward != 0.0),
             q=_container(np.zeros((m, n))),
             max_q=_container(np.zeros(m + 1)),
             best=_container(np.full(m, REJECTED, dtype=np.int64)),
             best_worth=_container(np.full(1, -np.inf)),
             plan=_container(np.full(m, REJECTED, dtype=np.int64)),
-            open=_container(np.zeros(n, dtype=np.bool_)),
+            choosable=_container(np.zeros(n, dtype=np.bool_)),
         )
         self.curve: list[float] = []
 
@@ -100,17 +100,17 @@ class Learner:
 
     def feasible(self, episodes: int, candidates: Bools, weight: Floats, room: Floats) -> None:
         """Run episodes of `qlearning`: a task may choose any of its `candidates` (n,m) on which it still fits."""
-        self._run(_feasible_episodes, episodes, self._worth, _rows(candidates), _rows(weight), _container(room))
+        self._run(_repaired_episodes, episodes, self._worth, _by_task(candidates), _by_task(weight), _container(room))
 
     def paper(self, episodes: int, cycles: Floats, capacity: Floats, freq: Floats, deadline: Floats) -> None:
         """Run episodes of `qlearning-paper`, the algorithm as printed."""
         self._run(
-            _paper_episodes, episodes, _rows(cycles), _container(capacity), _container(freq), _container(deadline)
+            _printed_episodes, episodes, _by_task(cycles), _container(capacity), _container(freq), _container(deadline)
         )
 
-    def _run(self, kernel: Callable[..., None], episodes: int, *arrays: Any) -> None:
+    def _run(self, loop: Callable[..., None], episodes: int, *arrays: Any) -> None:
         curve = _container(np.empty(episodes))
-        kernel(self._rng, self._state, curve, *arrays)
+        loop(self._rng, self._state, curve, *arrays)
         self.curve += [float(total) for total in curve]
 
 
@@ -119,7 +119,7 @@ def _container(array: NDArray[Any]) -> Any:
     return np.ascontiguousarray(array) if COMPILED else array.tolist()
 
 
-def _rows(array: NDArray[Any]) -> Any:
+def _by_task(array: NDArray[Any]) -> Any:
     """Transpose an (n,m) array to one row per task, in the faster container."""
     return _container(array.T)
 
@@ -138,24 +138,24 @@ def ready() -> None:
 
 @compiled
 def _choose(rng: np.random.Generator, state: _State, j: int) -> int:
-    """Choose among the servers in `state.open`, of which there must be at least one.
+    """Choose among the servers in `state.choosable`, of which there must be at least one.
 
     With probability epsilon, take the one with the highest Q (lowest index on ties). Otherwise take a random one.
     """
-    open_, q = state.open, state.q[j]
+    choosable, q = state.choosable, state.q[j]
     if rng.random() < state.epsilon:
         best, best_q = -1, -math.inf
         for i in range(len(q)):
-            if open_[i] and q[i] > best_q:
+            if choosable[i] and q[i] > best_q:
                 best, best_q = i, q[i]
         return best
     count = 0
     for i in range(len(q)):
-        if open_[i]:
+        if choosable[i]:
             count += 1
     skip = rng.integers(0, count)
     for i in range(len(q)):
-        if open_[i]:
+        if choosable[i]:
             if skip == 0:
                 return i
             skip -= 1
@@ -190,27 +190,27 @@ def _end_episode(state: _State, total: float) -> None:
 
 
 @compiled
-def _feasible_episodes(
+def _repaired_episodes(
     rng: np.random.Generator, state: _State, curve: Any, worth: Any, candidates: Any, weight: Any, room: Any
 ) -> None:
-    plan, open_ = state.plan, state.open
+    plan, choosable = state.plan, state.choosable
     for k in range(len(curve)):
-        left = room.copy()
+        room_left = room.copy()
         total = 0.0
         for j in range(len(plan)):
             load, allowed = weight[j], candidates[j]
-            any_open = False
+            has_choice = False
             for i in range(len(room)):
-                fits = allowed[i] and load[i] <= left[i]
-                open_[i] = fits
+                fits = allowed[i] and load[i] <= room_left[i]
+                choosable[i] = fits
                 if fits:
-                    any_open = True
-            if not any_open:
+                    has_choice = True
+            if not has_choice:
                 plan[j] = REJECTED
                 continue
             i = _choose(rng, state, j)
             _learn(state, j, i)
-            left[i] -= load[i]
+            room_left[i] -= load[i]
             plan[j] = i
             total += worth[j][i]
         curve[k] = total
@@ -218,10 +218,10 @@ def _feasible_episodes(
 
 
 @compiled
-def _paper_episodes(
+def _printed_episodes(
     rng: np.random.Generator, state: _State, curve: Any, cycles: Any, capacity: Any, freq: Any, deadline: Any
 ) -> None:
-    plan, open_, rewarded = state.plan, state.open, state.rewarded
+    plan, choosable, rewarded = state.plan, state.choosable, state.rewarded
     for k in range(len(curve)):
         total = 0.0
         # The cycles assigned to each server. Copying `freq` gives a container of the right length and kind.
@@ -232,8 +232,8 @@ def _paper_episodes(
             plan[j] = REJECTED
             count = 0
             for i in range(len(freq)):
-                open_[i] = rewarded[j][i]
-                if open_[i]:
+                choosable[i] = rewarded[j][i]
+                if choosable[i]:
                     count += 1
             if count == 0:
                 continue
@@ -242,7 +242,7 @@ def _paper_episodes(
             # the task's deadline. The second choice is not checked.
             time_left = (capacity[i] - used[i]) / freq[i]
             if used[i] > 0.0 and (used[i] > capacity[i] or time_left < deadline[j]):
-                open_[i] = False
+                choosable[i] = False
                 if count == 1:
                     continue
                 i = _choose(rng, state, j)
@@ -264,7 +264,7 @@ class Learning(Options, frozen=True):
     rate: Share = 0.01
     discount: Share = 0.9
     epsilon: Share = 0.9
-    """Probability to exploit rather than explore (mta.md 5, A17)."""
+    """Probability to exploit rather than explore. The paper's pseudocode has it the other way round (mta.md 5)."""
     episodes: Count = 500
 
     def __post_init__(self) -> None:
@@ -275,7 +275,7 @@ class Learning(Options, frozen=True):
 
 
 class QLearningPaper(Learning, frozen=True):
-    """Q-learning exactly as printed in the paper. Its plan may break C1."""
+    """Q-learning exactly as printed in the paper. Its plan may exceed capacities."""
 
     def on_paper(self, model: Model, search: Search) -> Found:
         inst = model.instance
