@@ -2,7 +2,7 @@
 
 Each solver runs on one instance of each size, smallest first, and stops after the first size that takes longer than
 `CAP_S`. The growth exponent is the least-squares slope of log(CPU time) against log(users x servers). Times below
-`_MIN_FIT_S` are mostly overhead and are left out of the fit. The papers used other machines and solvers, so compare only
+`_MIN_FIT_S` are mostly overhead and are left out of the fit. The papers had other machines and solvers, so compare only
 the slopes.
 """
 

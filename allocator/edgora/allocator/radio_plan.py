@@ -6,7 +6,7 @@ The request and the plan are plain data (`plan_messages`). The request names a p
 If the policy fails or its solution breaks a constraint, each UE is assigned to its nearest server, and each server's
 resources are shared equally. `RadioPlan.fallback` then gives the reason.
 
-Symbols (`Resources`): `assoc` is the UE's server, `phi` the offloaded share and `b` the bandwidth. `pu` and `ps` are the
+Symbols (`Resources`): `assoc` is the UE's server, `phi` the offloaded share, `b` the bandwidth. `pu` and `ps` are the
 transmit powers of UE and server, `fu` and `fs` their clock rates, and `gamma` is the share of `fs` that processes data;
 the rest makes blocks. A bit of data takes `eta` fuel to process, and `omega_b * eta_b` fuel to put into a block.
 """

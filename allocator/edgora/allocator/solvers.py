@@ -82,7 +82,7 @@ class Search:
         return self.stopped() or self.left_s() <= 0.0
 
     def status(self, own: Status = "done") -> Status:
-        """Return the status for a search that ends now: "interrupted" or "time_limit" if one applies, else `default`."""
+        """Return the status of a search that ends now: "interrupted" or "time_limit" if one applies, else `default`."""
         if self.stopped():
             return "interrupted"
         return "time_limit" if self.left_s() <= 0.0 else own
