@@ -1,22 +1,23 @@
 // Checks of certificates and proofs (ledger.md 8 and 15). They trust a list of validators and nothing else.
+// `domain` is the ledger's EIP-712 domain separator; `epoch` is the period in which those validators vote.
 //
 // Each `...Error` function returns null if the check passes, or else one sentence that says what is wrong.
 
 import { bigEndian, concat, hex0x, bytesEqual } from "./bytes.js";
-import { keccak, merkleVerify } from "./hashing.js";
-import { signedBy } from "./wallet.js";
+import { keccak, merkleVerify, NODE_PREFIX } from "./hashing.js";
+import { isSignedBy } from "./wallet.js";
 import { encode } from "./shapes.js";
-import { COMMIT, Epoch, Header, Members, Receipt, Tx, Vote } from "./wire.js";
+import { COMMIT_PHASE, Epoch, Header, Members, Receipt, Tx, Vote } from "./wire.js";
 
 /** @import { CertificateFields as Certificate, HandoverFields, HeaderFields, ReceiptProofFields, StateProofsFields, TxProofFields } from "./wire.js" */
 
-/** @typedef {{headers: HeaderFields[], certificate: Certificate}} Chain */
+/** @typedef {{headers: HeaderFields[], certificate: Certificate}} HeaderChain */
 
 /** The most Byzantine validators that a set of n tolerates. @param {number} n */
-export const faulty = (n) => Math.floor((n - 1) / 3);
+export const maxFaulty = (n) => Math.floor((n - 1) / 3);
 
 /** The number of votes that a certificate needs among n validators. @param {number} n */
-export const quorum = (n) => Math.floor((n + faulty(n)) / 2) + 1;
+export const quorum = (n) => Math.floor((n + maxFaulty(n)) / 2) + 1;
 
 /**
  * Check that a quorum of the validators signed the certificate's vote.
@@ -33,13 +34,13 @@ function certificateError({ vote, bitmap, signatures }, validators, domain) {
   if (signers.length !== signatures.length) return `${signatures.length} signatures for ${signers.length} signers`;
   if (signers.length < needed) return `${signers.length} of ${needed} needed signatures`;
   const digest = Vote.digest(vote, domain);
-  const badSigner = signers.find((index, position) => !signedBy(digest, signatures[position], validators[index]));
+  const badSigner = signers.find((index, position) => !isSignedBy(digest, signatures[position], validators[index]));
   return badSigner === undefined ? null : `signature of validator ${badSigner} is not by ${hex0x(validators[badSigner]).slice(2)}`;
 }
 
 /**
  * Check that a quorum certified the last header, and that each header is the child of the previous one.
- * @param {Chain} proof
+ * @param {HeaderChain} proof
  * @param {Uint8Array[]} validators
  * @param {Uint8Array} domain
  * @param {bigint} epoch
@@ -53,7 +54,7 @@ function chainError({ headers, certificate }, validators, domain, epoch) {
   }
   const last = headers[headers.length - 1];
   const { vote } = certificate;
-  if (vote.phase !== COMMIT || vote.epoch !== epoch || last.epoch !== epoch) {
+  if (vote.phase !== COMMIT_PHASE || vote.epoch !== epoch || last.epoch !== epoch) {
     return `the certificate is phase ${vote.phase} of epoch ${vote.epoch}; a commit of epoch ${epoch} is needed`;
   }
   if (vote.height !== last.height || !bytesEqual(vote.blockHash, hashes[hashes.length - 1])) {
@@ -111,6 +112,7 @@ export function transactionError(proof, validators, domain, epoch) {
 }
 
 const STATE_DEPTH = 12; // levels of the state's Merkle tree above its buckets
+const BUCKET_PREFIX = Uint8Array.of(2); // sets a bucket's hash apart from an inner node's
 
 /**
  * Compute the state root from a bucket and its Merkle path.
@@ -119,10 +121,10 @@ const STATE_DEPTH = 12; // levels of the state's Merkle tree above its buckets
 function stateRoot({ key, pairs, path }) {
   const lengthPrefixed = (/** @type {Uint8Array} */ octets) => [bigEndian(octets.length, 4), octets];
   const [high, low] = keccak(key);
-  let index = (high * 256 + low) >> 4; // the bucket: the first STATE_DEPTH bits of the key's hash
-  let node = keccak(Uint8Array.of(2), ...pairs.flat().flatMap(lengthPrefixed));
+  let index = (high * 256 + low) >> (16 - STATE_DEPTH); // the bucket: the first STATE_DEPTH bits of the key's hash
+  let node = keccak(BUCKET_PREFIX, ...pairs.flat().flatMap(lengthPrefixed));
   for (const sibling of path) {
-    node = index % 2 ? keccak(Uint8Array.of(1), sibling, node) : keccak(Uint8Array.of(1), node, sibling);
+    node = index % 2 ? keccak(NODE_PREFIX, sibling, node) : keccak(NODE_PREFIX, node, sibling);
     index >>= 1;
   }
   return node;

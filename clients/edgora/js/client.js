@@ -5,27 +5,28 @@ import { leave, exitStatus, withdraw } from "./exits.js";
 import { deposit, totalDeposits } from "./funding.js";
 import { Journal } from "./journal.js";
 import { Wallet } from "./wallet.js";
-import { runHere } from "./local.js";
-import { mostFuel, quote } from "./orders.js";
+import { runLocally } from "./local.js";
+import { mostFuel, quoteOrders } from "./orders.js";
 import { mergeStrips } from "./images.js";
 import { nodeUrls } from "./nodes.js";
 import { Session } from "./session.js";
 import { Ticket } from "./ticket.js";
 import { cancel } from "./transactions.js";
-import { isPicture, decodeOutput, readRequest, planWork } from "./work.js";
+import { isImageRequest, decodeOutput, readRequest, prepareOrders } from "./request.js";
 
 /** @import { Octets } from "./bytes.js" */
-/** @import { Entry } from "./journal.js" */
+/** @import { TicketEntry } from "./journal.js" */
 /** @import { Preferences } from "./orders.js" */
 /** @import { Report } from "./session.js" */
-/** @import { Options, Settings, Source, UE as Interface } from "./types/index.d.ts" */
-/** @import { Request } from "./work.js" */
+/** @import { Options, Settings, InputFile, UE as Interface } from "./types/index.d.ts" */
+/** @import { Request } from "./request.js" */
 
 const DEFAULT_DEPOSIT_WEI = 10n ** 16n;
-const MAX_WAIT_MS = 120_000;
+const QUOTE_WAIT_MS = 30_000; // how long a quote waits for unavailable nodes
+const MAX_WAIT_MS = 120_000; // how long a deposit or an exit waits
 const RETENTION_MS = 3_600_000; // how long nodes keep ended tasks; `resume` gives up on tickets older than this
 
-/** @implements {Interface} */
+/** The user's client (UE: user equipment). types/index.d.ts documents its methods. @implements {Interface} */
 class UE {
   /** @type {Map<string, Ticket>} */
   #tickets = new Map();
@@ -53,19 +54,19 @@ class UE {
   }
 
   get key() {
-    return this.session.wallet.file;
+    return this.session.wallet.keyFile;
   }
 
-  /** @param {string | Octets} kernel @param {Source} [file] @param {Options} [options] */
+  /** @param {string | Octets} kernel @param {InputFile} [file] @param {Options} [options] */
   async quote(kernel, file, options = {}) {
     const request = await readRequest(kernel, file, options, this.readPicture);
-    planWork(request); // throws early if the request is invalid, before any node is asked
+    prepareOrders(request); // throws early if the request is invalid, before any node is asked
     const quotes = await this.session.retryUnavailable(async () => {
-      const work = planWork(request, isPicture(request) ? await mostFuel(this.session) : undefined);
-      const orders = Array.from({ length: work.count }, (_, number) => work.order(number));
-      return quote(this.session, orders, wishesOf(options));
-    }, 30_000, this.report);
-    const sum = (/** @type {"fuelLimit" | "expectedMs"} */ name) => quotes.reduce((total, terms) => total + terms[name], 0);
+      const { count, build } = prepareOrders(request, isImageRequest(request) ? await mostFuel(this.session) : undefined);
+      const orders = Array.from({ length: count }, (_, number) => build(number));
+      return quoteOrders(this.session, orders, preferencesOf(options));
+    }, QUOTE_WAIT_MS, this.report);
+    const sum = (/** @type {"fuelLimit" | "expectedMs"} */ name) => quotes.reduce((total, quote) => total + quote[name], 0);
     const { source, sourceUrl, servers, refusals } = quotes[0];
     return {
       price: Math.max(...quotes.map(({ price }) => price)),
@@ -76,13 +77,13 @@ class UE {
     };
   }
 
-  /** @param {string | Octets} kernel @param {Source} [file] @param {Options} [options] */
+  /** @param {string | Octets} kernel @param {InputFile} [file] @param {Options} [options] */
   submit(kernel, file, options = {}) {
-    /** @type {Entry} */
+    /** @type {TicketEntry} */
     const entry = {
       id: hex0x(crypto.getRandomValues(new Uint8Array(8))).slice(2), ue: this.address, genesisId: this.genesisId,
       kernel: typeof kernel === "string" ? kernel : "", remark: options.remark ?? "", beganMs: Date.now(), count: 1, strips: null,
-      wishes: wishesOf(options), stage: "open", why: "",
+      wishes: preferencesOf(options), stage: "open", why: "",
     };
     const request = readRequest(kernel, file, options, this.readPicture).then(async (loaded) => {
       this.journal.saveInput(entry.id, loaded);
@@ -92,21 +93,21 @@ class UE {
     return this.#openTicket(entry, request);
   }
 
-  /** @param {string | Octets} kernel @param {Source} [file] @param {Options} [options] */
+  /** @param {string | Octets} kernel @param {InputFile} [file] @param {Options} [options] */
   compute(kernel, file, options) {
     return this.submit(kernel, file, options).result();
   }
 
-  /** @param {string} kernel @param {Source} [file] @param {Options} [options] */
+  /** @param {string} kernel @param {InputFile} [file] @param {Options} [options] */
   async computeHere(kernel, file, options = {}) {
-    const work = planWork(await readRequest(kernel, file, options, this.readPicture));
+    const orders = prepareOrders(await readRequest(kernel, file, options, this.readPicture));
     const outputs = [];
-    for (let number = 0; number < work.count; number += 1) outputs.push(await runHere(work.order(number)));
-    const output = work.strips ? mergeStrips(work.strips, outputs) : outputs[0];
+    for (let number = 0; number < orders.count; number += 1) outputs.push(await runLocally(orders.build(number)));
+    const output = orders.strips ? mergeStrips(orders.strips, outputs) : outputs[0];
     return { output, ...decodeOutput(kernel, output) };
   }
 
-  /** @param {Entry} entry @param {Promise<Request | undefined>} request */
+  /** @param {TicketEntry} entry @param {Promise<Request | undefined>} request */
   #openTicket(entry, request) {
     // Drop ended tickets to free the memory of their pictures.
     for (const [id, other] of this.#tickets) if (other.entry.stage !== "open") this.#tickets.delete(id);
@@ -127,7 +128,7 @@ class UE {
     return tickets;
   }
 
-  /** Close a ticket that is too old to resume: the nodes no longer have its result. @param {Entry} entry */
+  /** Close a ticket that is too old to resume: the nodes no longer have its result. @param {TicketEntry} entry */
   async #expire(entry) {
     const records = await this.journal.records(entry);
     const delivered = records.every((record) => record?.stage === "delivered");
@@ -156,7 +157,7 @@ class UE {
     return balanceOf(await this.session.account());
   }
 
-  /** @param {bigint} [wei] @param {import("./types/index.d.ts").Wallet} [wallet] */
+  /** @param {bigint} [wei] @param {import("./types/index.d.ts").BrowserWallet} [wallet] */
   async deposit(wei = DEFAULT_DEPOSIT_WEI, wallet) {
     const target = totalDeposits(await this.session.account()) + wei;
     return balanceOf(await deposit(this.session, wei, (account) => totalDeposits(account) >= target, wallet, MAX_WAIT_MS, this.report));
@@ -180,7 +181,7 @@ class UE {
 const balanceOf = ({ free, reserved, spent }) => ({ free: BigInt(free), reserved: BigInt(reserved), spent: BigInt(spent) });
 
 /** @param {Options} options @returns {Preferences} */
-const wishesOf = ({ agreed, maxPrice, deadlineMs }) => ({ price: agreed?.price, maxPrice, deadlineMs });
+const preferencesOf = ({ agreed, maxPrice, deadlineMs }) => ({ price: agreed?.price, maxPrice, deadlineMs });
 
 /**
  * Return the wallet from the given key file, else from storage, else a new one. Every key is stored, so that none is
@@ -192,8 +193,8 @@ const loadWallet = (journal, keyFile) =>
   journal.exclusively(async () => {
     const keyText = keyFile ?? (await journal.storage.get("key"));
     const wallet = typeof keyText === "string" ? await Wallet.load(keyText) : await Wallet.generate();
-    await journal.storage.set(`key/${hex0x(wallet.address)}`, wallet.file);
-    await journal.storage.set("key", wallet.file);
+    await journal.storage.set(`key/${hex0x(wallet.address)}`, wallet.keyFile);
+    await journal.storage.set("key", wallet.keyFile);
     return wallet;
   });
 
@@ -202,10 +203,9 @@ export async function connect(nodes, settings = {}) {
   const journal = new Journal(settings.storage ?? new Map());
   const urls = nodeUrls(nodes);
   const session = new Session(urls, await loadWallet(journal, settings.key), settings.genesisId ?? null, settings.urls ?? {});
-  session.wantsEvents = Boolean(settings.onEvent);
+  session.reportsProgress = Boolean(settings.onEvent);
   const ue = new UE(session, journal, settings);
   session.report = ue.report;
   await session.connect(ue.report);
   return ue;
 }
-

@@ -8,25 +8,26 @@ import { hex0x, bytesEqual, unhex } from "./bytes.js";
 import { EdgoraError, isRefusal, untrusted } from "./errors.js";
 import { keccak } from "./hashing.js";
 import { uploadToExecutor } from "./inputs.js";
-import { amount } from "./prices.js";
-import { contextOf, open, openResult, decodeEnvelope } from "./sealing.js";
-import { FRESH_MS } from "./session.js";
+import { costWei } from "./prices.js";
+import { sealContext, openSealed, openResult, decodeEnvelope } from "./sealing.js";
+import { CACHE_TTL_MS } from "./session.js";
 import { decode } from "./shapes.js";
 import { dispute } from "./transactions.js";
-import { now, pause } from "./transport.js";
+import { monotonicMs, pause } from "./transport.js";
 import { newestEpoch, offerOf } from "./trust.js";
-import { retryNotFound, FILED, hasResult, EndReports, timeoutError, watch, WITHOUT_RESULT } from "./watch.js";
+import { retryNotFound, PAST_ASSIGNED, hasResult, EndReports, timeoutError, watch, NO_RESULT_STATES } from "./watch.js";
 import { RunLog } from "./wire.js";
 
 /** @import { TaskRecord } from "./flow.js" */
 /** @import { Session, Report } from "./session.js" */
-/** @import { OfferFields } from "./trust.js" */
+/** @import { OfferFields } from "./wire.js" */
 
-const FIRST_HOLD_MS = 600; // the first long-poll timeout if there are several nodes; halved for a node that may be dead
-const MAX_HOLD_MS = 10_000;
+const FIRST_POLL_MS = 600; // the first long-poll timeout if there are several nodes; halved for a node that may be dead
+const MAX_POLL_MS = 10_000;
+const QUIET_MS = 1_000; // how long `watch` waits for an event before it asks another node
 
 /** A certified result fails to decrypt or to match its digest, which means that its executor lied. */
-class Unopenable extends EdgoraError {
+class ExecutorLied extends EdgoraError {
   /** @param {string} detail */
   constructor(detail) {
     super("untrusted", detail, { field: "result" });
@@ -36,21 +37,21 @@ class Unopenable extends EdgoraError {
 /**
  * Wait for the result, verify it against the quorum's certificate, and decrypt it. Dispute it if decryption fails.
  *
- * If the task ended without a result, return `why` (the reason) and `again` (whether to resubmit). `again` is true only
- * if more nodes report the end than may be Byzantine. Resubmitting after a false report could pay twice.
+ * If the task ended without a result, return `why` (the reason) and `mayRetry` (whether to submit a new task). That is
+ * true only if more nodes report the end than may be Byzantine. A new task after a false report could pay twice.
  * @param {Session} session
  * @param {TaskRecord} record
- * @param {boolean} ownModule whether the module is the user's own; if so, the run's log is fetched too
+ * @param {boolean} isOwnModule whether the module is the user's own; if so, the run's log is fetched too
  * @param {boolean} wantsEvents whether the caller wants the ledger's events
  * @param {Report} report
  * @param {number} maxWaitMs
  */
-export async function deliver(session, record, ownModule, wantsEvents, report, maxWaitMs) {
+export async function deliver(session, record, isOwnModule, wantsEvents, report, maxWaitMs) {
   const { task } = record;
-  const start = now();
+  const start = monotonicMs();
   const endReports = new EndReports(session);
-  let disputed = !record.secret; // without the secret we cannot tell who is at fault, so we never dispute
-  let lastWhy = wantsEvents ? (await watch(session, task, FILED, 1_000, maxWaitMs, report)).why : "";
+  let mayDispute = Boolean(record.secret); // without the secret we cannot tell who is at fault, so we never dispute
+  let lastWhy = wantsEvents ? (await watch(session, task, PAST_ASSIGNED, QUIET_MS, maxWaitMs, report)).why : "";
   let resubmitted = false;
   let polls = 0;
   const informedNodes = new Set();
@@ -58,8 +59,8 @@ export async function deliver(session, record, ownModule, wantsEvents, report, m
   const poll = async () => {
     try {
       const answer = await pollDelivery(session, task, polls);
-      const onlyOneKnows = informedNodes.has(session.first) && informedNodes.size < session.honestCount;
-      informedNodes.add(session.first);
+      const onlyOneKnows = informedNodes.has(session.firstNode) && informedNodes.size < session.weakQuorumSize;
+      informedNodes.add(session.firstNode);
       if (resubmitted || answer.result || !onlyOneKnows) return answer;
     } catch (error) {
       if (resubmitted || !(error instanceof EdgoraError) || error.code !== "not_found") throw error;
@@ -76,27 +77,27 @@ export async function deliver(session, record, ownModule, wantsEvents, report, m
     }
     if (result) {
       try {
-        const delivery = await verifyAndOpen(session, record, result, proofs, ownModule);
-        session.inputs.delete(task);
+        const delivery = await verifyAndOpen(session, record, result, proofs, isOwnModule);
+        session.sealedInputs.delete(task);
         const { height, executor } = delivery.certified;
         report("verified", `certified by a quorum at height ${height}, run by server ${executor}`, { task });
         return delivery;
       } catch (error) {
-        if (error instanceof Unopenable && !disputed) {
-          disputed = true;
+        if (error instanceof ExecutorLied && mayDispute) {
+          mayDispute = false;
           await disputeAndWait(session, task, error, report, maxWaitMs);
           continue;
         }
         failures += 1;
         if (!isRefusal(error) || failures === session.nodes.length) throw error;
       }
-    } else if (WITHOUT_RESULT.includes(state.state) || (FILED.includes(state.state) && !hasResult(state))) {
-      if (endReports.recordReport()) return { why: lastWhy, again: endReports.certain && state.reason?.code !== "CANCELLED" };
+    } else if (NO_RESULT_STATES.includes(state.state) || (PAST_ASSIGNED.includes(state.state) && !hasResult(state))) {
+      if (endReports.recordReport()) return { why: lastWhy, mayRetry: endReports.isCertain && state.reason?.code !== "CANCELLED" };
     } else {
       endReports.recordDenial();
-      if (now() - start > maxWaitMs) throw timeoutError(state, maxWaitMs);
+      if (monotonicMs() - start > maxWaitMs) throw timeoutError(state, maxWaitMs);
       await uploadToExecutor(session, state, report);
-      if (FILED.includes(state.state)) await pause(100); // this node cannot reach the servers that hold the result
+      if (PAST_ASSIGNED.includes(state.state)) await pause(100); // this node cannot reach the servers that hold the result
     }
   }
 }
@@ -107,8 +108,8 @@ export async function deliver(session, record, ownModule, wantsEvents, report, m
  * @param {string} body
  */
 async function resubmit(session, body) {
-  const options = { body, enough: session.honestCount, once: true };
-  await session.askSeveral("POST", `/v1/tasks?timeout_ms=${FIRST_HOLD_MS}`, () => null, options).catch(() => null);
+  const options = { body, enough: session.weakQuorumSize, singlePass: true };
+  await session.askSeveral("POST", `/v1/tasks?timeout_ms=${FIRST_POLL_MS}`, () => null, options).catch(() => null);
 }
 
 /**
@@ -119,14 +120,14 @@ async function resubmit(session, body) {
  * @param {number} polls
  */
 async function pollDelivery(session, task, polls) {
-  const firstMs = session.answering.has(session.first) ? FIRST_HOLD_MS : FIRST_HOLD_MS / 2;
-  const heldMs = session.nodes.length > 1 ? Math.min(firstMs * 2 ** polls, MAX_HOLD_MS) : MAX_HOLD_MS;
+  const firstMs = session.responsive.has(session.firstNode) ? FIRST_POLL_MS : FIRST_POLL_MS / 2;
+  const longPollMs = session.nodes.length > 1 ? Math.min(firstMs * 2 ** polls, MAX_POLL_MS) : MAX_POLL_MS;
   try {
-    const [[, answer]] = await session.askSeveral("GET", `/v1/tasks/${task}/delivery?timeout_ms=${heldMs}`, JSON.parse, { heldMs });
+    const [[, answer]] = await session.askSeveral("GET", `/v1/tasks/${task}/delivery?timeout_ms=${longPollMs}`, JSON.parse, { longPollMs });
     return answer;
   } catch (error) {
     if (!(error instanceof EdgoraError) || error.code !== "not_found" || error.field) throw error;
-    return fetchInParts(session, task);
+    return fetchInParts(session, task); // not_found without a field: the route is unknown, not the task
   }
 }
 
@@ -139,7 +140,7 @@ async function fetchInParts(session, task) {
   const state = await session.get(`/v1/tasks/${task}`);
   const proofs = await session.get(`/v1/tasks/${task}/proof`);
   const filed = proofs.items.some((/** @type {any} */ { name }) => name === "RESULT_HASH");
-  if (filed && hasResult(state) && !WITHOUT_RESULT.includes(state.state)) {
+  if (filed && hasResult(state) && !NO_RESULT_STATES.includes(state.state)) {
     return { task: state, proofs, result: await session.get(`/v1/tasks/${task}/result`) };
   }
   await pause(150);
@@ -152,37 +153,38 @@ async function fetchInParts(session, task) {
  * @param {TaskRecord} record
  * @param {any} result
  * @param {any} proofs
- * @param {boolean} ownModule
+ * @param {boolean} isOwnModule
  */
-async function verifyAndOpen(session, { task, salt, secret, submission }, { envelope }, { items }, ownModule) {
+async function verifyAndOpen(session, { task, salt, secret, submission }, { envelope }, { items }, isOwnModule) {
   const { trust, wallet } = session;
   const offer = offerOf(JSON.parse(submission).offer);
-  await session.learn(newestEpoch(items));
-  const certified = trust.result(task, hex0x(decodeEnvelope(envelope).digest), items);
+  await session.learnEpochs(newestEpoch(items));
+  const certified = trust.certifiedResult(task, hex0x(decodeEnvelope(envelope).digest), items);
   if (!certified) throw untrusted("the sealed result is not one that was certified for this task", { field: "result" });
   const { executor, code, resultDigest } = certified;
-  const output = await openResult(envelope, wallet, contextOf(trust, offer), resultDigest, task, secret).catch((error) => {
-    throw error.code === "bad_seal" ? new Unopenable(`server ${executor} sealed a result that does not open: ${error.detail}`) : error;
+  const output = await openResult(envelope, wallet, sealContext(trust, offer), resultDigest, task, secret).catch((error) => {
+    throw error.code === "bad_seal" ? new ExecutorLied(`server ${executor} sealed a result that does not open: ${error.detail}`) : error;
   });
+  // The certified digest is keccak(salt || result code as two bytes || output). Code 0 means that the run succeeded.
   if (!bytesEqual(keccak(unhex(salt), Uint8Array.of(0, code), output), resultDigest)) {
-    throw new Unopenable(`server ${executor} sealed another result than it filed`);
+    throw new ExecutorLied(`server ${executor} sealed another result than it filed`);
   }
-  const log = certified.code || ownModule ? await fetchRunLog(session, task, certified.executor, offer) : null;
-  return { task, certified, output, cost: amount(certified.fuelUsed, offer.price), offer, proofs: items, log };
+  const log = code || isOwnModule ? await fetchRunLog(session, task, executor, offer) : null;
+  return { task, certified, output, cost: costWei(certified.fuelUsed, offer.price), offer, proofs: items, log };
 }
 
 /**
  * Dispute the result and wait for the audit's verdict. Throws if it is too late to dispute.
  * @param {Session} session
  * @param {string} task
- * @param {Unopenable} fault
+ * @param {ExecutorLied} lie
  * @param {Report} report
  * @param {number} maxWaitMs
  */
-async function disputeAndWait(session, task, fault, report, maxWaitMs) {
-  const cannotDispute = (/** @type {string} */ why) => untrusted(`${fault.detail}; it cannot be disputed: ${why}`, { field: "result" });
+async function disputeAndWait(session, task, lie, report, maxWaitMs) {
+  const cannotDispute = (/** @type {string} */ why) => untrusted(`${lie.detail}; it cannot be disputed: ${why}`, { field: "result" });
   let refusal = "";
-  report("disputed", `${fault.detail}; auditors compute it again before anything is paid`, { task });
+  report("disputed", `${lie.detail}; auditors compute it again before anything is paid`, { task });
   try {
     await dispute(session, task);
   } catch (error) {
@@ -190,8 +192,8 @@ async function disputeAndWait(session, task, fault, report, maxWaitMs) {
     if (error.rule !== "NOT_DISPUTABLE") throw cannotDispute(error.detail);
     refusal = error.detail; // another page with our key, or an auditor, may have disputed it already
   }
-  const { state } = await watch(session, task, FILED.filter((name) => name !== "DONE"), 1_000, maxWaitMs, report);
-  if (refusal && !WITHOUT_RESULT.includes(state)) throw cannotDispute(refusal);
+  const { state } = await watch(session, task, PAST_ASSIGNED.filter((name) => name !== "DONE"), QUIET_MS, maxWaitMs, report);
+  if (refusal && !NO_RESULT_STATES.includes(state)) throw cannotDispute(refusal);
 }
 
 /**
@@ -203,10 +205,10 @@ async function disputeAndWait(session, task, fault, report, maxWaitMs) {
  */
 async function fetchRunLog(session, task, executor, offer) {
   try {
-    const { servers } = await session.listing(FRESH_MS);
+    const { servers } = await session.getListing(CACHE_TTL_MS);
     const node = session.serverUrl(servers.find((/** @type {any} */ { id }) => id === executor)) ?? undefined;
-    const envelope = JSON.parse(await session.ask("GET", `/v1/tasks/${task}/log`, { node, once: true, timeoutMs: 2_000 }));
-    const log = decode(RunLog, await open(envelope, session.wallet, contextOf(session.trust, offer)));
+    const envelope = JSON.parse(await session.ask("GET", `/v1/tasks/${task}/log`, { node, singlePass: true, timeoutMs: 2_000 }));
+    const log = decode(RunLog, await openSealed(envelope, session.wallet, sealContext(session.trust, offer)));
     return { reason: log.reason, exitStatus: log.exitStatus, stderr: new TextDecoder().decode(log.stderr) };
   } catch {
     return null;

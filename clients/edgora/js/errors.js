@@ -34,25 +34,27 @@ export class EdgoraError extends Error {
   }
 }
 
-/** @type {(detail: string, details?: ErrorDetails) => EdgoraError} */
+/** @typedef {(detail: string, details?: ErrorDetails) => EdgoraError} MakeError */
+
+/** @type {MakeError} A request that is wrong as it stands. */
 export const refused = (detail, details) => new EdgoraError("bad_request", detail, details);
 
-/** @type {(detail: string, details?: ErrorDetails) => EdgoraError} Malformed data. */
+/** @type {MakeError} Malformed data. */
 export const badEncoding = (detail, details) => new EdgoraError("bad_encoding", detail, details);
 
-/** @type {(detail: string, details?: ErrorDetails) => EdgoraError} */
+/** @type {MakeError} */
 export const tooLarge = (detail, details) => new EdgoraError("too_large", detail, details);
 
-/** @type {(detail: string, details?: ErrorDetails) => EdgoraError} */
+/** @type {MakeError} */
 export const unavailable = (detail, details) => new EdgoraError("unavailable", detail, details);
 
-/** @type {(detail: string, details?: ErrorDetails) => EdgoraError} Unproven claim of a node. */
+/** @type {MakeError} Unproven claim of a node. */
 export const untrusted = (detail, details) => new EdgoraError("untrusted", detail, details);
 
-/** @type {(detail: string, details?: ErrorDetails) => EdgoraError} Timeout; outcome unknown. */
-export const unknown = (detail, details) => new EdgoraError("unknown", detail, details);
+/** @type {MakeError} Timeout; outcome unknown. */
+export const outcomeUnknown = (detail, details) => new EdgoraError("unknown", detail, details);
 
-/** @param {unknown} error @returns {error is EdgoraError} */
+/** Whether the error is final: a retry would not help. @param {unknown} error @returns {error is EdgoraError} */
 export const isRefusal = (error) => error instanceof EdgoraError && !error.passing;
 
 /** @param {unknown} error @returns {error is EdgoraError} */

@@ -10,7 +10,7 @@ import { Exit, Move } from "./wire.js";
 const SIGNATURE_VALID_S = 600;
 const SEND_TIMEOUT_MS = 60_000; // request timeout; long because the node waits for a block of the chain
 
-/** @param {any} exit @returns {import("./types/index.d.ts").Leaving} */
+/** @param {any} exit @returns {import("./types/index.d.ts").ExitStatus} */
 const parseExit = ({ deposit, exit_at_s: freeAtS }) => ({ deposit: BigInt(deposit), freeAtMs: freeAtS === null ? null : 1000 * freeAtS });
 
 /** @param {Session} session */
@@ -24,8 +24,9 @@ export const exitStatus = async (session) => parseExit(await fetchExit(session))
  * @param {Trust} own
  * @param {Trust} other
  */
-function neighbourContract(own, other) {
-  if (own.shared && other.shared && bytesEqual(own.shared, other.shared) && own.id !== other.id) return other.contract;
+function otherRegionAddress(own, other) {
+  const sharesContract = own.sharedContract && other.sharedContract && bytesEqual(own.sharedContract, other.sharedContract);
+  if (sharesContract && own.id !== other.id) return other.contract;
   throw refused(`consortium ${other.id} is not another region of this contract`, {
     field: "region", fix: "take the deposit out to your address, and deposit it there",
   });
@@ -37,7 +38,7 @@ function neighbourContract(own, other) {
  * @param {Trust} [into] another region of the same contract, to which the deposit moves
  */
 export async function leave(session, maxWaitMs, report, into) {
-  const region = into && neighbourContract(session.trust, into);
+  const region = into && otherRegionAddress(session.trust, into);
   const exit = await fetchExit(session);
   if (exit.exit_at_s !== null) return parseExit(exit);
   if (exit.deposit === "0") throw refused(`${session.address} has no deposit`, { field: "deposit" });
@@ -47,7 +48,7 @@ export async function leave(session, maxWaitMs, report, into) {
   const signature = await session.wallet.sign(region ? Move.digest({ ...order, region }, market) : Exit.digest(order, market));
   const body = { valid_until_s: validUntil, signature: hex0x(signature), ...(region && { region: hex0x(region) }) };
   report("exit", "a node brings the signed exit to the chain");
-  return post(session, region ? "move" : "exit", JSON.stringify(body), maxWaitMs, report);
+  return postExitAction(session, region ? "move" : "exit", JSON.stringify(body), maxWaitMs, report);
 }
 
 /**
@@ -56,14 +57,14 @@ export async function leave(session, maxWaitMs, report, into) {
  * @param {number} maxWaitMs
  * @param {Report} report
  */
-export const withdraw = (session, maxWaitMs, report) => post(session, "withdraw", undefined, maxWaitMs, report);
+export const withdraw = (session, maxWaitMs, report) => postExitAction(session, "withdraw", undefined, maxWaitMs, report);
 
 /**
  * Post to one node at a time. Otherwise several nodes would pay gas for the same transaction.
  * @param {Session} session @param {string} action @param {string | undefined} body @param {number} maxWaitMs @param {Report} report
  */
-const post = (session, action, body, maxWaitMs, report) =>
+const postExitAction = (session, action, body, maxWaitMs, report) =>
   session.retryUnavailable(async () => {
-    const options = { body, node: session.first, timeoutMs: SEND_TIMEOUT_MS, once: true };
+    const options = { body, node: session.firstNode, timeoutMs: SEND_TIMEOUT_MS, singlePass: true };
     return parseExit(JSON.parse(await session.ask("POST", `/v1/accounts/${session.address}/${action}`, options)));
   }, maxWaitMs, report);

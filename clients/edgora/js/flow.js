@@ -13,38 +13,39 @@
 
 import { fromBigEndian, hex0x, unhex } from "./bytes.js";
 import { EdgoraError, unavailable } from "./errors.js";
-import { voucherFor } from "./funding.js";
-import { ensureFunds, placeOrder } from "./offers.js";
-import { amount, maxSettlementFee } from "./prices.js";
+import { signVoucher } from "./funding.js";
+import { ensureFunds, prepareOffer } from "./offers.js";
+import { costWei, maxSettlementFee } from "./prices.js";
 import { encode } from "./shapes.js";
-import { isSeqConflict, nextTx } from "./transactions.js";
-import { now, pause } from "./transport.js";
+import { isSeqConflict, signNextTx, RETRY_PAUSE_MS, TASK_LANE } from "./transactions.js";
+import { monotonicMs, pause } from "./transport.js";
 import { offerBody, offerOf } from "./trust.js";
 import { KIND, Offer, TaskPayload } from "./wire.js";
 
 /** @import { Octets } from "./bytes.js" */
 /** @import { Order, Preferences } from "./orders.js" */
 /** @import { Session, Report } from "./session.js" */
-/** @import { OfferFields } from "./trust.js" */
+/** @import { OfferFields } from "./wire.js" */
 
 /**
  * @typedef {object} TaskRecord the journal's record of a task
  * @property {string} task
  * @property {string} stage signed, accepted or delivered
  * @property {string} salt needed to check the output against the result's digest
- * @property {string} [secret] decrypts the sealed result; missing in records written by release 398c6e2
+ * @property {string} [secret] decrypts the sealed result; missing in older records
  * @property {string} submission the signed body, as it is sent
  * @property {TaskRecord} [earlier] a previous, refused offer for the same order. Both offers have the same sequence
  *   number in the lane, so at most one is executed, even if the refusal was a lie
  */
 
-/** @typedef {(noted: TaskRecord) => Promise<void>} SaveRecord stores a record; resolves once it is durable */
+/** @typedef {(record: TaskRecord) => Promise<void>} SaveRecord stores a record; resolves once it is durable */
 
-const ORDER_TIMEOUT_MS = 5_000; // how long a node waits for the ledger to execute a task
+const EXECUTE_WAIT_MS = 5_000; // how long a node waits for the ledger to execute a task
+const DEPOSIT_RETRIES = 4; // how often a refusal for a short deposit is retried with refreshed account data
 // Rules that refuse an offer made from outdated adverts or an outdated clock.
-const OUTDATED_RULES = ["DEADLINE_TOO_FAR", "DEADLINE_TOO_SOON", "FUEL_TOO_LARGE", "NOT_AUDITABLE", "PRICE_TOO_LOW", "VOUCHER_TOO_LATE"];
+const STALE_OFFER_RULES = ["DEADLINE_TOO_FAR", "DEADLINE_TOO_SOON", "FUEL_TOO_LARGE", "NOT_AUDITABLE", "PRICE_TOO_LOW", "VOUCHER_TOO_LATE"];
 // Rules that refuse a submission signed from outdated account data, or sent to a node that is behind.
-const NOT_YET_RULES = ["LOCK_UNKNOWN", "CHAIN_NOT_SEEN", "UNKNOWN_SENDER", "VOUCHER_SHORT"];
+const TRANSIENT_RULES = ["LOCK_UNKNOWN", "CHAIN_NOT_SEEN", "UNKNOWN_SENDER", "VOUCHER_SHORT"];
 
 /**
  * Put an order on the ledger. Only one submission per key may run at a time: each transaction takes the next sequence
@@ -54,41 +55,41 @@ const NOT_YET_RULES = ["LOCK_UNKNOWN", "CHAIN_NOT_SEEN", "UNKNOWN_SENDER", "VOUC
  * once more.
  * @param {Session} session
  * @param {Order} order
- * @param {Preferences} wishes
+ * @param {Preferences} preferences
  * @param {SaveRecord} save
  * @param {Report} report
  * @param {number} maxWaitMs
- * @param {TaskRecord} [earlier]
+ * @param {TaskRecord} [earlier] the refused offer that this one replaces
  * @param {boolean} [sourceFailed] whether another source has failed already
  * @returns {Promise<TaskRecord>}
  */
-export async function submit(session, order, wishes, save, report, maxWaitMs, earlier, sourceFailed = false) {
-  const { isFresh } = session;
-  const retryUncached = (/** @type {TaskRecord | undefined} */ refusedRecord, /** @type {boolean} */ failed) => {
-    session.forget();
-    return submit(session, order, wishes, save, report, maxWaitMs, refusedRecord, failed);
+export async function submit(session, order, preferences, save, report, maxWaitMs, earlier, sourceFailed = false) {
+  const useCache = session.isCacheFresh;
+  const retryUncached = (/** @type {TaskRecord | undefined} */ refusedRecord, /** @type {boolean} */ hasSourceFailed) => {
+    session.clearCache();
+    return submit(session, order, preferences, save, report, maxWaitMs, refusedRecord, hasSourceFailed);
   };
-  let placed;
+  let prepared;
   const uploading = { source: "" }; // the URL of the source while an upload to it is in progress
   try {
-    placed = await placeOrder(session, order, wishes, report, maxWaitMs, isFresh, sourceFailed, uploading);
+    prepared = await prepareOffer(session, order, preferences, report, maxWaitMs, useCache, sourceFailed, uploading);
   } catch (error) {
     if (uploading.source) session.demoteNode(uploading.source);
-    if (sourceFailed || !(isFresh || uploading.source) || !(error instanceof EdgoraError)) throw error;
+    if (sourceFailed || !(useCache || uploading.source) || !(error instanceof EdgoraError)) throw error;
     return retryUncached(earlier, Boolean(uploading.source));
   }
-  const { terms, offer, secrets, stored } = placed;
-  const account = await ensureFunds(session, terms.maximum, placed.account ?? (await session.account()), maxWaitMs, report);
-  let record = await signSubmission(session, offer, stored, { ...secrets, earlier }, account);
+  const { quote, offer, secrets, sourceSignature } = prepared;
+  const account = await ensureFunds(session, quote.maximum, prepared.account ?? (await session.account()), maxWaitMs, report);
+  let record = await signSubmission(session, offer, sourceSignature, { ...secrets, earlier }, account);
   const saveLatest = async (/** @type {TaskRecord} */ newest) => {
     record = newest;
     await save(newest);
   };
   await saveLatest(record);
   try {
-    return await post(session, record, saveLatest, report, maxWaitMs, terms.sourceUrl);
+    return await postUntilAccepted(session, record, saveLatest, report, maxWaitMs, quote.sourceUrl);
   } catch (error) {
-    if (!isFresh || !(error instanceof EdgoraError) || !OUTDATED_RULES.includes(error.rule ?? "")) throw error;
+    if (!useCache || !(error instanceof EdgoraError) || !STALE_OFFER_RULES.includes(error.rule ?? "")) throw error;
     session.preferNext(); // this node's clock may be wrong, so try the next node
     return retryUncached(record, sourceFailed);
   }
@@ -103,26 +104,27 @@ export async function submit(session, order, wishes, save, report, maxWaitMs, ea
  * @param {SaveRecord} save
  * @param {Report} report
  * @param {number} maxWaitMs
- * @param {string} [first] the node to ask first
+ * @param {string} [firstNode] the node to ask first
  * @returns {Promise<TaskRecord>}
  */
-export async function post(session, record, save, report, maxWaitMs, first) {
-  const deadline = now() + maxWaitMs;
+export async function postUntilAccepted(session, record, save, report, maxWaitMs, firstNode) {
+  const deadline = monotonicMs() + maxWaitMs;
   for (let attempt = 0; ; attempt += 1) {
     try {
-      await sendSubmission(session, record, report, maxWaitMs, first);
+      await postSubmission(session, record, report, maxWaitMs, firstNode);
       break;
     } catch (error) {
       const rule = error instanceof EdgoraError ? (error.rule ?? "") : "";
       if (rule === "DUPLICATE" && record.earlier) {
+        // The sequence number is taken, perhaps by the earlier offer. If so, that one is our task.
         if (await resendAndCheck(session, record.earlier, report, maxWaitMs)) {
           record = record.earlier;
           break;
         }
         record = { ...record, earlier: undefined }; // its sequence number is used, so it can never be ordered
       } else {
-        const mayPassLater = NOT_YET_RULES.includes(rule) || isSeqConflict(error);
-        const retry = (rule === "DEPOSIT_SHORT" && attempt < 4) || (mayPassLater && now() < deadline);
+        const mayPassLater = TRANSIENT_RULES.includes(rule) || isSeqConflict(error);
+        const retry = (rule === "DEPOSIT_SHORT" && attempt < DEPOSIT_RETRIES) || (mayPassLater && monotonicMs() < deadline);
         if (!retry) {
           if (rule) await session.requireQuorum(); // throws if the real cause is that the ledger has no quorum
           throw error;
@@ -130,7 +132,7 @@ export async function post(session, record, save, report, maxWaitMs, first) {
       }
       if (attempt) {
         session.preferNext(); // re-signing with this node's account data did not help, so the node is behind
-        await pause(250);
+        await pause(RETRY_PAUSE_MS);
       }
       const { offer, stored } = JSON.parse(record.submission);
       record = await signSubmission(session, offerOf(offer), unhex(stored), record, await session.account());
@@ -148,20 +150,20 @@ export async function post(session, record, save, report, maxWaitMs, first) {
  * @param {TaskRecord} record
  * @param {Report} report
  * @param {number} maxWaitMs
- * @param {string} [first]
+ * @param {string} [firstNode]
  */
-async function sendSubmission(session, { task, submission: body }, report, maxWaitMs, first) {
-  const send = () => session.askSeveral("POST", `/v1/tasks?timeout_ms=${ORDER_TIMEOUT_MS}`, (text) => {
+async function postSubmission(session, { task, submission: body }, report, maxWaitMs, firstNode) {
+  const send = () => session.askSeveral("POST", `/v1/tasks?timeout_ms=${EXECUTE_WAIT_MS}`, (text) => {
     const { height, task: state } = JSON.parse(text);
     return { height, why: String(state.why) };
-  }, { body, first, timeoutMs: 2 * ORDER_TIMEOUT_MS, once: true }).catch((error) => {
+  }, { body, firstNode, timeoutMs: 2 * EXECUTE_WAIT_MS, singlePass: true }).catch((error) => {
     throw error.code === "conflict" ? unavailable(error.detail, error) : error; // another process with our key was faster
   });
   try {
     const [[, { height, why }]] = await session.retryUnavailable(send, maxWaitMs, report);
     const { fuel_limit: fuel, price } = JSON.parse(body).offer;
-    session.recordOrdered();
-    session.owed += amount(fuel, price) + maxSettlementFee(session.trust);
+    session.recordAccepted();
+    session.maxOwedWei += costWei(fuel, price) + maxSettlementFee(session.trust);
     report("ordered", `on the ledger at height ${height}: ${why}`, { task });
   } catch (error) {
     if (!(error instanceof EdgoraError) || error.rule !== "OFFER_SEEN") throw error;
@@ -178,7 +180,7 @@ async function sendSubmission(session, { task, submission: body }, report, maxWa
  */
 async function resendAndCheck(session, record, report, maxWaitMs) {
   try {
-    await sendSubmission(session, record, report, maxWaitMs);
+    await postSubmission(session, record, report, maxWaitMs);
     return true;
   } catch (error) {
     if (error instanceof EdgoraError && error.rule) return false;
@@ -187,23 +189,24 @@ async function resendAndCheck(session, record, report, maxWaitMs) {
 }
 
 /**
+ * Sign the voucher and the transaction for an offer. An offer that replaces `earlier` takes its sequence number.
  * @param {Session} session
  * @param {OfferFields} offer
- * @param {Octets} stored
+ * @param {Octets} stored the source's signature that it keeps the input
  * @param {{salt: string, secret?: string, earlier?: TaskRecord}} carriedOver
  * @param {any} account
  * @returns {Promise<TaskRecord>}
  */
 async function signSubmission(session, offer, stored, { salt, secret, earlier }, account) {
   const seq = earlier && JSON.parse(earlier.submission).seq;
-  const voucher = await voucherFor(session, offer, account, await session.timeMs());
+  const voucher = await signVoucher(session, offer, account, await session.nodeTimeMs());
   const payload = encode(TaskPayload, { offer, stored, voucher });
   const submission = {
     offer: offerBody(offer),
     stored: hex0x(stored),
     voucher: { cap: String(fromBigEndian(voucher.cap)), valid_until_s: voucher.validUntil, signature: hex0x(voucher.signature) },
-    ...(await nextTx(session, KIND.TASK, 0, payload, account, seq)),
-    result_key: hex0x(session.wallet.spki),
+    ...(await signNextTx(session, KIND.TASK, TASK_LANE, payload, account, seq)),
+    result_key: hex0x(session.wallet.rsaSpki),
   };
   const task = hex0x(Offer.digest(offer, session.trust.market));
   return { task, stage: "signed", salt, secret, submission: JSON.stringify(submission), ...(earlier ? { earlier } : {}) };

@@ -1,18 +1,18 @@
 // Funding a UE: a deposit in the contract, and the voucher that lets the platform draw on the deposit.
 
 import { bigEndian, concat, fromBigEndian, hex0x, utf8 } from "./bytes.js";
-import { refused, unavailable, unknown } from "./errors.js";
+import { refused, unavailable, outcomeUnknown } from "./errors.js";
 import { keccak } from "./hashing.js";
-import { amount, maxSettlementFee } from "./prices.js";
+import { costWei, maxSettlementFee } from "./prices.js";
 import { decode } from "./shapes.js";
-import { send } from "./transport.js";
+import { sendRequest } from "./transport.js";
 import { AccountTotals, Voucher } from "./wire.js";
 
 /** @import { Session, Report } from "./session.js" */
+/** @import { BrowserWallet } from "./types/index.d.ts" */
 
-/** @typedef {{request: (call: {method: string, params?: unknown[]}) => Promise<any>}} Provider a browser's wallet (EIP-1193) */
-
-const CLOCK_SLACK_S = 5;
+const CLOCK_SLACK_S = 5; // the allowance for clock skew in a voucher's expiry time
+const ACCOUNT_KEY_PREFIX = utf8("m/a/"); // followed by an address, an account's key in the ledger's state
 const DEPOSIT_FOR_SELECTOR = keccak(utf8("depositFor(address)")).slice(0, 4);
 
 /**
@@ -26,7 +26,7 @@ export const totalDeposits = ({ balance, spent }) => BigInt(balance) + BigInt(sp
  * @param {Session} session
  * @param {bigint} wei
  * @param {(account: any) => boolean} isEnough
- * @param {Provider | undefined} wallet
+ * @param {BrowserWallet | undefined} wallet
  * @param {number} maxWaitMs
  * @param {Report} report
  */
@@ -35,7 +35,7 @@ export async function deposit(session, wei, isEnough, wallet, maxWaitMs, report)
   return session.retryUnavailable(async () => {
     const account = await session.account();
     if (isEnough(account)) return account;
-    throw unknown("the deposit is on the chain, and a quorum has not attested it yet", { field: "balance" });
+    throw outcomeUnknown("the deposit is on the chain, and a quorum has not attested it yet", { field: "balance" });
   }, maxWaitMs, report);
 }
 
@@ -56,9 +56,9 @@ async function depositFromFaucet(session, wei, maxWaitMs, report) {
 async function findFaucet(session) {
   const unreachable = [];
   const { items } = await session.get("/v1/servers");
-  for (const url of new Set([session.first, ...session.nodes, ...items.map((/** @type {any} */ server) => session.serverUrl(server))])) {
+  for (const url of new Set([session.firstNode, ...session.nodes, ...items.map((/** @type {any} */ server) => session.serverUrl(server))])) {
     if (!url) continue;
-    const reply = await send("GET", `${url}/v1/info`, 5_000);
+    const reply = await sendRequest("GET", `${url}/v1/info`, 5_000);
     if ("reason" in reply) unreachable.push(url);
     else if (reply.status === 200 && JSON.parse(reply.text).development) return url;
   }
@@ -66,7 +66,7 @@ async function findFaucet(session) {
   return null;
 }
 
-/** @param {Session} session @param {bigint} wei @param {Provider} wallet @param {Report} report */
+/** @param {Session} session @param {bigint} wei @param {BrowserWallet} wallet @param {Report} report */
 async function depositFromWallet(session, wei, wallet, report) {
   const { genesis, contract } = session.trust;
   const chainId = `0x${genesis.chainId.toString(16)}`;
@@ -75,6 +75,7 @@ async function depositFromWallet(session, wei, wallet, report) {
     if (BigInt(await wallet.request({ method: "eth_chainId" })) !== genesis.chainId) {
       await wallet.request({ method: "wallet_switchEthereumChain", params: [{ chainId }] });
     }
+    // The ABI pads the address to 32 bytes.
     const data = hex0x(concat(DEPOSIT_FOR_SELECTOR, new Uint8Array(12), session.wallet.address));
     const value = `0x${wei.toString(16)}`;
     report("deposit", `asking your wallet for ${wei} wei`);
@@ -94,13 +95,13 @@ async function depositFromWallet(session, wei, wallet, report) {
  * @param {Session} session
  * @param {{fuelLimit: number, price: number}} offer
  * @param {any} account
- * @param {number} timeMs
+ * @param {number} nodeTimeMs the current time on the nodes' clock
  */
-export async function voucherFor(session, offer, account, timeMs) {
+export async function signVoucher(session, offer, account, nodeTimeMs) {
   const { market, exitDelayS, marginMs } = session.trust;
   const owedBefore = await verifiedOwed(session, BigInt(account.spent) + BigInt(account.reserved));
-  const cap = owedBefore + amount(offer.fuelLimit, offer.price) + maxSettlementFee(session.trust);
-  const latestExpiry = Math.floor((timeMs + 1000 * exitDelayS - marginMs) / 1000);
+  const cap = owedBefore + costWei(offer.fuelLimit, offer.price) + maxSettlementFee(session.trust);
+  const latestExpiry = Math.floor((nodeTimeMs + 1000 * exitDelayS - marginMs) / 1000);
   const validUntil = Math.max(latestExpiry - CLOCK_SLACK_S, Math.min(latestExpiry, account.voucher?.valid_until_s ?? 0));
   const signature = await session.wallet.sign(Voucher.digest({ cap, validUntil }, market));
   return { cap: bigEndian(cap, 12), validUntil, signature };
@@ -113,12 +114,12 @@ export async function voucherFor(session, offer, account, timeMs) {
  * @param {bigint} claimed
  */
 async function verifiedOwed(session, claimed) {
-  if (claimed > session.owed) {
-    const { value } = await session.state(hex0x(concat(utf8("m/a/"), session.wallet.address)));
+  if (claimed > session.maxOwedWei) {
+    const { value } = await session.fetchStateProof(hex0x(concat(ACCOUNT_KEY_PREFIX, session.wallet.address)));
     if (value) {
       const { spent, reserved } = decode(AccountTotals, value);
-      session.owed = fromBigEndian(spent) + fromBigEndian(reserved);
+      session.maxOwedWei = fromBigEndian(spent) + fromBigEndian(reserved);
     }
   }
-  return claimed < session.owed ? claimed : session.owed;
+  return claimed < session.maxOwedWei ? claimed : session.maxOwedWei;
 }

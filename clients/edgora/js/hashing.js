@@ -13,7 +13,7 @@ export function keccak(...parts) {
 }
 
 const LEAF_PREFIX = Uint8Array.of(0);
-const NODE_PREFIX = Uint8Array.of(1);
+export const NODE_PREFIX = Uint8Array.of(1);
 
 /**
  * Whether data is leaf `index` of `count` under this root.

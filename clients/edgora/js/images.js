@@ -5,16 +5,14 @@
 
 import { base64, concat } from "./bytes.js";
 import { badEncoding, refused, tooLarge } from "./errors.js";
-import { limitsOf, getManifest } from "./manifest.js";
+import { callLimits, getManifest } from "./manifest.js";
 
 /** @import { Octets } from "./bytes.js" */
-
-/** @typedef {{width: number, height: number, channels: 1 | 3, data: Octets}} Picture samples row by row */
-/** @typedef {{width: number, height: number, channels?: number, data: Uint8Array | Uint8ClampedArray}} Pixels an ImageData, or a Picture */
+/** @import { Picture, Pixels } from "./types/index.d.ts" */
 
 const HEADER_OCTETS = 12;
-const MAX_TASK_SAMPLES = 16 * 1024 * 1024 - 1024; // per task
-const MAX_PICTURE_SAMPLES = 3 * 80_000_000;
+const MAX_TASK_SAMPLES = 16 * 1024 * 1024 - 1024; // a task's input of 16 MiB, less room for the arguments
+const MAX_TILED_SAMPLES = 3 * 80_000_000; // of a whole picture, however many strips it takes: 80 megapixels of RGB
 const MAX_STRIP_FUEL = 300_000_000; // per strip; the servers of the shipped scenarios can audit this much fuel in time
 
 /** @param {unknown} value @returns {value is Pixels} */
@@ -25,14 +23,14 @@ export const arePixels = (value) => typeof value === "object" && value !== null 
  * @param {Pixels} pixels
  * @returns {Picture}
  */
-export function pictureOf({ width, height, data }) {
+export function toPicture({ width, height, data }) {
   const pixelCount = width * height;
   const channels = data.length / pixelCount;
   if (![1, 3, 4].includes(channels)) {
     throw refused(`${data.length} octets are not a picture of ${width} x ${height}`, { field: "FILE", fix: "give 1, 3 or 4 octets a pixel" });
   }
-  if (pixelCount * Math.min(channels, 3) > MAX_PICTURE_SAMPLES) {
-    throw tooLarge(`the picture is ${width} x ${height}: ${pixelCount * Math.min(channels, 3)} samples; at most ${MAX_PICTURE_SAMPLES} fit`, {
+  if (pixelCount * Math.min(channels, 3) > MAX_TILED_SAMPLES) {
+    throw tooLarge(`the picture is ${width} x ${height}: ${pixelCount * Math.min(channels, 3)} samples; at most ${MAX_TILED_SAMPLES} fit`, {
       field: "FILE", fix: "scale it down first",
     });
   }
@@ -94,11 +92,12 @@ const sliceRows = ({ width, channels, data }, top, bottom) => ({
  * @param {number} [maxFuel] the fuel limit of one task
  * @returns {Strips}
  */
-export function planStrips(kernel, { width, height, channels }, options, maxFuel = MAX_STRIP_FUEL) {
+export function chooseStrips(kernel, { width, height, channels }, options, maxFuel = MAX_STRIP_FUEL) {
   const halo = Number(options.radius ?? 1n);
+  // Estimate the fuel per row from a short strip.
   const probeRows = Math.min(height, 2 * halo + 64);
   const values = { ...options, width: BigInt(width), height: BigInt(probeRows), channels: BigInt(channels) };
-  const fuelPerRow = Math.ceil(limitsOf(getManifest(kernel), values, probeRows * width * channels).fuelLimit / probeRows);
+  const fuelPerRow = Math.ceil(callLimits(getManifest(kernel), values, probeRows * width * channels).fuelLimit / probeRows);
   const maxRows = Math.min(Math.floor(MAX_TASK_SAMPLES / (width * channels)), Math.floor(Math.min(maxFuel, MAX_STRIP_FUEL) / fuelPerRow));
   if (maxRows < height && maxRows <= 2 * halo) {
     throw tooLarge(`a row of ${width} pixels is too long for tiles`, { field: "FILE", fix: "scale it down first" });
@@ -157,7 +156,7 @@ export function mergeStrips(strips, outputs) {
  * @param {number} number
  * @param {Octets} output
  */
-export function stripMargins(strips, number, output) {
+export function describeStrip(strips, number, output) {
   const { part, start, end } = parseStrip(strips, number, output);
   return { rows: end - start, above: base64(sliceRows(part, 0, start).data), below: base64(sliceRows(part, end, part.height).data) };
 }

@@ -4,19 +4,19 @@
 // only once. It can then still verify and decrypt the result. An input is kept until there is a result.
 //
 //   key, key/ADDRESS   the current key file, and every key file ever used: a lost key is a lost deposit
-//   ticket/ID          the ticket's Entry; ticket/ID/N holds its Nth task as it was signed
+//   ticket/ID          a TicketEntry; ticket/ID/N holds the ticket's Nth task as it was signed
 //   input/ID           the request with its file
 
 /** @import { TaskRecord } from "./flow.js" */
 /** @import { Preferences } from "./orders.js" */
 /** @import { Strips } from "./images.js" */
 /** @import { Storage } from "./types/index.d.ts" */
-/** @import { Request } from "./work.js" */
+/** @import { Request } from "./request.js" */
 
 /**
- * @typedef {object} Entry
+ * @typedef {object} TicketEntry what is stored about a ticket, which is one submission of one or more tasks
  * @property {string} id
- * @property {string} ue
+ * @property {string} ue the user's address
  * @property {string} genesisId
  * @property {string} kernel
  * @property {string} remark
@@ -24,9 +24,9 @@
  * @property {number} count the number of tasks
  * @property {Strips | null} strips the split of a picture that takes several tasks
  * @property {number} [mostFuel] the fuel limit of one strip
- * @property {Preferences} wishes
+ * @property {Preferences} wishes the user's price and deadline
  * @property {string} stage "open", or how the ticket ended
- * @property {string} why
+ * @property {string} why the reason, if it was refused
  */
 
 export class Journal {
@@ -52,7 +52,7 @@ export class Journal {
     return next;
   }
 
-  /** @param {Entry} entry */
+  /** @param {TicketEntry} entry */
   async saveEntry(entry) {
     await this.storage.set(`ticket/${entry.id}`, entry);
   }
@@ -64,7 +64,7 @@ export class Journal {
 
   /**
    * Return a ticket's task records in order, with undefined for each task that is not signed yet.
-   * @param {Entry} entry
+   * @param {TicketEntry} entry
    * @returns {Promise<(TaskRecord | undefined)[]>}
    */
   async records({ id, count }) {
@@ -98,10 +98,10 @@ export class Journal {
     await this.storage.delete(`input/${id}`);
   }
 
-  /** Return all tickets of the address `ue`, newest first. @param {string} ue @returns {Promise<Entry[]>} */
+  /** Return all tickets of the address `ue`, newest first. @param {string} ue @returns {Promise<TicketEntry[]>} */
   async entries(ue) {
     const keys = [...(await this.storage.keys())].filter((key) => /^ticket\/[^/]+$/.test(key));
-    const entries = /** @type {Entry[]} */ (await Promise.all(keys.map((key) => this.storage.get(key))));
+    const entries = /** @type {TicketEntry[]} */ (await Promise.all(keys.map((key) => this.storage.get(key))));
     return entries.filter((entry) => entry?.ue === ue).sort((a, b) => b.beganMs - a.beganMs);
   }
 }

@@ -9,8 +9,8 @@ import { shake256 } from "./vendor/noble-hashes/sha3.js";
 /** @import { Octets } from "./bytes.js" */
 /** @import { Values } from "./manifest.js" */
 
-/** @typedef {Record<string, bigint>} Options */
-/** @typedef {{values: Values, data: Octets}} Call */
+/** @typedef {Record<string, bigint>} Options what the user gave by name */
+/** @typedef {{values: Values, data: Octets}} Call a kernel's arguments, and the data that follows them */
 
 const MAX_MATRIX_SIDE = 2048;
 
@@ -34,7 +34,7 @@ function parseJson(file) {
   }
 }
 
-/** @param {Options} options @param {string} message */
+/** Throw if any option is given. @param {Options} options @param {string} message */
 function refuseOptions(options, message) {
   const [name] = Object.keys(options).sort();
   if (name) throw refused(message, { field: name });
@@ -55,7 +55,10 @@ function checkedMatrix(matrix, name) {
   return rows;
 }
 
-/** @param {Octets} file @param {Options} options @returns {Call} */
+/**
+ * Multiply a (m x k) by b (k x n). Without a file, both are generated from `seed`, with entries in [-1, 1).
+ * @param {Octets} file @param {Options} options @returns {Call}
+ */
 function matmulCall(file, options) {
   if (!file.length) {
     const { seed = 0n, ...given } = options;
@@ -73,7 +76,7 @@ function matmulCall(file, options) {
 
 /** @param {Octets} file @param {Options} options @returns {Call} */
 function hashpuzzleCall(file, options) {
-  // Allow eight times the expected tries. One puzzle in 3,000 (e^-8) then stays unsolved.
+  // Allow eight times the expected tries. One puzzle in 3,000 (e^-8) then stays unsolved. The cap is 2^40 tries.
   const bits = options.bits ?? 12n;
   const tries = bits < 0n || bits > 37n ? 1n << 40n : 8n << bits;
   return { values: { max_tries: tries, ...options }, data: file };
@@ -122,6 +125,7 @@ export const buildCall = (kernel, file, options) => CALL_BUILDERS[kernel](file, 
 
 /**
  * Decode the output of a kernel that takes no picture, into the same fields that the command line prints.
+ * Each kernel's manifest gives the layout, under `result`.
  * @param {string} kernel
  * @param {Octets} output
  * @returns {Record<string, unknown>}

@@ -11,7 +11,7 @@ import { TaskInput } from "./wire.js";
 /** @typedef {{memory: WebAssembly.Memory, alloc: (length: number) => number, run: (at: number, length: number) => bigint}} KernelExports */
 
 /** @param {Order} order @returns {Promise<Octets>} */
-export async function runHere({ label, module, plaintext }) {
+export async function runLocally({ label, module, plaintext }) {
   if (!label) throw refused("only shipped kernels run here", { field: "kernel", fix: "send your module to a server" });
   const { args, data } = decode(TaskInput, plaintext);
   const input = concat(args, data);
@@ -21,9 +21,10 @@ export async function runHere({ label, module, plaintext }) {
     });
   });
   const { memory, alloc, run } = /** @type {KernelExports} */ (/** @type {unknown} */ (instance.exports));
-  const pointer = alloc(input.length) >>> 0;
+  const pointer = alloc(input.length) >>> 0; // as unsigned; 0 if the memory cannot grow
   if (!pointer) throw unavailable("this device has too little memory for it", { field: "FILE", fix: "send it to a server" });
   new Uint8Array(memory.buffer).set(input, pointer);
+  // `run` returns the output's address in the upper 32 bits, and its length in the lower.
   const result = BigInt.asUintN(64, run(pointer, input.length));
   const outputStart = Number(result >> 32n);
   const outputLength = Number(result & 0xffffffffn);

@@ -8,7 +8,7 @@ import { SHIPPED } from "./shipped.js";
 
 /**
  * @typedef {{base: number, per_octet: number, terms: {factor: number, of: string[]}[]}} Bound a limit of base +
- *   per_octet * input bytes + the sum of the terms
+ *   per_octet * input bytes + the sum of the terms; a term is its factor times the arguments named in `of`
  */
 /** @typedef {{name: string, type: string, meaning: string, least?: number, most?: number, default?: number}} Argument */
 /** @typedef {Record<string, bigint | Uint8Array>} Values arguments by name */
@@ -28,7 +28,7 @@ import { SHIPPED } from "./shipped.js";
  * @property {Bound} memory in bytes
  */
 
-const WIDTHS = /** @type {Record<string, number>} */ ({ u32: 4, u64: 8, bytes20: 20, bytes32: 32 });
+const TYPE_OCTETS = /** @type {Record<string, number>} */ ({ u32: 4, u64: 8, bytes20: 20, bytes32: 32 });
 const PAGE_OCTETS = 65_536;
 
 /** Look up a shipped kernel by name. Throws if there is none. @param {string} name */
@@ -39,7 +39,7 @@ export function getManifest(name) {
 
 /** @param {Argument} argument @param {bigint | Uint8Array} value */
 function packArgument({ name, type, least = 0, most }, value) {
-  const width = WIDTHS[type];
+  const width = TYPE_OCTETS[type];
   if (value instanceof Uint8Array) {
     if (value.length !== width) throw refused(`${name} must be ${width} octets`, { field: name });
     return value;
@@ -91,9 +91,9 @@ function evaluateBound({ base, per_octet, terms }, octets, values) {
  * @param {Values} args
  * @param {number} dataOctets
  */
-export function limitsOf(manifest, args, dataOctets) {
+export function callLimits(manifest, args, dataOctets) {
   const values = withDefaults(manifest, args);
-  const octets = dataOctets + manifest.arguments.reduce((sum, { type }) => sum + WIDTHS[type], 0);
+  const octets = dataOctets + manifest.arguments.reduce((sum, { type }) => sum + TYPE_OCTETS[type], 0);
   return {
     fuelLimit: evaluateBound(manifest.fuel, octets, values),
     outputOctets: evaluateBound(manifest.output, octets, values),
@@ -102,4 +102,4 @@ export function limitsOf(manifest, args, dataOctets) {
 }
 
 /** Return the WASM binary of a shipped kernel. @param {string} name */
-export const binaryOf = (name) => fromBase64(getManifest(name).wasm);
+export const kernelWasm = (name) => fromBase64(getManifest(name).wasm);

@@ -3,11 +3,12 @@
 import { concat } from "./bytes.js";
 import { EdgoraError, refused } from "./errors.js";
 
-const MAGIC = [0x00, 0x61, 0x73, 0x6d, 1, 0, 0, 0];
-const [CUSTOM_SECTION, MEMORY_SECTION] = [0, 5];
+const MAGIC = [0x00, 0x61, 0x73, 0x6d, 1, 0, 0, 0]; // "\0asm", then version 1
+const CUSTOM_SECTION = 0;
+const MEMORY_SECTION = 5;
 const MAX_MODULE_OCTETS = 4 * 1024 * 1024;
-const MAX_PAGES = 1024;
-const EXTRA_PAGES = 256;
+const MAX_PAGES = 1024; // of 64 KiB each
+const EXTRA_PAGES = 256; // offered by default on top of the module's initial memory
 
 /** @param {string} detail */
 const badModule = (detail) => new EdgoraError("bad_module", detail, { field: "module" });

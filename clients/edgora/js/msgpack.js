@@ -1,19 +1,24 @@
 // Canonical MessagePack (ledger.md 2): arrays, unsigned integers, strings, bytes, nil and booleans, each in its
 // shortest form. The reader refuses any other encoding of a value, because hashes are computed over the encoded bytes.
+//
+// Lead bytes: 00-7f small integer, 90-9f short array, a0-bf short string, c0 nil, c2 false, c3 true, c4-c6 bytes,
+// cc-cf integer, d9-db string, dc-dd array. In the last four ranges, each next lead byte doubles the width of the field
+// that follows it.
 
 import { bigEndian, concat, fromBigEndian, utf8 } from "./bytes.js";
 import { badEncoding } from "./errors.js";
 
 /** @typedef {null | boolean | number | bigint | string | Uint8Array | Packed[]} Packed */
 
-/** @param {number[]} head @param {number | bigint} value @param {number} length */
-const withHead = (head, value, length) => concat(Uint8Array.from(head), bigEndian(value, length));
+/** @param {number} lead @param {number | bigint} value @param {number} width */
+const withLead = (lead, value, width) => concat(Uint8Array.of(lead), bigEndian(value, width));
 
 /** @param {number} length @param {[number, number][]} forms each form's lead byte and the width of its length field */
 function lengthHeader(length, ...forms) {
   const form = forms.find(([, width]) => length < 2 ** (8 * width));
   if (!form) throw new RangeError(`${length} is too long`);
-  return withHead([form[0]], length, form[1]);
+  const [lead, width] = form;
+  return withLead(lead, length, width);
 }
 
 /** @param {number | bigint} value */
@@ -21,7 +26,7 @@ function packInteger(value) {
   if (value < 0) throw new RangeError(`${value} is below 0`);
   if (value < 128) return Uint8Array.of(Number(value));
   const form = [0xcc, 0xcd, 0xce, 0xcf].findIndex((_, index) => BigInt(value) < 1n << BigInt(8 << index));
-  return withHead([0xcc + form], value, 1 << form);
+  return withLead(0xcc + form, value, 1 << form);
 }
 
 /** @param {Packed} value @param {Uint8Array[]} parts */
@@ -52,14 +57,14 @@ class Reader {
   /** @param {Uint8Array} octets */
   constructor(octets) {
     this.octets = octets;
-    this.at = 0;
+    this.offset = 0;
   }
 
   /** @param {number} count */
   take(count) {
-    if (count > this.octets.length - this.at) throw badEncoding("octets are missing");
-    this.at += count;
-    return this.octets.slice(this.at - count, this.at);
+    if (count > this.octets.length - this.offset) throw badEncoding("octets are missing");
+    this.offset += count;
+    return this.octets.slice(this.offset - count, this.offset);
   }
 
   /**
@@ -67,7 +72,7 @@ class Reader {
    * @param {number} width
    * @param {number} min
    */
-  wide(width, min) {
+  integer(width, min) {
     const value = fromBigEndian(this.take(width));
     if (value < min) throw badEncoding("not in canonical form");
     return value <= Number.MAX_SAFE_INTEGER ? Number(value) : value;
@@ -75,12 +80,12 @@ class Reader {
 
   /** Read a length field. @param {number} sizeClass 0, 1 or 2 for a field of 1, 2 or 4 bytes @param {number} min */
   length(sizeClass, min) {
-    return Number(this.wide(1 << sizeClass, sizeClass ? 2 ** (8 << (sizeClass - 1)) : min));
+    return Number(this.integer(1 << sizeClass, sizeClass ? 2 ** (8 << (sizeClass - 1)) : min));
   }
 
   /** @param {number} count @returns {Packed[]} */
   array(count) {
-    if (count > this.octets.length - this.at) throw badEncoding("an array is longer than its octets");
+    if (count > this.octets.length - this.offset) throw badEncoding("an array is longer than its octets");
     return Array.from({ length: count }, () => this.value());
   }
 
@@ -102,10 +107,10 @@ class Reader {
     if (lead === 0xc0) return null;
     if (lead === 0xc2 || lead === 0xc3) return lead === 0xc3;
     if (lead >= 0xc4 && lead <= 0xc6) return this.take(this.length(lead - 0xc4, 0));
-    if (lead >= 0xcc && lead <= 0xcf) return this.wide(1 << (lead - 0xcc), lead === 0xcc ? 128 : 2 ** (4 << (lead - 0xcc)));
+    if (lead >= 0xcc && lead <= 0xcf) return this.integer(1 << (lead - 0xcc), lead === 0xcc ? 128 : 2 ** (4 << (lead - 0xcc)));
     if (lead >= 0xd9 && lead <= 0xdb) return this.text(this.length(lead - 0xd9, 32));
-    if (lead === 0xdc) return this.array(Number(this.wide(2, 16)));
-    if (lead === 0xdd) return this.array(Number(this.wide(4, 65_536)));
+    if (lead === 0xdc) return this.array(Number(this.integer(2, 16)));
+    if (lead === 0xdd) return this.array(Number(this.integer(4, 65_536)));
     throw badEncoding(`0x${lead.toString(16)} is not a MessagePack type that the ledger writes`);
   }
 }
@@ -114,6 +119,6 @@ class Reader {
 export function unpack(octets) {
   const reader = new Reader(octets);
   const value = reader.value();
-  if (reader.at !== octets.length) throw badEncoding("octets are left over");
+  if (reader.offset !== octets.length) throw badEncoding("octets are left over");
   return value;
 }

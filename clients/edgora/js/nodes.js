@@ -1,18 +1,27 @@
 // The nodes that a client knows, and requests with failover: one node after another, until one answers.
 //
 // If a node is slow, or gives an answer that it cannot prove, the client asks the next node, usually within a second. A
-// node that failed is asked last for a while.
+// node that failed is asked last for a while. A node is identified by its base URL (`base`).
 
-import { faulty } from "./certificates.js";
+import { maxFaulty } from "./certificates.js";
 import { EdgoraError, isRefusal, refused, unavailable } from "./errors.js";
-import { race } from "./race.js";
-import { now, pause, send } from "./transport.js";
+import { race } from "./hedging.js";
+import { monotonicMs, pause, sendRequest } from "./transport.js";
 import { LaterEpoch, Trust } from "./trust.js";
 
 /** @import { Report } from "./session.js" */
 /** @import { Reply } from "./transport.js" */
 
-/** @typedef {{body?: BodyInit, type?: string, node?: string, first?: string, timeoutMs?: number, heldMs?: number, once?: boolean}} RequestOptions */
+/**
+ * @typedef {object} RequestOptions
+ * @property {BodyInit} [body]
+ * @property {string} [contentType]
+ * @property {string} [node] the only node to ask
+ * @property {string} [firstNode] the node to ask first
+ * @property {number} [timeoutMs]
+ * @property {number} [longPollMs] how long a node may hold the request open; the next node is asked that much later
+ * @property {boolean} [singlePass] whether to give up after one pass over the nodes
+ */
 
 const UNREACHABLE_FIX = "check the URL, and that the node runs";
 const MAX_ATTEMPTS = 4;
@@ -23,12 +32,12 @@ const MIN_HEDGE_MS = 300;
 const MAX_HEDGE_MS = 10_000;
 const DEMOTION_MS = 30_000; // how long a node that did not answer is asked last
 // The least timeout of a GET's first attempt. After it the user is told, and the retry gets the full timeout.
-const SILENT_MS = 4_000;
+const SILENCE_MS = 4_000;
 const MAX_BUSY_MS = 60_000; // how long to keep retrying a request that nodes refuse because they are busy
 const BUSY_RETRY_MS = 5_000; // the longest wait for a busy node if other nodes refused for another reason
 
 /** The message for the user when no node answers. */
-export const SILENCE = "no node answers; it goes on by itself once one does";
+export const SILENCE_MESSAGE = "no node answers; it goes on by itself once one does";
 
 /** Validate the node URLs and strip trailing slashes. @param {string | string[]} nodes */
 export function nodeUrls(nodes) {
@@ -39,7 +48,7 @@ export function nodeUrls(nodes) {
 }
 
 /** @param {Reply} reply @param {string} request */
-function problemOf({ status, text }, request) {
+function errorFromReply({ status, text }, request) {
   let problem;
   try {
     problem = JSON.parse(text);
@@ -61,9 +70,9 @@ export class Nodes {
   // Moving average of recent latency. Under load all nodes are slow, so asking more of them early would not help.
   latencyMs = 0;
   /** @type {Set<string>} nodes that answered their latest request */
-  answering = new Set();
-  development = false;
-  outageReported = false; // whether the user was told that no node answers
+  responsive = new Set();
+  development = false; // whether the node runs in development mode, with a faucet
+  silenceReported = false; // whether the user was told that no node answers
   /** @type {Report} called to report that no node answers */
   report = () => {};
 
@@ -83,7 +92,7 @@ export class Nodes {
   }
 
   /** The node to ask first. */
-  get first() {
+  get firstNode() {
     return this.nodes[this.#askOrder()[0]];
   }
 
@@ -99,8 +108,8 @@ export class Nodes {
 
   /** Ask a node last for a while. @param {string} base */
   demoteNode(base) {
-    this.answering.delete(base);
-    this.#demoted.set(base, now() + DEMOTION_MS);
+    this.responsive.delete(base);
+    this.#demoted.set(base, monotonicMs() + DEMOTION_MS);
   }
 
   /** @param {string} base */
@@ -114,10 +123,6 @@ export class Nodes {
    * If the first node is slow, the next one is asked too, so every request must be idempotent. After no answer, 429,
    * 503 or 504, the request is retried a few times. Any other error is thrown only when no node gives a good answer,
    * because a single node may be behind or lie.
-   *
-   * With `options.once`, the nodes are tried in a single pass. `options.first` is the node to ask first.
-   * `options.heldMs` is how long a node may hold the request open (long polling); the next node is asked that much
-   * later.
    * @param {string} method
    * @param {string} path
    * @param {RequestOptions} [options]
@@ -138,23 +143,25 @@ export class Nodes {
    *   instead of the known nodes
    * @returns {Promise<[string, T][]>}
    */
-  async askSeveral(method, path, accept, { node, among = node ? [node] : undefined, first, once = false, ...options } = {}) {
+  async askSeveral(method, path, accept, { node, among = node ? [node] : undefined, firstNode, singlePass = false, ...options } = {}) {
     for (let attempt = 0, busyMs = 0; ; ) {
-      for (const [base, until] of this.#demoted) if (until <= now()) this.#demoted.delete(base);
+      for (const [base, until] of this.#demoted) if (until <= monotonicMs()) this.#demoted.delete(base);
       const candidates = among ?? this.#askOrder().map((index) => this.nodes[index]);
-      const order = [...new Set(first ? [first, ...candidates] : candidates)];
-      const beganMs = now();
-      const firstMs = Math.max(SILENT_MS, 8 * this.latencyMs);
-      const useShortTimeout = method === "GET" && !attempt && !options.heldMs && !once && firstMs < (options.timeoutMs ?? TIMEOUT_MS);
-      const attemptOptions = useShortTimeout ? { ...options, timeoutMs: firstMs } : options;
-      const { accepted, problems } = await this.#askOnce(method, path, accept, order, attemptOptions);
+      const order = [...new Set(firstNode ? [firstNode, ...candidates] : candidates)];
+      const beganMs = monotonicMs();
+      const shortTimeoutMs = Math.max(SILENCE_MS, 8 * this.latencyMs);
+      const isFirstPlainGet = method === "GET" && !attempt && !options.longPollMs && !singlePass;
+      const useShortTimeout = isFirstPlainGet && shortTimeoutMs < (options.timeoutMs ?? TIMEOUT_MS);
+      const attemptOptions = useShortTimeout ? { ...options, timeoutMs: shortTimeoutMs } : options;
+      const { accepted, problems } = await this.#runPass(method, path, accept, order, attemptOptions);
       if (accepted.length) {
-        this.outageReported = false;
+        this.silenceReported = false;
         const index = this.nodes.indexOf(accepted[accepted.length - 1][0]);
         if (!among && index >= 0) this.#preferred = index;
         return accepted;
       }
       const refusals = problems.filter(isRefusal);
+      // Throw the most telling error: a refusal before an outage, and not_found last among the refusals.
       const bestError = refusals.find(({ code }) => code !== "not_found") ?? refusals[0] ?? problems[0];
       const noAnswer = bestError.field === "node";
       const busy = problems.find(({ code }) => code === "too_many");
@@ -166,10 +173,10 @@ export class Nodes {
         continue;
       }
       attempt += 1;
-      if (once || isRefusal(bestError) || attempt === MAX_ATTEMPTS) throw bestError;
-      if (noAnswer && !this.outageReported && now() - beganMs >= SILENT_MS) {
-        this.outageReported = true;
-        this.report("waiting", SILENCE);
+      if (singlePass || isRefusal(bestError) || attempt === MAX_ATTEMPTS) throw bestError;
+      if (noAnswer && !this.silenceReported && monotonicMs() - beganMs >= SILENCE_MS) {
+        this.silenceReported = true;
+        this.report("waiting", SILENCE_MESSAGE);
       }
       await pause(BACKOFF_MS * attempt);
     }
@@ -184,21 +191,21 @@ export class Nodes {
    * @param {string[]} order
    * @param {RequestOptions & {enough?: number}} options
    */
-  async #askOnce(method, path, accept, order, { body, type = "application/json", timeoutMs = TIMEOUT_MS, heldMs = 0, enough = 1 }) {
+  async #runPass(method, path, accept, order, { body, contentType = "application/json", timeoutMs = TIMEOUT_MS, longPollMs = 0, enough = 1 }) {
     /** @type {[string, T][]} */
     const accepted = [];
     /** @type {EdgoraError[]} */
     const problems = [];
     /** @type {Record<string, string>} */
-    const headers = body === undefined ? {} : { "Content-Type": type };
+    const headers = body === undefined ? {} : { "Content-Type": contentType };
     while (order.length && accepted.length < enough) {
-      const requests = order.map((base) => (/** @type {AbortSignal} */ signal) => send(method, base + path, timeoutMs, body, headers, signal));
-      const beganMs = now();
-      const hedgeMs = Math.min(heldMs + Math.max(MIN_HEDGE_MS, 2 * this.latencyMs), MAX_HEDGE_MS);
+      const requests = order.map((base) => (/** @type {AbortSignal} */ signal) => sendRequest(method, base + path, timeoutMs, body, headers, signal));
+      const beganMs = monotonicMs();
+      const hedgeMs = Math.min(longPollMs + Math.max(MIN_HEDGE_MS, 2 * this.latencyMs), MAX_HEDGE_MS);
       const answers = await race(requests, Math.min(enough - accepted.length, order.length), hedgeMs);
       const firstAnswered = answers.some(([index, reply]) => index === 0 && reply && "status" in reply);
-      if (firstAnswered && method !== "PUT" && !heldMs) { // ignore uploads, long polls and dead nodes
-        this.latencyMs = (3 * this.latencyMs + now() - beganMs) / 4;
+      if (firstAnswered && method !== "PUT" && !longPollMs) { // ignore uploads, long polls and dead nodes
+        this.latencyMs = (3 * this.latencyMs + monotonicMs() - beganMs) / 4;
       }
       for (const [index, reply] of answers) {
         const base = order[index];
@@ -208,12 +215,12 @@ export class Nodes {
           this.demoteNode(base);
         } else if (reply.status >= 300) {
           this.#demoted.delete(base);
-          problems.push(problemOf(reply, `${method} ${base}${path}`));
+          problems.push(errorFromReply(reply, `${method} ${base}${path}`));
         } else {
           try {
             accepted.push([base, await this.#acceptAnswer(base, accept, reply.text)]);
             this.#demoted.delete(base);
-            this.answering.add(base);
+            this.responsive.add(base);
           } catch (error) {
             const invalidAnswer = unavailable(`the answer of ${base} to ${path} is invalid: ${error}`, { field: "node" });
             problems.push(error instanceof EdgoraError ? error : invalidAnswer);
@@ -240,7 +247,7 @@ export class Nodes {
         return accept(text);
       } catch (error) {
         if (!(error instanceof LaterEpoch)) throw error;
-        await this.learn(error.epoch, base);
+        await this.learnEpochs(error.epoch, base);
       }
     }
   }
@@ -248,16 +255,16 @@ export class Nodes {
   /**
    * Fetch and verify the handovers up to `epoch`. The validators of each epoch certify those of the next.
    * @param {bigint} epoch
-   * @param {string} [first] the node to ask first
+   * @param {string} [firstNode] the node to ask first
    */
-  async learn(epoch, first) {
+  async learnEpochs(epoch, firstNode) {
     const { trust } = this;
     while (trust.epoch < epoch) {
       const nextEpoch = trust.epoch + 1n;
       await this.askSeveral("GET", `/v1/epochs/${nextEpoch}`, (text) => {
         // A concurrent call may have learnt this epoch already.
-        if (trust.epoch < nextEpoch) trust.learn(JSON.parse(text).handover ?? "");
-      }, { first, once: true }).catch((error) => {
+        if (trust.epoch < nextEpoch) trust.addHandover(JSON.parse(text).handover ?? "");
+      }, { firstNode, singlePass: true }).catch((error) => {
         throw error instanceof EdgoraError && error.code === "not_found" ? new LaterEpoch(epoch) : error;
       });
     }
@@ -277,8 +284,8 @@ export class Nodes {
   /**
    * How many nodes to ask so that at least one is honest (f + 1). The newest of their certified answers is not stale.
    */
-  get honestCount() {
-    return faulty(this.trust.validators.length) + 1;
+  get weakQuorumSize() {
+    return maxFaulty(this.trust.validators.length) + 1;
   }
 
   /** Fetch the genesis document and pin its id. From then on no other consortium is accepted. @param {Report} report */
@@ -291,6 +298,7 @@ export class Nodes {
         break;
       } catch (error) {
         if (!isRefusal(error) || this.nodes.length === 1) throw error;
+        // This node serves another consortium, or a malformed document. Drop it, and ask the others.
         this.nodes = this.nodes.filter((_, index) => index !== this.#preferred);
         this.#preferred = 0;
       }

@@ -3,77 +3,79 @@
 import { fromBigEndian, hex0x, unhex } from "./bytes.js";
 import { deposit } from "./funding.js";
 import { keccak } from "./hashing.js";
-import { cacheInput, upload, UPLOAD_MS, uploadQuery } from "./inputs.js";
-import { quote } from "./orders.js";
-import { contextOf, seal } from "./sealing.js";
-import { FRESH_MS } from "./session.js";
+import { cacheInput, uploadInput, UPLOAD_TIMEOUT_MS, signUploadQuery } from "./inputs.js";
+import { quoteOrders } from "./orders.js";
+import { sealContext, seal } from "./sealing.js";
+import { CACHE_TTL_MS } from "./session.js";
 import { decode, encode } from "./shapes.js";
 import { AUDITABLE, Offer } from "./wire.js";
 
 /** @import { Octets } from "./bytes.js" */
-/** @import { Order, Terms, Preferences } from "./orders.js" */
+/** @import { Order, OrderQuote, Preferences } from "./orders.js" */
 /** @import { Session, Report } from "./session.js" */
-/** @import { OfferFields } from "./trust.js" */
+/** @import { OfferFields } from "./wire.js" */
 
 // Upload timeout for the first source. Twice the usual latency and one second per megabyte are added.
-const FIRST_UPLOAD_MS = 500;
+const FIRST_UPLOAD_TIMEOUT_MS = 500;
+const TOP_UP_TASKS = 10n; // an automatic deposit covers at least this many tasks like the current one
 
 /**
  * Quote the order, and upload its module and sealed input to a source. The offer is not signed yet.
  * @param {Session} session
  * @param {Order} order
- * @param {Preferences} wishes
+ * @param {Preferences} preferences
  * @param {Report} report
  * @param {number} maxWaitMs
  * @param {boolean} useCache whether to use the session's cached data
  * @param {boolean} sourceFailed whether another source has failed already
  * @param {{source: string}} uploading its `source` is set to the source's URL while an upload is in progress
  */
-export async function placeOrder(session, order, wishes, report, maxWaitMs, useCache, sourceFailed, uploading) {
+export async function prepareOffer(session, order, preferences, report, maxWaitMs, useCache, sourceFailed, uploading) {
   if (!useCache) {
-    session.modules.clear();
+    session.storedModules.clear();
     await session.retryUnavailable(() => session.requireQuorum(), maxWaitMs, report);
   }
-  const [terms] = useCache
-    ? await quote(session, [order], wishes, FRESH_MS)
-    : await session.retryUnavailable(() => quote(session, [order], wishes), maxWaitMs, report);
+  const [quote] = useCache
+    ? await quoteOrders(session, [order], preferences, CACHE_TTL_MS)
+    : await session.retryUnavailable(() => quoteOrders(session, [order], preferences), maxWaitMs, report);
   // The first source gets a short timeout, because another source can be tried.
   const uploadOptions = (/** @type {number} */ octets) => ({
-    timeoutMs: sourceFailed ? UPLOAD_MS : FIRST_UPLOAD_MS + 2 * session.latencyMs + Math.ceil(octets / 1_000),
-    once: !sourceFailed,
+    timeoutMs: sourceFailed ? UPLOAD_TIMEOUT_MS : FIRST_UPLOAD_TIMEOUT_MS + 2 * session.latencyMs + Math.ceil(octets / 1_000),
+    singlePass: !sourceFailed,
   });
-  uploading.source = terms.sourceUrl;
+  uploading.source = quote.sourceUrl;
   // Upload the module before any deposit is made, because the source refuses invalid modules.
-  await uploadModule(session, order.module, terms.sourceUrl, uploadOptions(order.module.length));
+  await uploadModule(session, order.module, quote.sourceUrl, uploadOptions(order.module.length));
   uploading.source = "";
-  const fundedAccount = useCache ? null : await ensureFunds(session, terms.maximum, await session.account(), maxWaitMs, report);
-  const { offer, envelope, key, secrets } = await sealOffer(session, order, terms);
-  uploading.source = terms.sourceUrl;
-  const [[, { reply, stored }]] = await upload(session, offer, envelope, (text) => {
+  const fundedAccount = useCache ? null : await ensureFunds(session, quote.maximum, await session.account(), maxWaitMs, report);
+  const { offer, envelope, contentKey, secrets } = await sealOffer(session, order, quote);
+  uploading.source = quote.sourceUrl;
+  const [[, { reply, sourceSignature }]] = await uploadInput(session, offer, envelope, (text) => {
     const answer = JSON.parse(text);
     const signature = unhex(answer.stored);
     session.trust.checkStored(offer, signature);
-    return { reply: answer, stored: signature };
-  }, { node: terms.sourceUrl, ...uploadOptions(offer.inputOctets) });
+    return { reply: answer, sourceSignature: signature };
+  }, { node: quote.sourceUrl, ...uploadOptions(offer.inputOctets) });
   uploading.source = "";
-  cacheInput(session, { offer, envelope, key });
+  cacheInput(session, { offer, envelope, contentKey });
   report("stored", `server ${offer.source} keeps the sealed input, ${offer.inputOctets} octets`);
+  // The source's answer may include the account. Take whichever is newer; null if neither is known.
   const account = reply.account && reply.account.height >= (fundedAccount?.height ?? 0) ? reply.account : fundedAccount;
-  return { terms, offer, secrets, stored, account };
+  return { quote, offer, secrets, sourceSignature, account };
 }
 
 /**
  * @param {Session} session
  * @param {Octets} module
  * @param {string} node
- * @param {{timeoutMs: number, once: boolean}} options
+ * @param {{timeoutMs: number, singlePass: boolean}} options
  */
 async function uploadModule(session, module, node, options) {
   const digest = keccak(module);
   const path = `/v1/modules/${hex0x(digest)}`;
-  if (session.modules.has(node + path)) return;
-  await session.ask("PUT", `${path}?${await uploadQuery(session, digest)}`, { body: module, type: "application/wasm", node, ...options });
-  session.modules.add(node + path);
+  if (session.storedModules.has(node + path)) return;
+  await session.ask("PUT", `${path}?${await signUploadQuery(session, digest)}`, { body: module, contentType: "application/wasm", node, ...options });
+  session.storedModules.add(node + path);
 }
 
 /**
@@ -87,23 +89,24 @@ async function uploadModule(session, module, node, options) {
 export async function ensureFunds(session, maximum, account, maxWaitMs, report) {
   const missing = maximum - BigInt(account.free);
   if (missing <= 0n) return account;
-  const wei = missing > 10n * maximum ? missing : 10n * maximum;
+  const wei = missing > TOP_UP_TASKS * maximum ? missing : TOP_UP_TASKS * maximum;
   return deposit(session, wei, ({ free }) => BigInt(free) >= maximum, undefined, maxWaitMs, report);
 }
 
-/** @param {Session} session @param {Order} order @param {Terms} terms */
-async function sealOffer(session, order, terms) {
+/** @param {Session} session @param {Order} order @param {OrderQuote} quote */
+async function sealOffer(session, order, quote) {
   const { trust, wallet } = session;
-  const { servers } = await session.listing(FRESH_MS);
-  const recipient = trust.serverKey(servers.find(({ id }) => id === terms.source) ?? { id: terms.source });
+  const { servers } = await session.getListing(CACHE_TTL_MS);
+  const recipient = trust.serverKey(servers.find(({ id }) => id === quote.source) ?? { id: quote.source });
   const nonce = fromBigEndian(crypto.getRandomValues(new Uint8Array(8))) >> 11n; // 53 bits, so exact in JSON
   const binding = { ue: wallet.address, nonce, moduleDigest: keccak(order.module) };
-  const { envelope, key, octets, digest, commit, salt, secret } = await seal(order.plaintext, recipient, contextOf(trust, binding));
+  const { envelope, key, octets, digest, commit, salt, secret } = await seal(order.plaintext, recipient, sealContext(trust, binding));
   /** @type {OfferFields} */
   const offer = {
     ...binding, inputDigest: digest, inputOctets: octets, outputOctets: order.outputOctets, memoryPages: order.memoryPages,
-    fuelLimit: order.fuelLimit, price: terms.price, desiredMs: terms.desiredMs, deadlineMs: (await session.timeMs()) + terms.timeToDeadlineMs,
-    resultKey: wallet.rsaKeyId, keyCommit: commit, source: terms.source, flags: AUDITABLE,
+    fuelLimit: order.fuelLimit, price: quote.price, desiredMs: quote.desiredMs, deadlineMs: (await session.nodeTimeMs()) + quote.timeToDeadlineMs,
+    resultKey: wallet.rsaKeyId, keyCommit: commit, source: quote.source, flags: AUDITABLE,
   };
-  return { offer: decode(Offer, encode(Offer, offer)), envelope, key, secrets: { salt: hex0x(salt), secret: hex0x(secret) } };
+  // Encoding and decoding checks the offer's fields against their wire types.
+  return { offer: decode(Offer, encode(Offer, offer)), envelope, contentKey: key, secrets: { salt: hex0x(salt), secret: hex0x(secret) } };
 }

@@ -1,9 +1,13 @@
 // Orders, and quotes for them at the servers' current prices.
+//
+// Fuel is the unit of computing. A server's advert states its `ask` (gwei per Mfuel), `speed` (fuel per second), `uplink`
+// (bytes per second) and `forward` (wei per KiB forwarded). The source is the server that gets the input; it forwards
+// the input if another server computes. `listed` are all servers, `live` those that take tasks now.
 
 import { EdgoraError, refused, tooLarge, unavailable } from "./errors.js";
-import { faulty } from "./certificates.js";
-import { amount, minPayment, maxSettlementFee } from "./prices.js";
-import { FRESH_MS } from "./session.js";
+import { maxFaulty } from "./certificates.js";
+import { costWei, minTaskPay, maxSettlementFee } from "./prices.js";
+import { CACHE_TTL_MS } from "./session.js";
 
 /** @import { Octets } from "./bytes.js" */
 /** @import { Session } from "./session.js" */
@@ -18,10 +22,10 @@ import { FRESH_MS } from "./session.js";
  * @property {number} memoryPages
  */
 
-/** @typedef {{price?: number, maxPrice?: number, deadlineMs?: number}} Preferences */
+/** @typedef {{price?: number, maxPrice?: number, deadlineMs?: number}} Preferences `price` is from an accepted quote */
 
 /**
- * @typedef {object} Terms what an order would cost, and how long it would take
+ * @typedef {object} OrderQuote what an order would cost, and how long it would take
  * @property {number} source
  * @property {string} sourceUrl
  * @property {number} price gwei per Mfuel, derived from certified asks
@@ -38,7 +42,9 @@ import { FRESH_MS } from "./session.js";
 
 const MAX_PRICE_FACTOR = 2; // the default maximum price, as a multiple of the median ask plus forwarding cost
 const DESIRED_FACTOR = 2; // the desired time, as a multiple of the expected time; a server that takes longer counts as slow
-const DEFAULT_DEADLINE_MS = 60_000;
+const MIN_DESIRED_MS = 1_000;
+const DEFAULT_DEADLINE_MS = 60_000; // or DEADLINE_FACTOR times the desired time, if that is longer
+const DEADLINE_FACTOR = 4;
 
 /** @param {number} value @param {number} divisor */
 const ceilDiv = (value, divisor) => Math.ceil(value / divisor);
@@ -47,19 +53,19 @@ const ceilDiv = (value, divisor) => Math.ceil(value / divisor);
 const room = ({ advert, credit }) => (advert ? Math.min(advert.capacity, credit) : 0);
 
 /**
- * Return the terms of each order, from adverts cached for at most `maxAgeMs`. Nothing is signed.
+ * Return a quote for each order, from adverts cached for at most `maxAgeMs`. Nothing is signed.
  * @param {Session} session
  * @param {Order[]} orders
- * @param {Preferences} wishes
+ * @param {Preferences} preferences
  * @param {number} [maxAgeMs]
- * @returns {Promise<Terms[]>}
+ * @returns {Promise<OrderQuote[]>}
  */
-export async function quote(session, orders, wishes, maxAgeMs) {
-  const { info, servers } = await session.listing(maxAgeMs);
+export async function quoteOrders(session, orders, preferences, maxAgeMs) {
+  const { info, servers } = await session.getListing(maxAgeMs);
   for (const order of orders) checkLimits(order, info.limits);
   const live = liveServers(servers);
   const source = await chooseSource(session, live);
-  return orders.map((order) => computeQuote(session, order, wishes, info, servers, live, source));
+  return orders.map((order) => computeQuote(session, order, preferences, info, servers, live, source));
 }
 
 /**
@@ -67,8 +73,8 @@ export async function quote(session, orders, wishes, maxAgeMs) {
  * @param {Session} session
  */
 export async function mostFuel(session) {
-  const { info, servers } = await session.listing(FRESH_MS);
-  const { speeds, needed } = auditors(servers, info);
+  const { info, servers } = await session.getListing(CACHE_TTL_MS);
+  const { speeds, needed } = auditorSpeeds(servers, info);
   const auditableFuel = Math.floor((speeds[needed - 1] * info.params.audit_max_ms) / 1000);
   return Math.min(auditableFuel, Math.max(...liveServers(servers).map(room)));
 }
@@ -83,22 +89,22 @@ function liveServers(listed) {
 /**
  * @param {Session} session
  * @param {Order} order
- * @param {Preferences} wishes
+ * @param {Preferences} preferences
  * @param {any} info
  * @param {any[]} listed
  * @param {any[]} live
  * @param {any} source
- * @returns {Terms}
+ * @returns {OrderQuote}
  */
-function computeQuote(session, order, wishes, info, listed, live, source) {
+function computeQuote(session, order, preferences, info, listed, live, source) {
   const { fuelLimit, plaintext, outputOctets } = order;
   // time to forward the input, compute, and return the output (market.md 4, without the slack)
   const durationMs = (/** @type {any} */ { id, advert }) => {
     const forwardMs = id === source.id ? 0 : ceilDiv(1000 * plaintext.length, source.advert.uplink);
     return forwardMs + ceilDiv(1000 * fuelLimit, advert.speed) + ceilDiv(1000 * outputOctets, advert.uplink);
   };
-  const inTime = live.filter((server) => durationMs(server) + info.params.slack_ms <= (wishes.deadlineMs ?? Infinity));
-  const { price, maxPrice } = priceOf(order, wishes, live, inTime, source, faulty(session.trust.validators.length));
+  const inTime = live.filter((server) => durationMs(server) + info.params.slack_ms <= (preferences.deadlineMs ?? Infinity));
+  const { price, maxPrice } = choosePrice(order, preferences, live, inTime, source, maxFaulty(session.trust.validators.length) + 1);
   const refusals = live.flatMap((server) => {
     if (fuelLimit > room(server)) return [`server ${server.id} may hold ${room(server)} fuel at once, ${fuelLimit} are needed`];
     return server.advert.ask > price ? [`server ${server.id} asks ${server.advert.ask} gwei/Mfuel, above ${price}`] : [];
@@ -108,8 +114,8 @@ function computeQuote(session, order, wishes, info, listed, live, source) {
   const settling = settlementFee(session.trust, fuelLimit, price);
   checkAuditable(fuelLimit, listed, info);
   const expectedMs = Math.min(...takers.map(durationMs));
-  const desiredMs = Math.min(Math.max(DESIRED_FACTOR * expectedMs, 1_000), info.limits.desired_ms);
-  const timeToDeadlineMs = wishes.deadlineMs ?? Math.max(DEFAULT_DEADLINE_MS, 4 * desiredMs);
+  const desiredMs = Math.min(Math.max(DESIRED_FACTOR * expectedMs, MIN_DESIRED_MS), info.limits.desired_ms);
+  const timeToDeadlineMs = preferences.deadlineMs ?? Math.max(DEFAULT_DEADLINE_MS, DEADLINE_FACTOR * desiredMs);
   if (timeToDeadlineMs > info.limits.deadline_ms) {
     throw refused(`the deadline is ${timeToDeadlineMs} ms ahead, at most ${info.limits.deadline_ms} are allowed`, {
       field: "deadline", fix: "ask for less fuel or set an earlier deadline",
@@ -123,32 +129,33 @@ function computeQuote(session, order, wishes, info, listed, live, source) {
   }
   return {
     source: source.id, sourceUrl: /** @type {string} */ (session.serverUrl(source)), price, maxPrice,
-    maximum: amount(fuelLimit, price) + settling, settling, expectedMs, desiredMs, timeToDeadlineMs, fuelLimit, servers: takers.length, refusals,
+    maximum: costWei(fuelLimit, price) + settling, settling, expectedMs, desiredMs, timeToDeadlineMs, fuelLimit, servers: takers.length, refusals,
   };
 }
 
 /**
  * Return the price to offer and the maximum price.
  *
- * The price is the lowest at which `maxFaulty` + 1 servers would take the task, as far as the maximum allows. If the
+ * The price is the lowest at which `minTakers` servers would take the task, as far as the maximum allows. If the
  * client offered only the lowest ask, one dishonest server could win every task and compute none.
  * @param {Order} order
- * @param {Preferences} wishes
+ * @param {Preferences} preferences
  * @param {any[]} live
- * @param {any[]} inTime
+ * @param {any[]} inTime the live servers that would meet the deadline
  * @param {any} source
- * @param {number} maxFaulty
+ * @param {number} minTakers one more than may be dishonest
  */
-function priceOf({ fuelLimit, plaintext }, wishes, live, inTime, source, maxFaulty) {
-  if (wishes.price !== undefined) return { price: wishes.price, maxPrice: wishes.price };
-  const cost = (/** @type {number} */ ask, /** @type {number} */ forward) =>
+function choosePrice({ fuelLimit, plaintext }, preferences, live, inTime, source, minTakers) {
+  if (preferences.price !== undefined) return { price: preferences.price, maxPrice: preferences.price };
+  // The ask plus the cost of forwarding the input, in gwei per Mfuel.
+  const totalPrice = (/** @type {number} */ ask, /** @type {number} */ forward) =>
     ask + ceilDiv(forward * ceilDiv(plaintext.length, 1024), 1000 * fuelLimit);
   const median = (/** @type {number[]} */ values) => values.sort((a, b) => a - b)[(values.length - 1) >> 1];
-  const medianCost = cost(median(live.map(({ advert }) => advert.ask)), median(live.map(({ advert }) => Number(advert.forward))));
-  const maxPrice = wishes.maxPrice ?? MAX_PRICE_FACTOR * medianCost;
+  const medianCost = totalPrice(median(live.map(({ advert }) => advert.ask)), median(live.map(({ advert }) => Number(advert.forward))));
+  const maxPrice = preferences.maxPrice ?? MAX_PRICE_FACTOR * medianCost;
   const candidates = inTime.filter((server) => fuelLimit <= room(server));
-  const costs = candidates.map(({ id, advert }) => cost(advert.ask, id === source.id ? 0 : Number(source.advert.forward)));
-  const lowestCosts = costs.sort((a, b) => a - b).slice(0, maxFaulty + 1).filter((price) => price <= maxPrice);
+  const costs = candidates.map(({ id, advert }) => totalPrice(advert.ask, id === source.id ? 0 : Number(source.advert.forward)));
+  const lowestCosts = costs.sort((a, b) => a - b).slice(0, minTakers).filter((price) => price <= maxPrice);
   return { price: lowestCosts.at(-1) ?? maxPrice, maxPrice };
 }
 
@@ -159,8 +166,8 @@ function priceOf({ fuelLimit, plaintext }, wishes, live, inTime, source, maxFaul
  * @param {number} price
  */
 function settlementFee(trust, fuelLimit, price) {
-  const maxPay = amount(fuelLimit, price);
-  const minPay = minPayment(trust);
+  const maxPay = costWei(fuelLimit, price);
+  const minPay = minTaskPay(trust);
   if (maxPay >= minPay) return maxSettlementFee(trust);
   const minPrice = (minPay + 1000n * BigInt(fuelLimit) - 1n) / (1000n * BigInt(fuelLimit)); // rounded up
   throw new EdgoraError("rule_refused", `the task pays ${maxPay} wei at most, and settling it takes ${minPay} wei even in a full batch`, {
@@ -209,8 +216,8 @@ function noTakerError(fuelLimit, live, refusals) {
  * @param {any[]} listed
  * @param {any} info
  */
-function auditors(listed, info) {
-  const needed = faulty(info.validators.length) + 1;
+function auditorSpeeds(listed, info) {
+  const needed = maxFaulty(info.validators.length) + 1;
   const speeds = listed.flatMap(({ advert }) => (advert ? [advert.speed] : [])).sort((a, b) => b - a);
   if (speeds.length >= needed) return { speeds, needed };
   throw unavailable(`${speeds.length} servers have an advert, ${needed} are needed for audits`, { field: "servers" });
@@ -224,7 +231,7 @@ function auditors(listed, info) {
  */
 function checkAuditable(fuelLimit, listed, info) {
   const maxMs = info.params.audit_max_ms;
-  const { speeds, needed } = auditors(listed, info);
+  const { speeds, needed } = auditorSpeeds(listed, info);
   const ableCount = speeds.filter((speed) => ceilDiv(1000 * fuelLimit, speed) <= maxMs).length;
   if (ableCount >= needed) return;
   throw new EdgoraError("rule_refused", `${ableCount} servers could audit ${fuelLimit} fuel in time, ${needed} are needed`, {
@@ -251,9 +258,9 @@ async function chooseSource(session, live) {
     const [left, right] = [sortKey(a), sortKey(b)];
     return left.map((value, index) => value - right[index]).find((difference) => difference) ?? 0;
   });
-  if (session.answering.has(url(ranked[0]))) return ranked[0];
+  if (session.responsive.has(url(ranked[0]))) return ranked[0];
   try {
-    const [[base]] = await session.askSeveral("GET", "/v1/info", () => null, { among: ranked.map(url), once: true });
+    const [[base]] = await session.askSeveral("GET", "/v1/info", () => null, { among: ranked.map(url), singlePass: true });
     return ranked.find((server) => url(server) === base);
   } catch {
     throw unavailable(`none of the ${reachable.length} live servers answers from here`, {

@@ -44,10 +44,11 @@ export function pageStorage(name = STORE) {
  * @param {Uint8Array} file
  */
 function isGray(file) {
-  if (file[0] === 0x89 && file[1] === 0x50) return file[25] === 0 || file[25] === 4; // PNG: its colour type
-  if (file[0] !== 0xff || file[1] !== 0xd8) return false;
+  if (file[0] === 0x89 && file[1] === 0x50) return file[25] === 0 || file[25] === 4; // PNG: colour type gray, or gray with alpha
+  if (file[0] !== 0xff || file[1] !== 0xd8) return false; // not a JPEG either
+  // Walk the JPEG's segments to the frame header (markers c0 to cf, except c4, c8, cc), which counts the components.
   for (let offset = 2; offset + 9 < file.length && file[offset] === 0xff; offset += 2 + file[offset + 2] * 256 + file[offset + 3]) {
-    const marker = file[offset + 1]; // JPEG: the number of components in its frame header
+    const marker = file[offset + 1];
     if (marker >= 0xc0 && marker <= 0xcf && ![0xc4, 0xc8, 0xcc].includes(marker)) return file[offset + 9] === 1;
   }
   return false;

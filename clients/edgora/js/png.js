@@ -22,6 +22,7 @@ export async function toPng({ width, height, channels, data }) {
   const lines = new Uint8Array(height * (stride + 1)); // each line begins with its filter: none
   for (let y = 0; y < height; y += 1) lines.set(data.subarray(y * stride, (y + 1) * stride), y * (stride + 1) + 1);
   const compressed = await new Response(new Blob([lines]).stream().pipeThrough(new CompressionStream("deflate"))).arrayBuffer();
+  // 8 bits per sample; colour type gray (0) or RGB (2); the standard compression and filters; no interlacing.
   const header = concat(bigEndian(width, 4), bigEndian(height, 4), Uint8Array.of(8, channels === 1 ? 0 : 2, 0, 0, 0));
   const signature = Uint8Array.of(0x89, 0x50, 0x4e, 0x47, 0x0d, 0x0a, 0x1a, 0x0a);
   return concat(signature, chunk("IHDR", header), chunk("IDAT", new Uint8Array(compressed)), chunk("IEND", new Uint8Array()));

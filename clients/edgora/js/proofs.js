@@ -3,9 +3,11 @@
 import { hex0x } from "./bytes.js";
 import { newestEpoch, offerBody } from "./trust.js";
 
-/** @import { CertifiedResult, OfferFields, StatedProof, Trust } from "./trust.js" */
+/** @import { CertifiedResult, StatedProof, Trust } from "./trust.js" */
+/** @import { OfferFields } from "./wire.js" */
 
 /**
+ * Return the document for one task, with the handovers that lead from the genesis validators to those of its proofs.
  * @param {Trust} trust
  * @param {{task: string, offer: OfferFields, certified: CertifiedResult, proofs: StatedProof[]}} delivery
  * @param {string} salt lets any holder of the proof check a result file, and also test guesses of a short result

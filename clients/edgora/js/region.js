@@ -2,7 +2,7 @@
 
 import { bigEndian, concat, unhex } from "./bytes.js";
 import { keccak } from "./hashing.js";
-import { decode, domain } from "./shapes.js";
+import { decode, domainSeparator } from "./shapes.js";
 import { Genesis, RegionGenesis } from "./wire.js";
 
 /** @import { Octets } from "./bytes.js" */
@@ -11,33 +11,35 @@ import { Genesis, RegionGenesis } from "./wire.js";
 const REGION_FIRST_BYTE = 0x90 + 14; // first byte of a region's genesis document: a MessagePack array of 14 fields
 
 /**
- * The address of a consortium's own contract, which the deployer's first transaction (nonce 0) creates.
+ * The address of a consortium's own contract, which the deployer's first transaction (nonce 0) creates: the
+ * last 20 bytes of the hash of the RLP list [deployer, 0].
  * @param {Uint8Array} deployer
  */
 const ownContract = (deployer) => keccak(Uint8Array.of(0xd6, 0x94), deployer, Uint8Array.of(0x80)).slice(12);
 
-/** @param {Uint8Array} shared the shared contract's address @param {GenesisFields} genesis @param {Uint8Array} id */
-function regionContract(shared, genesis, id) {
-  const [lambdaBps, , exitDelayS] = genesis.market.slice(16);
+/** @param {Uint8Array} sharedContract @param {GenesisFields} genesis @param {Uint8Array} genesisId */
+function regionContract(sharedContract, genesis, genesisId) {
+  const [sourceShareBps, , exitDelayS] = genesis.market.slice(16); // the tail of edgora.wire.market_params.MarketParams
   const stake = BigInt(genesis.minStakeGwei) * 10n ** 9n;
-  const numbers = [Number(lambdaBps), Number(exitDelayS), stake, genesis.unbondDelayS];
+  const numbers = [Number(sourceShareBps), Number(exitDelayS), stake, genesis.unbondDelayS];
   // A minimal proxy (ERC-1167) of the shared contract, followed by the region's parameters.
   const code = concat(
-    unhex("363d3d373d3d3d363d73"), shared, unhex("5af43d82803e903d91602b57fd5bf3"),
-    bigEndian(genesis.consortiumId, 32), id, ...numbers.map((number) => bigEndian(number, 32)),
-    domain("EdgeLedger", genesis.consortiumId, id), keccak(...genesis.validators.map(({ address }) => address)),
+    unhex("363d3d373d3d3d363d73"), sharedContract, unhex("5af43d82803e903d91602b57fd5bf3"),
+    bigEndian(genesis.consortiumId, 32), genesisId, ...numbers.map((number) => bigEndian(number, 32)),
+    domainSeparator("EdgeLedger", genesis.consortiumId, genesisId), keccak(...genesis.validators.map(({ address }) => address)),
   );
+  // The init code is PUSH2 with the length, then instructions that return the code that follows them.
   const initCodeHash = keccak(Uint8Array.of(0x61), bigEndian(code.length, 2), unhex("3d81600a3d39f3"), code);
-  return keccak(Uint8Array.of(0xff), shared, new Uint8Array(32), initCodeHash).slice(12); // CREATE2 with salt 0
+  return keccak(Uint8Array.of(0xff), sharedContract, new Uint8Array(32), initCodeHash).slice(12); // CREATE2 with salt 0
 }
 
 /**
  * Return the address of a consortium's contract, and that of the shared contract (null unless it is a region).
- * @param {Uint8Array} document its genesis document @param {Uint8Array} id
- * @returns {{contract: Octets, shared: Octets | null}}
+ * @param {Uint8Array} document its genesis document @param {Uint8Array} genesisId
+ * @returns {{contract: Octets, sharedContract: Octets | null}}
  */
-export function contractsOf(document, id) {
-  if (document[0] !== REGION_FIRST_BYTE) return { contract: ownContract(decode(Genesis, document).deployer), shared: null };
+export function contractAddresses(document, genesisId) {
+  if (document[0] !== REGION_FIRST_BYTE) return { contract: ownContract(decode(Genesis, document).deployer), sharedContract: null };
   const genesis = decode(RegionGenesis, document);
-  return { contract: regionContract(genesis.regions, genesis, id), shared: genesis.regions };
+  return { contract: regionContract(genesis.regions, genesis, genesisId), sharedContract: genesis.regions };
 }

@@ -6,19 +6,18 @@
 import { base64url, bigEndian, concat, fromBase64url, hex0x, bytesEqual, unhex, utf8 } from "./bytes.js";
 import { badEncoding, EdgoraError, tooLarge } from "./errors.js";
 import { keccak } from "./hashing.js";
-import { OAEP, subtle } from "./wallet.js";
+import { OAEP, subtleCrypto } from "./wallet.js";
 
 /** @import { Octets } from "./bytes.js" */
 /** @import { Wallet } from "./wallet.js" */
 /** @import { Trust } from "./trust.js" */
 
-/** @typedef {{iv: Octets, ciphertext: Octets, tag: Octets, aad: Octets}} Sealed */
 /** @typedef {{header: {alg: string, kid: string}, encrypted_key: string}} Recipient */
 /** @typedef {{protected: string, aad: string, iv: string, ciphertext: string, tag: string, recipients: Recipient[]}} Jwe */
 
 const MAX_PLAINTEXT_OCTETS = 16 * 1024 * 1024;
 const TAG_OCTETS = 16;
-const PROTECTED = base64url(utf8('{"enc":"A256GCM"}'));
+const PROTECTED_HEADER = base64url(utf8('{"enc":"A256GCM"}'));
 
 /** @param {string} detail */
 const badSeal = (detail) => new EdgoraError("bad_seal", detail);
@@ -28,16 +27,16 @@ const badSeal = (detail) => new EdgoraError("bad_seal", detail);
  * @param {Trust} trust
  * @param {{ue: Uint8Array, nonce: bigint, moduleDigest: Uint8Array}} offer
  */
-export const contextOf = (trust, { ue, nonce, moduleDigest }) =>
+export const sealContext = (trust, { ue, nonce, moduleDigest }) =>
   concat(bigEndian(trust.genesis.chainId, 32), trust.digest, new Uint8Array(12), ue, bigEndian(nonce, 32), moduleDigest);
 
 /** @param {Uint8Array} aad */
-const jweAad = (aad) => utf8(`${PROTECTED}.${base64url(aad)}`);
+const jweAad = (aad) => utf8(`${PROTECTED_HEADER}.${base64url(aad)}`);
 
 /** @param {Octets} key @param {string} label */
 async function hmac(key, label) {
-  const hmacKey = await subtle().importKey("raw", key, { name: "HMAC", hash: "SHA-256" }, false, ["sign"]);
-  return new Uint8Array(await subtle().sign("HMAC", hmacKey, utf8(label)));
+  const hmacKey = await subtleCrypto().importKey("raw", key, { name: "HMAC", hash: "SHA-256" }, false, ["sign"]);
+  return new Uint8Array(await subtleCrypto().sign("HMAC", hmacKey, utf8(label)));
 }
 
 /**
@@ -47,8 +46,8 @@ async function hmac(key, label) {
  * @returns {Promise<Recipient[]>}
  */
 async function wrapKey(key, recipient) {
-  const rsa = await subtle().importKey("spki", recipient, OAEP, false, ["encrypt"]);
-  const encryptedKey = new Uint8Array(await subtle().encrypt(OAEP, rsa, key));
+  const rsa = await subtleCrypto().importKey("spki", recipient, OAEP, false, ["encrypt"]);
+  const encryptedKey = new Uint8Array(await subtleCrypto().encrypt(OAEP, rsa, key));
   return [{ header: { alg: "RSA-OAEP-256", kid: hex0x(keccak(recipient)) }, encrypted_key: base64url(encryptedKey) }];
 }
 
@@ -65,20 +64,20 @@ export const reseal = async (jwe, key, recipient) => ({ ...jwe, recipients: awai
  * Encrypt for one server.
  * @param {Octets} plaintext
  * @param {Octets} recipient the server's RSA public key, as SPKI
- * @param {Octets} aad from `contextOf`
+ * @param {Octets} aad from `sealContext`
  * @param {(octets: Octets) => Octets} [random] fills a buffer with random bytes
  */
 export async function seal(plaintext, recipient, aad, random = (octets) => crypto.getRandomValues(octets)) {
   if (plaintext.length > MAX_PLAINTEXT_OCTETS) throw tooLarge(`${plaintext.length} octets to seal; at most ${MAX_PLAINTEXT_OCTETS} are allowed`);
   const key = random(new Uint8Array(32));
   const iv = random(new Uint8Array(12));
-  const aesKey = await subtle().importKey("raw", key, "AES-GCM", false, ["encrypt"]);
+  const aesKey = await subtleCrypto().importKey("raw", key, "AES-GCM", false, ["encrypt"]);
   const parameters = { name: "AES-GCM", iv, additionalData: jweAad(aad) };
-  const sealed = new Uint8Array(await subtle().encrypt(parameters, aesKey, plaintext));
+  const sealed = new Uint8Array(await subtleCrypto().encrypt(parameters, aesKey, plaintext));
   const ciphertext = sealed.subarray(0, -TAG_OCTETS);
   /** @type {Jwe} */
   const envelope = {
-    protected: PROTECTED,
+    protected: PROTECTED_HEADER,
     aad: base64url(aad),
     iv: base64url(iv),
     ciphertext: base64url(ciphertext),
@@ -102,7 +101,7 @@ export async function seal(plaintext, recipient, aad, random = (octets) => crypt
 
 /** Decode the parts of an envelope and compute its digest. @param {Jwe} jwe */
 export function decodeEnvelope(jwe) {
-  if (jwe.protected !== PROTECTED) {
+  if (jwe.protected !== PROTECTED_HEADER) {
     throw badEncoding('the protected header must be {"enc":"A256GCM"} and nothing else', { field: "protected" });
   }
   if (jwe.ciphertext.length > Math.ceil((MAX_PLAINTEXT_OCTETS * 4) / 3)) {
@@ -120,41 +119,41 @@ export function decodeEnvelope(jwe) {
  * any other envelope.
  * @param {Jwe} jwe
  * @param {Wallet} wallet
- * @param {Octets} context the expected AAD, from `contextOf`
+ * @param {Octets} context the expected AAD, from `sealContext`
  * @param {Uint8Array} digest the certified digest of the output
  * @param {string} task
- * @param {string} [secret] missing in records written by release 398c6e2
+ * @param {string} [secret] from `seal`; missing in older records
  */
 export async function openResult(jwe, wallet, context, digest, task, secret) {
-  if (!secret) return open(jwe, wallet, context);
+  if (!secret) return openSealed(jwe, wallet, context);
   const info = concat(utf8("edgora sealed result"), digest);
-  const hkdfKey = await subtle().importKey("raw", unhex(secret), "HKDF", false, ["deriveBits"]);
+  const hkdfKey = await subtleCrypto().importKey("raw", unhex(secret), "HKDF", false, ["deriveBits"]);
   // 352 bits: a key of 32 bytes, then an iv of 12.
-  const derived = new Uint8Array(await subtle().deriveBits({ name: "HKDF", hash: "SHA-256", salt: unhex(task), info }, hkdfKey, 352));
+  const derived = new Uint8Array(await subtleCrypto().deriveBits({ name: "HKDF", hash: "SHA-256", salt: unhex(task), info }, hkdfKey, 352));
   const parts = decodeEnvelope(jwe);
-  if (!bytesEqual(parts.iv, derived.subarray(32))) return open(jwe, wallet, context);
+  if (!bytesEqual(parts.iv, derived.subarray(32))) return openSealed(jwe, wallet, context);
   // Only iv, ciphertext and tag are certified. The node may have changed the other fields, so use our own AAD.
-  return openWith({ ...parts, aad: context }, derived.slice(0, 32), context);
+  return openWithKey({ ...parts, aad: context }, derived.slice(0, 32), context);
 }
 
 /**
  * Decrypt an envelope whose key is wrapped for our wallet.
  * @param {Jwe} jwe
  * @param {Wallet} wallet
- * @param {Octets} context the expected AAD, from `contextOf`
+ * @param {Octets} context the expected AAD, from `sealContext`
  */
-export async function open(jwe, wallet, context) {
+export async function openSealed(jwe, wallet, context) {
   const parts = decodeEnvelope(jwe);
   const keyId = hex0x(wallet.rsaKeyId);
   const recipient = jwe.recipients.find(({ header }) => header.kid === keyId);
   if (!recipient) throw badSeal(`the envelope is not sealed to ${keyId}`);
   let key;
   try {
-    key = await subtle().decrypt(OAEP, wallet.privateRsaKey, fromBase64url(recipient.encrypted_key, "encrypted_key"));
+    key = await subtleCrypto().decrypt(OAEP, wallet.privateRsaKey, fromBase64url(recipient.encrypted_key, "encrypted_key"));
   } catch {
     throw badSeal(`the content key for ${keyId} does not unwrap`);
   }
-  return openWith(parts, key, context);
+  return openWithKey(parts, key, context);
 }
 
 /**
@@ -162,11 +161,11 @@ export async function open(jwe, wallet, context) {
  * @param {BufferSource} rawKey the content key
  * @param {Octets} context
  */
-async function openWith({ aad, iv, sealed }, rawKey, context) {
+async function openWithKey({ aad, iv, sealed }, rawKey, context) {
   if (!bytesEqual(aad, context)) throw badSeal("the envelope was sealed for another task, UE, module, chain or consortium");
   try {
-    const key = await subtle().importKey("raw", rawKey, "AES-GCM", false, ["decrypt"]);
-    return new Uint8Array(await subtle().decrypt({ name: "AES-GCM", iv, additionalData: jweAad(aad) }, key, sealed));
+    const key = await subtleCrypto().importKey("raw", rawKey, "AES-GCM", false, ["decrypt"]);
+    return new Uint8Array(await subtleCrypto().decrypt({ name: "AES-GCM", iv, additionalData: jweAad(aad) }, key, sealed));
   } catch {
     throw badSeal("the sealed content was changed: its tag does not match");
   }

@@ -5,92 +5,99 @@
 
 import { hex0x } from "./bytes.js";
 import { isTransient, unavailable, untrusted } from "./errors.js";
-import { Nodes, SILENCE } from "./nodes.js";
-import { Feed, now, pause } from "./transport.js";
-import { serverKey } from "./trust.js";
+import { Nodes, SILENCE_MESSAGE } from "./nodes.js";
+import { EventFeed, monotonicMs, pause } from "./transport.js";
+import { serverStateKey } from "./trust.js";
 
 /** @import { Octets } from "./bytes.js" */
 /** @import { EdgoraError } from "./errors.js" */
 /** @import { Wallet } from "./wallet.js" */
 /** @import { Jwe } from "./sealing.js" */
-/** @import { OfferFields, Proven } from "./trust.js" */
+/** @import { ProvenValue } from "./trust.js" */
+/** @import { OfferFields } from "./wire.js" */
 /** @import { LedgerEvent } from "./types/index.d.ts" */
 
-/** @typedef {(stage: string, sentence: string, more?: {task?: string, event?: LedgerEvent}) => void} Report */
+/** @typedef {(stage: string, sentence: string, more?: {task?: string, event?: LedgerEvent}) => void} Report reports progress to the user */
 /**
- * @typedef {{atMs: number, info: any, servers: any[]}} Listing `info` is as a node reported it; `servers` are certified
+ * @typedef {{fetchedMs: number, info: any, servers: any[]}} Listing `info` is as a node reported it; `servers` are certified
  *   by a quorum
  */
 
 const RETRY_MS = 300;
-export const FRESH_MS = 60_000; // how long cached data counts as fresh
+export const CACHE_TTL_MS = 60_000; // how long cached data counts as fresh
 
-/** Return a sentence for the user that says why the client is waiting. @param {EdgoraError} error */
+/**
+ * Return a sentence that tells the user why the client waits. It is cut before "; since N ms", which changes every time.
+ * @param {EdgoraError} error
+ */
 export const waitMessage = ({ field, detail }) =>
-  field === "node" ? SILENCE : detail.split("; since ")[0];
+  field === "node" ? SILENCE_MESSAGE : detail.split("; since ")[0];
+
+/** Of two answers, return the one from the later block. @template {{height: number | bigint}} T @param {T} a @param {T} b */
+const newer = (a, b) => (a.height >= b.height ? a : b);
 
 /** One client's view of a platform. */
 export class Session extends Nodes {
   /** @type {Listing | null} */
   #listing = null;
-  #orderedMs = 0; // when the ledger last accepted one of our tasks, which showed a quorum and enough funds
+  #lastAcceptedMs = 0; // when the ledger last accepted one of our tasks, which showed a quorum and enough funds
   /** Upper bound on what our account has spent and reserved, in wei: the last proven total plus our tasks since. */
-  owed = 0n;
+  maxOwedWei = 0n;
   /** @type {Set<string>} the URLs of the modules that we have uploaded */
-  modules = new Set();
-  /** @type {Map<string, {offer: OfferFields, envelope: Jwe, key: Octets}>} sealed inputs by task, to re-upload */
-  inputs = new Map();
+  storedModules = new Set();
+  /** @type {Map<string, {offer: OfferFields, envelope: Jwe, contentKey: Octets}>} sealed inputs by task, to re-upload */
+  sealedInputs = new Map();
   /** @type {Set<string>} "task executor" pairs for which `uploadToExecutor` has succeeded */
-  uploadedToExecutor = new Set();
-  wantsEvents = false; // whether the user wants the ledger's events
+  directUploads = new Set();
+  reportsProgress = false; // whether the user has set `onEvent`, and so wants the ledger's events
 
   /**
    * @param {string[]} nodes
    * @param {Wallet} wallet
    * @param {string | null} pinned the only genesis id to accept; null accepts the first
-   * @param {Record<number, string>} urls URLs by server id, to use instead of the servers' public URLs
+   * @param {Record<number, string>} serverUrls URLs by server id, to use instead of the servers' public URLs
    */
-  constructor(nodes, wallet, pinned, urls) {
+  constructor(nodes, wallet, pinned, serverUrls) {
     super(nodes, pinned);
     this.wallet = wallet;
     this.address = hex0x(wallet.address);
-    this.urls = urls;
-    this.feed = new Feed(() => this.first);
+    this.serverUrls = serverUrls;
+    this.feed = new EventFeed(() => this.firstNode);
   }
 
-  /** Whether the cache can be relied on: the ledger accepted one of our tasks within FRESH_MS. */
-  get isFresh() {
-    const age = Date.now() - this.#orderedMs;
-    return age >= 0 && age < FRESH_MS;
+  /** Whether the cache can be relied on: the ledger accepted one of our tasks within CACHE_TTL_MS. */
+  get isCacheFresh() {
+    const age = Date.now() - this.#lastAcceptedMs;
+    return age >= 0 && age < CACHE_TTL_MS;
   }
 
   /** Record that the ledger has just accepted one of our tasks. */
-  recordOrdered() {
-    this.#orderedMs = Date.now();
+  recordAccepted() {
+    this.#lastAcceptedMs = Date.now();
   }
 
   /** Clear the cache. */
-  forget() {
+  clearCache() {
     this.#listing = null;
-    this.#orderedMs = 0;
-    this.modules.clear();
-    this.answering.clear();
+    this.#lastAcceptedMs = 0;
+    this.storedModules.clear();
+    this.responsive.clear();
   }
 
   /**
    * Return the platform's info and servers, from the cache if it is younger than `maxAgeMs`.
    * @param {number} [maxAgeMs]
    */
-  async listing(maxAgeMs = 0) {
-    const age = Date.now() - (this.#listing?.atMs ?? 0);
+  async getListing(maxAgeMs = 0) {
+    const age = Date.now() - (this.#listing?.fetchedMs ?? 0);
     if (this.#listing && age >= 0 && age < maxAgeMs) return this.#listing;
-    this.answering.clear();
-    const answers = await this.askSeveral("GET", "/v1/info", JSON.parse, { enough: this.honestCount });
-    const atMs = Date.now();
-    const clockSkew = (/** @type {any} */ info) => Math.abs(info.time_ms - atMs);
+    this.responsive.clear();
+    const answers = await this.askSeveral("GET", "/v1/info", JSON.parse, { enough: this.weakQuorumSize });
+    const fetchedMs = Date.now();
+    const clockSkew = (/** @type {any} */ info) => Math.abs(info.time_ms - fetchedMs);
     // A node may lie about the time, so take the answer closest to our own clock.
     const info = answers.map(([, answer]) => answer).reduce((a, b) => (clockSkew(a) <= clockSkew(b) ? a : b));
-    this.#listing = { atMs, info, servers: await this.#certifiedServers(info.time_ms) };
+    this.#listing = { fetchedMs, info, servers: await this.#certifiedServers(info.time_ms) };
     return this.#listing;
   }
 
@@ -99,34 +106,34 @@ export class Session extends Nodes {
     const answers = await this.askSeveral("GET", "/v1/servers?read=certified", (text) => {
       const { items, height, proof } = JSON.parse(text);
       return proof
-        ? { height, servers: this.trust.servers(items, this.trust.states(proof, true), nowMs), proven: true }
-        : { height: 0, servers: items, proven: false };
-    }, { enough: this.honestCount });
-    const { servers, proven } = answers.map(([, answer]) => answer).reduce((a, b) => (a.height >= b.height ? a : b));
-    if (proven) return servers;
+        ? { height, servers: this.trust.verifyServers(items, this.trust.verifyStates(proof, { multiKey: true }), nowMs), isProven: true }
+        : { height: 0, servers: items, isProven: false };
+    }, { enough: this.weakQuorumSize });
+    const { servers, isProven } = answers.map(([, answer]) => answer).reduce(newer);
+    if (isProven) return servers;
     const proofs = []; // nodes of release 398c6e2 prove one value at a time
-    for (const { id } of this.trust.genesis.servers) proofs.push(await this.state(serverKey(id)));
-    return this.trust.servers(servers, proofs, nowMs);
+    for (const { id } of this.trust.genesis.servers) proofs.push(await this.fetchStateProof(serverStateKey(id)));
+    return this.trust.verifyServers(servers, proofs, nowMs);
   }
 
   /**
    * Read one key of the ledger's state, with a verified proof.
    * @param {string} key in 0x-hex
-   * @returns {Promise<Proven>}
+   * @returns {Promise<ProvenValue>}
    */
-  async state(key) {
+  async fetchStateProof(key) {
     const answers = await this.askSeveral("GET", `/v1/state/${key}?read=certified`, (text) => {
-      const [proven] = this.trust.states(JSON.parse(text).proof ?? "", false);
+      const [proven] = this.trust.verifyStates(JSON.parse(text).proof ?? "", { multiKey: false });
       if (proven.key !== key) throw untrusted(`the node proves another value than ${key}`, { field: "proof" });
       return proven;
-    }, { enough: this.honestCount });
-    return answers.map(([, answer]) => answer).reduce((a, b) => (a.height >= b.height ? a : b));
+    }, { enough: this.weakQuorumSize });
+    return answers.map(([, answer]) => answer).reduce(newer);
   }
 
   /** Return the current time by the nodes' clock. */
-  async timeMs() {
-    const { info, atMs } = await this.listing(FRESH_MS);
-    return info.time_ms + Date.now() - atMs;
+  async nodeTimeMs() {
+    const { info, fetchedMs } = await this.getListing(CACHE_TTL_MS);
+    return info.time_ms + Date.now() - fetchedMs;
   }
 
   /** Throw if every node that answers reports that it has no quorum. The message comes from /v1/status. */
@@ -151,7 +158,7 @@ export class Session extends Nodes {
    * @returns {Promise<T>}
    */
   async retryUnavailable(work, maxWaitMs, report) {
-    const deadline = now() + maxWaitMs;
+    const deadline = monotonicMs() + maxWaitMs;
     for (let lastSentence = ""; ; ) {
       let cause;
       try {
@@ -167,7 +174,7 @@ export class Session extends Nodes {
         if (!isTransient(error)) throw error;
         if (error.field === "consensus") cause = error;
       }
-      if (now() >= deadline) throw cause;
+      if (monotonicMs() >= deadline) throw cause;
       const sentence = waitMessage(cause);
       if (sentence !== lastSentence) report("waiting", sentence);
       lastSentence = sentence;
@@ -180,7 +187,7 @@ export class Session extends Nodes {
    * @param {any} server
    */
   serverUrl(server) {
-    return this.urls[server.id] ?? server.keys?.public_url.replace(/\/+$/, "") ?? null;
+    return this.serverUrls[server.id] ?? server.keys?.public_url.replace(/\/+$/, "") ?? null;
   }
 
   /** @returns {Promise<any>} */

@@ -1,6 +1,6 @@
 // Shapes of wire structures, and their EIP-712 form (ledger.md 2).
 //
-// A structure is encoded as a MessagePack array of its fields. A `typed` structure also has an EIP-712 hash, whose type
+// A structure is encoded as a MessagePack array of its fields. A `typedStructure` also has an EIP-712 hash, whose type
 // string is derived from the same fields. Numbers of more than 48 bits are bigint.
 
 import { bigEndian, concat, utf8 } from "./bytes.js";
@@ -110,7 +110,7 @@ export function structure(name, fields, allowExtra = false) {
  * @param {string} name
  * @param {F} fields
  */
-export function typed(name, fields) {
+export function typedStructure(name, fields) {
   const shapes = Object.entries(fields);
   const typeHash = keccak(utf8(`${name}(${shapes.map(([key, shape]) => `${shape.solidity} ${key}`).join(",")})`));
   /** @param {Structure<F>} value @returns {Octets} */
@@ -135,7 +135,7 @@ export function typed(name, fields) {
  * @param {Uint8Array} salt
  * @param {Uint8Array} [contract]
  */
-export function domain(name, chainId, salt, contract) {
+export function domainSeparator(name, chainId, salt, contract) {
   const typeString = `EIP712Domain(string name,string version,uint256 chainId,${contract ? "address verifyingContract," : ""}bytes32 salt)`;
   const contractWord = contract ? [new Uint8Array(12), contract] : [];
   return keccak(keccak(utf8(typeString)), keccak(utf8(name)), keccak(utf8("1")), bigEndian(chainId, 32), ...contractWord, salt);

@@ -1,22 +1,26 @@
 // A ticket tracks one submission. It provides the events and the result, and can be resumed after a reload.
+//
+// A submission is one task, or one per strip of a large picture; `number` counts them from 0. The orders are null if
+// the journal no longer has the user's file: signed tasks can then be finished, but no new one can be made.
 
 import { isTransient, isRefusal, refused } from "./errors.js";
 import { deliver } from "./delivery.js";
-import { post, submit } from "./flow.js";
-import { stripMargins, mergeStrips } from "./images.js";
+import { postUntilAccepted, submit } from "./flow.js";
+import { describeStrip, mergeStrips } from "./images.js";
 import { mostFuel } from "./orders.js";
 import { proofDocument } from "./proofs.js";
 import { waitMessage } from "./session.js";
-import { now, pause } from "./transport.js";
+import { monotonicMs, pause } from "./transport.js";
 import { finish } from "./watch.js";
-import { isPicture, decodeOutput, planWork } from "./work.js";
+import { isImageRequest, decodeOutput, prepareOrders } from "./request.js";
 
 /** @import { TaskRecord } from "./flow.js" */
-/** @import { Entry, Journal } from "./journal.js" */
+/** @import { TicketEntry, Journal } from "./journal.js" */
 /** @import { Session, Report } from "./session.js" */
 /** @import { Progress, Result, Ticket as Interface } from "./types/index.d.ts" */
-/** @import { Request, Work } from "./work.js" */
+/** @import { Request, OrderList } from "./request.js" */
 
+/** The checks that every result passes before it is returned: a description for each name. */
 export const CHECKS = {
   genesis: "the genesis document hashes to the id of the consortium that you trust",
   key: "your file was sealed to a key that the genesis document names",
@@ -37,7 +41,7 @@ export class Ticket {
   tasks = [];
   /** @type {Progress[]} */
   #history = [];
-  /** @type {(() => void)[]} */
+  /** @type {(() => void)[]} wakes each reader of `events` that waits for more */
   #readers = [];
   #closed = false;
   #hasListener = false;
@@ -49,7 +53,7 @@ export class Ticket {
   /**
    * @param {Session} session
    * @param {Journal} journal
-   * @param {Entry} entry
+   * @param {TicketEntry} entry
    * @param {Promise<Request | undefined>} request the file and what to do with it
    * @param {(progress: Progress) => void} onEvent
    */
@@ -58,9 +62,9 @@ export class Ticket {
     this.journal = journal;
     this.entry = entry;
     this.onEvent = onEvent;
-    const placed = this.#placeTasks(request);
-    this.accepted = placed.then(({ tasks }) => Promise.all(tasks)).then(() => {});
-    this.outcome = placed.then(({ tasks, work }) => this.#collect(tasks, work));
+    const submitted = this.#submitTasks(request);
+    this.accepted = submitted.then(({ tasks }) => Promise.all(tasks)).then(() => {});
+    this.outcome = submitted.then(({ tasks, orders }) => this.#collect(tasks, orders));
     this.accepted.catch(() => {}); // avoids an unhandled rejection if the caller never awaits it
     this.outcome.catch((error) => this.#onFailure(error)).catch(() => {});
   }
@@ -117,18 +121,18 @@ export class Ticket {
   };
 
   /**
-   * Retry `work` after transient errors, such as a network outage, for up to RESULT_WAIT_MS.
+   * Retry `action` after transient errors, such as a network outage, for up to RESULT_WAIT_MS.
    * @template T
-   * @param {() => Promise<T>} work
+   * @param {() => Promise<T>} action
    * @returns {Promise<T>}
    */
-  async #retry(work) {
-    const deadline = now() + RESULT_WAIT_MS;
+  async #retry(action) {
+    const deadline = monotonicMs() + RESULT_WAIT_MS;
     for (let lastSentence = ""; ; ) {
       try {
-        return await work();
+        return await action();
       } catch (error) {
-        if (!isTransient(error) || now() > deadline) throw error;
+        if (!isTransient(error) || monotonicMs() > deadline) throw error;
         const sentence = waitMessage(error);
         if (sentence !== lastSentence) this.#report("waiting", sentence);
         lastSentence = sentence;
@@ -138,7 +142,7 @@ export class Ticket {
   }
 
   /** Sign and send the tasks that are not on the ledger yet. @param {Promise<Request | undefined>} pendingRequest */
-  async #placeTasks(pendingRequest) {
+  async #submitTasks(pendingRequest) {
     const records = await this.journal.records(this.entry);
     this.tasks = records.flatMap((record) => (record ? [record.task] : []));
     const request = await pendingRequest;
@@ -146,26 +150,26 @@ export class Ticket {
       throw refused("the file was lost before everything was signed", { field: "FILE", fix: "submit it again" });
     }
     let maxFuel = this.entry.mostFuel;
-    if (request && isPicture(request) && !this.tasks.length) {
-      planWork(request); // throws early if the request is invalid, before any node is asked
+    if (request && isImageRequest(request) && !this.tasks.length) {
+      prepareOrders(request); // throws early if the request is invalid, before any node is asked
       maxFuel = await this.#retry(() => mostFuel(this.session));
     }
-    const work = request ? planWork(request, maxFuel) : null;
-    if (work && work.count !== this.entry.count) {
-      Object.assign(this.entry, { count: work.count, strips: work.strips, mostFuel: maxFuel });
+    const orders = request ? prepareOrders(request, maxFuel) : null;
+    if (orders && orders.count !== this.entry.count) {
+      Object.assign(this.entry, { count: orders.count, strips: orders.strips, mostFuel: maxFuel });
       await this.journal.saveEntry(this.entry);
     }
-    const tasks = Array.from({ length: this.entry.count }, (_, number) => this.#retry(() => this.#placeTask(number, work)));
+    const tasks = Array.from({ length: this.entry.count }, (_, number) => this.#retry(() => this.#submitTask(number, orders)));
     for (const task of tasks) task.catch(() => {}); // `result()` reports the first failure
-    return { tasks, work };
+    return { tasks, orders };
   }
 
-  /** @param {number} number @param {Work | null} work @param {string} [replacedTask] the task that this one replaces */
-  #placeTask(number, work, replacedTask) {
+  /** @param {number} number @param {OrderList | null} orders @param {string} [replacedTask] the task that this one replaces */
+  #submitTask(number, orders, replacedTask) {
     return this.journal.exclusively(async () => {
       if (this.#refusal) throw this.#refusal;
       try {
-        return await this.#sendTask(number, work, replacedTask);
+        return await this.#sendTask(number, orders, replacedTask);
       } catch (error) {
         if (isRefusal(error)) this.#refusal = error;
         throw error;
@@ -173,8 +177,8 @@ export class Ticket {
     });
   }
 
-  /** @param {number} number @param {Work | null} work @param {string} [replacedTask] */
-  async #sendTask(number, work, replacedTask) {
+  /** @param {number} number @param {OrderList | null} orders @param {string} [replacedTask] */
+  async #sendTask(number, orders, replacedTask) {
     const stored = await this.journal.record(this.id, number); // another page may have continued this ticket
     const record = stored?.task === replacedTask ? undefined : stored;
     if (record && record.stage !== "signed") return record;
@@ -182,8 +186,8 @@ export class Ticket {
       await this.journal.saveRecord(this.id, number, newRecord);
       if (!this.tasks.includes(newRecord.task)) this.tasks.push(newRecord.task);
     };
-    if (record) return post(this.session, record, save, this.#report, ORDER_WAIT_MS);
-    const order = /** @type {Work} */ (work).order(number);
+    if (record) return postUntilAccepted(this.session, record, save, this.#report, ORDER_WAIT_MS);
+    const order = /** @type {OrderList} */ (orders).build(number);
     return submit(this.session, order, this.entry.wishes, save, this.#report, ORDER_WAIT_MS);
   }
 
@@ -192,37 +196,37 @@ export class Ticket {
    * once.
    * @param {number} number
    * @param {Promise<TaskRecord>} task
-   * @param {Work | null} work
+   * @param {OrderList | null} orders
    */
-  async #taskResult(number, task, work) {
-    for (let retriesLeft = work ? 1 : 0; ; retriesLeft -= 1) {
+  async #taskResult(number, task, orders) {
+    for (let retriesLeft = orders ? 1 : 0; ; retriesLeft -= 1) {
       const record = await task;
       const delivery = await this.#retry(() => {
-        const wantsEvents = this.#hasListener || this.session.wantsEvents;
+        const wantsEvents = this.#hasListener || this.session.reportsProgress;
         return deliver(this.session, record, this.kernel === "", wantsEvents, this.#report, RESULT_WAIT_MS);
       });
       if (!("why" in delivery)) {
         await this.journal.saveRecord(this.id, number, { ...record, stage: "delivered" });
         return { ...delivery, salt: record.salt };
       }
-      if (!retriesLeft || !delivery.again) {
+      if (!retriesLeft || !delivery.mayRetry) {
         throw refused(`the task ended without a result: ${delivery.why}`, { field: "task", fix: "nothing was charged; submit it again" });
       }
       this.#report("again", `nothing was charged, and it is sent again: ${delivery.why}`);
-      task = this.#retry(() => this.#placeTask(number, work, record.task));
+      task = this.#retry(() => this.#submitTask(number, orders, record.task));
     }
   }
 
-  /** @param {Promise<TaskRecord>[]} tasks @param {Work | null} work @returns {Promise<Result>} */
-  async #collect(tasks, work) {
-    const parts = await Promise.all(tasks.map((task, number) => this.#taskResult(number, task, work)));
+  /** @param {Promise<TaskRecord>[]} tasks @param {OrderList | null} orders @returns {Promise<Result>} */
+  async #collect(tasks, orders) {
+    const parts = await Promise.all(tasks.map((task, number) => this.#taskResult(number, task, orders)));
     this.journal.dropInput(this.id).catch(() => {});
-    const failed = parts.find(({ certified }) => certified.code);
+    const failed = parts.find(({ certified }) => certified.code); // code 0 is OK
     const { certified, log, output } = failed ?? parts[0];
     const { strips } = this.entry;
     const fullOutput = failed || !strips ? output : mergeStrips(strips, parts.map((part) => part.output));
     const proofs = parts.map((part, number) => {
-      const strip = strips && !part.certified.code ? stripMargins(strips, number, part.output) : null;
+      const strip = strips && !part.certified.code ? describeStrip(strips, number, part.output) : null;
       return proofDocument(this.session.trust, part, part.salt, strip);
     });
     return {

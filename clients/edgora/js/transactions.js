@@ -9,6 +9,12 @@ import { Cancel, Dispute, KIND, Tx } from "./wire.js";
 /** @import { Octets } from "./bytes.js" */
 /** @import { Session } from "./session.js" */
 
+// A lane is a numbered sequence of one sender's transactions. This client uses one for each kind.
+export const TASK_LANE = 0;
+const CANCEL_LANE = 1;
+const DISPUTE_LANE = 2;
+
+export const RETRY_PAUSE_MS = 250; // before signing again with another node's account data
 const VALID_BLOCKS = 2_000n; // how many ledger blocks a transaction stays valid
 const MAX_RETRIES = 10; // how often to retry when another process has taken the sequence number
 
@@ -28,7 +34,7 @@ export const isSeqConflict = (error) =>
  * @param {any} account
  * @param {number} [seq] the sequence number; by default the lane's next one
  */
-export async function nextTx(session, kind, lane, payload, account, seq) {
+export async function signNextTx(session, kind, lane, payload, account, seq) {
   /** @type {number} */
   const number = seq ?? account.lanes.find((/** @type {any} */ entry) => entry.lane === lane)?.next_seq ?? 0;
   const validUntil = BigInt(account.height) + VALID_BLOCKS;
@@ -38,10 +44,12 @@ export async function nextTx(session, kind, lane, payload, account, seq) {
 }
 
 /** Cancel a task that no server is computing yet. @param {Session} session @param {string} task */
-export const cancel = (session, task) => postTaskAction(session, task, "cancel", KIND.CANCEL, 1, encode(Cancel, { offerId: unhex(task) }));
+export const cancel = (session, task) =>
+  postTaskAction(session, task, "cancel", KIND.CANCEL, CANCEL_LANE, encode(Cancel, { offerId: unhex(task) }));
 
 /** Request an audit of a task whose result fails to decrypt. @param {Session} session @param {string} task */
-export const dispute = (session, task) => postTaskAction(session, task, "dispute", KIND.DISPUTE, 2, encode(Dispute, { offerId: unhex(task) }));
+export const dispute = (session, task) =>
+  postTaskAction(session, task, "dispute", KIND.DISPUTE, DISPUTE_LANE, encode(Dispute, { offerId: unhex(task) }));
 
 /**
  * Sign and post a transaction about one of our tasks. Retry if its sequence number is taken.
@@ -54,13 +62,13 @@ export const dispute = (session, task) => postTaskAction(session, task, "dispute
  */
 async function postTaskAction(session, task, verb, kind, lane, payload) {
   for (let retriesLeft = MAX_RETRIES; ; retriesLeft -= 1) {
-    const signed = await nextTx(session, kind, lane, payload, await session.account());
+    const signed = await signNextTx(session, kind, lane, payload, await session.account());
     try {
       return JSON.parse(await session.ask("POST", `/v1/tasks/${task}/${verb}`, { body: JSON.stringify(signed), timeoutMs: 30_000 }));
     } catch (error) {
       if (!retriesLeft || !isSeqConflict(error)) throw error;
     }
     session.preferNext(); // the node that reported the sequence number may be behind
-    await pause(250);
+    await pause(RETRY_PAUSE_MS);
   }
 }

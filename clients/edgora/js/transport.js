@@ -5,7 +5,7 @@
 /** @import { LedgerEvent } from "./types/index.d.ts" */
 
 /** Monotonic time in milliseconds. */
-export const now = () => performance.now();
+export const monotonicMs = () => performance.now();
 
 /** @param {number} ms */
 export const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
@@ -19,7 +19,7 @@ export const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
  * @param {AbortSignal} [cancelled] aborts the request when the answer is no longer needed
  * @returns {Promise<Reply | Unreachable>}
  */
-export async function send(method, url, timeoutMs, body, headers, cancelled) {
+export async function sendRequest(method, url, timeoutMs, body, headers, cancelled) {
   const timeout = AbortSignal.timeout(Math.ceil(timeoutMs));
   try {
     const signal = cancelled && "any" in AbortSignal ? AbortSignal.any([timeout, cancelled]) : timeout;
@@ -38,15 +38,15 @@ export async function send(method, url, timeoutMs, body, headers, cancelled) {
  * The connection is open while there are listeners. An event only triggers an early poll of the task, so a lost event
  * causes just a short delay.
  */
-export class Feed {
+export class EventFeed {
   /** @type {Map<string, Set<(event: LedgerEvent) => void>>} */
   #listeners = new Map();
   /** @type {AbortController | null} */
   #connection = null;
 
-  /** @param {() => string} node returns the base URL for the next connection */
-  constructor(node) {
-    this.node = node;
+  /** @param {() => string} chooseNode returns the base URL for the next connection */
+  constructor(chooseNode) {
+    this.chooseNode = chooseNode;
   }
 
   /**
@@ -76,7 +76,7 @@ export class Feed {
   async #read(connection) {
     while (!connection.signal.aborted) {
       try {
-        const reply = await fetch(`${this.node()}/v1/events`, { signal: connection.signal });
+        const reply = await fetch(`${this.chooseNode()}/v1/events`, { signal: connection.signal });
         if (reply.ok && reply.body) await this.#dispatch(reply.body.pipeThrough(new TextDecoderStream()).getReader());
         else await reply.body?.cancel();
       } catch {
@@ -95,7 +95,7 @@ export class Feed {
       partialLine = lines.pop() ?? "";
       for (const dataLine of lines.filter((line) => line.startsWith("data:"))) {
         /** @type {LedgerEvent} */
-        const event = JSON.parse(dataLine.slice(5));
+        const event = JSON.parse(dataLine.slice("data:".length));
         for (const listener of this.#listeners.get(event.task ?? "") ?? []) listener(event);
       }
     }

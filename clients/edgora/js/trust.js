@@ -9,19 +9,18 @@ import { bigEndian, concat, hex0x, bytesEqual, unhex, utf8 } from "./bytes.js";
 import { handoverError, receiptError, stateError, transactionError } from "./certificates.js";
 import { EdgoraError, refused, untrusted } from "./errors.js";
 import { keccak } from "./hashing.js";
-import { contractsOf } from "./region.js";
-import { signedBy } from "./wallet.js";
-import { decode, domain, encode } from "./shapes.js";
+import { contractAddresses } from "./region.js";
+import { isSignedBy } from "./wallet.js";
+import { decode, domainSeparator, encode } from "./shapes.js";
 import {
   Genesis, Handover, KIND, Offer, ReceiptProof, RESULT_CODES, ResultHash, ServerMetadata, ServerTerms, StateProof, StateProofs, Stored, Tx, TxProof,
 } from "./wire.js";
 
 /** @import { Octets } from "./bytes.js" */
-/** @import { ValueOf, Shape } from "./shapes.js" */
+/** @import { Shape } from "./shapes.js" */
+/** @import { CertificateFields, HandoverFields, OfferFields, ServerTermsFields } from "./wire.js" */
 
-/** @import { CertificateFields, HandoverFields, ServerTermsFields } from "./wire.js" */
-/** @typedef {ValueOf<typeof Offer>} OfferFields */
-/** @typedef {{key: string, height: bigint, value: Octets | null}} Proven a value of the ledger's state; its key in 0x-hex */
+/** @typedef {{key: string, height: bigint, value: Octets | null}} ProvenValue a value of the ledger's state; its key in 0x-hex */
 /**
  * @typedef {{name: string, kind: string, tx_hash: string, proof: string}} StatedProof a proof as it appears in the REST
  *   API and in saved proof documents
@@ -62,9 +61,10 @@ export const newestEpoch = (proofs) =>
   proofs.map((item) => (item.kind === "receipt" ? decodeProof(item, ReceiptProof) : decodeProof(item, TxProof)).certificate.vote.epoch)
     .reduce((a, b) => (a > b ? a : b), 0n);
 
-/** @param {number} server */
-export const serverKey = (server) => hex0x(concat(utf8("m/s/"), bigEndian(server, 2)));
+/** The key of a server's terms in the ledger's state, in 0x-hex. @param {number} server */
+export const serverStateKey = (server) => hex0x(concat(utf8("m/s/"), bigEndian(server, 2)));
 
+/** What the client has verified about one consortium: its genesis document, validators and servers. */
 export class Trust {
   /** @type {Map<number, {height: bigint, terms: ServerTermsFields}>} the newest proven terms of each server */
   #terms = new Map();
@@ -91,14 +91,15 @@ export class Trust {
       });
     }
     this.validators = genesis.validators.map(({ address }) => address); // of the newest epoch that is known
-    const { contract, shared } = contractsOf(octets, this.digest);
+    const { contract, sharedContract } = contractAddresses(octets, this.digest);
     this.contract = contract;
-    this.shared = shared; // the contract shared with other consortia; null if this one has its own
-    this.domain = domain("EdgeLedger", genesis.consortiumId, this.digest);
-    this.market = domain("EdgoraMarket", genesis.chainId, this.digest, this.contract);
-    const [marginMs, exitDelayS, gasPrice = 0] = genesis.market.slice(17); // the last of the market's parameters
-    this.marginMs = Number(marginMs);
-    this.exitDelayS = Number(exitDelayS);
+    this.sharedContract = sharedContract; // the contract shared with other consortia; null if this one has its own
+    // The EIP-712 domain separators: `domain` for what the ledger checks, `market` for what the contract checks.
+    this.domain = domainSeparator("EdgeLedger", genesis.consortiumId, this.digest);
+    this.market = domainSeparator("EdgoraMarket", genesis.chainId, this.digest, this.contract);
+    const [marginMs, exitDelayS, gasPrice = 0] = genesis.market.slice(17); // the tail of edgora.wire.gas.PricedParams
+    this.marginMs = Number(marginMs); // safety margin for the difference between ledger time and chain time
+    this.exitDelayS = Number(exitDelayS); // how long a user waits for a requested deposit
     this.gasPrice = Number(gasPrice); // gwei per million gas; 0 means that settling is free
   }
 
@@ -108,7 +109,7 @@ export class Trust {
   }
 
   /** Verify a handover in 0x-hex, and advance to the next epoch's validators. @param {string} proof */
-  learn(proof) {
+  addHandover(proof) {
     const handover = decode(Handover, unhex(proof));
     const failure = handoverError(handover, this.validators, this.domain, this.epoch);
     if (failure) throw untrusted(`handover to epoch ${this.epoch + 1n}: ${failure}`, { field: "handover" });
@@ -122,7 +123,7 @@ export class Trust {
    * @param {CertificateFields} certificate
    * @returns {[Uint8Array[], Uint8Array, bigint]}
    */
-  #signers({ vote: { epoch, height } }) {
+  #verifyingContext({ vote: { epoch, height } }) {
     if (epoch > this.epoch) throw new LaterEpoch(epoch);
     if (epoch < this.epoch && height > this.#decodedHandovers[Number(epoch)].header.height) {
       throw untrusted(`epoch ${epoch} ended before height ${height}`, { field: "proof" });
@@ -164,14 +165,14 @@ export class Trust {
   /**
    * Verify a state proof in 0x-hex and return its values. `multiKey` selects the format with several keys.
    * @param {string} proof
-   * @param {boolean} multiKey
-   * @returns {Proven[]}
+   * @param {{multiKey: boolean}} format
+   * @returns {ProvenValue[]}
    */
-  states(proof, multiKey) {
+  verifyStates(proof, { multiKey }) {
     const octets = unhex(proof);
     const single = multiKey ? null : decode(StateProof, octets);
     const decoded = single ? { ...single, values: [single] } : decode(StateProofs, octets);
-    const failure = stateError(decoded, ...this.#signers(decoded.certificate));
+    const failure = stateError(decoded, ...this.#verifyingContext(decoded.certificate));
     if (failure) throw untrusted(`state proof: ${failure}`, { field: "proof" });
     return decoded.values.map(({ key, pairs }) => {
       const pair = pairs.find(([pairKey]) => bytesEqual(pairKey, key));
@@ -183,14 +184,14 @@ export class Trust {
    * Return the listed servers with their terms, keys, URLs and liveness replaced by certified values. Load and
    * reputation stay as the node reported them.
    * @param {any[]} listed
-   * @param {Proven[]} proofs
+   * @param {ProvenValue[]} proofs
    * @param {number} nowMs
    * @returns {any[]}
    */
-  servers(listed, proofs, nowMs) {
+  verifyServers(listed, proofs, nowMs) {
     const proven = new Map(proofs.map((proof) => [proof.key, proof]));
     for (const id of new Set([...listed, ...this.genesis.servers].map((server) => server.id))) {
-      const proof = proven.get(serverKey(id));
+      const proof = proven.get(serverStateKey(id));
       if (!proof?.value) throw untrusted(`the node does not prove what server ${id} asks`, { field: "servers" });
       const cached = this.#terms.get(id);
       if (!cached || cached.height <= proof.height) this.#terms.set(id, { height: proof.height, terms: decode(ServerTerms, proof.value) });
@@ -206,7 +207,7 @@ export class Trust {
   checkStored(offer, stored) {
     const source = this.#serverRecord(offer.source);
     const digest = Stored.digest({ offerId: Offer.digest(offer, this.market) }, this.domain);
-    if (!source || !signedBy(digest, stored, source.signer)) {
+    if (!source || !isSignedBy(digest, stored, source.signer)) {
       throw untrusted(`Stored is not signed by server ${offer.source}`, { field: "stored" });
     }
   }
@@ -221,19 +222,20 @@ export class Trust {
    * @param {StatedProof[]} proofs
    * @returns {CertifiedResult | null}
    */
-  result(task, cipherDigest, proofs) {
+  certifiedResult(task, cipherDigest, proofs) {
     const filings = proofs.filter(({ name }) => name === "RESULT_HASH");
     for (const item of filings.filter(({ kind }) => kind === "receipt")) {
       const transaction = filings.find(({ kind, tx_hash }) => kind === "tx" && tx_hash === item.tx_hash);
       if (!transaction) continue;
       const receiptProof = decodeProof(item, ReceiptProof);
       const txProof = decodeProof(transaction, TxProof);
-      const receiptFailure = receiptError(receiptProof, ...this.#signers(receiptProof.certificate));
+      const receiptFailure = receiptError(receiptProof, ...this.#verifyingContext(receiptProof.certificate));
       if (receiptFailure) throw untrusted(`receipt proof: ${receiptFailure}`, { field: "proof" });
-      const txFailure = transactionError(txProof, ...this.#signers(txProof.certificate));
+      const txFailure = transactionError(txProof, ...this.#verifyingContext(txProof.certificate));
       if (txFailure) throw untrusted(`transaction proof: ${txFailure}`, { field: "proof" });
       const { tx } = txProof.tx;
       const { receipt } = receiptProof;
+      // Skip a filing whose receipt is of another transaction, or that the ledger refused (a code other than 0).
       if (!bytesEqual(Tx.digest(tx, this.domain), receipt.txHash) || receipt.code || tx.kind !== KIND.RESULT_HASH) continue;
       const filed = decode(ResultHash, tx.payload);
       if (hex0x(filed.offerId) !== task || !filed.cipherDigest || hex0x(filed.cipherDigest) !== cipherDigest) continue;
@@ -266,7 +268,7 @@ function decodeKeyDocument({ id, keys }, certified) {
   return decode(ServerMetadata, octets);
 }
 
-/** @param {any} server @param {ServerTermsFields} terms @param {number} nowMs */
+/** Overwrite a listed server's claims with its certified terms. @param {any} server @param {ServerTermsFields} terms @param {number} nowMs */
 function asCertified(server, { advert, credit, fit, leaving, metaHash, registered }, nowMs) {
   const metadata = server.keys && decodeKeyDocument(server, metaHash);
   return {

@@ -9,12 +9,13 @@ import * as secp from "./vendor/noble-secp256k1/index.js";
 /** @import { Octets } from "./bytes.js" */
 
 export const OAEP = { name: "RSA-OAEP", hash: "SHA-256" };
-const HALF_ORDER = 0x7fffffffffffffffffffffffffffffff5d576e7357a4501ddfe92f46681b20a0n;
+const HALF_ORDER = 0x7fffffffffffffffffffffffffffffff5d576e7357a4501ddfe92f46681b20a0n; // of secp256k1; a greater s is refused (EIP-2)
+const V_OFFSET = 27; // a signature's last byte, v, is this plus the recovery id (0 or 1)
 const ZERO_ADDRESS = new Uint8Array(20);
 const PEM = /^\s*-----BEGIN PRIVATE KEY-----([A-Za-z0-9+/=\s]+)-----END PRIVATE KEY-----\s*$/;
 
 /** Return WebCrypto. Throws on an insecure page, where browsers do not provide it. */
-export function subtle() {
+export function subtleCrypto() {
   const webCrypto = globalThis.crypto?.subtle;
   if (webCrypto) return webCrypto;
   throw new EdgoraError("insecure_page", "this page was not loaded over a secure connection, so the browser offers no cryptography", {
@@ -30,11 +31,11 @@ const addressOf = (point) => keccak(point.slice(1)).slice(12);
  * @param {Uint8Array} digest
  * @param {Uint8Array} signature
  */
-export function recover(digest, signature) {
-  const version = signature[64];
-  if (signature.length !== 65 || (version !== 27 && version !== 28) || fromBigEndian(signature.slice(32, 64)) > HALF_ORDER) return ZERO_ADDRESS;
+function recoverSigner(digest, signature) {
+  const recovery = signature[64] - V_OFFSET;
+  if (signature.length !== 65 || (recovery !== 0 && recovery !== 1) || fromBigEndian(signature.slice(32, 64)) > HALF_ORDER) return ZERO_ADDRESS;
   try {
-    const recovered = concat(Uint8Array.of(version - 27), signature.slice(0, 64));
+    const recovered = concat(Uint8Array.of(recovery), signature.slice(0, 64));
     return addressOf(secp.recoverPublicKey(recovered, digest, { prehash: false, isCompressed: false }));
   } catch {
     return ZERO_ADDRESS;
@@ -47,40 +48,40 @@ export function recover(digest, signature) {
  * @param {Uint8Array} signature
  * @param {Uint8Array} address
  */
-export const signedBy = (digest, signature, address) => {
-  const signer = recover(digest, signature);
+export const isSignedBy = (digest, signature, address) => {
+  const signer = recoverSigner(digest, signature);
   return !bytesEqual(signer, ZERO_ADDRESS) && bytesEqual(signer, address);
 };
 
 export class Wallet {
   /**
-   * @param {Octets} secret
-   * @param {CryptoKey} privateRsaKey the private RSA key
-   * @param {Octets} spki the public RSA key
-   * @param {string} file
+   * @param {Octets} signingKey
+   * @param {CryptoKey} privateRsaKey
+   * @param {Octets} rsaSpki the public RSA key
+   * @param {string} keyFile
    */
-  constructor(secret, privateRsaKey, spki, file) {
-    this.secret = secret;
+  constructor(signingKey, privateRsaKey, rsaSpki, keyFile) {
+    this.signingKey = signingKey;
     this.privateRsaKey = privateRsaKey;
-    this.spki = spki;
+    this.rsaSpki = rsaSpki;
     /** The id of the RSA key in offers and envelopes. */
-    this.rsaKeyId = keccak(spki);
-    this.address = addressOf(secp.getPublicKey(secret, false));
+    this.rsaKeyId = keccak(rsaSpki);
+    this.address = addressOf(secp.getPublicKey(signingKey, false));
     /** The key file's text. */
-    this.file = file;
+    this.keyFile = keyFile;
   }
 
   /** Generate new keys. The RSA key can take a few seconds on a phone. */
   static async generate() {
-    const algorithm = { ...OAEP, modulusLength: 3072, publicExponent: Uint8Array.of(1, 0, 1) };
-    const pair = await subtle().generateKey(algorithm, true, ["encrypt", "decrypt"]);
-    const pkcs8 = new Uint8Array(await subtle().exportKey("pkcs8", pair.privateKey));
-    const secret = secp.utils.randomSecretKey();
+    const algorithm = { ...OAEP, modulusLength: 3072, publicExponent: Uint8Array.of(1, 0, 1) }; // 65,537
+    const pair = await subtleCrypto().generateKey(algorithm, true, ["encrypt", "decrypt"]);
+    const pkcs8 = new Uint8Array(await subtleCrypto().exportKey("pkcs8", pair.privateKey));
+    const signingKey = secp.utils.randomSecretKey();
     const lines = base64(pkcs8).match(/.{1,64}/g) ?? [];
     const file = {
       version: 1,
-      address: hex0x(addressOf(secp.getPublicKey(secret, false))),
-      signing_key: hex0x(secret).slice(2),
+      address: hex0x(addressOf(secp.getPublicKey(signingKey, false))),
+      signing_key: hex0x(signingKey).slice(2),
       sealing_key_pem: `-----BEGIN PRIVATE KEY-----\n${lines.join("\n")}\n-----END PRIVATE KEY-----\n`,
     };
     return Wallet.load(JSON.stringify(file, null, 1));
@@ -92,11 +93,11 @@ export class Wallet {
       const file = JSON.parse(text);
       const pem = PEM.exec(file.sealing_key_pem);
       if (!pem) throw new TypeError("its sealing key is not a PKCS #8 PEM");
-      const privateRsaKey = await subtle().importKey("pkcs8", fromBase64(pem[1].replace(/\s/g, "")), OAEP, true, ["decrypt"]);
-      const { n, e } = await subtle().exportKey("jwk", privateRsaKey);
-      const publicKey = await subtle().importKey("jwk", { kty: "RSA", n, e }, OAEP, true, ["encrypt"]);
-      const spki = new Uint8Array(await subtle().exportKey("spki", publicKey));
-      const wallet = new Wallet(unhex(file.signing_key), privateRsaKey, spki, text);
+      const privateRsaKey = await subtleCrypto().importKey("pkcs8", fromBase64(pem[1].replace(/\s/g, "")), OAEP, true, ["decrypt"]);
+      const { n, e } = await subtleCrypto().exportKey("jwk", privateRsaKey);
+      const publicKey = await subtleCrypto().importKey("jwk", { kty: "RSA", n, e }, OAEP, true, ["encrypt"]);
+      const rsaSpki = new Uint8Array(await subtleCrypto().exportKey("spki", publicKey));
+      const wallet = new Wallet(unhex(file.signing_key), privateRsaKey, rsaSpki, text);
       if (file.address !== hex0x(wallet.address)) throw new TypeError(`it names ${file.address}, its key is ${hex0x(wallet.address)}`);
       return wallet;
     } catch (error) {
@@ -109,7 +110,7 @@ export class Wallet {
 
   /** Sign a digest. The signature is r || s || v. @param {Uint8Array} digest @returns {Promise<Octets>} */
   async sign(digest) {
-    const [recovery, ...rs] = await secp.signAsync(digest, this.secret, { prehash: false, format: "recovered" });
-    return Uint8Array.from([...rs, 27 + recovery]);
+    const [recovery, ...rs] = await secp.signAsync(digest, this.signingKey, { prehash: false, format: "recovered" });
+    return Uint8Array.from([...rs, V_OFFSET + recovery]);
   }
 }

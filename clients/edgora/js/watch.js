@@ -1,50 +1,54 @@
 // Follows a task on the ledger, even if a node is dead, behind or lying.
 
-import { faulty } from "./certificates.js";
-import { EdgoraError, unknown } from "./errors.js";
+import { maxFaulty } from "./certificates.js";
+import { EdgoraError, outcomeUnknown } from "./errors.js";
 import { uploadToExecutor } from "./inputs.js";
-import { now, pause } from "./transport.js";
+import { monotonicMs, pause } from "./transport.js";
 
 /** @import { Session, Report } from "./session.js" */
 
 const NOT_FOUND_RETRY_MS = 20_000; // how long to keep retrying while nodes answer that they do not know the task
-export const FILED = ["DONE", "FINAL", "CERTIFIED", "SETTLED", "EXPIRED", "CANCELLED", "LATE", "FAILED", "DISPUTED", "UNPAYABLE", "REFUNDED"];
-export const WITHOUT_RESULT = ["LATE", "FAILED", "DISPUTED", "EXPIRED", "CANCELLED", "REFUNDED"];
-const END_STATES = ["SETTLED", "REFUNDED"];
+// The states after OPEN and ASSIGNED, in which the task no longer waits for an executor's result.
+export const PAST_ASSIGNED = ["DONE", "FINAL", "CERTIFIED", "SETTLED", "EXPIRED", "CANCELLED", "LATE", "FAILED", "DISPUTED", "UNPAYABLE", "REFUNDED"];
+export const NO_RESULT_STATES = ["LATE", "FAILED", "DISPUTED", "EXPIRED", "CANCELLED", "REFUNDED"];
+const FINAL_STATES = ["SETTLED", "REFUNDED"];
+const FINISH_QUIET_MS = 5_000; // how long `finish` waits for an event before it asks another node
 
-/** @param {any} state */
+/** @param {any} state the task, as the REST API reports it */
 export const hasResult = (state) => Boolean(state.result?.cipher_digest);
 
 /**
  * Counts the nodes that report that a task ended without a result. There is no proof for such a report.
  *
  * The report is believed when more nodes make it than may be Byzantine, or when all nodes that answer make it. Only the
- * first case is `certain`.
+ * first case is `isCertain`.
  */
 export class EndReports {
   #reporters = new Set();
-  #undisputed = false;
+  #undisputed = false; // whether no node has denied the end since the latest report
 
   /** @param {Session} session */
   constructor(session) {
     this.session = session;
   }
 
-  get certain() {
-    return this.#reporters.size > faulty(this.session.trust.validators.length);
+  get isCertain() {
+    return this.#reporters.size > maxFaulty(this.session.trust.validators.length);
   }
 
+  /** Note that the node that was just asked says that the task goes on. */
   recordDenial() {
     this.#undisputed = false;
   }
 
   /** Count the report of the node that was just asked. Return whether the report can now be believed. */
   recordReport() {
-    const node = this.session.first;
+    const node = this.session.firstNode;
+    // The nodes are asked in turn, so a second report without a denial in between means that all have agreed.
     const unanimous = this.#undisputed && this.#reporters.has(node);
     this.#reporters.add(node);
     this.#undisputed = true;
-    return unanimous || this.certain;
+    return unanimous || this.isCertain;
   }
 }
 
@@ -56,12 +60,12 @@ export class EndReports {
  * @param {number} maxWaitMs
  */
 export async function retryNotFound(work, maxWaitMs) {
-  for (const start = now(); ; ) {
+  for (const start = monotonicMs(); ; ) {
     try {
       return await work();
     } catch (error) {
       const notFound = error instanceof EdgoraError && error.code === "not_found";
-      if (!notFound || now() - start > Math.min(NOT_FOUND_RETRY_MS, maxWaitMs)) throw error;
+      if (!notFound || monotonicMs() - start > Math.min(NOT_FOUND_RETRY_MS, maxWaitMs)) throw error;
       await pause(500);
     }
   }
@@ -69,7 +73,7 @@ export async function retryNotFound(work, maxWaitMs) {
 
 /** @param {any} state @param {number} maxWaitMs */
 export const timeoutError = (state, maxWaitMs) =>
-  unknown(`task ${state.id} is ${state.state} after ${maxWaitMs} ms: ${state.why}`, { field: "task" });
+  outcomeUnknown(`task ${state.id} is ${state.state} after ${maxWaitMs} ms: ${state.why}`, { field: "task" });
 
 /**
  * Wait until the task is SETTLED or REFUNDED.
@@ -78,21 +82,21 @@ export const timeoutError = (state, maxWaitMs) =>
  * @param {Report} report
  * @param {number} maxWaitMs
  */
-export const finish = (session, task, report, maxWaitMs) => watch(session, task, END_STATES, 5_000, maxWaitMs, report);
+export const finish = (session, task, report, maxWaitMs) => watch(session, task, FINAL_STATES, FINISH_QUIET_MS, maxWaitMs, report);
 
 /**
- * Poll a task on each of its events until its state is one of `endStates`. `report` is told why the task waits.
+ * Poll a task on each of its events until its state is one of `untilStates`. `report` is told why the task waits.
  *
  * After `quietMs` without an event another node is asked, so that no single node can hide progress.
  * @param {Session} session
  * @param {string} task
- * @param {string[]} endStates
+ * @param {string[]} untilStates
  * @param {number} quietMs
  * @param {number} maxWaitMs
  * @param {Report} report
  */
-export async function watch(session, task, endStates, quietMs, maxWaitMs, report) {
-  const start = now();
+export async function watch(session, task, untilStates, quietMs, maxWaitMs, report) {
+  const start = monotonicMs();
   const endReports = new EndReports(session);
   let lastWhy = "";
   let wake = () => {};
@@ -110,13 +114,13 @@ export async function watch(session, task, endStates, quietMs, maxWaitMs, report
         lastWhy = state.why;
         report(state.state.toLowerCase(), lastWhy, { task });
       }
-      if (endStates.includes(state.state)) {
+      if (untilStates.includes(state.state)) {
         if (hasResult(state) || endReports.recordReport()) return state;
         session.preferNext();
         continue;
       }
       endReports.recordDenial();
-      if (now() - start > maxWaitMs) throw timeoutError(state, maxWaitMs);
+      if (monotonicMs() - start > maxWaitMs) throw timeoutError(state, maxWaitMs);
       await uploadToExecutor(session, state, report);
       const nextEvent = new Promise((resolve) => {
         if (gotEvent) resolve(null);

@@ -1,6 +1,7 @@
-// The wire structures that a UE needs. They mirror edgora.wire.ledger, market, genesis, metadata and inputs.
+// The wire structures that a UE needs. They mirror edgora.wire.ledger, market, genesis, metadata and inputs,
+// which document the fields. A structure's fields are encoded in the order in which they stand here.
 
-import { list, octets, optional, structure, text, typed, uint, bigUint, anything } from "./shapes.js";
+import { list, octets, optional, structure, text, typedStructure, uint, bigUint, anything } from "./shapes.js";
 
 /** @template S @typedef {import("./shapes.js").ValueOf<S>} ValueOf */
 
@@ -8,30 +9,33 @@ const address = octets(20);
 const digest = octets(32);
 const signature = octets(65);
 
+// The kinds of transaction.
 export const KIND = { TASK: 2, RESULT_HASH: 4, SETTLEMENT: 5, CANCEL: 11, DISPUTE: 12 };
-export const COMMIT = 2; // the vote phase of a commit certificate
+export const COMMIT_PHASE = 2; // the vote phase of a commit certificate
+// How a run ended, by code.
 export const RESULT_CODES = ["OK", "TRAP", "OUT_OF_FUEL", "MEMORY", "OUTPUT", "WALL", "BAD_INPUT", "BAD_MODULE", "UNAVAILABLE", "NO_KEY"];
 
 // ---- the ledger
 
-/** @typedef {ValueOf<typeof Tx>} TxFields */
-export const Tx = typed("Tx", { kind: uint(16), sender: address, lane: uint(32), seq: bigUint(64), validUntil: bigUint(64), payload: octets() });
+export const Tx = typedStructure("Tx", {
+  kind: uint(16), sender: address, lane: uint(32), seq: bigUint(64), validUntil: bigUint(64), payload: octets(),
+});
 export const SignedTx = structure("SignedTx", { tx: Tx, signature });
 
 /** @typedef {ValueOf<typeof Header>} HeaderFields */
-export const Header = typed("Header", {
+export const Header = typedStructure("Header", {
   epoch: bigUint(64), height: bigUint(64), parent: digest, txRoot: digest, txCount: uint(32), execHeight: bigUint(64), stateRoot: digest,
   receiptRoot: digest, receiptCount: uint(32), nextEpoch: digest, timeMs: bigUint(64), proposer: address,
 });
-export const Vote = typed("Vote", { phase: uint(8), epoch: bigUint(64), view: bigUint(64), height: bigUint(64), blockHash: digest });
-export const Receipt = typed("Receipt", { txHash: digest, height: bigUint(64), index: uint(32), code: uint(16), output: octets() });
+export const Vote = typedStructure("Vote", { phase: uint(8), epoch: bigUint(64), view: bigUint(64), height: bigUint(64), blockHash: digest });
+export const Receipt = typedStructure("Receipt", { txHash: digest, height: bigUint(64), index: uint(32), code: uint(16), output: octets() });
 
 /** @typedef {ValueOf<typeof Certificate>} CertificateFields */
 export const Certificate = structure("Certificate", { vote: Vote, bitmap: bigUint(64), signatures: list(signature) });
 
 const Member = structure("Member", { address, server: uint(16), linkKey: octets(), endpoint: text });
 export const Members = list(Member);
-export const Epoch = typed("Epoch", { epoch: bigUint(64), firstHeight: bigUint(64), validatorsHash: digest, paramsHash: digest });
+export const Epoch = typedStructure("Epoch", { epoch: bigUint(64), firstHeight: bigUint(64), validatorsHash: digest, paramsHash: digest });
 
 /** @typedef {ValueOf<typeof Handover>} HandoverFields an epoch's certified last header, and the next validators */
 export const Handover = structure("Handover", { header: Header, certificate: Certificate, members: Members });
@@ -49,18 +53,18 @@ export const ReceiptProof = structure("ReceiptProof", {
 // ---- the market
 
 /** @typedef {ValueOf<typeof Offer>} OfferFields */
-export const Offer = typed("Offer", {
+export const Offer = typedStructure("Offer", {
   ue: address, nonce: bigUint(64), moduleDigest: digest, inputDigest: digest, inputOctets: uint(32), outputOctets: uint(32),
   memoryPages: uint(16), fuelLimit: uint(48), price: uint(32), desiredMs: uint(32), deadlineMs: uint(48), resultKey: digest,
   keyCommit: digest, source: uint(16), flags: uint(8),
 });
 export const AUDITABLE = 1; // offer flag: auditors may recompute the task
 
-export const Stored = typed("Stored", { offerId: digest });
-export const Upload = typed("Upload", { content: digest });
-export const Voucher = typed("Voucher", { cap: bigUint(96), validUntil: uint(40) });
-export const Exit = typed("Exit", { nonce: uint(24), validUntil: uint(40) });
-export const Move = typed("Move", { nonce: uint(24), validUntil: uint(40), region: address });
+export const Stored = typedStructure("Stored", { offerId: digest });
+export const Upload = typedStructure("Upload", { content: digest });
+export const Voucher = typedStructure("Voucher", { cap: bigUint(96), validUntil: uint(40) });
+export const Exit = typedStructure("Exit", { nonce: uint(24), validUntil: uint(40) });
+export const Move = typedStructure("Move", { nonce: uint(24), validUntil: uint(40), region: address });
 export const VoucherPart = structure("VoucherPart", { cap: octets(12), validUntil: uint(40), signature });
 export const TaskPayload = structure("TaskPayload", { offer: Offer, stored: signature, voucher: optional(VoucherPart) });
 export const Cancel = structure("Cancel", { offerId: digest });

@@ -10,13 +10,13 @@ const pixels = { width: 12, height: 9, data: Uint8Array.from({ length: 108 }, (_
 const { key } = await connect(nodes); // RSA keys are slow to make: one for all
 
 // A node that changes the JSON of some answers, and is honest otherwise.
-async function liar(path, change) {
-  const asked = [];
+async function lyingNode(path, change) {
+  const requests = [];
   const server = createServer(async (request, response) => {
     const chunks = [];
     for await (const chunk of request) chunks.push(chunk);
     const { method, url, headers } = request;
-    asked.push(`${method} ${url.replace(/0x\w+/, "…").replace(/\?.*/, "")}`);
+    requests.push(`${method} ${url.replace(/0x\w+/, "…").replace(/\?.*/, "")}`);
     if (url === "/v1/events") return response.writeHead(503).end(); // the client does without
     const body = chunks.length ? Buffer.concat(chunks) : undefined;
     const type = headers["content-type"];
@@ -26,10 +26,10 @@ async function liar(path, change) {
     response.writeHead(answer.status, { "Content-Type": answer.headers.get("content-type") }).end(text);
   });
   await new Promise((resolve) => server.listen(0, "127.0.0.1", resolve));
-  return { asked, url: `http://127.0.0.1:${server.address().port}`, close: () => (server.closeAllConnections(), server.close()) };
+  return { requests, url: `http://127.0.0.1:${server.address().port}`, close: () => (server.closeAllConnections(), server.close()) };
 }
 
-const forged = (delivery) => {
+const forgeResult = (delivery) => {
   if (!delivery.result) return delivery;
   const { envelope } = delivery.result;
   envelope.ciphertext = (envelope.ciphertext[0] === "A" ? "B" : "A") + envelope.ciphertext.slice(1);
@@ -48,25 +48,25 @@ test("a node takes the deposit out of a user who has no coin for gas", async () 
 });
 
 test("the next task asks for nothing but itself", async () => {
-  const { url, asked, close } = await liar(/nothing/);
+  const { url, requests, close } = await lyingNode(/nothing/);
   try {
     const ue = await connect(url, { key, urls: { 0: url } });
     await ue.compute("sobel", pixels);
-    const itself = ["PUT /v1/inputs/…", "POST /v1/tasks", "GET /v1/tasks/…/delivery"];
+    const usualRequests = ["PUT /v1/inputs/…", "POST /v1/tasks", "GET /v1/tasks/…/delivery"];
     let found = [];
-    for (let turn = 0; turn < 10 && found.length !== itself.length; turn++) { // a source that answers late is left, and all is asked anew
-      asked.length = 0;
+    for (let turn = 0; turn < 10 && found.length !== usualRequests.length; turn++) { // a source that answers late is left, and all is asked anew
+      requests.length = 0;
       await ue.compute("sobel", pixels);
-      found = [...new Set(asked)];
+      found = [...new Set(requests)];
     }
-    assert.deepEqual(found, itself);
+    assert.deepEqual(found, usualRequests);
   } finally {
     close();
   }
 });
 
 test("a forged result is refused, and an honest node's is taken instead", async () => {
-  const lying = await liar(/\/delivery/, forged);
+  const lying = await lyingNode(/\/delivery/, forgeResult);
   try {
     const alone = await connect(lying.url, { key });
     await assert.rejects(alone.compute("sobel", pixels), { code: "untrusted", field: "result" });
@@ -79,8 +79,8 @@ test("a forged result is refused, and an honest node's is taken instead", async 
   }
 });
 
-// What a node says that claims to have lost the first task that it is asked for.
-const losing = () => {
+// Return a change for `lyingNode` that reports the first task that it is asked for as lost.
+const loseFirstTask = () => {
   let first = null;
   return (delivery) => {
     const { task } = delivery;
@@ -91,8 +91,8 @@ const losing = () => {
 };
 
 test("a task that servers lost is sent again, if more nodes say so than may lie", async () => {
-  const lost = losing();
-  const lying = await Promise.all([lost, lost, losing()].map((answer) => liar(/\/delivery/, answer)));
+  const lost = loseFirstTask();
+  const lying = await Promise.all([lost, lost, loseFirstTask()].map((answer) => lyingNode(/\/delivery/, answer)));
   const [one, another, alone] = lying.map(({ url }) => url);
   try {
     const ticket = (await connect([one, another], { key })).submit("sobel", pixels);
@@ -105,15 +105,15 @@ test("a task that servers lost is sent again, if more nodes say so than may lie"
   }
 });
 
-// A storage whose page ends when a task reaches a stage: before or after that is written.
-class Cut extends Map {
-  constructor(stage, written) {
+// A storage that hangs, as if its page had closed, when a task reaches `stage`. `isWritten`: whether that last write lands.
+class CrashingStorage extends Map {
+  constructor(stage, isWritten) {
     super();
-    this.end = new Promise((resolve) => {
+    this.crashed = new Promise((resolve) => {
       this.set = (name, value) => {
-        const last = value.stage === stage && name.startsWith("ticket/") && value.task;
-        if (!last || written) super.set(name, structuredClone(value));
-        if (!last) return this;
+        const isCrashPoint = value.stage === stage && name.startsWith("ticket/") && value.task;
+        if (!isCrashPoint || isWritten) super.set(name, structuredClone(value));
+        if (!isCrashPoint) return this;
         resolve(value.task);
         return new Promise(() => {});
       };
@@ -121,12 +121,12 @@ class Cut extends Map {
   }
 }
 
-for (const [stage, written] of [["signed", true], ["accepted", false]]) {
+for (const [stage, isWritten] of [["signed", true], ["accepted", false]]) {
   test(`a page that ends when its task is ${stage} goes on with it, and pays once`, async () => {
-    const storage = new Cut(stage, written);
+    const storage = new CrashingStorage(stage, isWritten);
     const ue = await connect(nodes, { key, storage });
     ue.submit("sobel", pixels, { remark: "mine" });
-    const task = await storage.end;
+    const task = await storage.crashed;
     const after = await connect(nodes, { storage: new Map(storage) });
     assert.equal(after.address, ue.address);
     const [ticket, ...others] = await after.resume();
@@ -140,16 +140,16 @@ for (const [stage, written] of [["signed", true], ["accepted", false]]) {
 }
 
 test("a browser's wallet makes the deposit", async () => {
-  const ask = async (method, params = []) => {
+  const callChain = async (method, params = []) => {
     const body = JSON.stringify({ jsonrpc: "2.0", id: 1, method, params });
     const { result, error } = await (await fetch(process.env.CHAIN, { method: "POST", body, headers: { "Content-Type": "application/json" } })).json();
     if (error) throw new Error(error.message);
     return result;
   };
   const account = `0x${"ab".repeat(20)}`;
-  await ask("anvil_impersonateAccount", [account]);
-  await ask("anvil_setBalance", [account, "0xde0b6b3a7640000"]);
-  const wallet = { request: async ({ method, params }) => (method === "eth_requestAccounts" ? [account] : ask(method, params)) };
+  await callChain("anvil_impersonateAccount", [account]);
+  await callChain("anvil_setBalance", [account, "0xde0b6b3a7640000"]);
+  const wallet = { request: async ({ method, params }) => (method === "eth_requestAccounts" ? [account] : callChain(method, params)) };
   const ue = await connect(nodes, { key });
   const before = await ue.balance();
   const after = await ue.deposit(12_345n, wallet);

@@ -17,7 +17,7 @@ export interface Pixels {
   data: Uint8Array | Uint8ClampedArray;
 }
 
-export type Source = Pixels | Blob | Uint8Array | ArrayBuffer | string;
+export type InputFile = Pixels | Blob | Uint8Array | ArrayBuffer | string;
 
 /**
  * A key-value store for keys and tickets, which must survive a reload. A `Map` works, but is lost when the program
@@ -170,7 +170,7 @@ export interface Balance {
   spent: bigint;
 }
 
-export interface Leaving {
+export interface ExitStatus {
   /** The deposit on the chain, in wei. */
   deposit: bigint;
   /** The chain time from which `withdraw` can pay out the deposit; null if no exit is pending. */
@@ -178,7 +178,7 @@ export interface Leaving {
 }
 
 /** A browser's wallet (EIP-1193). */
-export interface Wallet {
+export interface BrowserWallet {
   request(call: { method: string; params?: unknown[] }): Promise<any>;
 }
 
@@ -189,11 +189,11 @@ export interface UE {
   readonly development: boolean;
   /** The key file's text: whoever has it can spend the deposit. */
   readonly key: string;
-  quote(kernel: string | Octets, file?: Source, options?: Options): Promise<Quote>;
-  submit(kernel: string | Octets, file?: Source, options?: Options): Ticket;
-  compute(kernel: string | Octets, file?: Source, options?: Options): Promise<Result>;
+  quote(kernel: string | Octets, file?: InputFile, options?: Options): Promise<Quote>;
+  submit(kernel: string | Octets, file?: InputFile, options?: Options): Ticket;
+  compute(kernel: string | Octets, file?: InputFile, options?: Options): Promise<Result>;
   /** Run a shipped kernel on this device, with the same output as on a server. It blocks the calling thread. */
-  computeHere(kernel: string, file?: Source, options?: Options): Promise<Pick<Result, "output" | "picture" | "value">>;
+  computeHere(kernel: string, file?: InputFile, options?: Options): Promise<Pick<Result, "output" | "picture" | "value">>;
   /**
    * Continue the unfinished tickets of this and earlier page loads, and return them, oldest first. Stored tickets older
    * than an hour are closed instead.
@@ -205,16 +205,16 @@ export interface UE {
   cancel(task: string): Promise<void>;
   balance(): Promise<Balance>;
   /** Deposit from a wallet, else from the development chain's faucet, and wait until the ledger knows it. */
-  deposit(wei?: bigint, wallet?: Wallet): Promise<Balance>;
+  deposit(wei?: bigint, wallet?: BrowserWallet): Promise<Balance>;
   /** Return the deposit on the chain, and the time of its pending exit, if any. */
-  standing(): Promise<Leaving>;
+  standing(): Promise<ExitStatus>;
   /**
    * Request an exit of the whole deposit. A node sends the transaction and pays the gas. New tasks are refused from
    * then on. To move the deposit to another region of the same contract, pass your client for that region as `into`.
    */
-  leave(into?: UE): Promise<Leaving>;
+  leave(into?: UE): Promise<ExitStatus>;
   /** Pay out the deposit to `address`, or to the other region, once the delay after `leave` has passed. */
-  withdraw(): Promise<Leaving>;
+  withdraw(): Promise<ExitStatus>;
 }
 
 export interface Kernel {

@@ -1,4 +1,4 @@
-// How nodes are asked, and how an offer is sent, told by nodes that this test writes.
+// Failover between nodes, and sending an offer, against fake nodes. test_js_client.py runs this file and sets VECTORS.
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
@@ -7,17 +7,17 @@ import { mock, test } from "node:test";
 const CLIENT = new URL("../../../../clients/edgora/js/", import.meta.url);
 const load = (name) => import(new URL(name, CLIENT));
 const { EdgoraError } = await load("errors.js");
-const { post } = await load("flow.js");
+const { postUntilAccepted } = await load("flow.js");
 const { Wallet } = await load("wallet.js");
 const { Session } = await load("session.js");
 const { Trust, offerBody, offerOf } = await load("trust.js");
 
-const given = JSON.parse(readFileSync(process.env.VECTORS, "utf8"));
-const wallet = await Wallet.load(given.key);
+const vectors = JSON.parse(readFileSync(process.env.VECTORS, "utf8"));
+const wallet = await Wallet.load(vectors.key);
 const NODES = ["http://a", "http://b", "http://c"];
 
-// Ask nodes for something. answer: what a node says, and after how many milliseconds.
-async function asked(session, answer) {
+// Make one request on a fake clock. `answer(node)` returns [status, body, delay in ms].
+async function timedRequest(session, answer) {
   const urls = [];
   let clock = 0;
   mock.timers.enable({ apis: ["setTimeout"] });
@@ -36,14 +36,14 @@ async function asked(session, answer) {
     return limit.signal;
   });
   try {
-    let over = false;
-    const found = session.get("/v1/status").catch((error) => error).finally(() => (over = true));
-    while (!over) {
+    let isDone = false;
+    const result = session.get("/v1/status").catch((error) => error).finally(() => (isDone = true));
+    while (!isDone) {
       await new Promise(setImmediate);
       clock += 10;
       mock.timers.tick(10);
     }
-    return { urls, ms: clock, found: await found };
+    return { urls, ms: clock, result: await result };
   } finally {
     mock.restoreAll();
     mock.timers.reset();
@@ -55,22 +55,23 @@ const sessionOf = (nodes) => new Session(nodes, wallet, null, {});
 test("nodes that are all slow are waited for, instead of asked again and again", async () => {
   const session = sessionOf(NODES);
   const counts = [];
-  for (let time = 0; time < 4; time += 1) counts.push((await asked(session, () => [200, {}, 2_000])).urls.length);
+  for (let time = 0; time < 4; time += 1) counts.push((await timedRequest(session, () => [200, {}, 2_000])).urls.length);
   assert.deepEqual(counts, [3, 2, 2, 1]);
 });
 
-test("that the only known node hangs is told within seconds", async () => {
-  const [session, told] = [sessionOf(["http://a"]), []];
-  session.report = (stage, sentence) => told.push(`${stage}: ${sentence}`);
-  let times = 0;
-  const { ms } = await asked(session, () => [200, {}, times++ ? 5_000 : 1e9]);
-  assert.deepEqual(told, ["waiting: no node answers; it goes on by itself once one does"]);
+test("the user is told within seconds that the only known node hangs", async () => {
+  const session = sessionOf(["http://a"]);
+  const reports = [];
+  session.report = (stage, sentence) => reports.push(`${stage}: ${sentence}`);
+  let calls = 0;
+  const { ms } = await timedRequest(session, () => [200, {}, calls++ ? 5_000 : 1e9]);
+  assert.deepEqual(reports, ["waiting: no node answers; it goes on by itself once one does"]);
   assert.ok(ms < 10_000, `${ms} ms`);
 });
 
 test("a time to wait need not be a whole number", async () => {
   const session = sessionOf(["http://a"]);
-  await asked(session, () => [200, {}, 210]);
+  await timedRequest(session, () => [200, {}, 210]);
   const timeoutMs = 500 + 2 * session.latencyMs + 0.5;
   mock.method(globalThis, "fetch", async () => new Response("{}"));
   assert.equal(await session.ask("PUT", "/v1/inputs/0x", { body: "", timeoutMs }).finally(() => mock.restoreAll()), "{}");
@@ -78,47 +79,50 @@ test("a time to wait need not be a whole number", async () => {
 
 test("a node that is slower than another keeps its turn", async () => {
   const session = sessionOf(NODES);
-  await asked(session, (node) => [200, {}, node === "http://a" ? 500 : 20]);
+  await timedRequest(session, (node) => [200, {}, node === "http://a" ? 500 : 20]);
   assert.deepEqual(NODES.filter((node) => session.isDemoted(node)), []);
 });
 
-test("what some refuse is not held back by a busy node", async () => {
+test("a busy node does not hold back the other nodes' refusal", async () => {
   const busy = [429, { code: "too_many", detail: "", retry_after_s: 60 }, 0];
-  const { found, ms } = await asked(sessionOf(NODES), (node) => (node === "http://a" ? busy : [404, { code: "not_found", detail: "" }, 0]));
-  assert.equal(found.code, "not_found");
+  const { result, ms } = await timedRequest(sessionOf(NODES), (node) => (node === "http://a" ? busy : [404, { code: "not_found", detail: "" }, 0]));
+  assert.equal(result.code, "not_found");
   assert.ok(ms < 10_000, `${ms} ms`);
 });
 
-// An offer that replaces another one, which some node had refused. taken: whether the ledger has executed that one after all.
-async function replaced(taken) {
-  const trust = new Trust(given.genesis, given.genesis_id);
-  const offer = (nonce) => offerBody(offerOf({ ...given.offer, nonce }));
-  const noted = (task, nonce) => ({
+// Post an offer that replaces one which some node had refused. `earlierExecuted`: whether the ledger executed that one after all.
+async function postReplacement(earlierExecuted) {
+  const trust = new Trust(vectors.genesis, vectors.genesis_id);
+  const offer = (nonce) => offerBody(offerOf({ ...vectors.offer, nonce }));
+  const signedRecord = (task, nonce) => ({
     task, stage: "signed", salt: "0x", submission: JSON.stringify({ offer: offer(nonce), stored: "0x", seq: 7 }),
   });
-  const executed = taken ? ["first"] : [];
-  let busy = "another process with this key";
+  const executed = earlierExecuted ? ["first"] : [];
+  let conflictPending = true; // the first request collides with another process that has this key
   const session = {
-    trust, wallet, address: given.address, owed: 0n, preferNext() {}, recordOrdered() {}, requireQuorum() {}, timeMs: () => 1_790_000_000_000,
+    trust, wallet, address: vectors.address, maxOwedWei: 0n, preferNext() {}, recordAccepted() {}, requireQuorum() {}, nodeTimeMs: () => 1_790_000_000_000,
     retryUnavailable: (work) => work().catch((error) => (error.code === "unavailable" ? work() : Promise.reject(error))),
     account: async () => ({ lanes: [{ lane: 0, next_seq: 8 }], height: 7, spent: "0", reserved: "0", voucher: null }),
     askSeveral: async (method, path, accept, { body }) => {
       const { seq, offer: { nonce } } = JSON.parse(body);
-      const again = nonce === 5 && taken;
-      if (busy) throw new EdgoraError("conflict", "another transaction has this number", { field: (busy = "") || "seq" });
-      if (seq < 8 && !again) throw new EdgoraError("rule_refused", "", { rule: "DUPLICATE" });
-      if (!again) executed.push("second");
+      const isResend = nonce === 5 && earlierExecuted;
+      if (conflictPending) {
+        conflictPending = false;
+        throw new EdgoraError("conflict", "another transaction has this number", { field: "seq" });
+      }
+      if (seq < 8 && !isResend) throw new EdgoraError("rule_refused", "", { rule: "DUPLICATE" });
+      if (!isResend) executed.push("second");
       return [["a", accept(JSON.stringify({ height: 9, task: { why: "" } }))]];
     },
   };
-  const notes = [];
-  const sent = await post(session, { ...noted("second", 6n), earlier: noted("first", 5n) }, async (each) => notes.push(each), () => {}, 1_000);
-  return { executed, sent, last: notes.at(-1) };
+  const savedRecords = [];
+  const sent = await postUntilAccepted(session, { ...signedRecord("second", 6n), earlier: signedRecord("first", 5n) }, async (record) => savedRecords.push(record), () => {}, 1_000);
+  return { executed, sent, last: savedRecords.at(-1) };
 }
 
 test("of an offer and the one that replaces it, one is executed", async () => {
-  const late = await replaced(true);
+  const late = await postReplacement(true);
   assert.deepEqual([late.executed, late.sent.task, late.last.task], [["first"], "first", "first"]);
-  const refused = await replaced(false);
+  const refused = await postReplacement(false);
   assert.deepEqual([refused.executed, refused.sent.stage, refused.last.stage], [["second"], "accepted", "accepted"]);
 });

@@ -3,17 +3,17 @@
 import { concat, utf8 } from "./bytes.js";
 import { refused } from "./errors.js";
 import { buildCall, toBigInts, decodeValue } from "./kernels.js";
-import { binaryOf, limitsOf, packArguments, getManifest } from "./manifest.js";
+import { kernelWasm, callLimits, packArguments, getManifest } from "./manifest.js";
 import { prepareModule } from "./modules.js";
-import { arePixels, pictureOf, readRaster, cutStrip, planStrips, writeRaster } from "./images.js";
+import { arePixels, toPicture, readRaster, cutStrip, chooseStrips, writeRaster } from "./images.js";
 import { encode } from "./shapes.js";
 import { TaskInput } from "./wire.js";
 
 /** @import { Octets } from "./bytes.js" */
 /** @import { Values } from "./manifest.js" */
 /** @import { Order } from "./orders.js" */
-/** @import { Picture, Strips } from "./images.js" */
-/** @import { Options, Settings, Source } from "./types/index.d.ts" */
+/** @import { Strips } from "./images.js" */
+/** @import { Options, Picture, Settings, InputFile } from "./types/index.d.ts" */
 
 /**
  * @typedef {object} Request what the user submitted; the journal keeps it until there is a result
@@ -26,12 +26,16 @@ import { TaskInput } from "./wire.js";
  * @property {number} [memoryPages]
  */
 
-/** @typedef {{count: number, order: (number: number) => Order, strips: Strips | null}} Work */
+/**
+ * @typedef {{count: number, build: (number: number) => Order, strips: Strips | null}} OrderList the orders of one request,
+ *   numbered from 0 and built on demand; `strips` is null unless a picture takes several tasks
+ */
 
 const IMAGE_KERNELS = ["sobel", "blur"];
-const DEFAULT_OUTPUT_OCTETS = 1_048_576;
+const DEFAULT_OUTPUT_OCTETS = 1_048_576; // for the user's own module
+const DEFAULT_BLUR_RADIUS = 4;
 
-/** @param {Source} file @returns {Promise<Octets>} */
+/** @param {InputFile} file @returns {Promise<Octets>} */
 async function readOctets(file) {
   if (typeof file === "string") return utf8(file);
   if (file instanceof Blob) return new Uint8Array(await file.arrayBuffer());
@@ -41,16 +45,17 @@ async function readOctets(file) {
 }
 
 /**
+ * Read the user's file into a request that the journal can store.
  * @param {string | Octets} kernel
- * @param {Source | undefined} file
+ * @param {InputFile | undefined} file
  * @param {Options} options
  * @param {Settings["readPicture"]} readPicture
  * @returns {Promise<Request>}
  */
 export async function readRequest(kernel, file, { args = {}, fuelLimit, outputOctets, memoryPages }, readPicture) {
-  const limits = { args, fuelLimit, outputOctets, memoryPages };
-  if (typeof kernel !== "string") return { kernel: "", module: kernel, input: await readOctets(file ?? ""), ...limits };
-  if (!IMAGE_KERNELS.includes(kernel)) return { kernel, module: null, input: await readOctets(file ?? ""), ...limits };
+  const callOptions = { args, fuelLimit, outputOctets, memoryPages };
+  if (typeof kernel !== "string") return { kernel: "", module: kernel, input: await readOctets(file ?? ""), ...callOptions };
+  if (!IMAGE_KERNELS.includes(kernel)) return { kernel, module: null, input: await readOctets(file ?? ""), ...callOptions };
   if (!arePixels(file)) {
     if (!file) throw refused(`${kernel} needs a picture`, { field: "FILE" });
     if (!readPicture) {
@@ -60,29 +65,29 @@ export async function readRequest(kernel, file, { args = {}, fuelLimit, outputOc
     }
     file = await readPicture(file instanceof Blob ? file : new Blob([await readOctets(file)]));
   }
-  return { kernel, module: null, input: writeRaster(pictureOf(file)), ...limits };
+  return { kernel, module: null, input: writeRaster(toPicture(file)), ...callOptions };
 }
 
 /** Whether the request is for an image kernel, and so can be split into several tasks. @param {Request} request */
-export const isPicture = ({ kernel }) => IMAGE_KERNELS.includes(kernel);
+export const isImageRequest = ({ kernel }) => IMAGE_KERNELS.includes(kernel);
 
 /** @param {string} kernel @param {Values} values @param {Octets} data @returns {Order} */
-function orderOf(kernel, values, data) {
+function kernelOrder(kernel, values, data) {
   const manifest = getManifest(kernel);
   const plaintext = encode(TaskInput, { args: packArguments(manifest, values), data });
-  return { label: kernel, module: binaryOf(kernel), plaintext, ...limitsOf(manifest, values, data.length) };
+  return { label: kernel, module: kernelWasm(kernel), plaintext, ...callLimits(manifest, values, data.length) };
 }
 
 /**
  * Return the orders for a request. Throws if the file or the options do not suit the kernel.
  * @param {Request} request
  * @param {number} [maxFuel] the fuel limit of one task; a picture is split to fit it
- * @returns {Work}
+ * @returns {OrderList}
  */
-export function planWork(request, maxFuel) {
+export function prepareOrders(request, maxFuel) {
   const { kernel, module, input, args, fuelLimit } = request;
-  if (module) return { count: 1, order: () => ownModuleOrder(request, module), strips: null };
-  getManifest(kernel);
+  if (module) return { count: 1, build: () => ownModuleOrder(request, module), strips: null };
+  getManifest(kernel); // throws if the kernel is unknown
   if (typeof args === "string") {
     throw refused(`${kernel} takes its arguments by name`, { field: "args", fix: "give them as {name: value}" });
   }
@@ -90,25 +95,25 @@ export function planWork(request, maxFuel) {
   const withFuelLimit = (/** @type {Order} */ order) => ({ ...order, fuelLimit: fuelLimit ?? order.fuelLimit });
   if (!IMAGE_KERNELS.includes(kernel)) {
     const { values, data } = buildCall(kernel, input, options);
-    const order = withFuelLimit(orderOf(kernel, values, data));
-    return { count: 1, order: () => order, strips: null };
+    const order = withFuelLimit(kernelOrder(kernel, values, data));
+    return { count: 1, build: () => order, strips: null };
   }
   const picture = readRaster(input);
   const reservedName = ["channels", "height", "width"].find((name) => name in options);
   if (reservedName) throw refused(`${reservedName} follows from the picture`, { field: reservedName });
   const shorterSide = Math.min(picture.width, picture.height);
   if (kernel === "blur") {
-    options.radius ??= BigInt(Math.min(4, shorterSide - 1));
+    options.radius ??= BigInt(Math.min(DEFAULT_BLUR_RADIUS, shorterSide - 1));
     if (options.radius >= shorterSide) {
       throw refused(`radius ${options.radius} needs a picture larger than that on both sides`, { field: "radius" });
     }
   }
   /** @param {Picture} part */
   const pictureOrder = ({ width, height, channels, data }) =>
-    orderOf(kernel, { width: BigInt(width), height: BigInt(height), channels: BigInt(channels), ...options }, data);
-  const strips = planStrips(kernel, picture, options, maxFuel);
-  const order = (/** @type {number} */ number) => withFuelLimit(pictureOrder(cutStrip(picture, strips, number)));
-  return { count: strips.count, order, strips: strips.count > 1 ? strips : null };
+    kernelOrder(kernel, { width: BigInt(width), height: BigInt(height), channels: BigInt(channels), ...options }, data);
+  const strips = chooseStrips(kernel, picture, options, maxFuel);
+  const build = (/** @type {number} */ number) => withFuelLimit(pictureOrder(cutStrip(picture, strips, number)));
+  return { count: strips.count, build, strips: strips.count > 1 ? strips : null };
 }
 
 /** @param {Request} request @param {Octets} wasm @returns {Order} */

@@ -11,7 +11,7 @@ const GRACE_MS = 500; // how long to wait for further good answers after the fir
  *
  * `enough` requests start at once, and one more starts for each that fails. While answers are outstanding, further
  * requests start: the first after `hedgeMs`, and the delay doubles each time.
- * @param {((over: AbortSignal) => Promise<Reply | Unreachable>)[]} requests
+ * @param {((cancelled: AbortSignal) => Promise<Reply | Unreachable>)[]} requests
  * @param {number} enough
  * @param {number} hedgeMs
  * @returns {Promise<[number, Reply | Unreachable | null][]>} [index, reply] for each started request, in order of
