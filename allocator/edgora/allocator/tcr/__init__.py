@@ -24,6 +24,13 @@ The paper's algorithms (section 3):
 association  part 1: each user's server and offloaded share
 powers       part 2: bandwidths, powers and CPU frequencies
 dashf        dashf alternates both parts; aauco runs only part 1, gucro only part 2
+
+Measurements:
+
+goals        the goals of benchmarks.md
+reproduction the paper's table and figures
+
+This package imports the allocator's shared modules, never another paper. A new solver is listed in `problem.SOLVERS`.
 """
 
 from edgora.allocator.tcr.instance import Instance, draw

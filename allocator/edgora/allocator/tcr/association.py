@@ -1,8 +1,8 @@
 """Part 1 of DASHF: choose each user's server and offloaded share phi, with all resources fixed (tcr.md 3).
 
 The objective is V - y C: trust minus the Dinkelbach parameter y times the cost. x[n, m] is 1 if user n is on server m.
-Every user-server pair has fixed resources, whether it is connected or not (`Pairs`). The server's CPU is split equally
-between data and block (gamma = 1/2).
+Every user-server pair has fixed resources, whether it is connected or not (`PairResources`). The server's CPU is split
+equally between data and block (gamma = 1/2).
 
 What remains is a quadratically constrained quadratic program (QCQP) in phi, x and the system delay T. Its semidefinite
 relaxation (`conic.lift`) is solved, and x is rounded by the Hungarian method. With x fixed, the QCQP is a linear
@@ -33,7 +33,7 @@ cp: Any = cvxpy  # partly typed
 
 LEAST_PHI = 1e-3
 """The minimum phi. At 0 the transfers vanish from part 2, and the user could never offload again."""
-_GAMMA = 0.5
+_GAMMA = 0.5  # the share of the server's CPU frequency that processes data; the rest builds the block
 _KEPT_SHARE = 1.0 - 1e-6
 """The fraction of its resources that a connected pair keeps. It makes the current association strictly feasible."""
 
@@ -93,9 +93,9 @@ class Coefficients:
     e: Floats
     """Energy of the pair per phi, J (N,M)."""
     t_user: Floats
-    """tA: the user's delay per phi, s (N,M)."""
+    """The user's delay per phi, s (N,M)."""
     t_server: Floats
-    """tB: the server's delay per phi, s (N,M)."""
+    """The server's delay per phi, s (N,M)."""
     c0: Floats
     """Local delay at phi = 0, s (N,)."""
     c1: Floats
@@ -109,15 +109,20 @@ class Coefficients:
 
     @classmethod
     def of(cls, e: Instance, pairs: Pairs) -> "Coefficients":
+        """Return the coefficients of the instance `e` at the resources of `pairs`."""
         p = e.params
         d = e.d[:, None]
         fu = pairs.fu
         snr = e.gain / (p.N0 * pairs.b)
         upload = d / shannon(pairs.b, snr * pairs.pu)
         download = p.omega_r * d / shannon(pairs.b, snr * pairs.ps)
-        data, block = _GAMMA * pairs.fs, (1.0 - _GAMMA) * pairs.fs
+        fs_data, fs_block = _GAMMA * pairs.fs, (1.0 - _GAMMA) * pairs.fs
         block_cycles = p.omega_b * e.eta_b
-        energy = pairs.pu * upload + pairs.ps * download + e.kappa_s * d * (e.eta_s * data**2 + block_cycles * block**2)
+        energy = (
+            pairs.pu * upload
+            + pairs.ps * download
+            + e.kappa_s * d * (e.eta_s * fs_data**2 + block_cycles * fs_block**2)
+        )
         server_extra = (1 - p.ut_on_user) * upload + p.fin_on_server * (p.omega_r * e.d * e.eta_r / fu)[:, None]
         c0 = e.d * e.eta_u / fu
         c1 = e.d * (e.eta_u - p.omega_r * e.eta_r) / fu
@@ -125,7 +130,7 @@ class Coefficients:
         return cls(
             e=energy,
             t_user=p.ut_on_user * upload,
-            t_server=d * (e.eta_s / data + block_cycles / block) + download + server_extra,
+            t_server=d * (e.eta_s / fs_data + block_cycles / fs_block) + download + server_extra,
             c0=c0,
             c1=c1,
             e0=e.kappa_u * fu**3 * c0,
@@ -184,11 +189,11 @@ class Association:
 
     def place(self, y: float, pairs: Pairs, solver: Solver = "clarabel") -> Placed:
         """Run part 1: solve the relaxation, round it to an association, and choose phi."""
-        k = Coefficients.of(self.instance, pairs)
-        solved = self.relax(y, k, pairs, solver)
+        coefficients = Coefficients.of(self.instance, pairs)
+        solved = self.relax(y, coefficients, pairs, solver)
         relaxed = self.lift.read(solved.values)
         assoc = hungarian(relaxed.x)
-        phi = offload(self.instance, y, k, assoc, self.low)
+        phi = offload(self.instance, y, coefficients, assoc, self.low)
         return Placed(assoc, phi, relaxed, solved, int((relaxed.x.max(axis=1) < 0.99).sum()))
 
 
@@ -205,7 +210,7 @@ def _build_program(users: int, servers: int, low: float, high: float, kind: Kind
     shares = [cp.Parameter(shape, name=name) for name in ("b", "ps", "fs")]
     weight = cp.Parameter(name="delay", nonneg=True)
     t_chain = cp.Parameter(servers, name="t_chain")
-    phi, x, product = lift.phi, lift.x, lift.product
+    phi, x, product = lift.phi, lift.x, lift.product  # `product` stands for phi[n] x[n, m]
     objective = cp.sum(cp.multiply(trust, x)) - cp.sum(cp.multiply(energy, product)) + saved @ phi - weight * delay
     local_delay = c0 - cp.multiply(c1, phi)
     constraints = [
@@ -218,14 +223,17 @@ def _build_program(users: int, servers: int, low: float, high: float, kind: Kind
 
 
 def offload(e: Instance, y: float, k: Coefficients, assoc: Ints, low: float) -> Floats:
-    """Return the optimal phi of every user for a fixed association, from a linear program in (phi, T)."""
+    """Return the optimal phi of every user for a fixed association, from a linear program in (phi, T).
+
+    `e` is the instance, `k` holds the QCQP's coefficients, and `low` is the lower limit of phi.
+    """
     p = e.params
     index = np.arange(e.N), assoc
     # The variables are phi of each user, then T. Each row keeps one user-side or server-side delay within T.
     cost = np.append(y * p.w_e * (k.e[index] - k.e1), y * p.w_t)
-    user = k.t_user[index] - k.c1
-    server = k.t_server[index]
-    rows = np.column_stack((np.vstack((np.diag(user), np.diag(server))), np.full(2 * e.N, -1.0)))
+    user_slope = k.t_user[index] - k.c1
+    server_slope = k.t_server[index]
+    rows = np.column_stack((np.vstack((np.diag(user_slope), np.diag(server_slope))), np.full(2 * e.N, -1.0)))
     limits = np.concatenate((-k.c0, -e.model.t_chain[assoc]))
     bounds = [(low, p.phi_max)] * e.N + [(0.0, None)]
     result = linprog(cost, A_ub=rows, b_ub=limits, bounds=bounds, method="highs")

@@ -8,8 +8,8 @@ the budgets. For any multipliers, any T and any ratio y, V - y C is at most the 
 `pairs` bounds the subproblems from above. If D(T) <= 0 for all T, no decision has a TCR above y.
 
 1. Find multipliers that make D small at the incumbent's T and TCR. Column generation improves the incumbent's own
-   multipliers. Each evaluation of D yields feasible points of the subproblems (`Places`), and a small linear program
-   finds the best multipliers against all points so far.
+   multipliers. Each evaluation of D yields feasible points of the subproblems (`FeasiblePoints`), and a small linear
+   program finds the best multipliers against all points so far.
 2. Exclude every T. Each box of the branch and bound gives a bound that is affine in T, so one evaluation bounds D by a
    convex function of T. Between two grid points, that function is at most the larger of its two end values. One
    evaluation thus excludes many intervals of T, each for all y above some threshold. The next evaluation is made for
@@ -47,7 +47,8 @@ _POINTS_PER_USER = 24
 def upper_bound(instance: Instance, incumbent: Decision, search: Search) -> float | None:
     """Return an upper bound on TCR.
 
-    Return None if a weight, phi_min or omega_r is 0, or if time or evaluations run out before the proof is complete.
+    Return None if a weight, the minimum offloaded share or the size of results is 0. Also return None if time or
+    evaluations run out before the proof is complete.
     """
     p = instance.params
     if min(p.w_t, p.w_e, p.phi_min, p.omega_r) <= 0.0:
@@ -57,22 +58,26 @@ def upper_bound(instance: Instance, incumbent: Decision, search: Search) -> floa
 
 
 class _Proof:
+    """`seek_prices` is step 1 of the proof, and `certify` step 2."""
+
     def __init__(self, instance: Instance, incumbent: Decision, search: Search) -> None:
         self.instance = instance
         self.search = search
         N, M = instance.N, instance.M
-        self.terms = instance.model.terms(incumbent)
+        self.incumbent = instance.model.terms(incumbent)
         self.prices = settle(instance, incumbent.assoc[None], variables(instance, incumbent), mu=7e-5).prices[0]
-        self.tolerance = _TOLERANCE * self.terms.trust / N
+        self.tolerance = _TOLERANCE * self.incumbent.trust / N
         step = max(1, _BATCH_PAIRS // M)
-        batches = (np.arange(n, min(n + step, N)) for n in range(0, N, step))
-        self.pairs = [Pairs(instance, np.repeat(users, M), np.tile(np.arange(M), len(users))) for users in batches]
+        user_groups = (np.arange(n, min(n + step, N)) for n in range(0, N, step))
+        self.batches = [
+            Pairs(instance, np.repeat(users, M), np.tile(np.arange(M), len(users))) for users in user_groups
+        ]
 
     def _bounds(self, T: float, y: float, prices: Floats, looseness: float, upto: float) -> tuple[Leaves, Places]:
-        """Bound the subproblems of all users, at `looseness` times the usual tolerance (see `Pairs.bounds`)."""
+        """Bound the subproblems of all users, at `looseness` times the usual tolerance (see `Subproblems.bounds`)."""
         tolerance = looseness * self.tolerance
         results = [
-            pairs.bounds(T, y, prices, tolerance=tolerance, upto=upto, over=self.search.over) for pairs in self.pairs
+            batch.bounds(T, y, prices, tolerance=tolerance, upto=upto, over=self.search.over) for batch in self.batches
         ]
         leaves, points = zip(*results, strict=True)
         return joined(leaves), joined(points)
@@ -80,32 +85,32 @@ class _Proof:
     def seek_prices(self) -> float:
         """Minimise D over the multipliers at the incumbent's T and TCR. Return the smallest D found, at least 0."""
         inst = self.instance
-        y = self.terms.tcr
-        T = self.terms.T
+        y = self.incumbent.tcr
+        T = self.incumbent.T
         delay_cost = y * inst.params.w_t * T
         seen: list[Places] = []
         prices = self.prices
-        best = np.inf
+        best_dual = np.inf
         radius = 0.15  # of the trust region, relative to the multipliers
         for _ in range(_MAX_ITERATIONS):
             if self.search.over():
                 break
-            leaves, points = self._bounds(T, y, prices, 2.0, T)
+            leaves, points = self._bounds(T, y, prices, looseness=2.0, upto=T)
             dual = float(prices.sum() + leaves.most(inst.N).sum() - delay_cost)
             seen.append(_best_points(points, prices, inst.N))
-            if dual < best:
-                best = dual
+            if dual < best_dual:
+                best_dual = dual
                 self.prices = prices
                 radius *= 1.5
             else:
                 radius *= 0.4
-            if best < _TARGET_GAP * self.terms.trust:
+            if best_dual < _TARGET_GAP * self.incumbent.trust:
                 break
             prices, master_value = _best_prices(seen, self.prices, radius, inst.N)
             # Stop if the linear program promises less than 5 % improvement.
-            if best - (master_value - delay_cost) < 0.05 * best:
+            if best_dual - (master_value - delay_cost) < 0.05 * best_dual:
                 break
-        return max(best, 0.0)
+        return max(best_dual, 0.0)
 
     def certify(self, gap: float) -> float | None:
         """Return a y at which every T is excluded, or None if time or evaluations run out.
@@ -114,20 +119,21 @@ class _Proof:
         """
         inst = self.instance
         p = inst.params
-        incumbent = self.terms
+        incumbent = self.incumbent
         y = incumbent.tcr + max(gap, 0.5 * self.tolerance) / incumbent.C
         # T is at least `shortest`, even if each user has the whole CPU of its fastest server. A decision with T above
         # `longest` cannot beat the incumbent.
         min_cycles = p.phi_min * inst.d[:, None] * (inst.eta_s + p.omega_b * inst.eta_b)
         shortest = float((min_cycles / inst.fs_max + inst.model.t_chain).min(axis=1).max())
         longest = inst.N * p.v1 * float(np.log1p(p.v2 * (3.0 + inst.score.max()))) / (incumbent.tcr * p.w_t)
+        # The grid of T is coarse over the whole range, and fine around the incumbent's T.
         coarse = np.geomspace(shortest, max(longest, 2.0 * incumbent.T), 150)
         fine = incumbent.T * np.linspace(0.8, 1.25, 181)
         grid = np.unique(np.concatenate((coarse, fine[fine >= shortest])))
         open_ = np.ones(len(grid) - 1, dtype=bool)  # the intervals between grid points that are not yet excluded
         T = incumbent.T
-        upto = 1.03 * incumbent.T
-        target = None
+        upto = 1.03 * incumbent.T  # an evaluation at T is valid for delays up to this
+        target = None  # the interval that the evaluation is meant to exclude
         for _ in range(_MAX_EXCLUSIONS):
             if self.search.over():
                 break
@@ -146,7 +152,7 @@ class _Proof:
         """Evaluate at T. Return for each grid point the smallest y that excludes it; infinity above `upto`."""
         inst = self.instance
         # A T that is far from the incumbent's is bounded at ten times the usual tolerance.
-        leaves, _ = self._bounds(T, y, self.prices, 10.0 if abs(T / self.terms.T - 1.0) > 0.15 else 1.0, upto)
+        leaves, _ = self._bounds(T, y, self.prices, 10.0 if abs(T / self.incumbent.T - 1.0) > 0.15 else 1.0, upto)
         user, bound, slope = picked(leaves, np.argsort(leaves.user, kind="stable"))
         in_range = grid <= upto
         thresholds = np.full(len(grid), np.inf)
@@ -175,13 +181,16 @@ def _best_prices(seen: list[Places], centre: Floats, radius: float, users: int) 
     """
     user, server, values, shares = joined(seen)
     M = centre.shape[1]
-    L = len(user)
+    rows = len(user)
     # The variables are the 3 M multipliers, then one value per user. There is one row per point.
     columns = np.concatenate((server, M + server, 2 * M + server, 3 * M + user))
-    matrix = csr_array((np.append(-shares, np.full(L, -1.0)), (np.tile(np.arange(L), 4), columns)), (L, 3 * M + users))
+    matrix = csr_array(
+        (np.append(-shares, np.full(rows, -1.0)), (np.tile(np.arange(rows), 4), columns)), (rows, 3 * M + users)
+    )
     flat = centre.ravel()
     unbounded = np.full(users, np.inf)
     low = np.append(np.maximum(0.0, flat * (1.0 - radius)), -unbounded)
+    # The last term lets a multiplier of 0 grow.
     high = np.append(flat * (1.0 + radius) + 0.02 * radius * flat.max(), unbounded)
     limits = np.stack((low, high), axis=1)
     solved = linprog(np.ones(3 * M + users), A_ub=matrix, b_ub=-values, bounds=limits, method="highs")  # type: ignore[call-overload]  # the stubs know no sparse A_ub

@@ -1,8 +1,10 @@
 """The closed-form optimum when nothing is offloaded (phi = 0) and servers only contribute trust (tcr.md F6).
 
-Each server shares its three budgets equally. With k users, a server of history score q then yields the trust k v1 ln(1
-+ v2 (3/k + q)), where v1 and v2 are constants. This is concave in k, so the best loads for N users follow from the N
-largest increments over all servers.
+Each server shares its three budgets equally. With k users, a server of history score q then yields the trust
+
+    k v1 ln(1 + v2 (3/k + q))      v1 and v2 are constants
+
+This is concave in k, so the best loads for N users follow from the N largest increments over all servers.
 
 A user with W cycles of work runs its CPU at W / T, where T is the system delay. The best T is the stationary point of
 the cost, or the lower bound on T if that is larger. The block propagation time of every server in use is such a lower
@@ -24,9 +26,9 @@ def local_only(instance: Instance) -> Decision | None:
     if instance.params.phi_min > 0.0:
         return None
     decisions = []
-    for limit in np.unique(instance.model.t_chain).tolist():
-        servers = np.flatnonzero(instance.model.t_chain <= limit)
-        decisions.append(_local_decision(instance, np.repeat(servers, _best_loads(instance, servers)), limit))
+    for chain_s in np.unique(instance.model.t_chain).tolist():
+        servers = np.flatnonzero(instance.model.t_chain <= chain_s)
+        decisions.append(_local_decision(instance, np.repeat(servers, _best_loads(instance, servers)), chain_s))
     return max(decisions, key=lambda decision: instance.model.terms(decision).tcr)
 
 
@@ -45,6 +47,7 @@ def _local_decision(inst: Instance, assoc: Ints, chain_s: float) -> Decision:
     """Return the decision with phi = 0 and the cheapest delay that is at least `chain_s` seconds."""
     work = inst.d * inst.eta_u
     w_t = delay_weight(inst)
+    # The cost is w_t T + w_e sum(kappa_u work^3) / T^2.
     stationary = np.cbrt(2.0 * inst.params.w_e * float((inst.kappa_u * work**3).sum()) / w_t)
     T = max(chain_s, float((work / inst.fu_max).max()), float(stationary))
     return replace(inst.model.even(assoc, np.zeros(inst.N)), fu=work / T)

@@ -1,7 +1,7 @@
 """DASHF, the paper's algorithm, and its two halves AAUCO and GUCRO (tcr.md 3).
 
-DASHF maximises TCR = V / C, trust over cost, by Dinkelbach's method. It starts from GUCAA's decision, with the
-Dinkelbach parameter y set to that decision's TCR. Each iteration works on V - y C in two parts:
+DASHF maximises TCR = V / C, trust over cost, by Dinkelbach's method. It starts from the decision of GUCAA, the greedy
+baseline, with the Dinkelbach parameter y set to its TCR. Each iteration works on V - y C in two parts:
 
 1. `association` chooses the servers and the offloaded shares phi at fixed resources. It uses a semidefinite relaxation,
    Hungarian rounding and a linear program.
@@ -32,14 +32,13 @@ from edgora.released import ReleasedFields
 
 __all__ = ["Aauco", "Best", "Dashf", "Gucro", "climb_record", "place_record"]
 
-Whatif = Literal["mixed", "nominal"]
-
 
 class Best:
     """The incumbent: the best decision so far. Every improvement is passed to `search.keep`."""
 
     def __init__(self, instance: Instance, search: Search, first: Decision) -> None:
-        self._instance, self._search = instance, search
+        self._instance = instance
+        self._search = search
         self.decision = first
         self.tcr = instance.model.terms(first).tcr
         search.keep(Found(first, status="interrupted"), self.tcr)
@@ -99,13 +98,13 @@ class _Loop(Strict, metaclass=ReleasedFields, frozen=True, kw_only=True):
 
 
 class Dashf(_Loop, frozen=True):
-    whatif: Whatif = "mixed"
+    whatif: Literal["mixed", "nominal"] = "mixed"
     """The resources that part 1 assumes for each user-server pair, with L = ceil(users / servers).
 
     `mixed`: connected pairs keep their last resources, and every other pair gets 1/L of its server's budgets.
     `nominal`: every pair gets 1/L, with the user's last power and CPU frequency.
     """
-    lift: Kind = "blocks"
+    lift: Kind = "blocks"  # the form of the relaxation: one small matrix per user, or "full" for one over all users
     tight: Tight = 1
     """Constraints that tighten the relaxation: 0 none, 1 nonnegativity, 2 also products and range (`conic.lift`)."""
     fp_iters: Count = 9
@@ -116,7 +115,7 @@ class Dashf(_Loop, frozen=True):
         affordable(instance.N, instance.M, self.lift, self.solver)
         best = Best(instance, search, instance.model.baseline())
         association = Association(instance, self.lift, self.tight)
-        powers = Powers(instance)
+        resource_step = Powers(instance)
         nominal = pairs = Pairs.nominal(instance)
 
         def iterate(y: float) -> tuple[Decision, dict[str, Any]] | None:
@@ -125,15 +124,16 @@ class Dashf(_Loop, frozen=True):
             if search.over():
                 return None
             start = pairs.chosen(placed.assoc, placed.phi)
-            climb = powers.climb(start, y, self.fp_iters, self.tol, self.solver, search.over)
+            optimised = resource_step.climb(start, y, self.fp_iters, self.tol, self.solver, search.over)
             mixed = self.whatif == "mixed"
-            pairs = nominal.with_connected(climb.decision) if mixed else nominal.with_users(climb.decision)
-            return climb.decision, {"part1": place_record(placed), "part2": climb_record(climb)}
+            pairs = nominal.with_connected(optimised.decision) if mixed else nominal.with_users(optimised.decision)
+            return optimised.decision, {"part1": place_record(placed), "part2": climb_record(optimised)}
 
         return self.rounds(best, search, iterate)
 
 
 class Aauco(_Loop, frozen=True):
+    # `Dashf` explains the options.
     lift: Kind = "blocks"
     tight: Tight = 1
 
@@ -157,23 +157,23 @@ class Aauco(_Loop, frozen=True):
 
 
 class Gucro(_Loop, frozen=True):
-    fp_iters: Count = 9
+    fp_iters: Count = 9  # as in `Dashf`
 
     def solve(self, instance: Instance, search: Search) -> Found:
         """Repeat part 2, each time from the previous result."""
         require(self.solver)
         baseline = instance.model.baseline()
         best = Best(instance, search, baseline)
-        powers = Powers(instance)
+        resource_step = Powers(instance)
         nominal = pairs = Pairs.nominal(instance)
         phi = np.maximum(baseline.phi, min(LEAST_PHI, instance.params.phi_max))
 
         def iterate(y: float) -> tuple[Decision, dict[str, Any]]:
             nonlocal pairs
             start = pairs.chosen(baseline.assoc, phi)
-            climb = powers.climb(start, y, self.fp_iters, self.tol, self.solver, search.over)
-            pairs = nominal.with_connected(climb.decision)
-            return climb.decision, {"part2": climb_record(climb)}
+            optimised = resource_step.climb(start, y, self.fp_iters, self.tol, self.solver, search.over)
+            pairs = nominal.with_connected(optimised.decision)
+            return optimised.decision, {"part2": climb_record(optimised)}
 
         return self.rounds(best, search, iterate)
 

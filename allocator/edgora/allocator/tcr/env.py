@@ -1,4 +1,7 @@
-"""The environment `edgora/TCR-v0`: the agent picks each user's server. The reward is TCR with optimised resources."""
+"""The environment `edgora/TCR-v0`: the agent picks each user's server.
+
+The reward is the trust-cost ratio (TCR) of that association with optimised resources.
+"""
 
 from edgora.allocator.arrays import Ints
 from edgora.allocator.envs.association import AssociationEnv, Radio
@@ -20,5 +23,6 @@ class TcrEnv(AssociationEnv):
         return Radio(snr, instance.d, instance.B, instance.fs_max, instance.score / (1.0 + instance.score))
 
     def shared(self, instance: Instance, assoc: Ints) -> tuple[Decision, float]:
+        """Return the association's decision with optimised resources, and its TCR."""
         optimised = decision(instance, settle(instance, assoc[None], final=_FINAL_MU), 0)
         return optimised, instance.model.terms(optimised).tcr

@@ -3,6 +3,9 @@
 Instances use the profile `delegate` unless a goal says otherwise. A size is users x servers. Objective values come from
 the model's audit. Times are CPU seconds of one thread, without imports. The first solve in a process is not timed.
 
+`priced` and `exact` are our solvers. `dashf` is the paper's algorithm, and `aauco`, `gucro`, `rucaa` and `gucaa` are
+its baselines.
+
 The arguments of `_at_most` and `_at_least` are the goal's label (`Measured.goal`), a description, the measured value,
 its unit, and the limit.
 """
@@ -60,12 +63,13 @@ _DASHF: Values = {
 """Reference values of DASHF by size, seeds 0..4."""
 _MEANS = {"aauco": (0.908, 1.224, 1.382), "gucro": (1.601, 2.088, 2.921)}
 """Reference values of the mean TCR, one for each of `_SIZES`."""
-_LOCAL_OPTIMUM = 4.877042704904
+_LOCAL_ONLY_OPTIMUM = 4.877042704904
 """The optimal TCR at 6x2 in the profile `paper`, seed 0. That optimum offloads nothing."""
 
 
 def measure(note: Note) -> Iterator[Measured]:
     """Yield every measurement, in the order of benchmarks.md."""
+    # Two untimed solves warm up the process.
     _solve("gucaa", draw(0))
     _solve("priced", _draw(4, 2))
     baselines: dict[str, dict[Size, list[float]]] = {}
@@ -86,12 +90,12 @@ def _relative_error(value: float, reference: float) -> float:
     return abs(value / reference - 1.0)
 
 
-def _draw(users: int, servers: int, **settings: object) -> Instance:
-    return draw(0, {"N": users, "M": servers, **settings})
+def _draw(users: int, servers: int, seed: int = 0, **settings: object) -> Instance:
+    return draw(seed, {"N": users, "M": servers, **settings})
 
 
 def _draw_instances(size: Size, seeds: int = 5, **settings: object) -> list[Instance]:
-    return [draw(seed, {"N": size[0], "M": size[1], **settings}) for seed in range(seeds)]
+    return [_draw(*size, seed, **settings) for seed in range(seeds)]
 
 
 def _with_arrays(instance: Instance, **arrays: object) -> Instance:
@@ -137,8 +141,8 @@ def _model_goals() -> Iterator[Measured]:
     yield _at_most("1", "relative error of a drawn gain", error, "", 1e-12)
     paper = _draw(6, 2, profile="paper")
     local = local_only(paper)
-    reached = paper.model.terms(local).tcr if local else 0.0
-    yield _at_most("1", "relative error of the closed form, 6x2", _relative_error(reached, _LOCAL_OPTIMUM), "", 1e-6)
+    error = _relative_error(paper.model.terms(local).tcr if local else 0.0, _LOCAL_ONLY_OPTIMUM)
+    yield _at_most("1", "relative error of the closed form, 6x2", error, "", 1e-6)
     large = _draw(1000, 20, profile="paper")
     cpu_s = median(timed(local_only, large)[1] for _ in range(5))
     yield _at_most("1", "median CPU time of the closed form, 1000x20", cpu_s, "s", 0.1)
@@ -153,7 +157,7 @@ def _baseline_goals(note: Note, baselines: dict[str, dict[Size, list[float]]]) -
 
     for solver in ("dashf", "aauco", "gucro", "rucaa", "gucaa"):
         baselines[solver] = {}
-        for size, limit in zip(_SIZES, (0.75, 1.4, 1.9), strict=True):
+        for size, dashf_limit_s in zip(_SIZES, (0.75, 1.4, 1.9), strict=True):
             values, times = [], []
             for instance in _draw_instances(size):
                 try:
@@ -166,7 +170,7 @@ def _baseline_goals(note: Note, baselines: dict[str, dict[Size, list[float]]]) -
             baselines[solver][size] = values
             if solver == "dashf":
                 what = "median CPU time of dashf, 5 instances"
-                yield _at_most(f"2 {size[0]}x{size[1]}", what, median(times), "s", limit)
+                yield _at_most(f"2 {size[0]}x{size[1]}", what, median(times), "s", dashf_limit_s)
     ratio = min(_ratios(baselines["dashf"], _DASHF))
     yield _at_least("2", "least value of dashf in parts of the known ones, 15 instances", ratio, "", 0.99)
     differences = []
@@ -209,7 +213,7 @@ def _priced_goals(baselines: Mapping[str, Values]) -> Iterator[Measured]:
     reached: dict[Size, list[float]] = {}
     gaps: list[float] = []
     quick_wins = bad_bounds = 0
-    limits_s = ((1.2, 0.15, 1.5), (2.5, 0.25, 3.0), (5.0, 0.5, 6.0))
+    limits_s = ((1.2, 0.15, 1.5), (2.5, 0.25, 3.0), (5.0, 0.5, 6.0))  # by size: a solve, a quick solve, the bound
     for size, (solve_s, quick_s, bound_s) in zip(_SIZES, limits_s, strict=True):
         name = f"{size[0]}x{size[1]}"
         instances = _draw_instances(size)

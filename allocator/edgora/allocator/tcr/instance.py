@@ -50,13 +50,13 @@ _FIELDS: Mapping[str, Field] = {
 }
 """The arrays, in the order of the JSON document (tcr.md 2)."""
 
-_FORMAT = Format("tcr", Params, _FIELDS, N="d", M="score")
+_FORMAT = Format("tcr", Params, _FIELDS, N="d", M="score")  # `d` has one entry per user, `score` one per server
 
 
 def make(seed: int | None, params: Params, arrays: Mapping[str, object]) -> Instance:
     """Validate the values and build an instance. `arrays` holds every array by name. Raises Refused with the field."""
-    N, M = _sizes(params)
-    read_settings(msgspec.to_builtins(params), Params, "tcr params")
+    N, M = _checked_sizes(params)
+    read_settings(msgspec.to_builtins(params), Params, "tcr params")  # building a Params does not check its ranges
     number("params.N0", params.N0, _MIN_GAIN, LARGEST)
     if params.w_t + params.w_e < SMALLEST:
         raise Refused("params.w_t and params.w_e are both 0: one weight must be positive", field="params.w_t")
@@ -97,7 +97,7 @@ def draw(seed: int, settings: Settings | None = None, places: Places | None = No
     """
     config = read_settings(settings or {}, DrawSettings, "tcr draw")
     check_seed(seed)
-    N, M = _sizes(config)
+    N, M = _checked_sizes(config)
     rng = np.random.default_rng(seed)
     if places is None:
         pos_s, pos_u = (uniform_square(rng, count, config.side) for count in (M, N))
@@ -116,18 +116,19 @@ def draw(seed: int, settings: Settings | None = None, places: Places | None = No
         "pos_s": pos_s,
     }
     for name, rule in _FIELDS.items():
-        if name not in arrays:
+        if name not in arrays:  # one setting gives the value of all users, or of all servers
             arrays[name] = np.full(N if rule.shape == "N" else M, getattr(config, name))
     return make(seed, _params(config), arrays)
 
 
-def _sizes(params: Params | DrawSettings) -> tuple[int, int]:
+def _checked_sizes(params: Params | DrawSettings) -> tuple[int, int]:
     if max(params.N, params.M) * params.M > MAX_PAIRS:
         raise Refused(f"N x M is {params.N} x {params.M}: at most {MAX_PAIRS} pairs", field="N")
     return params.N, params.M
 
 
 def _params(config: DrawSettings) -> Params:
+    """Return the scalars. The profile fills in what is unset, and becomes `custom` if a setting departs from it."""
     profile = PROFILES["delegate" if config.profile == "custom" else config.profile]
     values = {name: getattr(config, name) for name in Params.__struct_fields__}
     for name, default in asdict(profile).items():

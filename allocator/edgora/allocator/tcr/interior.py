@@ -9,6 +9,10 @@ Users are coupled only through T and their server's three budgets: bandwidth b, 
 are the Lagrange multipliers of these budgets. A Newton step first eliminates the seven variables of each user, then the
 three multipliers of each server. One unknown per association remains: the step of tau = log T.
 
+PHI, FU, PU, G1, G2, B and PS index the rows of x: the offloaded share, the user's CPU frequency and power (USER_ROWS),
+and its shares of the server's CPU for the data and for the block, of the bandwidth and of the power (SHARE_ROWS). z
+holds the multipliers of each user's six slacks (`_Iterate.slack`).
+
 Array shapes end in (A, N) or (A, M), for A associations, N users and M servers. A quantity with one value per
 association has shape (A, 1).
 """
@@ -19,7 +23,7 @@ from typing import NamedTuple
 import numpy as np
 
 from edgora.allocator.tcr.model import Instance
-from edgora.allocator.tcr.terms import FU, G1, PHI, PU, Floats, Ints, Point, Terms, delay_weight
+from edgora.allocator.tcr.terms import FU, G1, PHI, PU, SHARE_ROWS, USER_ROWS, Floats, Ints, Point, Terms, delay_weight
 
 __all__ = ["Batch", "Fixed", "budget_shares", "log_phi_range"]
 
@@ -31,10 +35,10 @@ _TO_BOUNDARY = 0.995
 """Fraction-to-boundary rule: a step covers at most this fraction of the distance to the nearest constraint."""
 _MAX_MOVE = 3.0
 """The maximum change of any variable in one step."""
-_CENTRED = 0.4
+_CENTRING_TOLERANCE = 0.4
 """mu is reduced when the predicted decrease of the merit function is at most this fraction of mu per user."""
 
-_BUDGET = [2, 2, 0, 1]
+_BUDGET_OF_SHARE = [2, 2, 0, 1]
 """The budget that each of G1, G2, B and PS uses, as an index into (b, ps, fs)."""
 
 
@@ -56,18 +60,18 @@ class Fixed(NamedTuple):
     rent: Floats
 
 
-class _Value(NamedTuple):
-    """The function values at an iterate. The method maximises trust - y cost + mu logs."""
+class _Iterate(NamedTuple):
+    """The function values at an iterate. The method maximises trust - y cost + mu barrier."""
 
-    point: Point
+    evaluation: Point
     slack: Floats
     """Slack of the two delays, of the caps of fu and pu, and of the lower and upper bound of phi (6, A, N)."""
     spare: Floats
     """The unused fraction of each budget (3, A, M)."""
     cost: Floats
     trust: Floats
-    """Total trust. In `resources.solve_subproblems`, rent * shares is subtracted."""
-    logs: Floats
+    """Total trust. In `resources.solve_subproblems`, prices * shares is subtracted."""
+    barrier: Floats
     """The log barrier: the sum of the logarithms of slack and spare. NaN where a constraint is violated."""
 
 
@@ -80,7 +84,7 @@ class _Direction(NamedTuple):
     used: Floats
     """The change of the used fraction of each budget (3, A, M)."""
     z: Floats
-    """The change of the multipliers of `_Value.slack`."""
+    """The change of the multipliers of `_Iterate.slack`."""
     prices: Floats
     merit_slope: Floats
     """The directional derivative of the merit function, which is minimised (A, 1)."""
@@ -92,9 +96,10 @@ class Batch:
     def __init__(
         self, terms: Terms, assoc: Ints, servers: int, x: Floats, mu: float, final: float, fixed: Fixed | None = None
     ) -> None:
-        """`assoc` (A, N) holds the server of each user, and `servers` is the number of servers.
+        """`assoc` (A, N) holds the server of each user, and `model` the functions of these pairs.
 
-        `x` (7, A, N) is a strictly feasible start. `mu` and `final` are the initial and the final barrier weight.
+        `x` (7, A, N) is a strictly feasible start. `mu` and `final_mu` are the initial and the final barrier weight.
+        With `fixed`, the method solves Lagrangian subproblems instead: T and y stay as given.
         """
         inst = terms.instance
         p = inst.params
@@ -104,7 +109,7 @@ class Batch:
         self.x = np.ascontiguousarray(x)
         self.fixed = fixed
         self.unit = p.v1 * float(np.log1p(p.v2 * (inst.score.mean() + 3.0 * min(1.0, inst.M / inst.N))))
-        """The trust of a user with an equal share. `mu` and `final` are given relative to it."""
+        """The trust of a user with an equal share. The barrier weights are given relative to it."""
         self.final = final * self.unit
         self.w_t = delay_weight(inst)
         self.phi_range = log_phi_range(inst)
@@ -118,7 +123,7 @@ class Batch:
         self.prices = self.mu / self.value.spare
 
     def run(self, over: Callable[[], bool], enough: float = 1.0) -> None:
-        """Iterate until the fraction `enough` of the associations has converged, or a step or time limit is hit."""
+        """Iterate until `converged_fraction` of the associations has converged, or a step or time limit is hit."""
         with np.errstate(all="ignore"):  # the line search rejects a trial point with NaN
             for _ in range(_MAX_STEPS):
                 if self._step() >= enough or over():
@@ -135,27 +140,29 @@ class Batch:
         """Map values per server (.., A, M) to values per user (.., A, N)."""
         return rows[..., np.arange(len(self.assoc))[:, None], self.assoc]
 
-    def _evaluate(self, x: Floats, tau: Floats) -> _Value:
-        point = self.terms.at(x)
+    def _evaluate(self, x: Floats, tau: Floats) -> _Iterate:
+        evaluation = self.terms.at(x)
         low, high = self.phi_range
-        slack = np.array((*(tau - np.log(point.delay)), -x[FU], -x[PU], x[PHI] - low, high - x[PHI]))
-        used = budget_shares(point.shares)
+        slack = np.array((*(tau - np.log(evaluation.delay)), -x[FU], -x[PU], x[PHI] - low, high - x[PHI]))
+        used = budget_shares(evaluation.shares)
         spare = 1.0 - self._by_server(used)
-        trust = point.trust if self.fixed is None else point.trust - (self.fixed.rent * used).sum(axis=0)
-        logs = np.log(slack).sum(axis=(0, 2)) + np.log(spare).sum(axis=(0, 2))
-        cost = self.w_t * np.exp(tau) + point.energy.sum(axis=1, keepdims=True)
-        return _Value(point, slack, spare, cost, trust.sum(axis=1, keepdims=True), logs[:, None])
+        trust = evaluation.trust if self.fixed is None else evaluation.trust - (self.fixed.rent * used).sum(axis=0)
+        barrier = np.log(slack).sum(axis=(0, 2)) + np.log(spare).sum(axis=(0, 2))
+        cost = self.w_t * np.exp(tau) + evaluation.energy.sum(axis=1, keepdims=True)
+        return _Iterate(evaluation, slack, spare, cost, trust.sum(axis=1, keepdims=True), barrier[:, None])
 
     def _step(self) -> float:
         """Take one Newton step in every association. Return the fraction of associations that have converged."""
-        v, mu = self.value, self.mu
-        y = v.trust / v.cost if self.fixed is None else self.fixed.y
+        current = self.value
+        mu = self.mu
+        y = current.trust / current.cost if self.fixed is None else self.fixed.y
         step = self._direction(y)
 
-        # Limit the step lengths so that all slacks and multipliers stay positive.
+        # Limit the step lengths so that all slacks and multipliers stay positive. A decay is the largest fraction of
+        # its value that any of them loses in a full step. The delays' slacks are left to the line search.
         slack_decay = np.maximum(
-            _max_per_assoc(-step.slack[2:] / v.slack[2:]),
-            np.maximum(_max_per_assoc(-step.x[G1:]) / 0.95, _max_per_assoc(step.used / v.spare)),
+            _max_per_assoc(-step.slack[2:] / current.slack[2:]),
+            np.maximum(_max_per_assoc(-step.x[SHARE_ROWS]) / 0.95, _max_per_assoc(step.used / current.spare)),
         )
         alpha = np.minimum(
             _TO_BOUNDARY / np.maximum(slack_decay, _TO_BOUNDARY),
@@ -168,71 +175,75 @@ class Batch:
         self.prices = self.prices + dual_alpha * step.prices
 
         # Reduce mu only after centring is complete: reducing it earlier leads to worse local optima.
-        centred = -step.merit_slope <= _CENTRED * mu * self.assoc.shape[1]
+        centred = -step.merit_slope <= _CENTRING_TOLERANCE * mu * self.assoc.shape[1]
+        # The floor lies just below the final mu, so that the test for convergence passes.
         next_mu = np.maximum(0.99 * self.final, mu * np.minimum(0.2, np.sqrt(mu / self.unit)))
         self.mu = np.where(centred, next_mu, mu)
         return float((centred & (mu <= self.final)).mean())
 
     def _direction(self, y: Floats | float) -> _Direction:
         """Compute the Newton direction by block elimination: users, then the servers' multipliers, then log T."""
-        v, mu, z = self.value, self.mu, self.z
-        shares = v.point.shares
+        current = self.value
+        mu = self.mu
+        z = self.z
+        shares = current.evaluation.shares
         p = self.terms.instance.params
-        weights = np.array((*(z[:2] / v.point.delay), np.broadcast_to(y, shares.shape[1:])))
-        gradients, hessian = self.terms.derivatives(v.point, weights)
-        log_delay_grad = gradients[:2] / v.point.delay[:, None]  # derivatives of log T_u and log T_s
+        weights = np.array((*(z[:2] / current.evaluation.delay), np.broadcast_to(y, shares.shape[1:])))
+        gradients, hessian = self.terms.derivatives(current.evaluation, weights)
+        log_delay_grad = gradients[:2] / current.evaluation.delay[:, None]  # derivatives of log T_u and log T_s
         trust_grad = p.v1 * p.v2 * shares / (self.terms.credit + p.v2 * shares.sum(axis=0))
-        rent = 0.0 if self.fixed is None else self.fixed.rent[_BUDGET]
+        fixed_prices = 0.0 if self.fixed is None else self.fixed.rent[_BUDGET_OF_SHARE]
 
-        def slope(z: Floats, paid: Floats | float) -> Floats:
-            """Return the Lagrangian's gradient, with multipliers `z` of the slacks and `paid` of the budgets."""
+        def lagrangian_grad(z: Floats, prices_at_users: Floats | float) -> Floats:
+            """Return the Lagrangian's gradient, with the given multipliers of the slacks and of the budgets."""
             total: Floats = y * gradients[2] + z[0] * log_delay_grad[0] + z[1] * log_delay_grad[1]
-            total[FU : PU + 1] += z[2:4]
+            total[USER_ROWS] += z[2:4]
             total[PHI] += z[5] - z[4]
-            total[G1:] += (paid + rent) * shares - trust_grad
+            total[SHARE_ROWS] += (prices_at_users + fixed_prices) * shares - trust_grad
             return total
 
         # Solve each user's 7 x 7 block. Adding the magnitude of the Lagrangian's gradient to the diagonal keeps steps
         # below about one. This regularisation vanishes at the solution.
-        paid = self._at_users(self.prices)[_BUDGET]
-        curvature = z / v.slack
-        gradient = slope(mu / v.slack, 0.0)
-        diagonal = np.abs(slope(z, paid))
-        diagonal[FU : PU + 1] += curvature[2:4]
+        prices_at_users = self._at_users(self.prices)[_BUDGET_OF_SHARE]
+        curvature = z / current.slack
+        gradient = lagrangian_grad(mu / current.slack, 0.0)
+        diagonal = np.abs(lagrangian_grad(z, prices_at_users))
+        diagonal[USER_ROWS] += curvature[2:4]
         diagonal[PHI] += curvature[4] + curvature[5]
-        diagonal[G1:] += (paid + rent) * shares - trust_grad
+        diagonal[SHARE_ROWS] += (prices_at_users + fixed_prices) * shares - trust_grad
         hessian += np.einsum("fi...,fj...->ij...", (curvature[:2] - z[:2])[:, None] * log_delay_grad, log_delay_grad)
-        hessian[G1:, G1:] += trust_grad[:, None] * trust_grad / p.v1
+        hessian[SHARE_ROWS, SHARE_ROWS] += trust_grad[:, None] * trust_grad / p.v1
         hessian[range(7), range(7)] += diagonal
-        sides = np.zeros((7, 5, *self.assoc.shape))  # right-hand sides: gradient, log T, budgets of b, ps, fs
+        right_sides = np.zeros((7, 5, *self.assoc.shape))  # one each for: gradient, log T, budgets of b, ps, fs
         tau_coupling = -(curvature[:2, None] * log_delay_grad).sum(axis=0)
-        sides[:, 0] = gradient
-        sides[:, 1] = tau_coupling
-        sides[range(G1, 7), [2 + k for k in _BUDGET]] = shares
-        moves = _solve_blocks(hessian, sides)
+        right_sides[:, 0] = gradient
+        right_sides[:, 1] = tau_coupling
+        right_sides[range(G1, 7), [2 + k for k in _BUDGET_OF_SHARE]] = shares
+        solutions = _solve_blocks(hessian, right_sides)
 
         # Solve for the multipliers of each server, then for the step of log T.
-        by_server = self._by_server(budget_shares(shares[:, None] * moves[G1:])).transpose(2, 3, 0, 1)
-        prices, spare = self.prices.transpose(1, 2, 0), v.spare.transpose(1, 2, 0)
+        by_server = self._by_server(budget_shares(shares[:, None] * solutions[SHARE_ROWS])).transpose(2, 3, 0, 1)
+        prices, spare = self.prices.transpose(1, 2, 0), current.spare.transpose(1, 2, 0)
         block = by_server[..., 2:] + (spare / prices)[..., None] * np.eye(3)
-        right = np.stack((mu[..., None] / prices - by_server[..., 0], by_server[..., 1]), axis=-1)
-        solved = np.linalg.solve(block, right)
+        server_sides = np.stack((mu[..., None] / prices - by_server[..., 0], by_server[..., 1]), axis=-1)
+        solved = np.linalg.solve(block, server_sides)
         dtau = slope_tau = np.zeros_like(mu)
         if self.fixed is None:
-            delay = y * self.w_t * np.exp(self.tau)
-            slope_tau = delay - (mu / v.slack[:2]).sum(axis=(0, 2))[:, None]
-            user_part = (tau_coupling[:, None] * moves[:, :2]).sum(axis=(0, 3))
+            T_cost = y * self.w_t * np.exp(self.tau)  # equal to its own derivatives in tau
+            slope_tau = T_cost - (mu / current.slack[:2]).sum(axis=(0, 2))[:, None]
+            user_part = (tau_coupling[:, None] * solutions[:, :2]).sum(axis=(0, 3))
             server_part = (by_server[..., 1, None] * solved).sum(axis=(1, 2)).T
-            tau_curvature = delay + curvature[:2].sum(axis=(0, 2))[:, None] + (server_part[1] - user_part[1])[:, None]
+            tau_curvature = T_cost + curvature[:2].sum(axis=(0, 2))[:, None] + (server_part[1] - user_part[1])[:, None]
             dtau = ((user_part[0] + server_part[0])[:, None] - slope_tau) / np.maximum(np.abs(tau_curvature), 1e-12)
         dprices = (solved[..., 0] - solved[..., 1] * dtau[..., None]).transpose(2, 0, 1) - self.prices
-        dx = -moves[:, 0] - moves[:, 1] * dtau - (moves[:, 2:] * self._at_users(self.prices + dprices)).sum(axis=1)
+        new_prices = self._at_users(self.prices + dprices)
+        dx = -solutions[:, 0] - solutions[:, 1] * dtau - (solutions[:, 2:] * new_prices).sum(axis=1)
 
         dslack = np.array((*(dtau - (log_delay_grad * dx).sum(axis=1)), -dx[FU], -dx[PU], dx[PHI], -dx[PHI]))
-        dz = (mu - z * dslack) / v.slack - z
-        dused = self._by_server(budget_shares(shares * dx[G1:]))
+        dz = (mu - z * dslack) / current.slack - z
+        dused = self._by_server(budget_shares(shares * dx[SHARE_ROWS]))
         merit_slope = (gradient * dx).sum(axis=(0, 2))[:, None] + slope_tau * dtau
-        merit_slope += (mu / v.spare * dused).sum(axis=(0, 2))[:, None]
+        merit_slope += (mu / current.spare * dused).sum(axis=(0, 2))[:, None]
         return _Direction(dx, dtau, dslack, dused, dz, dprices, merit_slope)
 
     def _line_search(self, step: _Direction, alpha: Floats, y: Floats | float) -> None:
@@ -240,14 +251,16 @@ class Batch:
 
         Shares move linearly, not in their logarithms, because the budget constraints are linear in the shares.
         """
-        v, mu = self.value, self.mu
-        merit = y * v.cost - v.trust - mu * v.logs + 1e-11 * np.abs(v.trust)
+        current = self.value
+        mu = self.mu
+        # The last term absorbs rounding errors.
+        merit = y * current.cost - current.trust - mu * current.barrier + 1e-11 * np.abs(current.trust)
         for halvings in range(21):
             x, tau = self.x + alpha * step.x, self.tau + alpha * step.tau
-            x[G1:] = self.x[G1:] + np.log1p(alpha * step.x[G1:])
+            x[SHARE_ROWS] = self.x[SHARE_ROWS] + np.log1p(alpha * step.x[SHARE_ROWS])
             trial = self._evaluate(x, tau)
             # Armijo's rule; a trial with NaN is rejected.
-            rejected = ~(y * trial.cost - trial.trust - mu * trial.logs <= merit + 1e-4 * alpha * step.merit_slope)
+            rejected = ~(y * trial.cost - trial.trust - mu * trial.barrier <= merit + 1e-4 * alpha * step.merit_slope)
             if not rejected.any():
                 break
             # After 19 halvings, an association gives up: its last trial is a step of length 0.

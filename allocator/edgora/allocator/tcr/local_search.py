@@ -1,13 +1,16 @@
 """Local search over associations, guided by Lagrange multipliers (tcr.md 4, F8).
 
 Users are coupled only through the system delay T, the trust-cost ratio y, and the multipliers of each server's three
-budgets. With these fixed at the values of the incumbent (the best association so far), `solve_subproblems` solves each user's
-subproblem on its strongest servers. The differences between these values rank all moves almost as well as exact solves
-would. The top moves are then solved in one batch: single moves, swaps of two users, and bundles that move many users at
-once. The best result becomes the incumbent.
+budgets. With these fixed at the values of the incumbent (the best association so far), `solve_subproblems` solves each
+user's subproblem on its strongest servers. The differences between these values rank all moves almost as well as exact
+solves would. The top moves are then solved in one batch: single moves, swaps of two users, and bundles that move many
+users at once. The best result becomes the incumbent.
 
 The allocation of a server's power has many local optima, and in each of them one user takes almost all of the power
-(F5). `modes` tries the other users in that role.
+(F5). `try_power_modes` tries the other users in that role.
+
+x holds each user's resources as the logarithms that `terms` defines. mu is the barrier weight of the interior-point
+method that optimises them, and tau is log T.
 """
 
 import numpy as np
@@ -16,7 +19,7 @@ from edgora.allocator.solvers import Found, Search
 from edgora.allocator.table import fill_servers
 from edgora.allocator.tcr.model import Decision, Instance
 from edgora.allocator.tcr.resources import COLD, FINAL, Points, decision, inside, settle, solve_subproblems
-from edgora.allocator.tcr.terms import FU, G1, G2, PS, PU, B, Floats, Ints, joined
+from edgora.allocator.tcr.terms import FU, G1, G2, PS, PU, USER_ROWS, B, Floats, Ints, joined
 
 __all__ = ["Climb"]
 
@@ -35,21 +38,31 @@ _TRIAL_MU = 1e-4
 _BATCH_USERS = 20_000
 """The maximum of associations times users in one batch. A Newton step then takes a few hundredths of a second."""
 _MODE_MU = 5e-3
-"""The initial barrier weight in `modes`. It is low enough to stay near the local optimum at the start point."""
+"""The initial barrier weight in `try_power_modes`. It is low enough to stay near the local optimum at the start."""
 _MIN_IMPROVEMENT = 1e-6
 """The smallest relative improvement that is accepted."""
-_SLACK = 0.01
+_DELAY_SLACK = 0.01
 """The fraction by which a subproblem may exceed the incumbent's delay. The barrier needs a strictly feasible start."""
+_NEW_SERVER_START = (
+    (FU, -0.05),  # the user's CPU frequency: 95 % of its cap
+    (PU, -0.05),  # the user's transmit power: 95 % of its cap
+    (G1, -1.2),  # 30 % of the server's CPU for the data
+    (G2, -1.2),  # 30 % of the server's CPU for the block
+    (B, -0.7),  # half of the server's bandwidth
+    (PS, -2.3),  # 10 % of the server's transmit power
+)
+"""Where a user's subproblem starts on a server other than its own, as (row of x, logarithm)."""
 
 
 class Climb:
     """The local search on one instance. Every improvement is passed to `search.keep`."""
 
     def __init__(self, instance: Instance, search: Search) -> None:
-        self.instance, self.search = instance, search
+        self.instance = instance
+        self.search = search
         self.best: Decision | None = None
-        self.value = -np.inf
-        self.trials = 0
+        self.value = -np.inf  # the TCR of `best`
+        self.trials = 0  # the number of associations optimised so far
         self.objectives: list[float] = []
         """The TCR after each improvement."""
         self._candidates = np.argsort(-instance.gain, axis=1, kind="stable")[:, :_CANDIDATE_SERVERS]
@@ -67,13 +80,13 @@ class Climb:
     def optimise(self, assoc: Ints, x: Floats | None = None, *, mu: float = COLD, final: float = _TRIAL_MU) -> Points:
         """Optimise the resources of the associations in batches, and offer the best point of each batch.
 
-        `x`, `mu` and `final` are as for `settle`. If time runs out, the result holds only the batches that were
-        started. The first batch always runs.
+        `x`, `mu` and `final_mu` are as for `optimise_resources`. If time runs out, the result holds only the batches
+        that were started. The first batch always runs.
         """
-        batch = max(1, _BATCH_USERS // assoc.shape[1])
+        batch_size = max(1, _BATCH_USERS // assoc.shape[1])
         results = []
-        for first in range(0, len(assoc), batch):
-            rows = slice(first, first + batch)
+        for first in range(0, len(assoc), batch_size):
+            rows = slice(first, first + batch_size)
             start = None if x is None else x[rows]
             points = settle(self.instance, assoc[rows], start, mu=mu, final=final, over=self.search.over)
             self.trials += len(points.assoc)
@@ -95,7 +108,7 @@ class Climb:
     def climb(self, point: Points) -> Points:
         """Improve `point`, which holds one association, until no move helps or time runs out."""
         while not self.search.over():
-            trials = self._moves(point.assoc[0], self._move_benefits(point))
+            trials = self._neighbours(point.assoc[0], self._move_benefits(point))
             better = self._improvement(point, self.optimise(trials)) if len(trials) else None
             if better is None:
                 break
@@ -119,35 +132,36 @@ class Climb:
         users = np.repeat(np.arange(inst.N), servers.shape[1])
         x = np.repeat(point.x[0], servers.shape[1], axis=1)
         moved = servers.ravel() != assoc[users]
-        # Start from the incumbent, a little below the users' caps. A user on a new server gets fixed start values. All
-        # are logarithms (`terms`).
-        x[FU : PU + 1] = np.minimum(x[FU : PU + 1], -0.01)
-        for row, value in ((FU, -0.05), (PU, -0.05), (G1, -1.2), (G2, -1.2), (B, -0.7), (PS, -2.3)):
+        # Start from the incumbent, a little below the users' caps. A cap is at x = 0.
+        x[USER_ROWS] = np.minimum(x[USER_ROWS], -0.01)
+        for row, value in _NEW_SERVER_START:
             x[row, moved] = value
-        tau = float(point.tau[0]) + _SLACK
+        tau = float(point.tau[0]) + _DELAY_SLACK
         y = float(point.value[0])
         prices = point.prices[0][:, servers.ravel()]
+        # The values only rank moves, so a coarse final barrier weight is enough.
         values = solve_subproblems(inst, users, servers.ravel(), x, tau=tau, y=y, rent=prices, mu=0.02, final=1e-3)
         values = values.reshape(servers.shape)
-        gains = np.full((inst.N, inst.M), -np.inf)
-        np.put_along_axis(gains, self._candidates, values[:, :-1] - values[:, -1:], axis=1)
-        gains[np.arange(inst.N), assoc] = -np.inf
-        return gains
+        benefits = np.full((inst.N, inst.M), -np.inf)
+        np.put_along_axis(benefits, self._candidates, values[:, :-1] - values[:, -1:], axis=1)
+        benefits[np.arange(inst.N), assoc] = -np.inf
+        return benefits
 
-    def _moves(self, assoc: Ints, gains: Floats) -> Ints:
+    def _neighbours(self, assoc: Ints, benefits: Floats) -> Ints:
         """Return the neighbours of `assoc` to try: bundles, single moves and swaps."""
         inst = self.instance
         trials: list[Ints] = []
-        target = gains.argmax(axis=1)
-        best_gain = gains.max(axis=1)
-        gainers = np.argsort(-best_gain, kind="stable")[: int((best_gain > 0.0).sum())].tolist()
+        target = benefits.argmax(axis=1)
+        best_benefit = benefits.max(axis=1)
+        movers = np.argsort(-best_benefit, kind="stable")[: int((best_benefit > 0.0).sum())].tolist()
         limit = 1
         all_moved = False
-        while not all_moved:  # bundles: at most `limit` users into and out of each server
-            into, out = np.zeros(inst.M, dtype=np.int64), np.zeros(inst.M, dtype=np.int64)
+        # A bundle moves at most `limit` users into and out of each server. `limit` doubles until all movers fit.
+        while not all_moved:
+            into, out = np.zeros((2, inst.M), dtype=np.int64)
             trial = assoc.copy()
             all_moved = True
-            for n in gainers:
+            for n in movers:
                 m = target[n]
                 if into[m] < limit and out[assoc[n]] < limit:
                     trial[n] = m
@@ -158,13 +172,13 @@ class Climb:
             trials.append(trial)
             limit *= 2
         if inst.N <= _BUNDLES_ONLY_ABOVE:
-            for n, m in _top_entries(gains, _SINGLE_MOVES):
+            for n, m in _top_entries(benefits, _SINGLE_MOVES):
                 trial = assoc.copy()
                 trial[n] = m
                 trials.append(trial)
-            move_gain = gains[:, assoc]  # entry [n, k]: the benefit of moving user n to the server of user k
-            swap_gain = np.where(np.tri(inst.N, dtype=bool), -np.inf, move_gain + move_gain.T)
-            for n, other in _top_entries(swap_gain, _SWAPS):
+            move_benefit = benefits[:, assoc]  # entry [n, k]: the benefit of moving user n to the server of user k
+            swap_benefit = np.where(np.tri(inst.N, dtype=bool), -np.inf, move_benefit + move_benefit.T)
+            for n, other in _top_entries(swap_benefit, _SWAPS):
                 trial = assoc.copy()
                 trial[[n, other]] = assoc[[other, n]]
                 trials.append(trial)

@@ -13,6 +13,8 @@ A decision gives each user:
     fu, fs    the CPU frequencies of the user and of the server
     gamma     the fraction of fs that processes data; the rest builds the block
 
+GUCAA is the paper's greedy baseline: users spread evenly over the servers, and share each server equally.
+
 Users are n = 0..N-1 and servers m = 0..M-1. Units are SI: bit, hertz, watt, cycle per second. Every reported number
 comes from the audit and the formulas in this module, never from a solver's own calculation.
 """
@@ -104,7 +106,8 @@ class DrawSettings(Strict, frozen=True):
     kb_bits: Positive = 8000.0
     """Bits per KB."""
     score_hi: NotNegative = 0.5
-    """Largest history score of a server. `Instance` and `Params` explain the fields below."""
+    """Largest history score of a server."""
+    # `Instance` and `Params` explain the fields below.
     B: float = 1e7
     ps_max: float = 10.0
     fs_max: float = 2e10
@@ -279,27 +282,27 @@ class Model:
         p = inst.params
         a = decision.assoc
         users = np.arange(inst.N)
-        h = inst.gain[users, a]
+        gain = inst.gain[users, a]
         phi = decision.phi
         gamma = decision.gamma
         b, pu, ps, fu, fs = decision.b, decision.pu, decision.ps, decision.fu, decision.fs
         with np.errstate(all="ignore"):  # the audit reports values that are out of range
-            D = phi * inst.d  # offloaded bits
-            R = p.omega_r * D  # returned bits
-            Ru, Rd = shannon(b, h * pu / (p.N0 * b)), shannon(b, h * ps / (p.N0 * b))
-            t_ut, t_st = _duration(D, Ru), _duration(R, Rd)
+            offloaded_bits = phi * inst.d
+            returned_bits = p.omega_r * offloaded_bits
+            Ru, Rd = shannon(b, gain * pu / (p.N0 * b)), shannon(b, gain * ps / (p.N0 * b))
+            t_ut, t_st = _duration(offloaded_bits, Ru), _duration(returned_bits, Rd)
             local_cycles = (1.0 - phi) * inst.d * inst.eta_u
-            result_cycles = R * inst.eta_r
+            result_cycles = returned_bits * inst.eta_r
             t_up, t_fin = _duration(local_cycles, fu), _duration(result_cycles, fu)
-            g1, g2 = gamma * fs, (1.0 - gamma) * fs
-            data_cycles = D * inst.eta_s[a]
-            block_cycles = D * p.omega_b * inst.eta_b[a]
-            t_sp, t_sg = _duration(data_cycles, g1), _duration(block_cycles, g2)
+            data_clock, block_clock = gamma * fs, (1.0 - gamma) * fs
+            data_cycles = offloaded_bits * inst.eta_s[a]
+            block_cycles = offloaded_bits * p.omega_b * inst.eta_b[a]
+            t_sp, t_sg = _duration(data_cycles, data_clock), _duration(block_cycles, block_clock)
             t_chain = self.t_chain[a]
             T_u = t_up + t_fin + p.ut_on_user * t_ut
             T_s = t_sp + t_sg + t_st + t_chain + (1 - p.ut_on_user) * t_ut + p.fin_on_server * t_fin
             E_u = pu * t_ut + inst.kappa_u * fu**2 * (local_cycles + result_cycles)
-            E_s = ps * t_st + inst.kappa_s[a] * (data_cycles * g1**2 + block_cycles * g2**2)
+            E_s = ps * t_st + inst.kappa_s[a] * (data_cycles * data_clock**2 + block_cycles * block_clock**2)
             V = p.v1 * np.log1p(p.v2 * (b / inst.B[a] + ps / inst.ps_max[a] + fs / inst.fs_max[a] + inst.score[a]))
             T = float(np.max(np.maximum(T_u, T_s)))
             E = float(np.sum(E_u + E_s))
@@ -313,7 +316,7 @@ class Model:
         inst = self.instance
         p = inst.params
         x = decision
-        a = decision.assoc
+        a = x.assoc
         terms = self.terms(x)
         slack, violations = audited(
             ("C3", "phi of user", np.minimum(x.phi - p.phi_min, p.phi_max - x.phi), _PHI_TOLERANCE),

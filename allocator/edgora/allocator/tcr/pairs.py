@@ -17,8 +17,9 @@ The server's CPU budget is imposed on the data and the block separately, not on 
 bound valid.
 
 A box's bound is affine in T, with slope zu + zs, so boxes computed for one T also give bounds for other T. In array
-shapes, L is the number of boxes or points. In `Links.air`, `snr` and `power`, row 0 is the upload and row 1 the
-download.
+shapes, L is the number of boxes or points. In `LinkConstants.airtime`, `snr` and `weighted_power`, row 0 is the upload
+and row 1 the download. b and ps are shares of the server's budgets, fu is the user's CPU frequency relative to its cap,
+and g holds the shares of the server's CPU.
 """
 
 from collections.abc import Callable
@@ -34,8 +35,9 @@ __all__ = ["Leaves", "Pairs", "Places"]
 
 _INITIAL_SPLITS = (2, 3)
 """The number of initial intervals of log b and of log ps."""
-_FIT_ITERATIONS = (8, 4)
-"""Iterations that fit zu, zs and s: for an initial box, and for a child box, which starts from its parent's values."""
+_INITIAL_FIT_ITERATIONS = 8
+"""The iterations that fit zu, zs and s for an initial box."""
+_CHILD_FIT_ITERATIONS = 4  # fewer, because a child box starts from its parent's values
 _DELAY_TOLERANCE = 1.0 + 3e-4
 """A box's centre counts as feasible if its delays are at most this multiple of T."""
 _MAX_BOXES = 250
@@ -47,7 +49,7 @@ class Leaves(NamedTuple):
 
     user: Ints
     bound: Floats
-    """The bound at the T that was passed to `Pairs.bounds`."""
+    """The bound at the T that was passed to `Subproblems.bounds`."""
     slope: Floats
     """The derivative of the bound in T, per second."""
 
@@ -76,15 +78,15 @@ class _Boxes(NamedTuple):
     z: Floats
     """zu and zs per second, and s (3, L)."""
 
-    def halves(self, at: Ints, side: Ints) -> "_Boxes":
-        """Split the boxes `at` along the axes `side`. phi is split near its lower end, where the optimum usually is."""
+    def split(self, at: Ints, axis: Ints) -> "_Boxes":
+        """Split the boxes `at` along the axes `axis`. phi is split near its lower end, where the optimum usually is."""
         parents = picked(self, at)
         columns = np.arange(len(at))
-        low, high = parents.low[side, columns], parents.high[side, columns]
-        cut = low + np.where(side == 0, 0.25, 0.5) * (high - low)
+        low, high = parents.low[axis, columns], parents.high[axis, columns]
+        cut = low + np.where(axis == 0, 0.25, 0.5) * (high - low)
         upper_low = parents.low.copy()
         lower_high = parents.high.copy()
-        upper_low[side, columns] = lower_high[side, columns] = cut
+        upper_low[axis, columns] = lower_high[axis, columns] = cut
         return joined((parents._replace(high=lower_high), parents._replace(low=upper_low, z=parents.z.copy())))
 
 
@@ -93,7 +95,7 @@ class _BoxBounds(NamedTuple):
     value: Floats
     """The objective at the centre; -inf if the centre exceeds T at the CPU frequencies that zu, zs and s give."""
     shares: Floats
-    cut: Ints
+    split_axis: Ints
     """The axis along which to split the box: the one that causes the largest error."""
 
 
@@ -105,13 +107,17 @@ class _Choice(NamedTuple):
     fu: Floats
     g: Floats
     """Shares of the server's CPU for the data and for the block (2, L)."""
+    local_delay_cost: Floats
+    """The user's computing times at full frequency, weighted by zu and zs."""
 
 
 class Pairs:
-    """A batch of user-server pairs that are bounded together."""
+    """The subproblems of a batch of user-server pairs, which are bounded together."""
 
     def __init__(self, instance: Instance, users: Ints, servers: Ints) -> None:
-        self.instance, self.users, self.servers = instance, users, servers
+        self.instance = instance
+        self.users = users
+        self.servers = servers
         self.links = Links.of(instance, users, servers)
 
     def bounds(
@@ -123,16 +129,16 @@ class Pairs:
         Points that cannot meet `upto` are pruned. If `over` returns True, branching stops and the bounds are valid but
         looser. phi_min, omega_r, w_t and w_e must be positive.
         """
-        rent = prices[:, self.servers]
+        pair_prices = prices[:, self.servers]
         boxes = self._initial_boxes(upto, y)
-        iterations = _FIT_ITERATIONS[0]
+        iterations = _INITIAL_FIT_ITERATIONS
         leaves, points = [], []
         best = np.full(self.instance.N, -np.inf)
         evaluated = 0
         while len(boxes.pair):
-            result = self._bound_boxes(boxes, T, y, rent, iterations, upto)
+            result = self._bound_boxes(boxes, T, y, pair_prices, iterations, upto)
             evaluated += len(boxes.pair)
-            iterations = _FIT_ITERATIONS[1]
+            iterations = _CHILD_FIT_ITERATIONS
             user = self.users[boxes.pair]
             np.maximum.at(best, user, result.value)
             open_ = result.bound > best[user] + tolerance  # branch only on boxes that may beat the user's best point
@@ -143,121 +149,131 @@ class Pairs:
             server = self.servers[boxes.pair[feasible]]
             points.append(Places(user[feasible], server, result.value[feasible], result.shares[:, feasible]))
             to_split = np.flatnonzero(open_)
-            boxes = boxes.halves(to_split, result.cut[to_split])
+            boxes = boxes.split(to_split, result.split_axis[to_split])
         return joined(leaves), joined(points)
 
     def _initial_boxes(self, upto: float, y: float) -> _Boxes:
         """Return initial boxes that cover all points at which download and block propagation end before `upto`."""
         p = self.instance.params
-        k = self.links
-        left_s = upto - k.chain
+        links = self.links
+        left_s = upto - links.chain
         with np.errstate(all="ignore"):
-            min_nats = p.phi_min * k.air[1] / left_s  # the required nat/s/Hz over the whole band
-            min_power = np.expm1(min_nats) / k.snr[1]
+            min_nats = p.phi_min * links.air[1] / left_s  # the required nat/s/Hz over the whole band
+            min_power = np.expm1(min_nats) / links.snr[1]
         viable = np.flatnonzero((left_s > 0.0) & (min_power < 1.0))
-        low, high = np.full(len(viable), -80.0), np.zeros(len(viable))  # log b, by bisection
+        low, high = np.full(len(viable), -80.0), np.zeros(len(viable))  # the least log b, by bisection
         for _ in range(60):
             middle = 0.5 * (low + high)
-            enough = np.exp(middle) * np.log1p(k.snr[1, viable] * np.exp(-middle)) >= min_nats[viable]
+            enough = np.exp(middle) * np.log1p(links.snr[1, viable] * np.exp(-middle)) >= min_nats[viable]
             low, high = np.where(enough, low, middle), np.where(enough, middle, high)
         corner = np.array((low, np.log(min_power[viable])))
         ones = np.ones(len(viable))
-        price = 0.1 * y * delay_weight(self.instance) * ones
-        z = np.array((price, price, p.v1 * p.v2 / (k.credit[viable] + 0.5 * p.v2)))
+        z_guess = 0.1 * y * delay_weight(self.instance) * ones  # of zu and zs
+        z = np.array((z_guess, z_guess, p.v1 * p.v2 / (links.credit[viable] + 0.5 * p.v2)))
         parts = []
-        for cell in np.ndindex(_INITIAL_SPLITS):
+        for cell in np.ndindex(_INITIAL_SPLITS):  # a grid from `corner` to 0, which stands for the whole budget
             start, end = (corner * (1.0 - (np.array(cell) + side) / _INITIAL_SPLITS)[:, None] for side in (0, 1))
             lower, upper = np.vstack((p.phi_min * ones, start)), np.vstack((p.phi_max * ones, end))
             parts.append(_Boxes(viable, lower, upper, z.copy()))
         return joined(parts)
 
-    def _bound_boxes(self, boxes: _Boxes, T: float, y: float, rent: Floats, iterations: int, upto: float) -> _BoxBounds:
+    def _bound_boxes(
+        self, boxes: _Boxes, T: float, y: float, pair_prices: Floats, iterations: int, upto: float
+    ) -> _BoxBounds:
         """Bound each box. Updates the boxes' zu, zs and s in place.
 
-        `rent` (3, pairs) holds the multipliers of the budgets of b, ps and fs on each pair's server.
+        `pair_prices` (3, pairs) holds the multipliers of the budgets of b, ps and fs on each pair's server.
         """
         p = self.instance.params
         z = boxes.z
-        k = picked(self.links, boxes.pair)
-        r = rent[:, boxes.pair]
-        on_user, on_server = p.ut_on_user, p.fin_on_server
+        links = picked(self.links, boxes.pair)
+        b_price, ps_price, cpu_price = pair_prices[:, boxes.pair]
+        upload_on_user = p.ut_on_user  # 1 if the upload counts in the user's delay, 0 if in the server's
+        result_on_server = p.fin_on_server  # 1 if processing the result also counts in the server's delay
 
         # Compute the download at the centre of each box, and the terms that do not depend on phi.
         middle = 0.5 * (boxes.low + boxes.high)
         b, ps = np.exp(middle[1:])
-        snr = k.snr[1] * ps / b
+        snr = links.snr[1] * ps / b
         nats = np.log1p(snr)
         elasticity = snr / ((1.0 + snr) * nats)  # elasticity of the download's rate in the power
-        down = k.air[1] / (b * nats)  # seconds per phi
-        left = T - k.chain
-        max_nats = np.log1p(k.snr[0] * np.exp(-boxes.low[1]))  # full power at the box's least bandwidth
-        upload_energy = y * k.power[0] / k.snr[0]
+        download_s = links.air[1] / (b * nats)  # seconds per phi
+        left_s = T - links.chain  # the server's time for everything but block propagation
+        max_nats = np.log1p(links.snr[0] * np.exp(-boxes.low[1]))  # full power at the box's least bandwidth
+        upload_energy = y * links.power[0] / links.snr[0]
 
         def optimum(phi: Floats, b: Floats) -> _Choice:
             """Return the optimal choice at the current zu, zs and s."""
             zu, zs, s = z
-            z_upload = on_user * zu + (1 - on_user) * zs
+            z_upload = upload_on_user * zu + (1 - upload_on_user) * zs
+            # The stationary spectral efficiency of the upload has a closed form in Lambert's W.
             unclipped = 1.0 + np.asarray(lambertw((z_upload / (upload_energy * b) - 1.0) / np.e)).real
-            local = 1.0 - k.saved * phi
-            delay_cost = zu * k.local * local + zs * on_server * phi * k.result
-            fu = np.cbrt(delay_cost / (2.0 * y * k.local_energy * local + 1e-300))
-            g = _best_cpu_shares(s - r[2], zs * phi * k.work, y * phi * k.work_energy)
-            return _Choice(np.clip(unclipped, 1e-9, max_nats), np.clip(fu, 1e-12, 1.0), g)
+            local = 1.0 - links.saved * phi
+            local_delay_cost = zu * links.local * local + zs * result_on_server * phi * links.result
+            fu = np.cbrt(local_delay_cost / (2.0 * y * links.local_energy * local + 1e-300))
+            g = _best_cpu_shares(s - cpu_price, zs * phi * links.work, y * phi * links.work_energy)
+            return _Choice(np.clip(unclipped, 1e-9, max_nats), np.clip(fu, 1e-12, 1.0), g, local_delay_cost)
 
         # Fit zu, zs and s at the centre, or at the fastest corner if the centre cannot meet T.
         phi_low = boxes.low[0]
-        min_work = k.work.sum(axis=0)
+        min_work = links.work.sum(axis=0)
         b_max, ps_max = np.exp(boxes.high[1:])
-        min_down = k.air[1] / (b_max * np.log1p(k.snr[1] * ps_max / b_max))
-        late = phi_low * (min_work + down) > 0.98 * left
+        min_download_s = links.air[1] / (b_max * np.log1p(links.snr[1] * ps_max / b_max))
+        late = phi_low * (min_work + download_s) > 0.98 * left_s
         fit_b = np.where(late, b_max, b)
         fit_ps = np.where(late, ps_max, ps)
-        fit_down = np.where(late, min_down, down)
+        fit_download_s = np.where(late, min_download_s, download_s)
         max_z = 1.5 * y * delay_weight(self.instance)  # at the best T, zu + zs of all users add up to y w_t
         for _ in range(iterations):
-            nats, fu, g = optimum(phi_low, fit_b)
-            up = k.air[0] / (fit_b * nats)
-            t_user = k.local * (1.0 - k.saved * phi_low) / fu + on_user * phi_low * up
-            t_server = phi_low * ((k.work / g).sum(axis=0) + fit_down + (1 - on_user) * up + on_server * k.result / fu)
+            nats, fu, g, _ = optimum(phi_low, fit_b)
+            upload_s = links.air[0] / (fit_b * nats)
+            t_user = links.local * (1.0 - links.saved * phi_low) / fu + upload_on_user * phi_low * upload_s
+            t_server = phi_low * (
+                (links.work / g).sum(axis=0)
+                + fit_download_s
+                + (1 - upload_on_user) * upload_s
+                + result_on_server * links.result / fu
+            )
+            # Scale zu and zs up if their delay is too long, and down if it is short. s is the slope of V at this point.
             z[0] = np.minimum(z[0] * np.clip(t_user / T, 0.2, 5.0) ** 2.5, max_z)
-            z[1] = np.minimum(z[1] * np.clip(t_server / np.maximum(left, 1e-3 * T), 0.2, 5.0) ** 2.0, max_z)
-            z[2] = p.v1 * p.v2 / (k.credit + p.v2 * (fit_b + fit_ps + g.sum(axis=0)))
-        in_time = ~late & (t_user <= T * _DELAY_TOLERANCE) & (t_server <= left * _DELAY_TOLERANCE)
-        infeasible = phi_low * (min_work + min_down) > upto - k.chain
+            z[1] = np.minimum(z[1] * np.clip(t_server / np.maximum(left_s, 1e-3 * T), 0.2, 5.0) ** 2.0, max_z)
+            z[2] = p.v1 * p.v2 / (links.credit + p.v2 * (fit_b + fit_ps + g.sum(axis=0)))
+        in_time = ~late & (t_user <= T * _DELAY_TOLERANCE) & (t_server <= left_s * _DELAY_TOLERANCE)
+        infeasible = phi_low * (min_work + min_download_s) > upto - links.chain
 
         # With the delays dualised and V linearised, the bound of a box is attained at one end of phi's interval.
         zu, zs, s = z
-        z_upload = on_user * zu + (1 - on_user) * zs
-        constant = p.v1 * np.log(p.v1 * p.v2 / s) - p.v1 + s * k.credit / p.v2 + zu * T + zs * left
-        margin = s - r[:2]  # net marginal value of b and of ps
-        lines = [_upper_line(w, boxes.low[i], boxes.high[i]) for i, w in enumerate(margin, 1)]
-        width = boxes.high - boxes.low
+        z_upload = upload_on_user * zu + (1 - upload_on_user) * zs
+        constant = p.v1 * np.log(p.v1 * p.v2 / s) - p.v1 + s * links.credit / p.v2 + zu * T + zs * left_s
+        b_margin, ps_margin = s - b_price, s - ps_price  # the net marginal values
+        b_line, b_line_slope = _upper_line(b_margin, boxes.low[1], boxes.high[1])
+        ps_line, ps_line_slope = _upper_line(ps_margin, boxes.low[2], boxes.high[2])
+        phi_width, b_width, ps_width = boxes.high - boxes.low
 
         def evaluate(phi: Floats) -> tuple[Floats, Floats, Floats, Floats]:
             """Return the bound over b and ps, the value at the centre, the CPU share, and the transfer costs."""
-            nats, fu, g = optimum(phi, b)
-            local = 1.0 - k.saved * phi
-            clocks = (zu * k.local * local + zs * on_server * phi * k.result) / fu + y * k.local_energy * local * fu**2
-            data = ((s - r[2]) * g - zs * phi * k.work / g - y * phi * k.work_energy * g * g).sum(axis=0)
-            upload = phi * k.air[0] * (upload_energy * np.expm1(nats) / nats + z_upload / (b * nats))
-            energy = y * phi * k.power[1] * ps * down
-            time = zs * phi * down
-            base = constant - clocks + data - upload - energy - time
-            slope_b = phi * k.air[0] * z_upload / (b * nats) + (1.0 - elasticity) * (energy + time)
-            slope_ps = elasticity * time - (1.0 - elasticity) * energy
-            # Each of `lines` is (value at the centre, slope).
-            rise = 0.5 * (np.abs(slope_b + lines[0][1]) * width[1] + np.abs(slope_ps + lines[1][1]) * width[2])
-            bound = base + lines[0][0] + lines[1][0] + rise
-            return bound, base + margin[0] * b + margin[1] * ps, g.sum(axis=0), upload + energy + time
+            nats, fu, g, local_delay_cost = optimum(phi, b)
+            user_cpu_cost = local_delay_cost / fu + y * links.local_energy * (1.0 - links.saved * phi) * fu**2
+            cpu_values = (s - cpu_price) * g - zs * phi * links.work / g - y * phi * links.work_energy * g * g
+            upload = phi * links.air[0] * (upload_energy * np.expm1(nats) / nats + z_upload / (b * nats))
+            # `upload`, `down_energy` and `down_delay` are the transfers' costs in the Lagrangian.
+            down_energy = y * phi * links.power[1] * ps * download_s
+            down_delay = zs * phi * download_s
+            base = constant - user_cpu_cost + cpu_values.sum(axis=0) - upload - down_energy - down_delay
+            slope_b = phi * links.air[0] * z_upload / (b * nats) + (1.0 - elasticity) * (down_energy + down_delay)
+            slope_ps = elasticity * down_delay - (1.0 - elasticity) * down_energy
+            rise = 0.5 * (np.abs(slope_b + b_line_slope) * b_width + np.abs(slope_ps + ps_line_slope) * ps_width)
+            bound = base + b_line + ps_line + rise
+            return bound, base + b_margin * b + ps_margin * ps, g.sum(axis=0), upload + down_energy + down_delay
 
         low_bound, value, g_sum, costs = evaluate(phi_low)
         high_bound = evaluate(boxes.high[0])[0]
         errors = (  # the error of the bound that each axis causes
-            np.where(width[0] > 1e-9, np.maximum(high_bound - low_bound, 0.0), 0.0),
-            (np.abs(margin[0]) * b + costs) * width[1] ** 2 / 8.0,
-            (np.abs(margin[1]) * ps + costs) * width[2] ** 2 / 8.0,
+            np.where(phi_width > 1e-9, np.maximum(high_bound - low_bound, 0.0), 0.0),
+            (np.abs(b_margin) * b + costs) * b_width**2 / 8.0,
+            (np.abs(ps_margin) * ps + costs) * ps_width**2 / 8.0,
         )
-        value -= zu * (T - t_user) + zs * (left - t_server)  # remove the multiplier terms to get the primal value
+        value -= zu * (T - t_user) + zs * (left_s - t_server)  # remove the multiplier terms to get the primal value
         bound = np.where(infeasible, -np.inf, np.maximum(low_bound, high_bound))
         shares = np.array((b, ps, g_sum))
         return _BoxBounds(bound, np.where(in_time, value, -np.inf), shares, np.argmax(errors, axis=0))

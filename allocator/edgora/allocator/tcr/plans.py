@@ -1,4 +1,7 @@
-"""Convert a live fleet into a tcr instance, and a solution into the resources of each UE."""
+"""Convert a live fleet into a tcr instance, and a solution into the resources of each UE.
+
+`model.Params` and `model.Instance` explain the symbols. Fuel takes the place of the model's CPU cycles.
+"""
 
 import math
 from collections.abc import Sequence
@@ -15,7 +18,7 @@ from edgora.allocator.tcr.instance import PROFILES, Instance, Params, make
 
 __all__ = ["TCR_PLANS", "TcrPlans"]
 
-_ETA_R = 1e-6
+_FUEL_PER_RESULT_BIT = 1e-6
 """Fuel per returned bit on the UE. Opening a result is not metered, but the model needs a positive number."""
 
 
@@ -28,7 +31,7 @@ class TcrPlans:
         fleet = PlanArrays(request)
         users = len(request.users)
         servers = len(request.servers)
-        eta = fleet.eta
+        fuel_per_bit = fleet.eta
         omega_r = sum(user.output_bits for user in request.users) / sum(user.bits for user in request.users)
         params = Params(
             profile="chain" if profile.phi_min == request.phi_min else "custom",
@@ -56,10 +59,10 @@ class TcrPlans:
             "fs_max": fleet.clock,
             "pu_max": fleet.user_power,
             "fu_max": fleet.user_clock,
-            "eta_u": np.full(users, eta),
-            # `make` requires omega_r * eta_r <= eta_u.
-            "eta_r": np.full(users, min(_ETA_R, eta / max(omega_r, 1.0))),
-            "eta_s": np.full(servers, eta),
+            "eta_u": np.full(users, fuel_per_bit),
+            # `make_instance` requires omega_r * eta_r <= eta_u.
+            "eta_r": np.full(users, min(_FUEL_PER_RESULT_BIT, fuel_per_bit / max(omega_r, 1.0))),
+            "eta_s": np.full(servers, fuel_per_bit),
             "eta_b": np.full(servers, costs.eta_b),
             "kappa_u": fleet.user_kappa,
             "kappa_s": fleet.kappa,

@@ -12,6 +12,7 @@ next iterate. One compiled program serves all associations and iterations, becau
 From solve to solve, neither the surrogate's value nor V - y C decreases, and V - y C is at least the surrogate. A solve
 that violates this by more than the solver's accuracy counts as failed.
 
+Each user has a bandwidth b, the transmit powers pu (its own) and ps (the server's), and the CPU frequencies fu and fs.
 Every variable is scaled by its value at the previous iterate, so all variables are dimensionless and near 1. Let s be
 the SNR at that iterate. In the scaled variables b, p and r = R / R0, the rate constraint is
 
@@ -45,7 +46,7 @@ _ACCURACY = 1e-6
 """Clarabel's tolerance on the scaled objective. It is about 1e-8 relative to V and y C."""
 _MIN_SHARE = 1e-12
 """The minimum amount of a resource, as a fraction of its cap or budget. Amounts must be positive."""
-_SLACK = 1e-5
+_DECREASE_TOLERANCE = 1e-5
 """A decrease up to this fraction of the trust counts as solver error; ten times as much for SCS or `almost solved`."""
 
 
@@ -97,7 +98,7 @@ class Powers:
             terms = inst.model.terms(point)
             value = terms.trust - y * terms.C
             inexact = solved.status == "almost solved" or solver == "scs"
-            slack = _SLACK * (10.0 if inexact else 1.0) * (v1 + terms.trust)
+            slack = _DECREASE_TOLERANCE * (10.0 if inexact else 1.0) * (v1 + terms.trust)
             last_surrogate, last_value = (surrogate[-1], objectives[-1]) if objectives else (-np.inf, -np.inf)
             for lower, higher, violation in (
                 (solved.value, value, "the surrogate is above V - yC"),
@@ -122,36 +123,41 @@ class Powers:
         a = at.assoc
         users = np.arange(inst.N)
         terms = inst.model.terms(at)
-        unit = terms.T  # delays are scaled by the current system delay
+        system_delay = terms.T
         snr_up, snr_down = (inst.gain[users, a] * power / (p.N0 * at.b) for power in (at.pu, at.ps))
-        data, block = at.gamma * at.fs, (1.0 - at.gamma) * at.fs
+        fs_data, fs_block = at.gamma * at.fs, (1.0 - at.gamma) * at.fs
         bits = at.phi * inst.d
         local_cycles = (inst.d - bits) * inst.eta_u + p.omega_r * bits * inst.eta_r
-        server_energy = inst.kappa_s[a] * bits * (inst.eta_s[a] * data**2 + p.omega_b * inst.eta_b[a] * block**2)
+        server_energy = inst.kappa_s[a] * bits * (inst.eta_s[a] * fs_data**2 + p.omega_b * inst.eta_b[a] * fs_block**2)
         shares = {"b": at.b / inst.B[a], "ps": at.ps / inst.ps_max[a], "fs": at.fs / inst.fs_max[a]}
         values: dict[str, Any] = {
-            "weight": y * p.w_t * unit,
+            "weight": y * p.w_t * system_delay,
+            # The rate constraints: 1 / (1 + s), s / (1 + s) and ln(1 + s) at the SNR s.
             "noise_up": 1.0 / (1.0 + snr_up),
             "noise_down": 1.0 / (1.0 + snr_down),
             "signal_up": snr_up / (1.0 + snr_up),
             "signal_down": snr_down / (1.0 + snr_down),
             "rho_up": np.log1p(snr_up),
             "rho_down": np.log1p(snr_down),
-            "t_local": local_cycles / at.fu / unit,
-            "t_server": (terms.t_sp + terms.t_sg) / unit,
-            "t_up": terms.t_ut / unit,
-            "t_down": terms.t_st / unit,
-            "t_chain": terms.t_chain / unit,
+            # Delays, relative to the system delay.
+            "t_local": local_cycles / at.fu / system_delay,
+            "t_server": (terms.t_sp + terms.t_sg) / system_delay,
+            "t_up": terms.t_ut / system_delay,
+            "t_down": terms.t_st / system_delay,
+            "t_chain": terms.t_chain / system_delay,
+            # Energies, weighted as in y C.
             "e_up": 0.5 * y * p.w_e * at.pu * terms.t_ut,
             "e_down": 0.5 * y * p.w_e * at.ps * terms.t_st,
             "e_fu": y * p.w_e * inst.kappa_u * local_cycles * at.fu**2,
             "e_fs": y * p.w_e * server_energy,
+            # Trust is the logarithm of "v" plus the terms "v_b", "v_ps" and "v_fs".
             "v": 1.0 + p.v2 * inst.score[a],
+            # "part_": the fraction of a cap or budget that is in use.
             "part_pu": at.pu / inst.pu_max,
             "part_fu": at.fu / inst.fu_max,
         }
         if p.fin_on_server:
-            values["t_fin"] = terms.t_fin / unit
+            values["t_fin"] = terms.t_fin / system_delay
         for name, share in shares.items():
             values[f"v_{name}"] = p.v2 * share
             values[f"part_{name}"] = np.zeros((inst.M, inst.N))
@@ -188,44 +194,53 @@ class _Parameters(dict[str, Any]):
 
 @functools.lru_cache(maxsize=8)
 def _build_program(users: int, servers: int, ut_on_user: bool, fin_on_server: bool) -> Program:
-    """Build the surrogate for one size. All instance data are parameters, so it is compiled only on its first solve."""
-    k = _Parameters(users)
-    part = {name: cp.Parameter((servers, users), name=f"part_{name}", nonneg=True) for name in ("b", "ps", "fs")}
+    """Build the surrogate for one size. All instance data are parameters, so it is compiled only on its first solve.
+
+    `Powers._parameters_at` explains the parameters. The variables "up" and "down" are the two rates.
+    """
+    given = _Parameters(users)
+    shares = {name: cp.Parameter((servers, users), name=f"part_{name}", nonneg=True) for name in ("b", "ps", "fs")}
     weight = cp.Parameter(name="weight", nonneg=True)
-    v = {name: cp.Variable(users, name=name) for name in ("b", "pu", "ps", "fu", "fs", "up", "down")}
+    scaled = {name: cp.Variable(users, name=name) for name in ("b", "pu", "ps", "fu", "fs", "up", "down")}
     inverse = {name: cp.Variable(users, name=f"1/{name}") for name in ("up", "down", "fu", "fs")}
     delay = cp.Variable(name="T")
 
-    user = cp.multiply(k["t_local"], inverse["fu"])
-    server = cp.multiply(k["t_server"], inverse["fs"]) + cp.multiply(k["t_down"], inverse["down"]) + k["t_chain"]
-    upload = cp.multiply(k["t_up"], inverse["up"])
+    user_delay = cp.multiply(given["t_local"], inverse["fu"])
+    server_delay = (
+        cp.multiply(given["t_server"], inverse["fs"]) + cp.multiply(given["t_down"], inverse["down"]) + given["t_chain"]
+    )
+    upload = cp.multiply(given["t_up"], inverse["up"])
     if ut_on_user:
-        user += upload
+        user_delay += upload
     else:
-        server += upload
+        server_delay += upload
     if fin_on_server:
-        server += cp.multiply(k["t_fin"], inverse["fu"])
+        server_delay += cp.multiply(given["t_fin"], inverse["fu"])
     constraints = [
-        *(part[name] @ v[name] <= 1 for name in part),
-        *(cp.multiply(k[f"part_{name}"], v[name]) <= 1 for name in ("pu", "fu")),
-        user <= delay,
-        server <= delay,
-        *(_inverse(v[name], inverse[name]) for name in inverse),
+        *(shares[name] @ scaled[name] <= 1 for name in shares),
+        *(cp.multiply(given[f"part_{name}"], scaled[name]) <= 1 for name in ("pu", "fu")),
+        user_delay <= delay,
+        server_delay <= delay,
+        *(_inverse(scaled[name], inverse[name]) for name in inverse),
     ]
     for power, direction in (("pu", "up"), ("ps", "down")):
-        received = cp.multiply(k[f"noise_{direction}"], v["b"]) + cp.multiply(k[f"signal_{direction}"], v[power])
+        received = cp.multiply(given[f"noise_{direction}"], scaled["b"]) + cp.multiply(
+            given[f"signal_{direction}"], scaled[power]
+        )
         # Writing the cone b exp(x / b) <= received directly saves the variable that rel_entr would add.
-        constraints.append(cp.ExpCone(cp.multiply(k[f"rho_{direction}"], v[direction] - v["b"]), v["b"], received))
+        constraints.append(
+            cp.ExpCone(cp.multiply(given[f"rho_{direction}"], scaled[direction] - scaled["b"]), scaled["b"], received)
+        )
     squares = (
-        ("e_up", v["pu"]),
+        ("e_up", scaled["pu"]),
         ("e_up", inverse["up"]),
-        ("e_down", v["ps"]),
+        ("e_down", scaled["ps"]),
         ("e_down", inverse["down"]),
-        ("e_fu", v["fu"]),
-        ("e_fs", v["fs"]),
+        ("e_fu", scaled["fu"]),
+        ("e_fs", scaled["fs"]),
     )
-    energy = cp.sum([cp.sum(cp.multiply(k[name], cp.square(variable))) for name, variable in squares])
-    share = k["v"] + cp.sum([cp.multiply(k[f"v_{name}"], v[name]) for name in ("b", "ps", "fs")])
+    energy = cp.sum([cp.sum(cp.multiply(given[name], cp.square(variable))) for name, variable in squares])
+    share = given["v"] + cp.sum([cp.multiply(given[f"v_{name}"], scaled[name]) for name in ("b", "ps", "fs")])
     objective = cp.sum(cp.log(share)) - weight * delay - energy
     return Program(cp.Problem(cp.Maximize(_OBJECTIVE_SCALE * objective), constraints), careful=True)
 

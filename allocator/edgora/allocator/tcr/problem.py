@@ -10,28 +10,29 @@ from edgora.allocator.tcr.model import Decision
 
 __all__ = ["SOLVERS", "TCR", "Solver", "TcrProblem"]
 
-_PACKAGE = "edgora.allocator.tcr"
 SOLVERS: Mapping[str, str] = {
-    "priced": f"{_PACKAGE}.solvers:Priced",
-    "exact": f"{_PACKAGE}.solvers:Exact",
-    "dashf": f"{_PACKAGE}.dashf:Dashf",
-    "rucaa": f"{_PACKAGE}.solvers:Rucaa",
-    "gucaa": f"{_PACKAGE}.solvers:Gucaa",
-    "aauco": f"{_PACKAGE}.dashf:Aauco",
-    "gucro": f"{_PACKAGE}.dashf:Gucro",
-    "gucro-exact": f"{_PACKAGE}.solvers:GucroExact",
+    "priced": "edgora.allocator.tcr.solvers:Priced",
+    "exact": "edgora.allocator.tcr.solvers:Exact",
+    "dashf": "edgora.allocator.tcr.dashf:Dashf",
+    "rucaa": "edgora.allocator.tcr.solvers:Rucaa",
+    "gucaa": "edgora.allocator.tcr.solvers:Gucaa",
+    "aauco": "edgora.allocator.tcr.dashf:Aauco",
+    "gucro": "edgora.allocator.tcr.dashf:Gucro",
+    "gucro-exact": "edgora.allocator.tcr.solvers:GucroExact",
 }
+"""The `module:class` of each solver. As text, so that cvxpy is imported only for the solvers that need it."""
 
 
 class TcrProblem(DecisionProblem):
     name = "tcr"
     places = SOLVERS
     decision = Decision
-    instances, solutions = instances, solutions
+    instances = instances
+    solutions = solutions
     mapped = True
 
     def nothing(self, instance: object) -> Found:
-        """Return the fallback answer: GUCAA's greedy association with equal shares."""
+        """Return the fallback answer: the paper's greedy baseline GUCAA, with equal shares."""
         return Found(self.own(instance).model.baseline(), status="interrupted")
 
 

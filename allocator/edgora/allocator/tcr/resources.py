@@ -1,7 +1,11 @@
 """Optimise the resources of fixed associations with a batched primal-dual interior-point method (tcr.md 4).
 
-The objective is TCR = V / C, trust over cost. The variables x are those of `terms`. `interior` holds the method, whose
-barrier weight is mu. In array shapes, A is the number of associations, N of users and M of servers.
+The objective is TCR = V / C, trust over cost. `interior` holds the method, whose barrier weight is mu. In array
+shapes, A is the number of associations, N of users and M of servers.
+
+The variables x are the logarithms that `terms` defines. Their rows are the offloaded share (PHI), the user's CPU
+frequency and power (USER_ROWS), and its shares of the server (SHARE_ROWS): of the CPU for the data (G1) and for the
+block (G2), of the bandwidth (B) and of the power (PS).
 """
 
 from collections.abc import Callable
@@ -11,7 +15,7 @@ import numpy as np
 
 from edgora.allocator.tcr.interior import Batch, Fixed, budget_shares, log_phi_range
 from edgora.allocator.tcr.model import Decision, Instance
-from edgora.allocator.tcr.terms import FU, G1, G2, PHI, PS, PU, B, Floats, Ints, Terms, delay_weight
+from edgora.allocator.tcr.terms import G1, G2, PHI, PS, SHARE_ROWS, USER_ROWS, B, Floats, Ints, Terms, delay_weight
 
 __all__ = ["Points", "decision", "inside", "resettle", "settle", "solve_subproblems", "start", "variables"]
 
@@ -20,6 +24,8 @@ COLD = 0.03
 FINAL = 1e-8
 """The final mu. The objective is then within about 1e-8 of its limit."""
 
+_WARM_MARGIN = 2e-3
+"""The relative distance that a warm start keeps from the constraints."""
 _CONVERGED_FRACTION = 0.75
 """`solve_subproblems` stops when this fraction of the users has converged. The last few would double the number of steps."""
 
@@ -39,6 +45,7 @@ class Points(NamedTuple):
     """TCR (A,)."""
 
     def best(self) -> int:
+        """Return the index of the point with the largest TCR."""
         return int(np.argmax(self.value))
 
     def pick(self, at: int) -> "Points":
@@ -69,17 +76,17 @@ def variables(instance: Instance, chosen: Decision) -> Floats:
         chosen.ps / instance.ps_max[a],
     )
     low, high = log_phi_range(instance)
-    margin = 2e-3 * (high - low)
+    margin = _WARM_MARGIN * (high - low)
     x = np.log(np.array((np.maximum(chosen.phi, np.exp(low)), *user, *server)))
     x[PHI] = np.clip(x[PHI], low + margin, high - margin)
     return inside(x[None])
 
 
-def inside(x: Floats, margin: float = 2e-3) -> Floats:
+def inside(x: Floats, margin: float = _WARM_MARGIN) -> Floats:
     """Return feasible variables x (A, 7, N) moved slightly inside the caps and budgets."""
     x = x.copy()
-    x[:, FU : PU + 1] = np.minimum(x[:, FU : PU + 1], -margin)
-    x[:, G1:] += np.log1p(-margin)
+    x[:, USER_ROWS] = np.minimum(x[:, USER_ROWS], -margin)
+    x[:, SHARE_ROWS] += np.log1p(-margin)
     return x
 
 
@@ -90,12 +97,12 @@ def start(instance: Instance, assoc: Ints) -> Floats:
     caps, and phi is near its minimum.
     """
     A, N = assoc.shape
-    bins = np.arange(A)[:, None] * instance.M + assoc
-    load = np.bincount(bins.ravel())[bins]
+    bins = np.arange(A)[:, None] * instance.M + assoc  # one bin per association and server
+    load = np.bincount(bins.ravel())[bins]  # the number of users on each user's server
     low, high = log_phi_range(instance)
     x = np.empty((A, 7, N))
     x[:, PHI] = low + 0.05 * (high - low)
-    x[:, FU : PU + 1] = -0.2
+    x[:, USER_ROWS] = -0.2
     x[:, G1] = x[:, G2] = np.log(0.3 / load)
     x[:, B], x[:, PS] = np.log(0.9 / load), np.log(0.8 / load)
     return x
@@ -112,17 +119,17 @@ def settle(
 ) -> Points:
     """Return locally optimal resources for each association in `assoc` (A, N).
 
-    The start `x` (A, 7, N) must be strictly feasible; None means a cold start. `mu` and `final` are the initial and the
-    final barrier weight. `over` is called after every step, and stops the solve by returning True.
+    The start `x` (A, 7, N) must be strictly feasible; None means a cold start. `mu` and `final_mu` are the initial and
+    the final barrier weight. `should_stop` is called after every step; the default, `bool`, always returns False.
     """
     assoc = np.ascontiguousarray(assoc, dtype=np.int64)
-    terms = Terms.of(instance, np.broadcast_to(np.arange(instance.N), assoc.shape), assoc)
+    model = Terms.of(instance, np.broadcast_to(np.arange(instance.N), assoc.shape), assoc)
     x0 = np.moveaxis(start(instance, assoc) if x is None else x, 1, 0)
-    batch = Batch(terms, assoc, instance.M, x0, mu, final)
+    batch = Batch(model, assoc, instance.M, x0, mu, final)
     batch.run(over)
-    point = batch.value.point
-    T = point.delay.max(axis=(0, 2))
-    value = point.trust.sum(axis=1) / (delay_weight(instance) * T + point.energy.sum(axis=1))
+    evaluation = batch.value.evaluation
+    T = evaluation.delay.max(axis=(0, 2))
+    value = evaluation.trust.sum(axis=1) / (delay_weight(instance) * T + evaluation.energy.sum(axis=1))
     return Points(assoc, np.moveaxis(batch.x, 0, 1), np.log(T), np.moveaxis(batch.prices, 0, 1), value)
 
 
@@ -148,21 +155,24 @@ def solve_subproblems(
 ) -> Floats:
     """Solve the Lagrangian subproblem of K user-server pairs, and return its values (K,) (tcr.md F7, F8).
 
-    Each pair maximises V - y w_e E - rent * shares, with shares within the server's budgets and delays within T =
-    exp(tau). `rent` (3, K) holds the multipliers of the budgets of b, ps and fs. The value is -inf where the start `x`
-    (7, K) is not strictly feasible.
+    Each pair maximises V - y w_e E - prices * shares: its trust, less `y` times its weighted energy, less the price of
+    its shares. Shares stay within the server's budgets, and delays within exp(tau). `prices` (3, K) holds the
+    multipliers of the budgets of b, ps and fs. The value is -inf where the start `x` (7, K) is not strictly feasible.
     """
     values = np.full(len(users), -np.inf)
-    point = Terms.of(instance, users, servers).at(x)
-    valid = np.flatnonzero((np.log(point.delay) < tau).all(axis=0) & (budget_shares(point.shares) < 1.0).all(axis=0))
+    evaluation = Terms.of(instance, users, servers).at(x)
+    valid = np.flatnonzero(
+        (np.log(evaluation.delay) < tau).all(axis=0) & (budget_shares(evaluation.shares) < 1.0).all(axis=0)
+    )
     if len(valid):
         fixed = Fixed(tau, y, rent[:, valid, None])
-        terms = Terms.of(instance, users[valid, None], servers[valid, None])
-        batch = Batch(terms, np.zeros((len(valid), 1), dtype=np.int64), 1, x[:, valid, None], mu, final, fixed)
-        batch.run(bool, enough=_CONVERGED_FRACTION)
-        point = batch.value.point
-        paid = (fixed.rent * budget_shares(point.shares)).sum(axis=0)
-        values[valid] = (point.trust - y * point.energy - paid)[:, 0]
+        # Each pair is an association of one user and one server.
+        model = Terms.of(instance, users[valid, None], servers[valid, None])
+        batch = Batch(model, np.zeros((len(valid), 1), dtype=np.int64), 1, x[:, valid, None], mu, final, fixed)
+        batch.run(bool, enough=_CONVERGED_FRACTION)  # `bool()` is False: no deadline
+        evaluation = batch.value.evaluation
+        paid = (fixed.rent * budget_shares(evaluation.shares)).sum(axis=0)
+        values[valid] = (evaluation.trust - y * evaluation.energy - paid)[:, 0]
     return values
 
 

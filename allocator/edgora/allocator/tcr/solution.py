@@ -19,7 +19,7 @@ from edgora.allocator.tcr.model import Decision
 
 __all__ = ["Score", "Solution", "build", "decision", "dump", "load", "score"]
 
-_CLAIM = 1e-6
+_CLAIM_TOLERANCE = 1e-6
 """Relative tolerance between a claimed and the recomputed number."""
 
 
@@ -55,7 +55,7 @@ def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: floa
     audit = instance.model.audit(plan)
     terms = audit.terms
     objective = terms.tcr if audit.feasible else None
-    bound, info = checked_bound(found, objective, _CLAIM)
+    bound, info = checked_bound(found, objective, _CLAIM_TOLERANCE)
     return Solution(
         problem="tcr",
         version=1,
@@ -86,10 +86,10 @@ def score(instance: Instance, solution: Solution) -> Score:
     audit = model.audit(decision(solution, instance))
     terms = audit.terms
     objective = terms.tcr if audit.feasible else None
-    problems = [*audit.violations, *check_claim("objective", solution.objective, objective, _CLAIM)]
-    if solution.bound is not None:  # a valid bound is at least the TCR of this decision and of GUCAA's
+    problems = [*audit.violations, *check_claim("objective", solution.objective, objective, _CLAIM_TOLERANCE)]
+    if solution.bound is not None:  # a valid bound is at least the TCR of this decision and of the baseline
         reached = max(model.terms(model.baseline()).tcr, 0.0 if objective is None else objective)
-        if solution.bound < reached * (1.0 - _CLAIM):
+        if solution.bound < reached * (1.0 - _CLAIM_TOLERANCE):
             problems.append(
                 f"bound is claimed {format_value(solution.bound)}, but a decision reaches {format_value(reached)}"
             )

@@ -5,6 +5,8 @@
     gucro-exact     GUCAA's association with optimised resources
     exact           enumeration of all associations, up to 4096
 
+TCR is the objective: the trust-cost ratio. An association gives each of the N users one of the M servers.
+
 Our solvers start from a decision with equal shares, so they have an answer at once. They replace it only with a better
 decision that passes the model's audit.
 """
@@ -24,7 +26,7 @@ __all__ = ["MAX_ASSOCIATIONS", "Exact", "Gucaa", "GucroExact", "Priced", "Rucaa"
 
 MAX_ASSOCIATIONS = 4096
 """The maximum number of associations that `exact` enumerates."""
-_CHUNK = 512
+_CHUNK_SIZE = 512
 """The number of associations that `exact` solves between two checks of the deadline."""
 _TOP_ASSOCIATIONS = 4
 """The number of top associations for which `exact` also searches the local optima of server power."""
@@ -58,27 +60,27 @@ class Priced(Options, frozen=True):
             importlib.import_module("edgora.allocator.tcr.bound")
 
     def solve(self, instance: Instance, search: Search) -> Found:
-        climb = _initial_climb(instance, search)
-        point = climb.climb(climb.optimise(climb.start()[None]))
+        local_search = _initial_search(instance, search)
+        point = local_search.climb(local_search.optimise(local_search.start()[None]))
         if not search.over():
-            climb.finish(point)
+            local_search.finish(point)
         bound = None
-        if self.bound and climb.best is not None and not search.over():
+        if self.bound and local_search.best is not None and not search.over():
             from edgora.allocator.tcr.bound import upper_bound
 
-            bound = upper_bound(instance, climb.best, search)
-        return _found(climb, search, bound)
+            bound = upper_bound(instance, local_search.best, search)
+        return _found(local_search, bound)
 
 
 class GucroExact(Options, frozen=True):
     """Keep GUCAA's association. Optimise the offloaded shares, the CPU splits and all resources jointly."""
 
     def solve(self, instance: Instance, search: Search) -> Found:
-        climb = Climb(instance, search)
+        local_search = Climb(instance, search)
         baseline = instance.model.baseline()
-        climb.offer(baseline)
-        climb.finish(climb.modes(climb.optimise(baseline.assoc[None])))
-        return _found(climb, search)
+        local_search.offer(baseline)
+        local_search.finish(local_search.modes(local_search.optimise(baseline.assoc[None])))
+        return _found(local_search)
 
 
 class Exact(Options, frozen=True):
@@ -94,31 +96,32 @@ class Exact(Options, frozen=True):
                 f"exact enumerates M^N associations, at most {MAX_ASSOCIATIONS}: N = {N}, M = {M} has more; use priced"
             )
             raise Refused(detail, field="N")
-        climb = _initial_climb(instance, search)
+        local_search = _initial_search(instance, search)
         assocs = np.arange(M**N)[:, None] // M ** np.arange(N - 1, -1, -1) % M  # row k: the digits of k in base M
         values = np.full(len(assocs), -np.inf)
-        for first in range(0, len(assocs), _CHUNK):
+        for first in range(0, len(assocs), _CHUNK_SIZE):
             if search.over():
                 break
-            values[first : first + _CHUNK] = climb.optimise(assocs[first : first + _CHUNK]).value
+            values[first : first + _CHUNK_SIZE] = local_search.optimise(assocs[first : first + _CHUNK_SIZE]).value
         for index in np.argsort(-values, kind="stable")[:_TOP_ASSOCIATIONS].tolist():
             if search.over():
                 break
-            climb.finish(climb.modes(climb.optimise(assocs[index : index + 1])))
-        return _found(climb, search)
+            local_search.finish(local_search.modes(local_search.optimise(assocs[index : index + 1])))
+        return _found(local_search)
 
 
-def _initial_climb(instance: Instance, search: Search) -> Climb:
+def _initial_search(instance: Instance, search: Search) -> Climb:
     """Return a search that starts with GUCAA's decision, or with offloading nothing if that is allowed and better."""
-    climb = Climb(instance, search)
+    local_search = Climb(instance, search)
     for start in (instance.model.baseline(), local_only(instance)):
         if start is not None:
-            climb.offer(start)
-    return climb
+            local_search.offer(start)
+    return local_search
 
 
-def _found(climb: Climb, search: Search, bound: float | None = None) -> Found:
-    return Found(climb.best, bound, search.status(), {"trials": climb.trials, "objectives": climb.objectives})
+def _found(local_search: Climb, bound: float | None = None) -> Found:
+    info = {"trials": local_search.trials, "objectives": local_search.objectives}
+    return Found(local_search.best, bound, local_search.search.status(), info)
 
 
 MOST = MAX_ASSOCIATIONS  # backward compatibility

@@ -32,6 +32,8 @@ __all__ = [
     "PHI",
     "PS",
     "PU",
+    "SHARE_ROWS",
+    "USER_ROWS",
     "B",
     "Floats",
     "Ints",
@@ -46,6 +48,10 @@ __all__ = [
 T = TypeVar("T")
 
 PHI, FU, PU, G1, G2, B, PS = range(7)
+USER_ROWS = slice(FU, G1)
+"""The variables of the user's own resources: FU and PU."""
+SHARE_ROWS = slice(G1, None)
+"""The variables of the shares of the server's budgets: G1, G2, B and PS."""
 
 _EXPONENTS = np.array(
     [  # phi fu pu g1 g2 b ps
@@ -94,8 +100,8 @@ def delay_weight(instance: Instance) -> float:
 class Links(NamedTuple):
     """Constants of user-server pairs: times and energies for the whole task, with every resource at its maximum.
 
-    Times are in seconds, and energies in joules times w_e. `air`, `snr` and `power` have one row for the upload and one
-    for the download. `work` and `work_energy` have one row for the data and one for the block.
+    Times are in seconds, and energies in joules times w_e. `airtime`, `snr` and `weighted_power` have one row for the
+    upload and one for the download. `server_time` and `server_energy` have one row for the data and one for the block.
     """
 
     air: Floats
@@ -110,7 +116,7 @@ class Links(NamedTuple):
     local: Floats
     """Computing time on the user's CPU."""
     saved: Floats
-    """The fraction of `local` that is saved by offloading everything."""
+    """The fraction of `local_time` that is saved by offloading everything."""
     local_energy: Floats
     result: Floats
     """Time for the user to process the result."""
@@ -124,7 +130,7 @@ class Links(NamedTuple):
         """Return the constants of the pairs in `users` and `servers`, two index arrays of the same shape."""
         p = e.params
         d = e.d[users]
-        F = e.fs_max[servers]
+        fs_max = e.fs_max[servers]
         bits = np.array((d, p.omega_r * d))
         powers = np.array((e.pu_max[users], e.ps_max[servers]))
         cycles = np.array((d * e.eta_s[servers], d * p.omega_b * e.eta_b[servers]))
@@ -133,8 +139,8 @@ class Links(NamedTuple):
             air=bits * np.log(2.0) / e.B[servers],
             snr=e.gain[users, servers] * powers / (p.N0 * e.B[servers]),
             power=p.w_e * powers,
-            work=cycles / F,
-            work_energy=p.w_e * e.kappa_s[servers] * F**2 * cycles,
+            work=cycles / fs_max,
+            work_energy=p.w_e * e.kappa_s[servers] * fs_max**2 * cycles,
             local=local_cycles / e.fu_max[users],
             saved=1.0 - p.omega_r * e.eta_r[users] / e.eta_u[users],
             local_energy=p.w_e * e.kappa_u[users] * e.fu_max[users] ** 2 * local_cycles,
@@ -165,6 +171,7 @@ class Terms:
 
     instance: Instance
     coefficients: Floats
+    """The factor c of each term, in the order of `_EXPONENTS`."""
     snr: Floats
     credit: Floats
     parts: Floats
@@ -172,10 +179,10 @@ class Terms:
 
     @classmethod
     def of(cls, instance: Instance, users: Ints, servers: Ints) -> "Terms":
-        k = Links.of(instance, users, servers)
+        links = Links.of(instance, users, servers)
         p = instance.params
-        times = (k.local, -k.saved * k.local, k.result, *k.work, k.chain)
-        energies = (k.local_energy, -k.saved * k.local_energy, *k.work_energy)
+        times = (links.local, -links.saved * links.local, links.result, *links.work, links.chain)
+        energies = (links.local_energy, -links.saved * links.local_energy, *links.work_energy)
         parts = np.zeros((3, len(_EXPONENTS)))
         # The second index is a row of `_EXPONENTS`.
         parts[0, [0, 1]] = 1.0  # T_u
@@ -183,33 +190,34 @@ class Terms:
         parts[2, [6, 7, 8, 9, 12, 13]] = 1.0  # w_e E
         parts[0 if p.ut_on_user else 1, 10] = 1.0  # the upload counts in one of the two delays
         parts[1, 2] = p.fin_on_server
-        return cls(instance, np.array((*times, *energies, *k.air, *(k.air * k.power))), k.snr, k.credit, parts)
+        coefficients = np.array((*times, *energies, *links.air, *(links.air * links.power)))
+        return cls(instance, coefficients, links.snr, links.credit, parts)
 
     def at(self, x: Floats) -> Point:
         p = self.instance.params
         snr = self.snr * np.exp(x[[PU, PS]] - x[B])
         terms = self.coefficients * np.exp(np.einsum("ti,i...->t...", _EXPONENTS, x))
-        nats = np.log1p(snr)
+        nats = np.log1p(snr)  # spectral efficiency, nat/s/Hz
         terms[_TIMES] /= nats
         terms[_ENERGIES] /= nats
-        user, server, energy = np.einsum("ft,t...->f...", self.parts, terms)
-        shares = np.exp(x[G1:])
+        user_delay, server_delay, energy = np.einsum("ft,t...->f...", self.parts, terms)
+        shares = np.exp(x[SHARE_ROWS])
         trust = p.v1 * np.log(self.credit + p.v2 * shares.sum(axis=0))
-        return Point(terms, snr, np.array((user, server)), energy, shares, trust)
+        return Point(terms, snr, np.array((user_delay, server_delay)), energy, shares, trust)
 
-    def derivatives(self, point: Point, weights: Floats) -> tuple[Floats, Floats]:
+    def derivatives(self, evaluation: Point, weights: Floats) -> tuple[Floats, Floats]:
         """Gradients of T_u, T_s and w_e E (3, 7, ..), and the Hessian of their weighted sum (7, 7, ..)."""
-        one_plus_snr = 1.0 + point.snr
-        elasticity = point.snr / (one_plus_snr * np.log1p(point.snr))  # elasticity of ln(1 + SNR) in the SNR
+        one_plus_snr = 1.0 + evaluation.snr
+        elasticity = evaluation.snr / (one_plus_snr * np.log1p(evaluation.snr))  # elasticity of ln(1 + SNR) in the SNR
         exponents = np.empty((*_EXPONENTS.shape, *elasticity.shape[1:]))
         exponents[:] = _EXPONENTS.reshape(*_EXPONENTS.shape, *(1,) * (elasticity.ndim - 1))
-        weighted = np.einsum("ft,f...->t...", self.parts, weights) * point.terms
+        weighted = np.einsum("ft,f...->t...", self.parts, weights) * evaluation.terms
         curvature = elasticity * (1.0 / one_plus_snr - elasticity) * (weighted[_TIMES] + weighted[_ENERGIES])
         for direction, power in enumerate((PU, PS)):
             # Rows 10 and 12 are the upload's time and energy, rows 11 and 13 the download's.
             exponents[10 + direction :: 2, power] -= elasticity[direction]
             exponents[10 + direction :: 2, B] += elasticity[direction]
-        gradients = np.einsum("ft,t...,ti...->fi...", self.parts, point.terms, exponents)
+        gradients = np.einsum("ft,t...,ti...->fi...", self.parts, evaluation.terms, exponents)
         hessian = np.einsum("ti...,tj...->ij...", weighted[:, None] * exponents, exponents)
         for direction, power in enumerate((PU, PS)):
             hessian[[power, B], [power, B]] -= curvature[direction]

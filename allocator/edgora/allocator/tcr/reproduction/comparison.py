@@ -5,6 +5,9 @@ fig6   delay, energy, trust, cost and TCR of each method, and our upper bound
 fig7   TCR against bandwidth
 fig8   TCR against the servers' CPU frequency
 fig9   delay, energy, trust and TCR against the weights of delay and energy
+
+TCR is the trust-cost ratio. DASHF is the paper's algorithm, and GUCRO, AAUCO, GUCAA and RUCAA are its baselines.
+`priced` is our solver. In the profile `delegate`, each user offloads half of its task or more; `paper` has no minimum.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -50,6 +53,7 @@ def fig3(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - the ma
             # The line returns to the server after each user, so that one polyline draws a star.
             points += [(*panel_and_line, user), (*panel_and_line, inst.pos_s[m])]
     nearest = np.linalg.norm(inst.pos_u[:, None] - inst.pos_s, axis=2).argmin(axis=1)
+    # The number of users that each method puts on their nearest server.
     near = {name: int((assoc == nearest).sum()) for name, assoc in assocs.items()}
     loads = {name: ", ".join(map(str, np.bincount(assoc, minlength=inst.M))) for name, assoc in assocs.items()}
     return Reproduction(
@@ -107,17 +111,17 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
         how=f"20 x 3, {len(seeds(setting))} seeds, {' and '.join(results)}; means and 95 % intervals; weights 0.5, 0.5.",
         columns=COLUMNS,
         rows=table,
-        paragraph=_paragraph(results["delegate"], means, upper),
+        paragraph=_fig6_paragraph(results["delegate"], means, upper),
         figure=lines(points, "", ""),
         printed=printed,
     )
 
 
-def _paragraph(runs: Sequence[Mapping[str, Run]], means: Means, upper: Sequence[float]) -> str:
-    value, joules, delay = (
+def _fig6_paragraph(runs: Sequence[Mapping[str, Run]], means: Means, upper: Sequence[float]) -> str:
+    tcr, joules, delay = (
         {name: mean.mean for name, mean in means["delegate", field].items()} for field in ("tcr", "E", "T")
     )
-    holds = all(value[a] > value[b] for a, b in pairwise(ORDER))
+    holds = all(tcr[a] > tcr[b] for a, b in pairwise(ORDER))
     lost_seeds = [str(seed) for seed, results in enumerate(runs) if results["dashf"].tcr < results["gucro"].tcr]
     caveat = (
         f"GUCRO beats DASHF at seed {', '.join(lost_seeds)}"
@@ -128,7 +132,7 @@ def _paragraph(runs: Sequence[Mapping[str, Run]], means: Means, upper: Sequence[
     gap = 100 * np.mean([limit / results["priced"].tcr - 1 for results, limit in zip(runs, upper, strict=True)])
     text = (
         f"The order of TCR {'holds' if holds else 'does not hold'} on the means: "
-        + ", ".join(f"{LABELS[name]} {value[name]:.3f}" for name in ORDER)
+        + ", ".join(f"{LABELS[name]} {tcr[name]:.3f}" for name in ORDER)
         + f". It does not hold for every network: {caveat}. Our solver is {gain:.1f} % above DASHF on average and within "
         f"{gap:.2f} % of a proven bound. What the methods gain is energy: {joules['gucaa']:.0f} J of GUCAA, which runs "
         f"every clock at its cap, become {joules['dashf']:.1f} J, at a delay of {delay['dashf']:.1f} s instead of "
@@ -137,17 +141,14 @@ def _paragraph(runs: Sequence[Mapping[str, Run]], means: Means, upper: Sequence[
         "since association alone does not lower a clock."
     )
     if ("paper", "tcr") in means:
-        best = {name: mean.mean for name, mean in means["paper", "tcr"].items()}
+        tcr = {name: mean.mean for name, mean in means["paper", "tcr"].items()}
         text += (
             " In `paper`, the literal reading, offloading is not worth anything (phi falls to its floor) and the "
-            f"ratios are those of idle servers that buy trust: DASHF {best['dashf']:.2f}, ours {best['priced']:.2f}, "
-            f"AAUCO {best['aauco']:.2f} far above GUCRO {best['gucro']:.2f}, which keeps phi at 1/2. The paper's order "
+            f"ratios are those of idle servers that buy trust: DASHF {tcr['dashf']:.2f}, ours {tcr['priced']:.2f}, "
+            f"AAUCO {tcr['aauco']:.2f} far above GUCRO {tcr['gucro']:.2f}, which keeps phi at 1/2. The paper's order "
             "needs a least share of offloading, which it does not state."
         )
     return text
-
-
-WEIGHTS = (0.1, 0.3, 0.5, 0.7, 0.9)
 
 
 class Sweep(NamedTuple):
@@ -266,8 +267,8 @@ def fig8(setting: Setting, note: Note) -> Reproduction:
     points = result.points()
     first, *_, last = points
     change = {name: 100 * (result.mean(last, name) / result.mean(first, name) - 1.0) for name in METHODS}
-    fixed = ("rucaa", "gucaa", "aauco")
-    holds = max(change[name] for name in fixed) < -50.0 and abs(change["gucro"]) < 20.0
+    fixed_clocks = ("rucaa", "gucaa", "aauco")
+    holds = max(change[name] for name in fixed_clocks) < -50.0 and abs(change["gucro"]) < 20.0
     text = (
         f"{'Holds' if holds else 'Does not hold'}: from {first:g} to {last:g} GHz "
         + ", ".join(f"{LABELS[name]} changes by {percent:+.0f} %" for name, percent in change.items())
@@ -275,11 +276,11 @@ def fig8(setting: Setting, note: Note) -> Reproduction:
         "idle and loses only trust, since the same cycles are a smaller share of a larger clock. Flat is relative: "
         f"GUCRO has {result.listed('gucro')}, ours {result.listed('priced')}, GUCAA {result.listed('gucaa')}."
     )
-    above = sum(result.mean(x, "dashf") > result.mean(x, "gucro") for x in points)
+    dashf_wins = sum(result.mean(x, "dashf") > result.mean(x, "gucro") for x in points)
     printed = [
-        Printed("RUCAA, GUCAA, AAUCO", "fall", ", ".join(f"{change[name]:+.0f} %" for name in fixed)),
+        Printed("RUCAA, GUCAA, AAUCO", "fall", ", ".join(f"{change[name]:+.0f} %" for name in fixed_clocks)),
         Printed("GUCRO", "flat", f"{change['gucro']:+.1f} %"),
-        Printed("DASHF", "best", f"{change['dashf']:+.1f} %, above GUCRO at {above} of {len(points)} points"),
+        Printed("DASHF", "best", f"{change['dashf']:+.1f} %, above GUCRO at {dashf_wins} of {len(points)} points"),
     ]
     return result.item("TCR against server clocks", text, result.against("clock of a server, GHz"), printed)
 
@@ -290,7 +291,7 @@ def repriced(result: Run) -> float:
 
 
 def fig9(setting: Setting, note: Note) -> Reproduction:
-    values = (0.1, 0.5, 0.9) if setting.quick else WEIGHTS
+    values = (0.1, 0.5, 0.9) if setting.quick else (0.1, 0.3, 0.5, 0.7, 0.9)
     result = sweep("fig9", {w: (("w_t", w), ("w_e", round(1.0 - w, 10))) for w in values}, setting, note)
     panels: dict[str, Callable[[Run], float]] = {
         "delay T, s": attrgetter("T"),

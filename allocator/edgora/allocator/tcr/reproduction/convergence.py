@@ -1,5 +1,6 @@
 """The convergence of DASHF: fig4 shows its two parts, and fig5 its outer iterations.
 
+Part 1 chooses servers by a semidefinite relaxation. Part 2 chooses resources by a series of convex surrogates.
 Both parts maximise V - y C: trust minus the Dinkelbach parameter y times the cost.
 """
 
@@ -42,27 +43,28 @@ def first_round(inst: Instance) -> tuple[list[tuple[float, float]], Sequence[flo
     y = model.terms(model.baseline()).tcr
     pairs = Pairs.nominal(inst)
     part1 = Association(inst)
+    # The relaxation's value omits the local energy without offloading.
     constant = y * inst.params.w_e * float(Coefficients.of(inst, pairs).e0.sum())
     placed = part1.place(y, pairs)
     steps = [(step.primal - constant, step.dual - constant) for step in part1.program.steps()]
-    climb = Powers(inst).climb(pairs.chosen(placed.assoc, placed.phi), y, LONG, 1e-9)
+    climb = Powers(inst).climb(pairs.chosen(placed.assoc, placed.phi), y, LONG, tol=1e-9)
     return steps, climb.surrogate
 
 
 def stops(surrogate: Sequence[float]) -> str:
     """Return, as text, the number of solves until the surrogate's relative change is at most 1e-4."""
-    change = np.abs(np.diff(surrogate)) <= 1e-4 * np.abs(surrogate[1:])
-    # `change[0]` belongs to the second solve.
-    return str(int(np.argmax(change)) + 2) if change.any() else f"not within {LONG}"
+    converged = np.abs(np.diff(surrogate)) <= 1e-4 * np.abs(surrogate[1:])
+    # `converged[0]` belongs to the second solve.
+    return str(int(np.argmax(converged)) + 2) if converged.any() else f"not within {LONG}"
 
 
 def fig4(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - it takes only seconds, so it has no quick mode
     table: Rows = []
     points: Points = []
     iterations = {}
-    settles = []
+    settled = []  # the iteration from which part 1 stays within 1 % of its result
     stop_counts = {}
-    gains = []
+    gains = []  # what part 2 still gains after the paper's last iteration
     for n, m in SIZES:
         size = f"{n} x {m}"
         note(f"tcr.fig4: {size}")
@@ -75,7 +77,7 @@ def fig4(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - it tak
         points += [("part 2: surrogate of V - yC, by solve", size, point) for point in enumerate(part2, 1)]
         iterations[size] = len(part1) - 1
         stop_counts[size] = stops(part2)
-        settles.append(str(convergence_index([primal for primal, _ in part1])))
+        settled.append(str(convergence_index([primal for primal, _ in part1])))
         gains.append(f"{part2[-1] - part2[CAP - 1]:.2f}")
     return Reproduction(
         title="How the two parts of DASHF converge",
@@ -86,7 +88,7 @@ def fig4(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - it tak
         paragraph=(
             "Part 1 holds but for the last digits: the semidefinite program takes "
             f"{', '.join(map(str, iterations.values()))} interior-point iterations, and is within 1 % after "
-            f"{', '.join(settles)}; the paper shows at most 15, with another solver. Part 2 rises in every solve, as "
+            f"{', '.join(settled)}; the paper shows at most 15, with another solver. Part 2 rises in every solve, as "
             "promised, but is not converged within the nine that the paper shows: the surrogate changes by less than "
             f"1e-4 after {', '.join(f'{end} solves at {size}' for size, end in stop_counts.items())}, and has "
             f"{', '.join(gains)} to gain after the ninth. Each solve only moves to the next tangent point, so the "

@@ -1,7 +1,7 @@
 """The methods that the TCR figures compare, and helpers to run, time and tabulate them.
 
-A run's CPU time includes compiling its convex programs. It excludes imports, which `warm` does beforehand. Runs are
-cached by instance, because three figures share the default settings.
+A run's CPU time includes compiling its convex programs. It excludes imports, which `warm_up` does beforehand. Runs
+are cached by instance, because three figures share the default settings.
 """
 
 import time
@@ -47,12 +47,13 @@ __all__ = [
 
 COLUMNS = ("item", "profile", "x", "method", "seed", "tcr", "T_s", "E_J", "trust", "cost", "bound", "cpu_s", "wall_s")
 
+# DASHF is the paper's algorithm, the four before it are its baselines, and `priced` is our solver.
 METHODS = ("rucaa", "gucaa", "aauco", "gucro", "dashf", "priced")
 LABELS: Mapping[str, str] = {name: "priced (ours)" if name == "priced" else name.upper() for name in METHODS}
 ORDER = ("dashf", "gucro", "aauco", "gucaa", "rucaa")
 """The paper's ranking of the methods by TCR, best first."""
 PROFILES = ("delegate", "paper")
-Settings = tuple[tuple[str, object], ...]
+Settings = tuple[tuple[str, object], ...]  # draw settings as (name, value) pairs, so that a cache can hash them
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +89,7 @@ def sized(users: int, servers: int, seed: int = 0) -> Instance:
 
 
 def run(name: str, e: Instance, **options: object) -> Run:
-    """Run and time the solver `name`, then audit and evaluate its decision."""
+    """Run and time the solver `name` on the instance `e`, then audit and evaluate its decision."""
     solver = TCR.solver(name, options)
     wall, cpu = time.perf_counter(), time.process_time()
     found = TCR.search(solver, e, Search())

@@ -1,4 +1,8 @@
-"""table2: run times by size of our solver and of DASHF, with the block and the full form of its relaxation (lift)."""
+"""table2: run times by size of our solver `priced` and of the paper's DASHF.
+
+DASHF's semidefinite relaxation (the "lift") has two forms: one small block per user, or one full matrix over all users.
+Clarabel and SCS are the conic solvers.
+"""
 
 import statistics
 
@@ -26,7 +30,7 @@ def table2(setting: Setting, note: Note) -> Reproduction:
     printed: list[Printed] = []
     points: Points = []
     cpu: dict[str, dict[tuple[int, int], float]] = {"dashf": {}, "priced": {}}
-    full: dict[str, str] = {}
+    full: dict[str, str] = {}  # a description of the full lift's run, by size
     gains = []
     for n, m in SIZES:
         size = f"{n} x {m}"
@@ -40,7 +44,7 @@ def table2(setting: Setting, note: Note) -> Reproduction:
         if not setting.quick or n == 10:
             note(f"tcr.table2: full lift at {size}")
             full[size], full_s = full_lift((n, m))
-            # Of the measured columns, only cpu_s is filled.
+            # The row is for seed 0. Of the measured columns, only cpu_s is filled.
             table.append(("table2 full", "delegate", f"{n}x{m}", "full", 0, *(None,) * 6, full_s, None))
         timings = []
         for name, by_size in cpu.items():
@@ -60,7 +64,7 @@ def table2(setting: Setting, note: Note) -> Reproduction:
         name: f"{slope([(n, time_s) for (n, _), time_s in by_size.items()]):.1f}"
         for name, by_size in {**cpu, "paper": PAPER}.items()
     }
-    here = f"dashf {growth['dashf']}, priced {growth['priced']}"
+    our_growth = f"dashf {growth['dashf']}, priced {growth['priced']}"
     return Reproduction(
         title="Time by size",
         how=f"{len(seeds(setting))} seeds a size, `delegate`, medians, one thread, Clarabel. Full lift: seed 0 only.",
@@ -75,7 +79,7 @@ def table2(setting: Setting, note: Note) -> Reproduction:
             f"ends {100 * np.mean(gains):.1f} % above DASHF."
         ),
         figure=lines(points, "users x servers", "seconds (ours: CPU)", yscale="log"),
-        printed=[*printed, Printed("growth exponent of users", growth["paper"], here)],
+        printed=[*printed, Printed("growth exponent of users", growth["paper"], our_growth)],
     )
 
 
