@@ -14,19 +14,27 @@ import grimp
 
 ROOT = Path(__file__).parent.parent
 PICTURE = ROOT / "docs/images/house.svg"
-FOLDERS = {"cli": "#e8e0f5", "deploy": "#fde8cf", "clients": "#d9edf7", "allocator": "#fff3bf"}
-FOLDERS |= {"services": "#dff0d8", "contracts": "#f5dcdc"}
+FOLDER_COLOURS = {
+    "cli": "#e8e0f5",
+    "deploy": "#fde8cf",
+    "clients": "#d9edf7",
+    "allocator": "#fff3bf",
+    "services": "#dff0d8",
+    "contracts": "#f5dcdc",
+}
 PAPERS = ("mta", "tcr", "dpe", "baas", "privacy")
-WIDTH, GAP = 960, 44
+WIDTH = 960
+ROW_GAP = 44
 BOX_WIDTH, BOX_HEIGHT = 116, 40
 
 Imports = Mapping[str, set[str]]
+"""The rooms that each room imports."""
 
 
 def room_of(module: str) -> str | None:
     """A room is a package below `edgora`; the papers' folders are drawn as one."""
     parts = module.split(".")[1:]
-    if not parts or parts[0] in ("renamed", "released"):
+    if not parts or parts[0] in ("renamed", "released"):  # modules for backward compatibility, not packages
         return None
     return "papers" if parts[0] == "allocator" and len(parts) > 1 and parts[1] in PAPERS else parts[0]
 
@@ -65,7 +73,7 @@ def direct_imports(rooms: Imports) -> list[tuple[str, str]]:
 
 
 def folder_of(room: str) -> str:
-    return "allocator" if room == "papers" else next(f for f in FOLDERS if (ROOT / f / "edgora" / room).is_dir())
+    return "allocator" if room == "papers" else next(f for f in FOLDER_COLOURS if (ROOT / f / "edgora" / room).is_dir())
 
 
 def draw(rooms: Imports) -> str:
@@ -78,8 +86,8 @@ def draw(rooms: Imports) -> str:
         row.sort(key=lambda room: (sum(importer_xs[room]) / max(1, len(importer_xs[room])), room))
         shift = 0 if len(row) > 1 else (level % 3 - 1) * WIDTH / 8  # stagger rows of a single room
         for column, room in enumerate(row):
-            positions[room] = (column + 0.5) * WIDTH / len(row) + shift, 30 + level * (BOX_HEIGHT + GAP)
-    height = 60 + len(rows) * (BOX_HEIGHT + GAP)
+            positions[room] = (column + 0.5) * WIDTH / len(row) + shift, 30 + level * (BOX_HEIGHT + ROW_GAP)
+    height = 60 + len(rows) * (BOX_HEIGHT + ROW_GAP)
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" font-family="sans-serif" font-size="14">',
         "<title>Rooms of the source tree; arrows point to what a room imports</title>",
@@ -98,12 +106,12 @@ def draw(rooms: Imports) -> str:
             'fill="none" stroke="#999" marker-end="url(#tip)"/>'
         )
     for room, (x, y) in sorted(positions.items()):
-        colour = FOLDERS[folder_of(room)]
+        colour = FOLDER_COLOURS[folder_of(room)]
         parts.append(
             f'<rect x="{x - BOX_WIDTH / 2:.0f}" y="{y}" width="{BOX_WIDTH}" height="{BOX_HEIGHT}" rx="6" fill="{colour}" stroke="#666"/>'
             f'<text x="{x:.0f}" y="{y + 25}" text-anchor="middle">{escape(room)}</text>'
         )
-    for column, (folder, colour) in enumerate(FOLDERS.items()):
+    for column, (folder, colour) in enumerate(FOLDER_COLOURS.items()):
         x = 20 + column * 150
         parts.append(
             f'<rect x="{x}" y="{height - 28}" width="14" height="14" fill="{colour}" stroke="#666"/>'

@@ -10,6 +10,7 @@ import json
 import re
 import sys
 from collections.abc import Iterable, Iterator, Mapping
+from itertools import pairwise
 from pathlib import Path
 from textwrap import dedent
 from typing import Any
@@ -29,6 +30,8 @@ from edgora.wire import codes, gas, genesis, reasons, work
 ROOT = Path(__file__).parent.parent
 FOLDER = ROOT / "docs/reference"
 BANNER = "<!-- made by docs/reference.py -->"
+CITATION = re.compile(r"(?<!\]\()(?<![\w/.`])(?:docs/)?(\w+)\.md(?: (\d+))?")  # `ledger.md 10`, but not in a link
+VARIABLE_COLUMNS = ("variable", "default", "what")
 
 OTHER_VARIABLES = {
     "EDGORA_HOME": ("~/.edgora", "where the command line keeps your keys and journal"),
@@ -42,7 +45,7 @@ OTHER_VARIABLES = {
     "EDGORA_TRACE_FILE": ("", "file that `file` appends JSON lines to"),
 }
 """Variables that processes other than nodes read, with default and meaning."""
-COMPOSE = {
+COMPOSE_VARIABLES = {
     "EDGORA_SCENARIO": "scenario, a file of `deploy/scenarios` without its ending",
     "EDGORA_NODE<i>_INDEX": "number of the server that runs as node i, if it replaced a lost one",
     "EDGORA_NODE<i>_PORT": "REST of node i on the host; certified, so fixed once the volumes are there",
@@ -65,7 +68,6 @@ FIELD_DOCS = {
     "Server.capacity": "fuel that it sells at once",
     "Server.slots": "tasks side by side",
     "Server.x_m": "where it stands, metres",
-    "Server.y_m": "",
     "Server.policy": "what allocates rounds for it: a solver of mta, `PAPER:SOLVER`, or `module:object` of your own",
     "Fleet.ues": "simulated phones",
     "Fleet.tasks": "tasks in all",
@@ -86,11 +88,9 @@ FIELD_DOCS = {
     "Ports.board": "the live page",
     "AdvertSettings.slots": "tasks side by side",
     "AdvertSettings.position_m": "where it stands, metres",
-    "LimitSettings.tx_burst": "",
     "NodeSettings.listen_host": "address on which REST listens",
     "NodeSettings.listen_port": "port on which REST listens",
     "NodeSettings.chain_rpc": "JSON-RPC of the chain",
-    "NodeSettings.log_level": "",
 }
 """Descriptions of the fields that have no docstring in their class."""
 
@@ -101,7 +101,7 @@ def table(head: Iterable[str], rows: Iterable[Iterable[object]]) -> str:
     return "\n".join(f"| {' | '.join(line)} |" for line in lines)
 
 
-def value(default: object) -> str:
+def format_default(default: object) -> str:
     """Format a default value as TOML, with underscores between the thousands of an integer."""
     if default is None or default == "":
         return "-"
@@ -111,9 +111,9 @@ def value(default: object) -> str:
 
 def class_ast(kind: type) -> ast.ClassDef:
     """Parse the source of a class, which leaves out what it inherits."""
-    [body] = ast.parse(dedent(inspect.getsource(kind))).body
-    assert isinstance(body, ast.ClassDef)
-    return body
+    [node] = ast.parse(dedent(inspect.getsource(kind))).body
+    assert isinstance(node, ast.ClassDef)
+    return node
 
 
 def class_doc(kind: type) -> str:
@@ -127,31 +127,29 @@ def bullet_args(text: str | None) -> str:
 
 def field_docs(kind: type) -> dict[str, str]:
     """The docstring below each field of a class."""
-    node = class_ast(kind)
     docstrings = {}
-    for field, text in zip(node.body, node.body[1:], strict=False):
+    for field, text in pairwise(class_ast(kind).body):
         if isinstance(field, ast.AnnAssign) and isinstance(text, ast.Expr) and isinstance(text.value, ast.Constant):
             docstrings[ast.unparse(field.target)] = inspect.cleandoc(str(text.value.value))
     return docstrings
 
 
-def fields(kind: type[msgspec.Struct], skip: Iterable[str] = ()) -> str:
+def fields_table(kind: type[msgspec.Struct], skip: Iterable[str] = ()) -> str:
     """Return a table of the struct's fields, except nested structs, which get their own tables."""
-    docs: dict[str, str] = {}
+    own_classes = [base for base in reversed(kind.__mro__) if base.__module__.startswith("edgora.")]
+    docs = {name: text for base in own_classes for name, text in field_docs(base).items()}
     rows = []
-    for base in reversed(kind.__mro__):
-        docs |= field_docs(base) if base.__module__.startswith("edgora.") else {}
     for field in msgspec.structs.fields(kind):
-        default = field.default if field.default is not msgspec.NODEFAULT else None
+        default = None if field.default is msgspec.NODEFAULT else field.default
         if field.default_factory is not msgspec.NODEFAULT:
             default = field.default_factory()
         if field.name not in skip and not isinstance(default, msgspec.Struct):
             text = docs.get(field.name) or FIELD_DOCS.get(f"{kind.__name__}.{field.name}", "")
-            rows.append((f"`{field.name}`", value(default), text))
+            rows.append((f"`{field.name}`", format_default(default), text))
     return table(("key", "default", "what"), rows)
 
 
-def configuration() -> Iterator[str]:
+def configuration_page() -> Iterator[str]:
     yield "# Configuration"
     yield (
         "A scenario is one TOML file that describes a deployment. Give it with `--scenario FILE`, or by the name of "
@@ -160,90 +158,87 @@ def configuration() -> Iterator[str]:
         "unknown key is refused with its path. It holds no secrets. `deploy/scenarios` has their sources."
     )
     yield "## Scenario"
-    yield fields(scenario.Scenario, skip=("servers", "market", "consensus", "work"))
-    tables: dict[str, tuple[type[msgspec.Struct], str]] = {
-        "[consortium]": (scenario.Consortium, ""),
-        "[[servers]]": (scenario.Server, "One table for each node, or none for a small city."),
-        "[fleet]": (plan.Fleet, ""),
-        "[fleet.planning]": (plan.Planning, ""),
-        "[fleet.mining]": (plan.Mining, ""),
-        "[plan]": (plan.Refunds, ""),
-        "[chain]": (scenario.Chain, ""),
-        "[ports]": (scenario.Ports, ""),
-        "[faults]": (scenario.Faults, ""),
-        "[chaos]": (scenario.Chaos, ""),
-        "[[chaos.faults]]": (scenario.PlannedFault, ""),
+    yield fields_table(scenario.Scenario, skip=("servers", "market", "consensus", "work"))
+    tables: dict[str, type[msgspec.Struct]] = {
+        "[consortium]": scenario.Consortium,
+        "[[servers]]": scenario.Server,
+        "[fleet]": plan.Fleet,
+        "[fleet.planning]": plan.Planning,
+        "[fleet.mining]": plan.Mining,
+        "[plan]": plan.Refunds,
+        "[chain]": scenario.Chain,
+        "[ports]": scenario.Ports,
+        "[faults]": scenario.Faults,
+        "[chaos]": scenario.Chaos,
+        "[[chaos.faults]]": scenario.PlannedFault,
     }
-    for name, (kind, text) in tables.items():
+    for name, kind in tables.items():
         yield f"### {name}"
-        yield text or class_doc(kind)
-        yield fields(kind)
+        yield "One table for each node, or none for a small city." if kind is scenario.Server else class_doc(kind)
+        yield fields_table(kind)
     yield "## Parameters of the consortium"
     yield "They are fixed in the genesis document, so a run folder or volume keeps those that it was made with."
     yield "### [market]"
     yield "What they do is told in [Market](../protocol/market.md). `auditors` is 2 f at least and `audit_max_ms` 720,000, unless they are set."
-    yield fields(gas.PricedParams)
+    yield fields_table(gas.PricedParams)
     yield "### [work]"
     yield (
         "With this table, even an empty one, the consortium has [work rounds](../protocol/market.md#11-work-rounds). "
         "Hash power has no unit: only its shares count."
     )
-    yield fields(work.WorkParams)
+    yield fields_table(work.WorkParams)
     yield "### [consensus]"
     yield "Sections are those of [Ledger](../protocol/ledger.md)."
-    yield fields(genesis.ConsensusParams)
+    yield fields_table(genesis.ConsensusParams)
     yield "## Environment of a node"
     yield (
         "Arguments go before the environment, and that before the TOML file of settings. Secrets are paths to files. "
         "In TOML the names are in small letters and without prefix. `edgora up` and the containers set all of these."
     )
-    yield table(("variable", "default", "what"), node_settings(settings.NodeSettings, "EDGORA_"))
+    yield table(VARIABLE_COLUMNS, node_variable_rows(settings.NodeSettings, "EDGORA_"))
     yield "## Environment of other commands"
     yield "Options that can be set by the environment name their variable in the [command line](cli.md)."
-    yield table(
-        ("variable", "default", "what"), ((f"`{n}`", value(d), text) for n, (d, text) in OTHER_VARIABLES.items())
-    )
+    yield table(VARIABLE_COLUMNS, ((f"`{n}`", format_default(d), text) for n, (d, text) in OTHER_VARIABLES.items()))
     yield "## Environment of docker compose"
-    yield table(("variable", "default", "what"), compose())
+    yield table(VARIABLE_COLUMNS, compose_variable_rows())
 
 
-def node_settings(kind: Any, prefix: str) -> Iterator[tuple[str, str, str]]:
+def node_variable_rows(kind: Any, prefix: str) -> Iterator[tuple[str, str, str]]:
     docs = field_docs(kind)
     for name, field in kind.model_fields.items():
         if isinstance(field.default, BaseModel):
-            yield from node_settings(type(field.default), f"{prefix}{name.upper()}__")
+            yield from node_variable_rows(type(field.default), f"{prefix}{name.upper()}__")
         else:
             text = docs.get(name) or FIELD_DOCS.get(f"{kind.__name__}.{name}", "")
-            yield f"`{prefix}{name.upper()}`", value(field.default), text
+            yield f"`{prefix}{name.upper()}`", format_default(field.default), text
 
 
-def compose() -> Iterator[tuple[str, str, str]]:
-    text = (ROOT / "docker-compose.yml").read_text()
+def compose_variable_rows() -> Iterator[tuple[str, str, str]]:
     defaults: dict[str, str] = {}
-    for name, default in re.findall(r"\$\{(EDGORA_\w+):?-?([^}]*)\}", text):
+    for name, default in re.findall(r"\$\{(EDGORA_\w+):?-?([^}]*)\}", (ROOT / "docker-compose.yml").read_text()):
         general = re.sub(r"NODE\d", "NODE<i>", name)
         per_node_default = "81<i>0" if name.endswith("PORT") else "<i>"
         defaults[general] = default if general == name else per_node_default
     for name in sorted(defaults):
-        yield f"`{name}`", value(defaults[name]), COMPOSE[name]
+        yield f"`{name}`", format_default(defaults[name]), COMPOSE_VARIABLES[name]
 
 
-def verbs(command: Any, context: typer.Context) -> Iterator[tuple[str, Any]]:
+def leaf_commands(command: Any, context: typer.Context) -> Iterator[tuple[str, Any]]:
     """Yield every leaf command below `command`, with its full name."""
     if not hasattr(command, "list_commands"):
         yield context.command_path, command
         return
     for name in command.list_commands(context):
         child = command.get_command(context, name)
-        yield from verbs(child, typer.Context(child, info_name=name, parent=context))
+        yield from leaf_commands(child, typer.Context(child, info_name=name, parent=context))
 
 
 def all_verbs() -> dict[str, Any]:
     root = typer.main.get_command(app)
-    return dict(verbs(root, typer.Context(root, info_name="edgora")))
+    return dict(leaf_commands(root, typer.Context(root, info_name="edgora")))
 
 
-def command_line() -> Iterator[str]:
+def cli_page() -> Iterator[str]:
     yield "# Command line"
     yield (
         "With `--json` a verb writes one JSON document to stdout; progress and logs go to stderr. Exit codes: 0 it "
@@ -272,15 +267,15 @@ def command_line() -> Iterator[str]:
 
 
 def option_default(param: Any) -> str:
-    default = param.default
     if param.required:
         return "needed"
+    default = param.default
     if callable(default) or not default:
         return "-"
-    return value(default if isinstance(default, int | float | str | list) else str(default))
+    return format_default(default if isinstance(default, int | float | str | list) else str(default))
 
 
-def sdk() -> Iterator[str]:
+def sdk_page() -> Iterator[str]:
     yield "# SDK"
     yield (
         "`from edgora import Client` for threads, `AsyncClient` for asyncio: the same methods, awaited. It needs the "
@@ -290,26 +285,20 @@ def sdk() -> Iterator[str]:
     yield "## Client"
     for name, method in inspect.getmembers(client.Client, callable):
         if not name.startswith("_"):
-            yield f"### {name}"
-            yield f"```python\n{name}{signature(method)}\n```"
-            yield bullet_args(inspect.getdoc(method))
+            yield from function_section(name, method)
     yield "## From files to orders"
     yield "`from edgora.client.kernels import ...`"
     for name in kernels.__all__:
         if inspect.isfunction(function := getattr(kernels, name)):
-            yield f"### {name}"
-            yield f"```python\n{name}{signature(function)}\n```"
-            yield bullet_args(inspect.getdoc(function))
+            yield from function_section(name, function)
     for kind in (client.Order, client.Quote, client.Ticket, client.Delivery, client.Done, client.Trust, client.Wallet):
         yield f"## {kind.__name__}"
         yield class_doc(kind)
         docs = field_docs(kind)
-        names = [name for name in getattr(kind, "__annotations__", {}) if not name.startswith("_")]
-        if names:
-            hints = kind.__annotations__
-            yield table(
-                ("field", "type", "what"), ((f"`{n}`", f"`{format_type(hints[n])}`", docs.get(n, "")) for n in names)
-            )
+        hints = getattr(kind, "__annotations__", {})
+        rows = [(f"`{n}`", f"`{format_type(hints[n])}`", docs.get(n, "")) for n in hints if not n.startswith("_")]
+        if rows:
+            yield table(("field", "type", "what"), rows)
 
 
 def format_type(hint: object) -> str:
@@ -317,13 +306,15 @@ def format_type(hint: object) -> str:
     return re.sub(r"\b(?:[a-z_]\w*\.)+(?=[A-Za-z])", "", text)
 
 
-def signature(method: Any) -> str:
-    original = inspect.signature(method)
-    parameters = [p for name, p in original.parameters.items() if name not in {"self", "session"}]
-    return format_type(str(original.replace(parameters=parameters)))
+def function_section(name: str, function: Any) -> Iterator[str]:
+    signature = inspect.signature(function)
+    shown = [parameter for parameter in signature.parameters.values() if parameter.name not in {"self", "session"}]
+    yield f"### {name}"
+    yield f"```python\n{name}{format_type(str(signature.replace(parameters=shown)))}\n```"
+    yield bullet_args(inspect.getdoc(function))
 
 
-def rest() -> Iterator[str]:
+def rest_page() -> Iterator[str]:
     document = json.loads((ROOT / "tests/api/openapi.json").read_text())
     yield "# REST"
     yield (
@@ -336,12 +327,11 @@ def rest() -> Iterator[str]:
     for path, methods in document["paths"].items():
         for verb, route in methods.items():
             query = ", ".join(f"`{p['name']}`" for p in route.get("parameters", ()) if p["in"] == "query")
-            text = route.get("description") or route["summary"]
-            rows.append((f"`{verb.upper()} {path}`", text, query))
+            rows.append((f"`{verb.upper()} {path}`", route.get("description") or route["summary"], query))
     yield table(("route", "what", "query"), rows)
 
 
-def all_reasons() -> Iterator[str]:
+def reasons_page() -> Iterator[str]:
     yield "# Reasons and refusals"
     yield (
         "Every wait, end, choice and refusal is a code with numbers and one sentence, the same in REST, command line "
@@ -368,10 +358,11 @@ def elide_values(template: str) -> str:
     return re.sub(r"\{\w+[^}]*\}", "…", template)
 
 
-PAGES = {"configuration": configuration, "cli": command_line, "sdk": sdk, "rest": rest, "reasons": all_reasons}
+PAGES = (configuration_page, cli_page, sdk_page, rest_page, reasons_page)
+"""Each yields the paragraphs of one page: `cli_page` those of cli.md."""
 
 
-def link(citation: re.Match[str]) -> str:
+def link_citation(citation: re.Match[str]) -> str:
     """Turn a citation such as `ledger.md 10` into a Markdown link to that section."""
     name, number = citation.groups()
     [page] = (ROOT / "docs").rglob(f"{name}.md")
@@ -386,20 +377,20 @@ def link(citation: re.Match[str]) -> str:
 
 def pages() -> dict[Path, str]:
     texts = {}
-    for name, make in PAGES.items():
-        text = "\n\n".join([BANNER, *filter(None, make())]) + "\n"
-        texts[FOLDER / f"{name}.md"] = re.sub(r"(?<!\]\()(?<![\w/.`])(?:docs/)?(\w+)\.md(?: (\d+))?", link, text)
+    for paragraphs in PAGES:
+        text = "\n\n".join([BANNER, *filter(None, paragraphs())]) + "\n"
+        texts[FOLDER / paragraphs.__name__.replace("_page", ".md")] = CITATION.sub(link_citation, text)
     return texts
 
 
 def main() -> int:
-    stale = [path for path, text in pages().items() if not path.exists() or path.read_text() != text]
+    stale = {path: text for path, text in pages().items() if not path.exists() or path.read_text() != text}
     if "--check" in sys.argv:
         print("\n".join(f"{path.relative_to(ROOT)} is old: run python docs/reference.py" for path in stale), end="")
         return bool(stale)
     FOLDER.mkdir(exist_ok=True)
-    for path in stale:
-        path.write_text(pages()[path])
+    for path, text in stale.items():
+        path.write_text(text)
     return 0
 
 

@@ -20,6 +20,7 @@ CODE_OR_FORMULA = re.compile(r"```.*?```|`[^`\n]+`|\$\$(.+?)\$\$|\$([^$\n]+)\$",
 
 
 def render_formula(match: re.Match[str]) -> str:
+    """Return a formula as MathML. Code is matched only to be left alone, because it may contain dollar signs."""
     block, inline = match.groups()
     if block:
         return str(convert(block, display="block"))
