@@ -22,6 +22,13 @@ The paper's algorithms:
 association  the association step: a semidefinite relaxation and its roundings
 fractional   the resource step: fractional programming
 daur         daur alternates both steps; aauco runs one association step
+
+Measurements:
+
+goals        the speed and quality goals of the benchmarks
+reproduction the paper's table and figures
+
+No other paper's folder is imported. A new solver gets its own module and a line in `problem.SOLVERS`.
 """
 
 from edgora.allocator.dpe.instance import DrawSettings, Instance, draw, made

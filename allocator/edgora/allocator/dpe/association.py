@@ -1,4 +1,4 @@
-"""The association step of DAUR: choose each user's server and offloaded share phi (dpe.md 3).
+"""The association step of DAUR, the paper's algorithm: choose each user's server and offloaded share phi (dpe.md 3).
 
 x_nm is 1 if user n is on server m. With the resources of every pair fixed, problem P3 (see `daur`) is a quadratic
 program in x and phi:
@@ -13,8 +13,8 @@ local processing are omitted, because they do not depend on phi (F1).
 The step solves the semidefinite relaxation (`conic.lift`), optionally with a penalty that drives it towards rank one
 (`conic.rank`). It then rounds x to one server per user.
 
-The objective and the penalty weight tau_w have the unit of DPE. With the default preference of 1e-6 per bit, that is
-Mbit per unit cost.
+The objective and the penalty weight tau_w have the same unit. With the default preference of 1e-6 per bit, that is Mbit
+per unit cost.
 """
 
 import functools
@@ -53,7 +53,6 @@ __all__ = [
 ]
 
 cp: Any = cvxpy  # partly typed
-Servers = Ints
 
 Rank = Literal["keep", "drop"]
 Rounding = Literal["hungarian", "random", "secondary", "rank1", "greedy"]
@@ -130,10 +129,12 @@ class Gains:
 class Associated:
     """The result of the association step."""
 
-    assoc: Servers
+    assoc: Ints
     phi: Floats
     lifted: Lifted
+    """The relaxed solution that was rounded."""
     rounds: Alternated
+    """The history of the solves: the plain relaxation, then those with the rank penalty."""
     gains: Gains
 
 
@@ -158,7 +159,8 @@ class Relaxation:
     ) -> tuple[Solved, Lifted, float]:
         """Maximise the objective minus the rank penalty <weights, S>, where S is the lifted matrix.
 
-        `weights` is None for no penalty. Return the solver's result, the point, and its objective without the penalty.
+        `used` is what each pair would take of its server's budgets. `weights` is None for no penalty. Return the
+        solver's result, the point, and its objective without the penalty.
         """
         if self.penalised and weights is not None and weights.any():
             return self.penalised.solve(gains, used, model, weights, solver, tolerance, time_limit_s)
@@ -179,8 +181,8 @@ class Relaxation:
 
 @functools.lru_cache(maxsize=32)
 def relaxation(users: int, servers: int, low: float, high: float, kind: Kind, rlt: bool) -> Relaxation:
-    """Build the relaxation for one size and one range of phi."""
-    tight: Tight = 2 if rlt else 1  # the levels are listed in `conic.lift`
+    """Build the relaxation for one size and for phi in `low`..`high`."""
+    tight: Tight = 2 if rlt else 1  # level 1 has phi x >= 0 and x >= 0; level 2 adds the cuts of `StepOptions.rlt`
     penalised = _relax(Bordered(users, servers, low, high, tight)) if kind == "full" else None
     return _relax(Lift(users, servers, low, high, kind, tight), penalised)
 
@@ -210,30 +212,31 @@ def nominal(model: Model, p: Floats, gamma: Floats) -> Shares:
 
 
 def gains(
-    model: Model, assoc: Servers, phi: Floats, shares: Shares, weights: Weights, *, at: Shares | None = None
+    model: Model, assoc: Ints, phi: Floats, shares: Shares, weights: Weights, *, at: Shares | None = None
 ) -> Gains:
     """Return the coefficients k and k0 for the resources `shares`.
 
     alpha and beta are evaluated at (assoc, phi) with the resources `at`, which default to `shares`.
     """
     inst = model.instance
-    per_phi = _costs(model, shares)
-    fixed = inst.w_t * inst.t_chain
-    a = inst.c_s * inst.d[:, None] * phi[:, None]
-    b = (per_phi if at is None else _costs(model, at)) * phi[:, None] + fixed
-    alpha, beta = 1.0 / b, a / b
+    full_value = inst.c_s * inst.d[:, None]  # of offloading all d bits, like full_cost
+    full_cost = _offload_costs(model, shares)
+    chain_cost = inst.w_t * inst.t_chain
+    A = full_value * phi[:, None]
+    B = (full_cost if at is None else _offload_costs(model, at)) * phi[:, None] + chain_cost
+    alpha, beta = 1.0 / B, A / B
     users = np.arange(inst.N)
     if weights == "user":
         alpha, beta = alpha[users, assoc][:, None], beta[users, assoc][:, None]
     elif weights == "literal":
         beta = np.where(assoc[:, None] == np.arange(inst.M), beta, 0.0)
-    return Gains(alpha * (inst.c_s * inst.d[:, None] - beta * per_phi), alpha * beta * fixed)
+    return Gains(alpha * (full_value - beta * full_cost), alpha * beta * chain_cost)
 
 
-def _costs(model: Model, shares: Shares) -> Floats:
+def _offload_costs(model: Model, shares: Shares) -> Floats:
     """Return w_t tau + w_e e, the cost of offloading all d bits, for every pair (N,M)."""
     inst = model.instance
-    g1, g2 = shares.gamma * shares.fs, (1.0 - shares.gamma) * shares.fs
+    g1, g2 = shares.gamma * shares.fs, (1.0 - shares.gamma) * shares.fs  # CPU frequencies for data and block
     p = shares.p[:, None]
     d = inst.d[:, None]
     seconds_per_bit = np.log(2.0) / (shares.b * np.log1p(model.snr_hz * p / shares.b))
@@ -246,7 +249,7 @@ def _costs(model: Model, shares: Shares) -> Floats:
 @released_keywords(kind="lift", how="rounding", tau="tau_w", rounds="dc_rounds")
 def associate(
     model: Model,
-    assoc: Servers,
+    assoc: Ints,
     phi: Floats,
     shares: Shares,
     options: StepOptions | None = None,
@@ -269,35 +272,30 @@ def associate(
     if inst.M == 1:  # x = 1 is forced, so the relaxation is not needed and has no interior point
         lifted = _single_server(coefficients, low, high)
         objective = coefficients.worth(lifted.product, lifted.x)
-        return Associated(
-            np.zeros(inst.N, dtype=np.int64),
-            share_range(lifted.phi, low, high),
-            lifted,
-            Alternated(lifted, [], [objective], [0.0], "rank one"),
-            coefficients,
+        alternated = Alternated(lifted, [], [objective], [0.0], "rank one")  # no solves, and a rank gap of 0
+        chosen: Ints = np.zeros(inst.N, dtype=np.int64)
+    else:
+        program = relaxation(inst.N, inst.M, low, high, options.lift, bool(options.rlt))
+        alternated = alternate(
+            lambda penalty: program.solve(coefficients, shares, model, penalty, options.solver, options.accuracy),
+            options.tau_w,
+            rounds=options.dc_rounds if options.rank == "keep" else 0,
+            over=over,
         )
-    program = relaxation(inst.N, inst.M, low, high, options.lift, bool(options.rlt))
-    alternated = alternate(
-        lambda penalty: program.solve(coefficients, shares, model, penalty, options.solver, options.accuracy),
-        options.tau_w,
-        rounds=options.dc_rounds if options.rank == "keep" else 0,
-        over=over,
-    )
-    lifted = alternated.lifted
-    return Associated(
-        rounded(lifted, options.rounding, rng), share_range(lifted.phi, low, high), lifted, alternated, coefficients
-    )
+        lifted = alternated.lifted
+        chosen = rounded(lifted, options.rounding, rng)
+    return Associated(chosen, share_range(lifted.phi, low, high), lifted, alternated, coefficients)
 
 
 def _single_server(gains: Gains, low: float, high: float) -> Lifted:
     """Solve the step for a single server, where the objective is linear in phi."""
     phi = np.where(gains.k[:, 0] > 0.0, high, low)
     one = np.ones_like(phi)
-    y = np.stack((phi, one, one), axis=1)
+    y = np.stack((phi, one, one), axis=1)  # each user's (phi, x, 1); its lifted matrix is y y^T
     return Lifted(phi, one[:, None], phi[:, None], y[:, :, None] * y[:, None, :])
 
 
-def rounded(lifted: Lifted, how: Rounding, rng: np.random.Generator) -> Servers:
+def rounded(lifted: Lifted, how: Rounding, rng: np.random.Generator) -> Ints:
     """Round the relaxation's solution to one server per user."""
     users, servers = lifted.x.shape
     match how:

@@ -12,6 +12,10 @@ computes each member's response to the multipliers, and sums over the group give
 
 The certificate is an upper bound on a group's value. It linearises V at the current point and uses the group's largest
 marginal values as multipliers. It is valid at any point, and tight up to rounding error at the optimum.
+
+Names: `worth` is V, or its sum: the server part of the objective. A member's `point` is (l, g1, g2), where
+l = ln(1 + SNR) stands for b. gain_b, gain_1 and gain_2 are b dV/db, g1 dV/dg1 and g2 dV/dg2. The upper-case indices
+select rows: of the pairs' constants (`pairs`), and of the result of `probe` (`newton`).
 """
 
 from dataclasses import dataclass
@@ -118,9 +122,9 @@ def continuous(model: Model, assoc: Ints, pairs: Pairs | None = None) -> Continu
         float(solved.worth.sum()),
         float(solved.bound.sum()),
         float(solved.residual.max()),
-        prices[0],
-        prices[1],
-        solved.steps,
+        lam=prices[0],
+        mu=prices[1],
+        steps=solved.steps,
     )
 
 
@@ -142,43 +146,44 @@ class _Newton:
         """`start` holds the members' initial points; None starts from equal shares."""
         self.pairs = pairs
         self.groups = groups
-        self.newton = kernels(pairs)
+        self.routines = kernels(pairs)
         self.rows = pairs.rows.take(groups.columns, axis=1)
         self.group_of = groups.members
         self.budgets = pairs.budgets[:, groups.server]
         size = np.bincount(self.group_of)
-        self.slack = 2.0 * size * pairs.g_star[groups.server] <= self.budgets[1]
+        self.has_spare_cpu = 2.0 * size * pairs.g_star[groups.server] <= self.budgets[1]
         """Whether each group's CPU budget lets all members run both g1 and g2 at g*."""
         self.steps = 0
-        # The state of the damping; see `newton._advance_pair`.
-        self.reach = np.ones(len(self.group_of))
-        self.course = np.zeros(len(self.group_of))
+        members = len(self.group_of)
+        # The state of the damping: each member's trust radius, and its previous step of ln g1.
+        self.radius = np.ones(members)
+        self.trend = np.zeros(members)
         if start is None:
             shares = (self.budgets / size)[:, self.group_of]
-            root = np.sqrt(self.rows[ETA])
+            root = np.sqrt(self.rows[ETA])  # g1 : g2 in the ratio of these roots minimises the delay
             clocks = root / (root[0] + root[1]) * shares[1]  # capped below g* next, where V is strictly concave
             start = np.vstack((log_snr_at(shares[0], self.rows), np.minimum(clocks, 0.97 * self.rows[G_STAR])))
         is_clock = np.array([[False], [True], [True]])  # the rows of a point: l, g1, g2
-        self.point = np.where(self.slack[self.group_of] & is_clock, self.rows[G_STAR], start)
+        self.point = np.where(self.has_spare_cpu[self.group_of] & is_clock, self.rows[G_STAR], start)
         # The initial multipliers are the members' marginal values, weighted by their shares of the budgets.
-        zeros = np.zeros(len(self.group_of))
-        probed = self.newton.probe(self.rows, pairs.w_t, self.point, zeros, zeros)
+        zeros = np.zeros(members)
+        probed = self.routines.probe(self.rows, pairs.w_t, self.point, zeros, zeros)
         gains = np.add.reduceat(probed[GAIN_B : GAIN_2 + 1], groups.start, axis=1)
-        gains[1] = np.where(self.slack, 0.0, np.maximum(gains[1] + gains[2], 0.0))
+        gains[1] = np.where(self.has_spare_cpu, 0.0, np.maximum(gains[1] + gains[2], 0.0))
         self.prices: Floats = gains[:2] / self.budgets
 
     def probe(self) -> Floats:
         """Evaluate the members' points at the current multipliers. `newton` names the rows of the result."""
-        return self.newton.probe(self.rows, self.pairs.w_t, self.point, *self.prices.take(self.group_of, axis=1))
+        return self.routines.probe(self.rows, self.pairs.w_t, self.point, *self.prices.take(self.group_of, axis=1))
 
     def step(self, *, damped: bool) -> Floats:
         """Take one Newton step in all groups. Return each group's relative KKT residual before the step."""
         self.steps += 1
         probed = self.probe()
-        balanced = self.newton.balance(probed, self.groups.start, self.budgets, self.slack, self.prices)
+        balanced = self.routines.balance(probed, self.groups.start, self.budgets, self.has_spare_cpu, self.prices)
         step = balanced[:2]  # the rows are the step of lam, the step of mu, and the residual
-        self.newton.advance(
-            self.rows, probed, self.point, *step.take(self.group_of, axis=1), self.reach, self.course, damped
+        self.routines.advance(
+            self.rows, probed, self.point, *step.take(self.group_of, axis=1), self.radius, self.trend, damped
         )
         self.prices = self.prices + step
         residual: Floats = balanced[2]
@@ -190,8 +195,8 @@ class _Newton:
         High costs make V strictly concave and give every user some resources. Users with poor channels then lose their
         resources gradually, one after another.
         """
-        true_tau = self.rows[TAU].copy()
-        extra_cost = 10.0 * self.rows[C] / self.probe()[WORTH]
+        true_tau = self.rows[TAU].copy()  # the constant term of the cost per bit
+        extra_cost = 10.0 * self.rows[C] / self.probe()[WORTH]  # ten times the current cost per bit
         for _ in range(_CONTINUATION_LEVELS):
             extra_cost *= 0.5
             self.rows[TAU] = true_tau + extra_cost
@@ -237,29 +242,29 @@ def _finish(state: _Newton) -> Solved:
     budgets = state.budgets
     wanted = state.pairs.wanted[state.groups.columns]
     lam, mu = state.prices.take(group_of, axis=1)
-    for _ in range(2):
+    for _ in range(2):  # the second pass is needed only after rescaling
         probed = state.probe()
         point = state.point
         scale = budgets / np.add.reduceat(probed[:2], start, axis=1)  # rows: bandwidth, CPU
         np.minimum(scale[1], 1.0, out=scale[1])  # spare CPU stays unused
         scale_b, scale_f = scale.take(group_of, axis=1)
         error = np.abs(scale - 1.0)
-        if error[0].max() <= _ROUNDING and error[1, ~state.slack].max(initial=0.0) <= _ROUNDING:
+        if error[0].max() <= _ROUNDING and error[1, ~state.has_spare_cpu].max(initial=0.0) <= _ROUNDING:
             break
         # Some group did not converge: rescale the points and evaluate them again.
         state.point = np.vstack((log_snr_at(probed[TAKEN_B] * scale_b, state.rows), point[1:] * scale_f))
     # The remaining scaling is within rounding error, so a first-order correction of the value is enough.
     worth, gain_b, gain_1, gain_2 = probed[WORTH : GAIN_2 + 1]
     b = probed[TAKEN_B]
-    gain_f = gain_1 + gain_2
+    gain_f = gain_1 + gain_2  # f is the total CPU frequency, g1 + g2
     residuals = (gain_b - lam * b, gain_1 - mu * point[1], gain_2 - mu * point[2])
     per_member = (gain_b / b, np.maximum(gain_1 / point[1], gain_2 / point[2]), np.abs(residuals).max(axis=0), wanted)
-    top_lam, top_mu, top_residual, top_wanted = np.maximum.reduceat(np.array(per_member), start, axis=1)
+    max_lam, max_mu, max_residual, max_wanted = np.maximum.reduceat(np.array(per_member), start, axis=1)
     # Pairs with zero preference were given a tiny one so that they have an optimum. `wanted` removes it again.
     corrected = wanted * (worth + gain_b * (scale_b - 1.0) + gain_f * (scale_f - 1.0))
     total, intercept = np.add.reduceat(np.array([corrected, worth - gain_b - gain_f]), start, axis=1)
-    bound = top_lam * budgets[0] + np.maximum(top_mu, 0.0) * budgets[1] + intercept
-    bound = np.maximum(np.where(top_wanted > 0.0, bound, 0.0), total)
-    residual = top_residual / (state.prices * budgets).sum(axis=0)
+    bound = max_lam * budgets[0] + np.maximum(max_mu, 0.0) * budgets[1] + intercept
+    bound = np.maximum(np.where(max_wanted > 0.0, bound, 0.0), total)
+    residual = max_residual / (state.prices * budgets).sum(axis=0)
     point = np.vstack((point[:1], point[1:] * scale_f))
     return Solved(b * scale_b, point, state.prices, total, bound, residual, state.steps)

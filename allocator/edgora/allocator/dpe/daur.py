@@ -1,7 +1,7 @@
 """DAUR, the paper's algorithm, and AAUCO, its first step (dpe.md 3).
 
-The objective is a sum of ratios A/B. A is processed bits times a preference, and B is weighted delay plus weighted
-energy. The paper transforms the problem twice, using the multipliers alpha and beta:
+The objective, data processing efficiency (DPE), is a sum of ratios A/B. A is processed bits times a preference, and B
+is weighted delay plus weighted energy. The paper transforms the problem twice, using the multipliers alpha and beta:
 
     P1   maximise the sum of ratios A/B of all users and servers                                 (14)
     P2   the same in epigraph form (Lemma 1)
@@ -14,11 +14,12 @@ variables of the delays are replaced by the delays themselves.
 
 The resource step never lowers DPE. The association step can, because it assumes equally loaded servers and rounds its
 result. The best iterate is therefore returned.
+
+Symbols: phi is a user's offloaded share, p its transmit power and fu its own CPU frequency. `fp` is the resource step.
 """
 
-import dataclasses
 import time
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Annotated, Any, ClassVar, Literal
 
 import msgspec
@@ -58,19 +59,19 @@ class _Options(StepOptions, frozen=True):
         return association.associate(model, at.assoc, at.phi, shares, self, rng=rng, over=search.over)
 
     def start(self, model: Model) -> Decision:
-        """Return the start: GUCAA's association, equal resource shares, and the users' optimal CPU frequencies (F1).
+        """Return the start: the greedy association, equal resource shares, and the users' optimal CPU frequencies.
 
         The offloaded share is 1/2, clipped to its range.
         """
         inst = model.instance
         half = float(np.clip(0.5, inst.phi_min, inst.phi_max))
         decision = model.average(model.gucaa(), half, split(model, self.gamma))
-        return dataclasses.replace(decision, fu=model.best_fu)
+        return replace(decision, fu=model.best_fu)
 
     def placed(self, model: Model, step: Associated, p: Floats) -> Decision:
         """Convert the result of an association step into a decision with equal resource shares."""
         decision = model.average(step.assoc, 0.0, split(model, self.gamma))  # phi is replaced next
-        return dataclasses.replace(decision, phi=step.phi, p=p, fu=model.best_fu)
+        return replace(decision, phi=step.phi, p=p, fu=model.best_fu)
 
 
 @dataclass(slots=True)
@@ -80,17 +81,17 @@ class _Log:
     model: Model
     search: Search
     best: Decision
-    worth: float
+    best_dpe: float
     steps: list[dict[str, Any]] = field(default_factory=list)
-    began: float = field(default_factory=time.process_time)
+    began_s: float = field(default_factory=time.process_time)
 
     def record(self, kind: str, outer: int, decision: Decision, **details: object) -> float:
         """Record a step, keep its decision if it is the best so far, and return its DPE."""
         dpe = self.model.dpe(decision)
-        cpu_s = time.process_time() - self.began
+        cpu_s = time.process_time() - self.began_s
         self.steps.append({"step": kind, "outer": outer, "dpe": dpe, "cpu_s": cpu_s, **details})
-        if dpe > self.worth or len(self.steps) == 1:  # the first step always replaces the start
-            self.best, self.worth = decision, dpe
+        if dpe > self.best_dpe or len(self.steps) == 1:  # the first step always replaces the start
+            self.best, self.best_dpe = decision, dpe
             self.search.keep(Found(decision), dpe)
         return dpe
 
@@ -145,18 +146,17 @@ class Daur(_Options, frozen=True):
         """Run DAUR. If a solve fails after a step has completed, return the best iterate with status `numerical`."""
         start = self.start(model)
         log = _Log(model, search, start, model.dpe(start))
-        rng = np.random.default_rng(search.seed)
         try:
-            status = self._alternate(model, log, start, rng)
+            return log.found(self._alternate(model, log, start))
         except ProgramError as error:
             if not log.steps:
                 raise
             return log.found("numerical", failure=error.detail)
-        return log.found(status)
 
-    def _alternate(self, model: Model, log: _Log, current: Decision, rng: np.random.Generator) -> Status:
+    def _alternate(self, model: Model, log: _Log, current: Decision) -> Status:
         search = log.search
-        previous = -np.inf
+        rng = np.random.default_rng(search.seed)
+        previous_dpe = -np.inf
         kinds = ("association", "resources") if self.order == "association_first" else ("resources", "association")
         for outer in range(1, self.outer + 1):
             for kind in kinds:
@@ -165,20 +165,22 @@ class Daur(_Options, frozen=True):
                     current = self.placed(model, step, current.p)
                     log.record_association(step, outer, current)
                 else:
-                    result = self._allocate(model, current, search)
+                    result = fractional.allocate(
+                        model,
+                        current,
+                        solver=self.solver,
+                        tolerance=self.accuracy,
+                        rounds=self.fp_iters,
+                        over=search.over,
+                    )
                     current = result.decision
                     log.record_resources(result, outer)
                 if search.over():
                     return search.status()
-            if log.worth - previous <= _MIN_IMPROVEMENT * abs(log.worth):
+            if log.best_dpe - previous_dpe <= _MIN_IMPROVEMENT * abs(log.best_dpe):
                 break
-            previous = log.worth
+            previous_dpe = log.best_dpe
         return "done"
-
-    def _allocate(self, model: Model, start: Decision, search: Search) -> fractional.ResourceResult:
-        return fractional.allocate(
-            model, start, solver=self.solver, tolerance=self.accuracy, rounds=self.fp_iters, over=search.over
-        )
 
 
 def split(model: Model, gamma: Gamma) -> Floats:

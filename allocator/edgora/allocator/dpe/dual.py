@@ -1,4 +1,4 @@
-"""The Lagrangian dual of DPE: an upper bound over all associations, and its minimisation (dpe.md F7).
+"""The Lagrangian dual: an upper bound over all associations of users with servers, and its minimisation (dpe.md F7).
 
 Server m has the bandwidth B_m and the CPU frequency F_m. `prices` are the Lagrange multipliers lam_m and mu_m of these
 two budgets. V is the value of user n on server m, given the bandwidth b and the CPU frequencies g1 for data and g2 for
@@ -15,6 +15,8 @@ while the temperature `heat` decreases. The gradient is the unused part of each 
 the servers by its softmax. The Hessian follows from the pairs' own Newton systems. The pairs' points are updated
 together with the multipliers, so each step needs one evaluation of all pairs (`Market.look`). About a dozen evaluations
 suffice at any size.
+
+The upper-case indices select rows: of the pairs' constants (`pairs`), and of the result of `probe` (`newton`).
 """
 
 from collections.abc import Callable
@@ -51,7 +53,7 @@ class Evaluation(NamedTuple):
     surplus: Floats
     """V - lam b - mu (g1 + g2) at the pairs' current points (N, M). It approaches U as Newton's method converges."""
     resources: float
-    """sum (lam B + mu F)."""
+    """The price of all budgets: sum (lam B + mu F)."""
 
     @property
     def bound(self) -> float:
@@ -69,17 +71,17 @@ class Market:
         self.pairs = pairs
         self.newton = kernels(pairs)
         # Start from equal shares of the budgets, with the frequencies just below g*, where V is strictly concave.
-        sharers = max(pairs.N / pairs.M, 1.0)
-        self.server = np.tile(np.arange(pairs.M), pairs.N)
+        per_server = max(pairs.N / pairs.M, 1.0)
+        self.server = np.tile(np.arange(pairs.M), pairs.N)  # of each pair
         budgets = pairs.budgets[:, self.server]
-        root = np.sqrt(pairs.rows[ETA])
-        clocks = np.minimum(root / root.sum(axis=0) * budgets[1] / sharers, 0.97 * pairs.rows[G_STAR])
-        self.points = np.vstack((log_snr_at(budgets[0] / sharers, pairs.rows), clocks))
+        root = np.sqrt(pairs.rows[ETA])  # g1 : g2 in the ratio of these roots minimises the delay
+        clocks = np.minimum(root / root.sum(axis=0) * budgets[1] / per_server, 0.97 * pairs.rows[G_STAR])
+        self.points = np.vstack((log_snr_at(budgets[0] / per_server, pairs.rows), clocks))
         # The initial multipliers are the pairs' mean marginal values, which need one evaluation at zero prices.
         self.prices = np.zeros((2, pairs.M))
         self.look()
         gain = self.probed[GAIN_B : GAIN_2 + 1].reshape(3, pairs.N, pairs.M).mean(axis=1)
-        self.prices = np.maximum(np.array((gain[0], gain[1] + gain[2])) * sharers / pairs.budgets, 1e-300)
+        self.prices = np.maximum(np.array((gain[0], gain[1] + gain[2])) * per_server / pairs.budgets, 1e-300)
         self.scale = float(self.probed[WORTH].mean())
         """The mean value of a pair at the start. Temperatures and tolerances are relative to it."""
 
@@ -93,10 +95,10 @@ class Market:
 
     def move(self, step: Floats) -> None:
         """Add `step` (2, M) to the multipliers, and move every pair's point by one Newton step. Call `look` first."""
-        # `reach` and `course` are the state of the damping (see `newton`), which is off here.
-        reach = np.ones(len(self.server))
-        course = np.zeros(len(self.server))
-        self.newton.advance(self.pairs.rows, self.probed, self.points, *step[:, self.server], reach, course, False)
+        # The state of the damping (trust radius and previous step) keeps its initial value, because damping is off.
+        radius = np.ones(len(self.server))
+        trend = np.zeros(len(self.server))
+        self.newton.advance(self.pairs.rows, self.probed, self.points, *step[:, self.server], radius, trend, False)
         self.prices = self.prices + step
 
     def certify(self, margin: float) -> tuple[Floats, float]:
@@ -108,14 +110,15 @@ class Market:
         pairs = self.pairs
         current = self.look()
         threshold = np.repeat(current.surplus.max(axis=1), pairs.M) - margin
-        columns = np.arange(len(threshold))
+        count = len(threshold)
+        columns = np.arange(count)  # the pairs whose bounds are still loose
         rows = pairs.rows
         points = self.points
         probed = self.probed
-        upper = np.full(len(threshold), np.inf)
-        reach = np.ones(len(threshold))
-        course = np.zeros(len(threshold))
-        no_step = np.zeros(len(threshold))
+        upper = np.full(count, np.inf)
+        radius = np.ones(count)
+        trend = np.zeros(count)
+        no_step = np.zeros(count)
         for step in range(_MAX_CERTIFY_STEPS):
             lam, mu = self.prices[:, self.server[columns]]
             upper[columns] = np.fmin(upper[columns], self._tangent_bounds(columns, points, probed))
@@ -124,10 +127,10 @@ class Market:
             loose = np.flatnonzero((upper[columns] > threshold[columns]) & ~tight)
             if not len(loose):
                 break
-            columns, reach, course, lam, mu = columns[loose], reach[loose], course[loose], lam[loose], mu[loose]
+            columns, radius, trend, lam, mu = columns[loose], radius[loose], trend[loose], lam[loose], mu[loose]
             rows, points, probed = (table.take(loose, axis=1) for table in (rows, points, probed))
             damped = step >= 10  # pairs that are still loose by now may be oscillating
-            self.newton.advance(rows, probed, points, no_step[columns], no_step[columns], reach, course, damped)
+            self.newton.advance(rows, probed, points, no_step[columns], no_step[columns], radius, trend, damped)
             probed = self.newton.probe(rows, pairs.w_t, points, lam, mu)
         table = upper.reshape(pairs.N, pairs.M)
         return table, current.resources + float(table.max(axis=1).sum())
@@ -149,7 +152,7 @@ class Market:
 def descend(market: Market, over: Callable[[], bool] = lambda: False) -> list[float]:
     """Minimise D over the multipliers, or stop early if `over` returns True. Return the estimate of D at every step."""
     estimates: list[float] = []
-    stride = _MAX_STEP
+    max_step = _MAX_STEP
     M = market.pairs.M
     for heat in _TEMPERATURES:
         previous = np.inf
@@ -160,37 +163,39 @@ def descend(market: Market, over: Callable[[], bool] = lambda: False) -> list[fl
             estimates.append(current.bound)
             value, gradient, step = _smoothed_dual(market, current, heat * market.scale)
             # Halve the limit on the step if the smoothed D has risen, else let it grow back.
-            stride = 0.5 * stride if value > previous * (1.0 + 1e-6) else min(_MAX_STEP, 1.2 * stride)
+            max_step = 0.5 * max_step if value > previous * (1.0 + 1e-6) else min(_MAX_STEP, 1.2 * max_step)
             previous = value
-            step *= min(1.0, stride / max(float(np.abs(step[:M]).max()), float(step.max()), 1e-9))
+            step *= min(1.0, max_step / max(float(np.abs(step[:M]).max()), float(step.max()), 1e-9))
             market.move(market.prices * np.expm1(step.reshape(2, M)))
             if float(np.linalg.norm(gradient)) < _GRADIENT_TOLERANCE * value:
                 break
     return estimates
 
 
-def _smoothed_dual(market: Market, current: Evaluation, heat: float) -> tuple[float, Floats, Floats]:
+def _smoothed_dual(dual: Market, current: Evaluation, heat: float) -> tuple[float, Floats, Floats]:
     """Return the smoothed D, its gradient in the logarithms of the multipliers (2 M,), and the Newton step."""
     best = current.surplus.max(axis=1, keepdims=True)
-    split = np.exp((current.surplus - best) / heat)  # each user's softmax weights over the servers
-    split[split < 1e-12] = 0.0  # products of smaller numbers are subnormal, and slow
-    total = split.sum(axis=1, keepdims=True)
-    split /= total
+    weights = np.exp((current.surplus - best) / heat)  # each user's softmax weights over the servers
+    weights[weights < 1e-12] = 0.0  # products of smaller numbers are subnormal, and slow
+    total = weights.sum(axis=1, keepdims=True)
+    weights /= total
     value = current.resources + float(best.sum() + heat * np.log(total).sum())
-    M = market.pairs.M
-    lam, mu = market.prices
-    b, f, h_bb, h_bf, h_ff = market.probed[:5].reshape(5, *split.shape)  # see `newton.SUMS`
+    M = dual.pairs.M
+    lam, mu = dual.prices
+    # Each pair's bandwidth b and CPU frequency f, then -db/dlam, -db/dmu and -df/dmu.
+    b, f, h_bb, h_bf, h_ff = dual.probed[:5].reshape(5, *weights.shape)
     b, f = b * lam, f * mu
-    usage = np.concatenate((split * b, split * f), axis=1)
-    gradient = (market.prices * market.pairs.budgets).ravel() - usage.sum(axis=0)
+    usage = np.concatenate((weights * b, weights * f), axis=1)
+    gradient = (dual.prices * dual.pairs.budgets).ravel() - usage.sum(axis=0)
     hessian = np.einsum("ni,nj->ij", usage, usage) / -heat
     servers = np.arange(M)
     diagonal = np.arange(2 * M)
-    hessian[servers, servers] += (split * (b * b / heat + h_bb * (lam * lam))).sum(axis=0)
-    cross = (split * (b * f / heat + h_bf * (lam * mu))).sum(axis=0)
+    hessian[servers, servers] += (weights * (b * b / heat + h_bb * (lam * lam))).sum(axis=0)
+    cross = (weights * (b * f / heat + h_bf * (lam * mu))).sum(axis=0)
     hessian[servers, servers + M] += cross
     hessian[servers + M, servers] += cross
-    hessian[servers + M, servers + M] += (split * (f * f / heat + h_ff * (mu * mu))).sum(axis=0)
+    hessian[servers + M, servers + M] += (weights * (f * f / heat + h_ff * (mu * mu))).sum(axis=0)
+    # The change to logarithms adds the gradient to the diagonal. Dropping negative entries keeps the matrix definite.
     hessian[diagonal, diagonal] += np.maximum(gradient, 0.0) + 1e-12 * np.trace(hessian)
     return value, gradient, np.maximum(np.linalg.solve(hessian, -gradient), -3.0)
 

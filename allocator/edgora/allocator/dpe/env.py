@@ -1,4 +1,9 @@
-"""The environment `edgora/DPE-v0`: the agent picks each user's server. The reward is DPE with optimal resources."""
+"""The environment `edgora/DPE-v0`: the agent picks each user's server.
+
+The reward is the data processing efficiency (DPE) of that choice with optimal resources.
+Symbols: p_max is a user's maximum power, d its data, and N0 the noise density; B and fs_max are the bandwidth and the
+CPU frequency of each of the M servers.
+"""
 
 import numpy as np
 
@@ -16,7 +21,7 @@ class DpeEnv(AssociationEnv):
 
     def radio(self, instance: Instance) -> Radio:
         snr = instance.gain * instance.p_max[:, None] / (instance.N0 * instance.B)
-        return Radio(snr, instance.d, instance.B, instance.fs_max, np.zeros(instance.M))
+        return Radio(snr, instance.d, instance.B, instance.fs_max, np.zeros(instance.M))  # the model has no trust
 
     def shared(self, instance: Instance, assoc: Ints) -> tuple[Decision, float]:
         decision = continuous(instance.model, assoc).decision

@@ -1,7 +1,8 @@
-"""The resource step of DAUR: bandwidths, powers and CPU frequencies by fractional programming (dpe.md 3, Lemma 3).
+"""The resource step of DAUR, the paper's algorithm: fractional programming (dpe.md 3, Lemma 3).
 
-The association, the offloaded shares and the CPU splits are fixed. The objective is the sum of A/B over all users. A =
-c D is the preference c times the D offloaded bits, and B = cost_s is their weighted delay and energy.
+It optimises bandwidths, powers and server CPU frequencies. The association, the offloaded shares phi and the CPU splits
+gamma (the part for the data; the rest builds the block) are fixed. The objective is the sum of A/B over all users.
+A = c D is the preference c times the D offloaded bits. B = cost_s is w_t times their delay plus w_e times their energy.
 
 A/B is convex in B, so it lies above its tangent. Each iteration therefore minimises sum omega B, with omega = A/B^2 at
 the previous iterate (the paper's alpha beta). The only non-convex term of B is the transfer energy p D / r, at power p
@@ -27,7 +28,7 @@ from typing import Any
 import cvxpy
 import numpy as np
 
-from edgora.allocator.arrays import Floats, Ints
+from edgora.allocator.arrays import Floats
 from edgora.allocator.conic.program import Program, Solved, Solver
 from edgora.allocator.decisions import sharers
 from edgora.allocator.dpe.model import Decision, Model
@@ -35,7 +36,6 @@ from edgora.allocator.dpe.model import Decision, Model
 __all__ = ["ResourceResult", "allocate", "fit_budgets", "program"]
 
 cp: Any = cvxpy  # partly typed
-Servers = Ints
 
 _START_POWER = 0.9
 """The initial power as a fraction of P_n. It is below the cap, so that it can move in both directions."""
@@ -61,12 +61,13 @@ def program(users: int, servers: int) -> Program:
     """Build the convex surrogate for one size. It is cached, so it is compiled only once."""
     # The constraints make inv_y and inv_f upper bounds on 1/y and 1/f.
     b, p, f, y, inv_y, inv_f = (cp.Variable(users, name=name) for name in ("b", "p", "f", "y", "slower", "longer"))
+    # rate is the previous r ln 2 / B_m; entropy, noise and signal are ln s, 1/s and k/s (see the module docstring).
     # The costs are air_* for the upload and clock_* for the server's CPU; *_t is delay and *_e energy.
     names = ("rate", "entropy", "noise", "signal", "air_t", "air_e", "power_e", "clock_t", "clock_e")
     rate, entropy, noise, signal, air_t, air_e, power_e, clock_t, clock_e = (
         cp.Parameter(users, name=name, nonneg=True) for name in names
     )
-    served = cp.Parameter((servers, users), name="served", nonneg=True)
+    served = cp.Parameter((servers, users), name="served", nonneg=True)  # 1 where the server has the user
     cost = (
         air_t @ inv_y
         + clock_t @ inv_f
@@ -102,21 +103,21 @@ def allocate(
     True. Raises ProgramError.
     """
     inst = model.instance
-    m = start.assoc
+    m = start.assoc  # each user's server
     users = np.arange(inst.N)
     if not inst.c_s[users, m].any():  # all preferences are 0, so every allocation is optimal
         return ResourceResult(start, [0.0], [], [])
     surrogate = program(inst.N, inst.M)
     served = (m == np.arange(inst.M)[:, None]).astype(np.float64)
-    load = sharers(m)
+    users_on_server = sharers(m)
     B, P, F = inst.B[m], inst.p_max, inst.fs_max[m]  # the limits; from here on B is the bandwidth B_m, not the cost
-    current = replace(start, b=B / load, p=_START_POWER * P, fs=F / load)
+    current = replace(start, b=B / users_on_server, p=_START_POWER * P, fs=F / users_on_server)
     snr = model.snr_hz[users, m] * P / B
     scale = np.maximum(snr, 1.0)
     offloaded = start.phi * inst.d
     numerators = inst.c_s[users, m] * offloaded  # A of each ratio A/B
     gamma = start.gamma
-    eta_s = inst.eta_s[m]
+    eta_s = inst.eta_s[m]  # cycles per offloaded bit: eta_s for the data, eta_b for the block
     eta_b = inst.omega_b * inst.eta_b[m]
     seconds = offloaded * (eta_s / gamma + eta_b / (1.0 - gamma)) / F  # with the server's whole CPU
     joules = inst.kappa_s[m] * offloaded * (eta_s * gamma**2 + eta_b * (1.0 - gamma) ** 2) * F**2
@@ -128,7 +129,7 @@ def allocate(
         terms = model.terms(current)
         omega = numerators / terms.cost_s**2
         omega /= math.fsum(omega * (terms.cost_s - inst.w_t * inst.t_chain[m]))  # now the surrogate is 1 at `current`
-        half_energy = 0.5 * inst.w_e * omega * terms.e_ut
+        half_energy = 0.5 * inst.w_e * omega * terms.e_ut  # each term of the bound is half the upload's energy
         solved = surrogate.solve(
             solver,
             tolerance=tolerance,

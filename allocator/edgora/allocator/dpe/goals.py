@@ -6,6 +6,10 @@ exclude imports and G6 excludes compilation, so an untimed solve of another inst
 
 A gap is the distance from the optimum, relative to the optimal server part of the objective. The best known values are
 the constants in `_scale`.
+
+The solvers: `priced` is the platform's own, whose fast mode is proof=0; `exact` tries every set of users on every
+server; `daur` is the paper's algorithm and `aauco` its first step; `rucaa`, `gucaa` and `gucro` are its baselines.
+`_at_most` and `_at_least` take a goal's name, a description, the measured value, its unit and its limit.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -60,6 +64,7 @@ def _gaps(instances: Sequence[Instance], found: Sequence[Any], best: Sequence[An
 
 
 def _exact() -> Iterator[Measured]:
+    """G1: `priced` finds the same optimum as `exact`."""
     equal = 0
     for size, seeds in (((8, 2), 20), ((10, 2), 20), ((8, 3), 10)):
         for inst in _instances(size, seeds):
@@ -69,6 +74,7 @@ def _exact() -> Iterator[Measured]:
 
 
 def _proof() -> Iterator[Measured]:
+    """G2: `priced` proves its optimum, and how long that takes."""
     proven = 0
     for size, seeds, limit_s in zip((*_SIZES, (100, 5)), (20, 20, 20, 5), (0.040, 0.080, 0.120, 0.5), strict=True):
         name = f"{size[0]}x{size[1]}"
@@ -85,6 +91,7 @@ def _proof() -> Iterator[Measured]:
 
 
 def _fast() -> Iterator[Measured]:
+    """G3: the gap and the time of the fast mode."""
     not_below = 0
     for size, limit_s in zip(_SIZES, (0.010, 0.030, 0.050), strict=True):
         goal = f"G3 {size[0]}x{size[1]}"
@@ -100,6 +107,7 @@ def _fast() -> Iterator[Measured]:
 
 
 def _scale() -> Iterator[Measured]:
+    """G4: the fast mode on large instances."""
     for size, best_known, limit_s in (((300, 10), 2288.5489, 0.060), ((1000, 20), 7433.6547, 0.3)):
         goal = f"G4 {size[0]}x{size[1]}"
         instances = _instances(size, 2)
@@ -120,9 +128,11 @@ _VARIANTS: Sequence[Mapping[str, object]] = (
     {"kappa_u": 1e-27, "kappa_s": 1e-27},
     {"c_mixed": True},
 )
+"""Draw settings: default, small servers, delay first, free energy, power-hungry CPUs, and random preferences."""
 
 
 def _continuous() -> Iterator[Measured]:
+    """G5: the accuracy and the time of optimising the resources of a given association."""
     solved = []
     for changes in _VARIANTS:
         for seed, inst in enumerate(_instances((30, 4), 5, **changes)):
@@ -148,9 +158,10 @@ def _continuous() -> Iterator[Measured]:
 
 
 def _daur() -> Iterator[Measured]:
+    """G6: the gap and the time of `daur`, and whether all its options give feasible decisions."""
     for size, max_gap, limit_s in zip(_SIZES, (0.9, 1.0, 1.2), (0.2, 0.4, 0.8), strict=True):
         goal = f"G6 {size[0]}x{size[1]}"
-        _solve("daur", draw(98, {"N": size[0], "M": size[1]}))  # compiles
+        _solve("daur", draw(98, {"N": size[0], "M": size[1]}))  # compiles, on a seed that no goal uses
         instances = _instances(size, 10)
         daur, best = ([_solve(solver, inst) for inst in instances] for solver in ("daur", "priced"))
         yield _at_most(goal, "mean gap of daur, 10 instances", mean(_gaps(instances, daur, best)), "%", max_gap)
@@ -196,6 +207,7 @@ _REFERENCE = (
 
 
 def _baselines() -> Iterator[Measured]:
+    """G7: the baselines reproduce their known values."""
     deviation = max(
         abs(_solve(solver, draw(seed, settings)).objective - value) / value
         for seed, settings, values in _REFERENCE

@@ -51,7 +51,7 @@ _FIELDS: Mapping[str, Field] = {
     "phi_min": Field("", 1e-9, 1.0, zero=True, default=0.0),
     "phi_max": Field("", 1e-9, 1.0, default=1.0),
 }
-
+"""Each field's axes ("" for a scalar), minimum and maximum. `zero` allows 0 too. `Instance` explains the fields."""
 
 _FORMAT = Format("dpe", DrawSettings, _FIELDS)
 
@@ -120,6 +120,6 @@ def draw(seed: int, settings: Settings | None = None, places: Places | None = No
     fields["c_u"] = params.c * rng.random(params.N) if params.c_mixed else params.c
     fields["c_s"] = params.c * rng.random((params.N, params.M)) if params.c_mixed else params.c
     chain_s = params.block_bits / params.wire + params.verify_cycles / params.fs_max  # all servers are alike
-    fields["t_chain"] = 0.0 if params.M == 1 else chain_s
-    fields["N0"] = 10.0 ** ((params.n0_dbm_hz - 30.0) / 10.0)
+    fields["t_chain"] = 0.0 if params.M == 1 else chain_s  # a single server sends its block to nobody
+    fields["N0"] = 10.0 ** ((params.n0_dbm_hz - 30.0) / 10.0)  # dBm/Hz to W/Hz
     return made(gain, d, seed=seed, params=params, **fields)

@@ -1,4 +1,4 @@
-"""The dpe instance and its formulas: delays, energies, efficiency ratios and constraints (dpe.md 1).
+"""An instance of data processing efficiency (DPE): its delays, energies, ratios and constraints (dpe.md 1).
 
 Each user has two ratios of processed bits to cost, where cost is weighted delay plus weighted energy. ratio_u is for
 the data that the user processes locally, and ratio_s for the data that it offloads. The preferences c_n and c_nm weigh
@@ -50,6 +50,7 @@ class DrawSettings(Strict, frozen=True, omit_defaults=True):
     kb_bits: Positive = 8000.0
     """Bits per KB."""
     block_bits: NotNegative = 64e6
+    """Size of a block, bit. With `wire` and `verify_cycles`, it determines `Instance.t_chain`."""
     wire: Positive = 15e6
     """Rate between servers, bit/s."""
     verify_cycles: NotNegative = 1e9
@@ -121,7 +122,7 @@ class Instance:
     """Weight of energy, 1/J; >= 0."""
     phi_min: float
     phi_max: float
-    """Allowed range of the offloaded share."""
+    """phi_min..phi_max is the allowed range of the share of its data that a user offloads."""
 
     @property
     def N(self) -> int:  # noqa: N802 - the paper's symbol
@@ -317,20 +318,20 @@ class Model:
         The users' powers and CPU frequencies are at their caps. `gamma` is a scalar or has one entry per server.
         """
         inst = self.instance
-        load = sharers(assoc)
+        users_on_server = sharers(assoc)
         split = np.broadcast_to(np.asarray(gamma, dtype=np.float64), (inst.M,))[assoc]
         return Decision(
             assoc,
             np.full(inst.N, phi),
             split,
-            inst.B[assoc] / load,
+            inst.B[assoc] / users_on_server,
             inst.p_max.copy(),
             inst.fu_max.copy(),
-            inst.fs_max[assoc] / load,
+            inst.fs_max[assoc] / users_on_server,
         )
 
     def gucaa(self) -> Ints:
-        """Return GUCAA's association: each user in turn takes the least loaded server. Gain breaks ties (dpe.md 3)."""
+        """Return the greedy baseline's association: each user in turn takes the least loaded server (dpe.md 3)."""
         return spread(self.instance.gain)
 
 

@@ -58,17 +58,17 @@ SUMS = slice(0, 7)
 
 They are b, f, -db/dlam, -db/dmu = -df/dlam, -df/dmu, and the Newton steps of b and f at fixed multipliers.
 """
-WORTH, GAIN_B, GAIN_1, GAIN_2, RESIDUAL, SIGMA, U = range(7, 14)
+WORTH, GAIN_B, GAIN_1, GAIN_2, RESIDUAL, SIGMA, MOVES = range(7, 14)
 """The remaining rows:
 
 WORTH                    V
 GAIN_B, GAIN_1, GAIN_2   b dV/db, g1 dV/dg1, g2 dV/dg2
 RESIDUAL                 the largest relative KKT residual
 SIGMA                    -dl/d ln b
-U                        the first of nine rows, three for each of ln b, ln g1 and ln g2: the Newton step at fixed
+MOVES                    the first of nine rows, three for each of ln b, ln g1 and ln g2: the Newton step at fixed
                          multipliers, the decrease per unit of lam, and the decrease per unit of mu
 """
-ROWS = U + 9
+ROWS = MOVES + 9
 
 _MIN_CURVATURE = 1e-12
 """A relative floor on a pair's curvature and on a group's response to a multiplier."""
@@ -78,37 +78,42 @@ _ALL = slice(None)
 
 
 def _probe_pair(rows: Any, w_t: float, point: Any, lam: Any, mu: Any, i: Any) -> Any:
-    """Return the rows listed above for the pairs in columns `i`."""
+    """Return the rows listed above for the pairs in columns `i`. `w_t` is the weight of delay.
+
+    The suffixes _b, _1 and _2 stand for ln b, ln g1 and ln g2. slope is minus the derivative of K, bend its second
+    derivative, and inverse the inverse of the Hessian's diagonal part.
+    """
     log_snr, g1, g2 = point[0, i], point[1, i], point[2, i]
     b, air_cost, slope_b, bend_b, sigma = air(log_snr, rows, i)
     delay_1, delay_2 = rows[ETA_S, i] * w_t / g1, rows[ETA_B, i] * w_t / g2
     energy_1, energy_2 = rows[ETA_S, i] * rows[KAPPA, i] * g1 * g1, rows[ETA_B, i] * rows[KAPPA, i] * g2 * g2
     slope_1, slope_2 = delay_1 - 2.0 * energy_1, delay_2 - 2.0 * energy_2
-    total = rows[TAU, i] + air_cost + (delay_1 + energy_1) + (delay_2 + energy_2)
-    value = rows[C, i] / total
-    q = value / total  # dV/dK = -q
+    cost = rows[TAU, i] + air_cost + (delay_1 + energy_1) + (delay_2 + energy_2)
+    value = rows[C, i] / cost
+    q = value / cost  # dV/dK = -q
     gain_b, gain_1, gain_2 = q * slope_b, q * slope_1, q * slope_2
     r_b, r_1, r_2 = gain_b - lam * b, gain_1 - mu * g1, gain_2 - mu * g2  # the KKT residuals
     inverse_b = 1.0 / (q * bend_b + gain_b + _TINY)
     inverse_1 = 1.0 / (q * (delay_1 + 4.0 * energy_1) + gain_1 + _TINY)
     inverse_2 = 1.0 / (q * (delay_2 + 4.0 * energy_2) + gain_2 + _TINY)
     err_1, err_2 = np.abs(r_1) / (q * delay_1 + _TINY), np.abs(r_2) / (q * delay_2 + _TINY)
-    floor = (log_snr >= rows[L_MOST, i]) & (r_b < 0.0)
-    if any_true(floor):  # fix these pairs at the minimum bandwidth, and optimise only their CPU frequencies
-        r_b, slope_b, inverse_b = choose(floor, 0.0, r_b), choose(floor, 0.0, slope_b), choose(floor, 0.0, inverse_b)
-        slowest = floor & (np.minimum(g1, g2) <= rows[LEAST_CLOCK, i] * (1.0 + 1e-9))
-        stay_1, stay_2 = slowest & (r_1 < 0.0), slowest & (r_2 < 0.0)
+    pinned = (log_snr >= rows[L_MOST, i]) & (r_b < 0.0)
+    if any_true(pinned):  # fix these pairs at the minimum bandwidth, and optimise only their CPU frequencies
+        r_b, slope_b, inverse_b = choose(pinned, 0.0, r_b), choose(pinned, 0.0, slope_b), choose(pinned, 0.0, inverse_b)
+        at_min_clock = pinned & (np.minimum(g1, g2) <= rows[LEAST_CLOCK, i] * (1.0 + 1e-9))
+        stay_1, stay_2 = at_min_clock & (r_1 < 0.0), at_min_clock & (r_2 < 0.0)
         r_1, slope_1, err_1 = choose(stay_1, 0.0, r_1), choose(stay_1, 0.0, slope_1), choose(stay_1, 0.0, err_1)
         r_2, slope_2, err_2 = choose(stay_2, 0.0, r_2), choose(stay_2, 0.0, slope_2), choose(stay_2, 0.0, err_2)
         inverse_1, inverse_2 = choose(stay_1, 0.0, inverse_1), choose(stay_2, 0.0, inverse_2)
     residual = np.maximum(np.abs(r_b) / (gain_b + _TINY), np.maximum(err_1, err_2))
     w_b, w_1, w_2 = slope_b * inverse_b, slope_1 * inverse_1, slope_2 * inverse_2
-    rank = 2.0 * q / total  # the rank-one term; the next lines invert it by the Sherman-Morrison formula
+    rank = 2.0 * q / cost  # the rank-one term; the next lines invert it by the Sherman-Morrison formula
     rank = rank / np.maximum(1.0 - rank * (slope_b * w_b + slope_1 * w_1 + slope_2 * w_2), _MIN_CURVATURE)
     s_b = b * w_b
     s_g = g1 * w_1 + g2 * w_2
     s_r = w_b * r_b + w_1 * r_1 + w_2 * r_2
     w_b, w_1, w_2 = w_b * rank, w_1 * rank, w_2 * rank
+    # *_0 is the step at fixed multipliers; *_lam and *_mu are its decrease per unit of each multiplier.
     b_0, b_lam, b_mu = r_b * inverse_b + w_b * s_r, b * inverse_b + w_b * s_b, w_b * s_g
     g1_0, g1_lam, g1_mu = r_1 * inverse_1 + w_1 * s_r, w_1 * s_b, g1 * inverse_1 + w_1 * s_g
     g2_0, g2_lam, g2_mu = r_2 * inverse_2 + w_2 * s_r, w_2 * s_b, g2 * inverse_2 + w_2 * s_g
@@ -143,21 +148,21 @@ def _balance_group(sums: Any, residual: Any, budgets: Any, slack: Any, prices: A
 
 
 def _advance_pair(
-    rows: Any, probed: Any, point: Any, dlam: Any, dmu: Any, reach: Any, course: Any, damped: bool, i: Any
+    rows: Any, probed: Any, point: Any, dlam: Any, dmu: Any, radius: Any, trend: Any, damped: bool, i: Any
 ) -> Any:
-    """Return the next l, g1, g2, `reach` and `course`.
+    """Return the next l, g1, g2, `radius` and `trend`.
 
-    `reach` scales the limit on the step length, and `course` is the previous step of ln g1. With `damped`, `reach`
-    shrinks when that step changes sign, and otherwise grows back towards 1.
+    The trust radius `radius` scales the limit on the step length, and `trend` is the previous step of ln g1. With
+    `damped`, `radius` shrinks when that step changes sign, and otherwise grows back towards 1.
     """
     # The steps of ln b, ln g1 and ln g2.
-    step_b = probed[U, i] - dlam * probed[U + 1, i] - dmu * probed[U + 2, i]
-    step_1 = probed[U + 3, i] - dlam * probed[U + 4, i] - dmu * probed[U + 5, i]
-    step_2 = probed[U + 6, i] - dlam * probed[U + 7, i] - dmu * probed[U + 8, i]
+    step_b = probed[MOVES, i] - dlam * probed[MOVES + 1, i] - dmu * probed[MOVES + 2, i]
+    step_1 = probed[MOVES + 3, i] - dlam * probed[MOVES + 4, i] - dmu * probed[MOVES + 5, i]
+    step_2 = probed[MOVES + 6, i] - dlam * probed[MOVES + 7, i] - dmu * probed[MOVES + 8, i]
     if damped:
-        reach = np.minimum(choose(step_1 * course < 0.0, 0.4, 1.3) * reach, 1.0)
-        course = step_1
-    low, high = -3.0 * reach, 2.0 * reach  # limits on the step of each logarithm
+        radius = np.minimum(choose(step_1 * trend < 0.0, 0.4, 1.3) * radius, 1.0)
+        trend = step_1
+    low, high = -3.0 * radius, 2.0 * radius  # limits on the step of each logarithm
     log_snr = point[0, i] * np.exp(-probed[SIGMA, i] * np.minimum(np.maximum(step_b, low), high) / point[0, i])
     log_snr = np.minimum(np.maximum(log_snr, rows[L_LEAST, i]), rows[L_MOST, i])
     g1 = np.minimum(point[1, i] * np.exp(np.minimum(np.maximum(step_1, low), high)), rows[G_STAR, i])
@@ -167,7 +172,10 @@ def _advance_pair(
         root_1, root_2 = np.sqrt(rows[ETA_S, i]), np.sqrt(rows[ETA_B, i])
         scale = rows[LEAST_CLOCK, i] / np.minimum(root_1, root_2)
         g1, g2 = choose(slow, scale * root_1, g1), choose(slow, scale * root_2, g2)
-    return log_snr, g1, g2, reach, course
+    return log_snr, g1, g2, radius, trend
+
+
+# The routines on whole NumPy arrays.
 
 
 def _probe(rows: Floats, w_t: float, point: Floats, lam: Floats, mu: Floats) -> Floats:
@@ -181,11 +189,14 @@ def _balance(probed: Floats, start: Ints, budgets: Floats, slack: Bools, prices:
 
 
 def _advance(
-    rows: Floats, probed: Floats, point: Floats, dlam: Floats, dmu: Floats, reach: Floats, course: Floats, damped: bool
+    rows: Floats, probed: Floats, point: Floats, dlam: Floats, dmu: Floats, radius: Floats, trend: Floats, damped: bool
 ) -> None:
-    point[0], point[1], point[2], reach[:], course[:] = _advance_pair(
-        rows, probed, point, dlam, dmu, reach, course, damped, _ALL
+    point[0], point[1], point[2], radius[:], trend[:] = _advance_pair(
+        rows, probed, point, dlam, dmu, radius, trend, damped, _ALL
     )
+
+
+# The same routines as loops, for numba to compile.
 
 
 def _probe_each(rows: Floats, w_t: float, point: Floats, lam: Floats, mu: Floats) -> Floats:
@@ -199,7 +210,7 @@ def _probe_each(rows: Floats, w_t: float, point: Floats, lam: Floats, mu: Floats
 
 def _balance_each(probed: Floats, start: Ints, budgets: Floats, slack: Bools, prices: Floats) -> Floats:
     balanced = np.empty((3, len(start)))
-    sums = np.empty(7)
+    sums = np.empty(7)  # the rows SUMS
     for k in range(len(start)):
         sums[:] = 0.0
         residual = 0.0
@@ -214,11 +225,11 @@ def _balance_each(probed: Floats, start: Ints, budgets: Floats, slack: Bools, pr
 
 
 def _advance_each(
-    rows: Floats, probed: Floats, point: Floats, dlam: Floats, dmu: Floats, reach: Floats, course: Floats, damped: bool
+    rows: Floats, probed: Floats, point: Floats, dlam: Floats, dmu: Floats, radius: Floats, trend: Floats, damped: bool
 ) -> None:
     for i in range(point.shape[1]):
-        point[0, i], point[1, i], point[2, i], reach[i], course[i] = _advance_pair(
-            rows, probed, point, dlam[i], dmu[i], reach[i], course[i], damped, i
+        point[0, i], point[1, i], point[2, i], radius[i], trend[i] = _advance_pair(
+            rows, probed, point, dlam[i], dmu[i], radius[i], trend[i], damped, i
         )
 
 

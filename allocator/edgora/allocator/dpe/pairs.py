@@ -141,6 +141,7 @@ class Pairs:
         tau = inst.w_t * inst.t_chain / (inst.phi_max * inst.d)[:, None]
         cap_b = snr_hz * power
         cap_a = (inst.w_t + inst.w_e * power) * _LN2
+        # The rows, in the order of their indices from CAP_B on.
         cpu = (inst.eta_s, inst.omega_b * inst.eta_b, inst.w_e * inst.kappa_s, g_star, inst.fs_max * _MIN_CLOCK)
         rows = (cap_b, free_b, cap_a, free_a, l_cap[:, None], tau, preference, *cpu)
         table = np.zeros((len(rows) + 2, inst.N * inst.M))  # the last two rows are computed from the others
@@ -164,24 +165,24 @@ def choose(condition: Any, one: Any, other: Any) -> Any:
 
 def air(log_snr: Any, rows: Any, i: Any) -> Air:
     """Return the transmission cost and its derivatives at l = `log_snr` > 0, for the pairs in columns `i`."""
-    growth = np.exp(log_snr)
-    e, k = e_and_k(log_snr, growth)
-    share = k / log_snr
-    b = rows[CAP_B, i] / (e * growth)
+    exp_l = np.exp(log_snr)
+    e, k = e_and_k(log_snr, exp_l)
+    k_over_l = k / log_snr
+    b = rows[CAP_B, i] / (e * exp_l)
     cost = rows[CAP_A, i] / (b * log_snr)
     sigma = e
-    free = log_snr > rows[L_CAP, i]
-    if any_true(free):
-        b = choose(free, rows[FREE_B, i] / (k * growth), b)
-        cost = choose(free, rows[FREE_A, i] * growth, cost)
-        sigma = choose(free, share, e)
-    slope = cost * share
-    return Air(b, cost, slope, slope * share + cost * sigma * (log_snr * e - k) / (log_snr * log_snr), sigma)
+    below_cap = log_snr > rows[L_CAP, i]
+    if any_true(below_cap):
+        b = choose(below_cap, rows[FREE_B, i] / (k * exp_l), b)
+        cost = choose(below_cap, rows[FREE_A, i] * exp_l, cost)
+        sigma = choose(below_cap, k_over_l, e)
+    slope = cost * k_over_l
+    return Air(b, cost, slope, slope * k_over_l + cost * sigma * (log_snr * e - k) / (log_snr * log_snr), sigma)
 
 
-def e_and_k(log_snr: Any, growth: Any) -> Any:
+def e_and_k(log_snr: Any, exp_l: Any) -> Any:
     """Return e and k, given l and exp(l). For small l, the series k = l^2/2 - l^3/6 + ... avoids cancellation."""
-    e = 1.0 - 1.0 / growth
+    e = 1.0 - 1.0 / exp_l
     k = log_snr - e
     small = log_snr < 0.05
     if any_true(small):
@@ -196,17 +197,17 @@ def e_and_k(log_snr: Any, growth: Any) -> Any:
 def log_snr_at(b: Floats, rows: Floats) -> Floats:
     """Return l for the bandwidths `b` in Hz. An approximation suffices, because callers recompute b from l."""
     log_snr: Floats = np.log1p(rows[CAP_B] / b)
-    free = log_snr > rows[L_CAP]
-    if free.any():
-        x = log_snr[free]
-        target = np.log(rows[FREE_B][free] / b[free])
+    below_cap = log_snr > rows[L_CAP]
+    if below_cap.any():
+        x = log_snr[below_cap]
+        target = np.log(rows[FREE_B][below_cap] / b[below_cap])
         for _ in range(8):  # Newton on ln(k e^l), whose derivative is l / k
             _, k = e_and_k(x, np.exp(x))
             step = (np.log(k) + x - target) * k / x
             x = np.maximum(x - step, 0.05 * x)
             if (np.abs(step) <= 1e-5 * x).all():
                 break
-        log_snr[free] = x
+        log_snr[below_cap] = x
     return log_snr
 
 

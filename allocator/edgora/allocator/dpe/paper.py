@@ -1,4 +1,7 @@
-"""The entry points through which the platform uses the dpe paper."""
+"""The entry points through which the platform uses the dpe paper (data processing efficiency).
+
+Sizes are (users, servers). The printed rows are (users, servers, seconds) of DAUR, the paper's algorithm.
+"""
 
 from edgora.allocator.papers import Growth, Paper
 

@@ -1,4 +1,9 @@
-"""Convert a live fleet into a dpe instance, and a solution into the resources of each UE."""
+"""Convert a live fleet into a dpe instance, and a solution into the resources of each UE.
+
+DPE, the data processing efficiency, is the preference c times the bits processed per unit of cost. The cost is w_t
+times the delay plus w_e times the energy. phi is the offloaded share of a UE's data, and eta the cycles per bit.
+`model.Instance` and `model.Decision` explain the other symbols.
+"""
 
 from collections.abc import Sequence
 from typing import Any
@@ -16,7 +21,7 @@ __all__ = ["DPE_PLANS", "DpePlans"]
 
 
 class DpePlans:
-    """See `radio_plan.Plans`."""
+    """Implements `radio_plan.Plans`."""
 
     def instance(self, request: PlanRequest) -> Instance:
         costs = request.costs
@@ -62,14 +67,14 @@ class DpePlans:
         total = 0.0
         for means in ran:
             share = means.share
-            data = means.user.fuel / eta
+            bits = means.user.fuel / eta
             delay = means.seconds("upload") + means.seconds("run") + share.chain_us / 1e6
-            total += means.phi * data / (costs.w_t * delay + costs.w_e * means.joules("upload", "run"))
+            total += means.phi * bits / (costs.w_t * delay + costs.w_e * means.joules("upload", "run"))
             if "local" in means.ms and means.phi < 1.0:
                 local_cost = costs.w_t * means.seconds("local") + costs.w_e * means.joules("local")
-                total += (1.0 - means.phi) * data / local_cost
+                total += (1.0 - means.phi) * bits / local_cost
             else:  # nothing ran locally: use the ratio's limit, which depends only on the UE's CPU
-                watts = means.user.compute_w * (share.local_speed / means.user.clock) ** 3
+                watts = means.user.compute_w * (share.local_speed / means.user.clock) ** 3  # cubic in the speed
                 total += share.local_speed / eta / (costs.w_t + costs.w_e * watts)
         return costs.c * total
 

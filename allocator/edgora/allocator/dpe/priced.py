@@ -1,4 +1,7 @@
-"""The platform's own DPE solver: minimise the Lagrangian dual, then solve the associations that it does not exclude.
+"""The platform's own solver: minimise the Lagrangian dual, then solve the associations that it does not exclude.
+
+An association gives each user a server. Its value (`worth`) is the server part of the objective, with optimal
+resources; the user part is a constant. F3 to F9 are facts of dpe.md 4.
 
 1. `dual.descend` finds multipliers that minimise the dual bound D (dpe.md F7), in about a dozen Newton steps.
 2. Let U_nm be the surplus of user n on server m at these multipliers. The loss of a pair is its reduced cost, max_m'
@@ -68,6 +71,7 @@ class Listing:
     """
 
     def __init__(self, upper: Floats) -> None:
+        """`upper` (N, M) holds an upper bound on the surplus of each user on each server."""
         self.base: Ints = upper.argmax(axis=1)
         loss = upper.max(axis=1)[:, None] - upper
         order = np.argsort(loss, axis=1, kind="stable")
@@ -90,6 +94,7 @@ class Listing:
                 assoc[users[index]] = self._servers[users[index]][rank]
             batch.append((total_loss, assoc))
             index, rank = moves[-1] if moves else (-1, 0)  # `base` has no moves: its successor moves users[0]
+            # The three successors, in the order of the class docstring.
             if moves and rank + 1 < len(loss[users[index]]):
                 extra = loss[users[index]][rank + 1] - loss[users[index]][rank]
                 heapq.heappush(heap, (total_loss + extra, (*moves[:-1], (index, rank + 1))))
@@ -102,7 +107,7 @@ class Listing:
 
 
 class _Group(NamedTuple):
-    """The optimum of a set of users on a server."""
+    """The optimum of a set of users on a server. `columns` are their pair indices; the rest is as in `GroupOptima`."""
 
     worth: float
     bound: float
@@ -165,54 +170,57 @@ class GroupCache:
 
 
 @dataclass(slots=True)
-class _Run:
+class _Enumeration:
     """The state of the enumeration: the best association so far, and the upper bound."""
 
     model: Model
     search: Search
     cache: GroupCache
-    best: Ints
-    worth: float
+    best_assoc: Ints
+    best_value: float
     bound: float = np.inf
     """A proven upper bound on the server part."""
-    listed: int = 0
+    solved_count: int = 0
     curve: list[list[float]] = field(default_factory=list)
     """One entry per batch: the number of associations so far, the objective and the bound."""
 
-    def solve_listing(self, listing: Listing, dual_bound: float, limit: int) -> Status:
+    def solve_all(self, enumerator: Listing, dual_bound: float, limit: int) -> Status:
         """Solve associations by increasing loss until none is left, `limit` are done, or time runs out."""
         certified = -np.inf  # the largest certificate among the solved associations
-        size = _FIRST_BATCH
+        batch_size = _FIRST_BATCH
+        user_part = self.model.user_part
         while True:
-            max_loss = dual_bound - self.worth + _ROUNDING * abs(dual_bound)
-            batch = listing.next(min(size, limit - self.listed), max_loss)
+            max_loss = dual_bound - self.best_value + _ROUNDING * abs(dual_bound)
+            batch = enumerator.next(min(batch_size, limit - self.solved_count), max_loss)
             if not batch:
-                self.bound = min(self.bound, max(certified, self.worth))
+                self.bound = min(self.bound, max(certified, self.best_value))
                 return "optimal"
-            before = self.worth
+            previous_best = self.best_value
             for assoc, worth, bound in self.cache.value([assoc for _, assoc in batch]):
                 certified = max(certified, bound)
-                if worth > self.worth:
-                    self.best, self.worth = assoc, worth
-            self.listed += len(batch)
+                if worth > self.best_value:
+                    self.best_assoc, self.best_value = assoc, worth
+            self.solved_count += len(batch)
             last_loss, _ = batch[-1]  # no association that is still to come loses less
             self.bound = min(self.bound, max(certified, dual_bound - last_loss))
-            self.curve.append([self.listed, self.model.user_part + self.worth, self.model.user_part + self.bound])
-            if self.worth > before:
-                self.search.keep(self.found("interrupted"), self.model.user_part + self.worth)
+            self.curve.append([self.solved_count, user_part + self.best_value, user_part + self.bound])
+            if self.best_value > previous_best:
+                self.search.keep(self.found("interrupted"), user_part + self.best_value)
             if self.search.over():
                 return self.search.status()
-            if self.listed >= limit:
+            if self.solved_count >= limit:
                 return "done"
-            size = _BATCH
+            batch_size = _BATCH
 
     def found(self, status: Status, info: dict[str, object] | None = None) -> Found:
-        plan, residual = self.cache.decision(self.model, self.best)
-        bound = self.model.user_part + max(self.bound, self.worth)
+        plan, residual = self.cache.decision(self.model, self.best_assoc)
+        bound = self.model.user_part + max(self.bound, self.best_value)
         return Found(plan, bound, status, {**(info or {}), "residual": residual})
 
 
 class Priced(Options, frozen=True):
+    """The solver `priced`, with its options."""
+
     proof: bool | Switch = True
     """Whether to continue until optimality is proven. 0 selects the fast mode."""
     associations: Count = 50_000
@@ -223,22 +231,21 @@ class Priced(Options, frozen=True):
 
     def solve(self, model: Model, search: Search) -> Found:
         pairs = Pairs.of(model, compiled=bool(self.compiled))
-        market = Market(pairs)
-        descent = descend(market, search.over)
-        evaluation = market.look()
-        cache = GroupCache(pairs, market.points)
-        ((first, worth, _),) = cache.value([evaluation.surplus.argmax(axis=1)])
-        run = _Run(model, search, cache, first, worth)
-        search.keep(run.found("interrupted"), model.user_part + run.worth)
-        upper, dual_bound = market.certify(evaluation.bound - worth)
-        listing = Listing(upper)
+        dual = Market(pairs)
+        estimates = descend(dual, search.over)
+        evaluation = dual.look()
+        cache = GroupCache(pairs, dual.points)
+        ((assoc, worth, _),) = cache.value([evaluation.surplus.argmax(axis=1)])  # every user on its best server
+        run = _Enumeration(model, search, cache, assoc, worth)
+        search.keep(run.found("interrupted"), model.user_part + run.best_value)
+        upper, dual_bound = dual.certify(evaluation.bound - worth)
         run.bound = dual_bound
-        status = run.solve_listing(listing, dual_bound, self.associations if self.proof else _FAST_ASSOCIATIONS)
-        proven = run.bound - run.worth <= _PROOF_GAP * (model.user_part + run.worth)
+        status = run.solve_all(Listing(upper), dual_bound, self.associations if self.proof else _FAST_ASSOCIATIONS)
+        proven = run.bound - run.best_value <= _PROOF_GAP * (model.user_part + run.best_value)
         info: dict[str, object] = {
             "dual_bound": model.user_part + dual_bound,
-            "looks": [model.user_part + estimate for estimate in descent],
-            "associations": run.listed,
+            "looks": [model.user_part + estimate for estimate in estimates],
+            "associations": run.solved_count,
             "groups": run.cache.groups,
             "curve": run.curve,
         }

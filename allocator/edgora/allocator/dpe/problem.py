@@ -1,4 +1,4 @@
-"""The registry entry of the dpe problem: its instances, solvers and solutions."""
+"""The registry entry of the dpe problem (data processing efficiency): its instances, solvers and solutions."""
 
 from collections.abc import Mapping
 
@@ -20,6 +20,7 @@ SOLVERS: Mapping[str, str] = {
     "exact": f"{_PACKAGE}.solvers:Exact",
     "priced": f"{_PACKAGE}.priced:Priced",
 }
+"""Each solver's `module:class` path, which is imported on demand."""
 
 
 class DpeProblem(DecisionProblem):
@@ -31,7 +32,7 @@ class DpeProblem(DecisionProblem):
         return solver.solve(self.own(instance).model, search)
 
     def nothing(self, instance: object) -> Found:
-        """Return the fallback answer: GUCAA's greedy association with equal shares and maximal offloading."""
+        """Return the fallback answer: the greedy association, equal resource shares and maximal offloading."""
         model = self.own(instance).model
         return Found(model.average(model.gucaa(), model.instance.phi_max, model.gamma0), status="interrupted")
 

@@ -1,7 +1,10 @@
-"""Build, parse and score DPE solutions (dpe.md 2).
+"""Build, parse and score solutions for data processing efficiency (DPE; dpe.md 2).
 
 A solution's objective is computed here from the audited decision, never taken from the solver. Scoring recomputes the
 objective and compares, so it catches false claims in a file that was edited or written by another program.
+
+DPE is the sum of a user part, for the data processed locally, and a server part, for the offloaded data. C1 to C10 are
+the constraints that `Model.audit` checks.
 """
 
 import time
@@ -96,10 +99,12 @@ def score(instance: Instance, solution: Solution) -> Score:
     bound = solution.bound
     gap = None
     if bound is not None:
-        quick = _quick_objective(instance)
-        reached = quick if objective is None else max(quick, objective)
-        if bound < reached - _BOUND_TOLERANCE * abs(reached):
-            problems.append(f"bound is claimed {format_value(bound)}, but a decision is worth {format_value(reached)}")
+        quick_dpe = _quick_objective(instance)
+        best_known = quick_dpe if objective is None else max(quick_dpe, objective)
+        if bound < best_known - _BOUND_TOLERANCE * abs(best_known):
+            problems.append(
+                f"bound is claimed {format_value(bound)}, but a decision is worth {format_value(best_known)}"
+            )
         if objective is not None:
             server_bound = bound - model.user_part
             gap = (bound - objective) / server_bound if server_bound > 0.0 else 0.0

@@ -1,4 +1,4 @@
-"""The paper's baselines for DPE (dpe.md 3), and an exact solver for small instances.
+"""The paper's baselines for data processing efficiency (dpe.md 3), and an exact solver for small instances.
 
     rucaa    random association, equal resource shares
     gucaa    greedy association, equal resource shares
@@ -9,6 +9,9 @@ Users compete only with users of the same server (F3). For N users and M servers
 in batches: every set of users on every server. Dynamic programming over sets then finds the best partition. The value
 of set S on servers 0..m is the maximum, over subsets T of S, of the value of T on server m plus the value of the rest
 on servers 0..m-1. That takes 3^N steps per server.
+
+Symbols: phi is a user's offloaded share, gamma the part of its server CPU that processes data (gamma0 minimises delay),
+and fu its own CPU frequency. The objective is a constant user part plus a server part, the sum of the groups' values.
 """
 
 import dataclasses
@@ -50,7 +53,7 @@ class Gucro(Strict, frozen=True):
     """Keep GUCAA's association, offload as much as allowed, and optimise the resources."""
 
     resources: Literal["exact", "fp"] = "exact"
-    """`exact` finds the optimum for this association (dpe.md F5). `fp` runs the resource step of DAUR."""
+    """`exact` finds the optimum for this association (dpe.md F5). `fp` runs fractional programming."""
     solver: Literal["clarabel", "scs", "mosek"] = "clarabel"
     """The convex solver for `resources=fp`."""
 
@@ -91,6 +94,8 @@ _CHUNK_GROUPS = 2048
 
 
 class Exact(Options, frozen=True):
+    """Solve every set of users on every server, then choose the best partition."""
+
     def solve(self, model: Model, search: Search) -> Found:
         inst = model.instance
         if inst.N > MAX_USERS:
@@ -98,10 +103,10 @@ class Exact(Options, frozen=True):
         pairs = Pairs.of(model)
         greedy = continuous(model, model.gucaa(), pairs)
         search.keep(Found(greedy.decision, status="interrupted"), model.dpe(greedy.decision))
-        sets = np.arange(1, 1 << inst.N)
+        sets = np.arange(1, 1 << inst.N)  # the non-empty sets of users, as bit masks
         member = ((sets[:, None] >> np.arange(inst.N)) & 1) == 1  # whether each set holds each user
         values = np.zeros((inst.M, 1 << inst.N))
-        max_gap = 0.0
+        max_gap = 0.0  # between a group's value and its certificate, a proven upper bound on that value
         for m in range(inst.M):
             for offset in range(0, len(sets), _CHUNK_GROUPS):
                 if search.over():
@@ -115,7 +120,7 @@ class Exact(Options, frozen=True):
         best = continuous(model, _best_partition(values, inst.N), pairs)
         # A partition has at most min(M, N) groups, and each is at most `max_gap` below its certificate.
         bound = model.user_part + max(best.bound, best.worth + min(inst.M, inst.N) * max_gap)
-        info = {"groups": int(inst.M * len(sets)), "certificate": max_gap, "residual": best.residual}
+        info = {"groups": inst.M * len(sets), "certificate": max_gap, "residual": best.residual}
         found = Found(best.decision, bound, "optimal", info)
         search.keep(found, model.dpe(best.decision))
         return found
@@ -125,8 +130,8 @@ def _best_partition(set_values: Floats, users: int) -> Ints:
     """Return the best association. set_values[m, T] is the value on server m of the set of users with bit mask T."""
     servers = len(set_values)
     everyone = (1 << users) - 1
-    best = set_values[0].copy()
-    choices = [np.arange(everyone + 1)]
+    best = set_values[0]  # the best value of each set on the servers so far
+    choices = [np.arange(everyone + 1)]  # choices[m][S] is the subset of S that server m takes
     for m in range(1, servers):
         value = best.copy()
         choice = np.zeros(everyone + 1, dtype=np.int64)
@@ -140,7 +145,7 @@ def _best_partition(set_values: Floats, users: int) -> Ints:
         choices.append(choice)
     assoc = np.zeros(users, dtype=np.int64)
     unassigned = everyone
-    for m in range(servers - 1, -1, -1):
+    for m in reversed(range(servers)):
         group = int(choices[m][unassigned])
         assoc[((group >> np.arange(users)) & 1) == 1] = m
         unassigned &= ~group

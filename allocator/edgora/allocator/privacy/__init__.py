@@ -15,7 +15,15 @@ training    code that all learners share
 trained     learned policies and their file format, policy.npz
 learning    the entry points for training and evaluation
 
-qlearning, deep_q and afterstate hold the learning algorithms.
+qlearning   the paper's tabular learners: RLO, RL-privacy and CMDP
+deep_q      the paper's deep learner DRLO, and our ddqn-vec
+afterstate  our learner of the value of a slot's remaining buffer
+
+goals         the speed and quality goals of the benchmarks
+reproduction  the paper's figures and tables
+
+No other paper's folder is imported. A new learner subclasses `training.Learner` and `training.Agent`, and gets a line
+in `problem.LEARNERS`. A policy that needs no training goes into `policies.RULES`.
 """
 
 from edgora.allocator.privacy.model import Instance, Model, Outcome, SlotResult, State, draw

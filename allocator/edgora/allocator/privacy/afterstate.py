@@ -15,7 +15,8 @@ channel g' and load level', the value of buffer fill d0 is
 
 The first line keeps the stream on the device, where left(d0) remains buffered. The second line offloads it. Stream j
 has b_j bits and needs w_j cycles. The same device has l other streams with V bits in total, and the server has n other
-streams with Wk cycles in total. `policies.Stakes` defines stay, gain and the two prices.
+streams with Wk cycles in total. stay is the stream's reward if it is kept, and gain what offloading adds, both ignoring
+the other streams. The two prices are the reward lost per bit and per cycle waited for.
 
 W moves towards the discounted mean of v, with the step size 1 / visits^decay, where visits are counted per (g, level).
 The joint action is searched with these values of W. `copies` systems are simulated in parallel.
@@ -30,7 +31,7 @@ from edgora.allocator.arrays import Count, Discount
 from edgora.allocator.learn.network import Arrays
 from edgora.allocator.privacy.model import Bits, Floats, State, sum_of_others
 from edgora.allocator.privacy.policies import stakes
-from edgora.allocator.privacy.trained import Afterstate as Policy
+from edgora.allocator.privacy.trained import AfterstatePolicy
 from edgora.allocator.privacy.training import Agent, Learner
 
 __all__ = ["Afterstate"]
@@ -38,7 +39,8 @@ __all__ = ["Afterstate"]
 
 class _Agent(Agent):
     def start(self) -> None:
-        self._policy = Policy(self.instance, np.zeros((self.instance.constants.buffers, 2, 3)))
+        # The axes (2, 3) are the channel states and the load levels.
+        self._policy = AfterstatePolicy(self.instance, np.zeros((self.instance.constants.buffers, 2, 3)))
         self._visits = np.zeros((2, 3))
         self._next_action = self._policy.act(self.simulation.state)
         """The action for the next step. It is chosen before W is updated from the preceding slot."""
@@ -51,7 +53,7 @@ class _Agent(Agent):
         self._next_action[...] = self._policy.act(self.simulation.state)
         values = self._values_by_fill(self.simulation.state, self._next_action)
         for g, level in np.ndindex(self._visits.shape):
-            visited = (before.g == g) & (before.level == level)[:, None]  # (B,N)
+            visited = (before.g == g) & (before.level == level)[:, None]  # (systems, miners)
             if visited.any():
                 self._visits[g, level] += 1
                 target = self.options.discount * values[:, visited].mean(axis=(1, 2))
@@ -69,22 +71,26 @@ class _Agent(Agent):
         c = self.instance.constants
         model = self.instance.model
         W = self._policy.W
-        kb = state.D0 + state.D1
+        kb = state.D0 + state.D1  # buffered and new data
         other_work = sum_of_others(model.work(kb) * x, 1, 2)
         other_bits = sum_of_others(1000.0 * kb * ~x, 2)
         # Repeat each system once per buffer fill, and give that fill to all of its streams.
-        B = len(state.level)
-        rows = np.tile(np.arange(B), c.buffers)
-        D0 = np.broadcast_to(c.grid * np.repeat(np.arange(c.buffers), B)[:, None, None], (len(rows), *x.shape[1:]))
+        systems = len(state.level)
+        rows = np.tile(np.arange(systems), c.buffers)
+        D0 = np.broadcast_to(
+            c.grid * np.repeat(np.arange(c.buffers), systems)[:, None, None], (len(rows), *x.shape[1:])
+        )
         terms = stakes(model, State(state.D1[rows], D0, state.g[rows], state.level[rows], state.backlog[rows]))
         shape = (c.buffers, *x.shape)
-        fill = c.steps(model.buffer_after(D0 + state.D1[rows])).reshape(shape)
+        next_fill = c.steps(model.buffer_after(D0 + state.D1[rows])).reshape(shape)
         g, level = state.g[:, :, None], state.level[:, None, None]
         device_wait = 0.5 * terms.device_price * (other_bits + terms.bits.reshape(shape) * sum_of_others(~x, 2))
         server_wait = 0.5 * terms.wait_price * (other_work + terms.work.reshape(shape) * sum_of_others(x, 1, 2))
         stay, gain = terms.stay.reshape(shape), terms.gain.reshape(shape)
         # The two lines of v_j in the module's docstring: keep the stream, or offload it.
-        values: Floats = np.maximum(stay - device_wait + W[fill, g, level], stay + gain - server_wait + W[0, g, level])
+        values: Floats = np.maximum(
+            stay - device_wait + W[next_fill, g, level], stay + gain - server_wait + W[0, g, level]
+        )
         return values
 
 

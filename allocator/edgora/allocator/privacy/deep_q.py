@@ -1,6 +1,7 @@
 """Two deep Q-learning algorithms: the paper's DRLO, and our ddqn-vec.
 
 All miners share one network, and each miner acts on its own observation. A system has N miners with M streams each.
+In each time slot, x says which streams are offloaded. D1 is a stream's new data and D0 its buffered data.
 
 DRLO (algorithm 2, eq. 17) has hidden layers of 300 and 200 units and makes one update per slot, on a batch of 128. It
 has a target network: theta' in eq. 17, which the paper's listing omits. The target uses the plain maximum, as printed;
@@ -70,8 +71,8 @@ class DeepAgent(Agent):
     def update(self, rate: float) -> None:
         """Make one gradient step on a batch from the replay buffer, with learning rate `rate`."""
         batch = self.memory.sample(self.rng, self.options.batch)
-        loss, slope = self.loss(batch)
-        self.network.descend(batch["seen"], slope, rate)
+        loss, gradient = self.loss(batch)
+        self.network.descend(batch["seen"], gradient, rate)
         self.note(loss=loss)
         self.updates += 1
 
@@ -83,8 +84,9 @@ class DeepAgent(Agent):
 class _Drlo(DeepAgent):
     def start(self) -> None:
         M = self.instance.M
-        observation = ((width(self.instance),), np.float32)
         self._heads, self._choices = (1, 1 << M) if M <= MAX_JOINT else (M, 2)
+        # The shape and the type of each field of a transition.
+        observation = ((width(self.instance),), np.float32)
         action = ((self._heads, 1), np.int64)
         reward = ((), np.float32)
         self.build_network(
@@ -92,7 +94,7 @@ class _Drlo(DeepAgent):
         )
 
     def step(self, slot: int) -> None:
-        # Each miner acts epsilon-greedily on its own observation.
+        # Each miner acts epsilon-greedily on its own observation. There is one system, so [0] drops the batch axis.
         observation = features(self.simulation.state, self.instance)[0]
         action = self.epsilon_greedy(self._q_values(self.network, observation), slot)
         x = actions_to_bits(action[:, 0], self.instance.M) if self._heads == 1 else action == 1
@@ -111,9 +113,9 @@ class _Drlo(DeepAgent):
         values = self._q_values(self.network, batch["seen"])
         error = np.take_along_axis(values, batch["action"], axis=2) - target
         clipped = np.clip(error, -1.0, 1.0)
-        slope = np.zeros_like(values)
-        np.put_along_axis(slope, batch["action"], clipped / error.size, axis=2)
-        return clipped * (error - 0.5 * clipped), slope.reshape(len(slope), -1)
+        gradient = np.zeros_like(values)
+        np.put_along_axis(gradient, batch["action"], clipped / error.size, axis=2)
+        return clipped * (error - 0.5 * clipped), gradient.reshape(len(gradient), -1)
 
     def _q_values(self, network: Perceptron, observations: Floats) -> Floats:
         """Return the Q-values for `observations`, with shape (rows, heads, choices)."""
@@ -193,9 +195,9 @@ class _DdqnVec(DeepAgent):
             known    for each action, the known rewards of all actions in the next state
         """
         instance = self.instance
-        model = self.instance.model
+        model = instance.model
         scale = self.options.reward_scale
-        random_D0 = self.rng.uniform(0.0, instance.constants.B, before.D0.shape)
+        random_D0 = self.rng.uniform(0.0, instance.constants.B, before.D0.shape)  # B is a buffer's capacity
         redrawn = self.rng.random(x.shape[:2]) < self.options.anew
         state = replace(before, D0=np.where(redrawn[:, :, None], random_D0, before.D0))
         kb = state.D0 + state.D1
@@ -203,19 +205,19 @@ class _DdqnVec(DeepAgent):
         buffered = model.buffer_after(kb)
         other_streams = sum_of_others(x.sum(axis=2), 1)  # what the other miners have at the server
         other_work = sum_of_others((work * x).sum(axis=2), 1)
-        penalties, next_obs, rewards = [], [], []
+        wait_rewards, next_obs, next_rewards = [], [], []
         for bits in actions_to_bits(np.arange(2**instance.M), instance.M):
             waits = other_work * bits.sum()
             if not self.options.own:
                 waits = waits + other_streams * (work * bits).sum(axis=2)  # the waiting that this miner causes
-            penalties.append(-0.5 * scale * model.wait_price * waits)
+            wait_rewards.append(-0.5 * scale * model.wait_price * waits)
             next_state = replace(after, D0=np.where(bits, 0.0, buffered))
             next_obs.append(self._features(next_state, after))
-            rewards.append(scale * known_rewards(next_state, instance))
+            next_rewards.append(scale * known_rewards(next_state, instance))
         rows = {
-            "rest": np.stack(penalties, axis=2),
+            "rest": np.stack(wait_rewards, axis=2),
             "after": np.stack(next_obs, axis=2),
-            "known": np.stack(rewards, axis=2),
+            "known": np.stack(next_rewards, axis=2),
             "seen": self._features(state, before),
         }
         self.memory.add(**{name: array.reshape(-1, *array.shape[2:]) for name, array in rows.items()})
@@ -223,7 +225,7 @@ class _DdqnVec(DeepAgent):
     def _features(self, state: State, real_state: State) -> Floats32:
         """Return the observation of `state`, whose buffers were changed. The mean fill comes from `real_state`."""
         observation = features(state, self.instance)
-        if self.instance.N > 1:
+        if self.instance.N > 1:  # only then is there a mean fill, as the last feature
             observation[:, :, -1] = features(real_state, self.instance)[:, :, -1]
         return observation
 

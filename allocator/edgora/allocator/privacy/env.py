@@ -54,12 +54,12 @@ class PrivacyVectorEnv(VectorEnv[Floats32, Any, NDArray[Any]]):
         """Gymnasium passes `render_mode`, but nothing is rendered. Raises Refused for an invalid setting."""
         self.render_mode = render_mode
         self.num_envs = num_envs
-        self.instance = draw(0, settings)
+        self.instance = draw(0, settings)  # its seed is not used: `reset` seeds the simulation
         self.single_observation_space, self.single_action_space = _spaces(self.instance)
         self.observation_space = batch_space(self.single_observation_space, num_envs)
         self.action_space = batch_space(self.single_action_space, num_envs)
         self._simulation: Simulation | TableSimulation
-        if is_exact(self.instance):
+        if is_exact(self.instance):  # one miner with one stream: precompute every observation and metric
             tables = miner(self.instance)
             self._simulation = TableSimulation(tables, num_envs, 0)
             self._features = features(tables.states, self.instance)[:, 0]
@@ -83,7 +83,7 @@ class PrivacyVectorEnv(VectorEnv[Floats32, Any, NDArray[Any]]):
 
     def step(self, actions: Any) -> tuple[Floats32, NDArray[Any], Bools, Bools, dict[str, Any]]:
         if isinstance(self._simulation, TableSimulation):
-            cells = self._simulation.step(_checked_actions(actions, 1))
+            cells = self._simulation.step(_checked_actions(actions, max_action=1))
             info = dict(zip(self._metric_names, self._metrics.take(cells, axis=0).T, strict=True))
         else:
             info = self._simulation.step(_offload_bits(actions, self.instance)).means()
@@ -189,11 +189,11 @@ class MinersEnv(ParallelEnv):  # type: ignore[misc]  # pettingzoo publishes no t
     def step(self, actions: Mapping[str, Any]) -> tuple[dict[str, Any], ...]:
         """Return observations, rewards, terminations, truncations and infos, each keyed by agent."""
         agents = self.agents
-        outcome = self._simulation.step(_offload_bits(np.array([actions[agent] for agent in agents]), self.instance))
+        result = self._simulation.step(_offload_bits(np.array([actions[agent] for agent in agents]), self.instance))
         self._slots_played += 1
         truncated = self._slots_played >= self.instance.slots
-        rewards = dict(zip(agents, outcome.reward[0].tolist(), strict=True))
-        per_agent = zip(agents, outcome.P[0].tolist(), outcome.cost[0].tolist(), strict=True)
+        rewards = dict(zip(agents, result.reward[0].tolist(), strict=True))
+        per_agent = zip(agents, result.P[0].tolist(), result.cost[0].tolist(), strict=True)
         infos = {agent: {"privacy": privacy, "cost": cost} for agent, privacy, cost in per_agent}
         if truncated:
             self.agents = []

@@ -4,7 +4,9 @@ A simulation runs `copies` systems in parallel. It plays `settling` warm-up slot
 slots that are. The warm-up matters because buffers take tens of slots to fill: starting from empty buffers would favour
 policies that let data accumulate. With the same seed, all policies see the same random numbers.
 
-D1 is a stream's new data, D0 its buffered data, g the channel state, and level the server's background load.
+D1 is a stream's new data, D0 its buffered data, g the channel state, and level the server's background load (0..2).
+A system has N miners with M streams each, and x = 1 offloads a stream. D1 is one of K sizes, from D1_lo on in steps of
+`grid`.
 """
 
 import zipfile
@@ -71,11 +73,11 @@ class Simulation:
 
     def step(self, x: Bits | Ints) -> SlotResult:
         """Play one slot, offloading the streams where x is 1. Return the result and advance `state`."""
-        outcome = self.instance.model.slot(self.state, x)
+        result = self.instance.model.slot(self.state, x)
         D1 = self._new_data()
         g, level = _next_channel_and_level(self.rng, self.instance.constants.sigma, self.state.g, self.state.level)
-        self.state = State(D1, outcome.D0, g, level, outcome.backlog)
-        return outcome
+        self.state = State(D1, result.D0, g, level, result.backlog)
+        return result
 
     def _new_data(self) -> Floats:
         c = self.instance.constants
@@ -205,12 +207,12 @@ def play(
     backlogged_slots = 0.0
     rows = []
     for _ in range(slots):
-        outcome = simulation.step(checked_action(policy, simulation.state))
-        rows.append(outcome.means())
-        late += int(outcome.late.sum())
-        backlogged_slots += float((outcome.backlog > 0.0).mean())
+        result = simulation.step(checked_action(policy, simulation.state))
+        rows.append(result.means())
+        late += int(result.late.sum())
+        backlogged_slots += float((result.backlog > 0.0).mean())
     averages = Averages(**{name: float(np.mean([row[name] for row in rows])) for name in rows[0]})
-    power = averages.energy * instance.N / instance.constants.L_0
+    power = averages.energy * instance.N / instance.constants.L_0  # L_0 is the reference busy time
     table_cost = instance.beta * power + (1.0 - instance.beta) * 1e3 * averages.latency
     copy_rewards = np.mean([row["reward"] for row in rows], axis=0)
     return SimulationResult(averages, power, late, copy_rewards, backlogged_slots / slots, table_cost)
@@ -219,7 +221,7 @@ def play(
 def score(instance: Instance, seed: int, **size: int) -> tuple[float, float]:
     """Return the average rewards that count as score 0 (random policy) and score 1 (lookahead), for the same seed.
 
-    `size` is passed to `play`. Raises Refused if lookahead cannot be computed for the instance.
+    `size` holds `copies`, `slots` or `settling`. Raises Refused if lookahead cannot be computed for the instance.
     """
     references = Uniform(seed), lookahead(instance)
     low, high = (evaluate_policy(policy, instance, seed, **size)[0].reward for policy in references)
@@ -232,8 +234,8 @@ def evaluate_policy(
     """Return a policy's averages and the simulation that produced them, or None for it if the averages are exact."""
     if is_exact(instance):
         return exact_averages(decisions(policy, instance), instance), None
-    played = play(policy, instance, seed, **size)
-    return played.averages, played
+    simulated = play(policy, instance, seed, **size)
+    return simulated.averages, simulated
 
 
 def trace(policy: Policy, instance: Instance, seed: int, slots: int, path: Path) -> None:

@@ -17,7 +17,8 @@ level 0.
 The tables are exact only if every buffer fill lies on the grid (`Instance.tabular`) and the server finishes each slot's
 work, so that it never has a backlog. `Miner` checks both conditions.
 
-Array shapes use S for states, A for actions and U for afterstates. M is the number of streams.
+Array shapes use S for states, A for actions and U for afterstates. M is the number of streams. Of the constants, K is
+the number of sizes of new data, and sigma the probability that the channel keeps its state.
 """
 
 from dataclasses import dataclass, replace
@@ -76,31 +77,33 @@ class Miner:
             detail = f"grid is {c.grid:g}: the exact solver needs D1_lo ({c.D1_lo:g}), C ({c.C:g}) and B ({c.B:g}) to be multiples of it"
             raise Refused(detail, field="grid")
         self.instance = instance
-        self.M = instance.M
-        self.shape = (c.K,) * self.M + (c.buffers,) * self.M + (2, 3)
+        self.M = M = instance.M
+        self.shape = (c.K,) * M + (c.buffers,) * M + (2, 3)
         per_stream = c.K * c.buffers
-        max_states = MAX_STATES * 0.5**self.M
-        if 6 * per_stream**self.M > max_states:  # in integers, because a float would overflow with many streams
-            detail = f"M is {self.M}: exact tables would have 6 x {per_stream}^{self.M} states; the limit is {max_states:.3g}"
+        max_states = MAX_STATES * 0.5**M
+        if 6 * per_stream**M > max_states:  # in integers, because a float would overflow with many streams
+            detail = f"M is {M}: exact tables would have 6 x {per_stream}^{M} states; the limit is {max_states:.3g}"
             raise Refused(detail, field="M")
-        if self.M * 1000.0 * (c.D1_hi + c.B) * c.X > c.F:  # the most cycles that one slot can bring
+        if M * 1000.0 * (c.D1_hi + c.B) * c.X > c.F:  # a slot's most cycles, against the server's speed
             detail = f"F is {c.F:g}: the exact solver needs a server that finishes the work of every slot"
             raise Refused(detail, field="F")
         self.buffers = c.buffers
-        self.actions = 2**self.M
-        self.afterstates = 6 * c.buffers**self.M
-        self.bits = actions_to_bits(np.arange(self.actions), self.M)
+        self.actions = 2**M
+        self.afterstates = 6 * c.buffers**M
+        self.bits = actions_to_bits(np.arange(self.actions), M)
 
         # Enumerate all states as one batch of single-miner systems.
         axes = np.indices(self.shape).reshape(len(self.shape), -1)
-        D1, D0 = c.grid * axes[:-2].astype(np.float64).reshape(2, self.M, -1).transpose(0, 2, 1)[:, :, None]
+        # Both have the shape (S, 1, M). D1 is counted from its minimum, D1_lo.
+        D1, D0 = c.grid * axes[:-2].astype(np.float64).reshape(2, M, -1).transpose(0, 2, 1)[:, :, None]
         g, level = axes[-2:]
         self.states = State(c.D1_lo + D1, D0, g[:, None], level, np.zeros(len(level)))
         metrics, after = [], []
         for x in self.bits:
-            outcome = instance.model.slot(self.states, np.broadcast_to(x, D1.shape))
-            metrics.append(outcome.means())
-            buffer_index = c.steps(outcome.D0[:, 0]) @ c.buffers ** np.arange(self.M)[::-1]
+            result = instance.model.slot(self.states, np.broadcast_to(x, D1.shape))
+            metrics.append(result.means())
+            # The streams' buffer fills, read as the digits of one number.
+            buffer_index = c.steps(result.D0[:, 0]) @ c.buffers ** np.arange(M)[::-1]
             after.append(6 * buffer_index + 3 * g + level)
         self.metrics = {name: np.stack([means[name] for means in metrics], axis=1) for name in metrics[0]}
         """The reward, privacy, cost, energy and latency of every state and action, each (S,A)."""

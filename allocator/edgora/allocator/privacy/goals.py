@@ -6,6 +6,9 @@ M = 2 streams per miner. A learner's result is the worst of five training seeds.
 A single miner is evaluated exactly. Several miners are simulated for at least 160,000 miner-slots, with the same random
 numbers as the policies random, myopic and lookahead. Times are CPU seconds of training only, without imports. The cheap
 measurements come first.
+
+A score is the average reward, scaled so that the random policy has 0 and lookahead has 1. Lookahead is optimal for one
+miner. `_figure` takes a goal's name, a description, the measured value, its unit and its limit.
 """
 
 from collections.abc import Iterator
@@ -49,6 +52,7 @@ def measure(note: Note) -> Iterator[Measured]:
     """Measure every goal of this paper."""
     yield from planners()
     yield from best_of_environment(note)
+    # After each goal's name come its minimum score and its limit on the training time in seconds.
     yield from one_miner("afterstate", 10_000, "afterstate at 10,000 slots", 0.90, 5.0, note)
     yield from one_miner("ddqn-vec", 50_000, "ddqn-vec at 50,000 slots", 0.98, 20.0, note)
     yield from many_miners(note)
@@ -63,7 +67,7 @@ def planners() -> Iterator[Measured]:
         reward = exact_averages(decisions(solve_policy("RVI", instance), instance), instance).reward
         errors += [best_average(instance) - average, reward - average]
     tables = miner(make())
-    values = tables.discounted(0.85)[0].reshape(tables.shape)
+    values = tables.discounted(0.85)[0].reshape(tables.shape)  # by new data, buffer, channel and load level
     errors += (values[5, 0, :, 0] - DISCOUNTED).tolist()  # index 5 is 100 kb of new data
     yield _figure("VI and RVI exact", "greatest error of six exact values", max(map(abs, errors)), "", 1e-6)
 
@@ -77,21 +81,23 @@ def best_of_environment(note: Note) -> Iterator[Measured]:
 
 
 def one_miner(
-    learner: str, slots: int, name: str, least: float, limit_s: float | None, note: Note
+    learner: str, slots: int, name: str, min_score: float, limit_s: float | None, note: Note
 ) -> Iterator[Measured]:
     """Measure a learner on a single miner: its worst score over all seeds and betas, and its longest training.
 
-    The goals are a score of at least `least` and, unless `limit_s` is None, a training of at most `limit_s` seconds.
+    The goals are `min_score` and, unless `limit_s` is None, a training of at most `limit_s` seconds.
     """
-    worst_score, longest_s = _measure_learner(learner, slots, (1,), 1, note)
-    yield _figure(f"N=1 {name}", f"worst score of {len(SEEDS)} seeds, both beta", worst_score, "", least, least=True)
+    worst_score, longest_s = _measure_learner(learner, slots, (1,), streams=1, note=note)
+    yield _figure(
+        f"N=1 {name}", f"worst score of {len(SEEDS)} seeds, both beta", worst_score, "", min_score, least=True
+    )
     if limit_s is not None:
         yield _figure(f"N=1 {name}", "longest training", longest_s, "s", limit_s)
 
 
 def many_miners(note: Note) -> Iterator[Measured]:
     """Compare ddqn-vec with lookahead, and afterstate with myopic, on systems of several miners."""
-    worst_score, longest_s = _measure_learner("ddqn-vec", 40_000, (5, 10), 2, note)
+    worst_score, longest_s = _measure_learner("ddqn-vec", 40_000, (5, 10), streams=2, note=note)
     goal = "N = 5, 10: ddqn-vec at 40,000 slots"
     yield _figure(goal, "worst score against lookahead", worst_score, "", 0.93, least=True)
     yield _figure(goal, "longest training", longest_s, "s", 30.0)
@@ -111,10 +117,12 @@ def many_miners(note: Note) -> Iterator[Measured]:
     yield _figure("N=5 afterstate beats myopic", label, min(significances), "", 2.0, least=True)
 
 
-def _measure_learner(learner: str, slots: int, sizes: tuple[int, ...], streams: int, note: Note) -> tuple[float, float]:
-    """Return a learner's worst score and longest training time over all miner counts (`sizes`), betas and seeds."""
+def _measure_learner(
+    learner: str, slots: int, miner_counts: tuple[int, ...], streams: int, note: Note
+) -> tuple[float, float]:
+    """Return a learner's worst score and longest training time over all miner counts, betas and seeds."""
     scores, cpu_s = [], []
-    for miners, beta in product(sizes, BETAS):
+    for miners, beta in product(miner_counts, BETAS):
         instance = make(N=miners, M=streams, beta=beta)
         low, high = score(instance, EVALUATION_SEED)
         for seed in SEEDS:
@@ -127,7 +135,7 @@ def _measure_learner(learner: str, slots: int, sizes: tuple[int, ...], streams: 
 
 def _paired_gain(result: SimulationResult, baseline: SimulationResult) -> tuple[float, float]:
     """Return the mean and the standard error of the paired reward differences. Both runs must use the same seed."""
-    gain = result.copies - baseline.copies
+    gain = result.copies - baseline.copies  # `copies` holds the mean reward of each simulated system
     return float(gain.mean()), float(gain.std(ddof=1) / len(gain) ** 0.5)
 
 

@@ -118,6 +118,7 @@ class PrivacyLearning:
             _resolve_policy(policy, instance)
 
     def trial(self, settings: Settings) -> Trial:
+        """Describe a short evaluation of a trained policy against `myopic`: its data, seeds and settings."""
         instance_settings, _ = _split_settings(settings)
         instance_settings.pop("slots", None)  # the length of the training does not apply to the trial
         instance = draw(0, instance_settings)

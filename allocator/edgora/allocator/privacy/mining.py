@@ -1,6 +1,9 @@
 """Adapts the privacy model to a UE that mines.
 
 The UE is one miner with one stream of data, so each of the model's axes (systems, miners, streams) has length 1.
+
+Symbols: D1 is the new data, one of K sizes from D1_lo on in steps of `grid`. D0 is the buffered data and g the channel
+(0 bad, 1 good). E, L and P are energy, latency and privacy.
 """
 
 import numpy as np
@@ -52,7 +55,7 @@ class PrivacyMiner:
 class PrivacyMiners:
     """Implements `edgora.allocator.mining.Miners`."""
 
-    compared = ("NO", "EO", "myopic")
+    compared = ("NO", "EO", "myopic")  # offload nothing, offload everything, maximise the current slot's reward
 
     def miner(self, policy: str, beta: float) -> PrivacyMiner:
         """Create a miner with the named policy. `beta` is the weight of energy against latency.

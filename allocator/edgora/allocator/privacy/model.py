@@ -9,6 +9,9 @@ Data sizes are in kb; results are in joules, seconds and cycles. The module `slo
 
 The server processes streams in random order, so on average a stream waits for half of every other stream's work. The
 same holds on the device. This waiting is the only coupling between streams.
+
+Symbols: D1 is a stream's new data, D0 its buffered data, and g the miner's channel (0 bad, 1 good). E, L and P are
+energy, latency and privacy. `Constants` explains the rest.
 """
 
 from collections.abc import Mapping
@@ -93,6 +96,7 @@ class Constants(Strict, metaclass=ReleasedFields, frozen=True, kw_only=True, ren
     r_0: Positive = 1.5e6
     """Uplink rate over a bad channel, bit/s."""
 
+    # The following are not fields, so no setting changes them.
     t_l = 4.75e-7
     """Processing time on the device, s/bit."""
     e_l = 3.25e-7
@@ -161,6 +165,7 @@ class Instance:
     slots: int
     """Length of a training run and of a trace, in slots."""
     params: Mapping[str, object] = field(hash=False)
+    """The constants that were set explicitly. Files record only these."""
     constants: Constants
 
     @cached_property
@@ -191,7 +196,7 @@ class Model:
         """Cost per second of one stream's latency. It includes 1 / M, because a miner averages over its streams."""
         self.wait_price = (self.latency_price + self.energy_price * c.P_C) / c.F
         """Cost to a stream of each cycle of work that is queued ahead of it at the server."""
-        self._Q = np.array(c.Q)
+        self._background_work = np.array(c.Q)
 
     def work(self, kb: Floats) -> Floats:
         """Return the cycles that the server needs for `kb` of data."""
@@ -199,7 +204,7 @@ class Model:
 
     def queued_work(self, state: State) -> Floats:
         """Return the work already queued at the server when the slot starts, cycles (B,)."""
-        return self._Q[state.level] + state.backlog
+        return self._background_work[state.level] + state.backlog
 
     waiting = queued_work  # backward compatibility
 

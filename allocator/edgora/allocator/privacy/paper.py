@@ -15,8 +15,8 @@ PAPER = Paper(
     reproduction="edgora.allocator.privacy.reproduction",
     items=("fig4", "fig5", "fig6", "fig7", "table2", "table3"),
     environments=(
-        Environment(_ENV, _MODULE, {}, batch=1024, goal=5_000_000.0),
-        Environment(_ENV, _MODULE, {"N": 5, "M": 2}, batch=128),
+        Environment(_ENV, _MODULE, {}, batch=1024, goal=5_000_000.0),  # slots per second; one miner with one stream
+        Environment(_ENV, _MODULE, {"N": 5, "M": 2}, batch=128),  # five miners with two streams each
         Environment(_ENV, _MODULE, {}, batch=1),
     ),
 )

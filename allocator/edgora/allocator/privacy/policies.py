@@ -14,6 +14,8 @@ for the streams that it processes itself. So `Stakes` computes the value of a de
 
 A policy can add the value of future slots, either per stream in `gain`, or in `joint` with one value for each of a
 miner's 2^M actions.
+
+In a state, D1 is a stream's new data, D0 its buffered data, g the channel (0 bad, 1 good), and level the server's load.
 """
 
 from collections.abc import Callable, Mapping
@@ -84,17 +86,17 @@ class Stakes:
     """Additional value of each of a miner's actions (B,N,2^M)."""
 
     def for_miner(self, i: int) -> "Stakes":
-        """Return the stakes of miner i only."""
+        """Return the terms of miner i only."""
         arrays = {name: getattr(self, name) for name in ("stay", "gain", "work", "bits", "joint")}
         return replace(self, **{name: array[:, i : i + 1] for name, array in arrays.items() if array is not None})
 
-    def worth(self, x: Bits, n: Ints | int = 0, W: Floats | float = 0.0) -> Floats:
+    def worth(self, x: Bits, other_streams: Ints | int = 0, other_work: Floats | float = 0.0) -> Floats:
         """Return each miner's value of offloading the streams where x is 1, not counting `stay` (B,N).
 
-        The other miners have `n` streams with `W` cycles in total at the server. Their waiting is counted too.
+        The other miners have `other_streams` streams of `other_work` cycles in total at the server. Their waits count.
         """
         local = ~x
-        server_wait = (W + np.vecdot(self.work, x)) * np.maximum(n + x.sum(axis=2) - 1, 0)
+        server_wait = (other_work + np.vecdot(self.work, x)) * np.maximum(other_streams + x.sum(axis=2) - 1, 0)
         device_wait = np.vecdot(self.bits, local) * np.maximum(local.sum(axis=2) - 1, 0)
         wait_cost = 0.5 * (self.wait_price * server_wait + self.device_price * device_wait)
         value: Floats = np.vecdot(self.gain, x) - wait_cost
@@ -116,7 +118,7 @@ def stakes(model: Model, state: State) -> Stakes:
     offloaded = np.arange(2).repeat(kb.size)[:, None, None]
     result = model.slot(State(*(np.concatenate((values, values)) for values in streams)), offloaded)
     stay, offload = result.reward.reshape(2, *state.D1.shape)
-    device_price = model.latency_price * model.constants.t_l
+    device_price = model.latency_price * model.constants.t_l  # t_l is the device's seconds per bit
     return Stakes(stay, offload - stay, model.work(kb), 1000.0 * kb, model.wait_price, device_price)
 
 
@@ -138,7 +140,7 @@ def best_response(slot: Stakes) -> Bits:
     for _ in range(SWEEPS):
         before = x.copy()
         for i in range(N):
-            own_stakes = slot.for_miner(i)
+            own_terms = slot.for_miner(i)
             own_x = x[:, i : i + 1].copy()
             x[:, i] = False  # so that the sums count only the other miners
             other_streams = x.sum(axis=(1, 2))[:, None]
@@ -149,7 +151,7 @@ def best_response(slot: Stakes) -> Bits:
                 for bits in actions_to_bits(np.arange(2 ** len(group)), len(group)):
                     candidate = own_x.copy()
                     candidate[:, :, group] = bits
-                    value = own_stakes.worth(candidate, other_streams, other_work)
+                    value = own_terms.worth(candidate, other_streams, other_work)
                     better = value > best_value + _MIN_GAIN
                     own_x[better] = candidate[better]
                     best_value = np.where(better, value, best_value)
@@ -234,7 +236,7 @@ class Planned:
     def __init__(self, instance: Instance, U: Floats) -> None:
         """`U` is the value of each afterstate, already discounted, in the order of `exact.Miner`."""
         self._instance = instance
-        self._U = U.reshape((instance.constants.buffers,) * instance.M + (2, 3))
+        self._U = U.reshape((instance.constants.buffers,) * instance.M + (2, 3))  # each D0, then g and level
 
     def act(self, state: State) -> Bits:
         M = self._instance.M
@@ -260,7 +262,7 @@ class Table(Uniform):
     """
 
     def __init__(self, instance: Instance, table: Floats, seed: int = 0) -> None:
-        """`table` (K, buffers, 2, 3) holds probabilities of offloading. Entries of 0 and 1 are deterministic."""
+        """`table` holds probabilities of offloading. Entries of 0 and 1 are deterministic."""
         super().__init__(seed)
         self._constants = instance.constants
         self._table = table

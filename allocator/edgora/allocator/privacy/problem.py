@@ -46,7 +46,7 @@ class PrivacyProblem(TracedProblem):
         trace(policy_of(found), system, system.seed or 0, system.slots, solver.trace)
         return replace(found, info={**found.info, "trace": str(solver.trace)})
 
-    def nothing(self, instance: object) -> Found:  # noqa: ARG002  # any instance's
+    def nothing(self, instance: object) -> Found:  # noqa: ARG002  # the same for every instance
         """Return the fallback plan, which offloads nothing."""
         return Found(Plan(Constant(offload=False)), status="interrupted")
 
@@ -67,9 +67,9 @@ class PrivacyProblem(TracedProblem):
         elif hasattr(answer, "policy"):
             answer = answer.policy
         if isinstance(answer, Policy):
-            checked_action(answer, Simulation(system, 1, 0).state)
+            checked_action(answer, Simulation(system, batch=1, seed=0).state)
             return Found(Plan(answer))
-        if system.M == 1:
+        if system.M == 1:  # one stream per miner
             with suppress(Refused):
                 return Found(Plan(Table.of(answer, system)))
         detail = "must answer something with act(state), or for one stream a table of chances by D1, D0, g, level"

@@ -51,6 +51,7 @@ class QAgent(Agent):
     def start(self) -> None:
         c = self.instance.constants
         levels = 3 if self.options.level else 1
+        # The axes are D1, D0, g, level and the action: keep or offload.
         self.table = Streams(self.instance, np.zeros((c.K, c.buffers, 2, levels, 2)))
         self.tables["Q"] = self.table.Q
 
@@ -63,25 +64,25 @@ class QAgent(Agent):
         x = self.table.act(state)
         explores = self.rng.random(x.shape) < self.epsilon(slot)
         x = np.where(explores, self.rng.random(x.shape) < 0.5, x)
-        outcome = self.play(x)
+        result = self.play(x)
         # Update each stream's cell, using its miner's reward / M.
         max_q = Q[self.table.indices(self.simulation.state)].max(axis=-1)
-        next_value = self.bootstrap_value(max_q, (c.steps(outcome.D0), state.g[:, :, None]))
-        target = self.training_reward(outcome)[:, :, None] / self.instance.M + c.gamma * next_value
+        next_value = self.bootstrap_value(max_q, (c.steps(result.D0), state.g[:, :, None]))
+        target = self.training_reward(result)[:, :, None] / self.instance.M + c.gamma * next_value
         cell = (*index, x.astype(np.int64))
         np.add.at(Q, cell, self.options.alpha * (target - Q[cell]))
         self.updates += 1
 
-    def training_reward(self, outcome: SlotResult) -> Floats:
+    def training_reward(self, result: SlotResult) -> Floats:
         """Return the reward that each miner learns from (B,N)."""
-        return outcome.reward
+        return result.reward
 
-    def bootstrap_value(self, best: Floats, _left: tuple[Ints, Ints]) -> Floats:
+    def bootstrap_value(self, max_q: Floats, _afterstate: tuple[Ints, Ints]) -> Floats:
         """Return the bootstrap value for each stream's target (B,N,M).
 
-        `best` is max Q of the next state. `_left` indexes the post-decision state: remaining buffer and channel.
+        `max_q` is max Q of the next state. `_afterstate` indexes the post-decision state: remaining buffer and channel.
         """
-        return best
+        return max_q
 
     def learned(self) -> Arrays:
         return {"Q": self.table.Q}
@@ -123,9 +124,9 @@ class _RlPrivacyAgent(QAgent):
             self.sums.clear()
         super().step(slot)
 
-    def bootstrap_value(self, best: Floats, left: tuple[Ints, Ints]) -> Floats:
-        np.add.at(self._U, left, self.options.alpha * (best - self._U[left]))
-        return self._U[left]
+    def bootstrap_value(self, max_q: Floats, afterstate: tuple[Ints, Ints]) -> Floats:
+        np.add.at(self._U, afterstate, self.options.alpha * (max_q - self._U[afterstate]))
+        return self._U[afterstate]
 
 
 class RlPrivacy(QLearner, frozen=True):
@@ -133,7 +134,7 @@ class RlPrivacy(QLearner, frozen=True):
 
     agent = _RlPrivacyAgent
     algo = "RL-privacy"
-    level = False
+    level = False  # not an option here: the state never includes the load level
 
     past_beta: Share = 0.8
     """The energy weight beta during pretraining."""
@@ -152,9 +153,9 @@ class _CmdpAgent(QAgent):
         self._floor = default_floor(self.instance) if floor is None else floor
         self._multiplier = self.tables["multiplier"] = np.array(self.options.multiplier_first)
 
-    def training_reward(self, outcome: SlotResult) -> Floats:
-        reward: Floats = self._multiplier * outcome.P - outcome.cost
-        new_multiplier = self._multiplier + self.options.multiplier_step * (self._floor - outcome.P.mean())
+    def training_reward(self, result: SlotResult) -> Floats:
+        reward: Floats = self._multiplier * result.P - result.cost
+        new_multiplier = self._multiplier + self.options.multiplier_step * (self._floor - result.P.mean())
         self._multiplier[...] = max(0.0, new_multiplier)
         self.note(multiplier=self._multiplier)
         return reward
@@ -166,7 +167,7 @@ class Cmdp(QLearner, frozen=True):
     agent = _CmdpAgent
     libraries = ("numpy", "scipy")
     algo = "CMDP"
-    level = True
+    level = True  # not an option here: the state always includes the load level
 
     floor: NotNegative | None = None
     """Minimum average privacy. Null means 0.88 of the privacy of the optimal discounted policy."""
@@ -221,25 +222,28 @@ def cheapest(tables: Miner, floor: float) -> tuple[Floats, float, float]:
 
     cost, privacy = tables.metrics["cost"], tables.metrics["privacy"]
     states = len(cost)
-    K = tables.instance.constants.K
+    cells = 2 * states  # the variables o(s,x)
+    afterstates = tables.afterstates
+    K = tables.instance.constants.K  # the number of sizes of new data, all equally likely
     sum_actions = kron(eye_array(states), np.ones((1, 2)))  # sum_x o(s,x)
-    coordinates = (tables.after.ravel(), np.arange(2 * states))
-    to_afterstate = coo_array((np.ones(2 * states), coordinates), shape=(tables.afterstates, 2 * states))
-    to_state = kron(np.full((K, 1), 1.0 / K), kron(eye_array(tables.afterstates // 6), tables.moves.T))
-    blocks: list[Any] = [[sum_actions, -to_state], [to_afterstate, -eye_array(tables.afterstates)]]
+    coordinates = (tables.after.ravel(), np.arange(cells))
+    to_afterstate = coo_array((np.ones(cells), coordinates), shape=(afterstates, cells))
+    # From an afterstate, new data are drawn, the buffer stays, and the 6 pairs (g, level) follow their Markov chain.
+    to_state = kron(np.full((K, 1), 1.0 / K), kron(eye_array(afterstates // 6), tables.moves.T))
+    blocks: list[Any] = [[sum_actions, -to_state], [to_afterstate, -eye_array(afterstates)]]
     balance: Any = block_array(blocks)
-    y_zeros = np.zeros(tables.afterstates)  # zero coefficients for the y variables
+    y_zeros = np.zeros(afterstates)  # zero coefficients for the y variables
     result: Any = linprog(
         np.append(cost, y_zeros),
         A_ub=-np.append(privacy, y_zeros)[None],
         b_ub=[-floor],
-        A_eq=block_array([[balance], [coo_array(np.append(np.ones(2 * states), y_zeros)[None])]]),
+        A_eq=block_array([[balance], [coo_array(np.append(np.ones(cells), y_zeros)[None])]]),
         b_eq=np.append(np.zeros(balance.shape[0]), 1.0),
         method="highs-ds",
     )
     if result.status != 0:
         raise Refused(f"floor is {floor:.6g}: no policy keeps that much privacy on average", field="floor")
-    occupancy = np.maximum(result.x[: 2 * states].reshape(states, 2), 0.0)
+    occupancy = np.maximum(result.x[:cells].reshape(states, 2), 0.0)
     multiplier = -float(result.ineqlin.marginals[0])
     probabilities = occupancy[:, 1] / np.maximum(occupancy.sum(axis=1), 1e-300)  # 0 in states that are never entered
     return probabilities.reshape(tables.shape), float(result.fun), multiplier

@@ -7,6 +7,9 @@ The learning curves and the privacy figure (fig4, fig7) use one miner with w_P =
 cost, power and latency (fig5, fig6, table2, table3) use w_P = 0, so the agents minimise cost only. This is needed
 because privacy has a cost, and no single policy is best in both (privacy.md 5). Systems with several streams are
 simulated, with the same random numbers for all policies.
+
+CMDP and RL-privacy are learners that the paper compares with; afterstate and lookahead are our own policies, and RVI is
+the exact optimum. "Printed" values are the paper's.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -39,7 +42,7 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
             curve = learning_curve(LEARNING, algo, {"beta": beta, "slots": slots}, "greedy", seeds, note, label)
             rows += [(beta, algo, *point) for point in curve]
             points += [(f"beta = {beta:g}", algo, point) for point in curve]
-            ours = f"{curve[-1][1]:.2f} of {references['best average']:.2f}"
+            ours = f"{curve[-1][1]:.2f} of {references['best average']:.2f}"  # a point is (slot, mean, deviation)
             printed.append(Printed(f"{algo}, beta {beta:g}, final reward", paper_values[algo, beta], ours))
     return Reproduction(
         title="Fig. 4: reward over training, RLO and DRLO",
@@ -172,7 +175,7 @@ def _miners_table(item: str, beta: float, setting: Setting, note: Note) -> Repro
     printed = [
         Printed(
             f"{row.algorithm}, N = {row.N}: power, latency, cost",
-            TABLES[beta][row.algorithm][row.N == 10],
+            TABLES[beta][row.algorithm][row.N == 10],  # entry 0 is for five miners, entry 1 for ten
             f"{row.power_W:.1f} W, {row.latency_ms:.1f} ms, {row.table_cost:.1f}",
         )
         for row in rows
@@ -204,10 +207,12 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
     rows: Rows = []
     curves: dict[str, list[tuple[float, float]]] = {}  # the points (kb, privacy) of each algorithm
     for kb in sizes:
+        # New data are uniform on D1_lo..D1_hi. C is what the device processes per slot, and B its buffer; all in kb.
         instance = make(params=Params(D1_lo=kb / 2, D1_hi=3 * kb / 2, C=100.0, B=300.0, grid=5.0))
         tables = miner(instance)
         note(f"privacy.fig7: {kb} kb")
-        averages = {"RVI": tables.averages(tables.table(tables.greedy(tables.best[1], 1.0)))}
+        _, afterstate_values = tables.best
+        averages = {"RVI": tables.averages(tables.table(tables.greedy(afterstate_values, discount=1.0)))}
         for name, pretraining in (("DRLO", {}), ("RL-privacy", {"past_slots": slots})):
             policy = solve_policy(name, instance, {"slots": slots, "log_every": slots, **pretraining})
             averages[name] = exact_averages(decisions(policy, instance), instance)

@@ -64,7 +64,7 @@ class Score(claims.Score, frozen=True, kw_only=True):
 
 
 def copies_of(instance: Instance) -> int:
-    """Return how many systems an evaluation simulates. With many miners, fewer systems give as many samples."""
+    """Return how many systems an evaluation simulates. Beyond ten miners, fewer systems give as many samples."""
     return max(4, min(evaluation.COPIES, evaluation.COPIES * 10 // instance.N))
 
 
@@ -104,7 +104,7 @@ def load(data: bytes, instance: Instance) -> Solution:
     if is_exact(instance) != (solution.policy is not None):
         raise Refused("policy must be there for one miner with one stream, and only then", field="policy")
     if solution.policy is not None:
-        Table.of(solution.policy, instance)
+        Table.of(solution.policy, instance)  # refuses an invalid table
     return solution
 
 
@@ -153,8 +153,10 @@ def _evaluate(instance: Instance, policy: Policy) -> tuple[dict[str, float | Non
         }
     normalised = None
     with suppress(Refused):
-        floor, best = evaluation.score(instance, seed, copies=copies)
-        normalised = (averages.reward - floor) / (best - floor) if best > floor else None
+        random_reward, best_reward = evaluation.score(instance, seed, copies=copies)
+        normalised = (
+            (averages.reward - random_reward) / (best_reward - random_reward) if best_reward > random_reward else None
+        )
     return {"objective": averages.reward, **averages.shown(), "score": normalised}, method
 
 

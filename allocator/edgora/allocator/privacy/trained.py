@@ -1,7 +1,8 @@
 """Learned policies and their file format, policy.npz.
 
 A system has N miners with M streams each; B is the number of systems in a batch. D1 is a stream's new data, D0 its
-buffered data, g the channel state (0 bad, 1 good), and level the server's background load.
+buffered data, g the channel state (0 bad, 1 good), and level the server's background load. D1 has K
+possible sizes, and `buffers` stands for the number of possible sizes of D0.
 
 A file holds arrays and a header. The header has `problem`, `kind`, the system that the policy was trained for, and its
 `grid` of data sizes. A tabular policy works only on instances with the same grid. There are four kinds:
@@ -37,7 +38,7 @@ from edgora.wire.errors import Refused
 
 __all__ = [
     "MAX_JOINT",
-    "Afterstate",
+    "AfterstatePolicy",
     "Floats32",
     "Network",
     "Residual",
@@ -58,7 +59,7 @@ __all__ = [
 
 def width(instance: Instance) -> int:
     """Return the number of features per miner."""
-    return 2 * instance.M + 4 + (2 if instance.N > 1 else 0)
+    return 2 * instance.M + 4 + (2 if instance.N > 1 else 0)  # D1 and D0; g and three levels; the two means
 
 
 def features(state: State, instance: Instance) -> Floats32:
@@ -142,7 +143,7 @@ class Streams:
         return values[..., 1] > values[..., 0]
 
 
-class Afterstate:
+class AfterstatePolicy:
     """Maximises the exact reward of the slot plus the learned value of each stream's remaining buffer."""
 
     def __init__(self, instance: Instance, W: Floats | None) -> None:
@@ -153,9 +154,9 @@ class Afterstate:
         model = self._instance.model
         next_fill = self._instance.constants.steps(model.buffer_after(state.D0 + state.D1))
         g, level = state.g[:, :, None], state.level[:, None, None]
-        slot = stakes(model, state)
+        terms = stakes(model, state)
         # Offloading leaves an empty buffer instead of `next_fill`.
-        return best_response(replace(slot, gain=slot.gain + self.W[0, g, level] - self.W[next_fill, g, level]))
+        return best_response(replace(terms, gain=terms.gain + self.W[0, g, level] - self.W[next_fill, g, level]))
 
 
 def _checked_table(instance: Instance, table: Floats | None, *shapes: tuple[int, ...]) -> Floats:
@@ -191,7 +192,7 @@ def build_policy(arrays: Arrays, head: Mapping[str, object], instance: Instance)
         if head.get("grid") != grid:
             detail = f"policy: is a table for {head.get('grid')} kb (D1_lo, D1_hi, B, grid), the instance has {grid}"
             raise Refused(detail, field="policy")
-        return Streams(instance, arrays.get("Q")) if kind == "streams" else Afterstate(instance, arrays.get("W"))
+        return Streams(instance, arrays.get("Q")) if kind == "streams" else AfterstatePolicy(instance, arrays.get("W"))
     scale = head.get("scale") if kind == "residual" else 0.0
     if kind not in {"network", "residual"} or not isinstance(scale, float) or not 0.0 <= scale < 1e6:
         raise Refused(f"policy: kind {kind!r} with scale {scale!r} is not known", field="policy")
@@ -224,5 +225,6 @@ def unpacked(text: str, instance: Instance) -> Policy:
     return build_policy(*network.unpacked(text, "info.weights"), instance)
 
 
+Afterstate = AfterstatePolicy  # backward compatibility
 known = known_rewards  # backward compatibility
 of = build_policy  # backward compatibility

@@ -52,13 +52,15 @@ class Agent(training.Agent):
         raise NotImplementedError
 
     def play(self, x: Bits) -> SlotResult:
-        outcome = self.simulation.step(x)
-        self.note(reward=outcome.reward, privacy=outcome.P)
-        return outcome
+        """Play one slot, offloading the streams where x is true, and log its reward and privacy."""
+        result = self.simulation.step(x)
+        self.note(reward=result.reward, privacy=result.P)
+        return result
 
     def epsilon(self, slot: int) -> float:
         """Return the probability of a random action in this slot, and log it."""
-        phase_slots = -self.first if self.first else self.slots  # epsilon decays during the pretraining, if any
+        # Epsilon decays during the pretraining, whose slots have negative numbers, or else during the run.
+        phase_slots = -self.first or self.slots
         schedule = Linear(self.options.epsilon_first, self.options.epsilon_last, self.options.explore * phase_slots)
         epsilon = schedule.at(slot - self.first)
         self.note(epsilon=epsilon)
@@ -103,7 +105,7 @@ class Learner(Options, metaclass=ReleasedFields, frozen=True):
     def solve(self, instance: Instance, search: Search) -> Found:
         """Train in a temporary folder until the run or the search ends. Return the learned policy as a `Plan`."""
 
-        def note(progress: Progress) -> None:
+        def note(progress: Progress) -> None:  # reports the greedy policy's exact reward, else the training reward
             search.report(progress.figures.get("greedy", progress.figures["reward"]), None)
 
         with tempfile.TemporaryDirectory() as folder:

@@ -5,6 +5,8 @@ table2       times and iterations by size, for both forms of the semidefinite re
 relaxation   fig2 and fig3: five roundings from random starts, and the effect of the rank penalty
 chain        fig4: the sequence of problem transformations
 comparison   fig5 to fig7: convergence, the methods' results, DPE against time, and parameter sweeps
+
+Each item is a function (setting, note) -> Reproduction. A new one is exported here and listed in `dpe.paper`.
 """
 
 from edgora.allocator.dpe.reproduction.chain import fig4

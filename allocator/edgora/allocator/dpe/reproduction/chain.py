@@ -1,4 +1,7 @@
-"""fig4: a diagram of the sequence of problems that DAUR solves, labelled with the functions that solve them."""
+"""fig4: a diagram of the sequence of problems that DAUR solves, labelled with the functions that solve them.
+
+DAUR is the paper's algorithm. P1 to P3 are the paper's forms of the problem; `dpe.daur` explains their symbols.
+"""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -22,6 +25,7 @@ class Stage:
     """The functions and classes that implement this stage. The box shows their names."""
     x: float
     y: float
+    """x and y are the centre of the box, within 0..1 from the lower left."""
 
     @property
     def names(self) -> list[str]:
@@ -59,6 +63,7 @@ ARROWS = (
     ("lift", "rank one", ""),
     ("rank one", "rounding", ""),
 )
+"""(from, to, label). An arrow with a label points both ways."""
 
 
 def fig4(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - the diagram has no quick mode

@@ -3,6 +3,10 @@
 fig5   convergence of the convex programs, and the DPE of each method
 fig6   DPE against CPU time
 fig7   DPE against bandwidth, server and user CPU frequency, power, weights and preference
+
+DPE is the objective, data processing efficiency. DAUR, the paper's algorithm, alternates an association step (QCQP) and
+a resource step (FP). AAUCO is its first step; RUCAA, GUCAA and GUCRO are baselines. A network is a drawn instance, by
+default of 10 users and 2 servers. "Printed" values are the paper's.
 """
 
 from collections.abc import Mapping, Sequence
@@ -53,7 +57,7 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
     for name, mean in means.items():
         points.append(("DPE, Mbit per unit cost", "here", (name, mean.mean, mean.half)))
     points += [("DPE, Mbit per unit cost", "printed, one network", (name, value, 0.0)) for name, value in PAPER.items()]
-    inside = sum(means[m].low <= PAPER[m] <= means[m].high for m in PAPER)
+    within = sum(means[m].low <= PAPER[m] <= means[m].high for m in PAPER)
     gap = float(np.mean([by_method["daur"].below(by_method["optimum"]) for by_method in runs]))
     return Reproduction(
         title="Convergence, and the methods compared",
@@ -67,7 +71,7 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
             f"and {len(resources) - 1}. (c) holds in part. RUCAA and GUCAA are last and DAUR is first, but here AAUCO "
             f"({means['aauco'].mean:.2f}) is above GUCRO ({means['gucro'].mean:.2f}), the paper has it below: with "
             "gamma at its delay-optimal split and phi free, a good association is worth more than good resources. The "
-            f"printed figures are of one unnamed network; {inside} of 5 lie within what our {len(runs)} networks span. "
+            f"printed figures are of one unnamed network; {within} of 5 lie within what our {len(runs)} networks span. "
             f"DAUR's server part is on average {gap:.2f} % below the optimum, which the paper does not have."
         ),
         figure=lines(points, "", ""),
@@ -155,15 +159,15 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
     )
 
 
-def by_solve(model: Model, step: Mapping[str, Any], began_s: float = 1e-5, first: float | None = None) -> Floats:
+def by_solve(model: Model, step: Mapping[str, Any], start_s: float = 1e-5, start_dpe: float | None = None) -> Floats:
     """Return rows of (CPU seconds, DPE): one for the start of a resource step, and one after each solve.
 
-    `began_s` and `first` are the time and the DPE at the end of the preceding step. Without a preceding step, the curve
-    starts from equal shares, which take too little time to measure.
+    `start_s` and `start_dpe` are the time and the DPE at the end of the preceding step. Without a preceding step, the
+    curve starts from equal shares, which take too little time to measure.
     """
-    seconds = began_s + np.cumsum([0.0, *(solve["cpu_s"] for solve in step["solves"])])
+    seconds = start_s + np.cumsum([0.0, *(solve["cpu_s"] for solve in step["solves"])])
     dpe = model.user_part + np.array(step["server_parts"])
-    dpe[0] = dpe[0] if first is None else first
+    dpe[0] = dpe[0] if start_dpe is None else start_dpe
     return np.column_stack((seconds, dpe))
 
 
@@ -178,6 +182,7 @@ class Sweep(NamedTuple):
     """One panel of fig7: the values of one draw setting, and the paper's results for comparison."""
 
     part: str
+    """The panel's letter."""
     label: str
     points: Mapping[str, Mapping[str, object]]
     """The draw settings to override, by tick label."""
@@ -186,6 +191,7 @@ class Sweep(NamedTuple):
 
 
 def _scaled(name: str, unit: float, values: Sequence[float]) -> dict[str, dict[str, object]]:
+    """Return the points of a sweep that sets the draw setting `name` to each of `values` times `unit`."""
     return {f"{value:g}": {name: value * unit} for value in values}
 
 
@@ -247,6 +253,7 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
 
 
 def _paragraph(means: Mapping[tuple[str, str], Mapping[str, Spread]]) -> str:
+    """Write the verdict of fig7. `means` holds each method's DPE, by (panel letter, tick label)."""
     ordered = sum(
         point["rucaa"].mean <= point["aauco"].mean <= point["daur"].mean <= point["optimum"].mean + 1e-9
         for point in means.values()

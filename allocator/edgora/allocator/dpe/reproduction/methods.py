@@ -2,6 +2,10 @@
 
 A run's CPU time excludes compiling the convex programs. `warm` does that beforehand, because it is needed once per
 size, not once per network. AAUCO is the first step of DAUR, so its value and time come from DAUR's record.
+
+DPE is the objective, data processing efficiency: a constant user part plus a server part. A network is a drawn
+instance. DAUR is the paper's algorithm. RUCAA, GUCAA and GUCRO are its baselines: a random or a greedy association with
+equal resource shares, and the greedy one with optimised resources.
 """
 
 from collections.abc import Iterator, Mapping
@@ -40,6 +44,7 @@ __all__ = [
 ]
 
 COLUMNS = ("item", "x", "method", "seed", "dpe", "server_part", "cpu_s")
+"""The columns of the CSV tables. `x` is the value on the figure's horizontal axis."""
 
 METHODS = ("rucaa", "gucaa", "aauco", "gucro", "daur", "optimum")
 LABELS: Mapping[str, str] = {name: name if name == "optimum" else name.upper() for name in METHODS}
@@ -75,10 +80,10 @@ def run(name: str, model: Model, **settings: object) -> Run:
     return Run(model.dpe(plan), model.server_part(plan), cpu_s, found)
 
 
-def warm(users: int, servers: int, **settings: object) -> None:
+def warm(users: int, servers: int) -> None:
     """Compile the convex programs for one size, and trigger all other one-time initialisation."""
     model = draw(0, {"N": users, "M": servers}).model
-    run("daur", model, outer=1, dc_rounds=1, fp_iters=1, **settings)
+    run("daur", model, outer=1, dc_rounds=1, fp_iters=1)
     run("gucro", model)
     run_optimum(model)
 

@@ -2,6 +2,9 @@
 
 fig2 compares five roundings of the same relaxed solutions, starting from random resources. fig3 shows how the rank
 penalty's weight affects the rank gap, and how much the penalty improves the objective.
+
+DAUR is the paper's algorithm, and AAUCO its first association step. The objective is DPE, data processing efficiency.
+The rank gap is how far the relaxed matrix is from rank one. A network is a drawn instance; a size is (users, servers).
 """
 
 import dataclasses
@@ -38,29 +41,30 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
         model = draw(seed).model
         rng = np.random.default_rng([seed, 1])
         assoc = model.gucaa()
-        half = np.full(model.instance.N, 0.5)
+        half_phi = np.full(model.instance.N, 0.5)
         for start in range(starts):
             initial = random_start(model, assoc, rng)
             shares = nominal(model, initial.p, model.gamma0)
             for rank in RANKS:
                 options = StepOptions(rank=rank, rounding="hungarian")
-                step = associate(model, assoc, half, shares, options, rng=rng, at=initial)
+                step = associate(model, assoc, half_phi, shares, options, rng=rng, at=initial)
                 if rank == "keep":
                     is_rank_one.append(step.rounds.ended == "rank one")
                 for method in ROUNDINGS:
                     chosen, cpu_s = timed(rounded, step.lifted, method, rng)
-                    equal = model.average(chosen, 0.0, model.gamma0)
-                    value = model.dpe(dataclasses.replace(equal, phi=step.phi, p=initial.p, fu=model.best_fu))
+                    equal_shares = model.average(chosen, 0.0, model.gamma0)
+                    value = model.dpe(dataclasses.replace(equal_shares, phi=step.phi, p=initial.p, fu=model.best_fu))
                     dpes[rank, method].append(value)
                     cpu_ms[method].append(1e3 * cpu_s)
                     table.append((f"fig2 {rank}", start, method, seed, value, value - model.user_part, cpu_s))
 
     means = {key: spread(values) for key, values in dpes.items()}
     mean_ms = {method: float(np.mean(times)) for method, times in cpu_ms.items()}
-    drop = {method: means["drop", method].mean for method in ROUNDINGS}
+    drop = {method: means["drop", method].mean for method in ROUNDINGS}  # the mean DPE without the penalty
     best = max(drop, key=drop.__getitem__)
     runs = len(is_rank_one)
     rank_ones = sum(is_rank_one)
+    # How far the five roundings differ in each run with the penalty.
     spans = [max(values) - min(values) for values in zip(*(dpes["keep", method] for method in ROUNDINGS), strict=True)]
     agreeing = sum(rank_one and span < 1e-9 for rank_one, span in zip(is_rank_one, spans, strict=True))
     averages = f"Hungarian {means['keep', 'hungarian'].mean:.2f}, rank-1 {means['keep', 'rank1'].mean:.2f}"
@@ -133,7 +137,7 @@ def fig3(setting: Setting, note: Note) -> Reproduction:
             result = run("aauco", draw(seed).model, tau_w=tau)
             gaps[tau].append(result.steps[0]["rank_gaps"][-1])
             table.append(("fig3a", tau, "rank_gap", seed, gaps[tau][-1], None, result.cpu_s))
-    losses: dict[str, dict[str, list[float]]] = {}
+    losses: dict[str, dict[str, list[float]]] = {}  # percent below the optimum, by size and rank option
     for users, servers in SIZES[: 2 if setting.quick else 3]:
         size = f"{users} x {servers}"
         note(f"dpe.fig3 (b): rank kept and dropped at {size}")

@@ -1,7 +1,8 @@
 """table2: iterations and run times of DAUR by size, and the run time of the paper's full lift.
 
 The full lift is the semidefinite relaxation with a single matrix over all users. FP is the resource step (fractional
-programming), and QCQP the association step (a quadratically constrained quadratic program).
+programming), and QCQP the association step (a quadratically constrained quadratic program). DAUR, the paper's
+algorithm, alternates them. An SDP is one solve of the relaxation, which by default has one small block per user.
 """
 
 from typing import Any
@@ -29,17 +30,17 @@ SCS_S = 120.0
 
 def cost(result: Run) -> dict[str, float]:
     """Summarise a run of DAUR: outer iterations, solves of each kind, mean iterations per relaxation, CPU seconds."""
-    sdps, fps = (
+    sdp_solves, fp_solves = (
         [solve for step in result.steps if step["step"] == kind for solve in step["solves"]]
         for kind in ("association", "resources")
     )
     return {
         "outer": sum(step["step"] == "association" for step in result.steps),
-        "sdps": len(sdps),
-        "fps": len(fps),
-        "iterations": float(np.mean([solve["iterations"] for solve in sdps])),
-        "sdp_s": sum(solve["cpu_s"] for solve in sdps),
-        "fp_s": sum(solve["cpu_s"] for solve in fps),
+        "sdps": len(sdp_solves),
+        "fps": len(fp_solves),
+        "iterations": float(np.mean([solve["iterations"] for solve in sdp_solves])),
+        "sdp_s": sum(solve["cpu_s"] for solve in sdp_solves),
+        "fp_s": sum(solve["cpu_s"] for solve in fp_solves),
         "cpu_s": result.cpu_s,
     }
 
@@ -48,7 +49,7 @@ def table2(setting: Setting, note: Note) -> Reproduction:
     table: Rows = []
     printed: list[Printed] = []
     points: Points = []
-    # Formatted for the text, one entry per size.
+    # Formatted for the text, one entry per size: the number of networks, DAUR's seconds, and its gap in percent.
     networks = []
     times = []
     gaps = []
@@ -71,12 +72,14 @@ def table2(setting: Setting, note: Note) -> Reproduction:
             full, full_s = full_lift(users, servers)
             table.append(("table2 full", f"{users}x{servers}", "full", 0, None, None, full_s))
 
-        fps, iterations, sdp_s, fp_s, total = PAPER[users, servers]
+        fp_rounds, iterations, sdp_s, fp_s, total_s = PAPER[users, servers]
         mean = {field: float(np.mean([summary[field] for summary in costs])) for field in costs[0]}
         outer = mean["outer"]
         printed += [
             Printed(
-                f"{size}: FP rounds", str(fps), f"{mean['fps'] / outer:.1f} an outer round, {outer:.1f} outer rounds"
+                f"{size}: FP rounds",
+                str(fp_rounds),
+                f"{mean['fps'] / outer:.1f} an outer round, {outer:.1f} outer rounds",
             ),
             Printed(
                 f"{size}: QCQP iterations",
@@ -85,13 +88,13 @@ def table2(setting: Setting, note: Note) -> Reproduction:
             ),
             Printed(
                 f"{size}: QCQP, FP, total",
-                f"{sdp_s:g} s, {fp_s:g} s, {total:g} s",
+                f"{sdp_s:g} s, {fp_s:g} s, {total_s:g} s",
                 f"{mean['sdp_s']:.3f} s, {mean['fp_s']:.3f} s, {mean['cpu_s']:.3f} s",
             ),
             Printed(f"{size}: full lift", "as above", full),
         ]
         seconds = {
-            "printed (Mosek, their machine)": total,
+            "printed (Mosek, their machine)": total_s,
             "full lift (see table)": full_s,
             "one block a user": mean["cpu_s"],
         }
@@ -122,7 +125,7 @@ def table2(setting: Setting, note: Note) -> Reproduction:
 def full_lift(users: int, servers: int) -> tuple[str, float | None]:
     """Time the full lift on network 0. Return a description and the CPU seconds."""
     model = draw(0, {"N": users, "M": servers}).model
-    if users == 10:
+    if users == 10:  # only the smallest size runs all of DAUR; the others solve one relaxation
         run("aauco", model, lift="full", rank="drop")  # compile
         daur = run("daur", model, lift="full")
         relaxations = cost(daur)["sdps"]
@@ -141,7 +144,7 @@ def one_relaxation(model: Model, solver: Any, *, full: bool = True) -> tuple[flo
     inst = model.instance
     program = relaxation(inst.N, inst.M, inst.phi_min, inst.phi_max, "full" if full else "blocks", False)
     shares = nominal(model, inst.p_max, model.gamma0)
-    pair_gains = gains(model, model.gucaa(), np.full(inst.N, 0.5), shares, "user")
+    pair_gains = gains(model, model.gucaa(), np.full(inst.N, 0.5), shares, "user")  # at DAUR's start
     limits = (1e-4, SCS_S) if solver == "scs" else ()  # tolerance and time limit
     solved, _, value = program.solve(pair_gains, shares, model, None, solver, *limits)
     return value, solved.cpu_s
