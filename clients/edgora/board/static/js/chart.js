@@ -1,13 +1,14 @@
 // The drawing of a plot (plot.js): an element that configures uPlot and destroys it when it leaves the page.
 
 import uPlot from "../vendor/uplot/uPlot.esm.js";
-import { clear, h } from "./dom.js";
-import { clockText, formatNumber } from "./formats.js";
-import { legendSample, markers, readColours, seriesStyle } from "./series.js";
-import { onThemeChange } from "./shell/themes.js";
+import { h, setChildren } from "./dom.js";
+import { formatNumber, formatPlotTime } from "./plot-formats.js";
+import { legendSample, markers, readColours, seriesStyle } from "./series-styles.js";
+import { onThemeChange } from "./shell/theme-switch.js";
 
 const Y_AXIS_WIDTH = 68; // px, with its label
 const MAX_BAR_WIDTH = 48; // px
+const CURSOR_HIDDEN = -10; // px: uPlot hides a cursor that is left of the plot
 // Steps between y ticks. uPlot would also take 2.5, which needs one more digit.
 const Y_STEPS = Array.from({ length: 30 }, (_, index) => [1, 2, 5].map((factor) => Number(`${factor}e${index - 12}`))).flat();
 
@@ -26,7 +27,7 @@ function lineOptions({ series, time, step }, columns, styles) {
   return {
     data: columns,
     xScale: { time: Boolean(time), range: [first - margin, last + margin] },
-    xAxis: { space: 90, values: (_, ticks, _axis, _space, tickStep) => ticks.map((x) => (time ? clockText(x, tickStep) : formatNumber(x))) },
+    xAxis: { space: 90, values: (_, ticks, _axis, _space, tickStep) => ticks.map((x) => (time ? formatPlotTime(x, tickStep) : formatNumber(x))) },
     series: styles.map(({ colour, dash, shape }, index) => ({
       stroke: colour, width: 2, dash, paths: step ? uPlot.paths.stepped({ align: 1 }) : uPlot.paths.linear(),
       points: { show: true, width: 1.5, fill: colour, paths: (u) => markers(u, series[index].points, shape) },
@@ -39,7 +40,9 @@ function barOptions({ names }, columns, styles, width) {
   const groupWidth = width / names.length;
   const barWidth = Math.min(0.8 / styles.length, MAX_BAR_WIDTH / groupWidth); // in x units: a group is 1 wide
   const longestName = Math.max(...names.map((name) => name.length));
+  // Names are slanted if the longest does not fit under its group, at about 7.5 px per character.
   const labelRotation = longestName * 7.5 > groupWidth ? { rotate: 40, size: Math.min(92, 24 + longestName * 5) } : {};
+  // Each bar's left edge and width. uPlot counts series from 1, and `unit: 1` means x units.
   const disp = { x0: { unit: 1, values: (_, series) => xs.map((x) => x + (series - 1 - styles.length / 2) * barWidth) }, size: { unit: 1, values: () => [barWidth] } };
   return {
     data: [xs, ...columns.slice(1).map((values) => xs.map((x) => values[x] || null))],
@@ -81,19 +84,19 @@ export class Chart extends HTMLElement {
   // Draw at the real pixel width, so that text keeps its size on a phone. Return a legend sample for each series.
   draw(spec, columns) {
     this.width = this.clientWidth;
-    this.bars = Boolean(spec.bars);
+    this.isBarChart = Boolean(spec.bars);
     const colours = readColours(this);
     const styles = spec.series.map(({ style }, index) => seriesStyle(style ?? index, colours));
     this.destroy();
-    clear(this, columns[0].length ? null : h("p", {}, spec.empty));
+    setChildren(this, columns[0].length ? null : h("p", {}, spec.empty));
     if (columns[0].length) this.plot = this.createPlot(spec, columns, styles, colours);
-    return styles.map((style) => legendSample(style, this.bars));
+    return styles.map((style) => legendSample(style, this.isBarChart));
   }
 
   createPlot(spec, columns, styles, { ink, grid }) {
     const width = Math.max(240, this.width);
-    const rightPadding = this.bars ? 14 : 28; // room for half of the last tick's text
-    const { data, xScale, xAxis, series } = (this.bars ? barOptions : lineOptions)(spec, columns, styles, width - Y_AXIS_WIDTH - rightPadding);
+    const rightPadding = this.isBarChart ? 14 : 28; // room for half of the last tick's text
+    const { data, xScale, xAxis, series } = (this.isBarChart ? barOptions : lineOptions)(spec, columns, styles, width - Y_AXIS_WIDTH - rightPadding);
     const { fontFamily } = getComputedStyle(this);
     const line = { show: true, stroke: ink, width: 1, size: 4 };
     const axis = { stroke: ink, font: `12px ${fontFamily}`, labelFont: `600 12px ${fontFamily}`, labelSize: 18, gap: 3, border: line, ticks: line };
@@ -102,7 +105,8 @@ export class Chart extends HTMLElement {
       scales: { x: xScale, y: { range: (_, min, max) => yRange(min, max, spec.zero ?? true) } },
       axes: [
         { ...axis, label: spec.xLabel, size: 28, grid: { show: false }, ...xAxis },
-        { ...axis, label: spec.yLabel, size: Y_AXIS_WIDTH - 18, grid: { stroke: grid, width: 1 }, values: (_, ticks) => ticks.map(formatNumber), incrs: Y_STEPS.filter((step) => step >= 1 || !spec.whole) },
+        { ...axis, label: spec.yLabel, size: Y_AXIS_WIDTH - 18, grid: { stroke: grid, width: 1 },
+          values: (_, ticks) => ticks.map(formatNumber), incrs: Y_STEPS.filter((step) => step >= 1 || !spec.whole) },
       ],
       cursor: { y: false, dataIdx: (_, _series, index) => index, points: { size: 14, width: 2.5, fill: "transparent" } },
       hooks: { ready: [() => this.setCursor(this.cursorIndex)] },
@@ -119,9 +123,9 @@ export class Chart extends HTMLElement {
     this.cursorIndex = index;
     const { plot } = this;
     if (!plot?.status) return;
-    const left = index === null ? -10 : plot.valToPos(plot.data[0][index], "x");
+    const left = index === null ? CURSOR_HIDDEN : plot.valToPos(plot.data[0][index], "x");
     const width = index === null ? 0 : plot.over.clientWidth / plot.data[0].length;
-    if (this.bars) plot.setSelect({ left: left - width / 2, width, top: 0, height: plot.over.clientHeight });
+    if (this.isBarChart) plot.setSelect({ left: left - width / 2, width, top: 0, height: plot.over.clientHeight });
     else plot.setCursor({ left, top: 0 });
   }
 }

@@ -44,7 +44,7 @@ export function svg(tag, attrs, ...children) {
 }
 
 // Remove all children of an element, then append `children`.
-export function clear(element, ...children) {
+export function setChildren(element, ...children) {
   element.replaceChildren();
   return append(element, ...children);
 }
@@ -62,7 +62,7 @@ export function link(hash, text, attrs) {
 }
 
 export function taskLink(id) {
-  return link(`#/task/${id}`, short(id), { title: id, class: "mono" });
+  return link(`#/task/${id}`, shortHex(id), { title: id, class: "mono" });
 }
 
 // Create a table. A heading is a string or {text, class}. A row is an array of cells, each a string, a node or {cell,
@@ -110,13 +110,13 @@ function copyButton(text, label = "text") {
 }
 
 // Show a digest, address or signature in short form, with the full value as tooltip and a button to copy it.
-export function digest(hex, label = "digest") {
+export function copyableHex(hex, label = "digest") {
   if (hex === null || hex === undefined) return h("span", { class: "muted" }, "none");
-  return h("span", { class: "digest" }, h("code", { title: hex, "data-full": hex }, short(hex)), " ", copyButton(hex, label));
+  return h("span", { class: "digest" }, h("code", { title: hex, "data-full": hex }, shortHex(hex)), " ", copyButton(hex, label));
 }
 
 // Show a shell command with a copy button.
-export function command(text, label = "command") {
+export function copyableCommand(text, label = "command") {
   return h("div", { class: "command" }, h("pre", {}, h("code", {}, text)), copyButton(text, label));
 }
 
@@ -152,40 +152,42 @@ export function addRovingFocus(group) {
 
 const groupDigits = (digits) => digits.replace(/\B(?=(\d{3})+(?!\d))/g, ",");
 
+export const capitalize = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+
 // Format a number, BigInt or decimal string as an integer with thousands separators.
-export function integer(value) {
+export function formatInteger(value) {
   const text = String(value);
   return text.startsWith("-") ? `-${groupDigits(text.slice(1))}` : groupDigits(text);
 }
 
 // Shorten a long hex value to its two ends: 0x123456..cdef.
-export function short(hex, head = 6, tail = 4) {
+export function shortHex(hex, head = 6, tail = 4) {
   if (!hex) return "";
   return hex.length <= head + tail + 4 ? hex : `${hex.slice(0, 2 + head)}..${hex.slice(-tail)}`;
 }
 
 // Format an amount in wei.
-export function wei(amount) {
-  return amount === null || amount === undefined ? "none" : `${integer(amount)} wei`;
+export function formatWei(amount) {
+  return amount === null || amount === undefined ? "none" : `${formatInteger(amount)} wei`;
 }
 
 // Format an amount of wei in gwei, with as many decimals as it needs to be exact.
-export function gwei(amount) {
+export function formatGwei(amount) {
   if (amount === null || amount === undefined) return "none";
   const value = BigInt(amount);
   const magnitude = value < 0n ? -value : value;
   const decimals = String(magnitude % 1_000_000_000n).padStart(9, "0").replace(/0+$/, "");
-  return `${value < 0n ? "-" : ""}${integer(magnitude / 1_000_000_000n)}${decimals ? `.${decimals}` : ""} gwei`;
+  return `${value < 0n ? "-" : ""}${formatInteger(magnitude / 1_000_000_000n)}${decimals ? `.${decimals}` : ""} gwei`;
 }
 
 // Format an amount of wei as a price: exact below 100 gwei, otherwise rounded up to whole gwei.
-export function price(amount) {
+export function formatPrice(amount) {
   const value = BigInt(amount);
-  return value < 100_000_000_000n ? gwei(value) : `${integer((value + 999_999_999n) / 1_000_000_000n)} gwei`;
+  return value < 100_000_000_000n ? formatGwei(value) : `${formatInteger((value + 999_999_999n) / 1_000_000_000n)} gwei`;
 }
 
 // Format a duration given in ms, in the unit that suits its length.
-export function ms(duration) {
+export function formatDuration(duration) {
   if (duration === null || duration === undefined) return "none";
   const magnitude = Math.abs(duration);
   const sign = duration < 0 ? "-" : "";
@@ -196,11 +198,11 @@ export function ms(duration) {
   return `${sign}${Math.floor(minutes / 60)} h ${minutes % 60} min`;
 }
 
-export function fuel(amount) {
-  return amount === null || amount === undefined ? "none" : `${integer(amount)} fuel`;
+export function formatFuel(amount) {
+  return amount === null || amount === undefined ? "none" : `${formatInteger(amount)} fuel`;
 }
 
-export function octets(count) {
+export function formatOctets(count) {
   if (count === null || count === undefined) return "none";
   if (count < 1024) return `${count} B`;
   return count < 1024 * 1024 ? `${(count / 1024).toFixed(1)} KiB` : `${(count / 1024 / 1024).toFixed(2)} MiB`;
@@ -209,24 +211,30 @@ export function octets(count) {
 const timeFormat = new Intl.DateTimeFormat(undefined, { hour: "2-digit", minute: "2-digit", second: "2-digit", fractionalSecondDigits: 3, hourCycle: "h23" });
 const dateFormat = new Intl.DateTimeFormat(undefined, { dateStyle: "medium" });
 
-export const zone = Intl.DateTimeFormat().resolvedOptions().timeZone;
+export const TIME_ZONE = Intl.DateTimeFormat().resolvedOptions().timeZone;
 
-export function clock(at) {
+// Format a time, given in Unix ms, in the viewer's time zone: 13:04:05.120.
+export function formatClock(at) {
   return timeFormat.format(at);
 }
 
+// Format a time like `formatClock`, but without the milliseconds: 13:04:05.
+export function formatClockSeconds(at) {
+  return formatClock(at).slice(0, "hh:mm:ss".length);
+}
+
 // Format a ledger time in UTC, to the millisecond.
-export function utc(at) {
+export function formatUtc(at) {
   return `${new Date(at).toISOString().slice(11, 23)} UTC`;
 }
 
 // Create a <time> element in the viewer's time zone, with the date unless it is today. The tooltip has the ledger time.
-export function time(at) {
+export function timeElement(at) {
   if (at === null || at === undefined) return h("span", { class: "muted" }, "not yet");
   const date = new Date(at);
   const isToday = date.toDateString() === new Date().toDateString();
-  return h("time", { datetime: date.toISOString(), "data-ms": at, title: `ledger time ${date.toISOString()} (${at} ms); your zone is ${zone}` },
-    isToday ? clock(at) : `${dateFormat.format(date)} ${clock(at)}`);
+  return h("time", { datetime: date.toISOString(), "data-ms": at, title: `ledger time ${date.toISOString()} (${at} ms); your zone is ${TIME_ZONE}` },
+    isToday ? formatClock(at) : `${dateFormat.format(date)} ${formatClock(at)}`);
 }
 
 // Whether the viewer's time zone equals UTC, the ledger's zone, at time `at`.
@@ -235,7 +243,7 @@ export const isUtc = (at) => new Date(at).getTimezoneOffset() === 0;
 // Show a time in the viewer's time zone, followed by the UTC time if that differs.
 export function timeWithUtc(at) {
   const omitUtc = at === null || at === undefined || isUtc(at);
-  return h("span", { class: "times" }, time(at), omitUtc ? null : [" ", h("small", { class: "muted ledger-time" }, utc(at))]);
+  return h("span", { class: "times" }, timeElement(at), omitUtc ? null : [" ", h("small", { class: "muted ledger-time" }, formatUtc(at))]);
 }
 
 // ---- screen readers

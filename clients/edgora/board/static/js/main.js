@@ -4,25 +4,28 @@
 // module that is loaded on demand. Its `mount(root, platform, params)` returns a function that unmounts the view.
 // `params` is {route, id, query: URLSearchParams, setQuery(pairs)}.
 
-import { announce, clear, h, link } from "./dom.js";
-import { registerKernels } from "./kernels.js";
-import { connect } from "./platform.js";
+import { announce, h, link, setChildren } from "./dom.js";
+import { registerKernels } from "./kernel-names.js";
+import { connect, sleep } from "./platform.js";
 import { mountBanner } from "./shell/banner.js";
-import { mountFooter } from "./shell/foot.js";
-import { mountPhoneButton } from "./shell/phone.js";
-import { mountThemeButton } from "./shell/themes.js";
+import { mountFooter } from "./shell/footer.js";
+import { mountPhoneButton } from "./shell/phone-button.js";
+import { mountThemeButton } from "./shell/theme-switch.js";
 
+// A view with a `parent` has no link in the navigation; its parent's link is marked instead.
 const VIEWS = {
   city: { title: "City", load: () => import("./views/city.js") },
-  task: { title: "Task", load: () => import("./views/task.js"), under: "city" },
+  task: { title: "Task", load: () => import("./views/task.js"), parent: "city" },
   ledger: { title: "Ledger", load: () => import("./views/ledger.js") },
-  block: { title: "Block", load: () => import("./views/ledger.js"), under: "ledger" },
+  block: { title: "Block", load: () => import("./views/ledger.js"), parent: "ledger" },
   market: { title: "Market", load: () => import("./views/market.js") },
-  round: { title: "Round", load: () => import("./views/market.js"), under: "market" },
+  round: { title: "Round", load: () => import("./views/market.js"), parent: "market" },
   servers: { title: "Servers", load: () => import("./views/servers.js") },
   try: { title: "Try it", load: () => import("./views/tryit.js") },
-  faults: { title: "Faults", load: () => import("./views/faults.js"), when: (config) => config.faults },
+  faults: { title: "Faults", load: () => import("./views/faults.js"), isEnabled: (config) => config.faults },
 };
+
+const isEnabled = (view, config) => !view.isEnabled || view.isEnabled(config);
 
 // The default view. A phone has a camera, so it starts on "Try it".
 const DEFAULT_ROUTE = matchMedia("(max-width: 46rem)").matches ? "try" : "city";
@@ -54,35 +57,35 @@ function setQuery(pairs) {
 
 class Router {
   #unmount = null;
-  #navigation = 0;
+  #navigation = 0; // counts navigations, so that a slow one can tell that a later one has begun
 
   constructor(platform, root, nav) {
     this.platform = platform;
     this.root = root;
     this.nav = nav;
-    addEventListener("hashchange", () => this.show(true));
+    addEventListener("hashchange", () => this.show({ moveFocus: true }));
   }
 
-  async show(moveFocus) {
+  async show({ moveFocus }) {
     const navigation = ++this.#navigation;
     const params = { ...parseFragment(), setQuery };
     const view = Object.hasOwn(VIEWS, params.route) ? VIEWS[params.route] : null;
     this.#unmountView();
     this.root.dataset.view = params.route;
     document.title = `${view ? view.title : "Not found"}${params.id ? ` ${params.id.slice(0, 10)}` : ""} - Edgora`;
-    this.#markCurrentLink(view?.under ?? params.route);
-    clear(this.root, h("p", { class: "muted" }, "Loading the view."));
+    this.#markCurrentLink(view?.parent ?? params.route);
+    setChildren(this.root, h("p", { class: "muted" }, "Loading the view."));
     try {
       if (!view) throw new Error(`there is no view named ${params.route} here`);
       const module = await view.load();
       if (navigation !== this.#navigation) return; // the user navigated away while the view was loading
-      clear(this.root);
+      setChildren(this.root);
       const unmount = await module.mount(this.root, this.platform, params);
       if (navigation === this.#navigation) this.#unmount = unmount;
       else unmount?.();
     } catch (error) {
       if (navigation !== this.#navigation) return;
-      clear(this.root, h("h1", {}, "This view cannot be shown"), h("p", {}, error.message), h("p", {}, link("#/city", "Go to the city view")));
+      setChildren(this.root, h("h1", {}, "This view cannot be shown"), h("p", {}, error.message), h("p", {}, link("#/city", "Go to the city view")));
     }
     if (moveFocus) {
       this.root.focus({ preventScroll: true });
@@ -125,25 +128,25 @@ async function start() {
       if (!config.nodes.length) throw new Error("the board's server knows no node yet");
     } catch (error) {
       config = null;
-      if (!errorShown) clear(root, h("h1", {}, "Waiting for the board's server"), h("p", {}, `${error.message}; trying again each second.`));
+      if (!errorShown) setChildren(root, h("h1", {}, "Waiting for the board's server"), h("p", {}, `${error.message}; trying again each second.`));
       errorShown = true;
-      await new Promise((resolve) => { setTimeout(resolve, 1_000); });
+      await sleep(1_000);
     }
   }
   if (needsReload) return location.reload(); // get a Content Security Policy that allows the nodes
   document.getElementById("scenario").textContent = config.scenario;
   const nav = document.getElementById("nav");
   for (const [route, view] of Object.entries(VIEWS)) {
-    if (!view.under && (!view.when || view.when(config))) nav.append(link(`#/${route}`, view.title, { "data-route": route }));
+    if (!view.parent && isEnabled(view, config)) nav.append(link(`#/${route}`, view.title, { "data-route": route }));
   }
   registerKernels(config.kernels);
   mountPhoneButton(document.querySelector(".top-end"), config.phones);
   const platform = connect(config);
   mountBanner(platform, document.getElementById("link-state"), document.getElementById("banner"));
   mountFooter(platform, document.getElementById("foot"));
-  await new Router(platform, root, nav).show(false);
+  await new Router(platform, root, nav).show({ moveFocus: false });
   // Preload the other views, so that they open at once and still work if the board's server goes away.
-  for (const view of Object.values(VIEWS)) if (!view.when || view.when(config)) view.load().catch(() => {});
+  for (const view of Object.values(VIEWS)) if (isEnabled(view, config)) view.load().catch(() => {});
 }
 
 start();

@@ -11,14 +11,17 @@
 //   platform.on("status", (statuses) => ...);             // Map of {index, url, ok, status, error, since_ms, gone_ms}
 //   platform.on("node", ({kind, node, sentence}) => ...); // kind: connecting, connected, lost, switched, back
 //   platform.history                                      // array of the events of the last 5 minutes
+//   platform.info                                         // the latest /v1/info; undefined until a node has answered
 //   platform.now()                                        // the nodes' clock, ms
 
-import { parseExact } from "./exact.js";
-import { History, readEvents } from "./feed.js";
-import { clock } from "./dom.js";
+import { parseLosslessJson } from "./lossless-json.js";
+import { EventHistory, readEventStream } from "./event-stream.js";
+import { formatClock } from "./dom.js";
 
 const TIMEOUT_MS = 4_000;
 const POLL_MS = 1_000;
+const CLOCK_SYNC_MS = 15_000;
+export const HIDDEN_SLOWDOWN = 5; // polling is this many times slower while the page is hidden
 const BEHIND_MS = 5_000; // the page leaves a node whose ledger time lags the best other node's by more than this
 const RETRY_MS = 500;
 const MAX_RETRY_MS = 4_000;
@@ -44,7 +47,7 @@ export function isRequestFailure(error) {
   return error instanceof Problem || error instanceof Unreachable || error.name === "AbortError";
 }
 
-const sleep = (delay) => new Promise((resolve) => { setTimeout(resolve, delay); });
+export const sleep = (delay) => new Promise((resolve) => { setTimeout(resolve, delay); });
 const visibilityChange = () => new Promise((resolve) => { document.addEventListener("visibilitychange", resolve, { once: true }); });
 
 export function connect(config) {
@@ -63,14 +66,14 @@ class Platform {
     this.config = config;
     this.nodes = config.nodes;
     this.node = this.nodes[0];
-    this.history = new History();
-    this.streaming = false;
+    this.history = new EventHistory();
     this.notice = { kind: "connecting", node: this.node, sentence: `connecting to node ${this.node.index}` };
+    // `ok` is null before the first poll. `since_ms` is when it last changed, `gone_ms` when it last became false.
     this.statuses = new Map(this.nodes.map(({ index, url }) => [
       index, { index, url, ok: null, status: null, error: null, since_ms: Date.now(), gone_ms: null },
     ]));
     for (const node of this.nodes) this.#watch(node);
-    this.#follow();
+    this.#followEvents();
     // Browsers allow six connections per origin across all tabs, so a hidden tab closes its event stream.
     document.addEventListener("visibilitychange", () => document.hidden && this.#stream?.abort(), { signal: this.#stop.signal });
     this.#syncClock();
@@ -88,7 +91,7 @@ class Platform {
     for (const node of candidates) {
       try {
         const body = await this.#request(node, path, signal);
-        if (node !== this.node && !this.#isReachable(this.node)) this.#switch(node);
+        if (node !== this.node && !this.#isReachable(this.node)) this.#switchTo(node);
         return body;
       } catch (error) {
         if (signal?.aborted) throw error;
@@ -135,23 +138,19 @@ class Platform {
     // Phones reach the nodes through the board's proxy, which returns 502 for an unreachable node.
     if (response.status === 502) throw new TypeError("it does not answer");
     const text = await response.text();
-    if (response.ok) return parseExact(text);
+    if (response.ok) return parseLosslessJson(text);
     let body = null;
     try {
-      body = parseExact(text);
+      body = parseLosslessJson(text);
     } catch { /* not problem+json: use the status code alone */ }
     throw new Problem(response.status, body);
   }
 
+  // Return the other nodes, best first: reachable ones before the rest, then by the newest ledger time.
   #rankedOthers() {
-    const rank = (node) => {
-      const entry = this.statuses.get(node.index);
-      return [entry.ok === false ? 1 : 0, -(entry.status?.header_time_ms ?? 0)];
-    };
-    return this.nodes.filter((node) => node !== this.node).sort((a, b) => {
-      const [rankA, rankB] = [rank(a), rank(b)];
-      return rankA[0] - rankB[0] || rankA[1] - rankB[1];
-    });
+    const ledgerTime = (node) => this.statuses.get(node.index).status?.header_time_ms ?? 0;
+    return this.nodes.filter((node) => node !== this.node)
+      .sort((a, b) => Number(this.#isReachable(b)) - Number(this.#isReachable(a)) || ledgerTime(b) - ledgerTime(a));
   }
 
   #isReachable(node) {
@@ -164,7 +163,7 @@ class Platform {
     while (!this.#stop.signal.aborted) {
       await this.#poll(node);
       this.#switchIfNeeded(node);
-      await sleep(document.hidden ? POLL_MS * 5 : POLL_MS);
+      await sleep(document.hidden ? POLL_MS * HIDDEN_SLOWDOWN : POLL_MS);
     }
   }
 
@@ -186,7 +185,9 @@ class Platform {
     if (entry.ok !== ok) {
       if (entry.ok === false) {
         entry.back_ms = Date.now();
-        if (entry.index !== this.node.index) this.#setNotice("back", `node ${entry.index} is back (gone ${clock(entry.gone_ms)} to ${clock(entry.back_ms)}); reading from node ${this.node.index}`);
+        if (entry.index !== this.node.index) {
+          this.#setNotice("back", `node ${entry.index} is back (gone ${formatClock(entry.gone_ms)} to ${formatClock(entry.back_ms)}); reading from node ${this.node.index}`);
+        }
       }
       entry.since_ms = Date.now();
       if (ok === false) entry.gone_ms = entry.since_ms;
@@ -200,15 +201,15 @@ class Platform {
     const current = this.statuses.get(node.index);
     const best = this.#rankedOthers().find((other) => this.statuses.get(other.index).ok === true);
     if (current.ok === false) {
-      if (best) this.#switch(best);
-      else this.#setNotice("lost", `node ${node.index} has been gone since ${clock(current.gone_ms)}${this.nodes.length > 1 ? ", and no other node answers" : ""}: trying again each second`);
+      if (best) this.#switchTo(best);
+      else this.#setNotice("lost", `node ${node.index} has been gone since ${formatClock(current.gone_ms)}${this.nodes.length > 1 ? ", and no other node answers" : ""}: trying again each second`);
       return;
     }
     const bestStatus = best && this.statuses.get(best.index).status;
     if (current.ok && !current.status && bestStatus) {
-      this.#switch(best, `node ${node.index} answers, but does not know where the ledger is: reading from node ${best.index}`);
+      this.#switchTo(best, `node ${node.index} answers, but does not know where the ledger is: reading from node ${best.index}`);
     } else if (current.status && bestStatus && bestStatus.header_time_ms - current.status.header_time_ms > BEHIND_MS) {
-      this.#switch(best, `node ${node.index} is ${bestStatus.committed_height - current.status.committed_height} blocks behind: reading from node ${best.index}`);
+      this.#switchTo(best, `node ${node.index} is ${bestStatus.committed_height - current.status.committed_height} blocks behind: reading from node ${best.index}`);
     }
   }
 
@@ -216,22 +217,24 @@ class Platform {
   #reportCatchUp(node) {
     const [currentStatus, previousStatus] = [this.statuses.get(this.node.index).status, this.statuses.get(node.index).status];
     if (this.notice.kind !== "switched" || node !== this.#previousNode || !currentStatus || !previousStatus) return;
-    if (currentStatus.header_time_ms - previousStatus.header_time_ms < BEHIND_MS / 2) this.#setNotice("back", `node ${node.index} has caught up; reading from node ${this.node.index}`);
+    if (currentStatus.header_time_ms - previousStatus.header_time_ms < BEHIND_MS / 2) {
+      this.#setNotice("back", `node ${node.index} has caught up; reading from node ${this.node.index}`);
+    }
   }
 
-  #switch(node, sentence) {
+  #switchTo(node, sentence) {
     const previous = this.node;
     if (node === previous) return;
     this.#previousNode = previous;
     this.node = node;
     const goneMs = this.statuses.get(previous.index).gone_ms ?? Date.now();
-    this.#setNotice("switched", sentence ?? `node ${previous.index} has been gone since ${clock(goneMs)}: reading from node ${node.index}`);
+    this.#setNotice("switched", sentence ?? `node ${previous.index} has been gone since ${formatClock(goneMs)}: reading from node ${node.index}`);
     this.#stream?.abort();
   }
 
   // ---- following the ledger
 
-  async #follow() {
+  async #followEvents() {
     let delay = RETRY_MS;
     while (!this.#stop.signal.aborted) {
       while (document.hidden) await visibilityChange();
@@ -239,13 +242,12 @@ class Platform {
       this.#stream = new AbortController();
       try {
         this.#lastEventId ??= await this.#historyStart();
-        await readEvents(`${node.url}/v1/events`, {
+        await readEventStream(`${node.url}/v1/events`, {
           after: this.#lastEventId, signal: this.#stream.signal,
           onOpen: () => { delay = RETRY_MS; this.#onConnected(node); },
           onEvent: (event) => this.#onEvent(event),
         });
       } catch { /* on any error the loop reconnects; #watch reports the problem */ }
-      this.streaming = false;
       if (this.node !== node) continue;
       await sleep(delay);
       delay = Math.min(delay * 2, MAX_RETRY_MS);
@@ -253,10 +255,11 @@ class Platform {
   }
 
   #onConnected(node) {
-    this.streaming = true;
     const entry = this.statuses.get(node.index);
     if (this.notice.kind === "connecting") this.#setNotice("connected", `connected to node ${node.index}`);
-    else if (this.notice.kind === "lost") this.#setNotice("back", `node ${node.index} is back${entry.gone_ms ? ` (gone since ${clock(entry.gone_ms)})` : ""}: reading from it`);
+    else if (this.notice.kind === "lost") {
+      this.#setNotice("back", `node ${node.index} is back${entry.gone_ms ? ` (gone since ${formatClock(entry.gone_ms)})` : ""}: reading from it`);
+    }
   }
 
   #onEvent(event) {
@@ -270,13 +273,13 @@ class Platform {
   // begins with its opening event. So start just before the opening of the newest task that is older than five minutes,
   // or of the oldest task listed if none is that old.
   async #historyStart() {
-    const horizon = this.now() - History.SPAN_MS;
+    const horizon = this.now() - EventHistory.SPAN_MS;
     const tasks = await this.list("/v1/tasks", { stopAt: (task) => task.opened_ms < horizon });
     const oldest = tasks.at(-1);
     if (!oldest) return 0;
     let firstId = 0;
     const stop = new AbortController();
-    await readEvents(`${this.node.url}/v1/tasks/${oldest.id}/events`, {
+    await readEventStream(`${this.node.url}/v1/tasks/${oldest.id}/events`, {
       after: 0, signal: stop.signal, onEvent: (event) => { firstId ||= event.id; stop.abort(); },
     }).catch((error) => { if (!firstId) throw error; });
     return Math.max(0, firstId - 1);
@@ -290,7 +293,7 @@ class Platform {
         this.info = info;
         this.#clockOffset = info.time_ms - (sentMs + Date.now()) / 2;
       } catch { /* #watch reports unreachable nodes */ }
-      await sleep(this.info ? 15_000 : 1_000);
+      await sleep(this.info ? CLOCK_SYNC_MS : POLL_MS);
     }
   }
 

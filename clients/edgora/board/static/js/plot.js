@@ -13,9 +13,9 @@
 // csv = { name: "rounds.csv", headings: [...], rows: () => [[...], ...] }. The default is the plotted values.
 
 import { Chart } from "./chart.js";
-import { clear, h, setText } from "./dom.js";
-import { clockText, csvText, formatNumber } from "./formats.js";
-import { LiveTable } from "./rows.js";
+import { h, setChildren, setText } from "./dom.js";
+import { csvText, formatNumber, formatPlotTime } from "./plot-formats.js";
+import { LiveTable } from "./live-table.js";
 
 const MAX_TABLE_ROWS = 200;
 let plotCount = 0;
@@ -51,12 +51,12 @@ class Plot {
     this.readout = h("p", { class: "plot-readout", id: `${id}-readout` });
     this.legend = h("ul", { class: "plot-legend" });
     this.details = h("details", { ontoggle: () => this.updateTable() }, h("summary", {}, "values as a table"));
-    this.link = h("a", { class: "plot-csv", download: this.csv().name, href: "data:," }, "data as CSV");
-    for (const type of ["pointerenter", "focus", "click"]) this.link.addEventListener(type, () => this.updateLink());
+    this.csvLink = h("a", { class: "plot-csv", download: this.csv().name, href: "data:," }, "data as CSV");
+    for (const type of ["pointerenter", "focus", "click"]) this.csvLink.addEventListener(type, () => this.updateCsvLink());
     this.title = h("span", {});
     this.element = h("figure", { class: "plot", "aria-labelledby": `${id}-title` },
       h("figcaption", { id: `${id}-title` }, this.title, " ", h("small", { class: "muted" }, `${spec.yLabel} ${spec.bars ? "by" : "over"} ${spec.xLabel}`)),
-      this.slider, this.readout, this.legend, h("div", { class: "plot-data" }, this.link, this.details));
+      this.slider, this.readout, this.legend, h("div", { class: "plot-data" }, this.csvLink, this.details));
     this.update({});
   }
 
@@ -75,7 +75,7 @@ class Plot {
   draw() {
     if (!this.chart.isConnected) return;
     const samples = this.chart.draw(this.spec, this.columns);
-    clear(this.legend, this.spec.series.map(({ name }, index) => h("li", {}, samples[index], name)));
+    setChildren(this.legend, this.spec.series.map(({ name }, index) => h("li", {}, samples[index], name)));
     this.select(this.selected);
   }
 
@@ -86,10 +86,10 @@ class Plot {
   }
 
   // Rebuild the CSV file behind the link.
-  updateLink() {
-    URL.revokeObjectURL(this.link.href);
+  updateCsvLink() {
+    URL.revokeObjectURL(this.csvLink.href);
     const { headings, rows } = this.csv();
-    this.link.href = URL.createObjectURL(new Blob([csvText(headings, rows())], { type: "text/csv" }));
+    this.csvLink.href = URL.createObjectURL(new Blob([csvText(headings, rows())], { type: "text/csv" }));
   }
 
   updateTable() {
@@ -98,8 +98,8 @@ class Plot {
     const allRows = rows();
     const shown = allRows.slice(-MAX_TABLE_ROWS);
     const caption = shown.length < allRows.length ? `${this.spec.title}: the last ${shown.length} of ${allRows.length} rows` : this.spec.title;
-    if (this.headings !== headings.join()) {
-      this.headings = headings.join();
+    if (this.headingsKey !== headings.join()) {
+      this.headingsKey = headings.join();
       this.table?.element.remove();
       this.table = new LiveTable(caption, headings.map(String));
       this.details.append(this.table.element);
@@ -110,7 +110,8 @@ class Plot {
 
   onKey(event) {
     const current = this.selected ?? this.lastIndex;
-    const target = { ArrowLeft: current - 1, ArrowDown: current - 1, ArrowRight: current + 1, ArrowUp: current + 1, PageUp: current + 10, PageDown: current - 10, Home: 0, End: this.lastIndex }[event.key];
+    const target = { ArrowLeft: current - 1, ArrowDown: current - 1, ArrowRight: current + 1,
+      ArrowUp: current + 1, PageUp: current + 10, PageDown: current - 10, Home: 0, End: this.lastIndex }[event.key];
     if (target === undefined || this.lastIndex < 0) return;
     event.preventDefault();
     this.selectByKeyboard(Math.max(0, Math.min(this.lastIndex, target)));
@@ -139,7 +140,7 @@ class Plot {
     const { bars, time, xLabel, unit, series } = this.spec;
     const [x, ...ys] = this.columns.map((column) => column[xIndex]);
     const values = series.flatMap(({ name }, index) => (Number.isFinite(ys[index]) ? [`${name} ${formatNumber(ys[index])}${unit ? ` ${unit}` : ""}`] : []));
-    return `${bars ? x : time ? clockText(x) : `${xLabel} ${formatNumber(x)}`}: ${values.join(", ") || "no value"}`;
+    return `${bars ? x : time ? formatPlotTime(x) : `${xLabel} ${formatNumber(x)}`}: ${values.join(", ") || "no value"}`;
   }
 }
 

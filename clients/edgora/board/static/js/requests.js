@@ -1,18 +1,17 @@
 // Request helpers: query every node for its own local data, retry a request, and poll periodically.
 
-import { parseExact } from "./exact.js";
-import { Unreachable, isRequestFailure } from "./platform.js";
+import { parseLosslessJson } from "./lossless-json.js";
+import { HIDDEN_SLOWDOWN, isRequestFailure, sleep, Unreachable } from "./platform.js";
 
 const TIMEOUT_MS = 2_500;
 const RETRY_MS = 1_000;
-const HIDDEN_SLOWDOWN = 5; // polling is this many times slower while the page is hidden
 
 // Fetch `path` from every node. Return [{index, value}] in node order, where `value` is the parsed JSON. Nodes that
 // time out or return an error are left out; `platform.statuses` shows which nodes are down.
-export async function getFromAll(platform, path, signal) {
+export async function getFromAllNodes(platform, path, signal) {
   const requests = platform.nodes.map(async ({ index, url }) => {
     const response = await fetch(url + path, { signal: AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]), cache: "no-store" });
-    return response.ok ? { index, value: parseExact(await response.text()) } : null;
+    return response.ok ? { index, value: parseLosslessJson(await response.text()) } : null;
   });
   const answers = await Promise.allSettled(requests);
   return answers.flatMap(({ status, value }) => (status === "fulfilled" && value ? [value] : []));
@@ -25,18 +24,17 @@ export async function getWithRetry(platform, path) {
       return await platform.get(path);
     } catch (error) {
       if (!(error instanceof Unreachable)) throw error;
-      await new Promise((resolve) => { setTimeout(resolve, RETRY_MS); });
+      await sleep(RETRY_MS);
     }
   }
 }
 
 // A view's polling loop. It calls `work(signal)` at once, and again `intervalMs` after each call ends, so calls never
 // overlap. A failed request is ignored: the banner reports unreachable nodes, and the next call tries again. `stop()`
-// ends the loop, and `pollNow()` skips the wait.
+// ends the loop.
 export class Poller {
   #stop = new AbortController();
   #wake = null;
-  #skipWait = false;
 
   constructor(intervalMs, work) {
     this.#run(intervalMs, work);
@@ -45,24 +43,17 @@ export class Poller {
   async #run(intervalMs, work) {
     const { signal } = this.#stop;
     while (!signal.aborted) {
-      this.#skipWait = false;
       try {
         await work(signal);
       } catch (error) {
         if (signal.aborted) return;
         if (!isRequestFailure(error)) console.error(error);
       }
-      if (this.#skipWait) continue;
       await new Promise((wake) => {
         this.#wake = wake;
         setTimeout(wake, document.hidden ? intervalMs * HIDDEN_SLOWDOWN : intervalMs);
       });
     }
-  }
-
-  pollNow() {
-    this.#skipWait = true;
-    this.#wake?.();
   }
 
   stop() {

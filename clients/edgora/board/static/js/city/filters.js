@@ -1,20 +1,21 @@
 // The city's task filters: by UE, server, kernel and phase. They are kept in the URL, so a filtered view can be shared.
 
-import { append, h, addRovingFocus, setText, short, svg } from "../dom.js";
-import { PHASES } from "./phases.js";
+import { addRovingFocus, append, h, setText, shortHex, svg } from "../dom.js";
+import { PHASES, tokenClasses } from "./phases.js";
 
 export class Filters {
-  #kernelNames;
+  #kernelName;
 
-  constructor(params, kernelNames, onChange) {
+  constructor(params, kernelName, onChange) {
     this.params = params;
-    this.#kernelNames = kernelNames;
+    this.#kernelName = kernelName;
     this.onChange = onChange;
-    this.selection = { ue: params.query.get("ue") ?? "", server: params.query.get("server") ?? "", kernel: params.query.get("kernel") ?? "", state: params.query.get("state") ?? "" };
+    this.selection = { ue: params.query.get("ue") ?? "", server: params.query.get("server") ?? "",
+      kernel: params.query.get("kernel") ?? "", state: params.query.get("state") ?? "" };
     this.#build();
   }
 
-  // A predicate of (track, pose) for the current filters. A null pose skips the phase filter.
+  // A predicate of a task's track and pose (model.js) for the current filters. A null pose skips the phase filter.
   get matches() {
     const { ue, server, kernel, state } = this.selection;
     const serverId = server === "" ? null : Number(server);
@@ -41,10 +42,10 @@ export class Filters {
 
   // Update the options of the drop-down lists and the task count of each phase.
   updateOptions({ ues, servers, kernels, counts }) {
-    this.#fillSelect(this.selects.ue, "every UE", ues.map((ue) => [ue, short(ue)]));
+    this.#fillSelect(this.selects.ue, "every UE", ues.map((ue) => [ue, shortHex(ue)]));
     this.#fillSelect(this.selects.server, "every server", servers.map((id) => [String(id), `server ${id}`]));
-    this.#fillSelect(this.selects.kernel, "every kernel", kernels.map((digest) => [digest, this.#kernelNames(digest)]));
-    for (const [name, { count, button }] of this.phases) {
+    this.#fillSelect(this.selects.kernel, "every kernel", kernels.map((digest) => [digest, this.#kernelName(digest)]));
+    for (const [name, { count, button }] of this.phaseButtons) {
       const taskCount = counts.get(name) ?? 0;
       setText(count, taskCount);
       button.dataset.none = String(taskCount === 0);
@@ -54,7 +55,7 @@ export class Filters {
   #fillSelect(select, allLabel, options) {
     const entries = [["", allLabel], ...options];
     const name = select.name;
-    if (this.selection[name] !== "" && !entries.some(([value]) => value === this.selection[name])) entries.push([this.selection[name], short(this.selection[name])]);
+    if (this.selection[name] !== "" && !entries.some(([value]) => value === this.selection[name])) entries.push([this.selection[name], shortHex(this.selection[name])]);
     const key = entries.map(([value]) => value).join();
     if (select.dataset.options !== key && document.activeElement !== select) {
       select.dataset.options = key;
@@ -65,7 +66,7 @@ export class Filters {
 
   #syncControls() {
     for (const [name, select] of Object.entries(this.selects)) select.value = this.selection[name];
-    for (const [name, { button }] of this.phases) button.setAttribute("aria-pressed", String(this.selection.state === name));
+    for (const [name, { button }] of this.phaseButtons) button.setAttribute("aria-pressed", String(this.selection.state === name));
     this.clearButton.disabled = !this.isActive;
   }
 
@@ -78,17 +79,17 @@ export class Filters {
     const [server, serverBox] = makeSelect("server", "Server");
     const [kernel, kernelBox] = makeSelect("kernel", "Kernel");
     this.selects = { ue, server, kernel };
-    this.phases = new Map(PHASES.map((phase) => {
+    this.phaseButtons = new Map(PHASES.map((phase) => {
       const count = h("b", { class: "count" }, "0");
       const button = h("button", { type: "button", class: "phase", "aria-pressed": "false", "data-phase": phase.name, onclick: () => this.toggle("state", phase.name) },
-        svg("svg", { viewBox: "-11 -11 22 22", width: 22, height: 22, "aria-hidden": "true", class: `token tone-${phase.tone}${phase.solid ? " solid" : ""}${phase.bold ? " bold" : ""}` }, svg("path", { class: "shape", d: phase.shape })),
+        svg("svg", { viewBox: "-11 -11 22 22", width: 22, height: 22, "aria-hidden": "true", class: tokenClasses(phase) }, svg("path", { class: "shape", d: phase.shape })),
         h("span", { class: "phase-name" }, phase.name), h("span", { class: "phase-words" }, phase.description), count);
       return [phase.name, { count, button }];
     }));
     this.clearButton = h("button", { type: "button", class: "quiet", onclick: () => { for (const name of Object.keys(this.selection)) this.set(name, ""); } }, "Show all");
     this.element = append(h("section", { class: "city-side", "aria-label": "Filter" }),
       h("div", { class: "city-selects" }, ueBox, serverBox, kernelBox),
-      addRovingFocus(h("div", { class: "city-phases", role: "group", "aria-label": "Filter by state" }, [...this.phases.values()].map(({ button }) => button))),
+      addRovingFocus(h("div", { class: "city-phases", role: "group", "aria-label": "Filter by state" }, [...this.phaseButtons.values()].map(({ button }) => button))),
       this.clearButton);
     this.#syncControls();
   }

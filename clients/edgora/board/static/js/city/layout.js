@@ -3,9 +3,15 @@
 // Servers and UEs are drawn at their reported positions. A task either rests at its UE, source or executor, or moves
 // between two of them. Resting tasks form small grids. Around a server, waiting tasks are on the left, running tasks on
 // the right and filed tasks below. Tasks that are back at their UE are below the UE.
+// A task is a {track, pose} of model.js: its history, and its state at the time shown.
 
+import { LINGER_MS } from "./model.js";
+import { END_PHASES } from "./phases.js";
+
+export const NARROW_WIDTH = 560; // a narrower picture is laid out more tightly
+const UE_MARGIN_X = 34; // the least distance of a moved UE from the picture's left and right edges
 // Tasks drawn per grid. The rest are shown as "+n".
-const MAX_PER_GRID = { ordered: 12, allocated: 12, running: 12, filed: 8, ue: 6 };
+const MAX_PER_GRID = { waiting: 12, running: 12, filed: 8, ue: 6 };
 const SERVER_AREA = { x: 105, y: 82 }; // semi-axes of the ellipse kept free for a server and its tasks
 const UES_PER_ROW = 3; // UEs per row when several share a position
 const UE_SPACING = { x: 60, y: 58 }; // space for each UE in such a row, with its name and its tasks
@@ -32,12 +38,30 @@ export class Layout {
     this.#layOut();
   }
 
-  get cell() {
-    return this.size.width < 560 ? 15 : 19;
+  get cellSize() {
+    return this.size.width < NARROW_WIDTH ? 15 : 19;
   }
 
   #layOut() {
-    const { servers, ues, sources } = this.world;
+    const serverPositions = this.#serverPositions();
+    const uePositions = this.#uePositions(serverPositions);
+    const positions = [...serverPositions.values(), ...uePositions.values()];
+    if (!positions.length) return;
+    const pad = { x: this.size.width < NARROW_WIDTH ? 46 : 84, top: 44, bottom: 64 };
+    const xs = positions.map(([x]) => x);
+    const ys = positions.map(([, y]) => y);
+    const [left, top] = [Math.min(...xs), Math.min(...ys)];
+    const [spanX, spanY] = [Math.max(1, span(xs)), Math.max(1, span(ys))];
+    // The two axes are scaled independently to fill the picture. The scale bar shows both scales.
+    this.scale = { x: (this.size.width - 2 * pad.x) / spanX, y: (this.size.height - pad.top - pad.bottom) / spanY };
+    const project = ([x, y]) => ({ x: pad.x + (x - left) * this.scale.x, y: pad.top + (y - top) * this.scale.y });
+    this.servers = new Map([...serverPositions].map(([id, point]) => [id, project(point)]));
+    this.ues = this.#spreadOut([...uePositions].map(([ue, point]) => [ue, this.#avoidServers(project(point))]));
+  }
+
+  // Return each server's [x, y] in metres.
+  #serverPositions() {
+    const { servers } = this.world;
     const serverPositions = new Map();
     const unlocatedServers = [...servers].filter(([, point]) => point === null).map(([id]) => id);
     for (const [id, point] of servers) if (point !== null) serverPositions.set(id, point);
@@ -45,10 +69,17 @@ export class Layout {
       const angle = (2 * Math.PI * index) / unlocatedServers.length - Math.PI / 2;
       serverPositions.set(id, [500 + 350 * Math.cos(angle), 500 + 350 * Math.sin(angle)]);
     });
-    const spread = Math.max(200, span([...serverPositions.values()].map((point) => point[0])), span([...serverPositions.values()].map((point) => point[1])));
+    return serverPositions;
+  }
+
+  // Return each UE's [x, y] in metres. UEs without a position go on a ring around their source.
+  #uePositions(serverPositions) {
+    const { ues, sources } = this.world;
+    const serverPoints = [...serverPositions.values()];
+    const spread = Math.max(200, span(serverPoints.map(([x]) => x)), span(serverPoints.map(([, y]) => y)));
     const uePositions = new Map();
     this.hasGuessedPositions = false;
-    const rings = new Map();
+    const rings = new Map(); // source -> its UEs without a position
     for (const [ue, source] of sources) {
       if (ues.has(ue) || !serverPositions.has(source)) continue;
       this.hasGuessedPositions = true;
@@ -64,19 +95,7 @@ export class Layout {
       });
     }
     for (const [ue, point] of ues) uePositions.set(ue, point);
-
-    const positions = [...serverPositions.values(), ...uePositions.values()];
-    if (!positions.length) return;
-    const pad = { x: this.size.width < 560 ? 46 : 84, top: 44, bottom: 64 };
-    const xs = positions.map((point) => point[0]);
-    const ys = positions.map((point) => point[1]);
-    const [left, top] = [Math.min(...xs), Math.min(...ys)];
-    const [spanX, spanY] = [Math.max(1, span(xs)), Math.max(1, span(ys))];
-    // The two axes are scaled independently to fill the picture. The scale bar shows both scales.
-    this.scale = { x: (this.size.width - 2 * pad.x) / spanX, y: (this.size.height - pad.top - pad.bottom) / spanY };
-    const project = ([x, y]) => ({ x: pad.x + (x - left) * this.scale.x, y: pad.top + (y - top) * this.scale.y });
-    this.servers = new Map([...serverPositions].map(([id, point]) => [id, project(point)]));
-    this.ues = this.#spreadOut([...uePositions].map(([ue, point]) => [ue, this.#avoidServers(project(point))]));
+    return uePositions;
   }
 
   // Move a UE that is too close to a server out of that server's area, so that both and their tasks stay legible.
@@ -85,9 +104,10 @@ export class Layout {
       const [dx, dy] = [(point.x - server.x) / SERVER_AREA.x, (point.y - server.y) / SERVER_AREA.y];
       const distance = Math.hypot(dx, dy);
       if (distance >= 1) continue;
+      // The unit vector away from the server. A UE right on the server takes a fixed direction.
       const [ux, uy] = distance < 0.01 ? [0.8, 0.6] : [dx / distance, dy / distance];
-      const [maxX, maxY] = [this.size.width - 34, this.size.height - 50];
-      return { x: Math.min(maxX, Math.max(34, server.x + ux * SERVER_AREA.x)), y: Math.min(maxY, Math.max(24, server.y + uy * SERVER_AREA.y)) };
+      const [maxX, maxY] = [this.size.width - UE_MARGIN_X, this.size.height - 50];
+      return { x: Math.min(maxX, Math.max(UE_MARGIN_X, server.x + ux * SERVER_AREA.x)), y: Math.min(maxY, Math.max(24, server.y + uy * SERVER_AREA.y)) };
     }
     return point;
   }
@@ -105,7 +125,7 @@ export class Layout {
     for (const { at, ues } of groups.values()) {
       const gaps = Math.min(ues.length, UES_PER_ROW) - 1;
       const halfWidth = (gaps * UE_SPACING.x) / 2;
-      const left = ues.length === 1 ? at.x : Math.max(34, Math.min(this.size.width - 34 - 2 * halfWidth, at.x - halfWidth));
+      const left = ues.length === 1 ? at.x : Math.max(UE_MARGIN_X, Math.min(this.size.width - UE_MARGIN_X - 2 * halfWidth, at.x - halfWidth));
       ues.sort().forEach((ue, index) => positions.set(ue, { x: left + UE_SPACING.x * (index % UES_PER_ROW), y: at.y + UE_SPACING.y * Math.floor(index / UES_PER_ROW) }));
     }
     return positions;
@@ -121,11 +141,12 @@ export class Layout {
     for (const { track, pose } of tasks) {
       const placement = this.#placement(track, pose);
       if (placement === null) continue;
-      const fade = pose.phase === "paid" || pose.phase === "ended" ? Math.max(0.15, 1 - (t - pose.since) / 6_000) : 1;
+      const fade = END_PHASES.has(pose.phase) ? Math.max(0.15, 1 - (t - pose.since) / LINGER_MS) : 1;
       if (placement.to) {
         links.set(`${placement.fromKey}>${placement.toKey}`, { from: placement.from, to: placement.to, phase: pose.phase });
         const eased = ease(pose.progress);
-        spots.push({ track, pose, fade, moving: true, x: placement.from.x + (placement.to.x - placement.from.x) * eased, y: placement.from.y + (placement.to.y - placement.from.y) * eased });
+        spots.push({ track, pose, fade, moving: true, x: placement.from.x + (placement.to.x - placement.from.x) * eased,
+          y: placement.from.y + (placement.to.y - placement.from.y) * eased });
       } else {
         const grid = grids.get(placement.key) ?? { ...placement, tasks: [] };
         grids.set(placement.key, grid);
@@ -137,6 +158,7 @@ export class Layout {
     return { spots, overflow, links };
   }
 
+  // Return the link on which a task moves, or the grid in which it rests. Return null if one of its places is unknown.
   #placement(track, pose) {
     const ue = this.ues.get(track.ue);
     const source = this.servers.get(track.source);
@@ -152,7 +174,7 @@ export class Layout {
     }
     switch (pose.phase) {
       case "sealed": case "ordered": case "allocated":
-        return { key: `${sourceKey} left`, at: source, side: "left", maxTasks: MAX_PER_GRID.ordered };
+        return { key: `${sourceKey} left`, at: source, side: "left", maxTasks: MAX_PER_GRID.waiting };
       case "forwarded": case "running":
         return { key: `${executorKey} right`, at: executor, side: "right", maxTasks: MAX_PER_GRID.running };
       case "filed":
@@ -163,7 +185,7 @@ export class Layout {
   }
 
   #layOutGrid({ at, side, maxTasks, tasks }, spots, overflowLabels) {
-    const cell = this.cell;
+    const cell = this.cellSize;
     const shown = tasks.length > maxTasks ? tasks.slice(tasks.length - maxTasks) : tasks;
     shown.forEach((task, index) => {
       let x;

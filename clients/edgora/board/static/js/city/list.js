@@ -1,7 +1,7 @@
 // The table of the tasks in view: the text equivalent of the city's picture.
 
-import { h, ms, setText, short, taskLink } from "../dom.js";
-import { PHASE } from "./phases.js";
+import { formatDuration, h, setText, shortHex, taskLink } from "../dom.js";
+import { PHASE_BY_NAME } from "./phases.js";
 
 const HEADINGS = ["Task", "State", "UE", "Kernel", "Source", "Executor", "For", "Why"];
 const MAX_ROWS = 60;
@@ -9,16 +9,17 @@ const MAX_ROWS = 60;
 export class TaskList {
   #rows = new Map();
 
-  constructor(kernelNames) {
-    this.kernelNames = kernelNames;
+  constructor(kernelName) {
+    this.kernelName = kernelName;
     this.caption = h("caption", { id: "city-tasks-caption" }, "Tasks in view");
     this.body = h("tbody", {});
     this.element = h("div", { class: "table-frame city-tasks", tabindex: "0", role: "region", "aria-labelledby": "city-tasks-caption" },
       h("table", { id: "city-tasks" }, this.caption, h("thead", {}, h("tr", {}, HEADINGS.map((text) => h("th", { scope: "col" }, text)))), this.body));
   }
 
-  // Rows are updated in place, so a row keeps the reader's cursor.
-  show(tasks, t, live) {
+  // Show `tasks`, each a {track, pose} of model.js, as of time `t`. A task's own reason for waiting is known only for
+  // the present, so it is shown only if `isLive`. Rows are updated in place, so a row keeps the reader's cursor.
+  show(tasks, t, isLive) {
     const newestFirst = [...tasks].sort((a, b) => b.track.startsAt - a.track.startsAt);
     const shown = newestFirst.slice(0, MAX_ROWS);
     const ids = new Set(shown.map(({ track }) => track.id));
@@ -37,12 +38,12 @@ export class TaskList {
       if (rowAtIndex !== row.element) this.body.insertBefore(row.element, rowAtIndex);
       if (row.element.dataset.phase !== pose.phase) {
         row.element.dataset.phase = pose.phase;
-        row.state.title = PHASE[pose.phase].description;
+        row.state.title = PHASE_BY_NAME[pose.phase].description;
       }
       setText(row.state, pose.phase === "ended" ? track.endState : pose.phase);
       setText(row.executor, pose.executor === null ? "none yet" : `server ${pose.executor}`);
-      setText(row.since, ms(t - pose.since));
-      setText(row.why, live ? track.why || PHASE[pose.phase].description : PHASE[pose.phase].description);
+      setText(row.since, formatDuration(t - pose.since));
+      setText(row.why, isLive ? track.why || PHASE_BY_NAME[pose.phase].description : PHASE_BY_NAME[pose.phase].description);
     });
     const omitted = newestFirst.length - shown.length;
     setText(this.caption, `${newestFirst.length} ${newestFirst.length === 1 ? "task" : "tasks"} in view${omitted > 0 ? `, the newest ${MAX_ROWS} listed` : ""}`);
@@ -51,7 +52,7 @@ export class TaskList {
   #newRow(track) {
     const cells = { state: h("td", {}), executor: h("td", {}), since: h("td", { class: "num" }), why: h("td", { class: "why" }) };
     const element = h("tr", { "data-task": track.id },
-      h("td", {}, taskLink(track.id)), cells.state, h("td", { class: "mono", title: track.ue }, short(track.ue)), h("td", {}, this.kernelNames(track.kernel)),
+      h("td", {}, taskLink(track.id)), cells.state, h("td", { class: "mono", title: track.ue }, shortHex(track.ue)), h("td", {}, this.kernelName(track.kernel)),
       h("td", {}, `server ${track.source}`), cells.executor, cells.since, cells.why);
     return { element, ...cells };
   }

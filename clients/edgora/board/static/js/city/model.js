@@ -2,18 +2,18 @@
 //
 // A track is a list of marks. A mark is a time and the phase that begins then. Most marks come from ledger events. The
 // page estimates three steps for which the ledger has no event: the upload of the sealed input (the UPLOAD_MS before
-// its TASK), the forwarding (from the source's advertised uplink) and the result's return to the UE. `at(t)` is a pure
-// function of the marks, so pausing and stepping back need no other state.
+// its TASK), the forwarding (from the source's advertised uplink) and the result's return to the UE. A pose is a task's
+// state at one instant. It is a pure function of the marks, so pausing and stepping back need no other state.
 
 import { isRequestFailure } from "../platform.js";
-import { PHASE_BY_STATE, END_PHASES, STATES } from "./phases.js";
+import { END_PHASES, PHASE_BY_STATE, TASK_STATES } from "./phases.js";
 
-export const UPLOAD_MS = 900;
-const ALLOCATED_MS = 350;
+const UPLOAD_MS = 900;
+const ALLOCATED_MS = 350; // how long a task is shown as allocated before it is forwarded or runs
 const RETURN_MS = 900;
 const MIN_FORWARD_MS = 500;
 const MAX_FORWARD_MS = 3_000;
-const LINGER_MS = 6_000; // how long a paid or ended task stays visible
+export const LINGER_MS = 6_000; // how long a paid or ended task stays visible
 const KEEP_MS = 5 * 60_000;
 
 export class Track {
@@ -30,6 +30,7 @@ export class Track {
     this.marks = [];
   }
 
+  // `extra` may hold `until`, the end of the task's movement, and `predicted`, for a mark that no event has confirmed.
   mark(at, phase, extra = {}) {
     this.marks.push({ at, phase, executor: this.executor, ...extra });
     this.marks.sort((a, b) => a.at - b.at);
@@ -45,9 +46,9 @@ export class Track {
     this.mark(at, "ordered");
   }
 
-  markAssigned(at, executor, expected, uplink) {
+  markAssigned(at, executor, expectedMs, uplink) {
     this.executor = executor;
-    this.expectedMs = expected;
+    this.expectedMs = expectedMs;
     this.mark(at, "allocated");
     let start = at + ALLOCATED_MS;
     if (executor !== this.source) {
@@ -79,9 +80,9 @@ export class Track {
     this.mark(at, "final", { until: at + RETURN_MS });
   }
 
-  markEnded(at, phase, end = null) {
+  markEnded(at, phase, endState = null) {
     this.#dropPredictions(at);
-    this.endState = end;
+    this.endState = endState;
     this.mark(at, phase, { until: at + RETURN_MS / 2 });
   }
 
@@ -100,9 +101,9 @@ export class Track {
     return last && END_PHASES.has(last.phase) ? last.at + LINGER_MS : Infinity;
   }
 
-  // Return the task's pose at time `t`, {phase, since, progress, executor, before}, or null if the task is not visible.
-  // `progress` runs from 0 to 1 while the task moves. `previousPhase` is the previous phase.
-  at(t) {
+  // Return the task's pose at time `t`, {phase, since, progress, executor, previousPhase}, or null if the task is
+  // not visible. `progress` runs from 0 to 1 while the task moves.
+  poseAt(t) {
     let current = null;
     let previous = null;
     for (const mark of this.marks) {
@@ -117,36 +118,34 @@ export class Track {
 }
 
 export class CityModel {
-  #requested = new Set(); // ids of tasks already requested from a node; each is requested only once
-  #certified = new Set();
+  #requestedTasks = new Set(); // ids of tasks already requested from a node; each is requested only once
+  #certifiedBatches = new Set();
 
   constructor(platform) {
     this.platform = platform;
     this.tracks = new Map();
     this.rounds = [];
-    this.uplinks = new Map();
-    this.newestMs = 0;
+    this.uplinks = new Map(); // server id -> bytes per second
   }
 
   // Apply one ledger event.
   applyEvent(event) {
-    this.newestMs = Math.max(this.newestMs, event.time_ms);
-    const fold = FOLDS[event.type];
-    if (fold === undefined) return;
-    if (event.task === null || event.type === "TaskOpened") fold.call(this, event);
+    const handler = EVENT_HANDLERS[event.type];
+    if (handler === undefined) return;
+    if (event.task === null || event.type === "TaskOpened") handler.call(this, event);
     else {
       const track = this.tracks.get(event.task);
-      if (track) fold.call(this, event, track);
+      if (track) handler.call(this, event, track);
       else this.#fetchTask(event.task);
     }
   }
 
   // Return the tasks visible at time `t` as [{track, pose}], oldest first.
-  at(t, matches = () => true) {
+  tasksAt(t, matches = () => true) {
     const visible = [];
     for (const track of this.tracks.values()) {
       if (track.startsAt > t) continue;
-      const pose = track.at(t);
+      const pose = track.poseAt(t);
       if (pose !== null && matches(track, pose)) visible.push({ track, pose });
     }
     return visible;
@@ -176,7 +175,7 @@ export class CityModel {
   }
 
   // Build a track from the REST record of a task that opened before the page's event history begins.
-  adopt(task) {
+  addTask(task) {
     if (this.tracks.has(task.id)) return;
     const phase = PHASE_BY_STATE[task.state] ?? "ended";
     const track = new Track(task.id, task.offer);
@@ -192,19 +191,19 @@ export class CityModel {
   }
 
   async #fetchTask(id) {
-    if (this.#requested.has(id)) return;
-    this.#requested.add(id);
+    if (this.#requestedTasks.has(id)) return;
+    this.#requestedTasks.add(id);
     try {
-      this.adopt(await this.platform.get(`/v1/tasks/${id}`));
+      this.addTask(await this.platform.get(`/v1/tasks/${id}`));
     } catch (error) {
       if (!isRequestFailure(error)) throw error; // if the request fails, the task stays out of the picture
     }
   }
 
   // Mark the tasks of a batch as certified. No event lists those tasks, so the batch is fetched.
-  async certify(batchId, at) {
-    if (this.#certified.has(batchId)) return;
-    this.#certified.add(batchId);
+  async markCertified(batchId, at) {
+    if (this.#certifiedBatches.has(batchId)) return;
+    this.#certifiedBatches.add(batchId);
     try {
       const batch = await this.platform.get(`/v1/batches/${batchId}`);
       for (const id of batch.tasks) {
@@ -221,7 +220,8 @@ export class CityModel {
   }
 }
 
-const FOLDS = {
+// Each handler is called with the CityModel as `this`.
+const EVENT_HANDLERS = {
   TaskOpened(event) {
     if (this.tracks.has(event.task)) return;
     const track = new Track(event.task, event.data.offer);
@@ -236,8 +236,8 @@ const FOLDS = {
   TaskFinal(event, track) { track.markFinal(event.time_ms); },
   TaskRequeued(event, track) { track.mark(event.time_ms, "final"); },
   TaskSettled(event, track) { track.markEnded(event.time_ms, "paid"); },
-  TaskEnded(event, track) { track.markEnded(event.time_ms, "ended", STATES[event.data.state] ?? "ended"); },
-  BatchCertified(event) { this.certify(event.data.batch_id, event.time_ms); },
+  TaskEnded(event, track) { track.markEnded(event.time_ms, "ended", TASK_STATES[event.data.state] ?? "ended"); },
+  BatchCertified(event) { this.markCertified(event.data.batch_id, event.time_ms); },
   RoundClosed(event) {
     const { round, policy, choices, winner } = event.data;
     const placed = choices.filter((choice) => choice.server !== null).length;

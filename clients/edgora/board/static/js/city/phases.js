@@ -1,7 +1,8 @@
 // The phases of a task in the city. Each has a name, a description and its own shape, so colour is never the only cue.
 //
 // Phases are finer than the ledger's states where a task moves: an OPEN task that was just sealed and uploaded, or an
-// ASSIGNED task on its way to the executor. A shape is an SVG path within 8 units of 0,0; `solid` fills it.
+// ASSIGNED task on its way to the executor. A shape is an SVG path within 8 units of 0,0; `solid` fills it, `bold`
+// thickens its line, and `tone` names its colour in city.css.
 
 export const PHASES = [
   { name: "sealed", description: "sealed input on its way to the source", shape: "M-5-1h10v7h-10zM-3-1v-2.5a3 3 0 0 1 6 0v2.5", tone: "move" },
@@ -16,8 +17,11 @@ export const PHASES = [
   { name: "ended", description: "ended without pay", shape: "M-5.5-5.5 5.5 5.5M5.5-5.5-5.5 5.5", tone: "bad", bold: true },
 ];
 
-export const PHASE = Object.fromEntries(PHASES.map((phase) => [phase.name, phase]));
+export const PHASE_BY_NAME = Object.fromEntries(PHASES.map((phase) => [phase.name, phase]));
 export const END_PHASES = new Set(["paid", "ended"]);
+
+// Return the CSS classes of a token, the small shape that stands for a task in this phase.
+export const tokenClasses = ({ tone, solid = false, bold = false }) => `token tone-${tone}${solid ? " solid" : ""}${bold ? " bold" : ""}`;
 
 // The phase shown for each ledger state. Used for tasks whose events are older than the page's history.
 export const PHASE_BY_STATE = {
@@ -25,7 +29,7 @@ export const PHASE_BY_STATE = {
 };
 
 // The ledger's task states, indexed by the number that events carry (wire.market.TaskState).
-export const STATES = [
+export const TASK_STATES = [
   "OPEN", "ASSIGNED", "DONE", "FINAL", "CERTIFIED", "SETTLED", "EXPIRED", "CANCELLED", "LATE", "FAILED", "DISPUTED",
   "UNPAYABLE", "REFUNDED",
 ];

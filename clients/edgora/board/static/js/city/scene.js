@@ -3,12 +3,15 @@
 // Elements persist between frames and are changed only where they differ. A moving task follows its computed position.
 // A resting task whose position changes, because a neighbour left, glides to the new one. With reduced motion nothing
 // glides. Assistive technology sees a single image, and the table below the picture is its text equivalent. Servers,
-// UEs and tasks can be clicked.
+// UEs and tasks can be clicked. A token is the small shape that stands for a task.
 
-import { clear, fuel, h, setText, short, svg } from "../dom.js";
-import { PHASE } from "./phases.js";
+import { formatFuel, h, setChildren, setText, shortHex, svg } from "../dom.js";
+import { NARROW_WIDTH } from "./layout.js";
+import { PHASE_BY_NAME, tokenClasses } from "./phases.js";
 
 const GLIDE_MS = 110; // time constant of gliding
+const MAX_GLIDE_FRAME_MS = 400; // after a longer pause between frames, tasks jump to their places
+const RING_LENGTH = 56.5; // circumference of a running task's progress ring
 const SNAP_DISTANCE = 0.4; // a gliding task snaps to its target within this distance, in points
 
 export class Scene {
@@ -18,7 +21,7 @@ export class Scene {
   #ues = new Map();
   #overflowLabels = [];
   #frame = 0;
-  #baseKey = "";
+  #networkKey = "";
   #scaleKey = "";
 
   constructor(layout, { onPick, prefersReducedMotion }) {
@@ -44,7 +47,7 @@ export class Scene {
 
   resize() {
     const width = Math.max(300, this.element.clientWidth);
-    const height = Math.round(Math.min(640, Math.max(width < 560 ? 420 : 380, width * 0.46)));
+    const height = Math.round(Math.min(640, Math.max(width < NARROW_WIDTH ? 420 : 380, width * 0.46)));
     this.picture.setAttribute("viewBox", `0 0 ${width} ${height}`);
     this.picture.setAttribute("height", height);
     this.layout.resize(width, height);
@@ -65,19 +68,19 @@ export class Scene {
       setAttr(marker.element, "data-state", state);
       setText(marker.state, state === "gone" ? "does not answer" : state === "idle" ? "sells nothing" : "");
       setText(marker.title, record?.advert
-        ? `server ${id}: ${record.advert.slots} slots of ${fuel(record.advert.speed)}/s, asks ${record.advert.ask} gwei/Mfuel; pick to filter by it`
+        ? `server ${id}: ${record.advert.slots} slots of ${formatFuel(record.advert.speed)}/s, asks ${record.advert.ask} gwei/Mfuel; pick to filter by it`
         : `server ${id}: no advert; pick to filter by it`);
     }
     for (const [ue, point] of ues) move(this.#ues.get(ue).element, point);
-    this.#drawBase();
+    this.#drawNetwork();
     this.#drawScale();
   }
 
-  // Draw the picture at time `t`. `frame_ms` is the time since the last frame and sets how far tasks glide. Return true
+  // Draw the picture at time `t`. `frameMs` is the time since the last frame and sets how far tasks glide. Return true
   // if a task is moving or gliding. Fading and progress rings do not count: they need no high frame rate.
-  draw({ tasks, t, round, frame_ms }) {
+  draw({ tasks, t, round, frameMs }) {
     const { spots, overflow, links } = this.layout.placeTasks(tasks, t);
-    const glide = this.prefersReducedMotion() || frame_ms > 400 ? 1 : 1 - Math.exp(-frame_ms / GLIDE_MS);
+    const glide = this.prefersReducedMotion() || frameMs > MAX_GLIDE_FRAME_MS ? 1 : 1 - Math.exp(-frameMs / GLIDE_MS);
     const frame = ++this.#frame;
     let animating = false;
     for (const spot of spots) animating = this.#drawToken(spot, t, glide, frame) || animating;
@@ -93,7 +96,8 @@ export class Scene {
     return animating;
   }
 
-  // Draw one task. Return true if it is moving or gliding.
+  // Draw one task. `glide` is the share of the way to its spot that it covers in this frame.
+  // Return true if it is moving or gliding.
   #drawToken(spot, t, glide, frame) {
     const { track, pose } = spot;
     let token = this.#tokens.get(track.id);
@@ -104,11 +108,11 @@ export class Scene {
     token.lastFrame = frame;
     if (token.phase !== pose.phase) {
       token.phase = pose.phase;
-      const phase = PHASE[pose.phase];
-      setAttr(token.element, "class", `token tone-${phase.tone}${phase.solid ? " solid" : ""}${phase.bold ? " bold" : ""}`);
+      const phase = PHASE_BY_NAME[pose.phase];
+      setAttr(token.element, "class", tokenClasses(phase));
       setAttr(token.element, "data-phase", pose.phase);
       setAttr(token.shape, "d", phase.shape);
-      token.title.textContent = `task ${short(track.id)}: ${phase.description}${pose.phase === "ended" ? ` (${track.endState})` : ""}; pick to open`;
+      token.title.textContent = `task ${shortHex(track.id)}: ${phase.description}${pose.phase === "ended" ? ` (${track.endState})` : ""}; pick to open`;
     }
     if (!token.placed || glide === 1) [token.x, token.y, token.placed] = [spot.x, spot.y, true];
     else if (spot.moving) { // follow closely, but do not jump onto the path
@@ -123,7 +127,7 @@ export class Scene {
     move(token.element, token);
     setAttr(token.element, "opacity", spot.fade === 1 ? "1" : spot.fade.toFixed(2));
     const progress = pose.phase === "running" && track.expectedMs ? Math.min(1, (t - pose.since) / track.expectedMs) : 0;
-    setAttr(token.ring, "stroke-dasharray", progress ? `${(progress * 56.5).toFixed(1)} 60` : "0 60");
+    setAttr(token.ring, "stroke-dasharray", progress ? `${(progress * RING_LENGTH).toFixed(1)} 60` : "0 60");
     return spot.moving || token.x !== spot.x || token.y !== spot.y;
   }
 
@@ -152,7 +156,7 @@ export class Scene {
   }
 
   // Draw the static lines. Node statuses arrive every second but seldom move anything, so redraw only after a change.
-  #drawBase() {
+  #drawNetwork() {
     const segments = [];
     const servers = [...this.layout.servers.values()];
     servers.forEach((one, index) => servers.slice(index + 1).forEach((other) => segments.push([one, other, "backhaul"])));
@@ -161,8 +165,8 @@ export class Scene {
       if (from && to) segments.push([from, to, "access"]);
     }
     const key = JSON.stringify(segments);
-    if (key === this.#baseKey) return;
-    this.#baseKey = key;
+    if (key === this.#networkKey) return;
+    this.#networkKey = key;
     this.layers.base.replaceChildren(...segments.map(([from, to, name]) => createLine(from, to, name)));
   }
 
@@ -197,17 +201,14 @@ export class Scene {
       if (!label) return;
       setAttr(text, "x", label.x);
       setAttr(text, "y", label.y);
-      if (text.textContent !== `+${label.count}`) text.textContent = `+${label.count}`;
+      setText(text, `+${label.count}`);
     });
   }
 
   #drawLoads(tasks) {
     const running = new Map();
     for (const { pose } of tasks) if (pose.phase === "running") running.set(pose.executor, (running.get(pose.executor) ?? 0) + 1);
-    for (const [id, marker] of this.#servers) {
-      const loadText = running.has(id) ? `runs ${running.get(id)}` : "idle";
-      if (marker.load.textContent !== loadText) marker.load.textContent = loadText;
-    }
+    for (const [id, marker] of this.#servers) setText(marker.load, running.has(id) ? `runs ${running.get(id)}` : "idle");
   }
 
   // Draw the scale bar. The axes are scaled independently, so the bar shows the same distance along both.
@@ -218,7 +219,7 @@ export class Scene {
     if (key === this.#scaleKey) return;
     this.#scaleKey = key;
     const metres = [2000, 1000, 500, 200, 100, 50, 20, 10].find((size) => size * x <= 130 && size * y <= 90) ?? 10;
-    clear(this.scale,
+    setChildren(this.scale,
       svg("path", { d: `M12 ${(height - 14 - metres * y).toFixed(1)}V${height - 14}H${(12 + metres * x).toFixed(1)}` }),
       svg("text", { x: 20, y: height - 20 }, `${metres} m`));
   }

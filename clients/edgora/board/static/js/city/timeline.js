@@ -3,10 +3,10 @@
 // Live mode runs DELAY_MS behind the nodes' clock. The events of a block arrive all at once and slightly late. With a
 // constant delay, each task is drawn in the right place and never jumps back.
 
-import { announce, append, clock, h, isUtc, ms, setText, utc } from "../dom.js";
+import { announce, append, formatClock, formatDuration, formatUtc, h, isUtc, setText } from "../dom.js";
 
-export const DELAY_MS = 1_200;
-export const SPAN_MS = 5 * 60_000;
+const DELAY_MS = 1_200;
+const SPAN_MS = 5 * 60_000;
 
 export class Timeline {
   #pausedAt = null; // null: live
@@ -18,7 +18,7 @@ export class Timeline {
     this.#build();
   }
 
-  get live() {
+  get isLive() {
     return this.#pausedAt === null;
   }
 
@@ -26,16 +26,15 @@ export class Timeline {
     return this.platform.now() - DELAY_MS;
   }
 
-  // Return the time to show now.
-  at() {
+  shownTime() {
     if (this.#pausedAt === null) return this.liveTime;
     this.#pausedAt = Math.max(this.#pausedAt, this.liveTime - SPAN_MS); // older data is dropped
     return this.#pausedAt;
   }
 
   pause() {
-    this.#seek(this.at());
-    announce(`paused at ${clock(this.at())}`);
+    this.#seek(this.shownTime());
+    announce(`paused at ${formatClock(this.shownTime())}`);
   }
 
   resume() {
@@ -45,13 +44,13 @@ export class Timeline {
   }
 
   step(deltaMs) {
-    this.#seek(this.at() + deltaMs);
-    announce(clock(this.at()));
+    this.#seek(this.shownTime() + deltaMs);
+    announce(formatClock(this.shownTime()));
   }
 
   // Jump to the previous (`direction` -1) or next (+1) phase change of any task.
   jumpToChange(direction) {
-    const from = this.at();
+    const from = this.shownTime();
     const target = this.nearestChange(from, direction);
     if (target === null || target > this.liveTime) {
       this.#seek(from);
@@ -59,13 +58,13 @@ export class Timeline {
       return;
     }
     this.#seek(target);
-    announce(clock(target));
+    announce(formatClock(target));
   }
 
   // Handle a key press. Return true if the key is one of the timeline's shortcuts.
   handleKey(event) {
     const handler = {
-      " ": () => (this.live ? this.pause() : this.resume()),
+      " ": () => (this.isLive ? this.pause() : this.resume()),
       ArrowLeft: () => (event.shiftKey ? this.jumpToChange(-1) : this.step(-1_000)),
       ArrowRight: () => (event.shiftKey ? this.jumpToChange(1) : this.step(1_000)),
       PageUp: () => this.step(-30_000), PageDown: () => this.step(30_000),
@@ -77,13 +76,13 @@ export class Timeline {
 
   // Update the slider and the clocks. The view calls this periodically, because they change without user input.
   tick() {
-    const at = this.at();
+    const at = this.shownTime();
     const lagMs = this.liveTime - at;
     this.slider.value = String(Math.round((SPAN_MS - lagMs) / 100) / 10);
-    const lagText = this.live ? "live" : `${ms(lagMs)} ago`;
-    this.slider.setAttribute("aria-valuetext", `${clock(at)}, ${lagText}`);
-    setText(this.localTime, isUtc(at) ? "" : clock(at).slice(0, 10));
-    setText(this.ledgerTime, utc(at).replace(/\.(\d)\d\d UTC$/, ".$1 UTC"));
+    const lagText = this.isLive ? "live" : `${formatDuration(lagMs)} ago`;
+    this.slider.setAttribute("aria-valuetext", `${formatClock(at)}, ${lagText}`);
+    setText(this.localTime, isUtc(at) ? "" : formatClock(at).slice(0, 10));
+    setText(this.ledgerTime, formatUtc(at).replace(/\.(\d)\d\d UTC$/, ".$1 UTC"));
     setText(this.lagLabel, lagText);
   }
 
@@ -93,15 +92,15 @@ export class Timeline {
   }
 
   #showMove() {
-    setText(this.pauseButton, this.live ? "Pause" : "Resume live");
-    this.element.dataset.live = String(this.live);
+    setText(this.pauseButton, this.isLive ? "Pause" : "Resume live");
+    this.element.dataset.live = String(this.isLive);
     this.tick();
     this.onMove();
   }
 
   #build() {
     const button = (text, label, onclick) => h("button", { type: "button", "aria-label": label, onclick }, text);
-    this.pauseButton = h("button", { type: "button", class: "primary city-toggle", onclick: () => (this.live ? this.pause() : this.resume()) }, "Pause");
+    this.pauseButton = h("button", { type: "button", class: "primary city-toggle", onclick: () => (this.isLive ? this.pause() : this.resume()) }, "Pause");
     this.slider = h("input", {
       type: "range", min: 0, max: SPAN_MS / 1000, step: 0.1, value: SPAN_MS / 1000, id: "city-slider",
       oninput: () => this.#seek(this.liveTime - SPAN_MS + Number(this.slider.value) * 1000),
@@ -111,7 +110,8 @@ export class Timeline {
     this.lagLabel = h("span", { class: "tag", id: "city-behind" }, "live");
     this.element = h("div", { class: "city-time", role: "group", "aria-label": "Time shown" });
     append(this.element,
-      h("div", { class: "city-buttons" }, this.pauseButton, button("-10 s", "back 10 seconds", () => this.step(-10_000)), button("Previous", "back to the previous change", () => this.jumpToChange(-1)),
+      h("div", { class: "city-buttons" }, this.pauseButton, button("-10 s", "back 10 seconds", () => this.step(-10_000)),
+        button("Previous", "back to the previous change", () => this.jumpToChange(-1)),
         button("Next", "on to the next change", () => this.jumpToChange(1)), button("+10 s", "on 10 seconds", () => this.step(10_000))),
       h("label", { class: "city-slide" }, h("span", { class: "visually-hidden" }, "instant within the last five minutes"), this.slider),
       h("p", { class: "city-clock" }, this.lagLabel, " ", this.localTime, " ", this.ledgerTime));

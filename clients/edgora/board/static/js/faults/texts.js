@@ -1,6 +1,6 @@
 // The texts of the fault panel: node states, the effects of each action, and faults that other nodes detected. No DOM.
 
-export const STATES = {
+export const NODE_STATES = {
   up: { mark: "●", tone: "good", description: "up" },
   paused: { mark: "❚❚", tone: "warn", description: "paused: it stands still" },
   killed: { mark: "✕", tone: "bad", description: "killed: its processes are gone" },
@@ -27,13 +27,13 @@ export const LIES = {
 };
 
 const ACTION_TEXTS = {
-  kill: (n) => `Node ${n} ends as in a crash: its REST, its votes and what it was running are gone. Its disk stays.`,
-  pause: (n) => `Node ${n} stands still as a stopped process does: connections stay open, and nothing comes out of them.`,
-  cut: (n) => `Node ${n} loses all connections to the other nodes. It keeps running, but can order nothing.`,
-  heal: (n) => `Node ${n} becomes a correct node again, over the disk that it has, and catches up with the others.`,
+  kill: (index) => `Node ${index} ends as in a crash: its REST, its votes and what it was running are gone. Its disk stays.`,
+  pause: (index) => `Node ${index} stands still as a stopped process does: connections stay open, and nothing comes out of them.`,
+  cut: (index) => `Node ${index} loses all connections to the other nodes. It keeps running, but can order nothing.`,
+  heal: (index) => `Node ${index} becomes a correct node again, over the disk that it has, and catches up with the others.`,
 };
 
-export const ACT_NAMES = { kill: "Kill", pause: "Pause", cut: "Cut off", lie: "Make it lie", heal: "Heal" };
+export const ACTION_NAMES = { kill: "Kill", pause: "Pause", cut: "Cut off", lie: "Make it lie", heal: "Heal" };
 
 // Return the confirmation dialog's paragraphs, which say what an action will do.
 export function describeAction(index, action, lie, nodes) {
@@ -44,7 +44,7 @@ export function describeAction(index, action, lie, nodes) {
 // Say how many nodes will be faulty after the action, and whether the rest still form a quorum.
 function quorumForecast(index, action, nodes) {
   const n = nodes.length;
-  const f = Math.floor((n - 1) / 3);
+  const f = Math.floor((n - 1) / 3); // the number of faulty nodes that PBFT tolerates
   const quorum = Math.floor((n + f) / 2) + 1;
   const faultyAfter = nodes.map((node) => (node.index === index ? action !== "heal" : isFaulty(node)));
   const faultyCount = faultyAfter.filter(Boolean).length;
@@ -60,7 +60,7 @@ export function isFaulty(node) {
 
 export function stateText(node) {
   const lie = node.lie === null ? "" : `${LIES[node.lie].state}`;
-  const { description } = STATES[node.state];
+  const { description } = NODE_STATES[node.state];
   if (!lie) return description;
   return node.state === "up" ? `up, and lying: ${lie}` : `${description}; it was lying: ${lie}`;
 }

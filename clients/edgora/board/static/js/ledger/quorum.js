@@ -6,9 +6,9 @@
 // is heard if it answers the page itself. So a node that is stopped, paused or cut off from its peers counts as silent.
 // A node whose REST API alone is unreachable does not.
 
-import { clock, ms } from "../dom.js";
+import { capitalize, formatClock, formatDuration } from "../dom.js";
 
-const QUIET_MS = 2_000;
+const QUIET_MS = 2_000; // a validator that has sent nothing for this long is silent
 const STALE_MS = 2_500; // older statuses are ignored
 
 // Keeps each node's last status with its arrival time, because the times in a status are relative ("n ms ago").
@@ -23,7 +23,8 @@ export class QuorumTracker {
     }
   }
 
-  // Return the current state of consensus, or null if no node has a recent status.
+  // Return the current state of consensus, or null if no node has a recent status. A witness is a node that has
+  // one. In the result, `heard` and `validators` are counts, and `newest` is the status with the greatest height.
   quorum(statuses, now = Date.now()) {
     const witnesses = [...this.#latest].filter(([, { at }]) => now - at <= STALE_MS).map(([index, { status, at }]) => ({ index, status, age: now - at }));
     if (!witnesses.length) return null;
@@ -60,7 +61,7 @@ const plural = (count, word) => `${count} ${word}${count === 1 ? "" : "s"}`;
 
 // "node 2 has been silent since 13:04:05.120"
 function silenceText({ index, since_ms }) {
-  return since_ms === null ? `node ${index} is silent and was never heard` : `node ${index} has been silent since ${clock(since_ms)}`;
+  return since_ms === null ? `node ${index} is silent and was never heard` : `node ${index} has been silent since ${formatClock(since_ms)}`;
 }
 
 // Describe the quorum. The text has no running timers, so it changes only when the state does.
@@ -73,19 +74,17 @@ export function describeQuorum(consensus) {
   return `All ${consensus.validators} nodes are heard; ${quorumText}.`;
 }
 
-const capitalize = (text) => text.charAt(0).toUpperCase() + text.slice(1);
-
 // Return a node's status sentence, with "since N ms" rewritten as a readable duration.
 export function nodeStatusText({ sentence, status }) {
-  return sentence === null ? null : sentence.replace(/; since \d+ ms$/, `, for ${ms(status.waiting_since_ms)}`);
+  return sentence === null ? null : sentence.replace(/; since \d+ ms$/, `, for ${formatDuration(status.waiting_since_ms)}`);
 }
 
 export function heardText(node, now = Date.now()) {
   if (node.heard) return "yes";
-  return node.since_ms === null ? "never" : `silent for ${ms(Math.max(0, now - node.since_ms))}`;
+  return node.since_ms === null ? "never" : `silent for ${formatDuration(Math.max(0, now - node.since_ms))}`;
 }
 
 export function reachableText({ reachable, gone_ms }) {
   if (reachable === null) return "asking";
-  return reachable ? "yes" : `no, since ${clock(gone_ms)}`;
+  return reachable ? "yes" : `no, since ${formatClock(gone_ms)}`;
 }

@@ -1,10 +1,10 @@
 // The market view's allocation rounds: a cache of recent rounds, and the plots and tables that show them.
 
-import { gwei, h, link, timeWithUtc } from "../dom.js";
-import { getFromAll } from "../requests.js";
+import { formatGwei, h, link, timeWithUtc } from "../dom.js";
+import { getFromAllNodes } from "../requests.js";
 import { lines } from "../plot.js";
-import { LiveTable } from "../rows.js";
-import { percentAbove, asGwei, percent } from "./money.js";
+import { LiveTable } from "../live-table.js";
+import { formatGainOverGreedy, formatPercent, weiToGwei } from "./amounts.js";
 
 const CACHE_SIZE = 300;
 const REFRESH_LIMIT = 20;
@@ -12,7 +12,7 @@ const MAX_ROWS = 50;
 const MAX_POLICIES = 4;
 
 // The cache that the plots and tables share: rounds by number, and the allocators that made no proposal in them.
-export class Rounds {
+export class RoundCache {
   #rounds = new Map();
   skipped = new Map(); // "round node policy" -> {round, node, policy, reason}
 
@@ -22,7 +22,9 @@ export class Rounds {
 
   async refresh(signal) {
     const firstLoad = this.#rounds.size === 0;
-    const items = firstLoad ? await this.platform.list("/v1/allocations", { maxItems: CACHE_SIZE, signal }) : (await this.platform.get(`/v1/allocations?limit=${REFRESH_LIMIT}`, { signal })).items;
+    const items = firstLoad
+      ? await this.platform.list("/v1/allocations", { maxItems: CACHE_SIZE, signal })
+      : (await this.platform.get(`/v1/allocations?limit=${REFRESH_LIMIT}`, { signal })).items;
     // Rounds were missed since the last refresh: fill the gap.
     if (!firstLoad && items.length && items.at(-1).round > Math.max(...this.#rounds.keys()) + 1) {
       items.push(...await this.platform.list("/v1/allocations", { maxItems: CACHE_SIZE, stopAt: ({ round }) => this.#rounds.has(round), signal }));
@@ -34,7 +36,7 @@ export class Rounds {
 
   // Fetch the allocators that made no proposal. A node reports only its own, so every node is queried.
   async fetchSkipped(signal) {
-    for (const { index, value } of await getFromAll(this.platform, `/v1/allocations?limit=${REFRESH_LIMIT}`, signal)) {
+    for (const { index, value } of await getFromAllNodes(this.platform, `/v1/allocations?limit=${REFRESH_LIMIT}`, signal)) {
       for (const { round, skipped } of value.items) {
         for (const { policy, reason } of skipped) this.skipped.set(`${round} ${index} ${policy}`, { round, node: index, policy, reason });
       }
@@ -75,8 +77,10 @@ export class UtilityPlots {
       csv: { name: "utility.csv", headings: ["round"], rows: () => [] },
     });
     this.share = lines({
-      title: "Share of the proven bound", xLabel: "time of the close", yLabel: "share of the bound, %", unit: "%", time: true, zero: false, series: [], empty: "no proposal with a proven bound yet",
-      csv: { name: "bound.csv", headings: ["round", "closed_ms", "winner", "value_wei", "greedy_wei", "bound_wei"], rows: () => this.#roundsWithBound().map((r) => [r.round, r.closed_ms, r.winner, r.value, r.greedy_value, r.bound]) },
+      title: "Share of the proven bound", xLabel: "time of the close", yLabel: "share of the bound, %",
+      unit: "%", time: true, zero: false, series: [], empty: "no proposal with a proven bound yet",
+      csv: { name: "bound.csv", headings: ["round", "closed_ms", "winner", "value_wei", "greedy_wei", "bound_wei"],
+        rows: () => this.#roundsWithBound().map((r) => [r.round, r.closed_ms, r.winner, r.value, r.greedy_value, r.bound]) },
     });
     this.elements = [this.utility.element, this.share.element];
   }
@@ -86,11 +90,12 @@ export class UtilityPlots {
     const policies = topPolicies(rounds);
     const valuePoints = (pick) => rounds.flatMap((round) => {
       const value = pick(round);
-      return value === null || value === undefined ? [] : [[round.closed_ms, asGwei(value)]];
+      return value === null || value === undefined ? [] : [[round.closed_ms, weiToGwei(value)]];
     });
     this.utility.update({
       series: [
-        { name: "proven bound", style: 0, points: valuePoints(({ bound }) => bound) }, { name: "greedy (built in)", style: 1, points: valuePoints(({ greedy_value }) => greedy_value) },
+        { name: "proven bound", style: 0, points: valuePoints(({ bound }) => bound) },
+        { name: "greedy (built in)", style: 1, points: valuePoints(({ greedy_value }) => greedy_value) },
         ...policies.map((policy, index) => ({ name: policy, style: 2 + index, points: valuePoints((round) => bestValue(round, policy)) })),
       ].filter(({ points }) => points.length),
       csv: {
@@ -99,7 +104,7 @@ export class UtilityPlots {
       },
     });
     const bounded = this.#roundsWithBound();
-    const sharePoints = (pick) => bounded.map((round) => [round.closed_ms, (100 * asGwei(pick(round))) / asGwei(round.bound)]);
+    const sharePoints = (pick) => bounded.map((round) => [round.closed_ms, (100 * weiToGwei(pick(round))) / weiToGwei(round.bound)]);
     this.share.update({ series: bounded.length ? [{ name: "winner", style: 2, points: sharePoints(({ value }) => value) }, { name: "greedy (built in)", style: 1, points: sharePoints(({ greedy_value }) => greedy_value) }] : [] });
   }
 
@@ -113,7 +118,8 @@ export class RoundTable {
   constructor(rounds) {
     this.rounds = rounds;
     this.table = new LiveTable(`The newest ${MAX_ROWS} rounds`, [
-      { text: "Round", class: "num" }, "Closed", { text: "Tasks", class: "num" }, "Winner", { text: "Value", class: "num" }, { text: "Against greedy", class: "num" }, { text: "Of the proven bound", class: "num" }, "Proposals", "Why it won",
+      { text: "Round", class: "num" }, "Closed", { text: "Tasks", class: "num" }, "Winner", { text: "Value", class: "num" },
+      { text: "Against greedy", class: "num" }, { text: "Of the proven bound", class: "num" }, "Proposals", "Why it won",
     ], { empty: "no round yet: one opens when an open task has a server that could take it", class: "rounds" });
     this.element = this.table.element;
   }
@@ -138,8 +144,9 @@ function proposalSummary({ proposals }) {
 function roundCells(round) {
   const open = round.closed_ms === null;
   return [
-    link(`#/round/${round.round}`, String(round.round)), open ? "open" : timeWithUtc(round.closed_ms), round.tasks, winnerText(round), open ? "" : gwei(round.value),
-    open ? "" : percentAbove(round.value, round.greedy_value), open ? "" : round.bound === null ? "no bound" : percent(round.value, round.bound) ?? "bound 0", proposalSummary(round), round.verdict?.sentence ?? "",
+    link(`#/round/${round.round}`, String(round.round)), open ? "open" : timeWithUtc(round.closed_ms), round.tasks, winnerText(round), open ? "" : formatGwei(round.value),
+    open ? "" : formatGainOverGreedy(round.value, round.greedy_value),
+    open ? "" : round.bound === null ? "no bound" : formatPercent(round.value, round.bound) ?? "bound 0", proposalSummary(round), round.verdict?.sentence ?? "",
   ];
 }
 

@@ -1,43 +1,52 @@
 // Plots of UEs' spending and of settlement gas, from the tasks and batches that the nodes still hold.
+// A batch's `lines` is the number of tasks that it pays.
 
-import { short } from "../dom.js";
-import { getFromAll } from "../requests.js";
+import { shortHex } from "../dom.js";
+import { getFromAllNodes } from "../requests.js";
 import { bars, lines } from "../plot.js";
-import { asGwei } from "./money.js";
+import { weiToGwei } from "./amounts.js";
 
 const INITIAL_TASKS = 2_000;
 const REFRESH_TASKS = 200;
 const MAX_BARS = 8;
 const MAX_LINES = 5;
 const INITIAL_BATCHES = 200;
-const PAID = new Set(["FINAL", "CERTIFIED", "SETTLED"]);
-const RUNNING = new Set(["OPEN", "ASSIGNED", "DONE"]);
+const REFRESH_BATCHES = 20;
+const CHARGED_STATES = new Set(["FINAL", "CERTIFIED", "SETTLED"]);
+const RESERVED_STATES = new Set(["OPEN", "ASSIGNED", "DONE"]);
 
-export class Spending {
+export class SpendingPlots {
   #tasks = new Map();
   #batches = new Map();
 
   constructor(platform) {
     this.platform = platform;
-    this.bars = bars({
-      title: "UEs' spending", xLabel: "UE", yLabel: "gwei", unit: "gwei", names: [], series: [{ name: "charged", values: [] }, { name: "reserved", values: [] }], empty: "no UE has offered a task yet",
-      csv: { name: "spending.csv", headings: ["ue", "tasks", "charged_wei", "reserved_wei"], rows: () => this.#ueTotals().map(({ ue, tasks, charged, reserved }) => [ue, tasks, charged, reserved]) },
+    this.totalsPlot = bars({
+      title: "UEs' spending", xLabel: "UE", yLabel: "gwei", unit: "gwei", names: [],
+      series: [{ name: "charged", values: [] }, { name: "reserved", values: [] }], empty: "no UE has offered a task yet",
+      csv: { name: "spending.csv", headings: ["ue", "tasks", "charged_wei", "reserved_wei"],
+        rows: () => this.#ueTotals().map(({ ue, tasks, charged, reserved }) => [ue, tasks, charged, reserved]) },
     });
-    this.curve = lines({
-      title: `Charged so far, the ${MAX_LINES} largest spenders`, xLabel: "time of the result", yLabel: "gwei", unit: "gwei", time: true, series: [], empty: "no task was charged yet",
-      csv: { name: "charges.csv", headings: ["done_ms", "ue", "task", "amount_wei"], rows: () => this.#chargedTasks().map((task) => [task.done_ms, task.offer.ue, task.id, task.amount]) },
+    this.chargesPlot = lines({
+      title: `Charged so far, the ${MAX_LINES} largest spenders`, xLabel: "time of the result",
+      yLabel: "gwei", unit: "gwei", time: true, series: [], empty: "no task was charged yet",
+      csv: { name: "charges.csv", headings: ["done_ms", "ue", "task", "amount_wei"],
+        rows: () => this.#chargedTasks().map((task) => [task.done_ms, task.offer.ue, task.id, task.amount]) },
     });
-    this.gas = lines({
+    this.gasPlot = lines({
       title: "Gas of settling, for each task", xLabel: "time of the batch", yLabel: "gas for each task", unit: "gas", time: true, series: [], empty: "no batch was settled yet",
-      csv: { name: "gas.csv", headings: ["batch", "frozen_ms", "state", "lines", "gas_by_model", "gas_used"], rows: () => this.#nonEmptyBatches().map((b) => [b.id, b.frozen_ms, b.state, b.lines, b.gas, b.gas_used]) },
+      csv: { name: "gas.csv", headings: ["batch", "frozen_ms", "state", "lines", "gas_by_model", "gas_used"],
+        rows: () => this.#nonEmptyBatches().map((b) => [b.id, b.frozen_ms, b.state, b.lines, b.gas, b.gas_used]) },
     });
-    this.elements = [this.bars.element, this.curve.element, this.gas.element];
+    this.elements = [this.totalsPlot.element, this.chargesPlot.element, this.gasPlot.element];
   }
 
   async refresh(signal) {
-    const tasks = this.#tasks.size ? (await this.platform.get(`/v1/tasks?limit=${REFRESH_TASKS}`, { signal })).items : await this.platform.list("/v1/tasks", { maxItems: INITIAL_TASKS, signal });
+    const tasks = this.#tasks.size
+      ? (await this.platform.get(`/v1/tasks?limit=${REFRESH_TASKS}`, { signal })).items
+      : await this.platform.list("/v1/tasks", { maxItems: INITIAL_TASKS, signal });
     // Only the node that settled a batch knows the gas that it used, so query every node.
-    const lists = await getFromAll(this.platform, `/v1/batches?limit=${this.#batches.size ? 20 : INITIAL_BATCHES}`, signal);
+    const lists = await getFromAllNodes(this.platform, `/v1/batches?limit=${this.#batches.size ? REFRESH_BATCHES : INITIAL_BATCHES}`, signal);
     // Store the data only after both requests are done, so that the CSV is never newer than the plot.
     for (const task of tasks) this.#tasks.set(task.id, task);
     for (const batch of lists.flatMap(({ value }) => value.items)) {
@@ -51,14 +60,14 @@ export class Spending {
   paint() {
     const ues = this.#ueTotals();
     const shown = ues.slice(0, MAX_BARS);
-    this.bars.update({
-      title: ues.length > MAX_BARS ? `UEs' spending, the ${MAX_BARS} largest of ${ues.length}` : "UEs' spending", names: shown.map(({ ue }) => short(ue, 4, 2)),
-      series: [{ name: "charged", values: shown.map(({ charged }) => asGwei(charged)) }, { name: "reserved", values: shown.map(({ reserved }) => asGwei(reserved)) }],
+    this.totalsPlot.update({
+      title: ues.length > MAX_BARS ? `UEs' spending, the ${MAX_BARS} largest of ${ues.length}` : "UEs' spending", names: shown.map(({ ue }) => shortHex(ue, 4, 2)),
+      series: [{ name: "charged", values: shown.map(({ charged }) => weiToGwei(charged)) }, { name: "reserved", values: shown.map(({ reserved }) => weiToGwei(reserved)) }],
     });
     const charges = this.#chargedTasks();
-    this.curve.update({ series: ues.filter(({ charged }) => charged > 0n).slice(0, MAX_LINES).map(({ ue }) => ({ name: short(ue, 4, 4), points: cumulativePoints(charges.filter(({ offer }) => offer.ue === ue)) })) });
+    this.chargesPlot.update({ series: ues.filter(({ charged }) => charged > 0n).slice(0, MAX_LINES).map(({ ue }) => ({ name: shortHex(ue, 4, 4), points: cumulativePoints(charges.filter(({ offer }) => offer.ue === ue)) })) });
     const batches = this.#nonEmptyBatches();
-    this.gas.update({
+    this.gasPlot.update({
       series: [
         { name: "by the model", points: batches.map((batch) => [batch.frozen_ms, batch.gas / batch.lines]) },
         { name: "by the chain's receipt", points: batches.filter(({ gas_used }) => gas_used !== null).map((batch) => [batch.frozen_ms, batch.gas_used / batch.lines]) },
@@ -73,8 +82,8 @@ export class Spending {
       if (!totals.has(offer.ue)) totals.set(offer.ue, { ue: offer.ue, tasks: 0, charged: 0n, reserved: 0n });
       const sums = totals.get(offer.ue);
       sums.tasks += 1;
-      if (PAID.has(state)) sums.charged += BigInt(amount);
-      if (RUNNING.has(state)) sums.reserved += BigInt(maximum);
+      if (CHARGED_STATES.has(state)) sums.charged += BigInt(amount);
+      if (RESERVED_STATES.has(state)) sums.reserved += BigInt(maximum);
     }
     return [...totals.values()].sort((a, b) => {
       if (a.charged !== b.charged) return a.charged > b.charged ? -1 : 1;
@@ -83,7 +92,7 @@ export class Spending {
   }
 
   #chargedTasks() {
-    return [...this.#tasks.values()].filter(({ state, done_ms }) => PAID.has(state) && done_ms !== null).sort((a, b) => a.done_ms - b.done_ms);
+    return [...this.#tasks.values()].filter(({ state, done_ms }) => CHARGED_STATES.has(state) && done_ms !== null).sort((a, b) => a.done_ms - b.done_ms);
   }
 
   #nonEmptyBatches() {
@@ -95,6 +104,6 @@ function cumulativePoints(tasks) {
   let sum = 0n;
   return tasks.map(({ done_ms, amount }) => {
     sum += BigInt(amount);
-    return [done_ms, asGwei(sum)];
+    return [done_ms, weiToGwei(sum)];
   });
 }

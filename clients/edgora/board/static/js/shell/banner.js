@@ -3,11 +3,11 @@
 // An indicator in the page header always shows the current node and the state of the connection. A banner below the
 // header appears only when something is wrong or has just recovered.
 
-import { announce, clock, h, setText } from "../dom.js";
-import { QuorumTracker, describeQuorum } from "../ledger/quorum.js";
+import { announce, formatClockSeconds, h, setText } from "../dom.js";
+import { describeQuorum, QuorumTracker } from "../ledger/quorum.js";
 
 const RECOVERY_NOTICE_MS = 8_000; // how long the "is back" notice stays
-const CONSENSUS_VIEWS = new Set(["ledger"]); // views that show the state of consensus themselves
+const VIEWS_WITH_CONSENSUS = new Set(["ledger"]); // views that show the state of consensus themselves
 const MIN_REPORTED_WAIT_MS = 3_000; // a shorter view change or catch-up is normal and is not reported
 
 // Return a sentence on what is wrong with consensus, or null if nothing is. `quorum` comes from a QuorumTracker, and
@@ -16,7 +16,7 @@ function consensusTrouble(quorum, status, now) {
   if (quorum && (!quorum.hasQuorum || quorum.newest.alarm)) return describeQuorum(quorum);
   const isWaiting = status !== null && (status.waiting === "VIEW_CHANGE" || status.waiting === "SYNCING");
   if (!isWaiting || status.waiting_since_ms < MIN_REPORTED_WAIT_MS) return null;
-  return `consensus waits since ${clock(now - status.waiting_since_ms).slice(0, 8)}: ${status.sentence.replace(/; since \d+ ms$/, "")}`;
+  return `consensus waits since ${formatClockSeconds(now - status.waiting_since_ms)}: ${status.sentence.replace(/; since \d+ ms$/, "")}`;
 }
 
 export function mountBanner(platform, indicator, banner) {
@@ -32,7 +32,7 @@ export function mountBanner(platform, indicator, banner) {
     const lines = [];
     if (kind === "lost" || kind === "switched") lines.push(sentence);
     if (kind === "back" && hideTimer) lines.push(sentence);
-    if (trouble && !CONSENSUS_VIEWS.has(document.getElementById("view").dataset.view)) lines.push(trouble);
+    if (trouble && !VIEWS_WITH_CONSENSUS.has(document.getElementById("view").dataset.view)) lines.push(trouble);
     banner.hidden = lines.length === 0;
     banner.dataset.kind = trouble || kind === "lost" ? "bad" : kind === "switched" ? "warn" : "good";
     if (lines.join("\n") !== banner.dataset.lines) {

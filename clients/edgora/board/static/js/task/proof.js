@@ -2,17 +2,18 @@
 //
 // This page offers the proof but does not verify it. A server that sends a forged proof could also send a forged check.
 
-import { clear, command, digest, download, factList, h, short } from "../dom.js";
+import { copyableCommand, copyableHex, download, factList, h, setChildren, shortHex } from "../dom.js";
 import { getWithRetry } from "../requests.js";
 
 const PROOF_NAMES = ["TASK", "RESULT_HASH", "SETTLEMENT"];
 
 // Return the proof file's JSON text, as clients/edgora/client/proofs.py reads it. Throw if there is no result yet.
-export function proofDocument({ info, task, proofs, handovers }) {
-  // The 64-bit nonce may have been parsed as a string (exact.js). Write it as a JSON integer again.
+function proofDocument({ info, task, proofs, handovers }) {
+  // The 64-bit nonce may have been parsed as a string (lossless-json.js). Write it as a JSON integer again.
   const offer = JSON.stringify(task.offer).replace(/"nonce":"(\d+)"/, '"nonce":$1');
   const items = proofs.items.filter((item) => PROOF_NAMES.includes(item.name)).map(({ name, kind, tx_hash, proof }) => ({ name, kind, tx_hash, proof }));
-  const proofFile = { version: 1, genesis: info.genesis, task: task.id, offer: "OFFER", cipher_digest: task.result.cipher_digest, salt: null, proofs: items, ...(handovers.length ? { handovers } : {}) };
+  const proofFile = { version: 1, genesis: info.genesis, task: task.id, offer: "OFFER",
+    cipher_digest: task.result.cipher_digest, salt: null, proofs: items, ...(handovers.length ? { handovers } : {}) };
   return JSON.stringify(proofFile, null, 2).replace('"OFFER"', offer);
 }
 
@@ -45,15 +46,15 @@ export class ProofPanel {
       type: "button", class: "primary", disabled: !ready, id: "proof-save",
       onclick: async () => download(proofFileName(task), proofDocument({ info, task, proofs, handovers: await fetchHandovers(this.platform, proofs) })),
     }, "Download the proof");
-    clear(this.element,
+    setChildren(this.element,
       factList([
         ["Provable now", names.length ? names.join(", ") : proofs ? "nothing yet" : "asking a node"],
-        ["Anchor", info ? ["genesis id ", digest(info.genesis_id, "genesis id")] : null],
+        ["Anchor", info ? ["genesis id ", copyableHex(info.genesis_id, "genesis id")] : null],
       ]),
       h("p", {}, saveButton, " ", ready || !proofs ? null : h("span", { class: "muted" }, notReadyReason(task, names))),
       ready && !names.includes("SETTLEMENT") ? h("p", { class: "muted" }, "The payment is not certified yet; a proof downloaded later holds it, too.") : null,
       h("h3", {}, "Verify"),
-      info ? command(`edgora verify ${proofFileName(task)} --genesis-id ${info.genesis_id}`, "verify command") : null,
+      info ? copyableCommand(`edgora verify ${proofFileName(task)} --genesis-id ${info.genesis_id}`, "verify command") : null,
       h("p", { class: "muted" },
         "It checks, offline, the quorum's signatures, the Merkle paths, the offer and the result against that genesis id. ",
         "This page does not: a check by code that the same server sent would prove little. ",
@@ -63,6 +64,6 @@ export class ProofPanel {
 
 function notReadyReason(task, names) {
   if (!names.includes("TASK")) return "The task is not certified yet.";
-  if (task.result && !task.result.cipher_digest) return `It ended with ${task.result.code}, which leaves no result to prove; its receipts are at /v1/tasks/${short(task.id)}/proof.`;
+  if (task.result && !task.result.cipher_digest) return `It ended with ${task.result.code}, which leaves no result to prove; its receipts are at /v1/tasks/${shortHex(task.id)}/proof.`;
   return "There is no certified result yet.";
 }

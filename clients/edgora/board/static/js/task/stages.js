@@ -3,32 +3,34 @@
 // A stage's time is the header time of its block. The exception is "Run ended", which is when the executor and the
 // result's holders signed (market.md 5). Steps that the ledger does not record are listed without a time.
 
-import { digest, fuel, gwei, h, integer, link, ms, wei } from "../dom.js";
-import { kernelName } from "../kernels.js";
+import { copyableHex, formatDuration, formatFuel, formatGwei, formatInteger, formatWei, h, link } from "../dom.js";
+import { kernelName } from "../kernel-names.js";
 
 // Return the stages in order, as [{key, title, at, height, notes: [node or text], kind}]. `at` is null if the ledger
-// has no time for the stage.
-export function buildStages(source, signed) {
-  const { task, events, round, batch, settlement } = source;
+// has no time for the stage. `rank` orders stages of the same time. `loader` is a TaskLoader, and `signed` comes from
+// `decodeSignatures`.
+export function buildStages(loader, signed) {
+  const { task, events, round, batch, settlement } = loader;
   const stages = [];
   const add = (key, title, at, extra = {}) => stages.push({ key, title, at, height: null, notes: [], ...extra });
   const { offer } = task;
 
   add("sealed", "Sealed and stored", null, {
     notes: [
-      `Input sealed by its UE and uploaded to server ${offer.source}, which signed that it keeps the ${integer(offer.input_octets)} octets.`,
-      signed.stored ? ["Stored signature ", digest(signed.stored, "Stored signature")] : null,
+      `Input sealed by its UE and uploaded to server ${offer.source}, which signed that it keeps the ${formatInteger(offer.input_octets)} octets.`,
+      signed.stored ? ["Stored signature ", copyableHex(signed.stored, "Stored signature")] : null,
     ],
   });
   for (const event of events) STAGE_BUILDERS[event.type]?.(event, add, { task, round, signed });
   if (!events.some((event) => event.type === "TaskOpened")) add("ordered", "Ordered on the ledger", task.opened_ms);
   if (batch) {
     add("frozen", `Batch ${batch.id} frozen`, batch.frozen_ms, {
-      height: batch.frozen_height, rank: 1, notes: [`${batch.lines} ${batch.lines === 1 ? "receipt" : "receipts"}: ${batch.reason.sentence}.`, ["batch hash ", digest(batch.batch_hash, "batch hash")]],
+      height: batch.frozen_height, rank: 1,
+      notes: [`${batch.lines} ${batch.lines === 1 ? "receipt" : "receipts"}: ${batch.reason.sentence}.`, ["batch hash ", copyableHex(batch.batch_hash, "batch hash")]],
     });
     if (settlement) {
       add("certified", "Settlement certified", settlement.time_ms, {
-        height: settlement.height, rank: 2, notes: ["A quorum signed the block that orders the payment.", ["SETTLEMENT ", digest(batch.settlement_tx, "SETTLEMENT hash")]],
+        height: settlement.height, rank: 2, notes: ["A quorum signed the block that orders the payment.", ["SETTLEMENT ", copyableHex(batch.settlement_tx, "SETTLEMENT hash")]],
       });
     }
   }
@@ -39,8 +41,8 @@ const STAGE_BUILDERS = {
   TaskOpened(event, add, { task, signed }) {
     add("ordered", "Ordered on the ledger", event.time_ms, {
       height: event.height, notes: [
-        `${kernelName(task.offer.module_digest)}, at most ${fuel(task.offer.fuel_limit)} at ${integer(task.offer.price)} gwei/Mfuel; ${wei(task.maximum)} reserved.`,
-        signed.task ? ["signed by the UE ", digest(signed.task.signature, "UE's signature"), ", transaction ", digest(task.tx_hash, "TASK hash")] : null,
+        `${kernelName(task.offer.module_digest)}, at most ${formatFuel(task.offer.fuel_limit)} at ${formatInteger(task.offer.price)} gwei/Mfuel; ${formatWei(task.maximum)} reserved.`,
+        signed.task ? ["signed by the UE ", copyableHex(signed.task.signature, "UE's signature"), ", transaction ", copyableHex(task.tx_hash, "TASK hash")] : null,
       ],
     });
   },
@@ -54,7 +56,7 @@ const STAGE_BUILDERS = {
     add("allocated", `Allocated to server ${executor}`, event.time_ms, {
       height: event.height, notes: [
         [`In `, link(`#/round/${event.data.round}`, `round ${event.data.round}`), `: ${round?.round === event.data.round ? round.verdict?.sentence ?? "" : ""}`],
-        `Expected to take ${ms(expected_ms)}, to be filed within ${ms(file_by_ms - event.time_ms)}.`,
+        `Expected to take ${formatDuration(expected_ms)}, to be filed within ${formatDuration(file_by_ms - event.time_ms)}.`,
       ],
     });
     add(`forwarded-${event.id}`, executor === task.offer.source ? "Run on its source" : "Forwarded and run", null, {
@@ -64,17 +66,18 @@ const STAGE_BUILDERS = {
     });
   },
   TaskReopened(event, add) {
-    add(`reopened-${event.id}`, "Back to open", event.time_ms, { height: event.height, kind: "bad", notes: [`Without server ${event.data.server}: ${event.data.reason.sentence}.`] });
+    add(`reopened-${event.id}`, "Back to open", event.time_ms,
+      { height: event.height, kind: "bad", notes: [`Without server ${event.data.server}: ${event.data.reason.sentence}.`] });
   },
   ResultFiled(event, add, { signed }) {
     const { executor, fuel_used, result_digest, cipher_digest, holders, done_ms } = event.data;
     if (done_ms < event.time_ms) add("done", "Run ended", done_ms, { notes: ["The latest of the holders' signatures that they keep the sealed result."] });
     add("filed", "Result filed", event.time_ms, {
       height: event.height, notes: [
-        [`Server ${executor}: `, h("code", {}, RESULT_CODES[event.data.code]), `, ${fuel(fuel_used)}.`],
-        ["result digest ", digest(result_digest, "result digest")],
-        cipher_digest ? ["sealed result ", digest(cipher_digest, "digest of the sealed result"), holders.length ? ` kept by ${serverList(holders)} too` : ""] : null,
-        signed.result ? ["RESULT_HASH signed by the executor ", digest(signed.result.signature, "executor's signature")] : null,
+        [`Server ${executor}: `, h("code", {}, RESULT_CODES[event.data.code]), `, ${formatFuel(fuel_used)}.`],
+        ["result digest ", copyableHex(result_digest, "result digest")],
+        cipher_digest ? ["sealed result ", copyableHex(cipher_digest, "digest of the sealed result"), holders.length ? ` kept by ${serverList(holders)} too` : ""] : null,
+        signed.result ? ["RESULT_HASH signed by the executor ", copyableHex(signed.result.signature, "executor's signature")] : null,
       ],
     });
   },
@@ -91,12 +94,13 @@ const STAGE_BUILDERS = {
   AuditorsPaid(event, add) {
     const [{ wei: fee }] = event.data.auditors;
     add("auditors", "Auditors paid by the user", event.time_ms, {
-      height: event.height, notes: [`${wei(fee)} for ${serverList(event.data.auditors.map((auditor) => auditor.server))}${event.data.auditors.length > 1 ? " each" : ""}: the result was right.`],
+      height: event.height, notes: [`${formatWei(fee)} for ${serverList(event.data.auditors.map((auditor) => auditor.server))}${event.data.auditors.length > 1 ? " each" : ""}: the result was right.`],
     });
   },
   AuditFiled(event, add) {
     add(`audit-${event.id}`, `Audit by server ${event.data.auditor}`, event.time_ms, {
-      height: event.height, notes: [[h("code", {}, RESULT_CODES[event.data.code]), `, ${fuel(event.data.fuel_used)}, `, digest(event.data.result_digest, "auditor's result digest")]],
+      height: event.height, notes: [[h("code", {}, RESULT_CODES[event.data.code]),
+        `, ${formatFuel(event.data.fuel_used)}, `, copyableHex(event.data.result_digest, "auditor's result digest")]],
     });
   },
   AuditMissed(event, add) {
@@ -112,21 +116,22 @@ const STAGE_BUILDERS = {
     });
   },
   TaskFinal(event, add) {
-    add("final", "Final", event.time_ms, { height: event.height, notes: [`It costs ${wei(event.data.amount)}.`] });
+    add("final", "Final", event.time_ms, { height: event.height, notes: [`It costs ${formatWei(event.data.amount)}.`] });
   },
   TaskRequeued(event, add) {
-    add(`requeued-${event.id}`, "Waits for a further batch", event.time_ms, { height: event.height, kind: "bad", notes: [`The chain skipped its line in batch ${event.data.batch_id}.`] });
+    add(`requeued-${event.id}`, "Waits for a further batch", event.time_ms,
+      { height: event.height, kind: "bad", notes: [`The chain skipped its line in batch ${event.data.batch_id}.`] });
   },
   TaskSettled(event, add) {
     add("paid", "Paid on the chain", event.time_ms, {
-      height: event.height, rank: 3, notes: [`${wei(event.data.paid)} moved (${gwei(event.data.paid)}), ${wei(event.data.free)} free again.`],
+      height: event.height, rank: 3, notes: [`${formatWei(event.data.paid)} moved (${formatGwei(event.data.paid)}), ${formatWei(event.data.free)} free again.`],
     });
   },
   TaskEnded(event, add) {
     add("ended", "Ended without pay", event.time_ms, { height: event.height, kind: "bad", notes: [`${event.data.reason.sentence}.`] });
   },
   TaskRefunded(event, add) {
-    add("refunded", "Refunded", event.time_ms, { height: event.height, rank: 3, notes: [`${wei(event.data.wei)} free again.`] });
+    add("refunded", "Refunded", event.time_ms, { height: event.height, rank: 3, notes: [`${formatWei(event.data.wei)} free again.`] });
   },
 };
 
@@ -165,11 +170,12 @@ export function drawStages(stages, formatTime) {
     if (stage.at !== null) previousMs = stage.at;
     return h("li", { class: "stage", "data-stage": stage.key, "data-kind": stage.kind, "data-timed": stage.at !== null },
       h("div", { class: "stage-head" }, h("h3", {}, stage.title),
-        tookMs === null ? null : h("span", { class: "stage-took", title: "since the stage before" }, `+${ms(tookMs)}`)),
+        tookMs === null ? null : h("span", { class: "stage-took", title: "since the stage before" }, `+${formatDuration(tookMs)}`)),
       h("div", { class: "stage-when" },
         stage.at === null ? h("span", { class: "muted" }, "the ledger has no instant for it") : formatTime(stage.at),
-        stage.height === null ? null : link(`#/block/${stage.height}`, `block ${integer(stage.height)}`, { class: "stage-block" })),
-      tookMs === null ? null : h("div", { class: "stage-bar", "aria-hidden": "true" }, h("span", { style: { "margin-left": `${(100 * offsetMs) / totalMs}%`, width: `${Math.max(0.4, (100 * tookMs) / totalMs)}%` } })),
+        stage.height === null ? null : link(`#/block/${stage.height}`, `block ${formatInteger(stage.height)}`, { class: "stage-block" })),
+      tookMs === null ? null : h("div", { class: "stage-bar", "aria-hidden": "true" },
+        h("span", { style: { "margin-left": `${(100 * offsetMs) / totalMs}%`, width: `${Math.max(0.4, (100 * tookMs) / totalMs)}%` } })),
       stage.notes.filter(Boolean).map((note) => h("p", { class: "stage-note" }, note)));
   }));
 }

@@ -1,22 +1,23 @@
 // The visitor's key and balance: save or restore the key, use it in a terminal, deposit from a wallet, and withdraw.
 
-import { clear, command, digest, download, h, price, setText, time } from "../dom.js";
+import { copyableCommand, copyableHex, download, formatPrice, h, setChildren, setText, timeElement } from "../dom.js";
+import { errorText } from "./rpc.js";
 
-const DEPOSIT_WEI = 10n ** 16n; // wei
+const DEPOSIT_WEI = 10n ** 16n;
 
-export class Account {
+export class AccountPanel {
   constructor(platform, client) {
     this.client = client;
     this.isDevelopment = platform.config.development;
-    this.free = h("span");
+    this.balanceText = h("span");
     this.address = h("span");
     this.errorLine = h("p", { class: "try-fault", role: "alert" });
     this.keyInput = h("input", { type: "file", id: "try-key", onchange: () => this.#restoreKey() });
     this.exitNote = h("p");
     this.exitButton = h("button", { type: "button", hidden: true, onclick: () => this.#callWorker(this.nextExitStep) });
-    const amount = price(DEPOSIT_WEI);
+    const amount = formatPrice(DEPOSIT_WEI);
     this.element = h("details", { class: "account", ontoggle: () => this.refresh() },
-      h("summary", {}, "Your key and money: ", this.free),
+      h("summary", {}, "Your key and money: ", this.balanceText),
       h("p", {}, "The key was made in this browser and stays here. Whoever has it can spend the money. ", this.address),
       h("div", { class: "slip-actions" },
         h("button", { type: "button", onclick: () => this.#saveKey() }, "Save the key"),
@@ -24,7 +25,7 @@ export class Account {
         this.isDevelopment ? null : h("button", { type: "button", onclick: () => this.deposit(DEPOSIT_WEI) }, `Deposit ${amount} from a wallet`),
         this.exitButton),
       this.exitNote,
-      this.errorLine, h("p", {}, "In a terminal the same key works:"), command("chmod 600 ue.key; edgora submit photo.png --key ue.key"));
+      this.errorLine, h("p", {}, "In a terminal the same key works:"), copyableCommand("chmod 600 ue.key; edgora submit photo.png --key ue.key"));
   }
 
   async refresh() {
@@ -32,18 +33,18 @@ export class Account {
     // If the request fails, the banner reports it.
     const { free } = await this.client.call("balance").catch(() => ({}));
     if (free === undefined) return;
-    setText(this.free, !this.isDevelopment ? price(free) : free ? `${price(free)} of play money` : "play money comes by itself");
-    if (!this.address.hasChildNodes()) this.address.append(digest(address, "address"));
+    setText(this.balanceText, !this.isDevelopment ? formatPrice(free) : free ? `${formatPrice(free)} of play money` : "play money comes by itself");
+    if (!this.address.hasChildNodes()) this.address.append(copyableHex(address, "address"));
     if (this.element.open) await this.#showWithdrawal();
   }
 
   // Show the deposit on the chain and the next step to withdraw it.
   async #showWithdrawal() {
-    const { deposit, freeAtMs } = await this.client.call("standing").catch(() => ({ deposit: 0n, freeAtMs: null }));
-    this.nextExitStep = freeAtMs === null ? "leave" : "withdraw";
+    const { deposit, freeAtMs } = await this.client.call("exitStatus").catch(() => ({ deposit: 0n, freeAtMs: null }));
+    this.nextExitStep = freeAtMs === null ? "requestExit" : "withdraw";
     this.exitButton.hidden = !deposit;
-    setText(this.exitButton, freeAtMs === null ? `Take ${price(deposit)} out` : `Have ${price(deposit)} paid to your address`);
-    clear(this.exitNote, ...(freeAtMs === null ? [] : ["Your deposit pays no new task. It is free from ", time(freeAtMs), " on."]));
+    setText(this.exitButton, freeAtMs === null ? `Take ${formatPrice(deposit)} out` : `Have ${formatPrice(deposit)} paid to your address`);
+    setChildren(this.exitNote, ...(freeAtMs === null ? [] : ["Your deposit pays no new task. It is free from ", timeElement(freeAtMs), " on."]));
   }
 
   // Deposit `wei` from the browser's wallet. Resolve to true on success.
@@ -59,7 +60,7 @@ export class Account {
       return true;
     } catch (error) {
       this.element.open = true;
-      setText(this.errorLine, [error.message, error.fix].filter(Boolean).join(": "));
+      setText(this.errorLine, errorText(error));
       return false;
     }
   }
@@ -75,7 +76,7 @@ export class Account {
       await this.client.call("restore", await file.text());
       location.reload(); // show the restored key's tasks and balance
     } catch (error) {
-      setText(this.errorLine, [error.message, error.fix].filter(Boolean).join(": "));
+      setText(this.errorLine, errorText(error));
     }
   }
 }

@@ -5,7 +5,7 @@ const IMAGE_KERNELS = new Set(["sobel", "blur"]);
 
 // Quote one word for sh. Throw if it contains a control character, because a terminal would act on that character when
 // the command is pasted.
-export function shellQuote(word) {
+function shellQuote(word) {
   if (/[\u0000-\u001f\u007f-\u009f\u2028\u2029]/.test(word)) throw new Error("the name holds a control character: rename the file");
   return SHELL_SAFE.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 }

@@ -1,6 +1,9 @@
 // Remote calls between the page and its worker, in both directions.
 
-// Convert a client error to a plain object that postMessage can send.
+// Return an error's message, followed by the advice on how to fix it if there is any.
+export const errorText = (error) => [error.message, error.fix].filter(Boolean).join(": ");
+
+// Convert a client error to a plain object that postMessage can send. `passing` marks a transient failure.
 const serializeError = (error) => ({ detail: error.detail ?? error.message, fix: error.fix ?? null, field: error.field ?? null, passing: error.passing ?? false });
 
 // Answer calls that arrive on `port`, a Worker or a worker's global scope, with the functions in `handlers`. Return a

@@ -5,13 +5,13 @@
 // visible, it draws at the screen's refresh rate if a task is moving, and at ten frames a second otherwise.
 
 import { append, h, setText } from "../dom.js";
-import { kernelName } from "../kernels.js";
+import { kernelName } from "../kernel-names.js";
 import { isRequestFailure } from "../platform.js";
 import { Filters } from "../city/filters.js";
 import { Layout } from "../city/layout.js";
 import { TaskList } from "../city/list.js";
 import { CityModel } from "../city/model.js";
-import { Papers } from "../city/papers.js";
+import { PaperActivity } from "../city/paper-activity.js";
 import { Scene } from "../city/scene.js";
 import { Timeline } from "../city/timeline.js";
 
@@ -22,6 +22,7 @@ const LISTED_TASKS = 60; // number of tasks whose "why" is fetched: as many as t
 const REDUCED_MOTION_MS = 500; // frame interval with reduced motion
 const IDLE_FRAME_MS = 100; // frame interval while nothing moves
 const FRAME_MS = 17; // frame interval of a 60 Hz screen
+const ACTIVE_STATES = new Set(["OPEN", "ASSIGNED", "DONE", "FINAL", "CERTIFIED"]);
 // These elements handle keys themselves, so the timeline's shortcuts do not apply in them.
 const KEY_CONSUMERS = "input, select, textarea, button, a, summary, .table-frame";
 
@@ -53,14 +54,16 @@ class CityView {
     });
     this.list = new TaskList(kernelName);
     this.scene = new Scene(this.layout, { prefersReducedMotion: () => this.reducedMotion.matches, onPick: (kind, id) => this.#onPick(kind, id) });
-    this.papers = new Papers(platform);
+    this.papers = new PaperActivity(platform);
     this.note = h("p", { class: "muted city-note" }, "Reading where servers and UEs stand.");
     append(root,
-      h("div", { class: "view-head" }, h("h1", {}, "City"), h("p", { class: "muted" }, "Each task from its UE to the server that runs it, and to its payment. The picture lags the ledger by 1.2 s.")),
+      h("div", { class: "view-head" }, h("h1", {}, "City"),
+        h("p", { class: "muted" }, "Each task from its UE to the server that runs it, and to its payment. The picture lags the ledger by 1.2 s.")),
       this.papers.element,
       h("div", { class: "city" },
         h("section", { class: "city-stage", "aria-label": "Map and time" }, this.scene.element, this.timeline.element,
-          h("p", { class: "muted city-keys" }, "Keys: ", h("kbd", {}, "Space"), " pauses, ", h("kbd", {}, "Left"), " and ", h("kbd", {}, "Right"), " step 1 s, with ", h("kbd", {}, "Shift"), " to the next change, ", h("kbd", {}, "End"), " goes live."), this.note),
+          h("p", { class: "muted city-keys" }, "Keys: ", h("kbd", {}, "Space"), " pauses, ", h("kbd", {}, "Left"), " and ",
+            h("kbd", {}, "Right"), " step 1 s, with ", h("kbd", {}, "Shift"), " to the next change, ", h("kbd", {}, "End"), " goes live."), this.note),
         this.filters.element),
       h("h2", {}, "Tasks in view"), this.list.element);
   }
@@ -110,14 +113,14 @@ class CityView {
 
   // Draw one frame. Return true if a task is moving.
   #draw(now) {
-    if (document.hidden || (!this.timeline.live && !this.#dirty)) return false;
-    const t = this.timeline.at();
+    if (document.hidden || (!this.timeline.isLive && !this.#dirty)) return false;
+    const t = this.timeline.shownTime();
     // A paused scene is redrawn only for half a second after a change, which is enough for gliding to end.
     this.#dirty = this.#dirty && now - this.changedMs < REDUCED_MOTION_MS;
     const elapsed = now - this.#lastFrameMs;
     this.#lastFrameMs = now;
-    const frame_ms = !this.#animating && elapsed < REDUCED_MOTION_MS ? FRAME_MS : elapsed; // no jump after an idle period
-    return this.scene.draw({ tasks: this.model.at(t, this.filters.matches), t, round: this.model.roundAt(t), frame_ms });
+    const frameMs = !this.#animating && elapsed < REDUCED_MOTION_MS ? FRAME_MS : elapsed; // no jump after an idle period
+    return this.scene.draw({ tasks: this.model.tasksAt(t, this.filters.matches), t, round: this.model.roundAt(t), frameMs });
   }
 
   #onChange() {
@@ -129,9 +132,9 @@ class CityView {
 
   #refreshPanels() {
     if (document.hidden) return;
-    const t = this.timeline.at();
-    const visibleTasks = this.model.at(t);
-    this.list.show(visibleTasks.filter(({ track, pose }) => this.filters.matches(track, pose)), t, this.timeline.live);
+    const t = this.timeline.shownTime();
+    const visibleTasks = this.model.tasksAt(t);
+    this.list.show(visibleTasks.filter(({ track, pose }) => this.filters.matches(track, pose)), t, this.timeline.isLive);
     const counts = new Map();
     for (const { pose } of visibleTasks) counts.set(pose.phase, (counts.get(pose.phase) ?? 0) + 1);
     const tracks = [...this.model.tracks.values()];
@@ -140,7 +143,7 @@ class CityView {
       servers: this.#servers.map((server) => server.id), counts,
     });
     this.timeline.tick();
-    if (this.timeline.live) this.model.prune(this.platform.now());
+    if (this.timeline.isLive) this.model.prune(this.platform.now());
   }
 
   #onKey(event) {
@@ -157,29 +160,29 @@ class CityView {
   }
 
   async #fetchPositions() {
-    const servers = await this.#read("/v1/servers");
+    const servers = await this.#tryGet("/v1/servers");
     if (!servers) return;
     this.#servers = servers.items;
     for (const { id, advert } of servers.items) if (advert) this.model.uplinks.set(id, advert.uplink);
     this.#updateMap();
-    const positions = await this.#read("/v1/positions");
+    const positions = await this.#tryGet("/v1/positions");
     if (!positions) return;
     this.#positions = new Map(positions.items.map(({ ue, x_m, y_m }) => [ue, [x_m, y_m]]));
     this.#updateMap();
-    await this.papers.refresh(positions.parts ?? [], (path) => this.#read(path));
+    await this.papers.refresh(positions.parts ?? [], (path) => this.#tryGet(path));
   }
 
   async #fetchTasks() {
-    const page = await this.#read(`/v1/tasks?limit=${LISTED_TASKS}`);
+    const page = await this.#tryGet(`/v1/tasks?limit=${LISTED_TASKS}`);
     for (const task of page?.items ?? []) {
       const track = this.model.tracks.get(task.id);
       if (track) track.why = task.why;
-      else if (UNDER_WAY.has(task.state)) this.model.adopt(task);
+      else if (ACTIVE_STATES.has(task.state)) this.model.addTask(task);
     }
   }
 
   // Fetch JSON. Return null if the request fails or the page is hidden; the picture then stays as it is.
-  async #read(path) {
+  async #tryGet(path) {
     if (document.hidden) return null;
     try {
       return await this.platform.get(path, { signal: this.#stopped.signal });
@@ -226,5 +229,4 @@ class CityView {
   }
 }
 
-const UNDER_WAY = new Set(["OPEN", "ASSIGNED", "DONE", "FINAL", "CERTIFIED"]);
 const unique = (values) => [...new Set(values)].sort();

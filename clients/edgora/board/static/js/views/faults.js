@@ -4,16 +4,16 @@
 // public REST API and events. Each action needs confirmation in a dialog that explains its effect. Elements are updated
 // in place, so that focus and selection are kept.
 
-import { announce, append, clear, clock, h, integer, link, ms, setText, short, taskLink, time, wei } from "../dom.js";
-import { ACT_NAMES, LIES, STATES, describeAction, isFaulty, describeFault, stateText } from "../faults/texts.js";
+import { announce, append, formatClockSeconds, formatDuration, formatInteger, formatWei, h, link, setChildren, setText, shortHex, taskLink, timeElement } from "../dom.js";
+import { ACTION_NAMES, describeAction, describeFault, isFaulty, LIES, NODE_STATES, stateText } from "../faults/texts.js";
+import { sleep } from "../platform.js";
+import { FINISHED_STATES } from "../task/loader.js";
 
 const POLL_MS = 1_000;
 const TIMEOUT_MS = 40_000; // restarting a container on a busy machine is slow
 const LINGER_MS = 60_000; // how long a task that has ended stays in the list
 const MAX_TASKS = 50;
 const MAX_NOTES = 30;
-const ENDED = new Set(["SETTLED", "REFUNDED"]);
-const sleep = (delay) => new Promise((resolve) => { setTimeout(resolve, delay); });
 
 export async function mount(root, platform) {
   if (!platform.config.faults) {
@@ -40,7 +40,7 @@ class FaultView {
 
   constructor(root, platform) {
     this.platform = platform;
-    this.faults = [];
+    this.faults = []; // one {index, state, lie, since_ms} per node, healthy ones too
     this.cards = new Map();
     this.rows = new Map();
     this.highestView = null;
@@ -48,7 +48,7 @@ class FaultView {
     this.sentence = h("p", { class: "fault-sentence" }, "Reading what consensus waits for.");
     this.faultySummary = h("p", { class: "muted" }, "");
     this.grid = h("div", { class: "cards fault-cards" });
-    this.problem = h("p", { class: "fault-problem", role: "alert", hidden: true });
+    this.problemLine = h("p", { class: "fault-problem", role: "alert", hidden: true });
     this.taskRows = h("tbody");
     this.noTasksHint = h("p", { class: "muted" }, "No task is under way. ", link("#/try", "Send one"), ", or let a fleet do it: ", h("code", {}, "edgora fleet"), ".");
     this.taskTable = h("div", { class: "table-frame", tabindex: "0", role: "region", "aria-label": "Tasks under way" },
@@ -62,7 +62,7 @@ class FaultView {
       h("div", { class: "view-head" }, h("h1", {}, "Faults"),
         h("p", { class: "muted" }, "Everything here happens for real to this platform's own nodes.")),
       h("section", { "aria-label": "Consensus", class: "panel" }, h("h2", { class: "fault-first" }, "Consensus now"), this.sentence, this.faultySummary),
-      this.problem,
+      this.problemLine,
       h("section", { "aria-label": "Nodes" }, h("h2", {}, "Nodes"), this.grid),
       h("section", { "aria-label": "Users' tasks" }, h("h2", {}, "What it does to paying users"), this.noTasksHint, this.taskTable),
       h("section", { "aria-label": "What the others noticed" }, h("h2", {}, "What the others noticed"), this.noNotesHint, this.notes),
@@ -118,14 +118,14 @@ class FaultView {
   #setProblem(kind, text) {
     this.problems[kind] = text;
     const message = this.problems.act ?? this.problems.reading;
-    this.problem.hidden = message === null;
-    if (message !== null) setText(this.problem, message);
+    this.problemLine.hidden = message === null;
+    if (message !== null) setText(this.problemLine, message);
   }
 
   #draw() {
     if (this.grid.childElementCount !== this.faults.length) {
       this.cards.clear();
-      clear(this.grid);
+      setChildren(this.grid);
       for (const { index } of this.faults) {
         const card = new NodeCard(index, (act, lie) => this.#confirm(index, act, lie));
         this.cards.set(index, card);
@@ -141,11 +141,11 @@ class FaultView {
   // ---- actions
 
   #confirm(index, act, lie) {
-    const title = act === "lie" ? `Make node ${index} lie: ${LIES[lie].name.toLowerCase()}?` : `${ACT_NAMES[act]} node ${index}?`;
+    const title = act === "lie" ? `Make node ${index} lie: ${LIES[lie].name.toLowerCase()}?` : `${ACTION_NAMES[act]} node ${index}?`;
     const paragraphs = describeAction(index, act, lie, this.faults);
     const confirmButton = h("button", { type: "button", class: "primary", onclick: () => this.#applyAction(index, act, lie) }, act === "heal" ? "Heal it" : "Do it");
     const cancelButton = h("button", { type: "button", onclick: () => this.dialog.close() }, "Leave it");
-    clear(this.dialog, h("h2", { id: "fault-dialog-title", class: "fault-first" }, title), paragraphs.map((sentence) => h("p", {}, sentence)),
+    setChildren(this.dialog, h("h2", { id: "fault-dialog-title", class: "fault-first" }, title), paragraphs.map((sentence) => h("p", {}, sentence)),
       h("div", { class: "fault-buttons" }, confirmButton, cancelButton));
     this.dialog.showModal();
     confirmButton.focus();
@@ -154,8 +154,8 @@ class FaultView {
   async #applyAction(index, act, lie) {
     this.dialog.close();
     this.#setProblem("act", null);
-    this.cards.get(index)?.setBusy(ACT_NAMES[act]);
-    announce(`${ACT_NAMES[act]} node ${index}: under way`);
+    this.cards.get(index)?.setBusy(ACTION_NAMES[act]);
+    announce(`${ACTION_NAMES[act]} node ${index}: under way`);
     try {
       const updatedNode = await this.#requestFaults({
         method: "POST", headers: { "Content-Type": "application/json", "X-Edgora-Board": "1" },
@@ -163,7 +163,8 @@ class FaultView {
       });
       this.faults = this.faults.map((node) => (node.index === index ? updatedNode : node));
       announce(`node ${index} is ${stateText(updatedNode)}`);
-      this.#addNote({ at: this.platform.now(), text: act === "heal" ? `you healed node ${index}` : `you: ${ACT_NAMES[act].toLowerCase()}, node ${index}${lie ? ` (${LIES[lie].name.toLowerCase()})` : ""}`, byUser: true });
+      this.#addNote({ at: this.platform.now(),
+        text: act === "heal" ? `you healed node ${index}` : `you: ${ACTION_NAMES[act].toLowerCase()}, node ${index}${lie ? ` (${LIES[lie].name.toLowerCase()})` : ""}`, byUser: true });
     } catch (error) {
       if (this.#stopped.signal.aborted) return;
       this.#setProblem("act", `Node ${index}: ${error.message}`);
@@ -176,6 +177,7 @@ class FaultView {
 
   // ---- consensus
 
+  // Return the status of the node that is in the highest view, or null if no node has reported one.
   #latestStatus() {
     const statuses = [...this.platform.statuses.values()].map((entry) => entry.status).filter(Boolean);
     return statuses.reduce((best, status) => (best === null || status.view > best.view ? status : best), null);
@@ -209,14 +211,14 @@ class FaultView {
     const entries = [];
     for (const task of page.items) {
       const existingRow = this.rows.get(task.id);
-      if (ENDED.has(task.state) && !existingRow) continue;
-      const shown = existingRow ?? new TaskRow(task);
-      shown.draw(task, now);
-      if (shown.endedMs !== null && now - shown.endedMs > LINGER_MS) continue;
-      entries.push([task.id, shown]);
+      if (FINISHED_STATES.has(task.state) && !existingRow) continue;
+      const row = existingRow ?? new TaskRow(task);
+      row.draw(task, now);
+      if (row.endedMs !== null && now - row.endedMs > LINGER_MS) continue;
+      entries.push([task.id, row]);
     }
     this.rows = new Map(entries);
-    const elements = entries.map(([, existingRow]) => existingRow.element);
+    const elements = entries.map(([, row]) => row.element);
     if (elements.length !== this.taskRows.childElementCount || elements.some((element, i) => this.taskRows.children[i] !== element)) {
       this.taskRows.replaceChildren(...elements);
     }
@@ -233,7 +235,7 @@ class FaultView {
 
   #addNote({ at, text, task, byUser }) {
     this.noNotesHint.hidden = true;
-    this.notes.prepend(h("li", { class: byUser ? "mine" : null }, time(at), " ", task ? [taskLink(task), " "] : null, text));
+    this.notes.prepend(h("li", { class: byUser ? "mine" : null }, timeElement(at), " ", task ? [taskLink(task), " "] : null, text));
     while (this.notes.childElementCount > MAX_NOTES) this.notes.lastElementChild.remove();
   }
 }
@@ -251,18 +253,18 @@ class NodeCard {
     this.since = h("p", { class: "muted fault-since" });
     this.primaryTag = h("span", { class: "tag", "data-kind": "good", hidden: true }, "primary");
     this.apiStatus = h("p", { class: "fault-rest" });
-    this.lie = h("select", { "aria-label": `lie of node ${index}` }, Object.entries(LIES).map(([value, { name }]) => h("option", { value }, name)));
+    this.lieSelect = h("select", { "aria-label": `lie of node ${index}` }, Object.entries(LIES).map(([value, { name }]) => h("option", { value }, name)));
     for (const act of ["kill", "pause", "cut", "lie", "heal"]) {
       this.#buttons[act] = h("button", {
-        type: "button", "data-act": act, "aria-label": `${ACT_NAMES[act]}: node ${index}`,
-        onclick: () => onAct(act, act === "lie" ? this.lie.value : null),
-      }, ACT_NAMES[act]);
+        type: "button", "data-act": act, "aria-label": `${ACTION_NAMES[act]}: node ${index}`,
+        onclick: () => onAct(act, act === "lie" ? this.lieSelect.value : null),
+      }, ACTION_NAMES[act]);
     }
     const { kill, pause, cut, lie, heal } = this.#buttons;
     this.element = h("article", { class: "panel fault-card", "data-node": index, "aria-labelledby": `fault-node-${index}` },
       h("h3", { id: `fault-node-${index}` }, `Node ${index} `, this.primaryTag), this.tag, this.since, this.apiStatus,
       h("div", { class: "fault-buttons" }, kill, pause, cut, heal),
-      h("div", { class: "fault-buttons" }, this.lie, lie));
+      h("div", { class: "fault-buttons" }, this.lieSelect, lie));
   }
 
   // Show that the action `name` is in progress and disable the buttons. null means that the action has ended.
@@ -272,17 +274,17 @@ class NodeCard {
     this.#updateButtons();
   }
 
-  draw(node, status, isPrimary) {
+  draw(node, pollState, isPrimary) {
     this.#node = node;
-    const { mark, tone } = STATES[node.state];
+    const { mark, tone } = NODE_STATES[node.state];
     this.tag.dataset.kind = node.lie !== null && node.state === "up" ? "bad" : tone;
     this.element.dataset.state = node.state;
     this.element.dataset.lie = node.lie ?? "none";
     setText(this.mark, node.lie !== null && node.state === "up" ? "≠" : mark);
     if (this.#pendingAction === null) setText(this.state, stateText(node));
-    setText(this.since, isFaulty(node) ? `since ${clock(node.since_ms).slice(0, 8)} (${ms(Math.max(0, Date.now() - node.since_ms))})` : "");
+    setText(this.since, isFaulty(node) ? `since ${formatClockSeconds(node.since_ms)} (${formatDuration(Math.max(0, Date.now() - node.since_ms))})` : "");
     this.primaryTag.hidden = !isPrimary;
-    setText(this.apiStatus, apiStatusText(status));
+    setText(this.apiStatus, apiStatusText(pollState));
     this.#updateButtons();
   }
 
@@ -293,7 +295,7 @@ class NodeCard {
       kill: state !== "killed", pause: state === "up", cut: state === "up", lie: state === "up", heal: state !== "up" || lie !== null,
     };
     for (const [act, button] of Object.entries(this.#buttons)) button.disabled = this.#pendingAction !== null || !allowed[act];
-    this.lie.disabled = this.#buttons.lie.disabled;
+    this.lieSelect.disabled = this.#buttons.lie.disabled;
   }
 }
 
@@ -305,9 +307,9 @@ function dropShortWait(sentence) {
 function apiStatusText(pollState) {
   if (!pollState) return "Its REST is not known to this page.";
   if (pollState.ok === null) return "Its REST was not asked yet.";
-  if (!pollState.ok) return `Its REST has not answered since ${clock(pollState.since_ms).slice(0, 8)}.`;
+  if (!pollState.ok) return `Its REST has not answered since ${formatClockSeconds(pollState.since_ms)}.`;
   if (!pollState.status) return `Its REST answers: ${pollState.error}.`;
-  return `Height ${integer(pollState.status.committed_height)}. ${dropShortWait(pollState.status.sentence)}`;
+  return `Height ${formatInteger(pollState.status.committed_height)}. ${dropShortWait(pollState.status.sentence)}`;
 }
 
 class TaskRow {
@@ -318,14 +320,14 @@ class TaskRow {
     this.why = h("td", { "data-label": "Why", class: "fault-why" });
     this.server = h("td", { "data-label": "Server" });
     this.element = h("tr", { "data-task": task.id },
-      h("td", { "data-label": "Task" }, taskLink(task.id)), h("td", { "data-label": "User", class: "mono", title: task.offer.ue }, short(task.offer.ue)),
-      h("td", { "data-label": "Pays at most", class: "num" }, wei(task.maximum)), this.server, this.state, this.why);
+      h("td", { "data-label": "Task" }, taskLink(task.id)), h("td", { "data-label": "User", class: "mono", title: task.offer.ue }, shortHex(task.offer.ue)),
+      h("td", { "data-label": "Pays at most", class: "num" }, formatWei(task.maximum)), this.server, this.state, this.why);
   }
 
   draw(task, now) {
     setText(this.state, task.state);
     setText(this.server, task.executor === null ? "none yet" : `node ${task.executor}`);
     setText(this.why, task.why);
-    if (ENDED.has(task.state)) this.endedMs ??= now;
+    if (FINISHED_STATES.has(task.state)) this.endedMs ??= now;
   }
 }

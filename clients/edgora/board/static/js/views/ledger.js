@@ -2,12 +2,12 @@
 // module also mounts the page of a single block.
 
 import { announce, append, h, setText } from "../dom.js";
-import { Poller, getFromAll } from "../requests.js";
-import { mountBlock } from "../ledger/block.js";
-import { BlockList } from "../ledger/blocks.js";
-import { CheckpointTable, EvidenceTable, ViewTable } from "../ledger/records.js";
-import { QuorumTracker, reachableText, heardText, nodeStatusText, describeQuorum } from "../ledger/quorum.js";
-import { LiveTable } from "../rows.js";
+import { getFromAllNodes, Poller } from "../requests.js";
+import { mountBlock } from "../ledger/block-page.js";
+import { BlockList } from "../ledger/block-list.js";
+import { CheckpointTable, EvidenceTable, ViewChangeTable } from "../ledger/consensus-tables.js";
+import { describeQuorum, heardText, nodeStatusText, QuorumTracker, reachableText } from "../ledger/quorum.js";
+import { LiveTable } from "../live-table.js";
 
 const TICK_MS = 250;
 const BLOCKS_POLL_MS = 1_000;
@@ -20,13 +20,14 @@ export function mount(root, platform, params) {
 
 function mountLedger(root, platform) {
   const tracker = new QuorumTracker();
-  const consensus = new Consensus(platform, tracker);
+  const consensus = new ConsensusSection(platform, tracker);
   const blocks = new BlockList(platform);
-  const views = new ViewTable();
+  const views = new ViewChangeTable();
   const checkpoints = new CheckpointTable();
   const evidence = new EvidenceTable();
   append(root,
-    h("div", { class: "view-head" }, h("h1", {}, "Ledger"), h("p", { class: "muted" }, "Who orders, who is silent, and what was ordered. Each figure comes from the nodes' public REST.")),
+    h("div", { class: "view-head" }, h("h1", {}, "Ledger"),
+      h("p", { class: "muted" }, "Who orders, who is silent, and what was ordered. Each figure comes from the nodes' public REST.")),
     consensus.element,
     h("section", { "aria-labelledby": "blocks-title" }, h("h2", { id: "blocks-title" }, "Blocks"), blocks.element),
     h("section", { "aria-labelledby": "views-title" }, h("h2", { id: "views-title" }, "View changes"), views.element),
@@ -35,11 +36,11 @@ function mountLedger(root, platform) {
   const unsubscribe = platform.on("status", (statuses) => consensus.update(statuses));
   consensus.update(platform.statuses);
   const paintTimer = setInterval(() => consensus.paint(), TICK_MS);
-  const repeats = [
+  const pollers = [
     new Poller(BLOCKS_POLL_MS, (signal) => blocks.refresh(signal)),
     new Poller(RECORDS_POLL_MS, async (signal) => {
       const [viewHistories, checkpointList, evidenceLists] = await Promise.all([
-        getFromAll(platform, "/v1/views", signal), platform.get("/v1/checkpoints", { signal }), getFromAll(platform, "/v1/evidence", signal),
+        getFromAllNodes(platform, "/v1/views", signal), platform.get("/v1/checkpoints", { signal }), getFromAllNodes(platform, "/v1/evidence", signal),
       ]);
       views.show(viewHistories);
       checkpoints.show(checkpointList);
@@ -49,12 +50,12 @@ function mountLedger(root, platform) {
   return () => {
     unsubscribe();
     clearInterval(paintTimer);
-    for (const repeat of repeats) repeat.stop();
+    for (const poller of pollers) poller.stop();
   };
 }
 
 // The consensus section: a sentence about the quorum, and a table with one row per node.
-class Consensus {
+class ConsensusSection {
   constructor(platform, tracker) {
     this.platform = platform;
     this.tracker = tracker;
@@ -88,7 +89,8 @@ class Consensus {
     if (silentKey !== this.silentKey) announce(text);
     this.silentKey = silentKey;
     this.table.show(quorum.nodes.map((node) => {
-      const cells = [`node ${node.index}`, reachableText(node), heardText(node, now), node.height, node.view, roleText(node, quorum), nodeStatusText(node) ?? "nothing: it cannot be asked"];
+      const cells = [`node ${node.index}`, reachableText(node), heardText(node, now), node.height,
+        node.view, roleText(node, quorum), nodeStatusText(node) ?? "nothing: it cannot be asked"];
       return { key: node.index, version: cells.join("|"), cells: () => cells, attrs: { "data-heard": node.heard } };
     }));
   }

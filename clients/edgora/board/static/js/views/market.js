@@ -3,10 +3,10 @@
 
 import { append, h, link } from "../dom.js";
 import { Poller } from "../requests.js";
-import { mountRound } from "../market/round.js";
-import { RefusedTable, RoundTable, Rounds, UtilityPlots } from "../market/rounds.js";
-import { Spending } from "../market/spending.js";
-import { WorkRounds } from "../market/work.js";
+import { mountRound } from "../market/round-page.js";
+import { RefusedTable, RoundCache, RoundTable, UtilityPlots } from "../market/rounds.js";
+import { SpendingPlots } from "../market/spending.js";
+import { WorkRounds } from "../market/work-rounds.js";
 
 const ROUNDS_POLL_MS = 2_000;
 const SKIPPED_POLL_MS = 5_000;
@@ -17,22 +17,24 @@ export function mount(root, platform, params) {
 }
 
 function mountMarket(root, platform) {
-  const rounds = new Rounds(platform);
+  const rounds = new RoundCache(platform);
   const plots = new UtilityPlots(rounds);
   const list = new RoundTable(rounds);
   const refused = new RefusedTable(rounds);
-  const spending = new Spending(platform);
+  const spending = new SpendingPlots(platform);
   const work = new WorkRounds(platform);
   append(root,
-    h("div", { class: "view-head" }, h("h1", {}, "Market"), h("p", { class: "muted" }, "Allocators compete in every round; the ledger checks each plan and takes the best, never one worse than greedy.")),
+    h("div", { class: "view-head" }, h("h1", {}, "Market"),
+      h("p", { class: "muted" }, "Allocators compete in every round; the ledger checks each plan and takes the best, never one worse than greedy.")),
     h("section", { "aria-label": "Utility" }, h("div", { class: "plots" }, plots.elements)),
     h("section", { "aria-labelledby": "rounds-title" }, h("h2", { id: "rounds-title" }, "Rounds"), list.element),
     h("section", { "aria-labelledby": "refused-title" }, h("h2", { id: "refused-title" }, "Refused and skipped"), refused.element),
     work.element,
     h("section", { "aria-labelledby": "money-title" }, h("h2", { id: "money-title" }, "Money and gas"),
-      h("p", { class: "muted" }, "Charged: tasks that ended with pay. Reserved: the most that tasks still under way may cost. Servers' load, earnings and reputation stand under ", link("#/servers", "Servers"), "."),
+      h("p", { class: "muted" }, "Charged: tasks that ended with pay. Reserved: the most that tasks still under way may cost. Servers' load, earnings and reputation stand under ",
+        link("#/servers", "Servers"), "."),
       h("div", { class: "plots" }, spending.elements)));
-  const repeats = [
+  const pollers = [
     new Poller(ROUNDS_POLL_MS, async (signal) => {
       await rounds.refresh(signal);
       plots.paint();
@@ -49,5 +51,5 @@ function mountMarket(root, platform) {
       spending.paint();
     }),
   ];
-  return () => { for (const repeat of repeats) repeat.stop(); };
+  return () => { for (const poller of pollers) poller.stop(); };
 }

@@ -3,14 +3,15 @@
 // A section is redrawn only when its data changes, so that open details, selection and focus are kept. The status
 // sentence at the top updates live.
 
-import { announce, append, clear, clock, digest, factList, fuel, h, integer, link, ms, octets, setText, short, time, timeWithUtc } from "../dom.js";
-import { kernelName } from "../kernels.js";
-import { drawChoice } from "../task/choice.js";
+import { announce, append, capitalize, copyableHex, factList, formatClock, formatDuration, formatFuel,
+  formatInteger, formatOctets, h, link, setChildren, setText, shortHex, timeElement, timeWithUtc } from "../dom.js";
+import { kernelName } from "../kernel-names.js";
+import { drawServerChoice } from "../task/server-choice.js";
 import { drawMoney } from "../task/money.js";
 import { ProofPanel } from "../task/proof.js";
-import { drawCertificates, drawSignatures, decodeSignatures } from "../task/signed.js";
-import { TaskSource, UNPAID_STATES } from "../task/source.js";
-import { drawStages, buildStages } from "../task/stages.js";
+import { decodeSignatures, drawCertificates, drawSignatures } from "../task/signatures.js";
+import { TaskLoader, UNPAID_STATES } from "../task/loader.js";
+import { buildStages, drawStages } from "../task/stages.js";
 
 const TASK_ID = /^0x[0-9a-f]{64}$/;
 
@@ -20,24 +21,24 @@ export async function mount(root, platform, params) {
     return () => {};
   }
   const view = new TaskView(root, platform, params.id);
-  view.source.start();
+  view.loader.start();
   const timer = setInterval(() => view.tick(), 1_000);
   return () => {
     clearInterval(timer);
-    view.source.stop();
+    view.loader.stop();
   };
 }
 
 // Replace the Unix times in ms in a reason's sentence (market.reasons) with clock times in the viewer's time zone.
-export function withClockTimes(sentence) {
-  return sentence.replace(/\b1\d{12}\b/g, (at) => clock(Number(at)));
+function withClockTimes(sentence) {
+  return sentence.replace(/\b1\d{12}\b/g, (at) => formatClock(Number(at)));
 }
 
 class TaskView {
   constructor(root, platform, id) {
     this.platform = platform;
     this.id = id;
-    this.source = new TaskSource(platform, id, () => this.show());
+    this.loader = new TaskLoader(platform, id, () => this.show());
     this.proof = new ProofPanel(platform);
     this.drawnKeys = {};
     this.state = h("span", { class: "tag", id: "task-state" }, "asking");
@@ -55,37 +56,37 @@ class TaskView {
     this.loadingNote = h("p", { class: "muted" }, "Reading the task.");
     append(root,
       h("p", { class: "crumb" }, link("#/city", "City"), " / task"),
-      h("h1", { class: "task-title" }, "Task ", h("code", { title: id }, short(id, 8, 6))),
+      h("h1", { class: "task-title" }, "Task ", h("code", { title: id }, shortHex(id, 8, 6))),
       h("div", { class: "panel task-now" }, h("p", { class: "task-now-head" }, this.state, " ", this.since), this.sentence),
       this.loadingNote, this.body);
   }
 
   show() {
-    const { source } = this;
-    const { task, why } = source;
+    const { loader } = this;
+    const { task, why } = loader;
     const state = why?.state ?? task?.state;
     if (state) {
       setText(this.state, state);
       this.state.dataset.kind = state === "SETTLED" || state === "CERTIFIED" ? "good" : UNPAID_STATES.has(state) ? "bad" : "";
     }
-    setText(this.sentence, why ? capitalize(withClockTimes(why.sentence)) : source.missing ? `${capitalize(source.missing)}. It is asked for again each second.` : "Asking a node.");
+    setText(this.sentence, why ? capitalize(withClockTimes(why.sentence)) : loader.notFoundMessage ? `${capitalize(loader.notFoundMessage)}. It is asked for again each second.` : "Asking a node.");
     this.#announceChange(why);
     this.tick();
-    this.loadingNote.hidden = task !== null || source.missing !== null;
+    this.loadingNote.hidden = task !== null || loader.notFoundMessage !== null;
     if (this.loadingNote.hidden) setText(this.loadingNote, "");
     if (!task) return;
     this.body.hidden = false;
-    const signed = decodeSignatures(source);
+    const signed = decodeSignatures(loader);
     const info = this.platform.info;
     this.#updatePart("summary", [task.state, task.executor, task.result], () => this.#summary(task));
-    this.#updatePart("stages", [source.events.length, source.round?.closed_ms, source.batch, source.settlement, signed.task?.hash, signed.result?.hash],
-      () => drawStages(buildStages(source, signed), timeWithUtc));
-    this.#updatePart("choice", [source.round?.round, source.round?.closed_ms, why?.choice, task.round], () => drawChoice(source));
-    this.#updatePart("money", [task.amount, task.result, source.events.length, source.round?.round, Boolean(info)], () => drawMoney({ ...source, info }));
+    this.#updatePart("stages", [loader.events.length, loader.round?.closed_ms, loader.batch, loader.settlement, signed.task?.hash, signed.result?.hash],
+      () => drawStages(buildStages(loader, signed), timeWithUtc));
+    this.#updatePart("choice", [loader.round?.round, loader.round?.closed_ms, why?.choice, task.round], () => drawServerChoice(loader));
+    this.#updatePart("money", [task.amount, task.result, loader.events.length, loader.round?.round, Boolean(info)], () => drawMoney({ ...loader, info }));
     this.#updatePart("signed", [signed.task?.hash, signed.result?.hash, signed.settlement?.hash, signed.stored], () => drawSignatures(signed, task.offer));
-    const proofsFetched = source.proofs !== null;
+    const proofsFetched = loader.proofs !== null;
     this.#updatePart("certificates", [signed.certificates.length, proofsFetched], () => drawCertificates(signed, proofsFetched));
-    this.proof.show(source);
+    this.proof.show(loader);
   }
 
   // Notify screen readers only when the state or the reason codes change. The sentence changes every second of a run.
@@ -97,43 +98,40 @@ class TaskView {
   }
 
   tick() {
-    const since = this.source.why?.since_ms;
+    const since = this.loader.why?.since_ms;
     if (since === null || since === undefined) return;
-    if (this.sinceMs !== since) clear(this.since, "since ", time(since), this.waited);
+    if (this.sinceMs !== since) setChildren(this.since, "since ", timeElement(since), this.waited);
     this.sinceMs = since;
-    setText(this.waited, this.source.isFinal ? "" : `, ${ms(Math.max(0, this.platform.now() - since))}`);
+    setText(this.waited, this.loader.isFinished ? "" : `, ${formatDuration(Math.max(0, this.platform.now() - since))}`);
   }
 
   #updatePart(name, inputs, draw) {
     const key = JSON.stringify(inputs);
     if (this.drawnKeys[name] === key) return;
     this.drawnKeys[name] = key;
-    clear(this.parts[name], draw());
+    setChildren(this.parts[name], draw());
   }
 
   #summary(task) {
     const { offer } = task;
     return factList([
-      ["Task id", digest(task.id, "task id")],
-      ["UE", digest(offer.ue, "UE's address")],
-      ["Kernel", [kernelName(offer.module_digest), " ", digest(offer.module_digest, "module digest")]],
+      ["Task id", copyableHex(task.id, "task id")],
+      ["UE", copyableHex(offer.ue, "UE's address")],
+      ["Kernel", [kernelName(offer.module_digest), " ", copyableHex(offer.module_digest, "module digest")]],
       ["Source", `server ${offer.source}`],
       ["Executor", task.executor === null ? "none yet" : `server ${task.executor}`],
-      ["Input", [octets(offer.input_octets), ", sealed: ", digest(offer.input_digest, "digest of the sealed input")]],
+      ["Input", [formatOctets(offer.input_octets), ", sealed: ", copyableHex(offer.input_digest, "digest of the sealed input")]],
       ["Deadline", timeWithUtc(offer.deadline_ms)],
-      ["Desired", ms(offer.desired_ms)],
-      ["Limits", `${fuel(offer.fuel_limit)}, ${integer(offer.memory_pages)} pages, ${octets(offer.output_octets)} out`],
-      ["Result", task.result ? [h("code", {}, task.result.code), " ", digest(task.result.result_digest, "result digest")] : "none yet"],
-      ["Sealed result", task.result?.cipher_digest ? [digest(task.result.cipher_digest, "digest of the sealed result"), ` kept by servers ${task.result.holders.join(", ")} too`] : null],
-      ["Result key", digest(offer.result_key, "hash of the result key")],
-      ["Input's key", ["commitment ", digest(offer.key_commit, "commitment to the input's key")]],
+      ["Desired", formatDuration(offer.desired_ms)],
+      ["Limits", `${formatFuel(offer.fuel_limit)}, ${formatInteger(offer.memory_pages)} pages, ${formatOctets(offer.output_octets)} out`],
+      ["Result", task.result ? [h("code", {}, task.result.code), " ", copyableHex(task.result.result_digest, "result digest")] : "none yet"],
+      ["Sealed result", task.result?.cipher_digest ? [copyableHex(task.result.cipher_digest, "digest of the sealed result"),
+        ` kept by servers ${task.result.holders.join(", ")} too`] : null],
+      ["Result key", copyableHex(offer.result_key, "hash of the result key")],
+      ["Input's key", ["commitment ", copyableHex(offer.key_commit, "commitment to the input's key")]],
       ["Nonce", h("code", {}, String(offer.nonce))],
-      ["Trace id", digest(task.trace_id, "trace id")],
+      ["Trace id", copyableHex(task.trace_id, "trace id")],
       ["Sold again", task.reopened ? `${task.reopened} times back to open` : null],
     ]);
   }
-}
-
-function capitalize(text) {
-  return text.charAt(0).toUpperCase() + text.slice(1);
 }

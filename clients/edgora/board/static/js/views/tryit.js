@@ -1,10 +1,10 @@
 // The "Try it" view: the page seals a picture, a server processes it for pay, and the page verifies the result's proof.
 
 import { append, h } from "../dom.js";
-import { Account } from "../tryit/account.js";
-import { Chooser } from "../tryit/choose.js";
-import { getClient } from "../tryit/proxy.js";
-import { SlipCard } from "../tryit/slip.js";
+import { AccountPanel } from "../tryit/account.js";
+import { TaskForm } from "../tryit/task-form.js";
+import { getClient } from "../tryit/client-proxy.js";
+import { SubmissionCard } from "../tryit/submission-card.js";
 
 export function mount(root, platform) {
   append(root, h("h1", {}, "Try it"));
@@ -15,41 +15,41 @@ export function mount(root, platform) {
   const client = getClient(platform);
   const cards = new Map();
   const list = h("section", { class: "slips", "aria-label": "Your tasks" });
-  const account = new Account(platform, client);
-  const chooser = new Chooser(platform, client, account, (id) => {
+  const account = new AccountPanel(platform, client);
+  const form = new TaskForm(platform, client, account, (id) => {
     cards.get(id)?.element.focus({ preventScroll: true });
     cards.get(id)?.element.scrollIntoView();
   });
   const onDrag = (event) => {
     event.preventDefault();
     root.classList.toggle("dropping", event.type === "dragover");
-    if (event.type === "drop" && event.dataTransfer.files.length) chooser.setFile(event.dataTransfer.files[0]);
+    if (event.type === "drop" && event.dataTransfer.files.length) form.setFile(event.dataTransfer.files[0]);
   };
   for (const type of ["dragover", "dragleave", "drop"]) root.addEventListener(type, onDrag);
-  append(root, h("p", { class: "muted" }, "Your picture goes out sealed. A server computes it, and this page checks the proof."), chooser.element, list, account.element);
+  append(root, h("p", { class: "muted" }, "Your picture goes out sealed. A server computes it, and this page checks the proof."), form.element, list, account.element);
 
   let unsubscribe = null;
   let unmounted = false;
   client.ready.then(({ checks }) => {
     if (unmounted) return;
     account.refresh();
-    unsubscribe = client.listen((slip) => {
-      if (slip.ended) account.refresh();
-      if (cards.has(slip.id)) return cards.get(slip.id).show(slip);
-      const card = new SlipCard(slip, checks, (file) => chooser.setFile(file));
-      cards.set(slip.id, card);
-      const olderCard = [...list.children].find((other) => Number(other.dataset.began) < slip.beganMs);
-      card.element.dataset.began = slip.beganMs;
+    unsubscribe = client.subscribe((submission) => {
+      if (submission.ended) account.refresh();
+      if (cards.has(submission.id)) return cards.get(submission.id).show(submission);
+      const card = new SubmissionCard(submission, checks, (file) => form.setFile(file));
+      cards.set(submission.id, card);
+      const olderCard = [...list.children].find((other) => Number(other.dataset.began) < submission.beganMs);
+      card.element.dataset.began = submission.beganMs;
       list.insertBefore(card.element, olderCard ?? null);
     });
   });
-  const onVisibilityChange = () => { if (!document.hidden) client.loadSlips(); };
+  const onVisibilityChange = () => { if (!document.hidden) client.loadSubmissions(); };
   document.addEventListener("visibilitychange", onVisibilityChange);
   return () => {
     unmounted = true;
     document.removeEventListener("visibilitychange", onVisibilityChange);
     unsubscribe?.();
-    chooser.dispose();
+    form.dispose();
     for (const card of cards.values()) card.dispose();
     for (const type of ["dragover", "dragleave", "drop"]) root.removeEventListener(type, onDrag);
     root.classList.remove("dropping");

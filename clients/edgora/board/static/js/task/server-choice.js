@@ -3,17 +3,19 @@
 // The three best alternatives, with their values and reasons, come from the ledger. Each pair's time and the chosen
 // pair's value are computed here from the round's instance, with the same integer formulas that the replicas use.
 
-import { gwei, h, integer, link, ms, table, wei } from "../dom.js";
+import { formatDuration, formatGwei, formatInteger, formatWei, h, link, table } from "../dom.js";
+import { WEI_PER_PRICE_UNIT } from "./money.js";
 
 const ceilDiv = (numerator, denominator) => (numerator + denominator - 1n) / denominator;
 
 // Return the time T in ms and the value W in wei of a task-server pair, as market.md 4 defines them.
 function evaluatePair(task, server, source) {
-  const [limit, price, input, output] = [task.fuel_limit, task.price, task.input_octets, task.output_octets].map(BigInt);
+  const [fuelLimit, price, inputOctets, outputOctets] = [task.fuel_limit, task.price, task.input_octets, task.output_octets].map(BigInt);
   const isLocal = server.id === task.source;
-  const forward = isLocal ? 0n : BigInt(source.forward) * ceilDiv(input, 1024n);
-  const time = ceilDiv(1000n * limit, BigInt(server.speed)) + ceilDiv(1000n * output, BigInt(server.uplink)) + (isLocal ? 0n : ceilDiv(1000n * input, BigInt(source.uplink)));
-  return { time: Number(time), value: 1000n * limit * (price - BigInt(server.ask)) - forward, forward };
+  const forwardingWei = isLocal ? 0n : BigInt(source.forward) * ceilDiv(inputOctets, 1024n);
+  const forwardingMs = isLocal ? 0n : ceilDiv(1000n * inputOctets, BigInt(source.uplink));
+  const timeMs = ceilDiv(1000n * fuelLimit, BigInt(server.speed)) + ceilDiv(1000n * outputOctets, BigInt(server.uplink)) + forwardingMs;
+  return { timeMs: Number(timeMs), value: WEI_PER_PRICE_UNIT * fuelLimit * (price - BigInt(server.ask)) - forwardingWei };
 }
 
 function verdictText(round) {
@@ -22,7 +24,7 @@ function verdictText(round) {
   return `${winner} won the round: ${round.verdict.sentence}.`;
 }
 
-export function drawChoice({ task, why, round }) {
+export function drawServerChoice({ task, why, round }) {
   const choice = why?.choice ?? round?.choices.find((entry) => entry.task === task.id) ?? null;
   if (!choice) return h("p", { class: "muted" }, task.round === null ? "No round has placed it yet." : "The round's choices are no longer known here.");
   const roundTask = round?.instance?.tasks.find((entry) => entry.offer_id === task.id);
@@ -32,20 +34,22 @@ export function drawChoice({ task, why, round }) {
     const source = roundTask && servers.get(roundTask.source);
     return server && roundTask && (source || id === roundTask.source) ? evaluatePair(roundTask, server, source ?? server) : null;
   };
-  const row = (id, value, reason, chosen) => {
+  const row = (id, value, reason, isChosen) => {
     const metrics = pairMetrics(id);
     const server = servers.get(id);
     return [
-      { cell: [link("#/servers", `server ${id}`), chosen ? " " : null, chosen ? h("span", { class: "tag", "data-kind": "good" }, "chosen") : null] },
-      { cell: server ? integer(server.ask) : "" }, { cell: metrics ? ms(metrics.time) : "" },
-      { cell: value === null ? "" : h("span", { title: wei(value), "data-wei": String(value) }, gwei(value)) }, reason,
+      { cell: [link("#/servers", `server ${id}`), isChosen ? " " : null, isChosen ? h("span", { class: "tag", "data-kind": "good" }, "chosen") : null] },
+      { cell: server ? formatInteger(server.ask) : "" }, { cell: metrics ? formatDuration(metrics.timeMs) : "" },
+      { cell: value === null ? "" : h("span", { title: formatWei(value), "data-wei": String(value) }, formatGwei(value)) }, reason,
     ];
   };
   const rows = [];
   if (choice.server !== null) rows.push(row(choice.server, pairMetrics(choice.server)?.value ?? null, verdictText(round), true));
   for (const alternative of choice.alternatives) rows.push(row(alternative.server, alternative.value, `${alternative.reason.sentence}.`, false));
   return h("div", {},
-    table(`Pairs of this task in round ${task.round ?? round?.round ?? ""}`, ["Server", { text: "Ask, gwei/Mfuel", class: "num" }, { text: "Time T", class: "num" }, { text: "Worth W", class: "num" }, "Why, or what made it worse"], rows, { id: "alternatives" }),
+    table(`Pairs of this task in round ${task.round ?? round?.round ?? ""}`,
+      ["Server", { text: "Ask, gwei/Mfuel", class: "num" }, { text: "Time T", class: "num" }, { text: "Worth W", class: "num" }, "Why, or what made it worse"],
+      rows, { id: "alternatives" }),
     h("p", { class: "muted" }, "W is what the pair is worth to the market: fuel limit times (price - ask), less what forwarding costs. A server asks its price; the plan with the most W in all wins the round."),
     task.round === null ? null : h("p", {}, link(`#/round/${task.round}`, `All of round ${task.round}: its proposals, and how each compares with greedy`)));
 }

@@ -3,7 +3,7 @@
 //   const list = new LiveTable("Blocks", ["Height", ...]);      // caption and headings as for dom.table
 //   list.show([{ key: 17, version: "17 certified", cells: () => [...] }, ...]);   // a new version rebuilds the row
 
-import { clear, h, setText, table, tableRow } from "./dom.js";
+import { h, setChildren, setText, table, tableRow } from "./dom.js";
 
 export class LiveTable {
   #rows = new Map();
@@ -21,7 +21,7 @@ export class LiveTable {
   show(rows) {
     if (!rows.length) {
       this.#rows.clear();
-      clear(this.body, h("tr", { class: "no-rows" }, h("td", { colspan: this.heads.length, class: "muted" }, this.empty)));
+      setChildren(this.body, h("tr", { class: "no-rows" }, h("td", { colspan: this.heads.length, class: "muted" }, this.empty)));
       return;
     }
     this.body.querySelector(".no-rows")?.remove();

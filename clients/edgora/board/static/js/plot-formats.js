@@ -16,7 +16,7 @@ export function formatNumber(value) {
 }
 
 // Format a time in the viewer's time zone, precisely enough to tell apart times that are `stepMs` apart.
-export function clockText(at, stepMs = 1000) {
+export function formatPlotTime(at, stepMs = 1000) {
   return (stepMs >= 60_000 ? minuteClock : stepMs >= 1000 ? secondClock : milliClock).format(at);
 }
 

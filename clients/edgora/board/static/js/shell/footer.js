@@ -1,6 +1,6 @@
 // The page footer: the ledger's height, the time of its last block, the viewer's time and the node's status.
 
-import { append, clock, h, integer, setText, utc, zone } from "../dom.js";
+import { append, formatClockSeconds, formatInteger, formatUtc, h, setText, TIME_ZONE } from "../dom.js";
 
 export function mountFooter(platform, container) {
   const height = h("b", { id: "foot-height" }, "not known");
@@ -9,17 +9,17 @@ export function mountFooter(platform, container) {
   const sentence = h("span", { id: "foot-sentence", class: "foot-sentence" }, "");
   append(container,
     h("span", {}, "height ", height), h("span", {}, "last block ", ledgerTime),
-    h("span", {}, "you ", viewerTime, ` ${zone}`), sentence);
+    h("span", {}, "you ", viewerTime, ` ${TIME_ZONE}`), sentence);
   const tick = () => {
     const status = platform.statuses.get(platform.node.index).status;
     if (status) {
-      setText(height, integer(status.committed_height));
-      setText(ledgerTime, utc(status.header_time_ms));
+      setText(height, formatInteger(status.committed_height));
+      setText(ledgerTime, formatUtc(status.header_time_ms));
       ledgerTime.dateTime = new Date(status.header_time_ms).toISOString();
       setText(sentence, status.sentence.replace(/; since \d+ ms$/, ""));
     }
     const now = Date.now();
-    setText(viewerTime, clock(now).slice(0, 8));
+    setText(viewerTime, formatClockSeconds(now));
     viewerTime.dateTime = new Date(now).toISOString();
   };
   platform.on("status", tick);

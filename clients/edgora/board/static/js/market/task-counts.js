@@ -5,11 +5,11 @@ const END_EVENTS = new Set(["ResultFiled", "TaskReopened", "TaskEnded"]);
 
 // Return [{id, points: [[ms, tasks], ...]}], one step function per server. `events` are in ledger order. `servers` is a
 // list of rest.Server as of block `height`. `now` is the ledger's time in ms.
-export function loadHistory(events, servers, height, now) {
+export function taskCountHistory(events, servers, height, now) {
   const executors = new Map(); // task -> server
   const ended = new Set(); // count each task's end once: a rejected result is followed by a second end event
   const changes = new Map(servers.map(({ id }) => [id, []]));
-  const recordChange = (event, server, by) => changes.get(server)?.push({ at: event.time_ms, by, counted: event.height <= height });
+  const recordChange = (event, server, delta) => changes.get(server)?.push({ at: event.time_ms, delta, isInCount: event.height <= height });
   for (const event of events) {
     if (event.type === "TaskAssigned") {
       executors.set(event.task, event.data.executor);
@@ -25,12 +25,12 @@ export function loadHistory(events, servers, height, now) {
   }
   return servers.map(({ id, tasks }) => {
     const steps = changes.get(id);
-    let level = tasks - steps.reduce((sum, { by, counted }) => (counted ? sum + by : sum), 0);
-    const points = steps.length && events.length ? [[events[0].time_ms, Math.max(0, level)]] : [];
-    for (const { at, by } of steps) {
-      level += by;
-      points.push([at, Math.max(0, level)]);
+    let count = tasks - steps.reduce((sum, { delta, isInCount }) => (isInCount ? sum + delta : sum), 0);
+    const points = steps.length && events.length ? [[events[0].time_ms, Math.max(0, count)]] : [];
+    for (const { at, delta } of steps) {
+      count += delta;
+      points.push([at, Math.max(0, count)]);
     }
-    return { id, points: [...points, [now, Math.max(0, level)]] };
+    return { id, points: [...points, [now, Math.max(0, count)]] };
   });
 }

@@ -3,15 +3,15 @@
 // An event on the task's stream triggers a refetch of the task and its related resources. The reason why the task waits
 // also changes without events (fuel used, votes, holders), so it is polled every second.
 
-import { readEvents } from "../feed.js";
+import { readEventStream } from "../event-stream.js";
 import { isRequestFailure } from "../platform.js";
 
 const WHY_POLL_MS = 1_000;
 const PROOF_POLL_MS = 3_000;
-export const FINAL_STATES = new Set(["SETTLED", "REFUNDED"]);
+export const FINISHED_STATES = new Set(["SETTLED", "REFUNDED"]);
 export const UNPAID_STATES = new Set(["EXPIRED", "CANCELLED", "LATE", "FAILED", "DISPUTED", "UNPAYABLE", "REFUNDED"]);
 
-export class TaskSource {
+export class TaskLoader {
   #stop = new AbortController();
   #timers = [];
   #blockTimes = new Map();
@@ -21,20 +21,20 @@ export class TaskSource {
     this.id = id;
     this.onChange = onChange;
     this.task = null;
-    this.why = null;
+    this.why = null; // what the task waits for, from /v1/tasks/{id}/why
     this.tx = null;
     this.round = null;
     this.batch = null;
     this.settlement = null; // {height, time_ms} of the SETTLEMENT transaction's block
     this.proofs = null;
     this.events = [];
-    this.missing = null; // the node's error message if it does not know the task
+    this.notFoundMessage = null; // the node's error message if it does not know the task
   }
 
   start() {
     this.#repeat(WHY_POLL_MS, () => this.#fetchWhy());
     this.#repeat(PROOF_POLL_MS, () => this.#fetchProofs());
-    this.#follow();
+    this.#followEvents();
   }
 
   stop() {
@@ -43,16 +43,16 @@ export class TaskSource {
   }
 
   // Whether the task is settled or refunded, so that it will not change any more.
-  get isFinal() {
-    return this.task !== null && FINAL_STATES.has(this.task.state);
+  get isFinished() {
+    return this.task !== null && FINISHED_STATES.has(this.task.state);
   }
 
-  async #follow() {
+  async #followEvents() {
     let after = 0;
     while (!this.#stop.signal.aborted) {
       await this.#fetchTask();
       try {
-        await readEvents(`${this.platform.node.url}/v1/tasks/${this.id}/events`, {
+        await readEventStream(`${this.platform.node.url}/v1/tasks/${this.id}/events`, {
           after, signal: this.#stop.signal,
           onEvent: (event) => {
             if (event.id <= after) return;
@@ -62,8 +62,8 @@ export class TaskSource {
           },
         });
         await this.#fetchTask();
-        if (this.isFinal) return; // the stream ends when the task is finished
-      } catch { /* the banner reports an unreachable node, and `missing` an unknown task */ }
+        if (this.isFinished) return; // the stream ends when the task is finished
+      } catch { /* the banner reports an unreachable node, and `notFoundMessage` an unknown task */ }
       await new Promise((resolve) => { this.#timers.push(setTimeout(resolve, 1_000)); });
     }
   }
@@ -80,37 +80,37 @@ export class TaskSource {
   }
 
   async #fetchTask() {
-    const task = await this.#read(`/v1/tasks/${this.id}`, (problem) => { this.missing = problem.message; });
+    const task = await this.#tryGet(`/v1/tasks/${this.id}`, (problem) => { this.notFoundMessage = problem.message; });
     if (task) {
-      this.missing = null;
+      this.notFoundMessage = null;
       const firstLoad = this.task === null;
       this.task = task;
       if (firstLoad) this.#fetchProofs(); // do not wait for the next poll
-      if (this.tx === null && task.tx_hash) this.tx = await this.#read(`/v1/tx/${task.tx_hash}`);
-      if (task.round !== null && this.round?.round !== task.round) this.round = await this.#read(`/v1/allocations/${task.round}`);
+      if (this.tx === null && task.tx_hash) this.tx = await this.#tryGet(`/v1/tx/${task.tx_hash}`);
+      if (task.round !== null && this.round?.round !== task.round) this.round = await this.#tryGet(`/v1/allocations/${task.round}`);
       if (task.batch !== null && this.batch?.state !== "SETTLED") await this.#fetchBatch(task.batch);
     }
     this.onChange();
   }
 
   async #fetchBatch(number) {
-    this.batch = (await this.#read(`/v1/batches/${number}`)) ?? this.batch;
+    this.batch = (await this.#tryGet(`/v1/batches/${number}`)) ?? this.batch;
     if (this.settlement || !this.batch?.settlement_tx) return;
-    const status = await this.#read(`/v1/tx/${this.batch.settlement_tx}`);
+    const status = await this.#tryGet(`/v1/tx/${this.batch.settlement_tx}`);
     if (status?.height) this.settlement = { height: status.height, time_ms: await this.#blockTime(status.height), tx: status.tx };
   }
 
   async #blockTime(height) {
     if (!this.#blockTimes.has(height)) {
-      const headers = await this.#read(`/v1/headers?from=${height}&to=${height}`);
+      const headers = await this.#tryGet(`/v1/headers?from=${height}&to=${height}`);
       if (headers) this.#blockTimes.set(height, headers.items[0]?.time_ms ?? null);
     }
     return this.#blockTimes.get(height) ?? null;
   }
 
   async #fetchWhy() {
-    if (this.isFinal && this.why && FINAL_STATES.has(this.why.state)) return;
-    const why = await this.#read(`/v1/tasks/${this.id}/why`);
+    if (this.isFinished && this.why && FINISHED_STATES.has(this.why.state)) return;
+    const why = await this.#tryGet(`/v1/tasks/${this.id}/why`);
     if (why === null) return;
     this.why = why;
     this.onChange();
@@ -118,7 +118,7 @@ export class TaskSource {
 
   async #fetchProofs() {
     if (!this.task || this.#hasFinalProof()) return;
-    const proofs = await this.#read(`/v1/tasks/${this.id}/proof`);
+    const proofs = await this.#tryGet(`/v1/tasks/${this.id}/proof`);
     if (proofs === null) return;
     this.proofs = proofs;
     this.onChange();
@@ -127,10 +127,11 @@ export class TaskSource {
   #hasFinalProof() {
     const names = new Set(this.proofs?.items.map((item) => item.name));
     const finalProof = UNPAID_STATES.has(this.task.state) ? (this.task.result ? "RESULT_HASH" : "TASK") : "SETTLEMENT";
-    return names.has(finalProof) && this.isFinal;
+    return names.has(finalProof) && this.isFinished;
   }
 
-  async #read(path, onProblem) {
+  // Fetch JSON, or return null if the request fails. `onProblem` is called if a node answered with an error.
+  async #tryGet(path, onProblem) {
     try {
       return await this.platform.get(path, { signal: this.#stop.signal });
     } catch (error) {

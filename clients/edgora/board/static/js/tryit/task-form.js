@@ -1,7 +1,8 @@
 // The form on which a visitor chooses a file, a kernel and its options, sees the price, and submits the task.
 
-import { clear, command, h, price, setText } from "../dom.js";
+import { copyableCommand, formatPrice, h, setChildren, setText } from "../dom.js";
 import { optionError, resultName, submitCommand } from "./command.js";
+import { errorText } from "./rpc.js";
 
 const OWN_MODULE = "own"; // the kernel option for the visitor's own WASM module
 const DEFAULT_OWN_FUEL = 100_000_000;
@@ -9,65 +10,67 @@ const QUICK_SIDE = 1_280; // longer side, in pixels, of a "quick" picture: one t
 const DEBOUNCE_MS = 250; // debounce delay between the last change and the quote
 const RETRY_MS = 2_000; // retry delay after a transient failure
 
-export class Chooser {
+export class TaskForm {
   #file = null;
-  #revision = 0;
+  #revision = 0; // counts changes of the form, so that an outdated quote is dropped
   #quoteTimer = 0;
   #missingWei = 0n;
 
   // `onSent` is called with the id of each submission.
   constructor(platform, client, account, onSent) {
     Object.assign(this, { platform, client, account, onSent });
-    const priority = (name) => ["blur", "sobel"].indexOf(name);
+    const priority = (name) => ["blur", "sobel"].indexOf(name); // sobel comes first, then blur, then the rest
     this.kernels = [...platform.config.kernels].sort((a, b) => priority(b.name) - priority(a.name));
-    this.kernel = h("select", { id: "try-kernel", onchange: () => this.#onKernelChange() },
+    this.kernelSelect = h("select", { id: "try-kernel", onchange: () => this.#onKernelChange() },
       this.kernels.map(({ name, title }) => h("option", { value: name }, title)), h("option", { value: OWN_MODULE }, "Your own WASM module"));
     const onPick = (event) => this.setFile(event.target.files[0]);
-    this.camera = h("input", { type: "file", id: "try-camera", accept: "image/*", capture: "environment", onchange: onPick });
-    this.input = h("input", { type: "file", id: "try-file", onchange: onPick });
+    this.cameraInput = h("input", { type: "file", id: "try-camera", accept: "image/*", capture: "environment", onchange: onPick });
+    this.fileInput = h("input", { type: "file", id: "try-file", onchange: onPick });
     this.inputLabel = h("label", { for: "try-file", class: "button" });
     this.pickers = h("div", { class: "drop" },
-      this.cameraButton = h("span", { class: "pick pick-camera" }, this.camera, h("label", { for: "try-camera", class: "button primary" }, "Take a picture")),
-      h("span", { class: "pick" }, this.input, this.inputLabel), h("p", { class: "muted pick-drop" }, "or drop it here"));
+      this.cameraButton = h("span", { class: "pick pick-camera" }, this.cameraInput, h("label", { for: "try-camera", class: "button primary" }, "Take a picture")),
+      h("span", { class: "pick" }, this.fileInput, this.inputLabel), h("p", { class: "muted pick-drop" }, "or drop it here"));
     this.preview = h("img", { alt: "the picture that you chose" });
-    this.chosen = h("figure", { class: "chosen", hidden: true }, this.preview,
+    this.chosenFigure = h("figure", { class: "chosen", hidden: true }, this.preview,
       h("figcaption", {}, this.caption = h("span"), " ", h("button", { type: "button", class: "quiet", onclick: () => this.setFile(null) }, "another one")));
-    this.size = h("select", { id: "try-size", onchange: () => this.#onChange() });
-    this.place = h("select", { id: "try-place", onchange: () => this.#onChange() },
-      h("option", { value: "server" }, "A server, paid and proven"), h("option", { value: "here" }, "This device"), h("option", { value: "advised" }, "Whichever hides more of me"));
-    this.options = h("div", { class: "try-options" });
-    this.price = h("p", { class: "try-price", role: "status" });
-    this.button = h("button", { class: "primary", disabled: true }, "Compute it");
-    this.deposit = h("button", { type: "button", class: "primary", hidden: true, onclick: () => this.#deposit() }, "Deposit from a wallet");
+    this.sizeSelect = h("select", { id: "try-size", onchange: () => this.#onChange() });
+    this.placeSelect = h("select", { id: "try-place", onchange: () => this.#onChange() },
+      h("option", { value: "server" }, "A server, paid and proven"),
+      h("option", { value: "here" }, "This device"), h("option", { value: "advised" }, "Whichever hides more of me"));
+    this.optionFields = h("div", { class: "try-options" });
+    this.priceLine = h("p", { class: "try-price", role: "status" });
+    this.submitButton = h("button", { class: "primary", disabled: true }, "Compute it");
+    this.depositButton = h("button", { type: "button", class: "primary", hidden: true, onclick: () => this.#deposit() }, "Deposit from a wallet");
     this.terminal = h("div", {}, h("p", {}, "The same in a terminal:"), this.commandBox = h("div"));
     this.advanced = h("details", { class: "try-more", hidden: true }, h("summary", {}, "More"),
-      h("div", { class: "try-fields" }, this.sizeField = field("Size", this.size), this.placeField = field("Computed by", this.place)), this.terminal);
+      h("div", { class: "try-fields" }, this.sizeField = field("Size", this.sizeSelect), this.placeField = field("Computed by", this.placeSelect)), this.terminal);
     this.element = h("form", { class: "try-form", onsubmit: (event) => this.#send(event) },
-      this.pickers, this.chosen,
-      h("div", { class: "try-fields" }, field("What to do", this.kernel), this.options),
-      this.submitRow = h("div", { class: "try-go", hidden: true }, this.price, this.deposit, this.button), this.advanced);
+      this.pickers, this.chosenFigure,
+      h("div", { class: "try-fields" }, field("What to do", this.kernelSelect), this.optionFields),
+      this.submitRow = h("div", { class: "try-go", hidden: true }, this.priceLine, this.depositButton, this.submitButton), this.advanced);
     this.#onKernelChange();
   }
 
+  // A kernel's `file` says what input it takes, such as "picture", "json" or "nothing". An own module takes "any".
   get #selectedKernel() {
-    return this.kernels.find(({ name }) => name === this.kernel.value) ?? { name: "", file: "any", options: [] };
+    return this.kernels.find(({ name }) => name === this.kernelSelect.value) ?? { name: "", file: "any", options: [] };
   }
 
   #onKernelChange() {
     const { file, options, summary } = this.#selectedKernel;
     const takesPicture = file === "picture";
     this.cameraButton.hidden = !takesPicture;
-    this.input.accept = takesPicture ? "image/*" : file === "json" ? ".json,application/json" : "";
+    this.fileInput.accept = takesPicture ? "image/*" : file === "json" ? ".json,application/json" : "";
     setText(this.inputLabel, takesPicture ? "Choose a picture" : file === "any" ? "Choose its input" : "Choose a file");
     const textInput = (name, attrs) => h("input", { type: "text", id: `try-${name}`, name, oninput: () => this.#onChange(), ...attrs });
-    clear(this.options,
+    setChildren(this.optionFields,
       file !== "any" ? null : [
         field("Module", h("input", { type: "file", id: "try-module", name: "module", accept: ".wasm", onchange: () => this.#onChange() })),
         field("Arguments", textInput("words", { autocomplete: "off" })),
         field("Most fuel to pay for", textInput("fuel", { inputmode: "numeric", value: DEFAULT_OWN_FUEL })),
       ],
       options.map(({ name, meaning, default: defaultValue }) => field(name, textInput(name, { inputmode: "numeric", placeholder: defaultValue ?? "as it fits" }), meaning)));
-    this.kernel.title = summary ?? "";
+    this.kernelSelect.title = summary ?? "";
     if (takesPicture && this.#file && !this.#file.type.startsWith("image/")) this.#file = null;
     this.setFile(this.#file);
   }
@@ -75,12 +78,12 @@ export class Chooser {
   // Use a picked or dropped file as the input. null clears the input.
   async setFile(file) {
     this.#file = file ?? null;
-    this.camera.value = this.input.value = "";
+    this.cameraInput.value = this.fileInput.value = "";
     URL.revokeObjectURL(this.preview.src);
     this.preview.removeAttribute("src");
     const { file: kind } = this.#selectedKernel;
     this.pickers.hidden = Boolean(file) || kind === "nothing";
-    this.chosen.hidden = !file || kind === "nothing";
+    this.chosenFigure.hidden = !file || kind === "nothing";
     this.sizeField.hidden = true;
     setText(this.caption, file?.name ?? "");
     this.preview.hidden = kind !== "picture";
@@ -95,7 +98,7 @@ export class Chooser {
 
   #offerSizes(width, height) {
     const scale = QUICK_SIDE / Math.max(width, height);
-    clear(this.size, scale < 1 ? h("option", { value: QUICK_SIDE }, `${Math.round(width * scale)} x ${Math.round(height * scale)}, quick`) : null,
+    setChildren(this.sizeSelect, scale < 1 ? h("option", { value: QUICK_SIDE }, `${Math.round(width * scale)} x ${Math.round(height * scale)}, quick`) : null,
       h("option", { value: "" }, `${width} x ${height}, as it is`));
     this.sizeField.hidden = scale >= 1;
   }
@@ -104,10 +107,11 @@ export class Chooser {
   #readJob() {
     const { file: kind, name, options } = this.#selectedKernel;
     const file = kind === "nothing" ? null : this.#file;
-    const value = (field) => this.options.querySelector(`[name="${field}"]`).value.trim();
-    const job = { kernel: name, file, name: file?.name ?? "", picture: kind === "picture", side: Number(this.size.value), place: kind === "any" ? "server" : this.place.value };
+    const value = (field) => this.optionFields.querySelector(`[name="${field}"]`).value.trim();
+    const job = { kernel: name, file, name: file?.name ?? "", picture: kind === "picture",
+      side: Number(this.sizeSelect.value), place: kind === "any" ? "server" : this.placeSelect.value };
     if (kind === "any") {
-      const [module] = this.options.querySelector("[name=module]").files;
+      const [module] = this.optionFields.querySelector("[name=module]").files;
       const problem = optionError({ name: "fuel", least: 1, most: null }, value("fuel"));
       if (problem) throw new Error(problem);
       return module ? { ...job, module, name: module.name, args: value("words"), fuelLimit: Number(value("fuel")) } : null;
@@ -124,47 +128,48 @@ export class Chooser {
 
   #onChange() {
     this.#revision += 1;
-    this.button.disabled = true;
-    setText(this.price, "");
+    this.submitButton.disabled = true;
+    setText(this.priceLine, "");
     clearTimeout(this.#quoteTimer);
     this.#quoteTimer = setTimeout(() => this.#showQuote(this.#revision), DEBOUNCE_MS);
   }
 
   async #showQuote(revision) {
-    this.price.classList.remove("try-fault");
+    this.priceLine.classList.remove("try-fault");
     try {
       const job = this.#readJob();
       this.submitRow.hidden = !job;
       this.advanced.hidden = !job || Boolean(job.module);
       if (!job) return;
-      if (!job.module) clear(this.commandBox, command(this.#commandLine(job)));
-      setText(this.price, "Asking for the price");
+      if (!job.module) setChildren(this.commandBox, copyableCommand(this.#commandLine(job)));
+      setText(this.priceLine, "Asking for the price");
       await this.client.ready;
       const { here, why, maximum, settling, expectedMs, missing = 0n } = await this.client.call("quote", job);
       if (revision !== this.#revision) return;
       this.#missingWei = missing;
-      this.deposit.hidden = !missing;
-      this.button.hidden = Boolean(missing);
-      if (missing) return setText(this.price, `This may cost ${price(maximum)}; your key lacks ${price(missing)}.`);
-      this.button.disabled = false;
-      if (here) return setText(this.price, why || "Free, and nothing is sent.");
+      this.depositButton.hidden = !missing;
+      this.submitButton.hidden = Boolean(missing);
+      if (missing) return setText(this.priceLine, `This may cost ${formatPrice(maximum)}; your key lacks ${formatPrice(missing)}.`);
+      this.submitButton.disabled = false;
+      if (here) return setText(this.priceLine, why || "Free, and nothing is sent.");
       const moneyNote = this.platform.config.development ? " of play money" : "";
-      const gasNote = settling ? `, ${price(settling)} of that for gas` : "";
-      setText(this.price, `At most ${price(maximum)}${moneyNote}${gasNote}, and ${Math.ceil(expectedMs / 1000)} s of computing, usually far less. Nothing is sent yet. ${why}`);
+      const gasNote = settling ? `, ${formatPrice(settling)} of that for gas` : "";
+      setText(this.priceLine, `At most ${formatPrice(maximum)}${moneyNote}${gasNote}, and ${Math.ceil(expectedMs / 1000)} s of computing, usually far less. Nothing is sent yet. ${why}`);
     } catch (error) {
       if (revision !== this.#revision) return;
       this.submitRow.hidden = false;
-      this.price.classList.add("try-fault");
-      setText(this.price, [error.message, error.fix].filter(Boolean).join(": "));
-      if (error.passing) this.#quoteTimer = setTimeout(() => this.#showQuote(revision), RETRY_MS);
+      this.priceLine.classList.add("try-fault");
+      setText(this.priceLine, errorText(error));
+      const isTransient = error.passing;
+      if (isTransient) this.#quoteTimer = setTimeout(() => this.#showQuote(revision), RETRY_MS);
     }
   }
 
   // Deposit ten times the missing amount, because each deposit costs a fee.
   async #deposit() {
-    this.deposit.disabled = true;
+    this.depositButton.disabled = true;
     if (await this.account.deposit(10n * this.#missingWei)) this.#onChange();
-    this.deposit.disabled = false;
+    this.depositButton.disabled = false;
   }
 
   #commandLine({ kernel, name, args }) {
@@ -174,7 +179,7 @@ export class Chooser {
 
   async #send(event) {
     event.preventDefault();
-    this.button.disabled = true;
+    this.submitButton.disabled = true;
     const id = await this.client.call("send");
     this.setFile(null);
     this.onSent(id);

@@ -4,14 +4,14 @@
 // cannot listen for all event names. Event ids come from the ledger and are the same on all nodes, so `?after=` resumes
 // at any node without gaps or duplicates. `?after=` is the query form of Last-Event-ID and needs no CORS preflight.
 
-import { parseExact } from "./exact.js";
+import { parseLosslessJson } from "./lossless-json.js";
 
 // The node sends a keep-alive comment every 15 s, so this much silence means a dead connection.
 const IDLE_TIMEOUT_MS = 40_000;
 
 // Read the stream until it ends. Call `onOpen` once it is connected, and `onEvent` with each parsed event. Throw on a
 // network failure or an HTTP error status.
-export async function readEvents(url, { after, signal, onOpen, onEvent }) {
+export async function readEventStream(url, { after, signal, onOpen, onEvent }) {
   signal.throwIfAborted();
   const controller = new AbortController();
   const abort = () => controller.abort(signal.reason);
@@ -39,7 +39,7 @@ export async function readEvents(url, { after, signal, onOpen, onEvent }) {
       pending = frames.pop();
       for (const frame of frames) {
         const data = frame.split("\n").filter((line) => line.startsWith("data:")).map((line) => line.slice(5).trimStart());
-        if (data.length) onEvent(parseExact(data.join("\n")));
+        if (data.length) onEvent(parseLosslessJson(data.join("\n")));
       }
     }
   } finally {
@@ -50,7 +50,7 @@ export async function readEvents(url, { after, signal, onOpen, onEvent }) {
 }
 
 // The events of the last five minutes, in ledger order. Old events are dropped as new ones arrive.
-export class History extends Array {
+export class EventHistory extends Array {
   static get [Symbol.species]() { return Array; } // filter and map return plain arrays
 
   static SPAN_MS = 5 * 60_000;
@@ -58,9 +58,9 @@ export class History extends Array {
 
   add(event) {
     this.push(event);
-    const horizon = event.time_ms - History.SPAN_MS;
-    if (this.length <= History.MAX_EVENTS && this[0].time_ms >= horizon - 5_000) return; // drop in batches, not one by one
-    let stale = Math.max(0, this.length - History.MAX_EVENTS);
+    const horizon = event.time_ms - EventHistory.SPAN_MS;
+    if (this.length <= EventHistory.MAX_EVENTS && this[0].time_ms >= horizon - 5_000) return; // drop in batches, not one by one
+    let stale = Math.max(0, this.length - EventHistory.MAX_EVENTS);
     while (stale < this.length && this[stale].time_ms < horizon) stale += 1;
     this.splice(0, stale);
   }

@@ -7,7 +7,7 @@ import { append, h, link, setText, timeWithUtc } from "../dom.js";
 import { getWithRetry } from "../requests.js";
 import { isRequestFailure } from "../platform.js";
 import { bars } from "../plot.js";
-import { LiveTable } from "../rows.js";
+import { LiveTable } from "../live-table.js";
 
 const REFRESH_LIMIT = 40;
 const OLDER_PAGE_SIZE = 100;
@@ -29,7 +29,8 @@ export class BlockList {
   constructor(platform) {
     this.platform = platform;
     this.table = new LiveTable("Blocks, newest first", [
-      { text: "Height", class: "num" }, "Committed at", "Proposer", "Transactions", { text: "Refused", class: "num" }, "Votes in its certificate", "Not in it", { text: "View", class: "num" },
+      { text: "Height", class: "num" }, "Committed at", "Proposer", "Transactions",
+      { text: "Refused", class: "num" }, "Votes in its certificate", "Not in it", { text: "View", class: "num" },
     ], { class: "blocks" });
     this.pauseButton = h("button", { type: "button", onclick: () => this.#togglePause() }, "Hold the list");
     this.olderButton = h("button", { type: "button", onclick: () => this.#loadOlder() }, "Older blocks");
@@ -104,13 +105,15 @@ export class BlockList {
   }
 
   #csvRows() {
-    return this.#newestFirst().reverse().map((block) => [block.height, block.time_ms, block.view, block.proposer, block.signers.join(" "), block.signers.length ? this.#absentVoters(block).join(" ") : ""]);
+    return this.#newestFirst().reverse().map((block) => [block.height, block.time_ms, block.view,
+      block.proposer, block.signers.join(" "), block.signers.length ? this.#absentVoters(block).join(" ") : ""]);
   }
 
   #paint() {
     const blocks = this.#newestFirst();
     this.table.show(blocks.map((block) => ({
-      key: block.height, version: `${block.hash} ${block.certified} ${block.signers} ${this.#validatorCount(block)}`, cells: () => this.#cells(block), attrs: { "data-height": block.height },
+      key: block.height, version: `${block.hash} ${block.certified} ${block.signers} ${this.#validatorCount(block)}`,
+      cells: () => this.#cells(block), attrs: { "data-height": block.height },
     })));
     const plotted = blocks.filter(({ signers }) => signers.length).slice(0, PLOTTED_BLOCKS);
     const nodeCount = Math.max(0, ...plotted.map((block) => this.#validatorCount(block)));

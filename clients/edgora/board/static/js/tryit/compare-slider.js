@@ -8,6 +8,7 @@ export function compareSlider(before, after, name) {
     oninput: () => frame.style.setProperty("--cut", `${slider.value}%`),
   });
   const frame = h("div", { class: "compare" },
-    h("img", { src: after, alt: `${name}, computed` }), h("img", { src: before, alt: `${name}, the original`, class: "compare-before" }), slider, h("span", { class: "compare-bar", "aria-hidden": "true" }));
+    h("img", { src: after, alt: `${name}, computed` }), h("img", { src: before, alt: `${name}, the original`, class: "compare-before" }),
+    slider, h("span", { class: "compare-bar", "aria-hidden": "true" }));
   return frame;
 }

@@ -1,13 +1,13 @@
 // The "Open on a phone" button. Its dialog shows a QR code and explains the phone's certificate warning.
 
-import { clear, h } from "../dom.js";
+import { h, setChildren } from "../dom.js";
 
 // `phones` is {url, code} from /board.json, or null if phone access is off. `code` is the QR code as a data: URL.
 export function mountPhoneButton(container, phones) {
   if (!phones) return;
   const dialog = h("dialog", { class: "phone", "aria-label": "Open on a phone" });
   const show = () => {
-    clear(dialog,
+    setChildren(dialog,
       h("h2", {}, "Open on a phone"),
       h("img", { src: phones.code, alt: "code to scan with the phone's camera" }),
       h("p", {}, h("code", {}, phones.url)),

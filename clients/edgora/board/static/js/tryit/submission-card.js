@@ -1,16 +1,24 @@
 // The card of one submission: its progress and status, then its result and the checks that the result passed.
+//
+// A submission comes from worker.js. Its fields:
+//   before        the input picture, if the input is one
+//   done          the number of STEPS that are completed
+//   story         what has happened, as [{atMs, sentence}]
+//   parts, back   the number of tasks into which it was split, and how many of them have a verified result
+//   local         true if it is computed on this device
+//   ended         how it ended, such as "settled" or "refused"; unset while it is under way
 
-import { announce, clear, clock, download, gwei, h, link, ms, price, setText, time } from "../dom.js";
-import { compareSlider } from "./compare.js";
+import { announce, download, formatClockSeconds, formatDuration, formatGwei, formatPrice, h, link, setChildren, setText, timeElement } from "../dom.js";
+import { compareSlider } from "./compare-slider.js";
 
 const STEPS = ["seal", "order", "compute", "check", "pay"];
 
-export class SlipCard {
+export class SubmissionCard {
   #urls = [];
   #shownKey = "";
 
-  // `checks` maps each check's name to its description. `onRetry(file)` puts a slip's file back into the form.
-  constructor(slip, checks, onRetry) {
+  // `checks` maps each check's name to its description. `onRetry(file)` puts a submission's file back into the form.
+  constructor(submission, checks, onRetry) {
     this.checks = checks;
     this.onRetry = onRetry;
     this.picture = h("div", { class: "slip-picture" });
@@ -19,13 +27,13 @@ export class SlipCard {
     this.status = h("p", { class: "slip-why" });
     this.outcome = h("div");
     this.historyList = h("ol", { class: "slip-story" });
-    this.element = h("article", { class: "slip", "data-slip": slip.id, "aria-label": slip.name || slip.kernel || "own module", tabindex: "-1" },
+    this.element = h("article", { class: "slip", "data-slip": submission.id, "aria-label": submission.name || submission.kernel || "own module", tabindex: "-1" },
       this.picture, this.stepList, this.status, this.outcome, this.historyPanel = h("details", { hidden: true }, h("summary", {}, "What happened"), this.historyList));
-    this.show(slip);
+    this.show(submission);
   }
 
-  show(slip) {
-    const { done = 0, story = [], result, ended, error, local, parts, back } = slip;
+  show(submission) {
+    const { done = 0, story = [], result, ended, error, local, parts, back } = submission;
     this.element.dataset.state = ended ?? (result ? "delivered" : "open");
     this.steps.forEach((step, index) => {
       step.dataset.step = index < done ? "done" : index === done && !ended ? "now" : "ahead";
@@ -36,14 +44,14 @@ export class SlipCard {
     const latest = story.at(-1)?.sentence ?? (local ? "computing on this device" : "reading and sealing your file");
     setText(this.status, ended ? "" : parts > 1 && !result ? `${back ?? 0} of ${parts} parts are back; ${latest}` : latest);
     this.historyPanel.hidden = !story.length;
-    clear(this.historyList, story.map(({ atMs, sentence }) => h("li", {}, h("time", {}, clock(atMs).slice(0, 8)), " ", sentence)));
-    const key = error ? `error ${error.detail}` : result ? `result ${ended}` : slip.before ? "before" : "none";
+    setChildren(this.historyList, story.map(({ atMs, sentence }) => h("li", {}, h("time", {}, formatClockSeconds(atMs)), " ", sentence)));
+    const key = error ? `error ${error.detail}` : result ? `result ${ended}` : submission.before ? "before" : "none";
     if (key === this.#shownKey) return;
     const firstDraw = !this.#shownKey;
     this.#shownKey = key;
-    this.#showPictures(slip);
-    clear(this.outcome, error ? this.#errorContent(slip) : result ? this.#resultContent(slip) : ended ? this.#endedContent(slip) : null);
-    if (!firstDraw) announce(error ? `${slip.name}: ${error.detail}` : ended === "settled" ? `${slip.name} is paid` : `${slip.name} is back`);
+    this.#showPictures(submission);
+    setChildren(this.outcome, error ? this.#errorContent(submission) : result ? this.#resultContent(submission) : ended ? this.#endedContent(submission) : null);
+    if (!firstDraw) announce(error ? `${submission.name}: ${error.detail}` : ended === "settled" ? `${submission.name} is paid` : `${submission.name} is back`);
   }
 
   #objectUrl(file) {
@@ -54,9 +62,9 @@ export class SlipCard {
   #showPictures({ name, before, result }) {
     if (result?.picture && this.picture.querySelector(".compare")) return; // the user may be dragging the slider
     const after = result?.picture && result.file;
-    if (after && before) clear(this.picture, compareSlider(this.#objectUrl(before), this.#objectUrl(after), name));
-    else if (after || before) clear(this.picture, h("img", { src: this.#objectUrl(after || before), alt: name }));
-    else clear(this.picture);
+    if (after && before) setChildren(this.picture, compareSlider(this.#objectUrl(before), this.#objectUrl(after), name));
+    else if (after || before) setChildren(this.picture, h("img", { src: this.#objectUrl(after || before), alt: name }));
+    else setChildren(this.picture);
   }
 
   #errorContent({ before, error, kernel, name }) {
@@ -68,19 +76,21 @@ export class SlipCard {
 
   // Summarize a submission that has ended and whose result is not stored.
   #endedContent({ beganMs, ended, kernel, name, tasks }) {
-    return h("p", {}, `${name || kernel || "own module"}: ${ended}, `, time(beganMs), ". ", tasks.length ? link(`#/task/${tasks[0]}`, "On the ledger") : null);
+    return h("p", {}, `${name || kernel || "own module"}: ${ended}, `, timeElement(beganMs), ". ", tasks.length ? link(`#/task/${tasks[0]}`, "On the ledger") : null);
   }
 
   #resultContent({ ended, local, result, tasks }) {
     const saveButton = h("button", { type: "button", class: "primary", onclick: () => download(result.fileName, result.file, result.file.type) }, "Save");
     const preview = result.text ? h("pre", { class: "slip-text" }, result.text) : null;
-    if (local) return [preview, h("p", {}, `Computed on this device in ${ms(result.tookMs)}. Nothing was sent or paid.`), h("div", { class: "slip-actions" }, saveButton)];
+    if (local) return [preview, h("p", {}, `Computed on this device in ${formatDuration(result.tookMs)}. Nothing was sent or paid.`),
+      h("div", { class: "slip-actions" }, saveButton)];
     const { checks, code, cost, executors, log, proof } = result;
     const servers = [...new Set(executors)].join(", ");
     return [
       code === "OK" ? null : h("p", { class: "slip-fault" }, `The run ended with ${code}${log?.reason ? `: ${log.reason}` : ""}`),
       preview, log?.stderr ? h("pre", { class: "slip-text" }, log.stderr) : null,
-      h("p", {}, `Computed by server ${servers} for `, h("span", { title: gwei(cost) }, price(cost)), ended === "settled" ? ", paid. " : ". ", link(`#/task/${tasks[0]}`, "On the ledger")),
+      h("p", {}, `Computed by server ${servers} for `, h("span", { title: formatGwei(cost) }, formatPrice(cost)),
+        ended === "settled" ? ", paid. " : ". ", link(`#/task/${tasks[0]}`, "On the ledger")),
       h("div", { class: "slip-actions" },
         saveButton,
         h("button", { type: "button", onclick: () => download("proof.json", JSON.stringify(proof, null, 2)) }, "Save the proof")),

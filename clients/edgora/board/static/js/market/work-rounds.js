@@ -1,7 +1,7 @@
 // Work rounds: the race for the right to publish a batch. The section is hidden unless the consortium uses them.
 
-import { gwei, h } from "../dom.js";
-import { LiveTable } from "../rows.js";
+import { formatGwei, h } from "../dom.js";
+import { LiveTable } from "../live-table.js";
 
 const MAX_ROWS = 20;
 
@@ -9,7 +9,8 @@ export class WorkRounds {
   constructor(platform) {
     this.platform = platform;
     this.miners = new LiveTable("Servers in work rounds", [
-      { text: "Server", class: "num" }, { text: "Reputation", class: "num" }, { text: "Hash power", class: "num" }, { text: "Wins", class: "num" }, { text: "Orphans", class: "num" },
+      { text: "Server", class: "num" }, { text: "Reputation", class: "num" },
+      { text: "Hash power", class: "num" }, { text: "Wins", class: "num" }, { text: "Orphans", class: "num" },
       { text: "Batches published", class: "num" }, { text: "Reward", class: "num" }, "Its last tasks",
     ], { empty: "no server mines", class: "miners" });
     this.rounds = new LiveTable(`The newest ${MAX_ROWS} work rounds`, [
@@ -30,12 +31,13 @@ export class WorkRounds {
 
 function minerCells({ server, reputation, power, limit, wins, orphans, published, reward, reasons }) {
   const recentReasons = reasons.slice(-3).map(({ sentence }) => sentence).reverse().join("; ");
-  return [server, reputation.toFixed(2), `${power} of ${limit}`, wins, orphans, published, gwei(reward), recentReasons || "no task yet"];
+  return [server, reputation.toFixed(2), `${power} of ${limit}`, wins, orphans, published, formatGwei(reward), recentReasons || "no task yet"];
 }
 
 function roundCells({ round, grants, policy, proposer, winner, took_ms, orphans, published }) {
   return [
     round, grants.map(({ server, power }) => `${server}: ${power}`).join(", "), proposer === null ? `${policy} (built in)` : `${policy}, by node ${proposer}`,
-    winner === null ? "still open" : `server ${winner}`, took_ms === null ? "" : `${(took_ms / 1000).toFixed(1)} s`, orphans.map((server) => `server ${server}`).join(", "), published ?? "",
+    winner === null ? "still open" : `server ${winner}`, took_ms === null ? "" : `${(took_ms / 1000).toFixed(1)} s`,
+    orphans.map((server) => `server ${server}`).join(", "), published ?? "",
   ];
 }

@@ -1,13 +1,14 @@
 // The page of one block: its header, its certificate's signers, and its transactions by kind with their outcomes.
 
-import { append, clear, digest, factList, h, integer, link, table, timeWithUtc } from "../dom.js";
+import { append, copyableHex, factList, formatInteger, h, link, setChildren, table, timeWithUtc } from "../dom.js";
 import { Poller } from "../requests.js";
-import { kindCountsText } from "./blocks.js";
+import { kindCountsText } from "./block-list.js";
 
 const POLL_MS = 1_000;
 const KIND_DESCRIPTIONS = {
   ADVERT: "servers' speeds and prices", TASK: "tasks offered", ALLOCATION: "plans proposed for a round", RESULT_HASH: "results filed", SETTLEMENT: "batches to be paid",
-  CHAIN_FACT: "what validators saw on the chain", RECONFIG: "changes of the validator set", EVIDENCE: "evidence of misbehaviour", NOOP: "nothing", DRAW: "audit draws", CANCEL: "tasks called off",
+  CHAIN_FACT: "what validators saw on the chain", RECONFIG: "changes of the validator set",
+  EVIDENCE: "evidence of misbehaviour", NOOP: "nothing", DRAW: "audit draws", CANCEL: "tasks called off",
 };
 
 export function mountBlock(root, platform, params) {
@@ -26,7 +27,7 @@ export function mountBlock(root, platform, params) {
     const key = JSON.stringify([block.missing, block.certified, block.signers]);
     if (key === shownKey) return;
     shownKey = key;
-    clear(body, block.missing ? h("p", {}, block.missing) : blockSections(block, info));
+    setChildren(body, block.missing ? h("p", {}, block.missing) : blockSections(block, info));
     if (block.signers?.length) repeat.stop(); // a block with its own certificate no longer changes
   });
   return () => repeat.stop();
@@ -54,10 +55,14 @@ function blockSections(block, info) {
     h("h2", {}, "Certificate"),
     h("p", { class: "certificate" }, certificateText(block, nodes, info.quorum)),
     factList([
-      ["committed", block.certified ? "certified" : "not certified yet"], ["ledger time", timeWithUtc(header.time_ms)], ["proposer", `node ${info.validators.indexOf(header.proposer)}`],
-      ["transactions", kindCountsText(counts)], ["hash", digest(header.hash, "hash")], ["parent", header.height > 1 ? [link(`#/block/${header.height - 1}`, String(header.height - 1)), " ", digest(header.parent, "hash")] : digest(header.parent, "hash")],
-      ["transaction root", digest(header.tx_root, "transaction root")], ["results of height", String(header.exec_height)], ["their state root", digest(header.state_root, "state root")],
-      ["state root after it", digest(block.state_root, "state root")], ["epoch", String(header.epoch)],
+      ["committed", block.certified ? "certified" : "not certified yet"],
+      ["ledger time", timeWithUtc(header.time_ms)], ["proposer", `node ${info.validators.indexOf(header.proposer)}`],
+      ["transactions", kindCountsText(counts)], ["hash", copyableHex(header.hash, "hash")],
+      ["parent", header.height > 1 ? [link(`#/block/${header.height - 1}`, String(header.height - 1)),
+        " ", copyableHex(header.parent, "hash")] : copyableHex(header.parent, "hash")],
+      ["transaction root", copyableHex(header.tx_root, "transaction root")],
+      ["results of height", String(header.exec_height)], ["their state root", copyableHex(header.state_root, "state root")],
+      ["state root after it", copyableHex(block.state_root, "state root")], ["epoch", String(header.epoch)],
     ]),
     h("h2", {}, "Transactions by kind"),
     kinds.size ? [...kinds].map(([name, items]) => transactionTable(name, items, info)) : h("p", {}, "None: the block certifies the results of earlier ones."),
@@ -74,13 +79,15 @@ function certificateText(block, nodes, quorum) {
 function transactionTable(name, items, info) {
   const senderCell = (address) => {
     const index = info.validators.indexOf(address);
-    return index < 0 ? digest(address, "address") : `node ${index}`;
+    return index < 0 ? copyableHex(address, "address") : `node ${index}`;
   };
   const refusedCount = items.filter(([, receipt]) => receipt.code !== 0).length;
   return [
     h("h3", {}, `${items.length} ${name}`, h("small", { class: "muted" }, ` ${KIND_DESCRIPTIONS[name] ?? ""}${refusedCount ? `; ${refusedCount} refused` : ""}`)),
-    table(`${name} transactions of this block`, ["Hash", "Sender", { text: "Lane", class: "num" }, { text: "Sequence", class: "num" }, "Outcome", "In words"], items.map(([tx, receipt]) => [
-      digest(tx.hash, "transaction hash"), senderCell(tx.sender), integer(tx.lane), integer(tx.seq), receipt.code === 0 ? "accepted" : `refused: ${receipt.rule}`, receipt.code === 0 ? "" : receipt.sentence,
+    table(`${name} transactions of this block`,
+      ["Hash", "Sender", { text: "Lane", class: "num" }, { text: "Sequence", class: "num" }, "Outcome", "In words"], items.map(([tx, receipt]) => [
+      copyableHex(tx.hash, "transaction hash"), senderCell(tx.sender), formatInteger(tx.lane), formatInteger(tx.seq),
+      receipt.code === 0 ? "accepted" : `refused: ${receipt.rule}`, receipt.code === 0 ? "" : receipt.sentence,
     ])),
   ];
 }

@@ -1,6 +1,6 @@
 // Names of the bundled kernels by module digest. The ledger knows only the digests.
 
-import { short } from "./dom.js";
+import { shortHex } from "./dom.js";
 
 const names = new Map();
 
@@ -10,5 +10,5 @@ export function registerKernels(kernels) {
 }
 
 export function kernelName(digest) {
-  return names.get(digest) ?? short(digest);
+  return names.get(digest) ?? shortHex(digest);
 }

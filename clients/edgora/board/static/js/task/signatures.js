@@ -1,0 +1,88 @@
+// The signatures of a task, decoded from its transactions and certificates (wire.market, wire.ledger).
+//
+// Nothing is verified here. The page only shows the signatures; the offline check verifies them (task/proof.js).
+
+import { decodeMsgpack } from "../msgpack.js";
+import { copyableHex, formatInteger, formatWei, h, link, table, timeWithUtc } from "../dom.js";
+
+// Return {task, stored, voucher, result, held, settlement, certificates}. Parts that are not known yet are null or
+// empty. Signatures are 0x-hex. `stored` is the source's signature that it keeps the input. `held` has the signatures
+// of the servers that keep the result; an entry with `seen_ms` 0 is instead the executor's, that it computed the task.
+export function decodeSignatures({ tx, proofs }) {
+  const signed = { task: null, stored: null, voucher: null, result: null, held: [], settlement: null, certificates: [] };
+  if (tx?.tx) {
+    const [, stored, voucher] = decodeMsgpack(tx.tx.payload);
+    Object.assign(signed, { task: { sender: tx.tx.sender, hash: tx.tx.hash, signature: tx.tx.signature, height: tx.height }, stored, voucher: decodeVoucher(voucher) });
+  }
+  for (const item of proofs?.items ?? []) {
+    const [signedTx, , , headers, certificate] = decodeMsgpack(item.proof); // wire.ledger.TxProof or ReceiptProof
+    const [[, , view, , blockHash], bitmap, signatures] = certificate;
+    signed.certificates.push({
+      name: item.name, kind: item.kind, height: item.height, certified: item.certified_height, epoch: item.epoch,
+      view, hash: blockHash, signers: signerIndexes(bitmap), signatures, headers: headers.length,
+    });
+    if (item.kind !== "tx") continue;
+    const [[, sender, , , , payload], signature] = signedTx;
+    const record = { sender, hash: item.tx_hash, signature, height: item.height };
+    if (item.name === "TASK") {
+      const [, stored, voucher] = decodeMsgpack(payload);
+      Object.assign(signed, { task: record, stored, voucher: decodeVoucher(voucher) });
+    } else if (item.name === "RESULT_HASH") {
+      signed.result = record;
+      const [, , , , , held] = decodeMsgpack(payload); // wire.market.ResultHash
+      signed.held = held.map(([server, seen_ms, holderSignature]) => ({ server, seen_ms, signature: holderSignature }));
+    } else if (item.name === "SETTLEMENT") signed.settlement = record;
+  }
+  return signed;
+}
+
+function decodeVoucher(part) {
+  if (!part) return part;
+  const [cap, valid_until_s, signature] = part;
+  return { cap: BigInt(cap).toString(), valid_until_s, signature };
+}
+
+function signerIndexes(bitmap) {
+  const signers = [];
+  for (let remaining = BigInt(bitmap), index = 0; remaining > 0n; remaining >>= 1n, index += 1) if (remaining & 1n) signers.push(index);
+  return signers;
+}
+
+export function drawSignatures(signed, offer) {
+  const rows = [];
+  const addRow = (what, signer, when, signature) => rows.push([what, signer, when, copyableHex(signature, "signature")]);
+  const blockLink = (height) => (height === null || height === undefined ? "" : link(`#/block/${height}`, `block ${formatInteger(height)}`));
+  if (signed.stored) addRow("Stored: the sealed input is kept", `server ${offer.source}`, "", signed.stored);
+  if (signed.voucher) {
+    addRow(`Voucher up to ${formatWei(signed.voucher.cap)} in all`, "UE", ["valid until ", timeWithUtc(signed.voucher.valid_until_s * 1000)], signed.voucher.signature);
+  }
+  if (signed.task) addRow("TASK: the offer", ["UE ", copyableHex(signed.task.sender, "UE's address")], blockLink(signed.task.height), signed.task.signature);
+  for (const { server, seen_ms: seenMs, signature } of signed.held) {
+    addRow(seenMs ? "Held: the sealed result is kept" : "Computed: proof of the run", `server ${server}`, seenMs ? timeWithUtc(seenMs) : "", signature);
+  }
+  if (signed.result) {
+    addRow("RESULT_HASH: code, digest, fuel", ["executor ", copyableHex(signed.result.sender, "executor's address")], blockLink(signed.result.height), signed.result.signature);
+  }
+  if (signed.settlement) {
+    addRow("SETTLEMENT: the batch to be paid", ["validator ", copyableHex(signed.settlement.sender, "validator's address")], blockLink(signed.settlement.height), signed.settlement.signature);
+  }
+  return rows.length
+    ? table("What was signed for this task, and by whom", ["What", "By", "When", "Signature"], rows, { id: "signatures" })
+    : h("p", { class: "muted" }, "No node has told this task's transactions yet.");
+}
+
+// `proofsFetched` is true once a node has returned the task's proofs.
+export function drawCertificates(signed, proofsFetched) {
+  if (!signed.certificates.length) {
+    return h("p", { class: "muted" }, proofsFetched ? "None yet: the block of its TASK is not certified." : "No node has told its certificates yet.");
+  }
+  const rows = signed.certificates.map((certificate) => [
+    certificate.name, certificate.kind === "tx" ? "the transaction is in the block" : "its receipt has code 0",
+    link(`#/block/${certificate.height}`, formatInteger(certificate.height)), formatInteger(certificate.certified),
+    { cell: String(certificate.view), class: "num" }, `nodes ${certificate.signers.join(", ")}`,
+    h("details", {}, h("summary", {}, `${certificate.signatures.length} signatures`),
+      certificate.signatures.map((signature, index) => h("div", {}, `node ${certificate.signers[index]} `, copyableHex(signature, "vote's signature")))),
+  ]);
+  return table("Quorum certificates that stand behind it",
+    ["Of", "Says", "Block", "Certified at", { text: "View", class: "num" }, "Signed by", "Signatures"], rows, { id: "certificates" });
+}

@@ -1,0 +1,44 @@
+// The page's handle on the client, which runs in worker.js. It forwards calls to the worker and keeps the
+// submissions that the worker sends. One proxy exists for the lifetime of the page.
+
+import { connectRpc } from "./rpc.js";
+
+let client = null;
+
+export const getClient = (platform) => (client ??= new ClientProxy(platform));
+
+class ClientProxy {
+  submissions = new Map();
+  #listeners = new Set();
+
+  constructor(platform) {
+    const worker = new Worker(new URL("./worker.js", import.meta.url), { type: "module" });
+    this.call = connectRpc(worker, {
+      submission: (submission) => {
+        this.submissions.set(submission.id, submission);
+        for (const listener of this.#listeners) listener(submission);
+      },
+      wallet: (request) => {
+        if (!window.ethereum) throw new Error("this browser has no wallet");
+        return window.ethereum.request(request);
+      },
+    });
+    // Resolves to {address, development, checks} once a node has answered.
+    this.ready = this.call("start", platform.nodes);
+    this.loadSubmissions();
+  }
+
+  // Ask the worker for all this key's submissions, including those made in other tabs.
+  async loadSubmissions() {
+    await this.ready;
+    await this.call("loadSubmissions");
+  }
+
+  // Call `listener` with every existing submission, then with each new or changed one.
+  // Return a function that unsubscribes.
+  subscribe(listener) {
+    for (const submission of [...this.submissions.values()].sort((a, b) => a.beganMs - b.beganMs)) listener(submission);
+    this.#listeners.add(listener);
+    return () => this.#listeners.delete(listener);
+  }
+}
