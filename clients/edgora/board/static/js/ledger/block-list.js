@@ -5,9 +5,9 @@
 
 import { append, h, link, setText, timeWithUtc } from "../dom.js";
 import { getWithRetry } from "../requests.js";
-import { isRequestFailure } from "../platform.js";
 import { bars } from "../plot.js";
 import { LiveTable } from "../live-table.js";
+import { fetchValidators, splitVoters } from "./validators.js";
 
 const REFRESH_LIMIT = 40;
 const OLDER_PAGE_SIZE = 100;
@@ -21,7 +21,7 @@ export function kindCountsText(kinds) {
 export class BlockList {
   #blocks = new Map();
   #cursor = null;
-  #epochs = []; // rest.EpochInfo by epoch number
+  #epochs = []; // the validators of each epoch; null where no node could tell them
   #newestHeight = -1;
   #paused = false;
   #loading = false;
@@ -62,13 +62,7 @@ export class BlockList {
   // Fetch the epochs that are not known yet. Each epoch has its own validators.
   async #fetchEpochs(signal) {
     const info = await this.platform.get("/v1/info", { signal });
-    for (let epoch = 0; epoch <= info.epoch; epoch += 1) {
-      try {
-        this.#epochs[epoch] ??= await this.platform.get(`/v1/epochs/${epoch}`, { signal });
-      } catch (error) {
-        if (!isRequestFailure(error)) throw error; // if the request fails, the next refresh tries again
-      }
-    }
+    for (let epoch = 0; epoch <= info.epoch; epoch += 1) this.#epochs[epoch] ??= await fetchValidators(this.platform, epoch, signal);
   }
 
   async #loadOlder() {
@@ -96,40 +90,47 @@ export class BlockList {
     return [...this.#blocks.values()].sort((a, b) => b.height - a.height);
   }
 
-  #validatorCount({ height }) {
-    return this.#epochs.findLast((epoch) => epoch && epoch.first_height <= height)?.validators.length ?? 0;
-  }
-
-  #absentVoters(block) {
-    return Array.from({ length: this.#validatorCount(block) }, (_, index) => index).filter((index) => !block.signers.includes(index));
+  // Return {proposer, voted, absent} as server numbers, or null if the validators of the block's epoch are not known.
+  #participants(block) {
+    const epoch = this.#epochs.findLastIndex((validators) => validators && validators.firstHeight <= block.height);
+    if (epoch < 0 || this.#epochs[epoch + 1] === null) return null; // an unknown next epoch may have begun before this block
+    const validators = this.#epochs[epoch];
+    return { proposer: validators.servers[block.proposer], ...splitVoters(block, validators) };
   }
 
   #csvRows() {
-    return this.#newestFirst().reverse().map((block) => [block.height, block.time_ms, block.view,
-      block.proposer, block.signers.join(" "), block.signers.length ? this.#absentVoters(block).join(" ") : ""]);
-  }
-
-  #paint() {
-    const blocks = this.#newestFirst();
-    this.table.show(blocks.map((block) => ({
-      key: block.height, version: `${block.hash} ${block.certified} ${block.signers} ${this.#validatorCount(block)}`,
-      cells: () => this.#cells(block), attrs: { "data-height": block.height },
-    })));
-    const plotted = blocks.filter(({ signers }) => signers.length).slice(0, PLOTTED_BLOCKS);
-    const nodeCount = Math.max(0, ...plotted.map((block) => this.#validatorCount(block)));
-    const nodes = Array.from({ length: nodeCount }, (_, index) => index);
-    this.votesPlot.update({
-      title: `Votes in the newest ${plotted.length} certificates`, names: plotted.length ? nodes.map((index) => `node ${index}`) : [],
-      series: [{ name: "votes", values: nodes.map((index) => plotted.filter(({ signers }) => signers.includes(index)).length) }],
+    return this.#newestFirst().reverse().map((block) => {
+      const { proposer, voted = [], absent = [] } = this.#participants(block) ?? {};
+      return [block.height, block.time_ms, block.view, proposer, voted.join(" "), voted.length ? absent.join(" ") : ""];
     });
   }
 
-  #cells(block) {
-    const signed = block.signers.length > 0;
-    return [
-      link(`#/block/${block.height}`, String(block.height)), timeWithUtc(block.time_ms), block.proposer < 0 ? "unknown" : `node ${block.proposer}`,
-      kindCountsText(block.kinds), block.refused, signed ? block.signers.join(", ") : block.certified ? "covered by a later block's" : "not certified yet",
-      signed ? this.#absentVoters(block).join(", ") || "nobody" : "", block.view ?? "",
-    ];
+  #paint() {
+    const entries = this.#newestFirst().map((block) => ({ block, participants: this.#participants(block) }));
+    this.table.show(entries.map(({ block, participants }) => ({
+      key: block.height, version: JSON.stringify([block.hash, block.certified, block.signers, participants]),
+      cells: () => blockCells(block, participants), attrs: { "data-height": block.height },
+    })));
+    const plotted = entries.map(({ participants }) => participants).filter((participants) => participants?.voted.length).slice(0, PLOTTED_BLOCKS);
+    const servers = [...new Set(plotted.flatMap(({ voted, absent }) => [...voted, ...absent]))].sort((a, b) => a - b);
+    this.votesPlot.update({
+      title: `Votes in the newest ${plotted.length} certificates`, names: servers.map((server) => `node ${server}`),
+      series: [{ name: "votes", values: servers.map((server) => plotted.filter(({ voted }) => voted.includes(server)).length) }],
+    });
   }
+}
+
+function blockCells(block, participants) {
+  const proposer = participants?.proposer;
+  return [
+    link(`#/block/${block.height}`, String(block.height)), timeWithUtc(block.time_ms), proposer === undefined ? "unknown" : `node ${proposer}`,
+    kindCountsText(block.kinds), block.refused, ...voteCells(block, participants), block.view ?? "",
+  ];
+}
+
+// Return the cells "Votes in its certificate" and "Not in it".
+function voteCells({ signers, certified }, participants) {
+  if (!signers.length) return [certified ? "covered by a later block's" : "not certified yet", ""];
+  if (!participants) return [`${signers.length} votes`, "unknown"];
+  return [participants.voted.join(", "), participants.absent.join(", ") || "nobody"];
 }

@@ -3,6 +3,7 @@
 import { append, copyableHex, factList, formatInteger, h, link, setChildren, table, timeWithUtc } from "../dom.js";
 import { Poller } from "../requests.js";
 import { kindCountsText } from "./block-list.js";
+import { fetchValidators, splitVoters } from "./validators.js";
 
 const POLL_MS = 1_000;
 const KIND_DESCRIPTIONS = {
@@ -14,23 +15,24 @@ const KIND_DESCRIPTIONS = {
 export function mountBlock(root, platform, params) {
   const height = Number(params.id);
   const body = h("div", {}, h("p", {}, "Asking the node."));
-  const title = Number.isSafeInteger(height) && height >= 0 && params.id !== null ? `Block ${height}` : "No such block";
-  append(root, h("p", {}, link("#/ledger", "Ledger")), h("h1", {}, title));
-  if (title === "No such block") {
+  const valid = params.id !== null && Number.isSafeInteger(height) && height >= 0;
+  append(root, h("p", {}, link("#/ledger", "Ledger")), h("h1", {}, valid ? `Block ${height}` : "No such block"));
+  if (!valid) {
     append(root, h("p", {}, "A block is named by its height, a whole number."));
     return () => {};
   }
   append(root, h("p", { class: "tools" }, height > 1 ? link(`#/block/${height - 1}`, "block before") : null, " ", link(`#/block/${height + 1}`, "block after")), body);
   let shownKey = "";
-  const repeat = new Poller(POLL_MS, async (signal) => {
-    const [block, info] = await Promise.all([fetchBlock(platform, height, signal), platform.get("/v1/info", { signal })]);
-    const key = JSON.stringify([block.missing, block.certified, block.signers]);
+  const poller = new Poller(POLL_MS, async (signal) => {
+    const block = await fetchBlock(platform, height, signal);
+    const validators = block.notFoundMessage ? null : await fetchValidators(platform, block.header.epoch, signal);
+    const key = JSON.stringify([block.notFoundMessage, block.certified, block.signers, validators]);
     if (key === shownKey) return;
     shownKey = key;
-    setChildren(body, block.missing ? h("p", {}, block.missing) : blockSections(block, info));
-    if (block.signers?.length) repeat.stop(); // a block with its own certificate no longer changes
+    setChildren(body, block.notFoundMessage ? h("p", {}, block.notFoundMessage) : blockSections(block, validators));
+    if (validators && block.signers.length) poller.stop(); // a block with its own certificate no longer changes
   });
-  return () => repeat.stop();
+  return () => poller.stop();
 }
 
 async function fetchBlock(platform, height, signal) {
@@ -38,13 +40,13 @@ async function fetchBlock(platform, height, signal) {
     return await platform.get(`/v1/blocks/${height}`, { signal });
   } catch (error) {
     if (error.status !== 404) throw error;
-    return { missing: `${error.message}.` };
+    return { notFoundMessage: `${error.message}.` };
   }
 }
 
-function blockSections(block, info) {
+// `validators` are those of the block's epoch, or null if they are not known.
+function blockSections(block, validators) {
   const { header } = block;
-  const nodes = info.validators.map((_, index) => index);
   const kinds = new Map();
   block.txs.forEach((tx, index) => {
     if (!kinds.has(tx.kind_name)) kinds.set(tx.kind_name, []);
@@ -53,40 +55,40 @@ function blockSections(block, info) {
   const counts = Object.fromEntries([...kinds].map(([name, items]) => [name, items.length]));
   return [
     h("h2", {}, "Certificate"),
-    h("p", { class: "certificate" }, certificateText(block, nodes, info.quorum)),
+    h("p", { class: "certificate" }, certificateText(block, validators)),
     factList([
       ["committed", block.certified ? "certified" : "not certified yet"],
-      ["ledger time", timeWithUtc(header.time_ms)], ["proposer", `node ${info.validators.indexOf(header.proposer)}`],
+      ["ledger time", timeWithUtc(header.time_ms)], ["proposer", nodeOrAddress(header.proposer, validators)],
       ["transactions", kindCountsText(counts)], ["hash", copyableHex(header.hash, "hash")],
-      ["parent", header.height > 1 ? [link(`#/block/${header.height - 1}`, String(header.height - 1)),
-        " ", copyableHex(header.parent, "hash")] : copyableHex(header.parent, "hash")],
+      ["parent", [header.height > 1 ? [link(`#/block/${header.height - 1}`, String(header.height - 1)), " "] : null, copyableHex(header.parent, "hash")]],
       ["transaction root", copyableHex(header.tx_root, "transaction root")],
       ["results of height", String(header.exec_height)], ["their state root", copyableHex(header.state_root, "state root")],
       ["state root after it", copyableHex(block.state_root, "state root")], ["epoch", String(header.epoch)],
     ]),
     h("h2", {}, "Transactions by kind"),
-    kinds.size ? [...kinds].map(([name, items]) => transactionTable(name, items, info)) : h("p", {}, "None: the block certifies the results of earlier ones."),
+    kinds.size ? [...kinds].map(([name, items]) => transactionTable(name, items, validators)) : h("p", {}, "None: the block certifies the results of earlier ones."),
   ];
 }
 
-function certificateText(block, nodes, quorum) {
+function certificateText(block, validators) {
   if (!block.signers.length) return block.certified ? "This block has no certificate of its own: that of a later block covers it, since blocks are linked by hash." : "No certificate covers this block yet.";
-  const absent = nodes.filter((index) => !block.signers.includes(index));
+  if (!validators) return `Voted in view ${block.view} by ${block.signers.length} validators of epoch ${block.header.epoch}. No node tells who the validators of that epoch were.`;
+  const { voted, absent } = splitVoters(block, validators);
   const absentNote = absent.length ? `; the vote of ${absent.length === 1 ? "node" : "nodes"} ${absent.join(", ")} is not in it: late or silent` : "";
-  return `Voted in view ${block.view}: nodes ${block.signers.join(", ")} (${quorum} of ${nodes.length} are needed)${absentNote}.`;
+  return `Voted in view ${block.view}: nodes ${voted.join(", ")} (${validators.quorum} of ${validators.servers.length} are needed)${absentNote}.`;
 }
 
-function transactionTable(name, items, info) {
-  const senderCell = (address) => {
-    const index = info.validators.indexOf(address);
-    return index < 0 ? copyableHex(address, "address") : `node ${index}`;
-  };
+function nodeOrAddress(address, validators) {
+  const position = validators?.addresses.indexOf(address) ?? -1;
+  return position < 0 ? copyableHex(address, "address") : `node ${validators.servers[position]}`;
+}
+
+function transactionTable(name, items, validators) {
   const refusedCount = items.filter(([, receipt]) => receipt.code !== 0).length;
   return [
     h("h3", {}, `${items.length} ${name}`, h("small", { class: "muted" }, ` ${KIND_DESCRIPTIONS[name] ?? ""}${refusedCount ? `; ${refusedCount} refused` : ""}`)),
-    table(`${name} transactions of this block`,
-      ["Hash", "Sender", { text: "Lane", class: "num" }, { text: "Sequence", class: "num" }, "Outcome", "In words"], items.map(([tx, receipt]) => [
-      copyableHex(tx.hash, "transaction hash"), senderCell(tx.sender), formatInteger(tx.lane), formatInteger(tx.seq),
+    table(`${name} transactions of this block`, ["Hash", "Sender", { text: "Lane", class: "num" }, { text: "Sequence", class: "num" }, "Outcome", "In words"], items.map(([tx, receipt]) => [
+      copyableHex(tx.hash, "transaction hash"), nodeOrAddress(tx.sender, validators), formatInteger(tx.lane), formatInteger(tx.seq),
       receipt.code === 0 ? "accepted" : `refused: ${receipt.rule}`, receipt.code === 0 ? "" : receipt.sentence,
     ])),
   ];
