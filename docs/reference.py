@@ -341,9 +341,9 @@ def reasons_page() -> Iterator[str]:
     yield "## Of tasks, rounds and batches"
     yield sentence_table(reasons.SENTENCES)
     yield "## Of a server's standing"
-    yield sentence_table(reasons.STANDING)
+    yield sentence_table(reasons.STANDING_SENTENCES)
     yield "## Of an allocator that made no proposal"
-    yield sentence_table(reasons.SKIPPED)
+    yield sentence_table(reasons.SKIPPED_SENTENCES)
     yield "## Refusals"
     yield "Receipts with another code than 0: nothing was done or charged. The sentence ends with what to do."
     refused = [code for code in (*codes.LedgerCode, *codes.Code) if code]

@@ -12,12 +12,12 @@ from edgora.adapters.system_clock import SystemClock
 from edgora.adapters.tls_links import tls_links
 from edgora.crypto.links import LinkKey
 from edgora.crypto.sign import SigningKey
-from edgora.simulation.counter import CounterApp, CounterOp, Do
+from edgora.simulation.counter import CounterAction, CounterApp, CounterOp
 from edgora.wire.codec import encode
 from edgora.wire.genesis import ConsensusParams, Genesis, GenesisServer, GenesisValidator, LinkEndpoint
 from edgora.wire.ledger import Kind, SignedTx, Tx, tx_hash
 from edgora.wire.market import MarketParams
-from edgora.wire.versions import NEWEST
+from edgora.wire.versions import NEWEST_VERSION
 
 _OFFSET = itertools.count()
 CLIENT = SigningKey.derived("client")
@@ -32,7 +32,7 @@ class Consortium:
         self.link = [LinkKey.derived(f"link {i}") for i in range(n)]
         pairs = list(zip(self.signing, self.link, strict=True))
         self.genesis = Genesis(
-            NEWEST,
+            NEWEST_VERSION,
             7,
             31337,
             tuple(GenesisValidator(signing.address, link.spki) for signing, link in pairs),
@@ -52,7 +52,7 @@ class Consortium:
         return CounterApp([CLIENT.address])
 
     def tx(
-        self, seq: int, *, lane: int = 0, do: Do = Do.ADD, key: bytes = b"n", amount: int = 1
+        self, seq: int, *, lane: int = 0, do: CounterAction = CounterAction.ADD, key: bytes = b"n", amount: int = 1
     ) -> tuple[SignedTx, bytes]:
         """A transaction of CLIENT and its hash."""
         tx = Tx(Kind.TASK, CLIENT.address, lane, seq, 4_000, encode(CounterOp(do, key, amount)))

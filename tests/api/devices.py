@@ -124,7 +124,7 @@ class Draft:
     ) -> VoucherPart:
         market, params = self.platform.ledger.market, self.platform.genesis.market
         account = market.account(self.offer.ue)
-        maximum = market.reserve(self.offer)
+        maximum = market.max_task_cost(self.offer)
         base = account.spent + account.reserved if account else 0
         now_s = self.platform.clock.now_ms() // 1000
         if until_s is None:

@@ -15,7 +15,7 @@ from api.world import Platform
 from edgora.adapters.loopback import free_port
 from edgora.deploy.web_server import WebServer
 from edgora.node.settings import LimitSettings
-from edgora.ports.blobs import Room
+from edgora.ports.blobs import StorageArea
 
 MIB = 2**20
 LIMITS = LimitSettings(disk_octets=1024 * MIB, traffic_octets=256 * MIB, streams=32)
@@ -52,7 +52,7 @@ async def main() -> None:
             assert delivery.status_code == 200, delivery.text
             result = delivery.json().get("result")
         output = draft.open_result(result)
-        stored = {room: sum(item.octets for item in platform.blobs(0).all(room)) for room in Room}
+        stored = {room: sum(item.octets for item in platform.blobs(0).all(room)) for room in StorageArea}
         print(json.dumps({"octets": len(output), "stored": stored}), flush=True)
         await asyncio.to_thread(sys.stdin.readline)
         await web.stop()

@@ -107,7 +107,7 @@ class FakeChain:
         self._up()
         return self.registered.get(signer)
 
-    async def id_for(self, signer: bytes, stake: int) -> int:
+    async def offered_id(self, signer: bytes, stake: int) -> int:
         return len(self.registered)
 
     async def register(self, key: SigningKey, owner: bytes, meta_hash: bytes, stake: int) -> Mined:

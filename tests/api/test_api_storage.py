@@ -8,7 +8,7 @@ from api.devices import TestUe
 from api.stand_ins import WASM
 from api.world import Platform
 from edgora.node.settings import LimitSettings
-from edgora.ports.blobs import Room
+from edgora.ports.blobs import StorageArea
 from edgora.wire.hashing import keccak
 from edgora.wire.market import MAX_INPUT, MAX_MODULE
 
@@ -42,10 +42,10 @@ async def test_strangers_fill_their_own_room_only() -> None:
             wasm = module(number)
             assert (await client.put(f"/v1/modules/0x{keccak(wasm).hex()}", content=wasm)).status_code == 201
 
-        inputs = {stored.key: stored.octets for stored in blobs.all(Room.INPUTS)}
+        inputs = {stored.key: stored.octets for stored in blobs.all(StorageArea.INPUTS)}
         assert {kept.id, unsigned.id} <= inputs.keys(), "of an account, and of a task on the ledger"
         assert sum(inputs.values()) < (2 * 41 + 256) * KIB
-        modules = {stored.key: stored.octets for stored in blobs.all(Room.MODULES)}
+        modules = {stored.key: stored.octets for stored in blobs.all(StorageArea.MODULES)}
         assert keccak(WASM) in modules, "a task needs it"
         assert sum(modules.values()) < (1 + 64) * KIB
         await platform.until(lambda: platform.state("0x" + unsigned.id.hex()) == "SETTLED")
@@ -66,7 +66,7 @@ async def test_a_module_that_is_gone_is_fetched_again() -> None:
     async with Platform(limits=LIMITS) as platform:
         ue = await platform.funded_ue()
         for blobs in map(platform.blobs, range(1, 4)):
-            blobs.delete(Room.MODULES, keccak(WASM))
+            blobs.delete(StorageArea.MODULES, keccak(WASM))
         tasks = [await ue.submit() for _ in range(6)]
         await platform.until(lambda: all(platform.state(task) == "SETTLED" for task in tasks))
 
@@ -75,7 +75,7 @@ async def test_a_result_comes_once_however_many_ask_for_it() -> None:
     async with Platform() as platform:
         task = await (await platform.funded_ue()).submit()
         await platform.until(lambda: all(platform.state(task, node) == "SETTLED" for node in range(4)))
-        away = next(i for i in range(4) if not platform.blobs(i).has(Room.RESULTS, bytes.fromhex(task[2:])))
+        away = next(i for i in range(4) if not platform.blobs(i).has(StorageArea.RESULTS, bytes.fromhex(task[2:])))
         asked: list[int] = []
         call = platform.consensus[away].call
 

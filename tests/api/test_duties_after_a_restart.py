@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from api.devices import sealing_key
 from api.world import PARAMS, Platform
-from edgora.adapters.archive_db import ShelfDb
+from edgora.adapters.archive_db import ArchiveDb
 from edgora.client import Trust
 from edgora.ledger.effects import SnapshotImage
 from edgora.node.follower import COMPARE_EVERY, Follower
@@ -90,7 +90,7 @@ async def test_a_new_sealing_key_counts_once_it_is_certified_and_the_old_one_sti
         async def listed() -> rest.Server:
             answer = await platform.clients[0].get("/v1/servers?read=certified")
             found = msgspec.json.decode(answer.content, type=rest.ServerList)
-            return trust.servers(found.items, trust.states(found.proof or ""), 0)[1]
+            return trust.verify_servers(found.items, trust.verify_states(found.proof or ""), 0)[1]
 
         async with asyncio.timeout(60):
             while (server := await listed()).keys is None or trust.server_key(server).digest != platform.sealing[
@@ -133,8 +133,8 @@ async def test_a_state_transfer_wakes_who_waits_for_the_follower(tmp_path: Path)
         await platform.funded_ue()
         genesis, head, state = platform.genesis, platform.ledger.head, platform.ledger.executor.freeze()
     store = type(platform.ledger.store)()
-    follower = Follower(genesis, store, ShelfDb(tmp_path / "archive.sqlite"))
-    waiting = asyncio.ensure_future(follower.moved())
+    follower = Follower(genesis, store, ArchiveDb(tmp_path / "archive.sqlite"))
+    waiting = asyncio.ensure_future(follower.wait_for_block())
     await asyncio.sleep(0)
     store.image, store.height = SnapshotImage(head, state.root, state.merged()), lambda: head.height
     assert (follower.catch_up(), follower.height) == (0, head.height), "a snapshot, and no block after it"

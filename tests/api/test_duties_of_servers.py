@@ -15,7 +15,7 @@ from edgora.compute.limits import RunResult
 from edgora.crypto.seal import Envelope, open_sealed, unwrap
 from edgora.node.archive import decode_event
 from edgora.node.records import InputRecord, context_of
-from edgora.ports.blobs import Room
+from edgora.ports.blobs import StorageArea
 from edgora.ports.faults import Lie
 from edgora.ports.runner import Job
 from edgora.wire import rest
@@ -199,7 +199,7 @@ async def test_only_ciphertext_is_on_disk_and_the_key_is_resealed(platform: Plat
     assert secret not in octets
     assert secret[::-1] not in octets
     executor = found["executor"]
-    record = decode(platform.blobs(executor).get(Room.INPUTS, bytes.fromhex(task[2:])) or b"", InputRecord)
+    record = decode(platform.blobs(executor).get(StorageArea.INPUTS, bytes.fromhex(task[2:])) or b"", InputRecord)
     assert unwrap(record.envelope, platform.sealing[executor], record.offer.key_commit)
 
 
@@ -251,12 +251,12 @@ async def test_bulk_goes_when_its_time_is_over() -> None:
         await platform.until(lambda: all(platform.state(task, i) == "SETTLED" for i in range(4)))
         rooms = [platform.blobs(i) for i in range(4)]
         name = bytes.fromhex(task[2:])
-        assert any(room.has(Room.RESULTS, name) for room in rooms)
+        assert any(room.has(StorageArea.RESULTS, name) for room in rooms)
         ended = platform.clock.now_ms()
         await platform.until(lambda: platform.clock.now_ms() > ended + 25_000)
         for node in platform.nodes:
             await node.duties[-1].sweep()
-        assert not any(room.has(Room.RESULTS, name) or room.has(Room.INPUTS, name) for room in rooms)
-        assert rooms[0].has(Room.INPUTS, kept.id), "an offer that may still be posted keeps its input"
+        assert not any(room.has(StorageArea.RESULTS, name) or room.has(StorageArea.INPUTS, name) for room in rooms)
+        assert rooms[0].has(StorageArea.INPUTS, kept.id), "an offer that may still be posted keeps its input"
         answer = await platform.clients[1].get(f"/v1/tasks/{task}/result")
         assert (answer.status_code, answer.json()["code"]) == (503, Unavailable.code)

@@ -15,7 +15,7 @@ from edgora.wire.gas import PricedParams
 from edgora.wire.hashing import keccak
 from edgora.wire.ledger import Kind, Phase, Vote
 from edgora.wire.market import Advert
-from edgora.wire.members import Term
+from edgora.wire.members import EpochRecord
 from edgora.wire.pbft import Evidence, Offence, SignedVote
 from edgora.wire.settlement import lock_key
 
@@ -48,17 +48,19 @@ async def test_a_validator_that_votes_twice_gets_no_more_work_and_loses_its_stak
             consensus.evidence = (EvidenceView(Offence.DOUBLE_VOTE, 2, proof),)
         known = [node.follower.executor.members for node in platform.nodes]
         for members in known:
-            members.upcoming = Term(1, 10**9, ())  # the contract would not take these validators without their stakes
-        await platform.until(lambda: market.guilt(liar.address) is not None)
+            members.next_term = EpochRecord(
+                1, 10**9, ()
+            )  # the contract would not take these validators without their stakes
+        await platform.until(lambda: market.conviction(liar.address) is not None)
         await asyncio.sleep(60)  # of idle time, which passes at once
         assert not platform.chain.slashed
         for members in known:
-            members.upcoming = None
+            members.next_term = None
         await platform.until(lambda: bool(platform.chain.slashed))
         assert platform.chain.slashed == [(2, first, second)]
         assert [receipt.code for _, receipt in platform.ordered(Kind.EVIDENCE)] == [0]
         assert [server.id for server in market.servers() if market.is_live(server)] == [0, 1, 3]
-        assert market.guilt(liar.address) is not None
+        assert market.conviction(liar.address) is not None
 
 
 async def test_batches_are_settled_in_turns_even_if_the_first_is_gone() -> None:

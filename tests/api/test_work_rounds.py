@@ -47,7 +47,7 @@ async def test_servers_mine_publish_and_are_rewarded() -> None:
         assert [found.instance.round for found in asked] == [2]
         powers = tuple((server, 60) for server, _ in asked[0].instance.trusted)
         await platform.bus.publish(grants_topic(1), encode(GrantsAnswer(GrantsPayload(2, powers, "even"))))
-        await platform.until(lambda: 1 in state.grants)
+        await platform.until(lambda: 1 in state.grant_proposals)
 
         winner = state.work_round.winner
         await pay(platform, ue)

@@ -33,12 +33,12 @@ from edgora.node.records import NodeKeys
 from edgora.node.settings import AdvertSettings, LimitSettings, NodeSettings
 from edgora.ports.faults import Lie
 from edgora.simulation.market_actors import Consortium
-from edgora.wire.genesis import ConsensusParams, Genesis, GenesisServer, GenesisValidator, with_work
+from edgora.wire.genesis import ConsensusParams, Genesis, GenesisServer, GenesisValidator, with_work_rounds
 from edgora.wire.hashing import keccak
 from edgora.wire.key_document import ServerMetadata
 from edgora.wire.ledger import Kind, Receipt, SignedTx
 from edgora.wire.market import MarketParams
-from edgora.wire.versions import NEWEST
+from edgora.wire.versions import NEWEST_VERSION
 from edgora.wire.work import WorkParams
 
 __all__ = ["ADVERT", "PARAMS", "Platform"]
@@ -86,7 +86,7 @@ class Platform:
         urls = [f"http://node{i}.test" for i in range(4)]
         documents = [ServerMetadata(urls[i], urls[i], self.sealing[i].public.spki, b"link %d" % i) for i in range(4)]
         genesis = Genesis(
-            NEWEST,
+            NEWEST_VERSION,
             7,
             31_337,
             tuple(GenesisValidator(k.address, b"link %d" % i) for i, k in enumerate(self.signing)),
@@ -97,7 +97,7 @@ class Platform:
             "echo",
             self.clock.now_ms(),
         )
-        self.genesis = genesis if work is None else with_work(genesis, work)
+        self.genesis = genesis if work is None else with_work_rounds(genesis, work)
         self.limits = limits or LimitSettings(
             tx_per_s=100_000, tx_burst=100_000, requests_per_s=100_000, request_burst=100_000
         )
@@ -142,7 +142,7 @@ class Platform:
         runner, consensus = EchoRunner(), FakeConsensus(self.ledger, index)
         ports = Ports(consensus, self.ledger.store, self.chain, self.bus, runner, self.clock)
         task_runner = partial(FalseSeals, lambda: self.lies.get(index))
-        node = ApiNode(self.genesis, keys, settings, ports, task_runner=task_runner)
+        node = ApiNode(self.genesis, keys, settings, ports, make_task_runner=task_runner)
         client = httpx2.AsyncClient(
             transport=httpx2.ASGITransport(app=node.app, raise_app_exceptions=False),
             base_url=self.urls[index],

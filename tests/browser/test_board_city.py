@@ -260,7 +260,7 @@ def test_a_task_shows_its_final_state_only_after_it_ended(platform: BoardPlatfor
         track.markEnded(5000, 'ended', 'EXPIRED');
         const list = new TaskList(() => 'spin');
         return [6000, 2000].map((t) => {
-            list.show([{ track, pose: track.at(t) }], t, false);
+            list.show([{ track, pose: track.poseAt(t) }], t, false);
             return list.body.rows[0].cells[1].textContent;
         });
     }""")

@@ -219,7 +219,7 @@ def test_the_quorum_is_known_while_nodes_list_different_validators(platform: Boa
 def test_a_block_is_compared_with_the_validators_of_its_epoch(platform: BoardPlatform, page: Page) -> None:
     page.goto(f"{platform.url}/#/ledger")
     absent = page.evaluate("""async () => {
-        const { BlockList } = await import('/static/js/ledger/blocks.js');
+        const { BlockList } = await import('/static/js/ledger/block-list.js');
         const block = (height, signers) => ({ height, signers, time_ms: 0, proposer: 0, kinds: {}, refused: 0 });
         const answers = { '/v1/blocks': { items: [block(1, [0, 1, 2])], cursor: null } };
         const beginEpoch = (epoch, first_height, count) => {

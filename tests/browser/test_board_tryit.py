@@ -13,7 +13,7 @@ import pytest
 from playwright.sync_api import BrowserContext, Locator, Page, Route, expect
 
 from board_platform import BoardPlatform
-from edgora.allocator.mining import Seen
+from edgora.allocator.mining import SlotObservation
 from edgora.allocator.privacy.mining import MINERS
 from edgora.client import Wallet
 from edgora.client.images import Raster, photo
@@ -182,16 +182,16 @@ def test_this_device_computes_the_same_and_the_page_says_why_it_should(
     assert verify_output("sobel", to_kernel_input("sobel", source.read_bytes(), {}), output)
     assert {task["id"] for task in platform.json("/v1/tasks")["items"]} == known
 
-    miner = MINERS.miner("myopic", 0.5)
+    miner = MINERS.create_miner("myopic", 0.5)
     for kb in (50.0, 100.0):
         for good in (True, False):
             told = page.evaluate(
                 "async ([bits, good]) => (await import('/static/js/tryit/privacy.js')).rewards(bits, good)",
                 [1000 * kb, good],
             )
-            seen = Seen(kb, 0.0, good=good, level=0)
-            assert told["send"] == pytest.approx(miner.outcome(seen, sent=True).reward)
-            assert told["stay"] == pytest.approx(miner.outcome(seen, sent=False).reward)
+            seen = SlotObservation(kb, 0.0, channel_good=good, load_level=0)
+            assert told["send"] == pytest.approx(miner.payoff(seen, offloaded=True).reward)
+            assert told["stay"] == pytest.approx(miner.payoff(seen, offloaded=False).reward)
 
 
 def test_the_page_is_light(platform: BoardPlatform, page: Page) -> None:

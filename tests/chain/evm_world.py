@@ -17,7 +17,7 @@ from pyrevm import EVM, AccountInfo, BlockEnv, CfgEnv, Env
 
 from chain.certify import Certified, Quorum, certify, quorum_of
 from edgora.adapters.contract_abi import Interface, Log
-from edgora.contracts import Artifact, Parameters, initcode, regions, settlement
+from edgora.contracts import Artifact, ContractParameters, initcode, regions, settlement
 from edgora.crypto.sign import SigningKey
 from edgora.wire.eip712 import Domain
 from edgora.wire.hashing import keccak
@@ -113,7 +113,7 @@ class World:
         rules = CfgEnv(chain_id=chain_id, limit_contract_code_size=size)
         self.evm = beside.evm if beside else EVM(env=Env(cfg=rules, block=self._block_env()), spec_id="CANCUN")
         key = SigningKey.derived(deployer)
-        self.parameters = Parameters(
+        self.parameters = ContractParameters(
             self.quorum.addresses, 7, genesis, lambda_bps, EXIT_DELAY_S, min_stake, UNBOND_DELAY_S
         )
         self.evm.set_balance(hexed(key.address), 10**30)
@@ -134,7 +134,7 @@ class World:
     def _deployed(self, key: SigningKey, code: bytes) -> bytes:
         return bytes.fromhex(self.evm.deploy(hexed(key.address), code)[2:])
 
-    def begin(self, parameters: Parameters) -> bytes:
+    def begin(self, parameters: ContractParameters) -> bytes:
         """Begin a region with these parameters; its address."""
         self.market = self.shared
         validators, *terms = parameters

@@ -20,7 +20,7 @@ from edgora.wire.settlement import (
     lock_key,
     split,
 )
-from edgora.wire.units import NOBODY
+from edgora.wire.units import ZERO_ADDRESS
 
 U56, U40 = 2**56 - 1, 2**40 - 1
 
@@ -205,7 +205,7 @@ class Model:
             total = sum(map(line_amount, section.lines))
             account = self.account(ue)
             payable = (
-                ue != NOBODY
+                ue != ZERO_ADDRESS
                 and account.spent + total <= section.cap
                 and total <= account.balance
                 and self.now <= section.valid_until

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Iterator
 import pytest
 
 from edgora.adapters.anvil_chain import find_anvil, start_anvil
-from edgora.adapters.journal_db import NodeDb
+from edgora.adapters.journal_db import JournalDb
 from edgora.adapters.rpc_chain import RpcChain
 from edgora.node.chain_memory import ChainMemory
 from edgora.ports.chain import ChainBlock, FoundFact
@@ -40,16 +40,16 @@ async def fact_in(chain: RpcChain, number: int) -> FoundFact:
 
 async def test_a_chain_is_known_again_by_the_facts_that_were_read_from_it(chains: list[RpcChain]) -> None:
     chain, other = chains
-    journal = NodeDb(None)
+    journal = JournalDb(None)
     memory = ChainMemory(journal)
 
     async def trouble(seen: RpcChain = chain) -> str:
-        await memory.compare(seen, await seen.latest())
+        await memory.check_chain(seen, await seen.latest())
         return memory.trouble
 
     assert not await trouble()
     at = (await chain.latest()).number
-    await memory.advance(chain, at, [await fact_in(chain, at - 2)])  # the newest fact is two blocks below
+    await memory.mark_read(chain, at, [await fact_in(chain, at - 2)])  # the newest fact is two blocks below
     below_fact, above_fact = at - 3, at - 1
 
     await chain.rpc("evm_increaseTime", 3_600)
@@ -60,11 +60,11 @@ async def test_a_chain_is_known_again_by_the_facts_that_were_read_from_it(chains
     assert not await trouble(), "the right chain is back"
 
     memory = ChainMemory(journal)
-    assert memory.read == at, "it is remembered over a restart"
+    assert memory.last_read_block == at, "it is remembered over a restart"
     await chain.rpc("anvil_rollback", (await chain.latest()).number - above_fact)
     await chain.rpc("anvil_mine", hex(5), hex(9))
     assert not await trouble(), "no fact is lost"
-    assert memory.read == at - 2, "what came instead of the lost blocks is read again"
+    assert memory.last_read_block == at - 2, "what came instead of the lost blocks is read again"
 
     await chain.rpc("anvil_rollback", (await chain.latest()).number - below_fact)
     assert f"ends at block {below_fact}" in await trouble()
@@ -76,8 +76,8 @@ async def test_a_chain_whose_first_block_was_made_anew_is_the_same(
     chains: list[RpcChain], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """anvil does so when it starts from a stored state."""
-    chain, memory = chains[0], ChainMemory(NodeDb(None))
-    await memory.compare(chain, await chain.latest())
+    chain, memory = chains[0], ChainMemory(JournalDb(None))
+    await memory.check_chain(chain, await chain.latest())
     block = chain.block
 
     async def restarted(number: int) -> ChainBlock | None:
@@ -85,26 +85,26 @@ async def test_a_chain_whose_first_block_was_made_anew_is_the_same(
 
     monkeypatch.setattr(chain, "block", restarted)
     await chain.rpc("anvil_mine", hex(3))
-    await memory.compare(chain, await chain.latest())
+    await memory.check_chain(chain, await chain.latest())
     assert not memory.trouble
 
 
 async def test_a_development_chain_may_lose_its_last_seconds(chains: list[RpcChain]) -> None:
     chain, other = chains
-    memory = ChainMemory(NodeDb(None), 3, forgives=True)
+    memory = ChainMemory(JournalDb(None), 3, tolerates_rollback=True)
     at = (await chain.latest()).number
-    await memory.compare(chain, await chain.latest())
-    await memory.advance(chain, at, [await fact_in(chain, number) for number in (at - 3, at)])
+    await memory.check_chain(chain, await chain.latest())
+    await memory.mark_read(chain, at, [await fact_in(chain, number) for number in (at - 3, at)])
     await chain.rpc("anvil_rollback", 2)
     await chain.rpc("anvil_mine", hex(5), hex(9))
-    await memory.compare(chain, await chain.latest())
+    await memory.check_chain(chain, await chain.latest())
     assert not memory.trouble
-    rollback = await memory.log.rollback(chain)
+    rollback = await memory.fact_log.find_rollback(chain)
     assert rollback is not None
     assert (len(rollback.lost), rollback.block_number) == (1, at - 3)
-    await memory.compare(other, await other.latest())
+    await memory.check_chain(other, await other.latest())
     assert "reset or swapped" in memory.trouble
 
 
 async def test_a_deployment_is_read_from_its_block_on(chains: list[RpcChain]) -> None:
-    assert ChainMemory(NodeDb(None), 1_000).read == 999
+    assert ChainMemory(JournalDb(None), 1_000).last_read_block == 999

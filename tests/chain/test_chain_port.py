@@ -15,7 +15,7 @@ from chain.certify import certify, quorum_of
 from chain.hardhat import HARDHAT, hardhat_node
 from edgora.adapters.anvil_chain import Anvil, find_anvil, start_anvil
 from edgora.adapters.chain_deploy import check_deployment, deploy_settlement, read_deployment, write_deployment
-from edgora.adapters.contract_chain import REFUND_GAS, ContractChain
+from edgora.adapters.contract_chain import PAYOUT_GAS_LIMIT, ContractChain
 from edgora.adapters.rpc_chain import RpcChain
 from edgora.crypto.sign import SigningKey
 from edgora.ports.chain import Chain, FoundFact
@@ -182,7 +182,7 @@ async def test_a_contract_that_burns_gas_when_it_is_paid_burns_little_of_ours(be
     for pay in (chain.refund(RELAYER, burner, offer), chain.finish_exit(RELAYER, burner)):
         with pytest.raises(RuleRefused):
             await pay
-    assert before - await chain.balance(RELAYER.address) <= 2 * REFUND_GAS * 2 * 10**9
+    assert before - await chain.balance(RELAYER.address) <= 2 * PAYOUT_GAS_LIMIT * 2 * 10**9
     assert (await chain.lock_of(lock_key(burner, offer))).amount == (await chain.account(burner)).balance == 10**16
 
 
@@ -228,7 +228,7 @@ async def test_chain_facts_of_a_whole_life(bench: Bench) -> None:
     await chain.transact(QUORUM.keys[0], "setMeta", 0, keccak(b"meta"))
     members = tuple(Member(address, 3 - i, b"link key %d" % i) for i, address in enumerate(QUORUM.addresses[::-1]))
     handover = Handover(*QUORUM.hand_over(127, QUORUM.addresses[::-1], members_hash(members)), members)
-    assert handover.consistent()
+    assert handover.is_consistent()
     await chain.advance_epoch(RELAYER, handover)
     assert await chain.validators() == QUORUM.addresses[::-1]
     await chain.unbond(QUORUM.keys[3], 3)
@@ -295,7 +295,7 @@ async def test_two_votes_in_one_place_cost_the_stake(bench: Bench) -> None:
     assert before is not None
     assert fined is not None
     assert fined.stake == 0
-    assert await chain.burnt() == before.stake * 9 // 10, "who proved it has the rest"
+    assert await chain.burnt_wei() == before.stake * 9 // 10, "who proved it has the rest"
 
 
 async def test_refusals_carry_the_contracts_name_for_them(bench: Bench) -> None:
@@ -313,7 +313,7 @@ async def test_refusals_carry_the_contracts_name_for_them(bench: Bench) -> None:
     assert refused.value.rule == "SettlementOutOfOrder"
     assert await chain.server(9) is None
     assert await chain.server_of(UE.address) is None
-    assert await chain.id_for(UE.address, 10**18) == 4
+    assert await chain.offered_id(UE.address, 10**18) == 4
 
 
 async def test_a_ledgers_larger_certificate_is_cut_to_a_quorum(bench: Bench) -> None:

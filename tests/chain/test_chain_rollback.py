@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from chain.slow_chain import PAYER
-from edgora.adapters.journal_db import NodeDb
+from edgora.adapters.journal_db import JournalDb
 from edgora.adapters.rpc_chain import RpcChain
 from edgora.node.chain_rollback import FactLog
 from edgora.node.duties.chain_facts import ChainFacts
@@ -28,7 +28,7 @@ class Told:
         self.clock = SimpleNamespace(now_ms=lambda: 0)
         self.market = SimpleNamespace(has_fact=lambda fact, _: fact in self.facts)
 
-    async def file(self, _: object, fact: ChainFact) -> Any:
+    async def submit_tx(self, _: object, fact: ChainFact) -> Any:
         assert fact not in self.facts
         self.facts.append(fact)
         return SimpleNamespace(code=0)
@@ -47,7 +47,7 @@ def told() -> Told:
 @pytest.fixture
 def duty(anvil: RpcChain, told: Told) -> ChainFacts:
     member: Any = told
-    return Duty(member, anvil, NodeDb(None), DEEP)
+    return Duty(member, anvil, JournalDb(None), DEEP)
 
 
 async def deposit(chain: RpcChain, ue: bytes, wei: int) -> None:
@@ -83,7 +83,7 @@ async def test_the_ledger_is_told_what_a_rollback_lost(anvil: RpcChain, told: To
     await duty.poll_once()
     assert told.facts[3].fact == Deposited(SECOND, to_u96(7))
     assert len(told.facts) == 4
-    assert not duty.memory.log.missing
+    assert not duty.memory.fact_log.lost_deposits_message
 
 
 async def test_nothing_is_paid_while_the_chain_lacks_a_payment(anvil: RpcChain, told: Told, duty: ChainFacts) -> None:
@@ -93,7 +93,7 @@ async def test_nothing_is_paid_while_the_chain_lacks_a_payment(anvil: RpcChain, 
     await duty.poll_once()
     place = told.facts[1].block_hash
     paid = ChainFact(place, 0, 9, BatchSettled(1, bytes(32), to_u96(0), (), ()))
-    duty.memory.log.add([FoundFact(duty.memory.read, paid)])
+    duty.memory.fact_log.add([FoundFact(duty.memory.last_read_block, paid)])
     await lose(anvil, snapshot, 2 * DEEP)
     await duty.poll_once()
     assert "lost the payment of batch 1" in duty.memory.trouble
@@ -101,17 +101,17 @@ async def test_nothing_is_paid_while_the_chain_lacks_a_payment(anvil: RpcChain, 
 
 
 def test_of_two_equal_deposits_that_were_lost_one_is_still_missing_after_the_other() -> None:
-    log = FactLog(NodeDb(None), 0, (0, b""))
+    log = FactLog(JournalDb(None), 0, (0, b""))
     both = [ChainFact(bytes([place]) * 32, 0, 0, Deposited(FIRST, to_u96(5))) for place in (1, 2)]
     log.add([FoundFact(place, fact) for place, fact in enumerate(both, 1)])
-    log.take_back(both)
-    assert log.missing.count(FIRST.hex()) == 2
+    log.remove_lost(both)
+    assert log.lost_deposits_message.count(FIRST.hex()) == 2
     for left in (1, 0):
         log.add([FoundFact(3, ChainFact(bytes([3 + left]) * 32, 0, 0, both[0].fact))])
-        assert log.missing.count(FIRST.hex()) == left
+        assert log.lost_deposits_message.count(FIRST.hex()) == left
 
 
 def test_a_journal_of_a_release_without_the_log_opens() -> None:
-    journal = NodeDb(None)
+    journal = JournalDb(None)
     for _start in range(2):
-        assert FactLog(journal, 0, (7, bytes([7]) * 32)).missing == ""
+        assert FactLog(journal, 0, (7, bytes([7]) * 32)).lost_deposits_message == ""

@@ -6,7 +6,7 @@ import pytest
 
 from edgora.adapters.anvil_chain import find_anvil
 from edgora.contracts import gas_table
-from edgora.gas.compare import compare
+from edgora.gas.compare import compare_trades
 from edgora.gas.measure import BUDGETS, GOALS, PAPER_GAS, gas_json, measure_on_fresh_anvil, ratios
 from edgora.wire.settlement import MAX_GAS, Line, LockLine, Payload, Section, ServerRow, payload_gas
 
@@ -56,7 +56,7 @@ def test_anvil_measures_the_reviewed_table() -> None:
 
 
 def test_trades_of_others_stand_beside_ours() -> None:
-    trades = compare(gas_table(), (100_000, 1))
+    trades = compare_trades(gas_table(), (100_000, 1))
     gas = {(trade.system, trade.way): trade.gas for trade in trades}
     assert gas["BaaS paper", "its two functions written plainly"] == 100_001
     assert gas["Edgora", "voucher, a task alone in its batch"] == gas_table()["settle_1"]

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from chain.provider import Reply, error, provider, result
-from edgora.adapters.json_rpc import Behind, Busy, NonceTaken, Underpriced
+from edgora.adapters.json_rpc import NodeBehind, NonceTaken, RateLimited, Underpriced
 from edgora.adapters.rpc_chain import RpcChain
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused, Unavailable
 from edgora.wire.hashing import keccak
@@ -36,18 +36,18 @@ REPLIES = {
     "infura, too fast": (
         READ,
         error(-32005, "project ID request rate exceeded", {"backoff_seconds": 30.0}, status=429),
-        Busy,
+        RateLimited,
     ),
     "infura, a day's worth": (
         READ,
         error(-32005, "daily request count exceeded, request rate limited", status=429),
-        Busy,
+        RateLimited,
     ),
-    "alchemy, too fast": (READ, error(429, "Your app has exceeded its compute units per second capacity"), Busy),
-    "a proxy, too fast": (READ, (429, "slow down"), Busy),
-    "geth, no receipts yet": (RECEIPT, error(-32000, "transaction indexing is in progress"), Behind),
-    "geth, a node behind": ("eth_getLogs", error(-32602, "block range extends beyond current head block"), Behind),
-    "besu, syncing": ("eth_call", error(-32008, "Initial sync is still in progress"), Behind),
+    "alchemy, too fast": (READ, error(429, "Your app has exceeded its compute units per second capacity"), RateLimited),
+    "a proxy, too fast": (READ, (429, "slow down"), RateLimited),
+    "geth, no receipts yet": (RECEIPT, error(-32000, "transaction indexing is in progress"), NodeBehind),
+    "geth, a node behind": ("eth_getLogs", error(-32602, "block range extends beyond current head block"), NodeBehind),
+    "besu, syncing": ("eth_call", error(-32008, "Initial sync is still in progress"), NodeBehind),
     "geth, old nonce": (SEND, error(-32000, "nonce too low: next nonce 5, tx nonce 4"), NonceTaken),
     "besu, old nonce": (SEND, error(-32001, "Nonce too low"), NonceTaken),
     "nethermind 1.20, old nonce": (
@@ -188,5 +188,5 @@ async def test_final_is_none_where_the_chain_does_not_say() -> None:
     ):
         async with provider(lambda *_, reply=reply: reply) as url:
             chain = RpcChain(url, MARKET)
-            assert await chain.final() == final
+            assert await chain.finalised_block() == final
             await chain.close()

@@ -16,7 +16,7 @@ from edgora.adapters.rpc_chain import RpcChain
 from edgora.cli import app
 from edgora.cli.pins import Pins
 from edgora.deploy.chain import deploy, fund
-from edgora.deploy.run_folder import Endpoint, Setup, draw_setup
+from edgora.deploy.run_folder import Endpoint, Setup, generate_setup
 from edgora.deploy.scenario import load
 from embedded import wallet
 
@@ -50,7 +50,7 @@ def test_a_user_leaves_though_all_servers_are_gone(url: str, tmp_path: Path, mon
     monkeypatch.setattr("edgora.client.nodes._PAUSE_MS", 1)  # before servers that are gone are asked again
     gone, keys = f"http://127.0.0.1:{free_port()}", wallet()
     keys.save(tmp_path / "ue.key")
-    setup = draw_setup(load(None, []), [Endpoint(gone, gone)] * 4, 1)
+    setup = generate_setup(load(None, []), [Endpoint(gone, gone)] * 4, 1)
 
     def told(verb: str, code: int = 0, *more: str) -> Any:
         done = CliRunner().invoke(

@@ -56,7 +56,7 @@ async def test_a_deployment_that_was_interrupted_is_not_paid_for_twice(anvil: Rp
     lost.cancel()
     again = RpcChain(anvil_url, anvil.market, sleep=Hours(anvil, 0))
     assert (await deployed(again)).market == market_address(PAYER.address)
-    assert await again.nonce(PAYER.address, "latest") == 1
+    assert await again.next_nonce(PAYER.address, "latest") == 1
     await again.close()
 
 
@@ -67,7 +67,7 @@ async def test_who_loses_the_nonce_to_another_program_says_that_nothing_was_paid
     ours = RpcChain(anvil_url, anvil.market, sleep=Hours(anvil, 30))
     deposit = asyncio.create_task(ours.deposit_for(PAYER, UE.address, 5))
     first = await until_sent(anvil)
-    fields = await anvil.fields(PAYER.address, PAYER.address, b"", 0)
+    fields = await anvil.build_tx(PAYER.address, PAYER.address, b"", 0)
     dear = {"nonce": int(first["nonce"], 16), "maxFeePerGas": DEAR_WEI, "maxPriorityFeePerGas": 10**9}
     await anvil.broadcast(signed_transaction(PAYER, fields | dear))
     with pytest.raises(Unavailable, match="used the same nonce: nothing was paid"):
@@ -86,7 +86,7 @@ async def test_two_programs_with_one_key_send_at_once(anvil: RpcChain, anvil_url
 
 
 async def test_gas_above_the_limit_is_waited_for(anvil: RpcChain, anvil_url: str) -> None:
-    frugal = RpcChain(anvil_url, anvil.market, most_fee_gwei=10)
+    frugal = RpcChain(anvil_url, anvil.market, max_gas_price_gwei=10)
     await gas_costs(anvil, DEAR_WEI)
     with pytest.raises(Unavailable, match=r"gas costs 17\.5 gwei now, and we pay 10 at most"):
         await frugal.deposit_for(PAYER, UE.address, 1)

@@ -12,14 +12,14 @@ from typer.testing import CliRunner
 from chain.certify import quorum_of
 from chain.slow_chain import PAYER, PAYER_WEI
 from edgora.adapters.chain_deploy import check_deployment
-from edgora.adapters.chain_region import begin_region
+from edgora.adapters.chain_region import ensure_region
 from edgora.adapters.rpc_chain import RpcChain
 from edgora.cli import app
 from edgora.crypto.sign import SigningKey
 from edgora.wire.eip712 import Domain
 from edgora.wire.errors import Conflict, NotFound, RuleRefused
 from edgora.wire.hashing import keccak
-from edgora.wire.region import Parameters, region_address
+from edgora.wire.region import ContractParameters, region_address
 from edgora.wire.settlement import market_address
 
 PAGE = (Path(__file__).parents[2] / "docs/regions.md").read_text()
@@ -27,9 +27,9 @@ BRINGER = SigningKey.derived("brings the shared contract")
 SHARED = market_address(BRINGER.address)
 
 
-def parameters(label: str) -> Parameters:
+def parameters(label: str) -> ContractParameters:
     genesis = keccak(label.encode())
-    return Parameters(quorum_of(4, Domain.ledger(1, genesis)).addresses, 1, genesis, 1_000, 60, 10**18, 120)
+    return ContractParameters(quorum_of(4, Domain.ledger(1, genesis)).addresses, 1, genesis, 1_000, 60, 10**18, 120)
 
 
 @pytest.fixture
@@ -39,11 +39,11 @@ async def chain(anvil: RpcChain) -> RpcChain:
 
 
 async def test_first_consortium_brings_the_contract_and_others_begin_in_it(chain: RpcChain) -> None:
-    first = await begin_region(chain, BRINGER, SHARED, parameters("first"))
-    again = await begin_region(chain, BRINGER, SHARED, parameters("first"))
+    first = await ensure_region(chain, BRINGER, SHARED, parameters("first"))
+    again = await ensure_region(chain, BRINGER, SHARED, parameters("first"))
     assert first.block > 0
     assert again == msgspec.structs.replace(first, block=0)
-    second = await begin_region(chain, PAYER, SHARED, parameters("second"))
+    second = await ensure_region(chain, PAYER, SHARED, parameters("second"))
     assert second.market == region_address(SHARED, parameters("second")) != first.market
     assert second.code_hash != first.code_hash
     for region in (first, second):
@@ -52,20 +52,20 @@ async def test_first_consortium_brings_the_contract_and_others_begin_in_it(chain
         assert await chain.validators() == parameters("first").validators
         assert (await chain.head()).batch_id == 0
     with pytest.raises(RuleRefused, match="TaskMarketBadDeadline"):
-        await begin_region(chain, PAYER, SHARED, parameters("third")._replace(exit_delay_s=1))
+        await ensure_region(chain, PAYER, SHARED, parameters("third")._replace(exit_delay_s=1))
 
 
 async def test_without_the_contract_it_is_said_how_to_get_it(chain: RpcChain) -> None:
     with pytest.raises(NotFound, match=f"no shared contract at 0x{SHARED.hex()}") as refused:
-        await begin_region(chain, PAYER, SHARED, parameters("first"))
+        await ensure_region(chain, PAYER, SHARED, parameters("first"))
     assert "deploy the consortium that brings it first" in refused.value.fix
 
 
 async def test_other_code_is_refused(chain: RpcChain) -> None:
     """In place of the shared contract, and behind a region that nodes know already."""
     with pytest.raises(Conflict, match="another contract, or that of another release"):
-        await begin_region(chain, PAYER, chain.market, parameters("first"))
-    region = await begin_region(chain, BRINGER, SHARED, parameters("first"))
+        await ensure_region(chain, PAYER, chain.market, parameters("first"))
+    region = await ensure_region(chain, BRINGER, SHARED, parameters("first"))
     await chain.rpc("anvil_setCode", "0x" + SHARED.hex(), "0x6001600055")
     with pytest.raises(Conflict, match="code hash"):
         await check_deployment(chain, region)

@@ -21,7 +21,7 @@ from chain.evm_world import (
     refusal_of,
 )
 from chain.test_invariants import OFFERS, UES, ContractMachine, ues
-from edgora.contracts import Parameters, regions, settlement
+from edgora.contracts import ContractParameters, regions, settlement
 from edgora.crypto.sign import SigningKey
 from edgora.wire.hashing import keccak
 from edgora.wire.region import Move, region_address, region_code
@@ -146,10 +146,10 @@ def test_region_is_where_its_parameters_say_and_has_their_values(world: World) -
 def test_nobody_can_take_the_place_of_a_region(world: World) -> None:
     """Other parameters come to another address. With the same ones anybody may begin it, and it is the same region."""
     honest = world.parameters._replace(genesis_id=NEIGHBOUR, unbond_delay_s=3 * EXIT_DELAY_S)
-    changed: list[Parameters] = [
+    changed: list[ContractParameters] = [
         honest._replace(validators=honest.validators[::-1]),
         honest._replace(validators=(*honest.validators[:3], SigningKey.derived("thief").address)),
-        *(honest._replace(**{name: getattr(honest, name) + 1}) for name in Parameters._fields[3:]),
+        *(honest._replace(**{name: getattr(honest, name) + 1}) for name in ContractParameters._fields[3:]),
         honest._replace(consortium_id=8),
     ]
     begun = {world.begin(parameters) for parameters in changed}

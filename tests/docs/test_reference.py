@@ -8,7 +8,7 @@ from types import ModuleType
 
 import pytest
 
-from edgora.gas.break_even import least_tasks
+from edgora.gas.break_even import break_even_rows
 
 ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
@@ -57,7 +57,9 @@ def test_the_least_tasks_of_the_manual_are_those_that_the_ledger_takes() -> None
     page = (ROOT / "docs/money.md").read_text().splitlines()
     start = next(number for number, line in enumerate(page) if line.startswith("| gas costs"))
     told = [[cell.strip() for cell in line.split("|")[1:-1]] for line in takewhile(bool, page[start + 2 :])]
-    pays = [[f"{row.gas_gwei:g} gwei", f"{row.pays_gwei:,} gwei"] for row in least_tasks()]
+    pays = [[f"{row.gas_gwei:g} gwei", f"{row.pays_gwei:,} gwei"] for row in break_even_rows()]
     assert [line[:2] for line in told] == pays
-    assert [line[-1] for line in told] == [f"{row.alone_gwei:,} gwei" for row in least_tasks()]
-    assert [[float(cell[1:]) for cell in line[2:-1]] for line in told] == [list(row.dollars) for row in least_tasks()]
+    assert [line[-1] for line in told] == [f"{row.alone_gwei:,} gwei" for row in break_even_rows()]
+    assert [[float(cell[1:]) for cell in line[2:-1]] for line in told] == [
+        list(row.dollars) for row in break_even_rows()
+    ]

@@ -25,7 +25,7 @@ from edgora.cli import app
 from edgora.client import AsyncClient
 from edgora.client.kernels import order_for_kernel
 from edgora.deploy.benchmarks.nodes import NodeProcesses, node_processes
-from edgora.deploy.benchmarks.transactions import UNLIMITED
+from edgora.deploy.benchmarks.transactions import NO_RATE_LIMITS
 from edgora.deploy.founding import read_member
 from edgora.deploy.scenario import load
 
@@ -46,7 +46,7 @@ def run(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def nodes(run: Path) -> AsyncIterator[NodeProcesses]:
     scenario = load(None, ["name=bench", "consensus.checkpoint_every=8", "market.batch_ms=2000"])
-    async with node_processes(scenario, Console(quiet=True), UNLIMITED, folder=run, allocators=False) as running:
+    async with node_processes(scenario, Console(quiet=True), NO_RATE_LIMITS, folder=run, allocators=False) as running:
         yield running
 
 

@@ -133,4 +133,4 @@ def test_a_fleet_follows_the_plans_of_the_allocator_service(tmp_path: Path) -> N
         with platform(tmp_path / "run", log, *scenario, *settings, *by_url) as (process, urls):
             assert not any("anvil" in command for command in children(process).values())
             follow(urls, log, *scenario, *settings)
-        assert chain.status() is None, "a chain that was running already is left running"
+        assert chain.exit_status() is None, "a chain that was running already is left running"

@@ -22,19 +22,19 @@ import pytest
 from e2e.local_platform import EDGORA
 from e2e.stack import ROOT, run
 from edgora.adapters.anvil_chain import find_anvil, start_anvil
-from edgora.adapters.child_group import own_group
+from edgora.adapters.child_group import default_group
 from edgora.adapters.loopback import free_port
 from edgora.deploy.benchmarks.nodes import NodeProcesses
-from edgora.deploy.chaos.checks import prove, until_caught_up
-from edgora.deploy.processes import Services, node_plans
+from edgora.deploy.chaos.checks import check_ledgers, until_caught_up
+from edgora.deploy.processes import Services, launch_configs
 from edgora.deploy.reports.ledger_events import of_kind, read_events
 from edgora.deploy.run_folder import read_setup
-from edgora.deploy.supervise import NodePlan
+from edgora.deploy.supervise import LaunchConfig
 from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import Fleet, Refunds, draw_arrivals, with_duration
 from edgora.ue.records import FleetRun, TaskRecord
 from edgora.wire.market_events import Verdict
-from edgora.wire.versions import NEWEST
+from edgora.wire.versions import NEWEST_VERSION
 
 pytestmark = [
     pytest.mark.slow,
@@ -78,7 +78,7 @@ def environment(release: Release) -> dict[str, str]:
     return {name: value for name, value in os.environ.items() if release is EDGORA or not name.startswith("PYTHON")}
 
 
-async def start(release: Release, plan: NodePlan) -> Process:
+async def start(release: Release, plan: LaunchConfig) -> Process:
     """Run a node. The command is the same in both releases."""
     options = {
         "index": plan.index,
@@ -93,7 +93,7 @@ async def start(release: Release, plan: NodePlan) -> Process:
     command = [*release, "node", "run", *(f"--{name}={value}" for name, value in options.items())]
     with (plan.home / "log").open("ab") as log:
         where = {"env": environment(release), "stdout": log, "stderr": log}
-        return await asyncio.create_subprocess_exec(*command, **where, **own_group().options)
+        return await asyncio.create_subprocess_exec(*command, **where, **default_group().popen_options)
 
 
 async def stop(node: Process) -> None:
@@ -112,7 +112,7 @@ async def until(url: str, holds: Callable[[httpx2.Response], bool]) -> None:
             await asyncio.sleep(0.2)
 
 
-async def approve(plan: NodePlan) -> tuple[int, str]:
+async def approve(plan: LaunchConfig) -> tuple[int, str]:
     """`edgora consortium upgrade` for a node: its status, and what it says."""
     command = [*EDGORA, "consortium", "upgrade", "--home", str(plan.home), "--json"]
     process = await asyncio.create_subprocess_exec(*command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
@@ -129,7 +129,7 @@ class Load:
         self._records: dict[int, TaskRecord] = {}
         self._enough, self._changed = asyncio.Event(), asyncio.Event()
         self._run = asyncio.create_task(
-            run_fleet(fleet, arrivals, 7, nodes.urls, nodes.places, on_change=self._note, enough=self._enough)
+            run_fleet(fleet, arrivals, 7, nodes.urls, nodes.positions_m, on_change=self._note, enough=self._enough)
         )
         self._run.add_done_callback(lambda _: self._changed.set())
 
@@ -159,7 +159,7 @@ async def test_servers_are_upgraded_one_after_the_other_while_tasks_go_on(earlie
     setup, running = read_setup(folder), dict[int, Process]()
     with start_anvil(block_time_s=2) as chain:
         run(*earlier, "deploy", "--folder", str(folder), "--rpc", chain.url, env=environment(earlier))
-        plans = node_plans(setup, folder, [free_port() for _ in NODES], chain.url, "")
+        plans = launch_configs(setup, folder, [free_port() for _ in NODES], chain.url, "")
         nodes = NodeProcesses(setup, folder, Services(chain.url, None, {}, {}), {})
         try:
             for plan in plans:
@@ -182,13 +182,13 @@ async def test_servers_are_upgraded_one_after_the_other_while_tasks_go_on(earlie
                 status, said = await approve(plan)
                 assert status == 0, said
             for url in urls:
-                await until(f"{url}/v1/info", lambda answer: answer.json()["rules"]["version"] == NEWEST)
+                await until(f"{url}/v1/info", lambda answer: answer.json()["rules"]["version"] == NEWEST_VERSION)
             await load.goes_on()
             fleet = await load.end()
             assert await until_caught_up(nodes, math.inf) == []
-            assert (await prove(nodes, fleet)).losses == []
+            assert (await check_ledgers(nodes, fleet)).losses == []
             with ExitStack() as stack:
-                events = read_events(*(stack.enter_context(nodes.store_of(number)) for number in NODES))
+                events = read_events(*(stack.enter_context(nodes.open_store(number)) for number in NODES))
             verdicts = [verdict for _, verdict in of_kind(events, Verdict)]
             assert verdicts
             assert [verdict for verdict in verdicts if verdict.against] == []

@@ -20,7 +20,7 @@ from e2e.local_platform import platform, submit
 from edgora.adapters.anvil_chain import find_anvil
 from edgora.adapters.loopback import free_port
 from edgora.cli import app
-from edgora.wire.versions import NEWEST
+from edgora.wire.versions import NEWEST_VERSION
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found")]
 
@@ -69,7 +69,7 @@ def test_a_released_consortium_goes_on_and_is_upgraded(tmp_path: Path, monkeypat
         assert earned == ["2653032000", "0", "0", "23877288000"]
         assert get(urls[3], "/v1/blocks/20")["certified"]
         rules = upgrade("--node", urls[0])
-        assert (rules["version"], rules["newest"], rules["upcoming"]) == (1, NEWEST, None)
+        assert (rules["version"], rules["newest"], rules["upcoming"]) == (1, NEWEST_VERSION, None)
 
         with ThreadPoolExecutor(1) as pool:
             submitted = pool.submit(submit, urls, tmp_path, tmp_path / "edges.png")  # paid from the old deposit
@@ -77,13 +77,13 @@ def test_a_released_consortium_goes_on_and_is_upgraded(tmp_path: Path, monkeypat
                 time.sleep(0.1)
             for number in range(3):  # a quorum of four
                 rules = upgrade("--home", str(folder / f"node{number}"))
-            assert (rules["upcoming"] or rules)["version"] == NEWEST
+            assert (rules["upcoming"] or rules)["version"] == NEWEST_VERSION
             done = submitted.result()
         assert done["state"] == "SETTLED"
         later = get(urls[0], f"/v1/accounts/{UE}")
         assert int(str(later["spent"])) == 26530320000 + int(str(done["cost_wei"]))
 
-        while upgrade("--node", urls[3])["version"] < NEWEST:
+        while upgrade("--node", urls[3])["version"] < NEWEST_VERSION:
             done = submit(urls, tmp_path, tmp_path / "edges.png")
         done = submit(urls, tmp_path, tmp_path / "edges.png")
         number = get(urls[1], f"/v1/tasks/{done['task']}")["round"]

@@ -9,7 +9,7 @@ from consortium import CLIENT, SMALL_SEGMENTS
 from edgora.adapters.sqlite_store import SqliteReader
 from edgora.crypto.proof import check_certificate
 from edgora.node.consensus import ConsensusNode
-from edgora.simulation.counter import Do
+from edgora.simulation.counter import CounterAction
 from edgora.wire.errors import Unavailable
 
 
@@ -197,7 +197,7 @@ async def test_an_observer_follows_and_does_not_vote(embedded: Cluster) -> None:
 
 async def test_the_store_of_a_running_node_can_be_read_from_outside(embedded: Cluster) -> None:
     await embedded.start(0, 1, 2, 3)
-    tx, tx_hash = embedded.consortium.tx(0, do=Do.ALARM, amount=20)
+    tx, tx_hash = embedded.consortium.tx(0, do=CounterAction.ALARM, amount=20)
     await embedded.send(0, tx, tx_hash)
     await embedded.stored(0, tx_hash)
     with SqliteReader(embedded.folder / "0" / "blocks.sqlite", embedded.consortium.genesis.id) as reader:

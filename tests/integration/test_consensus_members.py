@@ -51,7 +51,9 @@ class Changing(Cluster):
         found = None if last is None else store.certificate_from(last.height)
         if last is None or found is None or found[0] != last.height:
             return False
-        Trust(self.consortium.genesis).learn(encode(Handover(last, found[1], tuple(map(self.member, servers)))).hex())
+        Trust(self.consortium.genesis).add_handover(
+            encode(Handover(last, found[1], tuple(map(self.member, servers)))).hex()
+        )
         return True
 
     async def in_epoch(self, epoch: int, *servers: int) -> None:

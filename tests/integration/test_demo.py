@@ -240,7 +240,7 @@ def test_an_experiment_runs_the_platform_with_each_setting_and_keeps_the_reports
 
     ran: list[tuple[str, int, int]] = []
 
-    async def reported(scenario: Any, *_: Any) -> Report:
+    async def reported(scenario: Any, keep: Path | None, progress: Any) -> Report:
         ran.append((scenario.name, scenario.fleet.ues, scenario.seed))
         return a_report(utility=scenario.fleet.ues, optimum=4, problems=["x"] * scenario.seed)
 
@@ -272,7 +272,7 @@ def test_an_experiment_runs_the_platform_with_each_setting_and_keeps_the_reports
 def problems_of(
     records: Sequence[Any], money: Money | None = None, rounds: Sequence[RoundLine] = (), mined: Sequence[Any] = ()
 ) -> list[str]:
-    from edgora.deploy.reports.run import problems_of as found
+    from edgora.deploy.reports.run import find_problems as found
 
     return found(records, mined, money or a_report().money, rounds)
 

@@ -24,7 +24,7 @@ from edgora.cli import app
 from edgora.client import MemoryJournal, Ticket, Wallet
 from edgora.deploy.embedded import Cluster
 from edgora.deploy.reports.ledger_events import of_kind, read_events
-from edgora.deploy.reports.money import Money, count_money
+from edgora.deploy.reports.money import Money, reconcile_money
 from edgora.deploy.scenario import load
 from edgora.ports.faults import Act, FaultOrder
 from edgora.wire.errors import Unavailable
@@ -265,7 +265,7 @@ async def money_of(platform: Embedded) -> Money:
     events = read_events(platform.cluster.nodes[0].consensus.store)
     facts = [applied.fact for _, applied in of_kind(events, FactApplied)]
     ues = {fact.ue for fact in facts if isinstance(fact, Deposited)}
-    return await count_money(platform.genesis, events, platform.chain, list(ues))
+    return await reconcile_money(platform.genesis, events, platform.chain, list(ues))
 
 
 def test_the_commands_of_the_page(breakable: Embedded, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from edgora.adapters.anvil_chain import find_anvil
-from edgora.client.keystore import export_wallet, import_wallet, signing_key
+from edgora.client.keystore import export_wallet, import_wallet, load_signing_key
 from edgora.wire.errors import Refused
 from embedded import wallet
 
@@ -32,8 +32,8 @@ def test_cast_opens_our_file_and_we_open_its(tmp_path: Path) -> None:
     cast("import", "theirs", "--keystore-dir", str(tmp_path), "--private-key", secret, "--unsafe-password", PASSPHRASE)
     theirs = tmp_path / "theirs"
     theirs.chmod(0o600)
-    assert signing_key(theirs, lambda: PASSPHRASE).address == own.address
+    assert load_signing_key(theirs, lambda: PASSPHRASE).address == own.address
     with pytest.raises(Refused, match="does not open with this passphrase"):
         import_wallet(theirs, lambda: "incorrect")
     with pytest.raises(Refused, match="no key that opens results"):
-        import_wallet(theirs, lambda: PASSPHRASE, foreign=False)
+        import_wallet(theirs, lambda: PASSPHRASE, allow_foreign=False)

@@ -20,7 +20,7 @@ from edgora.node.duties.pacing import Pace
 from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import Fleet, Planning, Refunds, draw_arrivals
 from edgora.ue.records import FleetRun, TaskRecord
-from edgora.ue.workload import draw_work
+from edgora.ue.workload import draw_task
 from edgora.wire import kernels
 from edgora.wire.market import ResultCode
 from embedded import Embedded, wallet
@@ -88,7 +88,7 @@ def check_parts(record: TaskRecord, seed: int) -> bytes:
     """The work of a task was divided as its record says; its remote plaintext."""
     followed = record.followed
     assert followed is not None
-    whole = draw_work(record.kernel, seed * 1_000_003 + record.number).order.plaintext
+    whole = draw_task(record.kernel, seed * 1_000_003 + record.number).order.plaintext
     if record.kernel == "nftcheck":
         assert (followed.phi_met, followed.local_fuel) == (1.0, 0)
         assert "cannot be split" in followed.split

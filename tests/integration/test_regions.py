@@ -12,9 +12,9 @@ from typer.testing import CliRunner
 from edgora.adapters.rpc_chain import RpcChain
 from edgora.cli import app
 from edgora.client import Wallet
-from edgora.client.wallet import write_private
+from edgora.client.wallet import write_secret_file
 from edgora.deploy.reports.ledger_events import read_events
-from edgora.deploy.reports.money import Money, count_money
+from edgora.deploy.reports.money import Money, reconcile_money
 from edgora.wire.errors import Refused
 from embedded import Embedded, spin, wallet
 
@@ -48,7 +48,7 @@ def settled(region: Embedded, keys: Wallet) -> int:
 def sums(region: Embedded, *users: Wallet) -> Money:
     """By the ledger and on the chain."""
     events = read_events(*(node.consensus.store for node in region.cluster.nodes))
-    money = region.run(count_money(region.genesis, events, region.chain, [user.address for user in users]))
+    money = region.run(reconcile_money(region.genesis, events, region.chain, [user.address for user in users]))
     assert {what: pair for what, pair in money.checks.items() if pair[0] != pair[1]} == {}
     return money
 
@@ -68,7 +68,7 @@ def moved_by_a_page(north: Embedded, south: Embedded, file: Path) -> Wallet:
         ["node", "--input-type=module", "--eval", program], capture_output=True, text=True, check=False
     )
     assert run.returncode == 0, run.stderr
-    write_private(file, run.stdout.encode())
+    write_secret_file(file, run.stdout.encode())
     return Wallet.load(file)
 
 

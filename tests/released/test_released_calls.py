@@ -52,7 +52,7 @@ def test_the_privacy_model_takes_its_released_constants():
 
 def test_a_miners_tables_optimise_any_reward():
     miner = Miner(make())
-    assert miner.relative(2 * miner.metric("reward"), 1e-6)[0] == pytest.approx(2 * miner.best[0], rel=1e-3)
+    assert miner.relative(2 * miner.metric("reward"), 1e-6)[0] == pytest.approx(2 * miner.optimum[0], rel=1e-3)
 
 
 def test_a_perceptron_is_made_of_pairs():

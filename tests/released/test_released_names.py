@@ -42,7 +42,7 @@ WITHDRAWN = {
 FORWARDED = {
     "edgora.allocator.dpe.association:associate": "edgora.allocator.dpe.association:StepOptions",
     "edgora.allocator.privacy.evaluation:score": "edgora.allocator.privacy.evaluation:play",
-    "edgora.allocator.privacy.instance:make": "edgora.allocator.privacy.model:System",
+    "edgora.allocator.privacy.instance:make": "edgora.allocator.privacy.model:SystemSettings",
     "edgora.node.consensus:ConsensusNode": "edgora.node.consensus:ConsensusNode",
 }
 """The callables that take released arguments as `**kwargs`, each with the callable that they pass them on to."""

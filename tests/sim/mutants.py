@@ -20,7 +20,7 @@ from planted import JOBS, hunt_all, plant
 from sim.mutations import MUTANTS, Mutant
 
 if TYPE_CHECKING:
-    from edgora.simulation.schedules import Options
+    from edgora.simulation.schedules import Schedule
 
 SEED, SCENARIO, MEMBERS = "seed", "scenario", "members"
 
@@ -39,7 +39,7 @@ def schedules(mutant: Mutant) -> list[tuple[str, int]]:
 
     Validators change only for a bug that needs it.
     """
-    from edgora.simulation.schedules import expand
+    from edgora.simulation.schedules import draw_schedule
 
     def order() -> Iterator[tuple[str, int]]:
         for low, high, first, last in ((0, 300, 0, 40), (300, 10_000, 40, 2_000)):
@@ -52,11 +52,11 @@ def schedules(mutant: Mutant) -> list[tuple[str, int]]:
     if mutant.first == SEED:
         found.sort(key=lambda x: (x[1] // 40, x[0] != SEED))
     if mutant.liar:
-        found.sort(key=lambda x: x[0] != SEED or not _shows(mutant.liar, expand(x[1])))
+        found.sort(key=lambda x: x[0] != SEED or not _shows(mutant.liar, draw_schedule(x[1])))
     return found
 
 
-def _shows(misfortune: str, options: "Options") -> bool:
+def _shows(misfortune: str, options: "Schedule") -> bool:
     return misfortune in {*options.behaviours, *(fault.kind for fault in options.faults)}
 
 

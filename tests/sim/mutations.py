@@ -75,7 +75,7 @@ MUTANTS = (
             Edit(
                 L + "views",
                 "        view.last_height, view.last_hash, view.pending_base = base.height - 1, tip_header.parent, base\n",
-                "        row = [base.hash] if chain.missing_path(core, base.hash) else chain.ancestry(core, base.hash)[::-1]\n"
+                "        row = [base.hash] if chain.lowest_missing_block(core, base.hash) else chain.ancestry(core, base.hash)[::-1]\n"
                 "        view.rebase = [Base(base.view, core.chain.header(h).height, h, is_tip=True) for h in row]\n"
                 "        base = view.rebase.pop(0)\n"
                 "        tip_header = core.chain.header(base.hash)\n"
@@ -127,7 +127,7 @@ MUTANTS = (
     Mutant(
         "view_change_tip_unchecked",
         "the tip certificate of a VIEW_CHANGE is believed as it comes",
-        (Edit(L + "views", " or not core.check.good(tip, Phase.PREPARE):", ":"),),
+        (Edit(L + "views", " or not core.check.is_valid(tip, Phase.PREPARE):", ":"),),
     ),
     Mutant(
         "votes_after_leaving",

@@ -14,7 +14,7 @@ from edgora.ledger.effects import Boot, DurableState
 from edgora.ledger.replica import Replica
 from edgora.ledger.wal import LogCursor, frame, scan
 from edgora.simulation.load import CounterLoad
-from edgora.simulation.schedules import Fault, Options
+from edgora.simulation.schedules import Fault, Schedule
 from edgora.simulation.world import EPOCH_MS, World
 from edgora.wire.errors import Broken
 from edgora.wire.pbft import (
@@ -62,7 +62,7 @@ def world():
         Fault(3_700, "crash", 0b0001, 300),
         Fault(4_200, "split", 0b0010, 2_000),  # and so is the second
     )
-    listener = Listener(Options(seed=3, faults=faults, checkpoint_every=64, ops_per_s=9))
+    listener = Listener(Schedule(seed=3, faults=faults, checkpoint_every=64, ops_per_s=9))
     listener.start()
     listener.run_until(7_000)
     host = listener.machines[0][0]

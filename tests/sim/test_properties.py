@@ -9,14 +9,14 @@ import pytest
 
 from edgora.simulation.history import check_proofs
 from edgora.simulation.host import Host
-from edgora.simulation.schedules import Fault, Options
+from edgora.simulation.schedules import Fault, Schedule
 from edgora.simulation.violation import Violation
 from edgora.simulation.world import World
 
 
 def held(**faults) -> World:
     """A world after a schedule in which every property held."""
-    world = World(Options(safety_ms=6_000, ops_per_s=9, **faults))
+    world = World(Schedule(safety_ms=6_000, ops_per_s=9, **faults))
     report = world.run()
     assert not report.rule, f"{report.rule}: {report.detail}"
     return world
@@ -27,7 +27,7 @@ class Twins(World):
 
     def __init__(self, *, watched: bool) -> None:
         """watched: whether a fork is a finding."""
-        super().__init__(Options(seed=5, byzantine=0, behaviours=("twin",), safety_ms=3_000))
+        super().__init__(Schedule(seed=5, byzantine=0, behaviours=("twin",), safety_ms=3_000))
         self.watched, self.parted = watched, True
         self.stopped: set[str] = set()
         one = self.machines[1][0]
@@ -37,7 +37,7 @@ class Twins(World):
         self.hosts.append(other)
         self.correct.remove(one)
 
-    def sides(self) -> int:
+    def twin_sides(self) -> int:
         return -1
 
     def passes(self, host, receiver, _message) -> bool:
@@ -75,12 +75,14 @@ def test_p5_work_goes_on_once_faults_end() -> None:
         Fault(4_000, "flap", 1, 1_900),
     )
     held(seed=3, drop=200, faults=faults)
-    assert World(Options(seed=3, safety_ms=3_000, dead=(1, 2))).run().rule == "P5", "two of four cannot go on"
+    assert World(Schedule(seed=3, safety_ms=3_000, dead=(1, 2))).run().rule == "P5", "two of four cannot go on"
 
 
 def test_p7_answers_are_proven_to_strangers() -> None:
     world = held(seed=4, drop=50)
-    world.reference.epochs = [epoch[::-1] for epoch in world.reference.epochs]  # a consortium that signed none of it
+    world.reference.validator_sets = [
+        epoch[::-1] for epoch in world.reference.validator_sets
+    ]  # a consortium that signed none of it
     with pytest.raises(Violation, match="P7"):
         check_proofs(world, world.load.operations)
 
@@ -110,7 +112,7 @@ def test_p8_whoever_forks_the_chain_is_named_and_nobody_else(paused_ms: int) -> 
 def test_p8_a_primary_that_proposes_two_blocks_is_convicted_at_once(n: int) -> None:
     """Each replica is shown one of them. Every schedule checks besides that nobody correct is accused."""
     for seed in range(5):
-        options = Options(seed=seed, n=n, byzantine=0, behaviours=("equivocate",), drop=seed % 2 * 100, ops_per_s=9)
+        options = Schedule(seed=seed, n=n, byzantine=0, behaviours=("equivocate",), drop=seed % 2 * 100, ops_per_s=9)
         world = World(options)
         world.start()
         assert world.run_until(

@@ -4,7 +4,7 @@ import pytest
 
 from edgora.market import work_rounds
 from edgora.simulation.reputation import simulate_conducts
-from edgora.simulation.work_rounds import Race, predict
+from edgora.simulation.work_rounds import RoundParams, predict_rounds
 from edgora.wire.work import WorkParams
 
 
@@ -30,12 +30,14 @@ def test_a_liar_does_not_profit(standings):
 
 def test_predicted_races_take_their_pace_and_are_won_by_hash_power():
     params = WorkParams()
-    race = Race(work_rounds.first_base(params, 4), ((0, 20), (1, 60), (2, 60), (3, 100)), params.tries_per_s, 7)
-    found = predict([race] * 20, order_ms=0, runs=400)
+    race = RoundParams(
+        work_rounds.initial_base_target(params, 4), ((0, 20), (1, 60), (2, 60), (3, 100)), params.tries_per_s, 7
+    )
+    found = predict_rounds([race] * 20, order_ms=0, runs=400)
     assert found["round ms"].mean == pytest.approx(params.pace_ms, rel=0.05)
     assert found["wins 3"].mean == pytest.approx(20 * 100 / 240, rel=0.05)
     assert found["wins 0"].mean == pytest.approx(20 * 20 / 240, rel=0.15)
     assert found["reward 3"].mean == 7 * found["wins 3"].mean
     assert found["wins 3"].low < found["wins 3"].mean < found["wins 3"].high
     assert found["orphans"].mean == 0
-    assert predict([race] * 20, order_ms=1_000, runs=400)["orphans"].mean > 1
+    assert predict_rounds([race] * 20, order_ms=1_000, runs=400)["orphans"].mean > 1

@@ -9,13 +9,13 @@ from edgora.ledger.state_tree import StateTree
 from edgora.simulation.disk import Disk
 from edgora.simulation.history import Operation, check_history
 from edgora.simulation.host import Clock
-from edgora.simulation.message_checks import Conduct, Frontier
+from edgora.simulation.message_checks import MessageChecker, SharedObservations
 from edgora.simulation.network import Network
 from edgora.simulation.reference import state_root_of
-from edgora.simulation.schedules import Options, expand
-from edgora.simulation.signatures import Registry, StubRegistry
+from edgora.simulation.schedules import Schedule, draw_schedule
+from edgora.simulation.signatures import KeyRegistry, StubRegistry
 from edgora.simulation.violation import Violation
-from edgora.wire.ledger import Certificate, Header, Phase, Receipt, SignedTx, Tx, Vote, faulty
+from edgora.wire.ledger import Certificate, Header, Phase, Receipt, SignedTx, Tx, Vote, max_faulty
 from edgora.wire.pbft import (
     Commit,
     NewView,
@@ -106,7 +106,7 @@ def test_a_snapshot_waits_for_a_busy_store_and_the_log_stays_until_then():
     for crashes in (True, False):
         disk = Disk(random.Random(1))
         disk.append([old], None, compacted=False)
-        disk.merging = True
+        disk.is_merging = True
         disk.append([new], image, compacted=True)
         disk.sync(disk.written)
         assert disk.boot() == (None, (old, new))
@@ -114,7 +114,7 @@ def test_a_snapshot_waits_for_a_busy_store_and_the_log_stays_until_then():
             disk.crash()
             assert disk.boot() == (None, (old, new))
         else:
-            disk.merged()
+            disk.finish_merge()
             disk.sync(disk.written)
             assert disk.boot() == (image, (new,))
 
@@ -124,31 +124,31 @@ def test_a_snapshot_waits_for_a_busy_store_and_the_log_stays_until_then():
 
 def conduct(*records, asked=0):
     """asked: the highest view that correct replicas have asked for."""
-    frontier = Frontier()
-    frontier.views[0] = asked
-    book = Conduct(0, frontier)
+    frontier = SharedObservations()
+    frontier.highest_view[0] = asked
+    book = MessageChecker(0, frontier)
     for record in records:
-        book.durable(record)
+        book.note_durable(record)
     return book
 
 
 def test_p4_a_vote_needs_its_record_on_the_disk():
     with pytest.raises(Violation, match="P4"):
-        conduct().sends(Prepare(0, 0, 1, ZERO, SIG))
-    conduct(accepted(0, 1, ZERO)).sends(Prepare(0, 0, 1, ZERO, SIG))
+        conduct().check_outgoing(Prepare(0, 0, 1, ZERO, SIG))
+    conduct(accepted(0, 1, ZERO)).check_outgoing(Prepare(0, 0, 1, ZERO, SIG))
     with pytest.raises(Violation, match="P4"):
-        conduct(accepted(0, 1, ZERO)).sends(Commit(0, 0, 1, ZERO, SIG))
+        conduct(accepted(0, 1, ZERO)).check_outgoing(Commit(0, 0, 1, ZERO, SIG))
     with pytest.raises(Violation, match="NEW_VIEW"):
-        conduct(accepted(3, 1, ZERO)).sends(Prepare(0, 3, 1, ZERO, SIG))
+        conduct(accepted(3, 1, ZERO)).check_outgoing(Prepare(0, 3, 1, ZERO, SIG))
 
 
 def test_two_hashes_at_one_place_are_an_offence():
     other = b"\1" * 32
     book = conduct(accepted(0, 1, ZERO), accepted(0, 1, other))
-    book.sends(Prepare(0, 0, 1, ZERO, SIG))
-    book.sends(Prepare(0, 0, 1, ZERO, SIG))
+    book.check_outgoing(Prepare(0, 0, 1, ZERO, SIG))
+    book.check_outgoing(Prepare(0, 0, 1, ZERO, SIG))
     with pytest.raises(Violation, match="two hashes"):
-        book.sends(Prepare(0, 0, 1, other, SIG))
+        book.check_outgoing(Prepare(0, 0, 1, other, SIG))
 
 
 def view_change(new_view, tip_view, tip_height):
@@ -159,28 +159,28 @@ def view_change(new_view, tip_view, tip_height):
 def test_a_view_change_must_not_forget_a_commit_vote():
     left = view_change(1, 0, 2)
     book = conduct(accepted(0, 2, ZERO), tip(0, 2, ZERO), WalView(0, left))
-    book.sends(Commit(0, 0, 2, ZERO, SIG))
-    book.sends(left)
+    book.check_outgoing(Commit(0, 0, 2, ZERO, SIG))
+    book.check_outgoing(left)
     with pytest.raises(Violation, match="voted COMMIT"):
-        book.sends(view_change(1, 0, 1))
+        book.check_outgoing(view_change(1, 0, 1))
 
 
 def test_a_view_that_was_left_gets_no_new_vote():
     left = view_change(2, 0, 0)
     entered = WalNewView(0, NewView(0, 1, (), SIG))
     book = conduct(accepted(1, 1, ZERO), accepted(1, 2, ZERO), WalView(0, left), entered, asked=1)
-    book.sends(Prepare(0, 1, 1, ZERO, SIG))
-    book.sends(left)
-    book.sends(Prepare(0, 1, 1, ZERO, SIG))  # the same octets again are no new vote
+    book.check_outgoing(Prepare(0, 1, 1, ZERO, SIG))
+    book.check_outgoing(left)
+    book.check_outgoing(Prepare(0, 1, 1, ZERO, SIG))  # the same octets again are no new vote
     with pytest.raises(Violation, match="left for view 2"):
-        book.sends(Prepare(0, 1, 2, ZERO, SIG))
+        book.check_outgoing(Prepare(0, 1, 2, ZERO, SIG))
 
 
 def test_nobody_asks_for_a_view_that_only_a_liar_can_have_named():
     change = view_change(3, 0, 0)
-    conduct(WalView(0, change), asked=2).sends(change)
+    conduct(WalView(0, change), asked=2).check_outgoing(change)
     with pytest.raises(Violation, match="leaves for 3, no correct one had asked for more than 1"):
-        conduct(WalView(0, change), asked=1).sends(change)
+        conduct(WalView(0, change), asked=1).check_outgoing(change)
 
 
 # ---- histories -------------------------------------------------------------------------------------------------------
@@ -232,14 +232,14 @@ def test_the_same_bytes_again_are_the_same_operation():
 
 def test_a_seed_always_means_the_same_schedule_within_the_fault_budget():
     for seed in range(300):
-        options = expand(seed)
-        assert options == expand(seed)
-        assert (options.byzantine is not None) + len(options.dead) <= faulty(options.n)
+        options = draw_schedule(seed)
+        assert options == draw_schedule(seed)
+        assert (options.byzantine is not None) + len(options.dead) <= max_faulty(options.n)
         assert options.byzantine not in options.dead
         assert all(0 <= fault.at_ms < options.safety_ms for fault in options.faults)
 
 
-@pytest.mark.parametrize("registry", [StubRegistry(), Registry()])
+@pytest.mark.parametrize("registry", [StubRegistry(), KeyRegistry()])
 def test_a_signature_counts_for_its_signer_and_digest_only(registry):
     key, other = registry.key("a"), registry.key("b")
     digest = b"\7" * 32
@@ -259,7 +259,7 @@ def test_a_stub_signature_cannot_be_made_without_the_key():
 
 
 def test_cuts_sever_and_heal():
-    network = Network(Options(seed=1))
+    network = Network(Schedule(seed=1))
     message = Prepare(0, 0, 1, ZERO, SIG)
     network.split(0b0011, 100)
     assert network.draw_delays(0, 0, 2, message) == ()

@@ -9,7 +9,7 @@ import pytest
 import typer
 
 from edgora.simulation import campaign
-from edgora.simulation.schedules import BEHAVIOURS, FAULT_KINDS, NEMESES, Options, expand
+from edgora.simulation.schedules import BEHAVIOURS, FAULT_KINDS, NEMESES, Schedule, draw_schedule
 from edgora.simulation.world import World
 
 
@@ -25,7 +25,7 @@ def covering():
     """A few seeds in which every fault and every lie happens, in consortia of every size."""
     shown = {}
     for seed in range(300):
-        options = expand(seed)
+        options = draw_schedule(seed)
         shown[seed] = {options.n, options.calm, *options.behaviours, *(fault.kind for fault in options.faults)}
     missing = set().union(*shown.values())
     assert missing >= {*BEHAVIOURS, *FAULT_KINDS, *(f"nemesis:{moment}" for moment in NEMESES)}
@@ -77,7 +77,7 @@ def test_a_schedule_with_real_signatures():
 
 
 def test_p10_a_fault_free_run_is_frugal_and_never_changes_its_view():
-    report = World(Options(seed=11, safety_ms=4_000, ops_per_s=20)).run()
+    report = World(Schedule(seed=11, safety_ms=4_000, ops_per_s=20)).run()
     assert not report.rule
     assert report.answered > 40
 
@@ -103,11 +103,13 @@ def test_p9_a_seed_gives_one_trace_in_every_process():
 def test_shrinking_keeps_the_failure_and_drops_the_rest(monkeypatch):
     """The shrinker is shown a world that fails iff its options still hold one crash."""
     job = next(
-        j for j in campaign.jobs_of("seed", range(200)) if any(f.kind == "crash" for f in expand(j.number).faults)
+        j
+        for j in campaign.jobs_of("seed", range(200))
+        if any(f.kind == "crash" for f in draw_schedule(j.number).faults)
     )
 
     def fake(_job, options=None, tell=None):
-        broken = any(fault.kind == "crash" for fault in (options or expand(job.number)).faults)
+        broken = any(fault.kind == "crash" for fault in (options or draw_schedule(job.number)).faults)
         return campaign.Outcome(
             job=job, events=1, blocks=1, views=0, answered=0, seconds=0.0, trace="", rule="P1" if broken else ""
         )

@@ -15,10 +15,10 @@ __all__ = [
     "SMALLEST",
     "Bools",
     "Count",
-    "CountOrNone",
+    "CountOrZero",
     "Decibels",
     "Discount",
-    "Field",
+    "FieldRule",
     "Floats",
     "Floats32",
     "Ints",
@@ -27,10 +27,10 @@ __all__ = [
     "Seed",
     "Settings",
     "Share",
-    "Strict",
+    "StrictStruct",
     "Switch",
-    "checked",
-    "part",
+    "checked_array",
+    "get_field",
     "read_decision",
 ]
 
@@ -43,7 +43,7 @@ LARGEST = 1e15
 
 Seed = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
 Count = Annotated[int, msgspec.Meta(ge=1, le=10**9)]
-CountOrNone = Annotated[int, msgspec.Meta(ge=0, le=10**9)]
+CountOrZero = Annotated[int, msgspec.Meta(ge=0, le=10**9)]
 Share = Annotated[float, msgspec.Meta(ge=0, le=1)]
 Discount = Annotated[float, msgspec.Meta(ge=0, lt=1)]  # a learner's discount factor for future rewards
 Positive = Annotated[float, msgspec.Meta(ge=SMALLEST, le=LARGEST)]
@@ -58,28 +58,30 @@ Ints = NDArray[np.int64]
 Bools = NDArray[np.bool_]
 
 
-class Strict(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class StrictStruct(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Base class for the contents of files and settings. Unknown fields are refused."""
 
 
-class Field(NamedTuple):
+class FieldRule(NamedTuple):
     """The allowed shape and range of one field of an instance."""
 
     shape: str
     """One character per axis: N for users, M for servers, 2 for coordinates. "" means a scalar."""
     low: float
     high: float
-    zero: bool = False
+    allow_zero: bool = False
     """Whether 0 is allowed even though it is below `low`."""
     default: float | None = None
-    whole: bool = False
+    is_integer: bool = False
     """Whether the values must be integers."""
 
 
-_FINITE = Field("N", -1e300, 1e300)
+_FINITE = FieldRule("N", -1e300, 1e300)
 
 
-def checked(name: str, values: ArrayLike, rule: Field, sizes: Mapping[str, int], *, fill: bool = False) -> Floats:
+def checked_array(
+    name: str, values: ArrayLike, rule: FieldRule, sizes: Mapping[str, int], *, broadcast: bool = False
+) -> Floats:
     """Check `values` against `rule` and return them as a read-only array.
 
     `sizes` gives the length of each axis. With `broadcast`, a scalar is repeated to the full shape. Raises Refused.
@@ -89,19 +91,19 @@ def checked(name: str, values: ArrayLike, rule: Field, sizes: Mapping[str, int],
         array = np.array(values, dtype=np.float64)
     except (OverflowError, TypeError, ValueError):  # integers of hundreds of digits, text, rows of unequal length
         array = np.empty((0, 0))  # a wrong shape, which is refused below
-    if fill and array.ndim == 0:
+    if broadcast and array.ndim == 0:
         array = np.full(shape, array)
     if array.shape != shape or np.asarray(values).dtype.kind == "b":  # booleans are not numbers
-        raise Refused(f"{name} must be {'integers' if rule.whole else 'numbers'} of the shape {shape}", field=name)
+        raise Refused(f"{name} must be {'integers' if rule.is_integer else 'numbers'} of the shape {shape}", field=name)
     valid = (array >= rule.low) & (array <= rule.high)
-    if rule.whole:
+    if rule.is_integer:
         valid &= array == np.rint(array)
-    if rule.zero:
+    if rule.allow_zero:
         valid |= array == 0.0
     if not valid.all():
         index = np.unravel_index(int(np.argmin(valid)), array.shape)
         path = name + "".join(f"[{i}]" for i in index)
-        qualifier = "0 or " if rule.zero else ("whole and " if rule.whole else "")
+        qualifier = "0 or " if rule.allow_zero else ("whole and " if rule.is_integer else "")
         detail = f"{path} is {array[index].item()!r}: must be {qualifier}within {rule.low:g}..{rule.high:g}"
         raise Refused(detail, field=path)
     array.flags.writeable = False
@@ -115,12 +117,12 @@ def read_decision(kind: type[T], source: object, users: int, servers: int) -> T:
     server indices, and all other fields finite numbers. Raises Refused.
     """
     arrays = {}
-    rules = {"assoc": Field("N", 0, servers - 1, whole=True)}
+    rules = {"assoc": FieldRule("N", 0, servers - 1, is_integer=True)}
     for name in (field.name for field in fields(kind)):  # type: ignore[arg-type]  # kind is a dataclass
-        arrays[name] = checked(name, part(source, name), rules.get(name, _FINITE), {"N": users})
+        arrays[name] = checked_array(name, get_field(source, name), rules.get(name, _FINITE), {"N": users})
     return kind(**{**arrays, "assoc": arrays["assoc"].astype(np.int64)})
 
 
-def part(source: object, name: str) -> Any:
+def get_field(source: object, name: str) -> Any:
     """Return the attribute or mapping entry `name` of `source`, or None if there is none."""
     return source.get(name) if isinstance(source, Mapping) else getattr(source, name, None)

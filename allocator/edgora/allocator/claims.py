@@ -16,12 +16,12 @@ __all__ = [
     "Score",
     "Solution",
     "check_claim",
+    "check_claims",
     "checked_bound",
-    "differences",
     "dump",
-    "finite",
+    "finite_or_none",
     "format_value",
-    "slacks",
+    "slack_lists",
 ]
 
 PaperName = TypeVar("PaperName")
@@ -93,17 +93,17 @@ def checked_bound(found: Found, objective: float | None, tolerance: float) -> tu
 
 
 def check_claim(
-    name: str, claimed: float | None, true: float | None, tolerance: float, *, absolute: float = 0.0
+    name: str, claimed: float | None, actual: float | None, tolerance: float, *, abs_tolerance: float = 0.0
 ) -> list[str]:
     """Return one error sentence if `claimed` differs from the recomputed value `actual`, else an empty list."""
-    if claimed is None or true is None:
-        same = claimed is true
+    if claimed is None or actual is None:
+        same = claimed is actual
     else:
-        same = math.isclose(claimed, true, rel_tol=tolerance, abs_tol=absolute)
-    return [] if same else [f"{name} is claimed {format_value(claimed)}, but is {format_value(true)}"]
+        same = math.isclose(claimed, actual, rel_tol=tolerance, abs_tol=abs_tolerance)
+    return [] if same else [f"{name} is claimed {format_value(claimed)}, but is {format_value(actual)}"]
 
 
-def differences(claimed: Any, true: Any, tolerance: float, at: str = "") -> list[str]:
+def check_claims(claimed: Any, true: Any, tolerance: float, at: str = "") -> list[str]:
     """Compare two JSON documents recursively and return one error sentence for each number that differs.
 
     `true` holds the recomputed values; keys that only `claimed` has are ignored. `at` is the path within the document.
@@ -113,18 +113,18 @@ def differences(claimed: Any, true: Any, tolerance: float, at: str = "") -> list
     elif isinstance(true, list) and isinstance(claimed, list) and len(true) == len(claimed):
         children = [(f"{at}[{k}]", *pair) for k, pair in enumerate(zip(claimed, true, strict=True))]
     else:
-        return check_claim(at, claimed, true, tolerance, absolute=tolerance)
-    return [sentence for path, claim, actual in children for sentence in differences(claim, actual, tolerance, path)]
+        return check_claim(at, claimed, true, tolerance, abs_tolerance=tolerance)
+    return [sentence for path, claim, actual in children for sentence in check_claims(claim, actual, tolerance, path)]
 
 
-def finite(value: float) -> float | None:
+def finite_or_none(value: float) -> float | None:
     """Return the value if it is finite, else None, because JSON has no infinity or NaN."""
     return value if math.isfinite(value) else None
 
 
-def slacks(arrays: Mapping[str, NDArray[Any]]) -> dict[str, list[float | None]]:
+def slack_lists(arrays: Mapping[str, NDArray[Any]]) -> dict[str, list[float | None]]:
     """Convert the slack arrays to the lists of `Score.slack`."""
-    return {name: [finite(x) for x in array.tolist()] for name, array in arrays.items()}
+    return {name: [finite_or_none(x) for x in array.tolist()] for name, array in arrays.items()}
 
 
 def format_value(value: float | None) -> str:

@@ -15,7 +15,16 @@ from edgora.allocator.files import read_json
 from edgora.allocator.solvers import Found, PaperProblem, Search, plan_and_bound
 from edgora.wire.errors import Refused
 
-__all__ = ["DecisionProblem", "Resources", "Solver", "audited", "capped", "read_solution", "sharers", "spread"]
+__all__ = [
+    "DecisionProblem",
+    "Resources",
+    "Solver",
+    "audit_constraints",
+    "balanced_association",
+    "read_solution",
+    "sharer_counts",
+    "slack_to_limit",
+]
 
 T = TypeVar("T")
 
@@ -49,21 +58,21 @@ class Resources:
 
 
 class DecisionProblem(PaperProblem):
-    decision: type[Any]
+    decision_type: type[Any]
     """The dataclass of the paper's plans, as `read_decision` takes it."""
 
     def search(self, solver: Solver, instance: object, search: Search) -> Found:
         """Run the solver. Raises Refused for an instance of another problem."""
-        return solver.solve(self.own(instance), search)
+        return solver.solve(self.require_instance(instance), search)
 
     def foreign(self, answer: object, instance: object) -> Found:
         """Convert a user policy's answer to a `Found`.
 
         The answer may be a decision, a Solution, a mapping of arrays, or anything with `plan` and `bound`.
         """
-        typed = self.own(instance)
+        typed = self.require_instance(instance)
         plan, bound = plan_and_bound(answer)
-        plan = read_decision(self.decision, plan, typed.N, typed.M)
+        plan = read_decision(self.decision_type, plan, typed.N, typed.M)
         return replace(answer, plan=plan) if isinstance(answer, Found) else Found(plan, bound)
 
 
@@ -81,7 +90,7 @@ def read_solution(data: bytes, kind: type[T], what: str, decision: type[Any], in
     return solution
 
 
-def spread(gain: Floats) -> Ints:
+def balanced_association(gain: Floats) -> Ints:
     """Return the association of the papers' greedy baseline, GUCAA, for channel gains of shape (N,M).
 
     In index order, each user joins the least loaded server. Ties go to the server with the higher channel gain.
@@ -95,17 +104,19 @@ def spread(gain: Floats) -> Ints:
     return assoc
 
 
-def sharers(assoc: Ints) -> Ints:
+def sharer_counts(assoc: Ints) -> Ints:
     """Return, for each user, the number of users on its server."""
     return np.bincount(assoc)[assoc]
 
 
-def capped(amount: Floats, limit: Floats) -> Floats:
+def slack_to_limit(amount: Floats, limit: Floats) -> Floats:
     """Return the slack `limit - amount`, or -inf where the amount is not positive."""
     return np.where(amount > 0.0, limit - amount, -np.inf)
 
 
-def audited(*checks: tuple[str, str, Floats, Floats | float | None]) -> tuple[dict[str, Floats], tuple[str, ...]]:
+def audit_constraints(
+    *checks: tuple[str, str, Floats, Floats | float | None],
+) -> tuple[dict[str, Floats], tuple[str, ...]]:
     """Return the slack of each constraint, and one sentence for each broken constraint.
 
     Each check is (constraint name, noun for the thing limited, slack, tolerance). The slack may be as low as

@@ -17,27 +17,27 @@ from typing import Any, BinaryIO, Literal, TypeVar
 import msgspec
 import numpy as np
 
-from edgora.allocator.arrays import LARGEST, SMALLEST, Field, Floats, Ints, Seed, Settings, checked
-from edgora.allocator.spreadsheets import parquet_rows, read_table
+from edgora.allocator.arrays import LARGEST, SMALLEST, FieldRule, Floats, Ints, Seed, Settings, checked_array
+from edgora.allocator.spreadsheets import parquet_to_csv, read_csv
 from edgora.wire.errors import Refused
-from edgora.wire.text import line_of, text_of
+from edgora.wire.text import decode_text, with_line_number
 
 __all__ = [
     "LARGEST",
     "SMALLEST",
-    "Format",
+    "InstanceFormat",
     "atomic_file",
     "check_seed",
     "check_writable",
-    "indices",
-    "number",
-    "numbers",
+    "checked_indices",
+    "checked_number",
+    "checked_numbers",
     "read_instance",
     "read_json",
     "read_settings",
-    "write_arrays",
+    "write_atomically",
     "write_json",
-    "write_whole",
+    "write_trace_arrays",
 ]
 
 T = TypeVar("T")
@@ -48,13 +48,13 @@ _ERROR_FIELD = re.compile(r"field `(?P<name>[^`]+)`")
 
 def read_json(data: bytes, kind: type[T], what: str) -> T:
     """Decode a JSON document as `kind`. `what` names the document in error messages."""
-    text = text_of(data, what)
+    text = decode_text(data, what)
     try:
         return msgspec.json.decode(text, type=kind)
     except msgspec.ValidationError as error:
         raise _refusal(str(error), what) from None
     except (msgspec.DecodeError, RecursionError, UnicodeError) as error:
-        detail = f"{what} is not a JSON document: {line_of(text, str(error))}"
+        detail = f"{what} is not a JSON document: {with_line_number(text, str(error))}"
         raise Refused(_safe_line(detail), field="$") from None
 
 
@@ -63,10 +63,10 @@ def read_instance(data: bytes, kind: type[T], what: str, sizes: Mapping[str, str
 
     `sizes` maps a field of `params` to the list whose length it holds. A CSV or Parquet table may omit these fields.
     """
-    text = parquet_rows(data, what) if data[:4] == b"PAR1" else text_of(data, what)  # Parquet's magic number
+    text = parquet_to_csv(data, what) if data[:4] == b"PAR1" else decode_text(data, what)  # Parquet's magic number
     if text.lstrip()[:1] in {"{", "[", ""}:  # JSON, or an empty file, which `read_json` refuses
         return read_json(data, kind, what)
-    document = read_table(text, kind, what)
+    document = read_csv(text, kind, what)
     for name, list_name in (sizes or {}).items():
         document["params"].setdefault(name, len(document.get(list_name, ())))
     try:
@@ -84,16 +84,16 @@ def read_settings(settings: Settings, kind: type[T], what: str) -> T:
         raise _refusal(str(error), what, f"; keys it takes: {keys}") from None
 
 
-class Format:
+class InstanceFormat:
     """The JSON format of a paper's instances: problem, version, seed, params, then `fields` in order."""
 
-    def __init__(self, problem: str, params: Any, fields: Mapping[str, Field], **sizes: str) -> None:
+    def __init__(self, problem: str, params: Any, fields: Mapping[str, FieldRule], **sizes: str) -> None:
         """`params` is the Struct class of the field `params`. `sizes` is passed to `read_instance`."""
         self._problem = problem
         self._fields = fields
         self._sizes = sizes
         head = [("problem", Literal[problem]), ("version", Literal[1]), ("seed", Seed | None), ("params", params)]
-        body = [(name, _JSON_TYPES[rule.whole, len(rule.shape)]) for name, rule in fields.items()]
+        body = [(name, _JSON_TYPES[rule.is_integer, len(rule.shape)]) for name, rule in fields.items()]
         self._document_type: Any = msgspec.defstruct(
             "InstanceFile", [*head, *body], frozen=True, forbid_unknown_fields=True
         )
@@ -143,13 +143,13 @@ def atomic_file(path: Path) -> Iterator[BinaryIO]:
         temporary.unlink(missing_ok=True)
 
 
-def write_whole(path: Path, data: bytes) -> None:
+def write_atomically(path: Path, data: bytes) -> None:
     """Write the file atomically, with fsync."""
     with atomic_file(path) as file:
         file.write(data)
 
 
-def write_arrays(trace: Path, **arrays: Any) -> None:
+def write_trace_arrays(trace: Path, **arrays: Any) -> None:
     """Write the arrays of a trace as an .npz file. Raises Refused if the file cannot be written."""
     try:
         with trace.open("wb") as file:
@@ -172,7 +172,7 @@ def check_writable(path: Path, field: str) -> Path:
     return path
 
 
-def number(name: str, value: float, low: float, high: float) -> float:
+def checked_number(name: str, value: float, low: float, high: float) -> float:
     """Return `value` as a float. Raises Refused if it is outside low..high."""
     if not low <= value <= high:
         raise Refused(f"{name} is {value!r}: must be within {low:g}..{high:g}", field=name)
@@ -181,17 +181,17 @@ def number(name: str, value: float, low: float, high: float) -> float:
 
 def check_seed(seed: int) -> None:
     """Raise Refused if the seed is not a `Seed`."""
-    number("seed", seed, 0, 2**63 - 1)
+    checked_number("seed", seed, 0, 2**63 - 1)
 
 
-def numbers(name: str, values: Sequence[float], length: int, *, zero: bool) -> Floats:
+def checked_numbers(name: str, values: Sequence[float], length: int, *, zero: bool) -> Floats:
     """Return a read-only array of `length` floats within SMALLEST..LARGEST, or within 0..LARGEST if `zero` is set."""
-    return checked(name, values, Field("m", 0.0 if zero else SMALLEST, LARGEST), {"m": length})
+    return checked_array(name, values, FieldRule("m", 0.0 if zero else SMALLEST, LARGEST), {"m": length})
 
 
-def indices(name: str, values: Sequence[int], length: int, low: int, high: int) -> Ints:
+def checked_indices(name: str, values: Sequence[int], length: int, low: int, high: int) -> Ints:
     """A read-only array of `length` integers within low..high."""
-    array = checked(name, values, Field("m", low, high, whole=True), {"m": length}).astype(np.int64)
+    array = checked_array(name, values, FieldRule("m", low, high, is_integer=True), {"m": length}).astype(np.int64)
     array.flags.writeable = False
     return array
 
@@ -215,3 +215,6 @@ def _safe_line(text: str) -> str:
 
 
 written_later = check_writable  # backward compatibility
+number = checked_number  # backward compatibility
+numbers = checked_numbers  # backward compatibility
+indices = checked_indices  # backward compatibility

@@ -8,20 +8,20 @@ from collections.abc import Callable
 import numpy as np
 
 from edgora.allocator.arrays import Bools, Ints
-from edgora.allocator.solvers import Found, Options, Search
+from edgora.allocator.solvers import Found, Search, SolverOptions
 from edgora.allocator.table import Plan, Table
 
-__all__ = ["Associated", "GreedyGlobal", "in_order"]
+__all__ = ["Associated", "GreedyGlobal", "assign_in_order"]
 
 
-class GreedyGlobal(Options, frozen=True):
+class GreedyGlobal(SolverOptions, frozen=True):
     """Assigns (task, server) pairs in order of decreasing value, skipping pairs that no longer fit."""
 
     def on_table(self, table: Table, search: Search) -> Found:  # noqa: ARG002  # ends at once and draws nothing
         return Found(table.fill(table.rejected()))
 
 
-class Associated(Options, frozen=True):
+class Associated(SolverOptions, frozen=True):
     """Assigns each task, in order of arrival, to the server that its UE uploaded it to.
 
     Tasks that do not fit there are assigned as by `GreedyGlobal`. A fleet that follows a plan uploads each task to the
@@ -33,10 +33,10 @@ class Associated(Options, frozen=True):
         if table.home is None:
             return Found(table.fill(table.rejected()))
         is_source = np.arange(table.n)[:, None] == table.home
-        return Found(table.fill(in_order(table, table.feasible & is_source, lambda _task, servers: servers[0])))
+        return Found(table.fill(assign_in_order(table, table.feasible & is_source, lambda _task, servers: servers[0])))
 
 
-def in_order(table: Table, allowed: Bools, choose: Callable[[int, Ints], int]) -> Plan:
+def assign_in_order(table: Table, allowed: Bools, choose: Callable[[int, Ints], int]) -> Plan:
     """Assign tasks in order of arrival. `choose(task, servers)` picks among the allowed servers that have room."""
     plan = table.rejected()
     room = table.room.copy()

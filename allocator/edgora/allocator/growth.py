@@ -14,10 +14,10 @@ from pathlib import Path
 import msgspec
 
 from edgora.allocator import papers, registry
-from edgora.allocator.papers import Growth
+from edgora.allocator.papers import GrowthBenchmark
 from edgora.wire.errors import Refused
 
-__all__ = ["CAP_S", "Curve", "Point", "draw_growth", "measure_growth", "slope"]
+__all__ = ["CAP_S", "Curve", "Point", "draw_growth", "log_log_slope", "measure_growth"]
 
 CAP_S = 5.0
 _MIN_FIT_S = 0.005
@@ -48,20 +48,20 @@ def measure_growth(problems: Sequence[str], note: Callable[[str], None]) -> list
         if growth is None:  # the times of learners are measured as goals instead
             continue
         curves += [_measure_curve(problem, growth, solver, note) for solver in registry.problem(problem).solvers]
-        if growth.printed is not None:
-            name, rows = growth.printed
+        if growth.published_times is not None:
+            name, rows = growth.published_times
             points = [Point(*row) for row in rows]
             curves.append(Curve(problem=problem, solver=name, points=points, exponent=_exponent(points)))
     return curves
 
 
-def _measure_curve(problem: str, growth: Growth, solver: str, note: Callable[[str], None]) -> Curve:
+def _measure_curve(problem: str, growth: GrowthBenchmark, solver: str, note: Callable[[str], None]) -> Curve:
     points: list[Point] = []
     cause = ""
     paper_problem = registry.problem(problem)
-    limit_s = growth.limited.get(solver)
+    limit_s = growth.time_limits_s.get(solver)
     for users, servers in growth.sizes:
-        instance = paper_problem.draw(0, {growth.users: users, growth.servers: servers})  # seed 0
+        instance = paper_problem.draw(0, {growth.users_setting: users, growth.servers_setting: servers})  # seed 0
         try:
             solution = registry.solve(problem, solver, instance, time_limit_s=limit_s)
         except Refused as error:  # for example, an exhaustive solver refuses a large instance
@@ -76,10 +76,10 @@ def _measure_curve(problem: str, growth: Growth, solver: str, note: Callable[[st
 
 
 def _exponent(points: Sequence[Point]) -> float | None:
-    return slope([(p.users * p.servers, p.cpu_s) for p in points if p.cpu_s >= _MIN_FIT_S])
+    return log_log_slope([(p.users * p.servers, p.cpu_s) for p in points if p.cpu_s >= _MIN_FIT_S])
 
 
-def slope(pairs: Sequence[tuple[float, float]]) -> float | None:
+def log_log_slope(pairs: Sequence[tuple[float, float]]) -> float | None:
     """Return the least-squares slope of log y against log x for (x, y) pairs, or None for fewer than two pairs."""
     if len(pairs) < 2:
         return None
@@ -89,7 +89,7 @@ def slope(pairs: Sequence[tuple[float, float]]) -> float | None:
 
 def draw_growth(curves: Sequence[Curve], out: Path) -> list[str]:
     """Write growth.csv, growth.png and growth.svg into `out`, and return their names."""
-    from edgora.allocator.reproduce.item import lines, write_files
+    from edgora.allocator.reproduce.item import plot_lines, write_files
 
     points = []
     for curve in curves:
@@ -97,7 +97,7 @@ def draw_growth(curves: Sequence[Curve], out: Path) -> list[str]:
         # A logarithmic axis cannot show 0, so times are raised to 1e-5 s.
         points += [(curve.problem, label, (p.users * p.servers, max(p.cpu_s, 1e-5))) for p in curve.points]
     units = "seconds (ours: CPU, one thread); growth exponents"
-    drawing = lines(points, "users x servers", units, xscale="log", yscale="log")
+    drawing = plot_lines(points, "users x servers", units, xscale="log", yscale="log")
     out.mkdir(parents=True, exist_ok=True)
     rows = [(c.problem, c.solver, p.users, p.servers, p.cpu_s, c.exponent) for c in curves for p in c.points]
     return write_files(out, "growth", ("problem", "solver", "users", "servers", "seconds", "exponent"), rows, drawing)

@@ -31,7 +31,7 @@ from numpy.typing import NDArray
 
 from edgora.allocator.arrays import Bools, Ints
 from edgora.allocator.solvers import Found
-from edgora.allocator.table import REJECTED, Plan, Table, completed
+from edgora.allocator.table import REJECTED, Plan, Table, fill_greedily
 from edgora.market import grants
 from edgora.market.rules import MAX_POLICY_OCTETS, Refusal
 from edgora.wire.codec import encode, to_u128
@@ -137,7 +137,7 @@ class LiveRound:
 
     def complete(self, plan: Plan) -> Plan:
         """Return the plan with as many of its rejected tasks added as the built-in greedy rule can fit."""
-        return completed(plan, self.worth, self.weight, self.table.left(plan), self.wanted)
+        return fill_greedily(plan, self.worth, self.weight, self.table.left(plan), self.wanted)
 
     def value(self, plan: Plan) -> int:
         """Return the exact value of the plan in wei."""
@@ -215,12 +215,12 @@ def propose_grants(instance: GrantsInstance, policy: LivePolicy, budget_s: float
         raise Refused(f"{policy.name} grants no hash power")
     miners = instance.trusted
     powers = tuple(
-        (server, min(power, grants.limit(instance.params, trust)))  # rounding can add 1
+        (server, min(power, grants.power_limit(instance.params, trust)))  # rounding can add 1
         for power, (server, trust) in zip(requested, miners, strict=True)
     )
     proposal = GrantsPayload(instance.round, powers, policy.name)
     try:
-        grants.check(instance.params, miners, proposal)
+        grants.check_proposal(instance.params, miners, proposal)
     except Refusal as refusal:
         raise Refused(f"{policy.name}: {refusal_sentence(refusal.code, refusal.numbers)}") from None
     return proposal

@@ -11,7 +11,7 @@ from edgora.allocator import papers
 from edgora.allocator.plan_messages import PlanRequest, PlanServer, PlanUser, UeShare
 from edgora.wire.errors import EdgoraError
 
-__all__ = ["TaskMeans", "reached"]
+__all__ = ["TaskMeans", "achieved_objective"]
 
 
 class TaskMeans(NamedTuple):
@@ -22,11 +22,11 @@ class TaskMeans(NamedTuple):
     share: UeShare
     phi: float
     """Share of the work that the server did."""
-    ms: Mapping[str, float]
+    delays_ms: Mapping[str, float]
     """Milliseconds by part: upload, run, download, local and total. A part that did not occur is omitted."""
 
     def seconds(self, part: str) -> float:
-        return self.ms.get(part, 0.0) / 1000.0
+        return self.delays_ms.get(part, 0.0) / 1000.0
 
     def joules(self, *parts: str) -> float:
         """Return the modelled energy of these parts. A processor's power draw grows with the cube of its clock rate."""
@@ -40,11 +40,11 @@ class TaskMeans(NamedTuple):
         return sum(watts[part] * self.seconds(part) for part in parts)
 
 
-def reached(request: PlanRequest, ran: Sequence[TaskMeans]) -> float | None:
+def achieved_objective(request: PlanRequest, task_means: Sequence[TaskMeans]) -> float | None:
     """Return the objective that the tasks achieved, or None if there are none or the paper cannot compute it."""
     try:
-        plans = papers.part(request.policy.partition(":")[0], "plans", "policy")
+        plans = papers.load_part(request.policy.partition(":")[0], "plans", "policy")
     except EdgoraError:  # the plan was then a fallback, which already reports the error
         return None
     compute_objective = getattr(plans, "reached", None)  # an optional method of `radio_plan.PlanConverter`
-    return None if compute_objective is None or not ran else float(compute_objective(request, ran))
+    return None if compute_objective is None or not task_means else float(compute_objective(request, task_means))

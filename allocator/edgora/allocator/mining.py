@@ -7,21 +7,21 @@ from typing import NamedTuple, Protocol
 
 import numpy as np
 
-__all__ = ["Miner", "Miners", "Payoff", "Seen"]
+__all__ = ["Miner", "MinerFactory", "SlotObservation", "SlotPayoff"]
 
 
-class Seen(NamedTuple):
+class SlotObservation(NamedTuple):
     """The observation on which the decision for a slot is based."""
 
     new_kb: float
     waiting_kb: float
-    good: bool
+    channel_good: bool
     """Whether the radio channel is in the good state, with its full rate."""
-    level: int
+    load_level: int
     """The server's load level, from 0 to 2."""
 
 
-class Payoff(NamedTuple):
+class SlotPayoff(NamedTuple):
     """The result of a slot's decision, according to the paper's model."""
 
     left_kb: float
@@ -37,33 +37,33 @@ class Miner(Protocol):
     """The model of one UE, and the policy that decides for it."""
 
     @property
-    def bad_rate(self) -> float:
+    def bad_rate_share(self) -> float:
         """The radio's rate in the bad state, as a share of its full rate."""
         ...
 
-    def new_kb(self, rng: np.random.Generator) -> float:
+    def draw_new_kb(self, rng: np.random.Generator) -> float:
         """Draw the amount of data that arrives during a slot."""
         ...
 
-    def turns(self, rng: np.random.Generator) -> bool:
+    def draw_channel_flip(self, rng: np.random.Generator) -> bool:
         """Draw whether the radio switches between the good and the bad state after a slot."""
         ...
 
-    def sends(self, seen: Seen) -> bool:
+    def should_offload(self, observation: SlotObservation) -> bool:
         """Return True to offload all data to a server, or False to keep it on the UE."""
         ...
 
-    def outcome(self, seen: Seen, *, sent: bool) -> Payoff: ...
+    def payoff(self, observation: SlotObservation, *, offloaded: bool) -> SlotPayoff: ...
 
 
-class Miners(Protocol):
+class MinerFactory(Protocol):
     """A paper's factory of miners."""
 
     @property
-    def compared(self) -> tuple[str, ...]:
+    def baselines(self) -> tuple[str, ...]:
         """The names of the baseline policies that a run's policy is compared with."""
         ...
 
-    def miner(self, policy: str, beta: float) -> Miner:
+    def create_miner(self, policy: str, beta: float) -> Miner:
         """Return a miner with the named policy. `beta` weighs energy against latency. Raises NotFound or Refused."""
         ...

@@ -12,17 +12,17 @@ import numpy as np
 
 from edgora.allocator.arrays import Floats, Ints
 from edgora.allocator.radio import uniform_square
-from edgora.allocator.traces import Kind, Source, Trace
+from edgora.allocator.traces import Trace, TraceKind, TraceSource
 from edgora.wire.errors import Refused
 
-__all__ = ["Places", "places_of"]
+__all__ = ["TracePositions", "positions_from_traces"]
 
 _EARTH_RADIUS_M = 6_371_008.8
 """The Earth's mean radius in metres."""
 
 
 @dataclass(frozen=True, eq=False)
-class Places:
+class TracePositions:
     """Positions from traces, as (latitude, longitude) in degrees, shape (k,2).
 
     If `users` is None, users are drawn uniformly within the square.
@@ -30,9 +30,11 @@ class Places:
 
     stations: Floats
     users: Floats | None = None
-    sources: Sequence[Source] = ()
+    sources: Sequence[TraceSource] = ()
 
-    def choose(self, rng: np.random.Generator, stations: int, users: int, side_m: float) -> tuple[Floats, Floats]:
+    def sample_neighbourhood(
+        self, rng: np.random.Generator, stations: int, users: int, side_m: float
+    ) -> tuple[Floats, Floats]:
         """Sample station and user positions, in metres, from one neighbourhood. Raises Refused if there are too few."""
         _require_enough("stations", stations, self.stations)
         if self.users is not None:
@@ -51,12 +53,12 @@ class Places:
         return chosen_stations, _sample(rng, all_users, users, side_m)
 
 
-def places_of(traces: Sequence[Trace]) -> Places:
+def positions_from_traces(traces: Sequence[Trace]) -> TracePositions:
     """Combine a trace of stations and an optional trace of users.
 
     Raises Refused for a trace of arrivals, for two traces of the same kind, and if there are no stations.
     """
-    by_kind: dict[Kind, Floats] = {}
+    by_kind: dict[TraceKind, Floats] = {}
     for source, values in traces:
         if source.kind == "arrivals":
             fix = "give it to a scenario, as edgora experiment demo --data FILE"
@@ -68,10 +70,10 @@ def places_of(traces: Sequence[Trace]) -> Places:
         detail = "there are users, and no stations"
         raise Refused(detail, field="--data", fix="name a file with stations too: --data may be repeated")
     stations = np.unique(by_kind["stations"], axis=0)  # cells on one mast are one station
-    return Places(stations, by_kind.get("users"), tuple(trace.source for trace in traces))
+    return TracePositions(stations, by_kind.get("users"), tuple(trace.source for trace in traces))
 
 
-def _require_enough(kind: Kind, count: int, rows: Floats) -> None:
+def _require_enough(kind: TraceKind, count: int, rows: Floats) -> None:
     if count > len(rows):
         raise Refused(f"{count} {kind} are asked for: the trace has {len(rows)}", field="--data", fix="ask for fewer")
 

@@ -23,21 +23,21 @@ from edgora.wire import extras
 from edgora.wire.errors import NotFound, Refused
 
 __all__ = [
-    "GROUP",
-    "Environment",
-    "Growth",
+    "ENTRY_POINT_GROUP",
+    "EnvBenchmark",
+    "GrowthBenchmark",
     "Paper",
     "Part",
-    "Unusable",
+    "UnusablePaper",
     "add_cwd_to_path",
+    "load_part",
     "names",
-    "offering",
+    "names_offering",
     "paper",
-    "part",
-    "split",
+    "split_policy_name",
 ]
 
-GROUP = "edgora.papers"
+ENTRY_POINT_GROUP = "edgora.papers"
 
 _log = logging.getLogger(__name__)
 
@@ -50,24 +50,24 @@ def add_cwd_to_path() -> None:
         sys.path.insert(0, "")
 
 
-class Unusable(Refused):
+class UnusablePaper(Refused):
     """A registered paper cannot be imported. The message gives the cause."""
 
 
-class Growth(NamedTuple):
+class GrowthBenchmark(NamedTuple):
     """Sizes at which `edgora bench allocator` times every solver of a problem."""
 
-    users: str
+    users_setting: str
     """The name of the setting that holds the number of users or tasks."""
-    servers: str
+    servers_setting: str
     sizes: Sequence[tuple[int, int]]  # (users, servers), smallest first
-    limited: Mapping[str, float] = {}
+    time_limits_s: Mapping[str, float] = {}
     """The time limit in seconds for each solver that would otherwise use all the time it is given."""
-    printed: tuple[str, Sequence[tuple[int, int, float]]] | None = None
+    published_times: tuple[str, Sequence[tuple[int, int, float]]] | None = None
     """The times that the paper reports: a label, and rows of (users, servers, seconds)."""
 
 
-class Environment(NamedTuple):
+class EnvBenchmark(NamedTuple):
     """An environment whose speed `edgora bench env` measures."""
 
     env: str
@@ -100,14 +100,14 @@ class Paper:
     """A module with one `reproduce.Make` for each name in `items`."""
     items: tuple[str, ...] = ()
     """The paper's tables and figures."""
-    growth: Growth | None = None
-    environments: tuple[Environment, ...] = ()
+    growth: GrowthBenchmark | None = None
+    environments: tuple[EnvBenchmark, ...] = ()
 
 
 @cache
 def _registered() -> Mapping[str, str]:
     """Map each paper's name to the import path of its `Paper`. Among duplicates, the first on `sys.path` wins."""
-    entries = reversed(importlib.metadata.entry_points(group=GROUP))
+    entries = reversed(importlib.metadata.entry_points(group=ENTRY_POINT_GROUP))
     return {entry.name: entry.value.partition("[")[0].strip() for entry in entries}  # without "[extras]"
 
 
@@ -116,10 +116,10 @@ def names() -> tuple[str, ...]:
     return tuple(sorted(_registered()))
 
 
-def split(name: str, unprefixed: str) -> tuple[str, str]:
+def split_policy_name(name: str, default_paper: str) -> tuple[str, str]:
     """Split `PAPER:POLICY` into (paper, policy). Without a registered paper as prefix, return (default_paper, name)."""
     prefix, _, policy = name.partition(":")
-    return (prefix, policy) if policy and prefix in names() else (unprefixed, name)
+    return (prefix, policy) if policy and prefix in names() else (default_paper, name)
 
 
 def paper(name: str, field: str = "problem") -> Paper:
@@ -133,26 +133,26 @@ def paper(name: str, field: str = "problem") -> Paper:
         raise NotFound(f"no problem {name!r}: {hint}", field=field)
     loaded = _import(name, path, field)
     if not isinstance(loaded, Paper):
-        raise Unusable(f"problem {name} cannot be used: {path} is not a Paper", field=field)
+        raise UnusablePaper(f"problem {name} cannot be used: {path} is not a Paper", field=field)
     return loaded
 
 
-def part(name: str, kind: Part, field: str = "problem") -> Any:
+def load_part(name: str, kind: Part, field: str = "problem") -> Any:
     """Import and return one part of a paper. Raises NotFound, UnusablePaper, or Refused if it lacks the part."""
     path = getattr(paper(name, field), kind)
     if not path:
-        raise Refused(f"{name} has no {kind}: use {' or '.join(offering(kind)) or 'another paper'}", field=field)
+        raise Refused(f"{name} has no {kind}: use {' or '.join(names_offering(kind)) or 'another paper'}", field=field)
     return _import(name, path, field)
 
 
-def offering(kind: Part | Literal["items", "growth", "environments"]) -> tuple[str, ...]:
+def names_offering(kind: Part | Literal["items", "growth", "environments"]) -> tuple[str, ...]:
     """Return the names of the papers that offer `kind`. Papers that cannot be imported are skipped with a warning."""
     matches = []
     for name in names():
         try:
             if getattr(paper(name), kind):
                 matches.append(name)
-        except Unusable as error:
+        except UnusablePaper as error:
             _log.warning("passed over: %s", error.detail)
     return tuple(matches)
 
@@ -172,8 +172,8 @@ def _import(name: str, path: str, field: str) -> Any:
             fix = f"install {package} again"
         else:
             detail = f"problem {name} needs the library {library}"
-            fix = extras.install("solve") if package == "edgora" else f"install what {package} needs"
-        raise Unusable(detail, field=field, fix=fix) from error
+            fix = extras.install_command("solve") if package == "edgora" else f"install what {package} needs"
+        raise UnusablePaper(detail, field=field, fix=fix) from error
     except Exception as error:  # a package may raise anything while it is imported
         detail = f"problem {name} cannot be imported: {type(error).__name__}: {error}"
-        raise Unusable(detail, field=field) from error
+        raise UnusablePaper(detail, field=field) from error

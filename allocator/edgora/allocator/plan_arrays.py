@@ -36,19 +36,21 @@ class PlanArrays:
         self.gain *= [user.fading or (1.0,) * len(servers) for user in users]
         self.eta = sum(u.fuel for u in users) / sum(u.bits for u in users)
         """The fleet's mean fuel per bit."""
-        self.data = _column(users, "fuel") / self.eta
+        self.data_bits = _column(users, "fuel") / self.eta
         self.user_clock = _column(users, "clock")
         self.user_power = _column(users, "power_w")
         self.user_kappa = _column(users, "compute_w") / self.user_clock**3
-        self.clock = _column(servers, "clock")
-        self.power = _column(servers, "power_w")
-        self.kappa = _column(servers, "compute_w") / self.clock**3
+        self.server_clock = _column(servers, "clock")
+        self.server_power = _column(servers, "power_w")
+        self.server_kappa = _column(servers, "compute_w") / self.server_clock**3
         self.bandwidth = _column(servers, "bandwidth_hz")
         uplink_bits = 8.0 * _column(servers, "uplink")
-        self.wire: Floats = np.minimum(uplink_bits[:, None], uplink_bits[None, :])
+        self.link_rates: Floats = np.minimum(uplink_bits[:, None], uplink_bits[None, :])
         """The rate between two servers in bit/s, which is the slower of their uplinks (m,m). The diagonal is 0."""
-        np.fill_diagonal(self.wire, 0.0)
-        self.chain_s = chain_s(self.wire, 8.0 * request.costs.block_octets, request.costs.verify_fuel / self.clock)
+        np.fill_diagonal(self.link_rates, 0.0)
+        self.chain_s = chain_s(
+            self.link_rates, 8.0 * request.costs.block_octets, request.costs.verify_fuel / self.server_clock
+        )
 
 
 def chain_s(wire: Floats, block_bits: float, verify_s: Floats) -> Floats:

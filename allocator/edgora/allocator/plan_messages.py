@@ -12,7 +12,7 @@ from typing import Annotated, NamedTuple
 
 import msgspec
 
-from edgora.allocator.arrays import NotNegative, Positive, Seed, Share, Strict
+from edgora.allocator.arrays import NotNegative, Positive, Seed, Share, StrictStruct
 from edgora.allocator.files import read_json
 from edgora.wire.errors import Refused
 
@@ -28,8 +28,8 @@ __all__ = [
     "RadioLink",
     "RadioPlan",
     "UeShare",
-    "policies_of",
     "read_request",
+    "split_policies",
 ]
 
 MAX_USERS, MAX_SERVERS = 256, 64
@@ -42,7 +42,7 @@ Address = Annotated[str, msgspec.Meta(pattern="^0x[0-9a-f]{40}$")]
 Policy = Annotated[str, msgspec.Meta(min_length=1, max_length=200)]
 
 
-class PlanUser(Strict, frozen=True, kw_only=True, omit_defaults=True):
+class PlanUser(StrictStruct, frozen=True, kw_only=True, omit_defaults=True):
     """A UE, with the mean size of its next tasks."""
 
     ue: Address
@@ -64,7 +64,7 @@ class PlanUser(Strict, frozen=True, kw_only=True, omit_defaults=True):
     """The power fading factor of the link to each server, in the order of the servers. If empty, all factors are 1."""
 
 
-class PlanServer(Strict, frozen=True, kw_only=True):
+class PlanServer(StrictStruct, frozen=True, kw_only=True):
     id: Annotated[int, msgspec.Meta(ge=0, le=2**16 - 1)]
     position_m: tuple[Metres, Metres]
     speed: Fuel
@@ -87,7 +87,7 @@ class PlanServer(Strict, frozen=True, kw_only=True):
         return self.speed * self.slots
 
 
-class RadioLink(Strict, frozen=True, kw_only=True):
+class RadioLink(StrictStruct, frozen=True, kw_only=True):
     """The channel between UEs and servers (allocator.radio)."""
 
     noise_w_per_hz: Annotated[float, msgspec.Meta(ge=1e-30, le=1)] = 10.0**-20.4
@@ -98,7 +98,7 @@ class RadioLink(Strict, frozen=True, kw_only=True):
     nearest_m: Positive = 1.0  # shorter distances count as this one
 
 
-class Costs(Strict, frozen=True, kw_only=True):
+class Costs(StrictStruct, frozen=True, kw_only=True):
     """Objective weights and blockchain costs of the papers tcr and dpe, named as in tcr.md 1 and dpe.md 1.
 
     `w_t` and `w_e` weigh delay and energy. `v1` and `v2` are the constants of tcr's trust score.
@@ -120,7 +120,7 @@ class Costs(Strict, frozen=True, kw_only=True):
     """The fuel needed to verify a block."""
 
 
-class PlanRequest(Strict, frozen=True, kw_only=True):
+class PlanRequest(StrictStruct, frozen=True, kw_only=True):
     policy: Policy
     """`PAPER:SOLVER`, for example `tcr:priced`. SOLVER may be a user's `module:object`."""
     users: Annotated[tuple[PlanUser, ...], msgspec.Meta(min_length=1, max_length=MAX_USERS)]
@@ -164,7 +164,7 @@ class Delays(NamedTuple):
         return max(self.local, self.upload + self.run + self.download + self.chain)
 
 
-class UeShare(Strict, frozen=True, kw_only=True):
+class UeShare(StrictStruct, frozen=True, kw_only=True):
     """The resources that a plan gives one UE. They are rounded down, so that their sums stay within capacity."""
 
     ue: Address
@@ -206,7 +206,7 @@ class UeShare(Strict, frozen=True, kw_only=True):
         )
 
 
-class RadioPlan(Strict, frozen=True, kw_only=True):
+class RadioPlan(StrictStruct, frozen=True, kw_only=True):
     policy: str
     ues: tuple[UeShare, ...]
     """One share per UE, in the request's order."""
@@ -231,7 +231,7 @@ class RadioPlan(Strict, frozen=True, kw_only=True):
         return [share for share in self.ues if share.server == server]
 
 
-def policies_of(allocation: str) -> tuple[str, ...]:
+def split_policies(allocation: str) -> tuple[str, ...]:
     """Split a fleet's comma-separated `allocation` setting into policy names, in the order in which they take turns."""
     return tuple(name.strip() for name in allocation.split(",") if name.strip())
 

@@ -17,8 +17,8 @@ from edgora.allocator import papers
 from edgora.allocator.arrays import Settings
 from edgora.allocator.greedy import Associated, GreedyGlobal
 from edgora.allocator.live import LivePolicy
-from edgora.allocator.registry import Chosen, policy, user_policy
-from edgora.allocator.solvers import Found, Search, solver_of, table_answer, table_of
+from edgora.allocator.registry import PolicyRunner, policy, user_policy
+from edgora.allocator.solvers import Found, Search, read_table_answer, solver_of, table_of
 from edgora.wire.errors import Refused
 
 __all__ = ["live_policy"]
@@ -39,7 +39,7 @@ class _BuiltInSolvers:
         return found
 
     def foreign(self, answer: object, instance: object) -> Found:
-        return table_answer(answer, table_of(instance))
+        return read_table_answer(answer, table_of(instance))
 
 
 class _UnavailablePolicy:
@@ -56,13 +56,13 @@ class _UnavailablePolicy:
 def live_policy(name: str, *, seed: int = 0) -> LivePolicy:
     """Return the named policy. Raises NotFound or Refused if the name is invalid."""
     if name in _BUILT_IN:
-        return Chosen(_BuiltInSolvers(), name, seed, {}, None)  # no settings, and not a user's policy
-    paper, unprefixed = papers.split(name, _DEFAULT_PAPER)
+        return PolicyRunner(_BuiltInSolvers(), name, seed, {}, None)  # no settings, and not a user's policy
+    paper, unprefixed = papers.split_policy_name(name, _DEFAULT_PAPER)
     if ":" in name and unprefixed == name:  # module:object, without a paper
-        return Chosen(_BuiltInSolvers(), name, seed, {}, user_policy(name))
+        return PolicyRunner(_BuiltInSolvers(), name, seed, {}, user_policy(name))
     if paper not in papers.names():
         return _UnavailablePolicy(name, f"{paper} is not installed")
     try:
         return policy(_DEFAULT_PAPER, name, seed=seed)
-    except papers.Unusable as error:
+    except papers.UnusablePaper as error:
         return _UnavailablePolicy(name, error.detail)

@@ -18,18 +18,18 @@ import msgspec
 import numpy as np
 
 from edgora.allocator import papers, registry
-from edgora.allocator.decisions import Resources, sharers
+from edgora.allocator.decisions import Resources, sharer_counts
 from edgora.allocator.plan_arrays import PlanArrays
 from edgora.allocator.plan_messages import PPM, Delays, PlanRequest, RadioPlan, UeShare
 from edgora.allocator.radio import shannon
 from edgora.wire.errors import EdgoraError
 
-__all__ = ["Plans", "Resources", "instance_of", "nearest_equal", "solve_plan"]
+__all__ = ["PlanConverter", "Resources", "fallback_plan", "instance_of", "solve_plan"]
 
 _MICRO = 1_000_000
 
 
-class Plans(Protocol):
+class PlanConverter(Protocol):
     """The conversions that a paper provides so that its solvers can plan a fleet."""
 
     def instance(self, request: PlanRequest) -> Any:
@@ -48,8 +48,8 @@ def instance_of(request: PlanRequest) -> Any:
     return _converter(request).instance(request)
 
 
-def _converter(request: PlanRequest) -> Plans:
-    converter: Plans = papers.part(request.policy.partition(":")[0], "plans", "policy")
+def _converter(request: PlanRequest) -> PlanConverter:
+    converter: PlanConverter = papers.load_part(request.policy.partition(":")[0], "plans", "policy")
     return converter
 
 
@@ -63,8 +63,8 @@ def solve_plan(request: PlanRequest) -> RadioPlan:
     started = time.monotonic()
     try:
         converter = _converter(request)
-    except papers.Unusable as error:
-        return nearest_equal(request, error.detail)
+    except papers.UnusablePaper as error:
+        return fallback_plan(request, error.detail)
     instance = converter.instance(request)
     # Called only for its errors: an unknown solver or setting is refused, and gets no fallback plan.
     registry.policy(problem, solver, seed=request.seed, settings=request.settings)
@@ -75,10 +75,10 @@ def solve_plan(request: PlanRequest) -> RadioPlan:
         score = registry.problem(problem).score(instance, solution)
     except (EdgoraError, ArithmeticError, ValueError, RuntimeError) as error:
         detail = error.detail if isinstance(error, EdgoraError) else f"{type(error).__name__}: {error}"
-        return nearest_equal(request, f"{request.policy} failed: {detail}"[:300], time.monotonic() - started)
+        return fallback_plan(request, f"{request.policy} failed: {detail}"[:300], time.monotonic() - started)
     if not score.holds:
         reason = f"{request.policy} broke the rules of {problem}: {'; '.join(score.problems)}"
-        return nearest_equal(request, reason[:300], time.monotonic() - started)
+        return fallback_plan(request, reason[:300], time.monotonic() - started)
     info = solution.info or {}
     return RadioPlan(
         policy=request.policy,
@@ -90,14 +90,14 @@ def solve_plan(request: PlanRequest) -> RadioPlan:
     )
 
 
-def nearest_equal(request: PlanRequest, reason: str, wall_s: float = 0.0) -> RadioPlan:
+def fallback_plan(request: PlanRequest, reason: str, wall_s: float = 0.0) -> RadioPlan:
     """Return the fallback plan: each UE uses its nearest server (ties by id), whose resources are shared equally."""
     arrays = PlanArrays(request)
     costs = request.costs
     by_id = np.argsort([s.id for s in request.servers], kind="stable")
     assoc = by_id[np.argmin(arrays.distance[:, by_id], axis=1)]
     users = len(assoc)
-    load = sharers(assoc)
+    load = sharer_counts(assoc)
     # This split of a server's clock between data and blocks minimises the sum of the two times.
     gamma = 1.0 / (1.0 + np.sqrt(costs.omega_b * costs.eta_b / arrays.eta))
     resources = Resources(
@@ -106,9 +106,9 @@ def nearest_equal(request: PlanRequest, reason: str, wall_s: float = 0.0) -> Rad
         gamma=np.full(users, gamma),
         b=arrays.bandwidth[assoc] / load,
         pu=arrays.user_power,
-        ps=arrays.power[assoc] / load,
+        ps=arrays.server_power[assoc] / load,
         fu=arrays.user_clock,
-        fs=arrays.clock[assoc] / load,
+        fs=arrays.server_clock[assoc] / load,
     )
     return RadioPlan(
         policy=request.policy,
@@ -176,5 +176,8 @@ if not TYPE_CHECKING:
 
     def __getattr__(name: str) -> object:
         if name == "PROBLEMS":  # backward compatibility
-            return papers.offering("plans")
+            return papers.names_offering("plans")
         raise AttributeError(name)
+
+
+nearest_equal = fallback_plan  # backward compatibility

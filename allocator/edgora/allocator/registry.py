@@ -21,16 +21,16 @@ from typing import Any, Protocol
 from edgora.allocator import papers
 from edgora.allocator.arrays import Settings
 from edgora.allocator.files import check_writable
-from edgora.allocator.learn.problem import Evaluation, Learning, Note, silent
-from edgora.allocator.neighbourhoods import Places
+from edgora.allocator.learn.problem import Evaluation, Learning, Note, ignore_progress
+from edgora.allocator.neighbourhoods import TracePositions
 from edgora.allocator.solvers import Found, Search, Solver
 from edgora.wire.errors import EdgoraError, NotFound, Refused
 
 __all__ = [
     "PROBLEMS",
-    "Chosen",
     "Policy",
     "PolicyError",
+    "PolicyRunner",
     "Problem",
     "Solvers",
     "draw",
@@ -105,7 +105,7 @@ class Problem(Solvers, Protocol):
         ...
 
 
-class Chosen:
+class PolicyRunner:
     """Wraps a configured solver or a user's policy as a `Policy` that returns a `Found`."""
 
     def __init__(self, room: Solvers, name: str, seed: int, settings: Settings, user: Policy | None) -> None:
@@ -154,19 +154,19 @@ class Chosen:
 
 def problem(name: str) -> Problem:
     """Return the named problem. Raises NotFound, or Refused if it cannot be imported."""
-    paper_problem: Problem = papers.part(name, "problem")
+    paper_problem: Problem = papers.load_part(name, "problem")
     return paper_problem
 
 
-def policy(problem_name: str, name: str, *, seed: int = 0, settings: Settings | None = None) -> Chosen:
+def policy(problem_name: str, name: str, *, seed: int = 0, settings: Settings | None = None) -> PolicyRunner:
     """Return the named solver, or the user's policy `module:object`.
 
     With a `PAPER:` prefix, as in `baas:exact`, the name refers to that paper's policies for live rounds.
     """
-    paper, unprefixed = papers.split(name, problem_name)
+    paper, unprefixed = papers.split_policy_name(name, problem_name)
     has_prefix = unprefixed != name
-    solvers: Solvers = papers.part(paper, "rounds") if has_prefix else problem(problem_name)
-    return Chosen(solvers, name, seed, settings or {}, user_policy(unprefixed) if ":" in unprefixed else None)
+    solvers: Solvers = papers.load_part(paper, "rounds") if has_prefix else problem(problem_name)
+    return PolicyRunner(solvers, name, seed, settings or {}, user_policy(unprefixed) if ":" in unprefixed else None)
 
 
 def solve(
@@ -196,7 +196,7 @@ def solve(
         chosen = policy(problem_name, solver, seed=seed, settings=settings)
     else:
         name = f"{type(solver).__module__}:{type(solver).__qualname__}"
-        chosen = Chosen(paper_problem, name, seed, settings or {}, solver)
+        chosen = PolicyRunner(paper_problem, name, seed, settings or {}, solver)
     limit_s = chosen.limit_s(time_limit_s)
     search = Search(seed, None if limit_s is None else time.monotonic() + limit_s)
     search.stopped = stopped or search.stopped
@@ -213,7 +213,7 @@ def solve(
     return paper_problem.solution(instance, chosen.name, seed, found, wall_s, cpu_s)
 
 
-def draw(paper_problem: Problem, seed: int, settings: Settings, places: Places | None = None) -> Instance:
+def draw(paper_problem: Problem, seed: int, settings: Settings, places: TracePositions | None = None) -> Instance:
     """Draw an instance, with stations and users at real places if they are given. Raises Refused."""
     if places is None:
         return paper_problem.draw(seed, settings)
@@ -225,13 +225,13 @@ def draw(paper_problem: Problem, seed: int, settings: Settings, places: Places |
 
 def learning(problem_name: str) -> Learning:
     """Return the learners of a problem. Raises NotFound, or Refused if the problem has none."""
-    learners: Learning = papers.part(problem_name, "learners")
+    learners: Learning = papers.load_part(problem_name, "learners")
     return learners
 
 
 def shipped_policies() -> dict[str, Path]:
     """Return the files of the trained policies that ship with the papers, keyed by `PROBLEM:FILE`."""
-    folders = {name: getattr(learning(name), "weights", None) for name in papers.offering("learners")}
+    folders = {name: getattr(learning(name), "weights", None) for name in papers.names_offering("learners")}
     return {
         f"{name}:{file.stem}": file
         for name, folder in folders.items()
@@ -247,7 +247,7 @@ def evaluate(
     *,
     settings: Settings | None = None,
     trace: Path | None = None,
-    note: Note = silent,
+    note: Note = ignore_progress,
 ) -> Evaluation:
     """Evaluate a policy on one environment per seed. `name` is a file, a solver's name, or `module:object`."""
     learners = learning(problem_name)
@@ -276,3 +276,6 @@ def user_policy(name: str) -> Policy:
         raise Refused(f"policy {name} has no method propose(instance, budget_s)", field="solver")
     user: Policy = candidate
     return user
+
+
+Chosen = PolicyRunner  # backward compatibility

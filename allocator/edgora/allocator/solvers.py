@@ -14,23 +14,23 @@ from pathlib import Path
 from typing import Any, ClassVar, Literal, Protocol
 
 from edgora.allocator import papers
-from edgora.allocator.arrays import Settings, Strict
-from edgora.allocator.files import check_writable, indices, read_settings
+from edgora.allocator.arrays import Settings, StrictStruct
+from edgora.allocator.files import check_writable, checked_indices, read_settings
 from edgora.allocator.table import Table
 from edgora.wire.errors import NotFound, Refused
 
 __all__ = [
     "Found",
-    "Options",
     "PaperProblem",
     "Search",
     "Solver",
+    "SolverOptions",
     "Status",
     "Traced",
     "TracedProblem",
     "plan_and_bound",
+    "read_table_answer",
     "solver_of",
-    "table_answer",
     "table_of",
     "traced_of",
 ]
@@ -77,15 +77,17 @@ class Search:
         """Seconds until the deadline, never negative; infinite without one."""
         return math.inf if self.deadline is None else max(0.0, self.deadline - self.clock())
 
-    def over(self) -> bool:
+    def should_stop(self) -> bool:
         """Whether the caller has stopped the search or the deadline has passed."""
         return self.stopped() or self.left_s() <= 0.0
 
-    def status(self, own: Status = "done") -> Status:
+    over = should_stop  # backward compatibility
+
+    def status(self, default: Status = "done") -> Status:
         """Return the status of a search that ends now: "interrupted" or "time_limit" if one applies, else `default`."""
         if self.stopped():
             return "interrupted"
-        return "time_limit" if self.left_s() <= 0.0 else own
+        return "time_limit" if self.left_s() <= 0.0 else default
 
     def keep(self, found: Found, worth: float) -> None:
         """Record and report an improved plan, whose objective is `worth`. An interrupted search returns it."""
@@ -107,7 +109,7 @@ class Solver(Protocol):
         ...
 
 
-class Options(Strict, frozen=True):
+class SolverOptions(StrictStruct, frozen=True):
     """Base class for solvers. By default, a solver has no time limit and depends only on NumPy."""
 
     default_limit_s: ClassVar[float | None] = None
@@ -118,7 +120,7 @@ class PaperProblem(ABC):
     """A `registry.Problem` that delegates to a paper's `instances` and `solutions` modules."""
 
     name: str
-    places: Mapping[str, str | type[Any]]
+    solver_classes: Mapping[str, str | type[Any]]
     """The solvers by name. Each is a class or a `module:object` path, as described in `solver_of`."""
     instances: Any  # a module with `Instance`, `draw`, `load` and `dump`
     solutions: Any  # a module with `build`, `load`, `dump` and `score`
@@ -126,7 +128,7 @@ class PaperProblem(ABC):
     """Whether `draw` takes places of real stations and users."""
 
     def __init__(self) -> None:
-        self.solvers = tuple(sorted(self.places))
+        self.solvers = tuple(sorted(self.solver_classes))
         self.draw = self.instances.draw
         self.load_instance = self.instances.load
         self.dump_instance = self.instances.dump
@@ -138,29 +140,29 @@ class PaperProblem(ABC):
     def nothing(self, instance: object) -> Found:
         """Return a trivial plan that is always feasible."""
 
-    def own(self, instance: object) -> Any:
+    def require_instance(self, instance: object) -> Any:
         """Return `instance`. Raises Refused if it is not an instance of this problem."""
         if not isinstance(instance, self.instances.Instance):
             raise Refused(f"{self.name} needs a {self.name} instance, not a {type(instance).__name__}")
         return instance
 
     def solution(self, instance: object, solver: str, seed: int, found: Found, wall_s: float, cpu_s: float) -> Any:
-        return self.solutions.build(self.own(instance), solver, seed, found, wall_s, cpu_s)
+        return self.solutions.build(self.require_instance(instance), solver, seed, found, wall_s, cpu_s)
 
     def solver(self, name: str, settings: Settings) -> Any:
         """Create the named solver with these options. Raises NotFound for the name, and Refused for an option."""
-        return solver_of(self.name, self.places, name, settings)
+        return solver_of(self.name, self.solver_classes, name, settings)
 
 
 class TracedProblem(PaperProblem):
     """A problem whose solvers also accept the option `trace`, a file that records each time slot of a run."""
 
     def solver(self, name: str, settings: Settings) -> "Traced":
-        return traced_of(self.name, self.places, name, settings)
+        return traced_of(self.name, self.solver_classes, name, settings)
 
     @property
     def learning(self) -> Any:  # backward compatibility
-        return papers.part(self.name, "learners")
+        return papers.load_part(self.name, "learners")
 
 
 @dataclass(frozen=True, slots=True)
@@ -229,13 +231,13 @@ def table_of(instance: object) -> Table:
     return table
 
 
-def table_answer(answer: object, table: Table) -> Found:
+def read_table_answer(answer: object, table: Table) -> Found:
     """Convert a user policy's answer, with one server index per task, to a `Found`. Raises Refused."""
     if isinstance(answer, Found):
         return answer
     plan, bound = plan_and_bound(answer)
     # The range is wide on purpose: whether the servers exist is checked later, with the rest of the plan.
-    return Found(indices("plan", plan, table.m, -(10**15), 10**15), bound)
+    return Found(checked_indices("plan", plan, table.m, -(10**15), 10**15), bound)
 
 
 answered = plan_and_bound  # backward compatibility

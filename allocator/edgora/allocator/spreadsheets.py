@@ -23,14 +23,14 @@ from typing import Any
 import msgspec
 
 from edgora.wire.errors import Refused
-from edgora.wire.extras import install
+from edgora.wire.extras import install_command
 
-__all__ = ["parquet_rows", "read_table", "separator_of", "with_point", "write_table"]
+__all__ = ["detect_separator", "parquet_to_csv", "read_csv", "to_csv", "with_decimal_point"]
 
 _IMPLIED_FIELDS = ("problem", "version")
 
 
-def write_table(document: Mapping[str, Any]) -> str:
+def to_csv(document: Mapping[str, Any]) -> str:
     """An instance's JSON document as CSV."""
     columns: dict[str, Sequence[Any]] = {}
     for name, value in document.items():
@@ -51,7 +51,7 @@ def write_table(document: Mapping[str, Any]) -> str:
     return text.getvalue()
 
 
-def read_table(text: str, kind: type[Any], what: str) -> dict[str, Any]:
+def read_csv(text: str, kind: type[Any], what: str) -> dict[str, Any]:
     """Convert CSV text to a JSON-like document for the Struct `kind`. Raises Refused naming line, column and fix."""
     separator, rows = _read_rows(text, what)
     field_types = {field.encode_name: msgspec.inspect.type_info(field.type) for field in msgspec.structs.fields(kind)}
@@ -116,7 +116,7 @@ def _parse_heading(
     raise Refused(f"{where}: {heading} is not a field", field=heading, fix=fix)
 
 
-def parquet_rows(data: bytes, what: str) -> str:
+def parquet_to_csv(data: bytes, what: str) -> str:
     """Convert a Parquet file to CSV text for `read_csv`."""
     try:
         from pyarrow import ArrowException, parquet
@@ -124,7 +124,7 @@ def parquet_rows(data: bytes, what: str) -> str:
         raise Refused(
             f"{what}: Parquet files need a library that is not installed",
             field="$",
-            fix=f"save the table as CSV, or: {install('parquet')}",
+            fix=f"save the table as CSV, or: {install_command('parquet')}",
         ) from None
     try:
         columns = parquet.read_table(io.BytesIO(data)).to_pydict()
@@ -135,7 +135,7 @@ def parquet_rows(data: bytes, what: str) -> str:
     return text.getvalue()
 
 
-def separator_of(text: str) -> str:
+def detect_separator(text: str) -> str:
     """Detect the cell separator of CSV text. A first line such as Excel's `sep=;` takes precedence."""
     declared = re.match(r"sep=(.)\r?\n", text)
     if declared:
@@ -149,7 +149,7 @@ def separator_of(text: str) -> str:
 
 def _read_rows(text: str, what: str) -> tuple[str, list[tuple[int, list[str]]]]:
     """Return the separator, and the non-empty rows as (line number, cells)."""
-    separator = separator_of(text)
+    separator = detect_separator(text)
     reader = csv.reader(io.StringIO(text), delimiter=separator)
     try:
         rows = [(reader.line_num, [cell.strip() for cell in cells]) for cells in reader]
@@ -186,7 +186,7 @@ def _matrix_column(heading: str) -> int | None:
 def _parse_cell(cell: str, separator: str, where: str, heading: str) -> int | float | str:
     if not cell:
         raise Refused(f"{where} has an empty cell between values", field=heading)
-    text = with_point(cell, separator)
+    text = with_decimal_point(cell, separator)
     try:
         number = float(text)
     except ValueError:
@@ -202,7 +202,7 @@ def _parse_cell(cell: str, separator: str, where: str, heading: str) -> int | fl
     return int(number) if number.is_integer() and abs(number) < 2**53 else number  # floats are exact below 2^53
 
 
-def with_point(cell: str, separator: str) -> str:
+def with_decimal_point(cell: str, separator: str) -> str:
     """Replace a decimal comma in the cell with a point."""
     return cell.replace(",", ".") if separator != "," and cell.count(",") == 1 and "." not in cell else cell
 

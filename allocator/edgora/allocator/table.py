@@ -18,7 +18,7 @@ from numpy.typing import NDArray
 
 from edgora.allocator.arrays import Bools, Floats, Ints
 
-__all__ = ["REJECTED", "Plan", "Table", "Weights", "completed", "fill_servers"]
+__all__ = ["REJECTED", "Plan", "Table", "Weights", "associate_greedily", "fill_greedily"]
 
 Plan = Ints
 Weights = Ints | Floats
@@ -107,7 +107,7 @@ class Table:
 
         Starting from the empty plan, this is the global greedy of mta.md 3.
         """
-        return completed(plan, self.value, self.weights(), self.left(plan), self.feasible & (self.value > 0.0))
+        return fill_greedily(plan, self.value, self.weights(), self.left(plan), self.feasible & (self.value > 0.0))
 
     def without_overload(self, plan: Plan) -> Plan:
         """Return a feasible plan: drop infeasible pairs, then the least valuable tasks of each overloaded server."""
@@ -123,7 +123,7 @@ class Table:
         return repaired
 
 
-def completed(plan: Plan, value: NDArray[Any], weight: Weights, left: Weights, candidates: Bools) -> Plan:
+def fill_greedily(plan: Plan, value: NDArray[Any], weight: Weights, left: Weights, candidates: Bools) -> Plan:
     """Return the plan with rejected tasks added greedily from the `candidates` pairs that fit.
 
     Pairs are tried by decreasing value, with ties broken by task and then by server. `value`, `weight` and `candidates`
@@ -147,9 +147,12 @@ def completed(plan: Plan, value: NDArray[Any], weight: Weights, left: Weights, c
     return filled
 
 
-def fill_servers(value: Floats, most: int) -> Plan:
+def associate_greedily(value: Floats, max_users: int) -> Plan:
     """Give each user a server, by decreasing `value` (users, servers), with at most `max_users` on a server."""
     users, servers = value.shape
     ones = np.ones((servers, users), dtype=np.int64)
     # Each user weighs 1 on every server, and every pair is a candidate.
-    return completed(np.full(users, REJECTED), value.T, ones, np.full(servers, most), ones > 0)
+    return fill_greedily(np.full(users, REJECTED), value.T, ones, np.full(servers, max_users), ones > 0)
+
+
+completed = fill_greedily  # backward compatibility

@@ -23,14 +23,14 @@ import msgspec
 import numpy as np
 
 from edgora.allocator.arrays import Floats
-from edgora.allocator.spreadsheets import separator_of, with_point
+from edgora.allocator.spreadsheets import detect_separator, with_decimal_point
 from edgora.wire.errors import Refused
 
-__all__ = ["LAYOUTS", "MOST_ROWS", "Kind", "Layout", "Source", "Trace", "read_trace"]
+__all__ = ["LAYOUTS", "MAX_ROWS", "Layout", "Trace", "TraceKind", "TraceSource", "read_trace"]
 
-Kind = Literal["stations", "users", "arrivals"]
+TraceKind = Literal["stations", "users", "arrivals"]
 
-MOST_ROWS = 10_000_000
+MAX_ROWS = 10_000_000
 _HEAD_LINES = 20
 """The column headings must appear within this many lines."""
 _MAX_LINE_LENGTH = 65_536
@@ -60,10 +60,10 @@ def _position_columns(latitude: str, longitude: str) -> tuple[_Column, ...]:
 class Layout(NamedTuple):
     """One published layout. The page docs/experiments.md names sources and licences."""
 
-    kind: Kind
+    kind: TraceKind
     columns: tuple[_Column, ...]
     """The columns that are read."""
-    beside: str = ""
+    marker_column: str = ""
     """A further column that must be present, to distinguish this layout from others."""
 
 
@@ -80,18 +80,18 @@ LAYOUTS = (
 )
 
 
-class Source(msgspec.Struct, frozen=True, kw_only=True):
+class TraceSource(msgspec.Struct, frozen=True, kw_only=True):
     """Identifies a trace file in the results that were computed from it."""
 
     file: str
     sha256: str
     """The digest of the file as stored, before any decompression."""
-    kind: Kind
+    kind: TraceKind
     rows: int
 
 
 class Trace(NamedTuple):
-    source: Source
+    source: TraceSource
     values: Floats
     """Latitude and longitude of each place in degrees (k,2), or the sorted arrival times in seconds (k,)."""
 
@@ -109,7 +109,7 @@ def read_trace(path: Path, field: str = "--data") -> Trace:
         # A layout with two columns gives the end and the duration.
         starts = values[:, 0] - values[:, 1] if values.shape[1] == 2 else values[:, 0]
         values = np.sort(starts)
-    return Trace(Source(file=str(path), sha256=digest, kind=layout.kind, rows=len(values)), values)
+    return Trace(TraceSource(file=str(path), sha256=digest, kind=layout.kind, rows=len(values)), values)
 
 
 def _read_values(file: BinaryIO, what: str, field: str) -> tuple[Layout, Floats]:
@@ -123,7 +123,7 @@ def _read_values(file: BinaryIO, what: str, field: str) -> tuple[Layout, Floats]
     text = io.TextIOWrapper(buffered, encoding, errors="replace", newline="")
     lines = iter(partial(text.readline, _MAX_LINE_LENGTH), "")
     head = list(islice(lines, _HEAD_LINES))
-    separator = separator_of("".join(head))
+    separator = detect_separator("".join(head))
     rows = csv.reader(chain(head, lines), delimiter=separator)
     layout, indices = _detect_layout(head, separator, rows, what, field)
     values = array("d")
@@ -132,9 +132,9 @@ def _read_values(file: BinaryIO, what: str, field: str) -> tuple[Layout, Floats]
         selected = [cells[index].strip() if index < len(cells) else "" for index in indices]
         if not any(selected):
             continue
-        if count == MOST_ROWS:
-            detail = f"{what} has more than {MOST_ROWS:,} rows"
-            raise Refused(detail, field=field, fix=f"cut it: head -n {MOST_ROWS} FILE")
+        if count == MAX_ROWS:
+            detail = f"{what} has more than {MAX_ROWS:,} rows"
+            raise Refused(detail, field=field, fix=f"cut it: head -n {MAX_ROWS} FILE")
         for column, cell in zip(layout.columns, selected, strict=True):
             values.append(_parse_cell(column, cell, separator, f"{what}, line {rows.line_num}", field))
         count += 1
@@ -152,12 +152,13 @@ def _detect_layout(
         names = _OPENCELLID_COLUMNS if headless else [cell.strip().casefold() for cell in cells]
         for layout in LAYOUTS:
             needed = [column.name for column in layout.columns]
-            if set(needed) <= set(names) and (not layout.beside or layout.beside in names):
+            if set(needed) <= set(names) and (not layout.marker_column or layout.marker_column in names):
                 for _ in range(index if headless else index + 1):
                     next(rows)
                 return layout, [names.index(name) for name in needed]
     layouts = "; ".join(
-        ", ".join(filter(None, (layout.beside, *(column.name for column in layout.columns)))) for layout in LAYOUTS
+        ", ".join(filter(None, (layout.marker_column, *(column.name for column in layout.columns))))
+        for layout in LAYOUTS
     )
     fix = f"name them in one of the first {_HEAD_LINES} lines, as published: {layouts}"
     raise Refused(f"{what} matches no known trace layout", field=field, fix=fix)
@@ -165,7 +166,7 @@ def _detect_layout(
 
 def _parse_cell(column: _Column, cell: str, separator: str, where: str, field: str) -> float:
     try:
-        value = column.read(with_point(cell, separator))
+        value = column.read(with_decimal_point(cell, separator))
     except ValueError:
         value = math.nan
     if abs(value) <= column.max_abs and math.isfinite(value):

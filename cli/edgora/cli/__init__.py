@@ -76,9 +76,9 @@ from typer.core import TyperGroup
 
 from edgora import __version__
 
-__all__ = ["VERBS", "app", "main"]
+__all__ = ["COMMAND_MODULES", "app", "main"]
 
-VERBS = {
+COMMAND_MODULES = {
     "submit": "submit",
     "quote": "submit",
     "verify": "tasks",
@@ -126,13 +126,13 @@ class _LazyCommands(Mapping[str, Any]):
     """A lazy mapping from command names to commands: looking up a command imports its module."""
 
     def __getitem__(self, name: str) -> Any:
-        return _load_commands(VERBS[name])[name]
+        return _load_commands(COMMAND_MODULES[name])[name]
 
     def __iter__(self) -> Iterator[str]:
-        return iter(VERBS)
+        return iter(COMMAND_MODULES)
 
     def __len__(self) -> int:
-        return len(VERBS)
+        return len(COMMAND_MODULES)
 
 
 @cache

@@ -21,16 +21,16 @@ import typer
 
 from edgora.allocator import papers
 from edgora.cli.options import Json, parse_pairs
-from edgora.cli.output import Answer, progress, verb
+from edgora.cli.output import CommandResult, cli_command, progress
 from edgora.wire.errors import Refused
 
 __all__ = [
-    "PAPERS",
-    "Data",
+    "PAPER_NAMES",
     "Json",
     "ProblemName",
     "Seed",
     "Settings",
+    "TraceFiles",
     "app_commands",
     "interruptible",
     "parse_value",
@@ -40,8 +40,8 @@ __all__ = [
 
 _PROGRESS_INTERVAL_S = 0.5
 
-PAPERS = ", ".join(papers.names())
-ProblemName = Annotated[str, typer.Argument(metavar="PROBLEM", help=f"One of {PAPERS}.")]
+PAPER_NAMES = ", ".join(papers.names())
+ProblemName = Annotated[str, typer.Argument(metavar="PROBLEM", help=f"One of {PAPER_NAMES}.")]
 Settings = Annotated[
     list[str] | None,
     typer.Option(
@@ -52,7 +52,7 @@ Settings = Annotated[
 ]
 Seed = Annotated[int, typer.Option("--seed", min=0, metavar="N")]
 InstanceFile = Annotated[Path, typer.Option("--instance", metavar="FILE")]
-Data = Annotated[
+TraceFiles = Annotated[
     list[Path] | None,
     typer.Option(
         "--data",
@@ -70,33 +70,35 @@ def app_commands(app: typer.Typer) -> None:
         app.command()(command)
 
 
-@verb(extra="solve")
-def draw(problem: ProblemName, out: OutFile, seed: Seed = 0, settings: Settings = None, data: Data = None) -> Answer:
+@cli_command(needs_extra="solve")
+def draw(
+    problem: ProblemName, out: OutFile, seed: Seed = 0, settings: Settings = None, data: TraceFiles = None
+) -> CommandResult:
     """Generate a random instance of a problem.
 
     Writes JSON, or a table for spreadsheets if the name of --out ends in .csv.
     """
     from edgora.allocator import files, registry
-    from edgora.allocator.neighbourhoods import places_of
+    from edgora.allocator.neighbourhoods import positions_from_traces
     from edgora.allocator.traces import read_trace
 
     files.check_writable(out, "--out")
     definition = registry.problem(problem)
     overrides = settings_of(settings)
-    places = places_of([read_trace(file) for file in data]) if data else None
+    places = positions_from_traces([read_trace(file) for file in data]) if data else None
     document = definition.dump_instance(registry.draw(definition, seed, overrides, places))
     if out.suffix.lower() == ".csv":
-        from edgora.allocator.spreadsheets import write_table
+        from edgora.allocator.spreadsheets import to_csv
 
-        document = write_table(msgspec.json.decode(document)).encode()
-    files.write_whole(out, document)
+        document = to_csv(msgspec.json.decode(document)).encode()
+    files.write_atomically(out, document)
     summary = {"problem": problem, "seed": seed, "settings": overrides, "out": str(out)}
     if places:
         summary |= {"data": places.sources}
-    return Answer(summary, f"{problem} instance of seed {seed} written to {out}")
+    return CommandResult(summary, f"{problem} instance of seed {seed} written to {out}")
 
 
-@verb(extra="solve")
+@cli_command(needs_extra="solve")
 def solve(
     problem: ProblemName,
     instance: InstanceFile,
@@ -118,7 +120,7 @@ def solve(
             "--trace", metavar="FILE.npz", help="Write every time slot to this file, if the problem has time slots."
         ),
     ] = None,
-) -> Answer:
+) -> CommandResult:
     """Solve an instance. Ctrl-C writes the best solution so far."""
     from edgora.allocator import files, registry
 
@@ -152,13 +154,13 @@ def solve(
     bound = "" if summary["bound"] is None else f", bound {summary['bound']:.6f}"
     gap = "" if summary.get("gap") is None else f", gap {100.0 * summary['gap']:.4f} %"
     line = f"{solver}: {objective}{bound}{gap}, {summary['wall_s']:.2f} s; written to {out}"
-    return Answer({**summary, "out": str(out)}, line)
+    return CommandResult({**summary, "out": str(out)}, line)
 
 
-@verb(extra="solve")
+@cli_command(needs_extra="solve")
 def score(
     problem: ProblemName, instance: InstanceFile, solution: Annotated[Path, typer.Option("--solution", metavar="FILE")]
-) -> Answer:
+) -> CommandResult:
     """Check a solution against its instance.
 
     Recomputes the objective, the slack of every constraint, and every claim that the solution makes. Exits with 1 if a
@@ -174,7 +176,7 @@ def score(
     for constraint, slacks in report.slack.items():
         used = [slack for slack in slacks if slack is not None]
         lines.append(f"  least slack of {constraint}: {min(used):.6g}" if used else f"  no {constraint} is used")
-    return Answer(report, *lines, *(f"  {sentence}" for sentence in report.problems), good=report.holds)
+    return CommandResult(report, *lines, *(f"  {sentence}" for sentence in report.problems), success=report.holds)
 
 
 def settings_of(pairs: list[str] | None) -> dict[str, object]:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 from rich.table import Table
 
-from edgora.cli.output import Answer, grid, progress, verb
+from edgora.cli.output import CommandResult, build_table, cli_command, progress
 from edgora.cli.papers import bench_allocator, bench_env, reproduce
 from edgora.wire.errors import Refused
 
@@ -30,7 +30,7 @@ class Rival(StrEnum):
     ETCD = "etcd"
 
 
-@verb(extra="lab")
+@cli_command(needs_extra="lab")
 def gas(
     compare: Annotated[
         bool, typer.Option("--compare", help="Compare the gas of a paid task with that of a trade in other systems.")
@@ -42,7 +42,7 @@ def gas(
             "--least-task", help="Show the minimum payment for a task at various gas prices. Measures nothing."
         ),
     ] = False,
-) -> Answer:
+) -> CommandResult:
     """Measure the gas cost of each contract function on a temporary chain."""
     from edgora.gas.measure import measure_on_fresh_anvil
 
@@ -61,25 +61,32 @@ def gas(
             return _comparison_result(gas_used)
     if gas_by_cause is not None:
         return _profile_result(gas_by_cause)
-    return Answer(gas_used, grid("gas", "what | gas", [(name, f"{value:,}") for name, value in gas_used.items()]))
-
-
-def _comparison_result(gas_used: Mapping[str, int]) -> Answer:
-    from edgora.gas.compare import compare
-    from edgora.gas.paper_trading import measure_paper_trading
-
-    trades = compare(gas_used, measure_paper_trading())
-    rows = [(trade.system, trade.way, f"{trade.gas:,}", trade.source) for trade in trades]
-    return Answer(
-        [trade._asdict() for trade in trades], grid("gas of one trade", "system | trade | gas | source", rows)
+    return CommandResult(
+        gas_used, build_table("gas", "what | gas", [(name, f"{value:,}") for name, value in gas_used.items()])
     )
 
 
-def _break_even_result() -> Answer:
-    from edgora.gas.break_even import COINS, least_tasks
+def _comparison_result(gas_used: Mapping[str, int]) -> CommandResult:
+    from edgora.gas.compare import compare_trades
+    from edgora.gas.paper_trading import measure_paper_trading
 
-    minimums = list(least_tasks())
-    columns = ("gas costs", "a task pays at least", *(f"coin at ${coin:,}" for coin in COINS), "and for gas, alone")
+    trades = compare_trades(gas_used, measure_paper_trading())
+    rows = [(trade.system, trade.way, f"{trade.gas:,}", trade.source) for trade in trades]
+    return CommandResult(
+        [trade._asdict() for trade in trades], build_table("gas of one trade", "system | trade | gas | source", rows)
+    )
+
+
+def _break_even_result() -> CommandResult:
+    from edgora.gas.break_even import COIN_PRICES_USD, break_even_rows
+
+    minimums = list(break_even_rows())
+    columns = (
+        "gas costs",
+        "a task pays at least",
+        *(f"coin at ${coin:,}" for coin in COIN_PRICES_USD),
+        "and for gas, alone",
+    )
     rows = [
         (
             f"{row.gas_gwei:g} gwei",
@@ -89,21 +96,21 @@ def _break_even_result() -> Answer:
         )
         for row in minimums
     ]
-    return Answer([row._asdict() for row in minimums], grid("least task", columns, rows))
+    return CommandResult([row._asdict() for row in minimums], build_table("least task", columns, rows))
 
 
-def _profile_result(profile: Mapping[str, Mapping[str, int]]) -> Answer:
+def _profile_result(profile: Mapping[str, Mapping[str, int]]) -> CommandResult:
     from edgora.gas.profile import CAUSES
 
     rows = [
         (name, *(f"{spent.get(cause, 0):,}" for cause in CAUSES), f"{sum(spent.values()):,}")
         for name, spent in profile.items()
     ]
-    return Answer(profile, grid("gas by cause", ("what", *CAUSES, "sum"), rows))
+    return CommandResult(profile, build_table("gas by cause", ("what", *CAUSES, "sum"), rows))
 
 
 @bench_app.command("spine")
-@verb(extra="lab")
+@cli_command(needs_extra="lab")
 def bench_spine(
     tasks: Annotated[int, typer.Option(help="Number of tasks in each mode.")] = 40,
     mode: Annotated[
@@ -130,7 +137,7 @@ def bench_spine(
     quick: Annotated[
         bool, typer.Option("--quick", help="Run two clients for three seconds, without allocators.")
     ] = False,
-) -> Answer:
+) -> CommandResult:
     """Measure task throughput and the latency of each stage.
 
     Also compares the latency with calling the same kernels directly.
@@ -145,7 +152,7 @@ def bench_spine(
 
     result = measure(tasks, mode or ["embedded", "processes"], progress)
     stages = [
-        grid(
+        build_table(
             f"{run.mode}: {run.tasks_per_s:.2f} tasks/s",
             "stage | tasks | p50 ms | p99 ms | from .. to",
             [(stage.stage, stage.tasks, stage.p50, stage.p99, stage.what) for stage in run.latency_ms],
@@ -154,10 +161,10 @@ def bench_spine(
     ]
     direct = [(call.kernel, call.direct_ms, call.platform_ms, call.ratio) for call in result.direct]
     columns = "kernel | direct ms | through the platform ms | times"
-    return Answer(result, *stages, grid("the same kernels called directly", columns, direct))
+    return CommandResult(result, *stages, build_table("the same kernels called directly", columns, direct))
 
 
-def _bench_load(clients: int, seconds: float, options: "LoadOptions") -> Answer:
+def _bench_load(clients: int, seconds: float, options: "LoadOptions") -> CommandResult:
     from edgora.deploy.benchmarks.load import bench_load
 
     result = bench_load(clients, seconds, progress, options)
@@ -187,8 +194,8 @@ def _bench_load(clients: int, seconds: float, options: "LoadOptions") -> Answer:
             ("given up by their clients", str(overload.given_up), ""),
             ("memory of the largest process", "{} MiB, then {} MiB".format(*overload.memory_mib), ""),
         ]
-    measured = grid(f"{result.clients} clients for {result.seconds:.0f} s", "what | measured | goal", rows)
-    return Answer(result, measured, *_cause_tables(result.causes))
+    measured = build_table(f"{result.clients} clients for {result.seconds:.0f} s", "what | measured | goal", rows)
+    return CommandResult(result, measured, *_cause_tables(result.causes))
 
 
 def _cause_tables(causes: Mapping[str, Mapping[str, float]] | None) -> Iterable[Table]:
@@ -196,14 +203,14 @@ def _cause_tables(causes: Mapping[str, Mapping[str, float]] | None) -> Iterable[
         return []
     parts = sorted({part for split in causes.values() for part in split})
     rows = [(cause, *(split.get(part, 0.0) for part in parts)) for cause, split in causes.items()]
-    return [grid("processor ms each, by cause", ["cause", *parts], rows)]
+    return [build_table("processor ms each, by cause", ["cause", *parts], rows)]
 
 
 @bench_app.command("history")
-@verb(extra="lab")
+@cli_command(needs_extra="lab")
 def bench_history(
     tasks: Annotated[int, typer.Option(help="Number of tasks to complete before the last measurement.")] = 100_000,
-) -> Answer:
+) -> CommandResult:
     """Measure how the costs of a node's ledger and archive grow with history."""
     from edgora.deploy.benchmarks.history import bench_history as measure
 
@@ -220,11 +227,13 @@ def bench_history(
         "disk_mib": "disk, MiB",
     }
     rows = [(label, *(getattr(costs, name) for costs in result.costs)) for name, label in labels.items()]
-    return Answer(result, grid("one node", ["after", *(f"{costs.tasks:,} tasks" for costs in result.costs)], rows))
+    return CommandResult(
+        result, build_table("one node", ["after", *(f"{costs.tasks:,} tasks" for costs in result.costs)], rows)
+    )
 
 
 @bench_app.command("ledger")
-@verb(extra="lab")
+@cli_command(needs_extra="lab")
 def bench_ledger(
     connections: Annotated[
         int, typer.Option(help="Number of connections. Each sends its next request as soon as it gets a response.")
@@ -234,7 +243,7 @@ def bench_ledger(
     against: Annotated[Rival | None, typer.Option(help="Also measure a three-member cluster of this system.")] = None,
     causes: Annotated[bool, typer.Option("--causes", help=_CAUSES_HELP)] = False,
     quick: Annotated[bool, typer.Option("--quick", help="Do one run of one second with 40 connections.")] = False,
-) -> Answer:
+) -> CommandResult:
     """Measure the ledger's throughput and CPU time per transaction.
 
     Four nodes order small signed transactions.
@@ -259,20 +268,20 @@ def bench_ledger(
     ]
     parts = list(dict.fromkeys(part for rate in result.rates for part in rate.cpu_ms))
     costs = [(rate.what, *(rate.cpu_ms.get(part, "") for part in parts), rate.checks) for rate in result.rates]
-    return Answer(
+    return CommandResult(
         result,
-        grid(
+        build_table(
             f"{result.runs} runs of {result.seconds:g} s",
             "what | a second | goal | at half of it, median ms | 99th percentile | goal ",
             rates,
         ),
-        grid("processor ms each", ["what", *parts, "as checks of a signature"], costs),
+        build_table("processor ms each", ["what", *parts, "as checks of a signature"], costs),
         *_cause_tables(result.causes),
     )
 
 
 @bench_app.command("recovery")
-@verb(extra="lab")
+@cli_command(needs_extra="lab")
 def bench_recovery(
     kills: Annotated[int, typer.Option(help="Number of times to kill the primary.")] = 20,
     log_mib: Annotated[int, typer.Option(help="MiB of blocks that a node holds when it restarts.")] = 1024,
@@ -280,7 +289,7 @@ def bench_recovery(
     against: Annotated[
         Rival | None, typer.Option(help="Also kill the leader of a three-member cluster of this system.")
     ] = None,
-) -> Answer:
+) -> CommandResult:
     """Measure the ledger's failover time and a node's restart time.
 
     The failover time is how long no block commits after the primary is killed.
@@ -296,17 +305,17 @@ def bench_recovery(
         rows.append((f"start with {result.log_mib:,} MiB of blocks", f"{result.start_s:.1f} s", "15 s"))
     if result.caught_up_s is not None:
         rows.append((f"start after {result.missed:,} missed transactions", f"{result.caught_up_s:.1f} s", "10 s"))
-    return Answer(result, grid(f"{kills} kills", "what | measured | goal", rows))
+    return CommandResult(result, build_table(f"{kills} kills", "what | measured | goal", rows))
 
 
 @bench_app.command("growth")
-@verb(extra="lab")
+@cli_command(needs_extra="lab")
 def bench_growth(
     phones: Annotated[int, typer.Option(help="Number of phones that each send one task at the same moment.")] = 1_000,
     quick: Annotated[
         bool, typer.Option("--quick", help="Use four live servers, 50 phones and only a few simulations.")
     ] = False,
-) -> Answer:
+) -> CommandResult:
     """Measure how the platform scales with the number of servers.
 
     Runs consortia of growing size live, simulates larger ones in virtual time, and reports where each part reaches its
@@ -344,17 +353,17 @@ def bench_growth(
         for part in result.growth
     ]
     crowd = result.crowd.live
-    return Answer(
+    return CommandResult(
         result,
-        grid("live, and the same simulated", columns, comparison),
+        build_table("live, and the same simulated", columns, comparison),
         f"no more than {result.steady[-1].live.servers} servers live: {result.live_end}",
         f"{crowd.delivered:,} of {crowd.phones:,} phones that came at once were served within {crowd.seconds:g} s",
-        grid(
+        build_table(
             "simulated, a host for each server",
             "consortia | servers in each | phones | tasks/s | median ms | block ms | messages a block | KiB | cores in use",
             hosts,
         ),
-        grid("growth", "what | against | measured | exponent", growth_rows),
+        build_table("growth", "what | against | measured | exponent", growth_rows),
         *(f"{part.what}, by {part.against}: {part.gives_out}" for part in result.growth),
     )
 

@@ -5,12 +5,12 @@ from typing import Annotated
 import typer
 
 from edgora.cli.options import LOCAL_NODES, Json
-from edgora.cli.output import announce_server, verb
+from edgora.cli.output import announce_server, cli_command
 
 __all__ = ["app_commands"]
 
 
-@verb(extra="node")
+@cli_command(needs_extra="node")
 def board(
     node: Annotated[
         list[str] | None,
@@ -37,10 +37,10 @@ def board(
 
     Browsers query the nodes directly, so each node must list the page's address in EDGORA_CORS_ORIGINS.
     """
-    from edgora.board.app import listen_at, run_board
+    from edgora.board.app import parse_listen_address, run_board
     from edgora.board.settings import BoardSettings, board_origins
 
-    host, port = listen_at(listen)
+    host, port = parse_listen_address(listen)
     nodes = tuple(node or LOCAL_NODES[:1])
     settings = BoardSettings(nodes=nodes, inside=inside, host=host, port=port, scenario=scenario, faults=faults)
     [page, *_] = board_origins(host, port)

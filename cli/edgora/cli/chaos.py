@@ -5,13 +5,13 @@ from typing import Annotated
 
 import typer
 
-from edgora.cli.options import Settings
-from edgora.cli.output import Answer, grid, progress, verb
+from edgora.cli.options import ScenarioOverrides
+from edgora.cli.output import CommandResult, build_table, cli_command, progress
 
 __all__ = ["app_commands"]
 
 
-@verb(extra="node")
+@cli_command(needs_extra="node")
 def chaos(
     scenario: Annotated[
         Path | None,
@@ -21,7 +21,7 @@ def chaos(
             "random faults.",
         ),
     ] = None,
-    settings: Settings = None,
+    settings: ScenarioOverrides = None,
     seconds: Annotated[
         float | None, typer.Option(help="Seconds during which faults are injected. Default: as in the scenario.")
     ] = None,
@@ -33,7 +33,7 @@ def chaos(
             "--folder", help="Keep ledgers and logs in this folder. Default: keep them only if something is lost."
         ),
     ] = None,
-) -> Answer:
+) -> CommandResult:
     """Break the nodes of a test platform, and check that nothing is lost.
 
     Starts a platform, breaks its nodes under load, and heals them. Exits with 1 if an accepted task, a wei or a vote is
@@ -64,7 +64,7 @@ def chaos(
         ("losses", len(result.losses)),
     ]
     lines = [*result.losses, f"ledgers, logs and schedule: {result.folder}"] if result.folder else result.losses
-    return Answer(result, grid("chaos", "what | result", rows), *lines, good=not result.losses)
+    return CommandResult(result, build_table("chaos", "what | result", rows), *lines, success=not result.losses)
 
 
 def app_commands(app: typer.Typer) -> None:

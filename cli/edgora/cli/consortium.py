@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from edgora.cli.options import LOCAL_NODES
-from edgora.cli.output import Answer, grid, progress, verb
+from edgora.cli.output import CommandResult, build_table, cli_command, progress
 
 if TYPE_CHECKING:
-    from edgora.deploy.membership import Validators
+    from edgora.deploy.membership import ValidatorStatus
 
 __all__ = ["app_commands"]
 
@@ -20,7 +20,7 @@ consortium_app = typer.Typer(
 
 
 @consortium_app.command("upgrade")
-@verb(extra="node")
+@cli_command(needs_extra="node")
 def consortium_upgrade(
     home: Annotated[
         Path | None,
@@ -28,33 +28,33 @@ def consortium_upgrade(
     ] = None,
     from_height: Annotated[int, typer.Option("--from", min=0, help="Block height from which the approval counts.")] = 0,
     node: Annotated[str, typer.Option("--node", help="Without --home: URL of a node to ask.")] = LOCAL_NODES[0],
-) -> Answer:
+) -> CommandResult:
     """Show or approve an upgrade of the ledger's rules.
 
     Shows the active version of the rules and who has approved the newest version. With --home, approves it. The newest
     version takes effect a few blocks after a quorum has approved it. Install this release on every node first.
     """
-    from edgora.deploy.upgrade import approve, rules_status
+    from edgora.deploy.upgrade import approve, fetch_rules_status
 
-    status = rules_status(node) if home is None else approve(home, from_height)
+    status = fetch_rules_status(node) if home is None else approve(home, from_height)
     lines = [f"version {status.version} of the rules holds"]
     if status.upcoming is not None:
         lines.append(f"version {status.upcoming.version} holds from block {status.upcoming.height:,} on")
     elif status.version < status.newest:
         lines.append(f"version {status.newest} needs approval by {status.quorum} validators. {status.changes}")
     rows = [(n.server, n.release or "no answer", n.knows or "-", n.approved or "-") for n in status.nodes]
-    return Answer(status, *lines, grid("nodes", "server | release | knows version | has approved", rows))
+    return CommandResult(status, *lines, build_table("nodes", "server | release | knows version | has approved", rows))
 
 
 @consortium_app.command("members")
-@verb(extra="node")
+@cli_command(needs_extra="node")
 def consortium_members(
     node: Annotated[str, typer.Option("--node", help="URL of a node to ask.")] = LOCAL_NODES[0],
-) -> Answer:
+) -> CommandResult:
     """Show the validators, and any decided or proposed changes to them."""
-    from edgora.deploy.membership import validators
+    from edgora.deploy.membership import fetch_validators
 
-    return _members_result(validators(node))
+    return _members_result(fetch_validators(node))
 
 
 _Home = Annotated[
@@ -67,8 +67,8 @@ _MEMBER_ARGUMENT = typer.Argument(
 
 
 @consortium_app.command("add")
-@verb(extra="node")
-def consortium_add(member: Annotated[list[Path], _MEMBER_ARGUMENT], home: _Home) -> Answer:
+@cli_command(needs_extra="node")
+def consortium_add(member: Annotated[list[Path], _MEMBER_ARGUMENT], home: _Home) -> CommandResult:
     """Approve adding validators.
 
     They join once a quorum has approved the same change.
@@ -77,11 +77,11 @@ def consortium_add(member: Annotated[list[Path], _MEMBER_ARGUMENT], home: _Home)
 
 
 @consortium_app.command("remove")
-@verb(extra="node")
+@cli_command(needs_extra="node")
 def consortium_remove(
     server: Annotated[list[int], typer.Argument(metavar="SERVER", min=0, help="Number of a server to remove.")],
     home: _Home,
-) -> Answer:
+) -> CommandResult:
     """Approve removing validators.
 
     They leave once a quorum has approved the same change.
@@ -90,18 +90,18 @@ def consortium_remove(
 
 
 @consortium_app.command("rotate")
-@verb(extra="node")
+@cli_command(needs_extra="node")
 def consortium_rotate(
     old: Annotated[int, typer.Argument(metavar="OLD", min=0, help="Number of the server that leaves.")],
     member: Annotated[Path, _MEMBER_ARGUMENT],
     home: _Home,
-) -> Answer:
+) -> CommandResult:
     """Approve replacing a validator, for a new machine or new keys."""
     return _approve_change(home, joining=[member], leaving=[old])
 
 
 @consortium_app.command("reward")
-@verb(extra="node")
+@cli_command(needs_extra="node")
 def consortium_reward(
     amount: Annotated[
         str, typer.Argument(metavar="AMOUNT", help="Limit on the total of all rewards ever paid, such as 2.5ether.")
@@ -111,21 +111,21 @@ def consortium_reward(
         typer.Option("--homes", help="Folder that contains deployer/deployer.key, as created by `edgora genesis`."),
     ],
     node: Annotated[str, typer.Option("--node", help="URL of a node.")] = LOCAL_NODES[0],
-) -> Answer:
+) -> CommandResult:
     """Fund rewards for the servers that publish batches.
 
     This applies to a consortium with work rounds. Rewards are paid from the deposit of the deployer's address. Add to
     that deposit with `edgora wallet deposit --for ADDRESS`.
     """
-    from edgora.deploy.approvals import file_pool
-    from edgora.wire.coins import ether, wei_of
+    from edgora.deploy.approvals import fund_reward_pool
+    from edgora.wire.coins import format_ether, parse_wei
 
-    wei = wei_of(amount, "amount")
-    file_pool(homes, node, wei)
-    return Answer({"cap": str(wei)}, f"rewards may take {ether(wei)} in all")
+    wei = parse_wei(amount, "amount")
+    fund_reward_pool(homes, node, wei)
+    return CommandResult({"cap": str(wei)}, f"rewards may take {format_ether(wei)} in all")
 
 
-def _approve_change(home: Path, joining: Iterable[Path], leaving: Sequence[int]) -> Answer:
+def _approve_change(home: Path, joining: Iterable[Path], leaving: Sequence[int]) -> CommandResult:
     from edgora.deploy.founding import read_member
     from edgora.deploy.membership import approve
 
@@ -134,7 +134,7 @@ def _approve_change(home: Path, joining: Iterable[Path], leaving: Sequence[int])
         return _members_result(approve(home, documents, leaving))
 
 
-def _members_result(membership: "Validators") -> Answer:
+def _members_result(membership: "ValidatorStatus") -> CommandResult:
     def join_numbers(servers: Iterable[int]) -> str:
         return ", ".join(map(str, servers))
 
@@ -148,7 +148,7 @@ def _members_result(membership: "Validators") -> Answer:
         approvers = join_numbers(proposal.approved_by)
         lines.append(f"servers {next_servers}: approved by {approvers}; {membership.quorum} approvals are needed")
     rows = [(member.server, member.address, member.endpoint or "as at the start") for member in membership.validators]
-    return Answer(membership, *lines, grid("validators", "server | signer | links", rows))
+    return CommandResult(membership, *lines, build_table("validators", "server | signer | links", rows))
 
 
 def app_commands(app: typer.Typer) -> None:

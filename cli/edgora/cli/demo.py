@@ -7,17 +7,17 @@ from typing import Annotated
 import msgspec
 import typer
 
-from edgora.cli.options import Lan, LanAddress, ScenarioFile, Settings, lan_address
-from edgora.cli.output import Answer, progress, verb
+from edgora.cli.options import Lan, LanAddress, ScenarioFile, ScenarioOverrides, lan_address
+from edgora.cli.output import CommandResult, cli_command, progress
 from edgora.wire.errors import Refused
 
 __all__ = ["app_commands"]
 
 
-@verb(extra="lab")
+@cli_command(needs_extra="lab")
 def demo(
     scenario: ScenarioFile = None,
-    settings: Settings = None,
+    settings: ScenarioOverrides = None,
     keep: Annotated[
         Path | None,
         typer.Option("--keep", help="Keep ledgers and keys in this folder. Default: delete them at the end."),
@@ -30,7 +30,7 @@ def demo(
     ] = None,
     lan: Lan = False,
     address: LanAddress = None,
-) -> Answer:
+) -> CommandResult:
     """Run a complete platform in this process.
 
     Starts a blockchain, the servers (four by default), and simulated devices that send tasks. Prints a report at the
@@ -47,7 +47,9 @@ def demo(
         from edgora.cli.report import format_report
 
         report = run_demo(scenario, settings or [], keep, progress)
-        return Answer({**msgspec.structs.asdict(report), "good": report.good}, *format_report(report), good=report.good)
+        return CommandResult(
+            {**msgspec.structs.asdict(report), "good": report.good}, *format_report(report), success=report.good
+        )
     tasks_per_minute = SERVED_PER_MINUTE if rate is None else rate
     run = run_serving(scenario, settings or [], keep, progress, tasks_per_minute, lan_host)
     states = Counter(record.state for record in run.records)
@@ -55,7 +57,7 @@ def demo(
     ended = states["SETTLED"] + states["REFUNDED"]
     document = {"tasks": tasks, "settled": states["SETTLED"], "refunded": states["REFUNDED"], "wall_ms": run.wall_ms}
     summary = f"{ended} of {tasks} tasks settled or refunded in {run.wall_ms / 1000:.0f} s"
-    return Answer(document, summary, good=ended == tasks)
+    return CommandResult(document, summary, success=ended == tasks)
 
 
 def app_commands(app: typer.Typer) -> None:

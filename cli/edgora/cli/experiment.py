@@ -19,16 +19,16 @@ from rich.table import Table
 
 from edgora import __version__
 from edgora.allocator import papers
-from edgora.cli.allocate import PAPERS, Data, Settings, parse_value, settings_of
+from edgora.cli.allocate import PAPER_NAMES, Settings, TraceFiles, parse_value, settings_of
 from edgora.cli.learning import seed_range
-from edgora.cli.options import On, parse_pairs
-from edgora.cli.output import Answer, grid, progress, verb
-from edgora.cli.papers import one_thread
+from edgora.cli.options import Workers, parse_pairs
+from edgora.cli.output import CommandResult, build_table, cli_command, progress
+from edgora.cli.papers import limit_to_one_thread
 from edgora.wire.errors import Refused
 
 if TYPE_CHECKING:
-    from edgora.allocator.experiment import Plan, SweepProgress, Work
-    from edgora.allocator.experiment.results import Line
+    from edgora.allocator.experiment import SweepGrid, SweepProgress, Work
+    from edgora.allocator.experiment.results import FigureMean
     from edgora.allocator.learn import Statistic
     from edgora.allocator.traces import Trace
 
@@ -43,13 +43,13 @@ def app_commands(app: typer.Typer) -> None:
     app.command()(experiment)
 
 
-@verb(extra="solve")
+@cli_command(needs_extra="solve")
 def experiment(
     name: Annotated[
         str,
         typer.Argument(
             metavar="NAME",
-            help=f"A problem ({PAPERS}), or a scenario for a whole platform: demo, a file, or one that comes with Edgora, "
+            help=f"A problem ({PAPER_NAMES}), or a scenario for a whole platform: demo, a file, or one that comes with Edgora, "
             "as tcr.toml.",
         ),
     ],
@@ -69,19 +69,19 @@ def experiment(
     show: Annotated[
         list[str] | None, typer.Option("--show", metavar="FIGURE", help="Metric to show and plot; may be repeated.")
     ] = None,
-    data: Data = None,
-    on: On = "here",
-) -> Answer:
+    data: TraceFiles = None,
+    on: Workers = "here",
+) -> CommandResult:
     """Run a problem or a platform for every combination of settings and seeds.
 
     After Ctrl-C, run the same command again to resume.
     """
-    one_thread()
-    from edgora.adapters.workers import workers
-    from edgora.allocator.experiment import Plan, Results, run
-    from edgora.allocator.experiment.pieces import commit
+    limit_to_one_thread()
+    from edgora.adapters.workers import open_workers
+    from edgora.allocator.experiment import Results, SweepGrid, run_pieces
+    from edgora.allocator.experiment.pieces import git_commit
     from edgora.allocator.experiment.results import require_pyarrow
-    from edgora.allocator.reproduce.item import machine
+    from edgora.allocator.reproduce.item import describe_machine
     from edgora.allocator.traces import read_trace
 
     papers.add_cwd_to_path()
@@ -91,10 +91,10 @@ def experiment(
     is_scenario = name not in papers.names()
     if traces and is_scenario:
         fixed |= {"fleet.arrivals": _arrivals_file(traces)}
-    plan = Plan(fixed, _parse_sweep(sweep), seed_range(seeds))
+    plan = SweepGrid(fixed, _parse_sweep(sweep), seed_range(seeds))
     work = _select_work(name, plan, out, traces)
-    with workers(on) as pool, progress.status(f"0 of {len(plan):,} pieces") as status:
-        outcome = run(work, plan, out, _progress_reporter(status), pool)
+    with open_workers(on) as pool, progress.status(f"0 of {len(plan):,} pieces") as status:
+        outcome = run_pieces(work, plan, out, _progress_reporter(status), pool)
     results = Results(plan, outcome.pieces)
     metadata = {
         "name": name,
@@ -104,16 +104,16 @@ def experiment(
         "sweep": plan.swept,
         "seeds": (plan.seeds[0], plan.seeds[-1]),
         "version": __version__,
-        "commit": commit(),
-        "machine": machine(),
+        "commit": git_commit(),
+        "machine": describe_machine(),
         "pieces": len(outcome.pieces),
         "of": len(plan),
     }
     files = [results.write(out, metadata)]
-    metrics = show or [figure for figure in work.shown if figure in results.figures()]
+    metrics = show or [figure for figure in work.default_figures if figure in results.numeric_figures()]
     lines = results.lines(metrics)  # one for each metric and combination of settings
-    files += results.draw(out, name, lines)
-    reused = len(outcome.pieces) - outcome.new
+    files += results.save_plot(out, name, lines)
+    reused = len(outcome.pieces) - outcome.added_count
     summary = f"{len(outcome.pieces)} of {len(plan)} pieces" + (f", {reused} of them from earlier" if reused else "")
     if not outcome.finished:
         summary += "; the same command goes on from here"
@@ -130,17 +130,17 @@ def experiment(
         "out": str(out),
         "files": files,
     }
-    return Answer(
+    return CommandResult(
         document,
         summary,
         *_result_tables(name, lines),
         *problems,
         f"{', '.join(files)} written to {out}",
-        good=not failed,
+        success=not failed,
     )
 
 
-def _result_tables(name: str, lines: "Sequence[Line]") -> list[Table]:
+def _result_tables(name: str, lines: "Sequence[FigureMean]") -> list[Table]:
     """Return a list with the results table, or an empty list if there are no results.
 
     The table has a row per combination of settings and a column per metric. Each cell shows the mean and the half-width
@@ -148,7 +148,7 @@ def _result_tables(name: str, lines: "Sequence[Line]") -> list[Table]:
     """
     if not lines:
         return []
-    rows: dict[str, list[Line]] = {}
+    rows: dict[str, list[FigureMean]] = {}
     for line in lines:
         rows.setdefault(_as_json(line.settings), []).append(line)
     metrics = list(dict.fromkeys(line.figure for line in lines))
@@ -158,7 +158,7 @@ def _result_tables(name: str, lines: "Sequence[Line]") -> list[Table]:
         intervals = {line.figure: _format_interval(line.value) for line in row}
         seed_counts = " or ".join(sorted({str(line.seeds) for line in row}, key=int))
         cells.append([*row[0].settings.values(), *(intervals.get(figure, "-") for figure in metrics), seed_counts])
-    return [grid(name, columns, cells)]
+    return [build_table(name, columns, cells)]
 
 
 def _format_interval(value: "Statistic") -> str:
@@ -174,7 +174,7 @@ def _arrivals_file(traces: "Sequence[Trace]") -> str:
     return traces[0].source.file
 
 
-def _select_work(name: str, plan: "Plan", out: Path, traces: "Sequence[Trace]") -> "Work":
+def _select_work(name: str, plan: "SweepGrid", out: Path, traces: "Sequence[Trace]") -> "Work":
     """Return the work that `name` stands for.
 
     A problem's name means solving that problem, or training its learners if the plan sets `algo`. Any other name is a
@@ -182,10 +182,10 @@ def _select_work(name: str, plan: "Plan", out: Path, traces: "Sequence[Trace]") 
     """
     if name in papers.names():
         from edgora.allocator.experiment import ProblemWork, TrainingWork
-        from edgora.allocator.neighbourhoods import places_of
+        from edgora.allocator.neighbourhoods import positions_from_traces
 
         if "algo" not in {*plan.fixed, *plan.swept}:
-            return ProblemWork(name, places_of(traces) if traces else None)
+            return ProblemWork(name, positions_from_traces(traces) if traces else None)
         if traces:
             raise Refused("learners learn from drawn slots", field="--data", fix="leave --data out")
         return TrainingWork(name, out)
@@ -195,7 +195,7 @@ def _select_work(name: str, plan: "Plan", out: Path, traces: "Sequence[Trace]") 
         return ScenarioWork(name)
     except Refused as refused:
         if not Path(name).exists() and refused.field == "scenario":
-            fix = f"name one of {PAPERS}, or demo, or a scenario's file"
+            fix = f"name one of {PAPER_NAMES}, or demo, or a scenario's file"
             raise Refused(f"{name} is neither a problem nor a scenario", field="NAME", fix=fix) from None
         raise
 

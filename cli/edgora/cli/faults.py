@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Annotated
 import msgspec
 import typer
 
-from edgora.cli.options import Folder, Json
-from edgora.cli.output import Answer, announce_server, grid, verb
+from edgora.cli.options import Json, RunFolder
+from edgora.cli.output import CommandResult, announce_server, build_table, cli_command
 from edgora.wire.errors import Refused
 
 if TYPE_CHECKING:
@@ -26,7 +26,7 @@ def _require_faults_allowed(scenario: "Scenario") -> None:
         )
 
 
-@verb()
+@cli_command()
 def break_(
     node: Annotated[
         int | None, typer.Argument(help="Number of the node. Omit it to show the state of all nodes.")
@@ -38,7 +38,7 @@ def break_(
         str | None, typer.Argument(help="With lie: equivocate, false_allocation, false_result or false_seal.")
     ] = None,
     board: Annotated[str, typer.Option("--board", help="URL of the platform's web page.")] = "http://127.0.0.1:8080",
-) -> Answer:
+) -> CommandResult:
     """Break a node on purpose, or heal it.
 
     The platform's scenario must allow faults.
@@ -58,10 +58,10 @@ def break_(
             raise Refused(f"{field}: {sentence}", field=field, fix="see `edgora break --help`") from None
         states = (asyncio.run(client.act(order)),)
     rows = [(fault.index, fault.state, fault.lie or "none") for fault in states]
-    return Answer({"nodes": states}, grid("faults", "node | state | lie", rows))
+    return CommandResult({"nodes": states}, build_table("faults", "node | state | lie", rows))
 
 
-@verb(extra="node")
+@cli_command(needs_extra="node")
 def faults(
     project: Annotated[str, typer.Option("--project", help="Compose project whose nodes may be broken.")],
     scenario: Annotated[Path, typer.Option("--scenario", help="The project's scenario file, which must allow faults.")],
@@ -84,12 +84,12 @@ def faults(
 
     from edgora.adapters.docker_faults import DockerFaults
     from edgora.adapters.system_clock import SystemClock
-    from edgora.board.app import listen_at
+    from edgora.board.app import parse_listen_address
     from edgora.board.faults import fault_service
     from edgora.deploy.scenario import load
 
     _require_faults_allowed(load(scenario))
-    host, port = listen_at(listen)
+    host, port = parse_listen_address(listen)
 
     async def serve() -> None:
         injector = DockerFaults(socket, project, SystemClock())
@@ -113,7 +113,7 @@ def faults(
     asyncio.run(serve())
 
 
-@verb(extra="node")
+@cli_command(needs_extra="node")
 def node_lie(
     word: Annotated[
         str | None, typer.Argument(help="equivocate, false_allocation, false_result, false_seal, or none.")
@@ -121,15 +121,15 @@ def node_lie(
     home: Annotated[Path, typer.Option("--home", help="The node's own folder, with its keys and data.")] = Path(
         "/node"
     ),
-    folder: Folder = Path("/genesis"),
-) -> Answer:
+    folder: RunFolder = Path("/genesis"),
+) -> CommandResult:
     """Make a node lie to the others, or show its current lie.
 
     The node's scenario must allow faults.
     """
     from edgora.deploy.run_folder import read_genesis, read_scenario
     from edgora.deploy.supervise import lie_file
-    from edgora.node.lies import LieFile, chosen_lie
+    from edgora.node.lies import LieFile, parse_lie
 
     read_genesis(folder)  # raises Refused if this is not a run folder
     _require_faults_allowed(read_scenario(folder))
@@ -137,9 +137,9 @@ def node_lie(
         raise Refused(f"{home} is not a node's folder", field="home", fix="give --home run/node0")
     stored_lie = LieFile(lie_file(home))
     if word is not None:
-        stored_lie.choose(chosen_lie(word))
+        stored_lie.choose(parse_lie(word))
     current_lie = stored_lie()  # reads the file
-    return Answer({"lie": current_lie}, current_lie or "none")
+    return CommandResult({"lie": current_lie}, current_lie or "none")
 
 
 def app_commands(app: typer.Typer) -> None:

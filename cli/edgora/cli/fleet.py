@@ -8,20 +8,20 @@ from typing import Annotated
 
 import typer
 
-from edgora.cli.operations import until_available
-from edgora.cli.options import Nodes, Pin, ScenarioFile, Settings, nodes_or_local
-from edgora.cli.output import Answer, progress, verb
+from edgora.cli.operations import retry_until_available
+from edgora.cli.options import GenesisId, NodeUrls, ScenarioFile, ScenarioOverrides, nodes_or_local
+from edgora.cli.output import CommandResult, cli_command, progress
 from edgora.wire.errors import Unavailable
 
 __all__ = ["app_commands"]
 
 
-@verb(extra="solve")
+@cli_command(needs_extra="solve")
 def fleet(
     scenario: ScenarioFile = None,
-    settings: Settings = None,
-    node: Nodes = None,
-    genesis_id: Pin = None,
+    settings: ScenarioOverrides = None,
+    node: NodeUrls = None,
+    genesis_id: GenesisId = None,
     inside: Annotated[
         bool, typer.Option("--inside", help="Use the nodes' internal addresses on the deployment's own network.")
     ] = False,
@@ -43,7 +43,7 @@ def fleet(
             "tasks.",
         ),
     ] = None,
-) -> Answer:
+) -> CommandResult:
     """Send tasks from simulated devices to a running platform.
 
     The scenario describes the devices. Give --node once for each server, in order. Exits with 1 if a task was neither
@@ -79,7 +79,7 @@ def fleet(
             fleet_settings = with_duration(fleet_settings, per_minute, minutes)
         urls = dict(enumerate(nodes_or_local(node)))  # by server number
         async with AsyncClient(list(urls.values()), genesis_id=genesis_id, inside=inside) as client:
-            positions = await until_available(partial(fetch_positions, client))
+            positions = await retry_until_available(partial(fetch_positions, client))
         with contextlib.closing(open_tracing("client", "fleet", from_environment(os.environ))) as spans:
             return await run_fleet(
                 fleet_settings,
@@ -99,7 +99,7 @@ def fleet(
     ended = sum(record.state in {"SETTLED", "REFUNDED"} for record in outcome.records)
     tasks = len(outcome.records)
     summary = f"{ended} of {tasks} tasks settled or refunded in {outcome.wall_ms / 1000:.1f} s"
-    return Answer(outcome, summary, good=ended == tasks)
+    return CommandResult(outcome, summary, success=ended == tasks)
 
 
 def app_commands(app: typer.Typer) -> None:

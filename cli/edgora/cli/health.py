@@ -6,8 +6,8 @@ from typing import Annotated
 
 import typer
 
-from edgora.cli.options import TIMEOUT_S, Nodes, Timeout
-from edgora.cli.output import Answer, grid, progress, verb
+from edgora.cli.options import TIMEOUT_S, NodeUrls, Timeout
+from edgora.cli.output import CommandResult, build_table, cli_command, progress
 
 __all__ = ["app_commands"]
 
@@ -15,7 +15,7 @@ _LOCAL_PORTS = (8080, 8100, 8110, 8120, 8130, 8545)
 """The ports of a local platform: the board, the four nodes and the chain."""
 
 
-@verb(extra="node")
+@cli_command(needs_extra="node")
 def doctor(
     node: Annotated[
         list[str] | None, typer.Option("--node", help="Also check the running node at this URL; may be repeated.")
@@ -33,18 +33,18 @@ def doctor(
         ),
     ] = Path(),
     slots: Annotated[int, typer.Option(help="Number of parallel tasks in the speed test; 0 skips the test.")] = 2,
-) -> Answer:
+) -> CommandResult:
     """Check whether this machine is ready to run a node.
 
     Checks ports, disk, clocks, chain and WASM engine, and measures the speed that a node here can advertise.
     """
     from edgora.deploy.doctor import examine
-    from edgora.deploy.founding import founders
+    from edgora.deploy.founding import read_founders
     from edgora.deploy.run_folder import read_genesis, read_scenario
 
     has_genesis = (folder / "genesis.bin").exists()
     engine = read_genesis(folder).engine if has_genesis else None
-    members = founders(folder) if has_genesis and not node else []
+    members = read_founders(folder) if has_genesis and not node else []
     scenario = read_scenario(folder) if (folder / "scenario.json").exists() else None
     checks_deployment = bool(node or rpc or members)
     default_ports = () if checks_deployment else _LOCAL_PORTS
@@ -64,18 +64,20 @@ def doctor(
         )
     good = all(finding.verdict != "bad" for finding in findings)
     rows = [(finding.name, finding.verdict, finding.sentence, finding.fix or "") for finding in findings]
-    return Answer({"ok": good, "findings": findings}, grid("doctor", "what | verdict | finding | fix", rows), good=good)
+    return CommandResult(
+        {"ok": good, "findings": findings}, build_table("doctor", "what | verdict | finding | fix", rows), success=good
+    )
 
 
-@verb()
-def status(node: Nodes = None, timeout: Timeout = TIMEOUT_S) -> Answer:
+@cli_command()
+def status(node: NodeUrls = None, timeout: Timeout = TIMEOUT_S) -> CommandResult:
     """Show what consensus is waiting for on each node.
 
     Nodes that you do not list are discovered through the ones that you do.
     """
-    from edgora.cli.top_source import Watch, query_nodes
+    from edgora.cli.top_source import NodePoller, query_nodes
 
-    probes = query_nodes(node, timeout, Watch.views)
+    probes = query_nodes(node, timeout, NodePoller.probe_nodes)
     entries, rows = [], []
     for probe in probes:
         sentence = probe.problem if probe.status is None else probe.status.sentence
@@ -84,7 +86,7 @@ def status(node: Nodes = None, timeout: Timeout = TIMEOUT_S) -> Answer:
         view = probe.status.view if probe.status else "-"
         rows.append((probe.url, height, view, sentence))
     good = any(probe.status is not None for probe in probes)
-    return Answer({"nodes": entries}, grid("consensus", "node | height | view | why", rows), good=good)
+    return CommandResult({"nodes": entries}, build_table("consensus", "node | height | view | why", rows), success=good)
 
 
 def app_commands(app: typer.Typer) -> None:

@@ -15,12 +15,12 @@ import msgspec
 import typer
 
 from edgora.cli.allocate import ProblemName, Seed, Settings, settings_of
-from edgora.cli.learning import LearnedName, seed_range
+from edgora.cli.learning import LearnableProblem, seed_range
 from edgora.cli.options import Json
-from edgora.cli.output import Answer, announce_server, grid, progress, verb
+from edgora.cli.output import CommandResult, announce_server, build_table, cli_command, progress
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
-from edgora.wire.problems import error_in
-from edgora.wire.text import text_of
+from edgora.wire.problems import error_from_response
+from edgora.wire.text import decode_text
 
 if TYPE_CHECKING:
     import httpx2
@@ -40,36 +40,36 @@ _MAX_RECONNECTS = 5
 """How often in a row `_watch` reconnects before it gives up."""
 _FINAL_STATES = frozenset({"finished", "failed", "cancelled", "interrupted"})
 
-Allocator = Annotated[
+AllocatorUrl = Annotated[
     str,
     typer.Option(
         "--allocator", metavar="URL", envvar="EDGORA_ALLOCATOR", help="URL of the allocator that runs the jobs."
     ),
 ]
 JobId = Annotated[str, typer.Argument(metavar="ID")]
-Watch = Annotated[bool, typer.Option("--watch", help="Show progress until the job ends.")]
+WatchFlag = Annotated[bool, typer.Option("--watch", help="Show progress until the job ends.")]
 _LOCAL_ALLOCATOR = "http://127.0.0.1:8190"
 
-jobs = typer.Typer(name="jobs", help="Run long jobs on an allocator: train, evaluate, solve.", no_args_is_help=True)
-submit = typer.Typer(name="submit", help="Queue a job.", no_args_is_help=True)
-jobs.add_typer(submit)
+jobs_app = typer.Typer(name="jobs", help="Run long jobs on an allocator: train, evaluate, solve.", no_args_is_help=True)
+submit_app = typer.Typer(name="submit", help="Queue a job.", no_args_is_help=True)
+jobs_app.add_typer(submit_app)
 
 
 def app_commands(app: typer.Typer) -> None:
-    """Register the `jobs` command group."""
-    app.add_typer(jobs)
+    """Register the `jobs_app` command group."""
+    app.add_typer(jobs_app)
 
 
-@submit.command()
-@verb()
+@submit_app.command()
+@cli_command()
 def train(
-    problem: LearnedName,
+    problem: LearnableProblem,
     algo: Annotated[str, typer.Option("--algo", metavar="NAME", help="One of the problem's learners.")],
     seed: Seed = 0,
     settings: Settings = None,
-    watch: Watch = False,
-    allocator: Allocator = _LOCAL_ALLOCATOR,
-) -> Answer:
+    watch: WatchFlag = False,
+    allocator: AllocatorUrl = _LOCAL_ALLOCATOR,
+) -> CommandResult:
     """Queue a job that trains a policy, like `edgora train`.
 
     Download the trained policy with `edgora jobs fetch`.
@@ -78,10 +78,10 @@ def train(
     return _queued_result(_request(allocator, "POST", "/jobs", request), allocator, watch=watch)
 
 
-@submit.command()
-@verb()
+@submit_app.command()
+@cli_command()
 def evaluate(
-    problem: LearnedName,
+    problem: LearnableProblem,
     policy: Annotated[
         str,
         typer.Option("--policy", metavar="NAME|job:ID", help="A solver, or the policy that a training job produced."),
@@ -89,9 +89,9 @@ def evaluate(
     seeds: Annotated[str, typer.Option("--seeds", metavar="A..B", help="Range of environment seeds, inclusive.")],
     settings: Settings = None,
     trace: Annotated[bool, typer.Option("--trace", help="Also write trace.npz.")] = False,
-    watch: Watch = False,
-    allocator: Allocator = _LOCAL_ALLOCATOR,
-) -> Answer:
+    watch: WatchFlag = False,
+    allocator: AllocatorUrl = _LOCAL_ALLOCATOR,
+) -> CommandResult:
     """Queue a job that evaluates a policy, like `edgora evaluate`."""
     seed_numbers = seed_range(seeds)
     request = {
@@ -105,8 +105,8 @@ def evaluate(
     return _queued_result(_request(allocator, "POST", "/jobs", request), allocator, watch=watch)
 
 
-@submit.command()
-@verb()
+@submit_app.command()
+@cli_command()
 def solve(
     problem: ProblemName,
     solver: Annotated[str, typer.Option("--solver", metavar="NAME", help="One of the problem's solvers.")],
@@ -124,9 +124,9 @@ def solve(
     trace: Annotated[
         bool, typer.Option("--trace", help="Also write trace.npz, if the problem has time slots.")
     ] = False,
-    watch: Watch = False,
-    allocator: Allocator = _LOCAL_ALLOCATOR,
-) -> Answer:
+    watch: WatchFlag = False,
+    allocator: AllocatorUrl = _LOCAL_ALLOCATOR,
+) -> CommandResult:
     """Queue a job that solves an instance, like `edgora draw` and `edgora solve`."""
     request: Document = {
         "kind": "solve",
@@ -141,21 +141,21 @@ def solve(
     }
     if instance is not None:
         try:
-            text = text_of(instance.read_bytes(), str(instance), "--instance")
+            text = decode_text(instance.read_bytes(), str(instance), "--instance")
             request["instance"] = msgspec.json.decode(text, type=Document)
         except (OSError, msgspec.DecodeError, UnicodeDecodeError) as error:
             raise Refused(f"--instance {instance} cannot be read: {error}", field="--instance") from None
     return _queued_result(_request(allocator, "POST", "/jobs", request), allocator, watch=watch)
 
 
-@jobs.command("list")
-@verb()
+@jobs_app.command("list")
+@cli_command()
 def listing(
     state: Annotated[
         str | None, typer.Option("--state", help="Only jobs in this state: queued, running, finished, failed, ...")
     ] = None,
-    allocator: Allocator = _LOCAL_ALLOCATOR,
-) -> Answer:
+    allocator: AllocatorUrl = _LOCAL_ALLOCATOR,
+) -> CommandResult:
     """List jobs, newest first."""
     page = _request(allocator, "GET", "/jobs" if state is None else f"/jobs?state={state}")
     rows = [
@@ -169,19 +169,19 @@ def listing(
         )
         for job in page["items"]
     ]
-    return Answer(page, grid(f"jobs at {allocator}", "id | kind | problem | state | done | why", rows))
+    return CommandResult(page, build_table(f"jobs at {allocator}", "id | kind | problem | state | done | why", rows))
 
 
-@jobs.command("show")
-@verb()
-def one(job: JobId, allocator: Allocator = _LOCAL_ALLOCATOR) -> Answer:
+@jobs_app.command("show")
+@cli_command()
+def one(job: JobId, allocator: AllocatorUrl = _LOCAL_ALLOCATOR) -> CommandResult:
     """Show a job's state and files."""
     return _job_result(_request(allocator, "GET", f"/jobs/{job}"))
 
 
-@jobs.command()
-@verb()
-def watch(job: JobId, allocator: Allocator = _LOCAL_ALLOCATOR) -> Answer:
+@jobs_app.command()
+@cli_command()
+def watch(job: JobId, allocator: AllocatorUrl = _LOCAL_ALLOCATOR) -> CommandResult:
     """Show a job's progress until it ends.
 
     Exits with 1 if the job ends in a state other than `finished`.
@@ -189,16 +189,16 @@ def watch(job: JobId, allocator: Allocator = _LOCAL_ALLOCATOR) -> Answer:
     return _watch(allocator, job)
 
 
-@jobs.command()
-@verb()
-def cancel(job: JobId, allocator: Allocator = _LOCAL_ALLOCATOR) -> Answer:
+@jobs_app.command()
+@cli_command()
+def cancel(job: JobId, allocator: AllocatorUrl = _LOCAL_ALLOCATOR) -> CommandResult:
     """Cancel a job. A training job saves a checkpoint first."""
     return _job_result(_request(allocator, "POST", f"/jobs/{job}/cancel"))
 
 
-@jobs.command()
-@verb()
-def resume(job: JobId, watch: Watch = False, allocator: Allocator = _LOCAL_ALLOCATOR) -> Answer:
+@jobs_app.command()
+@cli_command()
+def resume(job: JobId, watch: WatchFlag = False, allocator: AllocatorUrl = _LOCAL_ALLOCATOR) -> CommandResult:
     """Requeue a job that ended without finishing.
 
     A training job continues from its checkpoint.
@@ -206,16 +206,16 @@ def resume(job: JobId, watch: Watch = False, allocator: Allocator = _LOCAL_ALLOC
     return _queued_result(_request(allocator, "POST", f"/jobs/{job}/resume"), allocator, watch=watch)
 
 
-@jobs.command()
-@verb()
+@jobs_app.command()
+@cli_command()
 def fetch(
     job: JobId,
     out: Annotated[Path, typer.Option("--out", metavar="DIR", help="Folder to download into.")],
     names: Annotated[
         list[str] | None, typer.Option("--file", metavar="NAME", help="Download only this file; may be repeated.")
     ] = None,
-    allocator: Allocator = _LOCAL_ALLOCATOR,
-) -> Answer:
+    allocator: AllocatorUrl = _LOCAL_ALLOCATOR,
+) -> CommandResult:
     """Download a job's files."""
     record = _request(allocator, "GET", f"/jobs/{job}")
     try:
@@ -224,19 +224,19 @@ def fetch(
         written = [str(_download(allocator, job, name, out)) for name in file_names]
     except OSError as error:
         raise Refused(f"--out {out} cannot be written: {error}", field="--out") from None
-    return Answer({"id": job, "files": written}, *(written or ["the job has left no file yet"]))
+    return CommandResult({"id": job, "files": written}, *(written or ["the job has left no file yet"]))
 
 
-@jobs.command()
-@verb()
-def remove(job: JobId, allocator: Allocator = _LOCAL_ALLOCATOR) -> Answer:
+@jobs_app.command()
+@cli_command()
+def remove(job: JobId, allocator: AllocatorUrl = _LOCAL_ALLOCATOR) -> CommandResult:
     """Delete a job that has ended, and its files."""
     _request(allocator, "DELETE", f"/jobs/{job}")
-    return Answer({"id": job, "removed": True}, f"{job} is forgotten")
+    return CommandResult({"id": job, "removed": True}, f"{job} is forgotten")
 
 
-@jobs.command()
-@verb(extra="node,solve")
+@jobs_app.command()
+@cli_command(needs_extra="node,solve")
 def serve(
     folder: Annotated[Path, typer.Option("--folder", metavar="DIR", help="Folder that stores the jobs.")],
     host: Annotated[str, typer.Option(help="Address to listen on.")] = "127.0.0.1",
@@ -291,7 +291,7 @@ def _request(allocator: str, method: str, path: str, body: Document | None = Non
 
 def _response_error(allocator: str, status: int, content: bytes) -> EdgoraError:
     """Convert an error response to an exception."""
-    error = error_in(status, content, allocator)
+    error = error_from_response(status, content, allocator)
     if status == 404 and error.field is None:  # the route itself is unknown, not just a job or a file
         fix = "start it with --jobs DIR, or name another with --allocator"
         return Refused(f"the allocator at {allocator} takes no jobs", field="--allocator", fix=fix)
@@ -317,14 +317,14 @@ def _download(allocator: str, job: str, name: str, out: Path) -> Path:
 # ---- output ----------------------------------------------------------------------------------------------------------
 
 
-def _queued_result(job: Document, allocator: str, *, watch: bool) -> Answer:
+def _queued_result(job: Document, allocator: str, *, watch: bool) -> CommandResult:
     if not watch:
         return _job_result(job)
     progress.print(f"job {job['id']}", highlight=False)
     return _watch(allocator, job["id"])
 
 
-def _watch(allocator: str, job: str) -> Answer:
+def _watch(allocator: str, job: str) -> CommandResult:
     """Print a job's progress to stderr until it ends, and return its final state. Reconnects after a failure."""
     last_event_id = 0
     failures = 0
@@ -371,6 +371,6 @@ def _format_progress(update: Document | None) -> str:
     return f"{100.0 * update['done'] / update['total']:5.1f} %" if update["total"] else f"{update['done']}"
 
 
-def _job_result(job: Document, *, good: bool = True) -> Answer:
+def _job_result(job: Document, *, good: bool = True) -> CommandResult:
     files = [f"  {file['name']}  {file['octets']:,} octets" for file in job["files"]]
-    return Answer(job, f"{job['id']}  {job['state']}: {job['why']}", *files, good=good)
+    return CommandResult(job, f"{job['id']}  {job['state']}: {job['why']}", *files, success=good)

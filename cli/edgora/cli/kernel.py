@@ -7,7 +7,7 @@ import typer
 
 from edgora.cli.options import Json
 from edgora.cli.orders import read_input, read_module
-from edgora.cli.output import console, show, table, verb
+from edgora.cli.output import cli_command, console, print_json, print_table
 from edgora.cli.submit import print_log
 from edgora.client.kernels import order_for_module
 from edgora.wire.market import MAX_FUEL, MAX_OUTPUT
@@ -23,7 +23,7 @@ kernel_app = typer.Typer(no_args_is_help=True, help="Check your own WebAssembly 
 
 
 @kernel_app.command("check")
-@verb(extra="node")
+@cli_command(needs_extra="node")
 def kernel_check(
     file: Annotated[Path, typer.Argument(help="The module (.wasm, .wat).")],
     data: Annotated[Path | None, typer.Option("--input", help="Input file for the trial run; - for stdin.")] = None,
@@ -56,7 +56,7 @@ def kernel_check(
     limits = Limits(Fuel(MAX_FUEL), order.memory_pages, Octets(MAX_OUTPUT), Millis(1000 * seconds))
     result = sandbox.run(order.module, order.plaintext, limits, digest=info.digest)
     if as_json:
-        show(_result_document(info, result))
+        print_json(_result_document(info, result))
     else:
         _print_result(file, data, info, result)
     if result.code:  # 0 is OK
@@ -90,7 +90,7 @@ def _print_result(file: Path, data: Path | None, info: ModuleInfo, result: "RunR
         ("fuel", f"{result.fuel_used:,}"),
         ("output", f"{len(result.output):,} bytes"),
     ]
-    table(f"module {file}", "what | value", rows)
+    print_table(f"module {file}", "what | value", rows)
     print_log(result.reason, result.log.stderr.decode(errors="replace"))
     if not result.code:
         mfuel = -(-result.fuel_used * 5 // 4_000_000)  # 25 % more than was used, rounded up

@@ -17,20 +17,20 @@ import msgspec
 import typer
 
 from edgora.cli.allocate import Seed, Settings, interruptible, progress_limiter, settings_of
-from edgora.cli.options import number_range
-from edgora.cli.output import Answer, grid, progress, verb
-from edgora.cli.papers import one_thread
+from edgora.cli.options import parse_range
+from edgora.cli.output import CommandResult, build_table, cli_command, progress
+from edgora.cli.papers import limit_to_one_thread
 from edgora.wire.errors import Refused
 
 if TYPE_CHECKING:
     from edgora.allocator.learn import Progress
-    from edgora.allocator.learn.card import Judged
+    from edgora.allocator.learn.card import PolicyResult
 
-__all__ = ["LearnedName", "app_commands", "seed_range"]
+__all__ = ["LearnableProblem", "app_commands", "seed_range"]
 
 _MAX_SEEDS = 100_000
 
-LearnedName = Annotated[str, typer.Argument(metavar="PROBLEM", help="A problem that has learning algorithms.")]
+LearnableProblem = Annotated[str, typer.Argument(metavar="PROBLEM", help="A problem that has learning algorithms.")]
 
 
 def app_commands(app: typer.Typer) -> None:
@@ -39,41 +39,43 @@ def app_commands(app: typer.Typer) -> None:
         app.command()(command)
 
 
-@verb(extra="solve")
+@cli_command(needs_extra="solve")
 def train(
-    problem: LearnedName,
+    problem: LearnableProblem,
     algo: Annotated[str, typer.Option("--algo", metavar="NAME", help="One of the problem's learners.")],
     out: Annotated[
         Path, typer.Option("--out", metavar="DIR", help="Folder for the policy, the log and the checkpoint.")
     ],
     seed: Seed = 0,
     settings: Settings = None,
-) -> Answer:
+) -> CommandResult:
     """Train a policy.
 
     Ctrl-C saves a checkpoint. Run the same command again to resume from it.
     """
-    one_thread()
+    limit_to_one_thread()
     from edgora.allocator import registry
     from edgora.allocator.learn import card as model_cards
 
     learning = registry.learning(problem)
     overrides = settings_of(settings)
     with interruptible(stoppable=True) as stop:
-        trained, card = model_cards.train(learning, algo, out, seed, overrides, _progress_reporter(), stop.is_set)
+        trained, card = model_cards.train_with_card(
+            learning, algo, out, seed, overrides, _progress_reporter(), stop.is_set
+        )
     metrics = ", ".join(f"{name} {value:.4g}" for name, value in trained.figures.items())
     if not trained.finished:
         stopped = f"{algo}: stopped after {trained.slots} slots ({metrics}); the same command goes on from here"
-        return Answer(trained, stopped)
+        return CommandResult(trained, stopped)
     summary = f"{algo}: {trained.slots} slots, {trained.updates} updates, {trained.cpu_s:.1f} s CPU; {metrics}"
     scores = [] if card is None else [f"score of {_format_score(result)}" for result in card.results]
     document = {**msgspec.to_builtins(trained), "card": card}
-    return Answer(document, summary, *scores, f"policy written to {trained.policy}")
+    return CommandResult(document, summary, *scores, f"policy written to {trained.policy}")
 
 
-@verb(extra="solve")
+@cli_command(needs_extra="solve")
 def evaluate(
-    problem: LearnedName,
+    problem: LearnableProblem,
     policy: Annotated[
         str, typer.Option("--policy", metavar="FILE|NAME", help="A policy.npz, a solver, or module:object.")
     ],
@@ -82,12 +84,12 @@ def evaluate(
     trace: Annotated[
         Path | None, typer.Option("--trace", metavar="FILE.npz", help="Write every time slot to this file.")
     ] = None,
-) -> Answer:
+) -> CommandResult:
     """Evaluate a policy on layouts that were not used in training.
 
     Shows means with 95 % confidence intervals, and the policy's score on a scale from the floor to the bound.
     """
-    one_thread()
+    limit_to_one_thread()
     from edgora.allocator import papers, registry
 
     papers.add_cwd_to_path()
@@ -103,18 +105,18 @@ def evaluate(
     ]
     rows += [(name, f"{value:.4f}", "") for name, value in result.scale.items()]  # the floor and the bound
     first, last = result.seeds
-    table = grid(
+    table = build_table(
         f"{problem} {result.policy}, seeds {first}..{last}, {result.slots} slots each, "
         f"{result.decision_ms:.3f} ms CPU a decision",
         " | mean | 95 % interval",
         rows,
     )
     if result.trace is None:
-        return Answer(result, table)
-    return Answer(result, table, f"trace written to {result.trace}")
+        return CommandResult(result, table)
+    return CommandResult(result, table, f"trace written to {result.trace}")
 
 
-@verb(extra="solve")
+@cli_command(needs_extra="solve")
 def policies(
     policy: Annotated[
         str | None,
@@ -124,23 +126,25 @@ def policies(
             show_default=False,
         ),
     ] = None,
-) -> Answer:
+) -> CommandResult:
     """Show the model cards of trained policies.
 
     A card gives the policy's training data, the command that reproduces it, and its score.
     """
-    from edgora.allocator.learn.card import card_of
+    from edgora.allocator.learn.card import read_card
     from edgora.allocator.registry import shipped_policies
 
     if policy is None:
-        cards = {name: card_of(file) for name, file in shipped_policies().items()}
+        cards = {name: read_card(file) for name, file in shipped_policies().items()}
         rows = [
             (name, card.data, f"{card.slots:,}", *(_format_score(result) for result in card.results))
             for name, card in cards.items()
         ]
-        return Answer(cards, grid("trained policies", "policy | learnt from | slots | score | baseline", rows))
-    card = card_of(shipped_policies().get(policy) or Path(policy))
-    return Answer(
+        return CommandResult(
+            cards, build_table("trained policies", "policy | learnt from | slots | score | baseline", rows)
+        )
+    card = read_card(shipped_policies().get(policy) or Path(policy))
+    return CommandResult(
         card,
         f"{card.problem} {card.algo}, seed {card.seed}, {card.slots:,} slots of {card.data}",
         f"  made by: {card.command}",
@@ -152,7 +156,7 @@ def policies(
     )
 
 
-def _format_score(result: "Judged") -> str:
+def _format_score(result: "PolicyResult") -> str:
     """Format the policy's name and score. If the problem defines no score, use its first metric."""
     name, value = next(iter(result.metrics.items()))
     if result.score is None:
@@ -162,7 +166,7 @@ def _format_score(result: "Judged") -> str:
 
 def seed_range(text: str) -> range:
     """Parse an inclusive range of seeds `A..B`, or a single seed. Raises Refused."""
-    seeds = number_range(text, "seeds")
+    seeds = parse_range(text, "seeds")
     if len(seeds) > _MAX_SEEDS:
         raise Refused(f"--seeds {text}: must hold 1..{_MAX_SEEDS} seeds", field="--seeds")
     return seeds

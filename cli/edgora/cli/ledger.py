@@ -4,11 +4,11 @@ from typing import Annotated
 
 import typer
 
-from edgora.cli.ledger_model import Verdict, judge
-from edgora.cli.options import TIMEOUT_S, Nodes, Timeout
-from edgora.cli.output import Answer, grid, verb
+from edgora.cli.ledger_model import Diagnosis, diagnose
+from edgora.cli.options import TIMEOUT_S, NodeUrls, Timeout
+from edgora.cli.output import CommandResult, build_table, cli_command
 from edgora.cli.top_model import format_duration, format_tokens, short_hex
-from edgora.cli.top_source import Watch, query_nodes
+from edgora.cli.top_source import NodePoller, query_nodes
 from edgora.wire import rest
 from edgora.wire.errors import Unavailable
 
@@ -17,19 +17,19 @@ __all__ = ["app_commands"]
 ledger_app = typer.Typer(help="Inspect the ledger, and find out why it is stalled.", no_args_is_help=True)
 
 
-async def _fetch_diagnosis(poller: Watch) -> Verdict:
-    probes = await poller.views()
+async def _fetch_diagnosis(poller: NodePoller) -> Diagnosis:
+    probes = await poller.probe_nodes()
     if all(probe.status is None for probe in probes):
         problems = "; ".join(f"{probe.url} {probe.problem}" for probe in probes)
         raise Unavailable(
             f"no node answers: {problems}", field="node", fix="give the URL of a running node with --node"
         )
-    return judge(probes)
+    return diagnose(probes)
 
 
 @ledger_app.command("status")
-@verb()
-def ledger_status(node: Nodes = None, timeout: Timeout = TIMEOUT_S) -> Answer:
+@cli_command()
+def ledger_status(node: NodeUrls = None, timeout: Timeout = TIMEOUT_S) -> CommandResult:
     """Show whether each validator can vote, its height, and what it waits for."""
     diagnosis = query_nodes(node, timeout, _fetch_diagnosis)
     rows = [
@@ -44,12 +44,12 @@ def ledger_status(node: Nodes = None, timeout: Timeout = TIMEOUT_S) -> Answer:
         for row in diagnosis.validators
     ]
     columns = "validator | can vote | connected | height | view | says"
-    return Answer(diagnosis, diagnosis.sentence, grid("ledger", columns, rows), good=diagnosis.commits)
+    return CommandResult(diagnosis, diagnosis.sentence, build_table("ledger", columns, rows), success=diagnosis.commits)
 
 
 @ledger_app.command("why")
-@verb()
-def ledger_why(node: Nodes = None, timeout: Timeout = TIMEOUT_S) -> Answer:
+@cli_command()
+def ledger_why(node: NodeUrls = None, timeout: Timeout = TIMEOUT_S) -> CommandResult:
     """Explain why the ledger orders no blocks.
 
     Names the missing validators, suggests a fix, and reports problems with the chain. Exits with 1 if no block can be
@@ -63,19 +63,19 @@ def ledger_why(node: Nodes = None, timeout: Timeout = TIMEOUT_S) -> Answer:
     ]
     if diagnosis.fix is not None:
         lines.append(f"fix: {diagnosis.fix}")
-    return Answer(diagnosis, *lines, good=diagnosis.commits)
+    return CommandResult(diagnosis, *lines, success=diagnosis.commits)
 
 
 @ledger_app.command("blocks")
-@verb()
+@cli_command()
 def ledger_blocks(
-    node: Nodes = None,
+    node: NodeUrls = None,
     last: Annotated[int, typer.Option("--last", min=1, max=200, help="Number of blocks to show.")] = 20,
     timeout: Timeout = TIMEOUT_S,
-) -> Answer:
+) -> CommandResult:
     """Show the newest blocks: age, proposer, transactions and signers."""
 
-    async def fetch(poller: Watch) -> tuple[rest.BlockPage, rest.Info]:
+    async def fetch(poller: NodePoller) -> tuple[rest.BlockPage, rest.Info]:
         page = await poller.get(f"/v1/blocks?limit={last}", rest.BlockPage)
         return page, await poller.get("/v1/info", rest.Info)
 
@@ -93,7 +93,7 @@ def ledger_blocks(
         for block in page.items
     ]
     columns = "height | ago | proposer | transactions | refused | certified by | hash"
-    return Answer(page, grid("blocks", columns, rows))
+    return CommandResult(page, build_table("blocks", columns, rows))
 
 
 def _certified_by(block: rest.BlockSummary) -> str:
@@ -103,16 +103,16 @@ def _certified_by(block: rest.BlockSummary) -> str:
 
 
 @ledger_app.command("work")
-@verb()
+@cli_command()
 def ledger_work(
-    node: Nodes = None,
+    node: NodeUrls = None,
     last: Annotated[int, typer.Option("--last", min=1, max=200, help="Number of work rounds to show.")] = 10,
     timeout: Timeout = TIMEOUT_S,
-) -> Answer:
+) -> CommandResult:
     """Show the newest work rounds, and each server's reputation, hash power and rewards."""
     page = query_nodes(node, timeout, lambda poller: poller.get(f"/v1/work?limit={last}", rest.WorkPage))
     if not page.miners:
-        return Answer(page, "there are no work rounds: this consortium has none, or no batch has frozen yet")
+        return CommandResult(page, "there are no work rounds: this consortium has none, or no batch has frozen yet")
     miner_rows = [
         (
             miner.server,
@@ -127,7 +127,7 @@ def ledger_work(
         for miner in page.miners
     ]
     columns = "server | reputation | hash power | wins | orphans | published | reward | its last task"
-    miners = grid("servers", columns, miner_rows)
+    miners = build_table("servers", columns, miner_rows)
     round_rows = [
         (
             work_round.round,
@@ -141,7 +141,7 @@ def ledger_work(
         for work_round in page.items
     ]
     columns = "round | hash power | granted by | winner | took | orphans | published batch"
-    return Answer(page, miners, grid("work rounds", columns, round_rows))
+    return CommandResult(page, miners, build_table("work rounds", columns, round_rows))
 
 
 def app_commands(app: typer.Typer) -> None:

@@ -7,11 +7,11 @@ from collections.abc import Iterable, Sequence
 
 import msgspec
 
-from edgora.cli.output import plain
-from edgora.cli.top_model import NodeView, format_duration
+from edgora.cli.output import sanitise
+from edgora.cli.top_model import StatusProbe, format_duration
 from edgora.wire import rest
 
-__all__ = ["ValidatorRow", "Verdict", "judge", "validator_rows"]
+__all__ = ["Diagnosis", "ValidatorRow", "diagnose", "validator_rows"]
 
 
 class ValidatorRow(msgspec.Struct, frozen=True, kw_only=True):
@@ -35,7 +35,7 @@ class ValidatorRow(msgspec.Struct, frozen=True, kw_only=True):
     """The validator's own status sentence, or the reason why it is unavailable."""
 
 
-class Verdict(msgspec.Struct, frozen=True, kw_only=True):
+class Diagnosis(msgspec.Struct, frozen=True, kw_only=True):
     commits: bool
     """Whether blocks can be ordered now."""
     sentence: str
@@ -48,7 +48,7 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
     """The chain problems that nodes report: a chain that they no longer trust, or deposits lost in a rollback."""
 
 
-def validator_rows(nodes: Iterable[NodeView]) -> list[ValidatorRow]:
+def validator_rows(nodes: Iterable[StatusProbe]) -> list[ValidatorRow]:
     """Return one row per validator, ordered by index. Raises ValueError if no node answers."""
     probes = {probe.server: probe for probe in nodes if probe.server is not None}
     statuses = [probe.status for probe in probes.values() if probe.status is not None]
@@ -56,8 +56,8 @@ def validator_rows(nodes: Iterable[NodeView]) -> list[ValidatorRow]:
     return [_validator_row(voter.index, probes.get(voter.index), statuses) for voter in newest.voters]
 
 
-def _validator_row(index: int, probe: NodeView | None, statuses: Sequence[rest.Status]) -> ValidatorRow:
-    url = None if probe is None else plain(probe.url)
+def _validator_row(index: int, probe: StatusProbe | None, statuses: Sequence[rest.Status]) -> ValidatorRow:
+    url = None if probe is None else sanitise(probe.url)
     if probe is not None and probe.status is not None:
         status = probe.status
         links = sum(voter.connected or voter.index == index for voter in status.voters)
@@ -69,12 +69,12 @@ def _validator_row(index: int, probe: NodeView | None, statuses: Sequence[rest.S
             height=status.committed_height,
             view=status.view,
             heard_ms=None,
-            says=plain(status.sentence),
+            says=sanitise(status.sentence),
         )
     # It does not answer, so use what the other validators report about it.
     sightings = [voter for status in statuses for voter in status.voters if voter.index == index]
     connected = any(voter.connected for voter in sightings)
-    problem = "no address of it is known" if probe is None else plain(probe.problem or "no answer")
+    problem = "no address of it is known" if probe is None else sanitise(probe.problem or "no answer")
     return ValidatorRow(
         index=index,
         url=url,
@@ -87,7 +87,7 @@ def _validator_row(index: int, probe: NodeView | None, statuses: Sequence[rest.S
     )
 
 
-def judge(nodes: Sequence[NodeView]) -> Verdict:
+def diagnose(nodes: Sequence[StatusProbe]) -> Diagnosis:
     """Decide whether blocks can be ordered, and explain why. Raises ValueError if no node answers."""
     rows = validator_rows(nodes)
     statuses = [probe.status for probe in nodes if probe.status is not None]
@@ -115,16 +115,16 @@ def judge(nodes: Sequence[NodeView]) -> Verdict:
     elif newest.waiting == "IDLE":
         sentence = f"Blocks can be ordered, and nothing waits for it. {last_block}"
     else:
-        sentence = f"Blocks can be ordered. Now: {plain(newest.sentence)}"
+        sentence = f"Blocks can be ordered. Now: {sanitise(newest.sentence)}"
     chain_problems = [problem for status in statuses for problem in (status.chain_trouble, status.chain_missing)]
-    return Verdict(
+    return Diagnosis(
         commits=len(voting) >= quorum and max_links >= quorum,
         sentence=sentence,
         causes=[_describe_cause(row) for row in rows if not row.votes or partitioned],
         fix=fix,
         quorum=quorum,
         validators=rows,
-        chain=sorted({plain(problem) for problem in chain_problems if problem}),
+        chain=sorted({sanitise(problem) for problem in chain_problems if problem}),
     )
 
 

@@ -12,9 +12,9 @@ from typing import Annotated
 import typer
 
 from edgora.cli import faults
-from edgora.cli.operations import until_available
-from edgora.cli.options import RPC, Folder, Json, Rpc
-from edgora.cli.output import Answer, announce_server, console, progress, show, verb
+from edgora.cli.operations import retry_until_available
+from edgora.cli.options import LOCAL_RPC_URL, Json, RpcUrl, RunFolder
+from edgora.cli.output import CommandResult, announce_server, cli_command, console, print_json, progress
 from edgora.wire.errors import Unavailable
 
 __all__ = ["app_commands"]
@@ -25,7 +25,7 @@ node_app = typer.Typer(help="Run, back up and restore one edge server.", no_args
 
 
 @node_app.command("run")
-@verb(extra="node")
+@cli_command(needs_extra="node")
 def node_run(
     index: Annotated[
         int | None,
@@ -36,7 +36,7 @@ def node_run(
             "the contract.",
         ),
     ] = None,
-    folder: Folder = Path("/genesis"),
+    folder: RunFolder = Path("/genesis"),
     home: Annotated[Path, typer.Option("--home", help="The node's own folder, with its keys and data.")] = Path(
         "/node"
     ),
@@ -49,7 +49,7 @@ def node_run(
     ] = "",
     link_bind: Annotated[str | None, typer.Option(help=f"host:port to listen on for other nodes. {_BIND_HELP}")] = None,
     listen: Annotated[str | None, typer.Option(help=f"host:port to serve the REST API on. {_BIND_HELP}")] = None,
-    rpc: Rpc = RPC,
+    rpc: RpcUrl = LOCAL_RPC_URL,
     redis: Annotated[
         str, typer.Option(help="URL of the Redis server that the allocators use. Default: no allocator.")
     ] = "",
@@ -59,19 +59,19 @@ def node_run(
     as_json: Json = False,
 ) -> None:
     """Run a node until it is interrupted."""
-    from edgora.deploy.founding import links_of, listens_of
+    from edgora.deploy.founding import read_link_addresses, read_listen_addresses
     from edgora.deploy.run_folder import read_endpoint, read_scenario
-    from edgora.deploy.supervise import NodePlan, node_children, run_children
+    from edgora.deploy.supervise import LaunchConfig, node_children, run_children
 
     index = _find_server_number(home, folder, rpc) if index is None else index
     scenario = read_scenario(folder)
-    default_binds = listens_of(home)
+    default_binds = read_listen_addresses(home)
     listen = listen or default_binds.api
-    plan = NodePlan(
+    plan = LaunchConfig(
         home=home,
         genesis=folder,
         index=index,
-        links=links.split(",") if links else links_of(folder),
+        links=links.split(",") if links else read_link_addresses(folder),
         link_bind=link_bind or default_binds.links,
         listen=listen,
         chain_rpc=rpc,
@@ -96,7 +96,7 @@ def _find_server_number(home: Path, folder: Path, rpc: str) -> int:
     assigned a number. A server that has run before does not wait: it falls back to the number in its consensus.toml.
     """
     from edgora.adapters.rpc_chain import RpcChain
-    from edgora.deploy.chain import server_number
+    from edgora.deploy.chain import server_id_of
     from edgora.deploy.run_folder import read_genesis, read_node_keys
 
     genesis = read_genesis(folder)
@@ -107,10 +107,10 @@ def _find_server_number(home: Path, folder: Path, rpc: str) -> int:
 
     async def fetch_number() -> int:
         chain = RpcChain(rpc, genesis.market_address)
-        query = partial(server_number, chain, genesis, signer)
+        query = partial(server_id_of, chain, genesis, signer)
         try:
             has_run_before = consensus_config.exists()
-            return await until_available(query, seconds=0 if has_run_before else math.inf)
+            return await retry_until_available(query, timeout_s=0 if has_run_before else math.inf)
         finally:
             await chain.close()
 
@@ -121,7 +121,7 @@ def _find_server_number(home: Path, folder: Path, rpc: str) -> int:
 
 
 @node_app.command("export")
-@verb(extra="node")
+@cli_command(needs_extra="node")
 def node_export(
     home: Annotated[Path, typer.Option("--home", help="Folder of a stopped node.")],
     archive: Annotated[Path, typer.Argument(help="File to write (.tar.gz); - for stdout.")],
@@ -133,7 +133,7 @@ def node_export(
     to_stdout = str(archive) == "-"
     files = export_node(home, sys.stdout.buffer if to_stdout else archive)
     if as_json and not to_stdout:
-        show({"archive": str(archive), "files": files})
+        print_json({"archive": str(archive), "files": files})
     else:
         output = progress if to_stdout else console
         output.print(
@@ -142,14 +142,14 @@ def node_export(
 
 
 @node_app.command("import")
-@verb(extra="node")
+@cli_command(needs_extra="node")
 def node_import(
     archive: Annotated[Path, typer.Argument(help="Archive written by `edgora node export`; - for stdin.")],
     home: Annotated[Path, typer.Option("--home", help="Empty folder to restore into.")],
     votes: Annotated[
         bool, typer.Option("--votes", help="Let the node vote. Safe only if it has not run since this backup was made.")
     ] = False,
-) -> Answer:
+) -> CommandResult:
     """Restore a node from an archive.
 
     Without --votes, the restored node only observes. This is because a node that has lost its latest votes could vote
@@ -159,7 +159,7 @@ def node_import(
 
     files = import_node(sys.stdin.buffer if str(archive) == "-" else archive, home, votes=votes)
     summary = f"{files} files restored into {home}; the node {'votes' if votes else 'observes'}"
-    return Answer({"home": str(home), "files": files, "votes": votes}, summary)
+    return CommandResult({"home": str(home), "files": files, "votes": votes}, summary)
 
 
 def app_commands(app: typer.Typer) -> None:

@@ -9,14 +9,24 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
-from edgora.cli.options import RPC, Folder, Json, Lan, LanAddress, Rpc, ScenarioFile, Settings, lan_address
-from edgora.cli.output import Answer, announce_server, progress, verb
+from edgora.cli.options import (
+    LOCAL_RPC_URL,
+    Json,
+    Lan,
+    LanAddress,
+    RpcUrl,
+    RunFolder,
+    ScenarioFile,
+    ScenarioOverrides,
+    lan_address,
+)
+from edgora.cli.output import CommandResult, announce_server, cli_command, progress
 from edgora.wire.errors import Refused, Unavailable
 
 if TYPE_CHECKING:
     from edgora.deploy.scenario import Scenario
 
-__all__ = ["app_commands", "until_available"]
+__all__ = ["app_commands", "retry_until_available"]
 
 T = TypeVar("T")
 _STARTUP_WAIT_S = 120.0
@@ -28,7 +38,7 @@ Homes = Annotated[
 ]
 
 
-@verb(extra="node")
+@cli_command(needs_extra="node")
 def genesis(
     members: Annotated[
         list[Path] | None,
@@ -38,10 +48,10 @@ def genesis(
             show_default=False,
         ),
     ] = None,
-    folder: Folder = Path("run"),
+    folder: RunFolder = Path("run"),
     homes: Homes = None,
     scenario: ScenarioFile = None,
-    settings: Settings = None,
+    settings: ScenarioOverrides = None,
     network_url: Annotated[
         list[str] | None,
         typer.Option(
@@ -52,12 +62,12 @@ def genesis(
     public_url: Annotated[
         list[str] | None, typer.Option(help="Public URL of a node, in the same form as --network-url.")
     ] = None,
-) -> Answer:
+) -> CommandResult:
     """Create the genesis document of a new consortium.
 
     Without MEMBER files, this also generates all keys, and a second run changes nothing.
     """
-    from edgora.deploy.run_folder import Endpoint, describe_differences, lay_out
+    from edgora.deploy.run_folder import Endpoint, describe_differences, ensure_setup
     from edgora.deploy.scenario import load
 
     if members:
@@ -70,7 +80,7 @@ def genesis(
     network_urls = _node_urls("network-url", network_url, config)
     public_urls = _node_urls("public-url", public_url, config)
     endpoints = [Endpoint(*pair) for pair in zip(network_urls, public_urls, strict=True)]
-    setup = lay_out(config, endpoints, folder, time.time_ns() // 1_000_000, homes)
+    setup = ensure_setup(config, endpoints, folder, time.time_ns() // 1_000_000, homes)
     document = {
         "genesis_id": "0x" + setup.genesis.id.hex(),
         "market_address": "0x" + setup.genesis.market_address.hex(),
@@ -79,10 +89,10 @@ def genesis(
     }
     differences = describe_differences(setup, config)
     note = f"; it goes on with the scenario that it was made from: {differences}" if differences else ""
-    return Answer(document, f"consortium {document['genesis_id']} of {len(setup.nodes)} nodes in {folder}{note}")
+    return CommandResult(document, f"consortium {document['genesis_id']} of {len(setup.nodes)} nodes in {folder}{note}")
 
 
-def _genesis_from_members(members: list[Path], folder: Path, homes: Path | None, scenario: "Scenario") -> Answer:
+def _genesis_from_members(members: list[Path], folder: Path, homes: Path | None, scenario: "Scenario") -> CommandResult:
     from edgora.deploy.founding import found_consortium
 
     if homes is None:
@@ -90,7 +100,7 @@ def _genesis_from_members(members: list[Path], folder: Path, homes: Path | None,
     genesis_document = found_consortium(scenario, members, folder, homes, time.time_ns() // 1_000_000)
     genesis_id = "0x" + genesis_document.id.hex()
     summary = f"consortium {genesis_id} of {len(members)} members in {folder}; each of them signs it: edgora keys sign"
-    return Answer({"genesis_id": genesis_id, "folder": str(folder)}, summary)
+    return CommandResult({"genesis_id": genesis_id, "folder": str(folder)}, summary)
 
 
 def _node_urls(option: str, values: list[str] | None, scenario: "Scenario") -> list[str]:
@@ -109,8 +119,8 @@ def _node_urls(option: str, values: list[str] | None, scenario: "Scenario") -> l
         raise Refused(f"--{option} {patterns[0]}: only {{i}} and {{port}} may stand in braces", field=option) from None
 
 
-@verb(extra="node")
-def deploy(folder: Folder = Path("run"), homes: Homes = None, rpc: Rpc = RPC) -> Answer:
+@cli_command(needs_extra="node")
+def deploy(folder: RunFolder = Path("run"), homes: Homes = None, rpc: RpcUrl = LOCAL_RPC_URL) -> CommandResult:
     """Deploy a consortium's settlement contract.
 
     If the consortium shares a contract with others, this creates its region in that contract. A second run changes
@@ -120,7 +130,7 @@ def deploy(folder: Folder = Path("run"), homes: Homes = None, rpc: Rpc = RPC) ->
     from edgora.adapters.rpc_chain import RpcChain
     from edgora.deploy import chain as chain_setup
     from edgora.deploy.run_folder import read_deployer_key, read_genesis
-    from edgora.deploy.stakes import DEVELOPMENT_CHAIN
+    from edgora.deploy.stakes import DEVELOPMENT_CHAIN_ID
     from edgora.wire.genesis import RegionGenesis
 
     genesis_document = read_genesis(folder)
@@ -129,9 +139,9 @@ def deploy(folder: Folder = Path("run"), homes: Homes = None, rpc: Rpc = RPC) ->
     async def run() -> Deployment:
         chain = RpcChain(rpc, genesis_document.market_address)
         try:
-            await until_available(chain.latest)
-            if genesis_document.chain_id == DEVELOPMENT_CHAIN:
-                await chain_setup.fund(chain, chain_setup.accounts(genesis_document))
+            await retry_until_available(chain.latest)
+            if genesis_document.chain_id == DEVELOPMENT_CHAIN_ID:
+                await chain_setup.fund(chain, chain_setup.starting_balances(genesis_document))
             return await chain_setup.deploy_once(chain, key, genesis_document, folder)
         finally:
             await chain.close()
@@ -140,15 +150,15 @@ def deploy(folder: Folder = Path("run"), homes: Homes = None, rpc: Rpc = RPC) ->
     summary = f"Settlement at {deployment.address}, code {deployment.code_hash}"
     if isinstance(genesis_document, RegionGenesis):
         summary += f"; it is a region of the shared contract 0x{genesis_document.regions.hex()}"
-    return Answer(deployment, summary)
+    return CommandResult(deployment, summary)
 
 
-async def until_available(request: Callable[[], Coroutine[Any, Any, T]], seconds: float = _STARTUP_WAIT_S) -> T:
+async def retry_until_available(request: Callable[[], Coroutine[Any, Any, T]], timeout_s: float = _STARTUP_WAIT_S) -> T:
     """Retry `request` every second while it raises Unavailable, for up to `timeout_s`.
 
     This lets the services of a deployment start in any order. The reason for waiting is printed whenever it changes.
     """
-    deadline = time.monotonic() + seconds
+    deadline = time.monotonic() + timeout_s
     last_reason = ""
     while True:
         try:
@@ -162,10 +172,10 @@ async def until_available(request: Callable[[], Coroutine[Any, Any, T]], seconds
             await asyncio.sleep(1)
 
 
-@verb(extra="node,solve")
+@cli_command(needs_extra="node,solve")
 def allocators(
     scenario: ScenarioFile = None,
-    settings: Settings = None,
+    settings: ScenarioOverrides = None,
     redis: Annotated[
         str, typer.Option(help="URL of the Redis server that the nodes use.")
     ] = "redis://127.0.0.1:6379/0",
@@ -194,11 +204,11 @@ def allocators(
     raise typer.Exit(asyncio.run(run_children(allocator_children(config, redis, ports, host, jobs))))
 
 
-@verb(extra="lab")
+@cli_command(needs_extra="lab")
 def up(
-    folder: Folder = Path("run"),
+    folder: RunFolder = Path("run"),
     scenario: ScenarioFile = None,
-    settings: Settings = None,
+    settings: ScenarioOverrides = None,
     lan: Lan = False,
     address: LanAddress = None,
     as_json: Json = False,

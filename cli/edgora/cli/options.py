@@ -13,31 +13,31 @@ from edgora.wire.errors import Refused
 
 __all__ = [
     "LOCAL_NODES",
-    "RPC",
+    "LOCAL_RPC_URL",
     "TIMEOUT_S",
-    "Folder",
+    "GenesisId",
     "Json",
-    "Key",
+    "KeyFile",
     "Lan",
     "LanAddress",
-    "Nodes",
-    "On",
-    "Pin",
-    "Rpc",
+    "NodeUrls",
+    "RpcUrl",
+    "RunFolder",
     "ScenarioFile",
-    "Settings",
+    "ScenarioOverrides",
     "Timeout",
+    "Workers",
     "lan_address",
     "nodes_or_local",
-    "number_range",
     "parse_pairs",
+    "parse_range",
 ]
 
 LOCAL_NODES = tuple(f"http://127.0.0.1:{port}" for port in (8100, 8110, 8120, 8130))
 """The node URLs of `edgora up`, `edgora demo --serve` and Docker Compose."""
 
 Json = Annotated[bool, typer.Option("--json", help="Print one JSON document.")]
-Nodes = Annotated[
+NodeUrls = Annotated[
     list[str] | None,
     typer.Option("--node", envvar="EDGORA_NODE", help="URL of a node; may be repeated. Default: the four local nodes."),
 ]
@@ -46,12 +46,12 @@ TIMEOUT_S = 3.0
 Timeout = Annotated[
     float, typer.Option("--timeout", min=0.1, help="Seconds to wait for a node before trying the next one.")
 ]
-RPC = "http://127.0.0.1:8545"
-Rpc = Annotated[str, typer.Option("--rpc", envvar="ETH_RPC_URL", help="JSON-RPC URL of the chain.")]
-Key = Annotated[
+LOCAL_RPC_URL = "http://127.0.0.1:8545"
+RpcUrl = Annotated[str, typer.Option("--rpc", envvar="ETH_RPC_URL", help="JSON-RPC URL of the chain.")]
+KeyFile = Annotated[
     Path | None, typer.Option("--key", help="Your key file; created if missing. Default: ~/.edgora/ue.key.")
 ]
-Pin = Annotated[
+GenesisId = Annotated[
     str | None,
     typer.Option("--genesis-id", help="Accept only the consortium with this id (0x-hex). Default: trust on first use."),
 ]
@@ -62,10 +62,10 @@ ScenarioFile = Annotated[
         help="TOML file that describes the deployment, or a bundled scenario: tcr, dpe, baas. Default: a small city.",
     ),
 ]
-Settings = Annotated[
+ScenarioOverrides = Annotated[
     list[str] | None, typer.Option("--set", help="Override a scenario value: a.b=value; may be repeated.")
 ]
-On = Annotated[
+Workers = Annotated[
     str,
     typer.Option(
         "--on",
@@ -81,7 +81,7 @@ LanAddress = Annotated[
         metavar="ADDRESS", help="With --lan: the address of this machine that phones connect to.", show_default=False
     ),
 ]
-Folder = Annotated[
+RunFolder = Annotated[
     Path, typer.Option("--folder", help="Run folder with the genesis document, scenario and public keys.")
 ]
 
@@ -98,7 +98,7 @@ def nodes_or_local(nodes: list[str] | None) -> list[str]:
     return nodes or list(LOCAL_NODES)
 
 
-def number_range(text: str, option: str) -> range:
+def parse_range(text: str, option: str) -> range:
     """Parse an inclusive range `A..B`, or a single number. Raises Refused."""
     match = re.fullmatch(r"(\d{1,18})(?:\.\.(\d{1,18}))?", text)
     if match is None:

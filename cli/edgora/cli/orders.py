@@ -12,7 +12,7 @@ from edgora.client.kernels import order_for_kernel, order_for_module
 from edgora.client.tiles import Tiles
 from edgora.wire.errors import Refused
 from edgora.wire.kernels import names
-from edgora.wire.text import text_of
+from edgora.wire.text import decode_text
 from edgora.wire.units import Wei
 
 __all__ = ["Orders", "build_orders", "read_input", "read_module"]
@@ -29,23 +29,23 @@ class Orders:
         *,
         fuel_limit: int | None = None,
         max_price: int | None = None,
-        deadline: float | None = None,
+        deadline_s: float | None = None,
     ) -> None:
-        """`deadline` is in seconds after submission. A limit that is None keeps its default."""
+        """`deadline_s` is in seconds after submission. A limit that is None keeps its default."""
         self._orders = orders
         self._fuel_limit = fuel_limit
         self._max_price = max_price
-        self._patience_ms = None if deadline is None else int(1000 * deadline)
+        self._patience_ms = None if deadline_s is None else int(1000 * deadline_s)
 
     @property
     def tiles(self) -> Tiles | None:
         """The picture's tiles, or None if there is only one task."""
         return self._orders if isinstance(self._orders, Tiles) and len(self._orders) > 1 else None
 
-    def fit(self, client: Client) -> None:
+    def fit_tiles(self, client: Client) -> None:
         """If the input is a picture, cut it into tiles that are small enough for the servers to accept now."""
         if isinstance(self._orders, Tiles):
-            self._orders.fit(client.most_fuel())
+            self._orders.recut(client.most_fuel())
 
     def __iter__(self) -> Iterator[Order]:
         for order in self._orders:
@@ -56,7 +56,7 @@ class Orders:
                 patience_ms=self._patience_ms,
             )
 
-    def total(self, quotes: Sequence[Quote]) -> Quote:
+    def total_quote(self, quotes: Sequence[Quote]) -> Quote:
         """Combine the quotes of all orders into one."""
         return replace(
             quotes[0],
@@ -72,10 +72,10 @@ def build_orders(
     file: Path | None,
     kernel: str | None,
     module: Path | None,
-    arg: list[str] | None,
+    kernel_args: list[str] | None,
     fuel_limit: int | None,
     max_price: int | None,
-    deadline: float | None,
+    deadline_s: float | None,
     output_octets: int,
     memory_pages: int | None,
 ) -> Orders:
@@ -83,7 +83,7 @@ def build_orders(
     if (kernel is None) == (module is None):  # both or neither
         raise Refused("give either --kernel or --module", field="kernel", fix=f"kernels: {', '.join(names())}")
     data = b"" if file is None else read_input(file, "FILE")
-    options = parse_pairs(arg, "arg", field="arg")
+    options = parse_pairs(kernel_args, "arg", field="arg")
     orders: Iterable[Order]
     if kernel in _PICTURE_KERNELS:
         orders = Tiles(kernel, data, options)
@@ -106,7 +106,7 @@ def build_orders(
             memory_pages=memory_pages,
         )
         orders = (order,)
-    return Orders(orders, fuel_limit=fuel_limit, max_price=max_price, deadline=deadline)
+    return Orders(orders, fuel_limit=fuel_limit, max_price=max_price, deadline_s=deadline_s)
 
 
 def read_input(path: Path, field: str) -> bytes:
@@ -126,4 +126,4 @@ def read_module(path: Path) -> bytes:
         from edgora.compute.engine import assemble
     except ImportError as error:
         missing_extra("submit --module FILE.wat", "node", error)
-    return assemble(text_of(content, str(path), "module"))
+    return assemble(decode_text(content, str(path), "module"))

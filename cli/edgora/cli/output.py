@@ -29,18 +29,17 @@ from edgora.wire import extras
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused
 
 __all__ = [
-    "Answer",
+    "CommandResult",
     "announce_server",
+    "build_table",
+    "cli_command",
     "console",
     "fail",
-    "grid",
     "missing_extra",
-    "plain",
+    "print_json",
+    "print_table",
     "progress",
-    "say",
-    "show",
-    "table",
-    "verb",
+    "sanitise",
 ]
 
 P = ParamSpec("P")
@@ -49,7 +48,7 @@ _UNSAFE_IN_JSON = re.compile("[\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069]"
 """Characters that JSON does not escape but terminals interpret: DEL, C1 controls, line separators and bidi marks."""
 
 
-def plain(text: str) -> str:
+def sanitise(text: str) -> str:
     """Replace every non-printable character, including newlines, with U+FFFD."""
     return "".join(char if char.isprintable() else "\ufffd" for char in text)
 
@@ -61,7 +60,7 @@ class _PlainConsole(Console):
         super().__init__(markup=False, emoji=False, **settings)
 
     def render_str(self, text: str, **settings: Any) -> Text:
-        return super().render_str(plain(text.replace("\n", " ")), **settings)
+        return super().render_str(sanitise(text.replace("\n", " ")), **settings)
 
 
 _PIPE_COLUMNS = 150
@@ -71,12 +70,7 @@ console = _PlainConsole(width=None if sys.stdout.isatty() or "COLUMNS" in os.env
 progress = _PlainConsole(stderr=True)
 
 
-def say(line: str) -> None:
-    """Print one sanitised line to stdout, without wrapping."""
-    typer.echo(plain(line))
-
-
-def show(document: object) -> None:
+def print_json(document: object) -> None:
     """Print the command's JSON document to stdout."""
     text = msgspec.json.format(msgspec.json.encode(document)).decode()
     sys.stdout.write(_UNSAFE_IN_JSON.sub(lambda match: f"\\u{ord(match[0]):04x}", text) + "\n")
@@ -85,13 +79,13 @@ def show(document: object) -> None:
 def announce_server(message: str, document: object, *, as_json: bool) -> None:
     """Announce that a server is starting: print `message` to stderr or, with --json, `document` to stdout."""
     if as_json:
-        show(document)
+        print_json(document)
         sys.stdout.flush()
     else:
         progress.print(message, highlight=False)
 
 
-def grid(title: str, columns: str | Sequence[str], rows: Iterable[Sequence[object]]) -> Table:
+def build_table(title: str, columns: str | Sequence[str], rows: Iterable[Sequence[object]]) -> Table:
     """Build a table, with numeric columns aligned right.
 
     `columns` gives the column names, as a sequence or as one string with " | " between the names.
@@ -111,23 +105,23 @@ def _is_number(cell: str) -> bool:
     return cell.replace(".", "").replace("-", "").replace(",", "").isdigit()
 
 
-def table(title: str, columns: str | Sequence[str], rows: Iterable[Sequence[object]]) -> None:
+def print_table(title: str, columns: str | Sequence[str], rows: Iterable[Sequence[object]]) -> None:
     """Build a table with `build_table` and print it."""
-    console.print(grid(title, columns, rows))
+    console.print(build_table(title, columns, rows))
 
 
-class Answer:
+class CommandResult:
     """The result of a command: a document for --json, and lines and tables for the terminal."""
 
-    def __init__(self, document: object, *parts: str | Table, good: bool = True) -> None:
+    def __init__(self, document: object, *parts: str | Table, success: bool = True) -> None:
         """`parts` are the lines and tables. The command exits with 0 if `success` is true, and with 1 otherwise."""
         self._document = document
         self._parts = parts
-        self._success = good
+        self._success = success
 
     def emit(self, *, as_json: bool) -> None:
         if as_json:
-            show(self._document)
+            print_json(self._document)
         else:
             for part in self._parts:
                 console.print(part, highlight=False, soft_wrap=isinstance(part, str))
@@ -135,14 +129,14 @@ class Answer:
             raise typer.Exit(1)
 
 
-def verb(extra: str = "") -> Callable[[Callable[P, Answer | None]], Callable[P, None]]:
+def cli_command(needs_extra: str = "") -> Callable[[Callable[P, CommandResult | None]], Callable[P, None]]:
     """Return a decorator that turns a function into a command: it adds --json, prints the result and reports errors.
 
     A function that has its own `as_json` parameter may print its output itself. `needs_extra` names the pip extras that
     the command needs, separated by commas. If a dependency is missing, the user is told to install them.
     """
 
-    def decorate(command: Callable[P, Answer | None]) -> Callable[P, None]:
+    def decorate(command: Callable[P, CommandResult | None]) -> Callable[P, None]:
         signature = inspect.signature(command)
         has_json_option = "as_json" in signature.parameters
 
@@ -157,9 +151,9 @@ def verb(extra: str = "") -> Callable[[Callable[P, Answer | None]], Callable[P, 
                 fail(error, as_json=as_json)
             except ModuleNotFoundError as error:
                 is_dependency = error.name and not error.name.startswith("edgora")
-                if not (extra and is_dependency):  # a bug: no extra would install the module
+                if not (needs_extra and is_dependency):  # a bug: no extra would install the module
                     raise
-                missing_extra(command.__name__.replace("_", " ").strip(), extra, error, as_json=as_json)
+                missing_extra(command.__name__.replace("_", " ").strip(), needs_extra, error, as_json=as_json)
             except OSError as error:
                 if error.filename is None and error.errno != errno.ENOSPC:  # neither a bad path nor a full disk
                     raise
@@ -179,7 +173,7 @@ def verb(extra: str = "") -> Callable[[Callable[P, Answer | None]], Callable[P, 
 def fail(error: EdgoraError, *, as_json: bool) -> NoReturn:
     """Print the error with its field and fix, and exit: with 2 if the input was refused, with 1 otherwise."""
     if as_json:
-        show(
+        print_json(
             {
                 "error": {
                     "code": error.code,
@@ -201,4 +195,8 @@ def fail(error: EdgoraError, *, as_json: bool) -> NoReturn:
 def missing_extra(verb: str, extra: str, error: ImportError, *, as_json: bool = False) -> NoReturn:
     """Exit with an error that names the package extra to install."""
     detail = f"edgora {verb} needs more than the client: {error.name} is not installed"
-    fail(Refused(detail, fix=extras.install(extra)), as_json=as_json)
+    fail(Refused(detail, fix=extras.install_command(extra)), as_json=as_json)
+
+
+show = print_json  # backward compatibility
+table = print_table  # backward compatibility

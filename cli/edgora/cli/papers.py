@@ -8,23 +8,23 @@ import msgspec
 import typer
 from rich.table import Table
 
-from edgora.cli.allocate import PAPERS
-from edgora.cli.options import On
-from edgora.cli.output import Answer, grid, progress, verb
+from edgora.cli.allocate import PAPER_NAMES
+from edgora.cli.options import Workers
+from edgora.cli.output import CommandResult, build_table, cli_command, progress
 from edgora.released import released_order
 from edgora.wire.errors import Refused
 
 if TYPE_CHECKING:
     from edgora.allocator.reproduce.item import Setting
 
-__all__ = ["bench_allocator", "bench_env", "one_thread", "reproduce"]
+__all__ = ["bench_allocator", "bench_env", "limit_to_one_thread", "reproduce"]
 
 
 @released_order("item out quick as_json")
-@verb(extra="lab")
+@cli_command(needs_extra="lab")
 def reproduce(
     item: Annotated[
-        str, typer.Argument(metavar="ITEM", help=f"PAPER.ITEM, as mta.fig2; PAPER, one of {PAPERS}; or all.")
+        str, typer.Argument(metavar="ITEM", help=f"PAPER.ITEM, as mta.fig2; PAPER, one of {PAPER_NAMES}; or all.")
     ],
     out: Annotated[Path, typer.Option("--out", metavar="DIR", help="Folder for the CSV, PNG, SVG and JSON files.")],
     quick: Annotated[
@@ -36,14 +36,14 @@ def reproduce(
             "--live", help="Measure on a running platform instead, and write ITEM.live.json. Takes a few minutes."
         ),
     ] = False,
-    on: On = "here",
-) -> Answer:
+    on: Workers = "here",
+) -> CommandResult:
     """Reproduce a table or figure of a paper.
 
     Writes the data and the plot, compares the results with the published numbers, and says which claims hold.
     """
-    one_thread()
-    from edgora.adapters.workers import workers
+    limit_to_one_thread()
+    from edgora.adapters.workers import open_workers
     from edgora.allocator.reproduce.item import Setting, items, reproduce_all
 
     names = items(item)
@@ -51,39 +51,42 @@ def reproduce(
         if on != "here":
             raise Refused(f"--on is {on}, and --live runs on this machine", field="on", fix="leave out --on or --live")
         return _reproduce_live(names, out, Setting(quick=quick))
-    with workers(on) as pool:
+    with open_workers(on) as pool:
         documents = reproduce_all(names, out, Setting(quick=quick), _print_progress, pool)
     parts: list[str | Table] = []
     for document in documents:
         parts += ["", f"{document.item}: {document.title} ({document.cpu_s:g} s CPU)", document.how, document.paragraph]
         if document.printed:
             figures = [(figure.what, figure.paper, figure.ours) for figure in document.printed]
-            parts.append(grid("printed figures", " | the paper | here", figures))
-    return Answer({"items": documents, "out": str(out)}, *parts, f"written to {out}")
+            parts.append(build_table("printed figures", " | the paper | here", figures))
+    return CommandResult({"items": documents, "out": str(out)}, *parts, f"written to {out}")
 
 
-def _reproduce_live(items: list[str], out: Path, setting: "Setting") -> Answer:
-    from edgora.allocator.reproduce.live import shown
-    from edgora.deploy.live_figures import measure
+def _reproduce_live(items: list[str], out: Path, setting: "Setting") -> CommandResult:
+    from edgora.allocator.reproduce.live import format_number
+    from edgora.deploy.live_figures import measure_figure
 
     results = []
     for name in items:
         progress.print(f"{name} ...")
-        results.append(measure(name, out, setting, lambda line: progress.print(f"  {line}", highlight=False)))
+        results.append(measure_figure(name, out, setting, lambda line: progress.print(f"  {line}", highlight=False)))
     parts: list[str | Table] = []
     for live in results:
         parts.append(f"{live.item}: {live.summary()}")
-        rows = [(row.at, *("-" if value is None else shown(value.mean) for value in row.values)) for row in live.rows]
+        rows = [
+            (row.at, *("-" if value is None else format_number(value.mean) for value in row.values))
+            for row in live.rows
+        ]
         if rows:
-            parts += [grid(live.item, [live.across, *live.columns], rows), live.differs, *live.problems]
-    return Answer({"items": results, "out": str(out)}, *parts, f"written to {out}")
+            parts += [build_table(live.item, [live.across, *live.columns], rows), live.differs, *live.problems]
+    return CommandResult({"items": results, "out": str(out)}, *parts, f"written to {out}")
 
 
 @released_order("only growth out as_json")
-@verb(extra="lab")
+@cli_command(needs_extra="lab")
 def bench_allocator(
     only: Annotated[
-        list[str] | None, typer.Option("--only", metavar="PROBLEM", help=f"One of {PAPERS}; repeat for more.")
+        list[str] | None, typer.Option("--only", metavar="PROBLEM", help=f"One of {PAPER_NAMES}; repeat for more.")
     ] = None,
     growth: Annotated[
         bool, typer.Option("--growth/--no-growth", help="Also measure how each solver's time grows with problem size.")
@@ -91,18 +94,18 @@ def bench_allocator(
     out: Annotated[
         Path | None, typer.Option("--out", metavar="DIR", help="Folder for growth.csv, growth.png and growth.svg.")
     ] = None,
-) -> Answer:
+) -> CommandResult:
     """Measure the allocators against their goals.
 
     Also measures how solver time grows with problem size. Times are CPU seconds on one thread.
     """
-    one_thread()
+    limit_to_one_thread()
     from edgora.allocator import papers
     from edgora.allocator.goals import run_goals
     from edgora.allocator.growth import draw_growth, measure_growth
 
-    result = run_goals(only or papers.offering("goals"), _print_progress)
-    curves = measure_growth(only or papers.offering("growth"), _print_progress) if growth else []
+    result = run_goals(only or papers.names_offering("goals"), _print_progress)
+    curves = measure_growth(only or papers.names_offering("growth"), _print_progress) if growth else []
     files = draw_growth(curves, out) if out is not None and curves else []
     document = {
         "machine": result.machine,
@@ -112,7 +115,7 @@ def bench_allocator(
         "growth": curves,
         "files": files,
     }
-    goals = grid(
+    goals = build_table(
         f"{result.reached} of {len(result.figures)} goals reached on {result.machine}",
         "goal | what | measured | goal | ",
         [
@@ -127,8 +130,8 @@ def bench_allocator(
         ],
     )
     if not curves:
-        return Answer(document, goals)
-    growth_table = grid(
+        return CommandResult(document, goals)
+    growth_table = build_table(
         "CPU seconds by users x servers; growth exponent",
         "problem | solver | seconds | exponent | ended",
         [
@@ -142,21 +145,21 @@ def bench_allocator(
             for curve in curves
         ],
     )
-    return Answer(document, goals, growth_table)
+    return CommandResult(document, goals, growth_table)
 
 
 @released_order("as_json")
-@verb(extra="learn")
-def bench_env() -> Answer:
+@cli_command(needs_extra="learn")
+def bench_env() -> CommandResult:
     """Measure the speed of the learning environments.
 
     Reports time slots per CPU second on one thread, for vectorised environments, including observations.
     """
-    one_thread()
+    limit_to_one_thread()
     from edgora.allocator.learn.bench import measure_environments
 
     results = list(measure_environments(_print_progress))
-    speeds = grid(
+    speeds = build_table(
         "slots per CPU second, one thread",
         "environment | settings | batch | slots/s | goal",
         [
@@ -170,14 +173,17 @@ def bench_env() -> Answer:
             for speed in results
         ],
     )
-    return Answer({"environments": results}, speeds)
+    return CommandResult({"environments": results}, speeds)
 
 
 def _print_progress(line: str) -> None:
     progress.print(line, highlight=False)
 
 
-def one_thread() -> None:
+def limit_to_one_thread() -> None:
     """Default the numeric libraries to one thread. Call this before importing them: they read the variables once."""
     for name in ("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS", "RAYON_NUM_THREADS"):
         os.environ.setdefault(name, "1")
+
+
+one_thread = limit_to_one_thread  # backward compatibility

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 
 from rich.table import Table
 
-from edgora.cli.output import grid
+from edgora.cli.output import build_table
 from edgora.deploy.reports.run import Report
 
 __all__ = ["format_report"]
@@ -17,7 +17,7 @@ __all__ = ["format_report"]
 def format_report(report: Report) -> Iterator[str | Table]:
     rows: list[tuple[object, ...]]
     rows = [(stage.stage, stage.tasks, stage.p50, stage.p99, stage.what) for stage in report.latency_ms]
-    yield grid("latency, ms", "stage | tasks | p50 | p99 | from .. to", rows)
+    yield build_table("latency, ms", "stage | tasks | p50 | p99 | from .. to", rows)
     yield from _round_tables(report)
     if report.waves:
         yield from _wave_tables(report)
@@ -26,12 +26,12 @@ def format_report(report: Report) -> Iterator[str | Table]:
     if report.miners:
         yield from _work_round_tables(report)
     if report.papers:
-        yield grid("papers", "paper | its part", list(report.papers.items()))
+        yield build_table("papers", "paper | its part", list(report.papers.items()))
     rows = [
         (what, ledger, chain, "equal" if ledger == chain else "NOT EQUAL")
         for what, (ledger, chain) in report.money.checks.items()
     ]
-    yield grid("money, wei", "what | by the ledger | on the chain | ", rows)
+    yield build_table("money, wei", "what | by the ledger | on the chain | ", rows)
     vs_optimum = "no round"
     if report.optimum:
         vs_optimum = f"{100 * report.utility / report.optimum:.2f} % of the proven optimum"
@@ -53,10 +53,10 @@ def _round_tables(report: Report) -> Iterator[Table]:
         proposals = f"{r.proposals}, {r.refused}, {r.late}"
         rows.append((r.round, r.tasks, r.winner, value, greedy, optimum_or_bound, vs_optimum, proposals, r.why))
     columns = "round | tasks | winner | Gwei | greedy | optimum | share | taken, refused, late | why"
-    yield grid("rounds", columns, rows)
+    yield build_table("rounds", columns, rows)
     skipped = [(r.round, reason) for r in report.rounds if not r.proposals for reason in r.skipped]
     if skipped:
-        yield grid("rounds without a proposal", "round | why", skipped)
+        yield build_table("rounds without a proposal", "round | why", skipped)
 
 
 def _wave_tables(report: Report) -> Iterator[Table]:
@@ -82,7 +82,7 @@ def _wave_tables(report: Report) -> Iterator[Table]:
             )
         )
     columns = "wave | at ms | policy | objective | bound | of its tasks | as met | status | s | UEs | tasks | at source | split | why"
-    yield grid("waves", columns, rows)
+    yield build_table("waves", columns, rows)
     rows = []
     for plan in report.plans:
         times = (
@@ -107,10 +107,10 @@ def _wave_tables(report: Report) -> Iterator[Table]:
             )
         )
     columns = "wave | UE | server | tasks | phi | MHz | up, down mW | up, down Mbit/s | Mfuel/s | own Mfuel/s"
-    yield grid("plan (planned / met; ms)", f"{columns} | upload | run | download | local | total", rows)
+    yield build_table("plan (planned / met; ms)", f"{columns} | upload | run | download | local | total", rows)
     deviations = sorted({(plan.ue, reason) for plan in report.plans for reason in plan.reasons})
     if deviations:
-        yield grid("not as it was solved", "UE | why", deviations)
+        yield build_table("not as it was solved", "UE | why", deviations)
 
 
 def _planned_and_measured(planned: Mapping[str, float], measured: Mapping[str, float], part: str) -> str:
@@ -133,7 +133,7 @@ def _work_round_tables(report: Report) -> Iterator[Table]:
         for miner in report.miners
     ]
     columns = "server | reputation | mean grant | wins | orphans | batches published | reward, gwei"
-    yield grid("work rounds", columns, rows)
+    yield build_table("work rounds", columns, rows)
     rows = [
         (
             check.what,
@@ -144,7 +144,9 @@ def _work_round_tables(report: Report) -> Iterator[Table]:
         )
         for check in report.predictions
     ]
-    yield grid("work rounds against their simulation", "what | live | predicted | 95 % of simulated runs | ", rows)
+    yield build_table(
+        "work rounds against their simulation", "what | live | predicted | 95 % of simulated runs | ", rows
+    )
 
 
 def _mining_tables(report: Report) -> Iterator[Table]:
@@ -171,7 +173,7 @@ def _mining_tables(report: Report) -> Iterator[Table]:
     columns = (
         "UE | slot | new kb | waiting kb | channel | load | decision | privacy | cost | mJ | ms (model) | ms (met)"
     )
-    yield grid("mining: what is sent and what is kept", columns, rows)
+    yield build_table("mining: what is sent and what is kept", columns, rows)
     rows = []
     for result in report.privacy:
         means = (
@@ -183,4 +185,4 @@ def _mining_tables(report: Report) -> Iterator[Table]:
         )
         rows.append((result.policy, result.slots, f"{100 * result.sent:.0f} %", *means))
     columns = "policy | slots | sent | reward | privacy | cost | mJ | ms"
-    yield grid("privacy, means a slot, on the same data and channel", columns, rows)
+    yield build_table("privacy, means a slot, on the same data and channel", columns, rows)

@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Annotated, NamedTuple, NoReturn
 
 import typer
 
-from edgora.cli.options import RPC, Rpc
-from edgora.cli.output import Answer, grid, verb
-from edgora.cli.payments import Teller, Yes, format_time, open_teller, read_key
-from edgora.wire.coins import ether, parse_address
+from edgora.cli.options import LOCAL_RPC_URL, RpcUrl
+from edgora.cli.output import CommandResult, build_table, cli_command
+from edgora.cli.payments import ContractSession, YesFlag, format_time, open_contract, read_key
+from edgora.wire.coins import format_ether, parse_address
 from edgora.wire.errors import Conflict, NotFound, Refused, RuleRefused
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ _OwnerKey = Annotated[
 class _RegisteredServer(NamedTuple):
     """A registered server: a session with the contract, the server's number, and its record on the contract."""
 
-    contract: Teller
+    contract: ContractSession
     id: int
     record: "ServerView"
 
@@ -57,7 +57,7 @@ def _load_genesis(home: Path, folder: Path | None) -> "Genesis":
         return read_genesis(folder)
     with httpx2.Client(timeout=TIMEOUT_S) as http:
         info = request_json(http, f"{read_endpoint(home).network_url}/v1/info", rest.Info)
-    return Genesis.read(bytes.fromhex(info.genesis[2:]))  # without "0x"
+    return Genesis.from_bytes(bytes.fromhex(info.genesis[2:]))  # without "0x"
 
 
 @contextmanager
@@ -70,7 +70,7 @@ def _open_server(
     genesis = _load_genesis(home, folder)
     signer = read_signing_key(home / "signer.key", "home")
     signing_key = signer if key is None else read_key(key)
-    with open_teller(rpc, genesis, signing_key) as contract:
+    with open_contract(rpc, genesis, signing_key) as contract:
         number = contract.run(contract.chain.server_of(signer.address))
         record = None if number is None else contract.run(contract.chain.server(number))
         if number is None or record is None:
@@ -96,7 +96,7 @@ def _key_document_hash(home: Path) -> bytes:
 
 
 @server_app.command("register")
-@verb(extra="node")
+@cli_command(needs_extra="node")
 def server_register(
     home: _Home,
     folder: _Folder = None,
@@ -106,9 +106,9 @@ def server_register(
             "--owner", help="Address that owns the earnings and the stake. Default: the address of the node's key."
         ),
     ] = None,
-    rpc: Rpc = RPC,
-    yes: Yes = False,
-) -> Answer:
+    rpc: RpcUrl = LOCAL_RPC_URL,
+    yes: YesFlag = False,
+) -> CommandResult:
     """Register a server on the contract, paying its stake from the node's key.
 
     An unregistered node does this itself when it starts, and becomes its own owner.
@@ -120,9 +120,9 @@ def server_register(
     meta_hash = _key_document_hash(home)
     owner_address = signer.address if owner is None else parse_address(owner, "owner")
     stake_wei = genesis.min_stake_gwei * 10**9
-    with open_teller(rpc, genesis, signer) as contract:
+    with open_contract(rpc, genesis, signer) as contract:
         try:
-            payment = contract.pay(
+            payment = contract.transact(
                 "register with a stake", "register", owner_address, meta_hash, wei=stake_wei, yes=yes
             )
         except RuleRefused as refused:
@@ -135,7 +135,7 @@ def server_register(
                 fix="`edgora server earnings` shows it",
             ) from None
         number = contract.run(contract.chain.server_of(signer.address))
-        return contract.payment_answer(
+        return contract.payment_result(
             payment,
             f"server {number}, owned by 0x{owner_address.hex()}",
             server=number,
@@ -144,8 +144,10 @@ def server_register(
 
 
 @server_app.command("meta")
-@verb(extra="node")
-def server_meta(home: _Home, folder: _Folder = None, key: _OwnerKey = None, rpc: Rpc = RPC, yes: Yes = False) -> Answer:
+@cli_command(needs_extra="node")
+def server_meta(
+    home: _Home, folder: _Folder = None, key: _OwnerKey = None, rpc: RpcUrl = LOCAL_RPC_URL, yes: YesFlag = False
+) -> CommandResult:
     """Record the server's new keys or addresses on the contract.
 
     A node that is its own owner does this itself.
@@ -154,13 +156,13 @@ def server_meta(home: _Home, folder: _Folder = None, key: _OwnerKey = None, rpc:
     with _open_server(home, folder, key, rpc) as (contract, number, record):
         if record.meta_hash == meta_hash:
             raise Conflict(f"the contract names the keys of server {number} already", field="home")
-        payment = contract.pay(f"name the new keys of server {number}", "setMeta", number, meta_hash, yes=yes)
-        return contract.payment_answer(payment, server=number, meta_hash="0x" + meta_hash.hex())
+        payment = contract.transact(f"name the new keys of server {number}", "setMeta", number, meta_hash, yes=yes)
+        return contract.payment_result(payment, server=number, meta_hash="0x" + meta_hash.hex())
 
 
 @server_app.command("earnings")
-@verb(extra="node")
-def server_earnings(home: _Home, folder: _Folder = None, rpc: Rpc = RPC) -> Answer:
+@cli_command(needs_extra="node")
+def server_earnings(home: _Home, folder: _Folder = None, rpc: RpcUrl = LOCAL_RPC_URL) -> CommandResult:
     """Show a server's earnings, stake, owner, and coins for gas."""
     with _open_server(home, folder, key=None, rpc=rpc, require_owner=False) as (contract, number, record):
         earned = contract.run(contract.chain.earned(number))
@@ -177,26 +179,30 @@ def server_earnings(home: _Home, folder: _Folder = None, rpc: Rpc = RPC) -> Answ
             "tasks": earned.tasks,
             "unbond_at_s": record.unbond_at_s or None,
         }
-        rows = [(name, ether(wei), wei) for name, wei in amounts]
-        return Answer(document, grid(f"server {number}", "what | amount | wei", rows), summary, service_status)
+        rows = [(name, format_ether(wei), wei) for name, wei in amounts]
+        return CommandResult(
+            document, build_table(f"server {number}", "what | amount | wei", rows), summary, service_status
+        )
 
 
 @server_app.command("withdraw")
-@verb(extra="node")
+@cli_command(needs_extra="node")
 def server_withdraw(
     home: _Home,
     folder: _Folder = None,
     key: _OwnerKey = None,
     to: Annotated[str | None, typer.Option("--to", help="Address to pay. Default: the owner.")] = None,
-    rpc: Rpc = RPC,
-    yes: Yes = False,
-) -> Answer:
+    rpc: RpcUrl = LOCAL_RPC_URL,
+    yes: YesFlag = False,
+) -> CommandResult:
     """Withdraw all of a server's earnings."""
     with _open_server(home, folder, key, rpc) as (contract, number, record):
         payee = record.owner if to is None else parse_address(to, "to")
         earned = contract.run(contract.chain.earned(number)).balance
         try:
-            payment = contract.pay(f"withdraw {ether(earned)} to 0x{payee.hex()}", "withdraw", number, payee, yes=yes)
+            payment = contract.transact(
+                f"withdraw {format_ether(earned)} to 0x{payee.hex()}", "withdraw", number, payee, yes=yes
+            )
         except RuleRefused as refused:
             if refused.rule != "TaskMarketBadAmount":
                 raise
@@ -205,21 +211,21 @@ def server_withdraw(
                 field="earnings",
                 fix="try again after the next batch: `edgora server earnings` shows them",
             ) from None
-        return contract.payment_answer(payment, server=number, to="0x" + payee.hex())
+        return contract.payment_result(payment, server=number, to="0x" + payee.hex())
 
 
 @server_app.command("unbond")
-@verb(extra="node")
+@cli_command(needs_extra="node")
 def server_unbond(
-    home: _Home, folder: _Folder = None, key: _OwnerKey = None, rpc: Rpc = RPC, yes: Yes = False
-) -> Answer:
+    home: _Home, folder: _Folder = None, key: _OwnerKey = None, rpc: RpcUrl = LOCAL_RPC_URL, yes: YesFlag = False
+) -> CommandResult:
     """Take a server out of service and start releasing its stake.
 
     The server gets no more tasks. After a delay, withdraw the stake with `edgora server stake`.
     """
     with _open_server(home, folder, key, rpc) as (contract, number, record):
         try:
-            payment = contract.pay(f"unbond server {number}", "unbond", number, yes=yes)
+            payment = contract.transact(f"unbond server {number}", "unbond", number, yes=yes)
         except RuleRefused as refused:
             if refused.rule != "ConsortiumTooEarly":
                 raise
@@ -230,7 +236,7 @@ def server_unbond(
             ) from None
         updated_record = contract.run(contract.chain.server(number)) or record
         unbond_at_s = updated_record.unbond_at_s
-        return contract.payment_answer(
+        return contract.payment_result(
             payment,
             f"run `edgora server stake` from {format_time(unbond_at_s)} on",
             server=number,
@@ -239,22 +245,22 @@ def server_unbond(
 
 
 @server_app.command("stake")
-@verb(extra="node")
+@cli_command(needs_extra="node")
 def server_stake(
-    home: _Home, folder: _Folder = None, key: _OwnerKey = None, rpc: Rpc = RPC, yes: Yes = False
-) -> Answer:
+    home: _Home, folder: _Folder = None, key: _OwnerKey = None, rpc: RpcUrl = LOCAL_RPC_URL, yes: YesFlag = False
+) -> CommandResult:
     """Withdraw a server's stake.
 
     The delay after `edgora server unbond` must be over, and the server must not be a validator.
     """
     with _open_server(home, folder, key, rpc) as server:
         try:
-            payment = server.contract.pay(
-                f"take {ether(server.record.stake)} of stake back", "withdrawStake", server.id, yes=yes
+            payment = server.contract.transact(
+                f"take {format_ether(server.record.stake)} of stake back", "withdrawStake", server.id, yes=yes
             )
         except RuleRefused as refused:
             _raise_stake_error(server, refused)
-        return server.contract.payment_answer(payment, server=server.id)
+        return server.contract.payment_result(payment, server=server.id)
 
 
 def _raise_stake_error(server: _RegisteredServer, refused: RuleRefused) -> NoReturn:

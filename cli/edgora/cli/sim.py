@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
-from edgora.cli.options import number_range
-from edgora.cli.output import Answer, grid, progress, verb
+from edgora.cli.options import parse_range
+from edgora.cli.output import CommandResult, build_table, cli_command, progress
 
 if TYPE_CHECKING:
     from edgora.simulation.campaign import Job, SeedResult
@@ -34,7 +34,7 @@ def app_commands(app: typer.Typer) -> None:
     app.command()(sim)
 
 
-@verb(extra="node")
+@cli_command(needs_extra="node")
 def sim(
     seeds: Annotated[
         str,
@@ -77,21 +77,21 @@ def sim(
     replay_verbose: Annotated[
         bool, typer.Option("--replay-verbose", help="Print the events of each schedule to stderr.")
     ] = False,
-) -> Answer:
+) -> CommandResult:
     """Simulate the PBFT core under seeded faults, and check its guarantees."""
     if strategies:
-        return _compare_strategies(number_range(seeds or "1..1", "seeds"))
+        return _compare_strategies(parse_range(seeds or "1..1", "seeds"))
     if reputation:
-        return _simulate_reputation(number_range(seeds or "1..1", "seeds"))
+        return _simulate_reputation(parse_range(seeds or "1..1", "seeds"))
     from edgora.simulation import campaign
 
     if not seeds and not scenarios and not members:
         seeds = "0..99"
-    work = campaign.jobs_of("seed", number_range(seeds, "seeds") if seeds else (), application, real_crypto=real_crypto)
+    work = campaign.jobs_of("seed", parse_range(seeds, "seeds") if seeds else (), application, real_crypto=real_crypto)
     work += campaign.jobs_of(
-        "scenario", number_range(scenarios, "scenarios") if scenarios else (), real_crypto=real_crypto
+        "scenario", parse_range(scenarios, "scenarios") if scenarios else (), real_crypto=real_crypto
     )
-    work += campaign.jobs_of("members", number_range(members, "members") if members else (), real_crypto=real_crypto)
+    work += campaign.jobs_of("members", parse_range(members, "members") if members else (), real_crypto=real_crypto)
     started = time.monotonic()
     if replay_verbose:
         outcomes = [campaign.run_job(job, tell=lambda line: progress.print(line, highlight=False)) for job in work]
@@ -105,21 +105,23 @@ def sim(
     return _summarise_outcomes(outcomes, seconds)
 
 
-def _compare_strategies(seeds: Iterable[int]) -> Answer:
+def _compare_strategies(seeds: Iterable[int]) -> CommandResult:
     """Simulate the same market once per cheating strategy. Exit with 1 if a strategy earns more than honest work."""
-    from edgora.simulation.strategies import compare
+    from edgora.simulation.strategies import compare_strategies
 
-    outcomes = [outcome for seed in seeds for outcome in compare(seed)]
+    outcomes = [outcome for seed in seeds for outcome in compare_strategies(seed)]
     rows = [
         (o.seed, o.strategy, o.tasks, o.caught, *(f"{gwei:,}" for gwei in (o.paid, o.fined, o.cost, o.gain, o.honest)))
         for o in outcomes
     ]
     columns = "seed | server 0 | tasks paid | verdicts against | paid | fined | cost | gain | honest gain"
     good = all(o.gain <= o.honest for o in outcomes)
-    return Answer({"strategies": outcomes}, grid("what lying earns, in gwei", columns, rows), good=good)
+    return CommandResult(
+        {"strategies": outcomes}, build_table("what lying earns, in gwei", columns, rows), success=good
+    )
 
 
-def _simulate_reputation(seeds: Iterable[int]) -> Answer:
+def _simulate_reputation(seeds: Iterable[int]) -> CommandResult:
     """Simulate 10,000 tasks for each server behaviour.
 
     Exit with 1 if a behaviour earns more rewards than honest work without working proportionally longer.
@@ -134,7 +136,7 @@ def _simulate_reputation(seeds: Iterable[int]) -> Answer:
     columns = "server 0 | tasks | least reputation | at the end | % of rewards | honest | working time"
     # `reward` and `honest` are shares of the rewards; `busy` is the working time as a multiple of an honest server's.
     good = all(s.reward <= s.honest or s.busy > s.reward / s.honest for s in standings if s.conduct != "honest")
-    return Answer({"reputation": standings}, grid("reputation and rewards", columns, rows), good=good)
+    return CommandResult({"reputation": standings}, build_table("reputation and rewards", columns, rows), success=good)
 
 
 def _run_parallel(work: "list[Job]", workers: int) -> "list[SeedResult]":
@@ -164,7 +166,7 @@ def _print_failure(outcome: "SeedResult") -> None:
     progress.print(f"  repeat with: {outcome.job.command()}", highlight=False)
 
 
-def _summarise_outcomes(outcomes: "list[SeedResult]", seconds: float) -> Answer:
+def _summarise_outcomes(outcomes: "list[SeedResult]", seconds: float) -> CommandResult:
     from edgora.simulation import campaign
 
     document: dict[str, object] = {}
@@ -190,4 +192,4 @@ def _summarise_outcomes(outcomes: "list[SeedResult]", seconds: float) -> Answer:
     ]
     if len(outcomes) == 1:
         document["trace"] = outcomes[0].trace
-    return Answer(document, *lines, good=not document["failures"])
+    return CommandResult(document, *lines, success=not document["failures"])

@@ -13,10 +13,10 @@ import msgspec
 import typer
 from rich.table import Table
 
-from edgora.cli.options import RPC, Json, Key, Nodes, Pin, Rpc
+from edgora.cli.options import LOCAL_RPC_URL, GenesisId, Json, KeyFile, NodeUrls, RpcUrl
 from edgora.cli.orders import Orders, build_orders
-from edgora.cli.output import Answer, console, grid, progress, show, verb
-from edgora.cli.ue_client import ue_client
+from edgora.cli.output import CommandResult, build_table, cli_command, console, print_json, progress
+from edgora.cli.ue_client import open_client
 from edgora.client import Client, Delivery, Quote, Ticket
 from edgora.client.kernels import from_kernel_output
 from edgora.client.proofs import document_of
@@ -26,10 +26,10 @@ from edgora.wire.errors import Refused
 from edgora.wire.kernels import names
 
 __all__ = [
-    "Out",
     "ProofFile",
-    "Raw",
-    "Timeout",
+    "RawFlag",
+    "ResultFile",
+    "WaitTimeout",
     "app_commands",
     "check_writable",
     "print_log",
@@ -45,7 +45,9 @@ Kernel = Annotated[str | None, typer.Option("--kernel", help=f"What to compute: 
 Module = Annotated[
     Path | None, typer.Option("--module", help="Your own WebAssembly program (.wasm, .wat), instead of --kernel.")
 ]
-Arg = Annotated[list[str] | None, typer.Option("--arg", help="Argument of the kernel: name=value; may be repeated.")]
+KernelArgs = Annotated[
+    list[str] | None, typer.Option("--arg", help="Argument of the kernel: name=value; may be repeated.")
+]
 FuelLimit = Annotated[
     int | None, typer.Option("--fuel-limit", help="Maximum fuel to pay for. Default: the most that the kernel can use.")
 ]
@@ -59,18 +61,18 @@ Deadline = Annotated[
     float | None, typer.Option("--deadline", help="Pay nothing if the result takes longer than this many seconds.")
 ]
 OutputOctets = Annotated[int, typer.Option("--output-octets", help="With --module: maximum output size in bytes.")]
-Pages = Annotated[
+MemoryPages = Annotated[
     int | None,
     typer.Option(
         "--memory-pages",
         help="With --module: memory limit in pages of 64 KiB. Default: the module's initial memory plus 256 pages.",
     ),
 ]
-Out = Annotated[Path | None, typer.Option("--out", help="Write the result to this file.")]
+ResultFile = Annotated[Path | None, typer.Option("--out", help="Write the result to this file.")]
 ProofFile = Annotated[
     Path | None, typer.Option("--proof", help="Write a proof of the result to this file, for `edgora verify`.")
 ]
-Timeout = Annotated[
+WaitTimeout = Annotated[
     float | None,
     typer.Option(
         "--timeout",
@@ -78,32 +80,34 @@ Timeout = Annotated[
         "cancel the task.",
     ),
 ]
-Raw = Annotated[bool, typer.Option("--raw", help="Write the raw output bytes, without converting them to PNG or JSON.")]
+RawFlag = Annotated[
+    bool, typer.Option("--raw", help="Write the raw output bytes, without converting them to PNG or JSON.")
+]
 
 
-@verb()
+@cli_command()
 def quote(
     file: InputFile = None,
     kernel: Kernel = None,
     module: Module = None,
-    arg: Arg = None,
-    node: Nodes = None,
-    key: Key = None,
-    genesis_id: Pin = None,
+    arg: KernelArgs = None,
+    node: NodeUrls = None,
+    key: KeyFile = None,
+    genesis_id: GenesisId = None,
     fuel_limit: FuelLimit = None,
     max_price: MaxPrice = None,
     deadline: Deadline = None,
     output_octets: OutputOctets = _DEFAULT_OUTPUT_OCTETS,
-    memory_pages: Pages = None,
-) -> Answer:
+    memory_pages: MemoryPages = None,
+) -> CommandResult:
     """Show the maximum cost and the expected time of a computation.
 
     Nothing is signed or submitted.
     """
     orders = build_orders(file, kernel, module, arg, fuel_limit, max_price, deadline, output_octets, memory_pages)
-    with ue_client(node, key, genesis_id) as client:
-        orders.fit(client)
-        total = orders.total([client.quote(order) for order in orders])
+    with open_client(node, key, genesis_id) as client:
+        orders.fit_tiles(client)
+        total = orders.total_quote([client.quote(order) for order in orders])
     document = {
         "label": kernel or "",
         "tasks": 1 if orders.tiles is None else len(orders.tiles),
@@ -119,7 +123,7 @@ def quote(
         "servers": total.servers,
         "refusals": list(total.refusals),
     }
-    return Answer(document, _quote_table(kernel, orders, total))
+    return CommandResult(document, _quote_table(kernel, orders, total))
 
 
 def _quote_table(kernel: str | None, orders: Orders, total: Quote) -> Table:
@@ -136,26 +140,26 @@ def _quote_table(kernel: str | None, orders: Orders, total: Quote) -> Table:
         ("input goes to", f"server {total.source} at {total.source_url}"),
         *(("not", refusal) for refusal in total.refusals),
     ]
-    return grid(f"quote for {kernel or 'your module'}", "what | value", rows)
+    return build_table(f"quote for {kernel or 'your module'}", "what | value", rows)
 
 
-@verb(extra="chain")
+@cli_command(needs_extra="chain")
 def submit(
     file: InputFile = None,
-    out: Out = None,
+    out: ResultFile = None,
     proof: ProofFile = None,
-    raw: Raw = False,
+    raw: RawFlag = False,
     kernel: Kernel = None,
     module: Module = None,
-    arg: Arg = None,
-    node: Nodes = None,
-    key: Key = None,
-    genesis_id: Pin = None,
+    arg: KernelArgs = None,
+    node: NodeUrls = None,
+    key: KeyFile = None,
+    genesis_id: GenesisId = None,
     fuel_limit: FuelLimit = None,
     max_price: MaxPrice = None,
     deadline: Deadline = None,
     output_octets: OutputOctets = _DEFAULT_OUTPUT_OCTETS,
-    memory_pages: Pages = None,
+    memory_pages: MemoryPages = None,
     pay: Annotated[
         Literal["voucher", "lock"],
         typer.Option(
@@ -165,10 +169,10 @@ def submit(
             "refunded automatically.",
         ),
     ] = "voucher",
-    rpc: Rpc = RPC,
+    rpc: RpcUrl = LOCAL_RPC_URL,
     wait_settled: Annotated[bool, typer.Option("--settled", help="Also wait until the servers are paid.")] = False,
     yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask before signing. --json implies this.")] = False,
-    timeout: Timeout = None,
+    timeout: WaitTimeout = None,
     as_json: Json = False,
 ) -> None:
     """Run a computation on the edge servers.
@@ -182,10 +186,10 @@ def submit(
         )
     check_writable(out, proof)
     orders = build_orders(file, kernel, module, arg, fuel_limit, max_price, deadline, output_octets, memory_pages)
-    with ue_client(node, key, genesis_id, lock_rpc=rpc) as client:
-        orders.fit(client)
+    with open_client(node, key, genesis_id, lock_rpc=rpc) as client:
+        orders.fit_tiles(client)
         quotes = [client.quote(order) for order in orders]
-        total = orders.total(quotes)
+        total = orders.total_quote(quotes)
         if not as_json:
             console.print(_quote_table(kernel, orders, total))
         if must_confirm and not typer.confirm("sign and submit?", err=True):
@@ -199,7 +203,7 @@ def submit(
             # With these notes, `edgora tasks fetch` can finish the job after an interruption.
             journal_fields = {} if out is None else {"out": str(out.resolve())}
             if orders.tiles is not None:
-                journal_fields["tile"] = msgspec.json.encode(orders.tiles.place(picture_id, number)).decode()
+                journal_fields["tile"] = msgspec.json.encode(orders.tiles.position(picture_id, number)).decode()
             priced_order = replace(order, max_price=total.price, lock=pay == "lock")
             tickets.append(client.submit(priced_order, agreed_quote, journal_fields, **wait_options))
             progress.print(f"{'task':>12}  ", style="cyan", end="")  # aligned with the client's progress lines
@@ -302,7 +306,7 @@ def _summarise_delivery(ticket: Ticket, delivery: Delivery) -> dict[str, Any]:
 def print_result(document: Mapping[str, Any], *, as_json: bool) -> None:
     """Print what `write_results` returned."""
     if as_json:
-        show(document)
+        print_json(document)
         return
     console.print(
         f"{document['code']}: server {document['executor']} used {document['fuel_used']:,} fuel, "

@@ -11,17 +11,26 @@ from typing import Annotated, Any
 import msgspec
 import typer
 
-from edgora.cli.options import Json, Key, Nodes, Pin
+from edgora.cli.options import GenesisId, Json, KeyFile, NodeUrls
 from edgora.cli.orders import read_input
-from edgora.cli.output import Answer, grid, verb
-from edgora.cli.submit import Out, ProofFile, Raw, Timeout, check_writable, print_result, timeout_options, write_results
-from edgora.cli.ue_client import ue_client
+from edgora.cli.output import CommandResult, build_table, cli_command
+from edgora.cli.submit import (
+    ProofFile,
+    RawFlag,
+    ResultFile,
+    WaitTimeout,
+    check_writable,
+    print_result,
+    timeout_options,
+    write_results,
+)
+from edgora.cli.ue_client import open_client
 from edgora.client import Client, Ticket
 from edgora.client.flow import ticket_of
 from edgora.client.images import Raster
 from edgora.client.kernels import to_kernel_output
 from edgora.client.proofs import Check, ProofDocument, check_document, read_documents
-from edgora.client.tiles import Place, TileResults, outputs_of
+from edgora.client.tiles import TilePosition, TileResults, rebuild_outputs
 from edgora.client.trust import hex0x, unhex
 from edgora.wire.errors import EdgoraError, Refused, WireError
 from edgora.wire.kernels import load, names
@@ -51,11 +60,11 @@ def _resolve_task_id(client: Client, text: str) -> bytes:
 
 
 @tasks_app.command("list")
-@verb()
-def tasks_list(node: Nodes = None, key: Key = None, genesis_id: Pin = None) -> Answer:
+@cli_command()
+def tasks_list(node: NodeUrls = None, key: KeyFile = None, genesis_id: GenesisId = None) -> CommandResult:
     """List your tasks and what each is waiting for."""
     entries: list[dict[str, str]] = []
-    with ue_client(node, key, genesis_id) as client:
+    with open_client(node, key, genesis_id) as client:
         trust, _ = client.session.known()
         for task, fields in client.journal.tasks().items():
             task_genesis = fields.get("genesis_id", hex0x(trust.id))
@@ -68,14 +77,14 @@ def tasks_list(node: Nodes = None, key: Key = None, genesis_id: Pin = None) -> A
                 status = {"state": fields["stage"].upper(), "amount_wei": "0", "why": error.detail}
             entries.append({"task": hex0x(task), "label": fields.get("label", ""), **status})
     rows = [(e["task"][:_SHOWN_ID_LENGTH], e["label"], e["state"], e["amount_wei"], e["why"]) for e in entries]
-    return Answer({"tasks": entries}, grid("tasks", "task | what | state | wei | why", rows))
+    return CommandResult({"tasks": entries}, build_table("tasks", "task | what | state | wei | why", rows))
 
 
 @tasks_app.command("show")
-@verb()
-def tasks_show(task: TaskId, node: Nodes = None, key: Key = None, genesis_id: Pin = None) -> Answer:
+@cli_command()
+def tasks_show(task: TaskId, node: NodeUrls = None, key: KeyFile = None, genesis_id: GenesisId = None) -> CommandResult:
     """Show a task's state and cost, what it waits for, and why it got its server."""
-    with ue_client(node, key, genesis_id) as client:
+    with open_client(node, key, genesis_id) as client:
         task_id = _resolve_task_id(client, task)
         record = client.task(task_id)
         why = client.why(task_id)
@@ -90,29 +99,31 @@ def tasks_show(task: TaskId, node: Nodes = None, key: Key = None, genesis_id: Pi
         rows.append(("for gas", f"{record.settling} wei"))
     if why.choice is not None:
         rows += [(f"not server {other.server}", other.reason.sentence) for other in why.choice.alternatives]
-    return Answer({"task": record, "why": why}, grid(f"task {record.id}", "what | value", rows))
+    return CommandResult({"task": record, "why": why}, build_table(f"task {record.id}", "what | value", rows))
 
 
 @tasks_app.command("cancel")
-@verb()
-def tasks_cancel(task: TaskId, node: Nodes = None, key: Key = None, genesis_id: Pin = None) -> Answer:
+@cli_command()
+def tasks_cancel(
+    task: TaskId, node: NodeUrls = None, key: KeyFile = None, genesis_id: GenesisId = None
+) -> CommandResult:
     """Cancel a task that is not yet assigned to a server."""
-    with ue_client(node, key, genesis_id) as client:
+    with open_client(node, key, genesis_id) as client:
         record = client.cancel(_resolve_task_id(client, task))
-    return Answer(record, f"{record.state}: {record.why}")
+    return CommandResult(record, f"{record.state}: {record.why}")
 
 
 @tasks_app.command("fetch")
-@verb()
+@cli_command()
 def tasks_fetch(
     task: TaskId,
-    out: Out = None,
+    out: ResultFile = None,
     proof: ProofFile = None,
-    raw: Raw = False,
-    timeout: Timeout = None,
-    node: Nodes = None,
-    key: Key = None,
-    genesis_id: Pin = None,
+    raw: RawFlag = False,
+    timeout: WaitTimeout = None,
+    node: NodeUrls = None,
+    key: KeyFile = None,
+    genesis_id: GenesisId = None,
     as_json: Json = False,
 ) -> None:
     """Fetch the result of a task that you submitted earlier.
@@ -120,7 +131,7 @@ def tasks_fetch(
     This works even if `edgora submit` was interrupted. If the task is one tile of a large picture, the whole picture is
     fetched. Like `edgora submit`, it exits with 1 if the kernel failed.
     """
-    with ue_client(node, key, genesis_id) as client:
+    with open_client(node, key, genesis_id) as client:
         task_id = _resolve_task_id(client, task)
         fields = client.journal.task(task_id)
         if fields is None:
@@ -164,18 +175,18 @@ def _tickets_and_tiles(
     return [tickets[number] for number in range(len(tiles))], tiles
 
 
-def _tile_place(fields: dict[str, Any]) -> Place:
-    return msgspec.json.decode(fields["tile"], type=Place)
+def _tile_place(fields: dict[str, Any]) -> TilePosition:
+    return msgspec.json.decode(fields["tile"], type=TilePosition)
 
 
-@verb()
+@cli_command()
 def verify(
     proof: Annotated[Path, typer.Argument(help="Proof file written by `edgora submit --proof`.")],
-    genesis_id: Pin = None,
+    genesis_id: GenesisId = None,
     output: Annotated[
         Path | None, typer.Option("--output", help="Also check that this file is the proven result.")
     ] = None,
-) -> Answer:
+) -> CommandResult:
     """Verify the proof of a result, offline.
 
     Checks that a quorum of the consortium certified this result for this task.
@@ -191,8 +202,8 @@ def verify(
     )
     good = all(check.ok for check in best_checks)
     rows = [(c.name, "yes" if c.ok else "NO", c.sentence) for c in best_checks]
-    table = grid("proof holds" if good else "proof does NOT hold", "check | holds | what", rows)
-    return Answer({"ok": good, "checks": best_checks}, table, good=good)
+    table = build_table("proof holds" if good else "proof does NOT hold", "check | holds | what", rows)
+    return CommandResult({"ok": good, "checks": best_checks}, table, success=good)
 
 
 def _readings(documents: Sequence[ProofDocument], content: bytes) -> Sequence[Sequence[bytes | None]]:
@@ -209,7 +220,7 @@ def _readings(documents: Sequence[ProofDocument], content: bytes) -> Sequence[Se
         return [[candidate] * len(documents) for candidate in candidates]
     raster_octets = candidates[-1]  # the decoded PNG if there is one, else the raw file
     try:
-        return [outputs_of(strips, Raster.from_octets(raster_octets))]
+        return [rebuild_outputs(strips, Raster.from_octets(raster_octets))]
     except WireError:
         return [[b""] * len(strips)]  # the file is not a picture, so it matches no tile's output
 

@@ -17,17 +17,17 @@ import typer
 from rich.live import Live
 
 from edgora.cli.options import TIMEOUT_S, Json, Timeout, nodes_or_local
-from edgora.cli.output import Answer, console, progress, show, verb
-from edgora.cli.top_model import Panel, document
-from edgora.cli.top_screen import KEYS, Screen
-from edgora.cli.top_source import Watch, query_nodes
+from edgora.cli.output import CommandResult, cli_command, console, print_json, progress
+from edgora.cli.top_model import Panel, json_document
+from edgora.cli.top_screen import PANEL_BY_KEY, Screen
+from edgora.cli.top_source import NodePoller, query_nodes
 from edgora.client.trust import unhex
 from edgora.wire import rest
 from edgora.wire.errors import NotFound, Refused, Unavailable
 
 __all__ = ["app_commands"]
 
-Node = Annotated[
+SeedNodeUrls = Annotated[
     list[str] | None,
     typer.Option(
         "--node",
@@ -44,9 +44,9 @@ _TASK_ID_LENGTH = 66
 # ---- top -------------------------------------------------------------------------------------------------------------
 
 
-@verb()
+@cli_command()
 def top(
-    node: Node = None,
+    node: SeedNodeUrls = None,
     once: Annotated[bool, typer.Option("--once", help="Print the screen once and exit.")] = False,
     panels: Annotated[
         str, typer.Option("--panels", help=f"What to show, with commas between: {', '.join(Panel)}.")
@@ -64,9 +64,9 @@ def top(
     async def run() -> None:
         visible = _parse_panels(panels)
         async with httpx2.AsyncClient() as http:
-            poller = Watch(http, nodes_or_local(node), timeout)
+            poller = NodePoller(http, nodes_or_local(node), timeout)
             if as_json:
-                show(document(await poller.poll()))
+                print_json(json_document(await poller.poll()))
             elif once or not is_terminal:
                 if not once:
                     progress.print("edgora top: output is not a terminal, so the screen is printed once")
@@ -93,7 +93,7 @@ def _parse_panels(text: str) -> list[Panel]:
     return [Panel(name) for name in names]
 
 
-async def _run_live(poller: Watch, screen: Screen, every_s: float) -> None:
+async def _run_live(poller: NodePoller, screen: Screen, every_s: float) -> None:
     """Redraw the screen until the user quits. If no node answers, show the error and keep polling."""
     with Live(screen, console=console, screen=True, auto_refresh=False) as live:
 
@@ -125,8 +125,8 @@ async def _handle_keys(screen: Screen, live: Live) -> None:
     async for key in _read_keys():
         if key in {"q", "Q"}:
             return
-        if key in KEYS:
-            screen.toggle(KEYS[key])
+        if key in PANEL_BY_KEY:
+            screen.toggle(PANEL_BY_KEY[key])
         live.refresh()
     await asyncio.Event().wait()  # without a keyboard, run until a signal arrives
 
@@ -167,18 +167,18 @@ async def _read_keys() -> AsyncIterator[str]:
 # ---- why -------------------------------------------------------------------------------------------------------------
 
 
-@verb()
+@cli_command()
 def why(
     task: Annotated[str, typer.Argument(help="Id of the task, 0x-hex. A prefix is enough for a recent task.")],
-    node: Node = None,
+    node: SeedNodeUrls = None,
     timeout: Timeout = TIMEOUT_S,
-) -> Answer:
+) -> CommandResult:
     """Explain what a task is waiting for, or how it ended.
 
     Also explains why the task went to its server and not to another.
     """
 
-    async def fetch(poller: Watch) -> rest.Why:
+    async def fetch(poller: NodePoller) -> rest.Why:
         task_id = await _resolve_task_id(poller, task.lower())
         return await poller.get(f"/v1/tasks/{task_id}/why", rest.Why)
 
@@ -187,10 +187,10 @@ def why(
     if explanation.choice is not None and explanation.choice.server is not None:
         lines.append(f"it went to server {explanation.choice.server}")
         lines += [f"  not to {other.server}: {other.reason.sentence}" for other in explanation.choice.alternatives]
-    return Answer(explanation, *lines)
+    return CommandResult(explanation, *lines)
 
 
-async def _resolve_task_id(poller: Watch, text: str) -> str:
+async def _resolve_task_id(poller: NodePoller, text: str) -> str:
     if len(text) == _TASK_ID_LENGTH:
         unhex(text)  # raises WireError unless it is hex
         return text

@@ -10,7 +10,7 @@ from functools import cache
 
 import msgspec
 
-from edgora.cli.output import plain
+from edgora.cli.output import sanitise
 from edgora.wire import rest
 from edgora.wire.hashing import keccak
 from edgora.wire.kernels import load, names
@@ -18,18 +18,18 @@ from edgora.wire.kernels import load, names
 __all__ = [
     "ENDED",
     "UNDER_WAY",
-    "NodeView",
     "Panel",
     "Picture",
     "RoundRow",
     "ServerRow",
+    "StatusProbe",
     "TaskRow",
     "VoterRow",
-    "document",
     "format_duration",
     "format_tokens",
-    "plain",
+    "json_document",
     "round_rows",
+    "sanitise",
     "server_rows",
     "short_hex",
     "task_rows",
@@ -49,7 +49,7 @@ class Panel(StrEnum):
     SERVERS = "servers"
 
 
-class NodeView(msgspec.Struct, frozen=True, kw_only=True):
+class StatusProbe(msgspec.Struct, frozen=True, kw_only=True):
     """The result of requesting /v1/status from one node."""
 
     url: str
@@ -74,7 +74,7 @@ class Picture(msgspec.Struct, frozen=True, kw_only=True):
     rounds: Sequence[rest.Allocation]
     """The most recent allocation rounds, newest first."""
     batches: Sequence[rest.Batch]
-    nodes: Sequence[NodeView]
+    nodes: Sequence[StatusProbe]
     says: Sequence[str]
     """Messages about each switch to another node and its cause, oldest first."""
 
@@ -90,8 +90,8 @@ class Picture(msgspec.Struct, frozen=True, kw_only=True):
         if probe is None:
             return "no status"
         if probe.status is None:
-            return plain(probe.problem or "no status")
-        return plain(probe.status.sentence)
+            return sanitise(probe.problem or "no status")
+        return sanitise(probe.status.sentence)
 
 
 # ---- formatting ------------------------------------------------------------------------------------------------------
@@ -99,7 +99,7 @@ class Picture(msgspec.Struct, frozen=True, kw_only=True):
 
 def short_hex(hexadecimal: str) -> str:
     """Abbreviate a hex digest to "0x" and eight digits."""
-    return plain(hexadecimal[:10])
+    return sanitise(hexadecimal[:10])
 
 
 def format_duration(ms: int) -> str:
@@ -154,18 +154,18 @@ class TaskRow(msgspec.Struct, frozen=True, kw_only=True):
 def task_rows(tasks: Iterable[rest.Task], now_ms: int) -> list[TaskRow]:
     return [
         TaskRow(
-            id=plain(task.id),
+            id=sanitise(task.id),
             state=task.state,
             age_ms=max(0, now_ms - task.opened_ms),
             kernel=_kernel_name(task.offer.module_digest),
-            ue=plain(task.offer.ue),
+            ue=sanitise(task.offer.ue),
             source=task.offer.source,
             executor=task.executor,
             fuel_limit=task.offer.fuel_limit,
             price=task.offer.price,
             maximum_wei=task.maximum,
             amount_wei=task.amount,
-            why=plain(task.why),
+            why=sanitise(task.why),
         )
         for task in tasks
     ]
@@ -202,21 +202,21 @@ def round_rows(rounds: Iterable[rest.Allocation]) -> list[RoundRow]:
             closed_ms=allocation.closed_ms,
             tasks=allocation.tasks,
             placed=len(allocation.pairs),
-            winner=None if allocation.winner is None else plain(allocation.winner),
+            winner=None if allocation.winner is None else sanitise(allocation.winner),
             winner_validator=allocation.winner_validator,
             value_wei=allocation.value,
             greedy_wei=allocation.greedy_value,
             bound_wei=allocation.bound,
-            verdict=plain(allocation.verdict.sentence) if allocation.verdict is not None else "open",
+            verdict=sanitise(allocation.verdict.sentence) if allocation.verdict is not None else "open",
             refused=[
-                plain(
+                sanitise(
                     f"{proposal.policy} of validator {proposal.validator}: "
                     f"{proposal.reason.sentence if proposal.reason else 'refused'}"
                 )
                 for proposal in allocation.proposals
                 if not proposal.accepted
             ],
-            skipped=[plain(f"{proposal.policy}: {proposal.reason.sentence}") for proposal in allocation.skipped],
+            skipped=[sanitise(f"{proposal.policy}: {proposal.reason.sentence}") for proposal in allocation.skipped],
         )
         for allocation in rounds
     ]
@@ -262,8 +262,8 @@ def voter_rows(picture: Picture) -> list[VoterRow]:
                 heard_ms=voter.last_heard_ms,
                 height=voter.committed_height,
                 view=voter.view,
-                url=None if probe is None else plain(probe.url),
-                waits_for=plain(waits_for),
+                url=None if probe is None else sanitise(probe.url),
+                waits_for=sanitise(waits_for),
             )
         )
     return rows
@@ -320,7 +320,7 @@ def server_rows(servers: Iterable[rest.Server]) -> list[ServerRow]:
 # ---- the document ----------------------------------------------------------------------------------------------------
 
 
-def document(picture: Picture) -> dict[str, object]:
+def json_document(picture: Picture) -> dict[str, object]:
     """Build the document of `edgora top --json`: all rows, without truncation, and exact amounts in wei."""
     now_ms = picture.info.time_ms
     status = picture.status
@@ -332,7 +332,7 @@ def document(picture: Picture) -> dict[str, object]:
         "time_ms": now_ms,
         "header_time_ms": picture.info.header_time_ms,
         "height": picture.info.height,
-        "says": [plain(message) for message in picture.says],
+        "says": [sanitise(message) for message in picture.says],
         "tasks": {
             "under_way": task_rows(picture.under_way, now_ms),
             "ended": task_rows((task for task in picture.lately if task.state in ENDED), now_ms),
@@ -359,7 +359,7 @@ def document(picture: Picture) -> dict[str, object]:
                 for probe in picture.nodes
             ],
             "batches": [
-                {"id": batch.id, "state": batch.state, "lines": batch.lines, "why": plain(batch.reason.sentence)}
+                {"id": batch.id, "state": batch.state, "lines": batch.lines, "why": sanitise(batch.reason.sentence)}
                 for batch in picture.batches
             ],
         },
@@ -370,3 +370,6 @@ def document(picture: Picture) -> dict[str, object]:
 span = format_duration  # backward compatibility
 token = format_tokens  # backward compatibility
 short = short_hex  # backward compatibility
+plain = sanitise  # backward compatibility
+NodeView = StatusProbe  # backward compatibility
+document = json_document  # backward compatibility

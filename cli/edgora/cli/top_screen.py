@@ -14,7 +14,7 @@ from rich.segment import Segment
 from rich.table import Table
 from rich.text import Text
 
-from edgora.cli.output import plain
+from edgora.cli.output import sanitise
 from edgora.cli.top_model import (
     ENDED,
     Panel,
@@ -29,9 +29,9 @@ from edgora.cli.top_model import (
     voter_rows,
 )
 
-__all__ = ["KEYS", "Screen"]
+__all__ = ["PANEL_BY_KEY", "Screen"]
 
-KEYS: Mapping[str, Panel] = {"t": Panel.TASKS, "r": Panel.ROUNDS, "l": Panel.LEDGER, "s": Panel.SERVERS}
+PANEL_BY_KEY: Mapping[str, Panel] = {"t": Panel.TASKS, "r": Panel.ROUNDS, "l": Panel.LEDGER, "s": Panel.SERVERS}
 NARROW_COLUMNS = 84
 """On a terminal with fewer columns than this, each row takes two lines."""
 MIN_PANEL_LINES = 4
@@ -90,7 +90,7 @@ class Screen:
         picture = self.picture
         if picture is not None:
             answering = sum(probe.status is not None for probe in picture.nodes)
-            title = Text(f"edgora top  server {picture.info.server} at {plain(picture.node)}  ", style="bold")
+            title = Text(f"edgora top  server {picture.info.server} at {sanitise(picture.node)}  ", style="bold")
             title.append(
                 f"height {picture.info.height:,}  ledger {_format_clock(picture.info.header_time_ms)}  "
                 f"here {_format_clock(_now_ms())}  {answering} of {len(picture.nodes)} nodes answer",
@@ -98,9 +98,9 @@ class Screen:
             )
             yield title
             for failover in list(picture.says)[-_SHOWN_FAILOVERS:]:
-                yield Text(f"! {plain(failover)}", style="yellow")
+                yield Text(f"! {sanitise(failover)}", style="yellow")
         if self.trouble is not None:
-            yield Text(f"!! {plain(self.trouble)}", style="bold red")
+            yield Text(f"!! {sanitise(self.trouble)}", style="bold red")
             if picture is not None:
                 yield Text(f"!! the data below is from {_format_clock(picture.info.time_ms)}", style="red")
         elif picture is None:
@@ -108,7 +108,7 @@ class Screen:
 
     def _footer(self) -> Text:
         hints = "  ".join(
-            f"[{key}] {'hide' if panel in self.panels else 'show'} {panel}" for key, panel in KEYS.items()
+            f"[{key}] {'hide' if panel in self.panels else 'show'} {panel}" for key, panel in PANEL_BY_KEY.items()
         )
         return Text(f"{hints}  [q] quit", style="dim", no_wrap=True, overflow="ellipsis")
 
@@ -252,7 +252,7 @@ def _ledger_panel(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
     if not picture.info.chain_seen:
         yield Text("no quorum of validators sees the chain: tasks that vouchers pay are not admitted", style="yellow")
     for batch in picture.batches[:1]:
-        yield Text(f"batch {batch.id} of {batch.lines} receipts is {batch.state}: {plain(batch.reason.sentence)}")
+        yield Text(f"batch {batch.id} of {batch.lines} receipts is {batch.state}: {sanitise(batch.reason.sentence)}")
     cells = [
         (
             str(row.index),
@@ -306,3 +306,6 @@ _PANELS: Mapping[Panel, Callable[[Picture, bool], Iterable[RenderableType]]] = {
     Panel.LEDGER: _ledger_panel,
     Panel.SERVERS: _servers_panel,
 }
+
+
+KEYS = PANEL_BY_KEY  # backward compatibility

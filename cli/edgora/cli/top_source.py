@@ -14,13 +14,13 @@ import httpx2
 import msgspec
 
 from edgora.cli.options import TIMEOUT_S, nodes_or_local
-from edgora.cli.top_model import UNDER_WAY, NodeView, Picture
+from edgora.cli.top_model import UNDER_WAY, Picture, StatusProbe
 from edgora.client.aio import node_urls
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
-from edgora.wire.problems import error_in
+from edgora.wire.problems import error_from_response
 
-__all__ = ["TIMEOUT_S", "Watch", "query_nodes"]
+__all__ = ["TIMEOUT_S", "NodePoller", "query_nodes"]
 
 T = TypeVar("T")
 TASKS_PER_STATE = 50
@@ -37,7 +37,7 @@ MAX_MESSAGES = 5
 """The number of failover messages to keep."""
 
 
-class Watch:
+class NodePoller:
     """Polls a platform through repeated calls of `poll`. It keeps using the same node until that node fails."""
 
     def __init__(self, http: httpx2.AsyncClient, nodes: Sequence[str], timeout_s: float = TIMEOUT_S) -> None:
@@ -102,7 +102,7 @@ class Watch:
         except (httpx2.HTTPError, httpx2.StreamError, OSError) as error:
             raise Unavailable(f"does not answer ({type(error).__name__})") from None
         if reply.status_code != 200:
-            refusal = error_in(reply.status_code, reply.content, path)
+            refusal = error_from_response(reply.status_code, reply.content, path)
             if reply.status_code in {400, 404, 422}:  # final; any other status causes a failover
                 raise refusal
             raise Unavailable(f"answers HTTP {reply.status_code}: {refusal.detail}")
@@ -140,11 +140,11 @@ class Watch:
             rounds=rounds.items,
             batches=batches.items,
             under_way=sorted(under_way.values(), key=lambda task: (task.opened_ms, task.id)),
-            nodes=await self.views(servers),
+            nodes=await self.probe_nodes(servers),
             says=(),  # `poll` fills in the failover messages
         )
 
-    async def views(self, servers: rest.ServerList | None = None) -> list[NodeView]:
+    async def probe_nodes(self, servers: rest.ServerList | None = None) -> list[StatusProbe]:
         """Fetch the status of every node, including nodes newly discovered in `servers`.
 
         Without `servers`, fetch the list of servers from the first node that answers.
@@ -178,20 +178,23 @@ class Watch:
                 self._server_ids[url] = server.id
         return new_urls
 
-    async def _probe_node(self, url: str) -> NodeView:
+    async def _probe_node(self, url: str) -> StatusProbe:
         try:
             status = await self._fetch(url, "/v1/status", rest.Status)
         except EdgoraError as error:
-            return NodeView(url=url, server=self._server_ids.get(url), status=None, problem=error.detail)
+            return StatusProbe(url=url, server=self._server_ids.get(url), status=None, problem=error.detail)
         self._server_ids[url] = status.server
-        return NodeView(url=url, server=status.server, status=status, problem=None)
+        return StatusProbe(url=url, server=status.server, status=status, problem=None)
 
 
-def query_nodes(nodes: list[str] | None, timeout_s: float, fetch: Callable[[Watch], Awaitable[T]]) -> T:
+def query_nodes(nodes: list[str] | None, timeout_s: float, fetch: Callable[[NodePoller], Awaitable[T]]) -> T:
     """Run `fetch` against the given nodes, or else the local ones, and block until it has returned."""
 
     async def run() -> T:
         async with httpx2.AsyncClient() as http:
-            return await fetch(Watch(http, nodes_or_local(nodes), timeout_s))
+            return await fetch(NodePoller(http, nodes_or_local(nodes), timeout_s))
 
     return asyncio.run(run())
+
+
+Watch = NodePoller  # backward compatibility

@@ -8,22 +8,22 @@ from pathlib import Path
 
 from edgora.cli.options import nodes_or_local
 from edgora.cli.output import progress
-from edgora.cli.payments import open_teller, passphrase
-from edgora.cli.pins import Pins, home, on_this_machine
+from edgora.cli.payments import open_contract, read_passphrase
+from edgora.cli.pins import Pins, edgora_home, is_loopback_url
 from edgora.client import Client, Journal, Tell, Untrusted, Wallet
 from edgora.client.keystore import import_wallet, is_keystore
 from edgora.client.steps import OpenLock
 from edgora.client.trust import hex0x
 from edgora.telemetry.tracing import client_span, from_environment, open_tracing
 
-__all__ = ["open_wallet", "ue_client"]
+__all__ = ["open_client", "open_wallet"]
 
 
 def open_wallet(key: Path | None) -> tuple[Wallet, Path]:
     """Open the user's key file, creating it if it is missing. Return the wallet and the file's path."""
-    path = key or home() / "ue.key"
+    path = key or edgora_home() / "ue.key"
     if is_keystore(path):
-        return import_wallet(path, passphrase, foreign=False), path
+        return import_wallet(path, read_passphrase, allow_foreign=False), path
     wallet, created = Wallet.open(path)
     if created:
         progress.print(
@@ -33,7 +33,7 @@ def open_wallet(key: Path | None) -> tuple[Wallet, Path]:
 
 
 @contextlib.contextmanager
-def ue_client(
+def open_client(
     node: list[str] | None, key: Path | None, genesis_id: str | None, *, lock_rpc: str = ""
 ) -> Iterator[Client]:
     """Yield a connected client. Its key file is created if it is missing, and its journal is stored next to that file.
@@ -48,8 +48,8 @@ def ue_client(
     def open_lock(step: OpenLock) -> None:
         trust, _ = client.session.known()  # `client` is bound below, before it can call this
         genesis = trust.genesis
-        with open_teller(lock_rpc, genesis, wallet.signing) as contract:
-            contract.pay("lock for this task", "open", step.offer, step.deadline_s, wei=step.wei, yes=True)
+        with open_contract(lock_rpc, genesis, wallet.signing) as contract:
+            contract.transact("lock for this task", "open", step.offer, step.deadline_s, wei=step.wei, yes=True)
 
     nodes = nodes_or_local(node)
     pins = Pins()
@@ -59,7 +59,7 @@ def ue_client(
         Client(
             nodes,
             wallet,
-            genesis_id=genesis_id or (None if on_this_machine(nodes[0]) else pinned),
+            genesis_id=genesis_id or (None if is_loopback_url(nodes[0]) else pinned),
             journal=Journal(path.with_suffix(".journal")),
             on_progress=partial(_print_stage, pinned),
             on_done=partial(client_span, spans),

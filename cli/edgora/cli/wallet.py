@@ -11,18 +11,18 @@ from typing import Annotated
 
 import typer
 
-from edgora.cli.options import RPC, Key, Nodes, Pin, Rpc, nodes_or_local
-from edgora.cli.output import Answer, grid, progress, verb
-from edgora.cli.payments import Teller, Yes, format_time, open_teller, passphrase
-from edgora.cli.pins import Pins, home
+from edgora.cli.options import LOCAL_RPC_URL, GenesisId, KeyFile, NodeUrls, RpcUrl, nodes_or_local
+from edgora.cli.output import CommandResult, build_table, cli_command, progress
+from edgora.cli.payments import ContractSession, YesFlag, format_time, open_contract, read_passphrase
+from edgora.cli.pins import Pins, edgora_home
 from edgora.cli.top_model import format_duration
-from edgora.cli.ue_client import open_wallet, ue_client
+from edgora.cli.ue_client import open_client, open_wallet
 from edgora.client import Client
-from edgora.client.exits import neighbour
+from edgora.client.exits import other_region_address
 from edgora.client.keystore import export_wallet, import_wallet
 from edgora.client.trust import unhex
 from edgora.wire import rest
-from edgora.wire.coins import ether, parse_address, wei_of
+from edgora.wire.coins import format_ether, parse_address, parse_wei
 from edgora.wire.errors import Conflict, Refused, RuleRefused, Unavailable
 from edgora.wire.genesis import Genesis
 
@@ -42,24 +42,24 @@ _ByNode = Annotated[
 @contextmanager
 def _open_client_and_contract(
     node: list[str] | None, key: Path | None, genesis_id: str | None, rpc: str
-) -> Iterator[tuple[Client, Teller]]:
-    with ue_client(node, key, genesis_id) as client:
+) -> Iterator[tuple[Client, ContractSession]]:
+    with open_client(node, key, genesis_id) as client:
         genesis = _genesis_of(client)
-        with open_teller(rpc, genesis, client.session.wallet.signing) as contract:
+        with open_contract(rpc, genesis, client.session.wallet.signing) as contract:
             yield client, contract
 
 
 @contextmanager
 def _open_contract_for_exit(
     node: list[str] | None, key: Path | None, genesis_id: str | None, rpc: str
-) -> Iterator[tuple[bytes, Genesis, Teller]]:
+) -> Iterator[tuple[bytes, Genesis, ContractSession]]:
     """Yield the user's address, the consortium's genesis document, and a session with its contract.
 
     If no node answers, use the genesis document that was saved for the first node, unless `genesis_id` names
     another one.
     """
     try:
-        with ue_client(node, key, genesis_id) as client:
+        with open_client(node, key, genesis_id) as client:
             genesis = _genesis_of(client)
             wallet = client.session.wallet
     except Unavailable:
@@ -69,13 +69,13 @@ def _open_contract_for_exit(
         genesis = saved_genesis
         wallet, _ = open_wallet(key)
         progress.print("no node answers, and none is needed: the contract is known")
-    with open_teller(rpc, genesis, wallet.signing) as contract:
+    with open_contract(rpc, genesis, wallet.signing) as contract:
         yield wallet.address, genesis, contract
 
 
 def _fetch_genesis(url: str, key: Path | None) -> Genesis:
     """Fetch the genesis document from the node at `url`."""
-    with ue_client([url], key, genesis_id=None) as client:
+    with open_client([url], key, genesis_id=None) as client:
         return _genesis_of(client)
 
 
@@ -85,34 +85,34 @@ def _genesis_of(client: Client) -> Genesis:
 
 
 @wallet_app.command("address")
-@verb()
-def wallet_address(key: Key = None) -> Answer:
+@cli_command()
+def wallet_address(key: KeyFile = None) -> CommandResult:
     """Print your address, to which other wallets can send coins."""
     wallet, _ = open_wallet(key)
-    return Answer({"address": f"0x{wallet.address.hex()}"}, f"0x{wallet.address.hex()}")
+    return CommandResult({"address": f"0x{wallet.address.hex()}"}, f"0x{wallet.address.hex()}")
 
 
 @wallet_app.command("deposit")
-@verb(extra="chain")
+@cli_command(needs_extra="chain")
 def wallet_deposit(
     amount: Annotated[str, typer.Argument(help="Amount with a unit, such as 0.01ether or 5gwei.")],
     to: Annotated[
         str | None, typer.Option("--for", help="Address to deposit for, such as a phone's. Default: your own.")
     ] = None,
-    rpc: Rpc = RPC,
-    node: Nodes = None,
-    key: Key = None,
-    genesis_id: Pin = None,
-    yes: Yes = False,
-) -> Answer:
+    rpc: RpcUrl = LOCAL_RPC_URL,
+    node: NodeUrls = None,
+    key: KeyFile = None,
+    genesis_id: GenesisId = None,
+    yes: YesFlag = False,
+) -> CommandResult:
     """Move coins from your address into a deposit, which pays for tasks.
 
     Waits until the servers have seen the deposit.
     """
-    wei = wei_of(amount, "amount")
+    wei = parse_wei(amount, "amount")
     with _open_client_and_contract(node, key, genesis_id, rpc) as (client, contract):
         ue = client.session.wallet.address if to is None else parse_address(to, "for")
-        payment = contract.pay(f"deposit for 0x{ue.hex()}", "depositFor", ue, wei=wei, yes=yes, keep=True)
+        payment = contract.transact(f"deposit for 0x{ue.hex()}", "depositFor", ue, wei=wei, yes=yes, remember=True)
         account = contract.run(contract.chain.account(ue))
         lag_s = client.get("/v1/info", rest.Info).chain_lag_s
         progress.print(f"it counts once its block is deep enough: on this chain after {format_duration(1000 * lag_s)}")
@@ -128,13 +128,15 @@ def wallet_deposit(
             error.fix = _RESUME_HINT
             raise
         contract.forget(payment)  # from now on, the same command makes a new deposit
-        summary = f"the deposit of 0x{ue.hex()} is {ether(account.balance)}"
-        return contract.payment_answer(payment, summary, deposit_wei=str(account.balance))
+        summary = f"the deposit of 0x{ue.hex()} is {format_ether(account.balance)}"
+        return contract.payment_result(payment, summary, deposit_wei=str(account.balance))
 
 
 @wallet_app.command("balance")
-@verb(extra="chain")
-def wallet_balance(rpc: Rpc = RPC, node: Nodes = None, key: Key = None, genesis_id: Pin = None) -> Answer:
+@cli_command(needs_extra="chain")
+def wallet_balance(
+    rpc: RpcUrl = LOCAL_RPC_URL, node: NodeUrls = None, key: KeyFile = None, genesis_id: GenesisId = None
+) -> CommandResult:
     """Show your coins, your deposit, and how much of the deposit is free."""
     with _open_client_and_contract(node, key, genesis_id, rpc) as (client, contract):
         address = client.session.wallet.address
@@ -146,27 +148,27 @@ def wallet_balance(rpc: Rpc = RPC, node: Nodes = None, key: Key = None, genesis_
     amounts = {"coins": coins, "deposit": account.balance, "unpaid": unpaid, "reserved": reserved}
     amounts["free"] = max(0, account.balance - unpaid - reserved)
     labels = ("coins of the address", "deposit", "of that, for tasks that are done", "for tasks under way", "free")
-    rows = [(name, ether(wei), wei) for name, wei in zip(labels, amounts.values(), strict=True)]
+    rows = [(name, format_ether(wei), wei) for name, wei in zip(labels, amounts.values(), strict=True)]
     document = {f"{name}_wei": str(wei) for name, wei in amounts.items()}
     exit_status = (
         f"an exit is under way: withdraw it from {format_time(account.exit_at_s)} on"
         if account.exit_at_s
         else "no exit"
     )
-    return Answer(
+    return CommandResult(
         {"address": f"0x{address.hex()}", **document, "exit_at_s": account.exit_at_s or None},
-        grid(f"money of 0x{address.hex()}", "what | amount | wei", rows),
+        build_table(f"money of 0x{address.hex()}", "what | amount | wei", rows),
         exit_status,
     )
 
 
 @wallet_app.command("exit")
-@verb(extra="chain")
+@cli_command(needs_extra="chain")
 def wallet_exit(
-    rpc: Rpc = RPC,
-    node: Nodes = None,
-    key: Key = None,
-    genesis_id: Pin = None,
+    rpc: RpcUrl = LOCAL_RPC_URL,
+    node: NodeUrls = None,
+    key: KeyFile = None,
+    genesis_id: GenesisId = None,
     into: Annotated[
         str | None,
         typer.Option(
@@ -174,8 +176,8 @@ def wallet_exit(
         ),
     ] = None,
     by_node: _ByNode = False,
-    yes: Yes = False,
-) -> Answer:
+    yes: YesFlag = False,
+) -> CommandResult:
     """Start withdrawing your whole deposit.
 
     Servers stop accepting tasks that the deposit would pay for. The deposit stays locked for a delay, during which
@@ -183,16 +185,16 @@ def wallet_exit(
     """
     region = None if into is None else _fetch_genesis(into, key)
     if by_node:
-        with ue_client(node, key, genesis_id) as client:
+        with open_client(node, key, genesis_id) as client:
             reply = client.leave(region=region)
-            return Answer(reply, f"run `edgora wallet withdraw` from {format_time(reply.exit_at_s or 0)} on")
+            return CommandResult(reply, f"run `edgora wallet withdraw` from {format_time(reply.exit_at_s or 0)} on")
     with _open_contract_for_exit(node, key, genesis_id, rpc) as (address, genesis, contract):
-        call = ("requestExit",) if region is None else ("requestMove", neighbour(genesis, region))
+        call = ("requestExit",) if region is None else ("requestMove", other_region_address(genesis, region))
         account = contract.run(contract.chain.account(address))
         if not account.balance and not account.exit_at_s:
             raise Refused(f"0x{address.hex()} has no deposit", field="deposit")
         try:
-            payment = contract.pay(f"exit with {ether(account.balance)}", *call, yes=yes)
+            payment = contract.transact(f"exit with {format_ether(account.balance)}", *call, yes=yes)
         except RuleRefused as refused:
             if refused.rule != "TaskMarketExiting":
                 raise
@@ -202,43 +204,43 @@ def wallet_exit(
                 fix="run `edgora wallet withdraw` then",
             ) from None
         exit_at_s = contract.run(contract.chain.account(address)).exit_at_s
-        return contract.payment_answer(
+        return contract.payment_result(
             payment, f"run `edgora wallet withdraw` from {format_time(exit_at_s)} on", exit_at_s=exit_at_s
         )
 
 
 @wallet_app.command("withdraw")
-@verb(extra="chain")
+@cli_command(needs_extra="chain")
 def wallet_withdraw(
-    rpc: Rpc = RPC,
-    node: Nodes = None,
-    key: Key = None,
-    genesis_id: Pin = None,
+    rpc: RpcUrl = LOCAL_RPC_URL,
+    node: NodeUrls = None,
+    key: KeyFile = None,
+    genesis_id: GenesisId = None,
     by_node: _ByNode = False,
-    yes: Yes = False,
-) -> Answer:
+    yes: YesFlag = False,
+) -> CommandResult:
     """Withdraw your deposit after the delay of `edgora wallet exit`.
 
     The money returns to your address, or moves to the region that you chose with `exit --into`.
     """
     if by_node:
-        with ue_client(node, key, genesis_id) as client:
+        with open_client(node, key, genesis_id) as client:
             reply = client.withdraw()
-            return Answer(reply, f"the deposit of {reply.address} was paid out")
+            return CommandResult(reply, f"the deposit of {reply.address} was paid out")
     with _open_contract_for_exit(node, key, genesis_id, rpc) as (address, _, contract):
         account = contract.run(contract.chain.account(address))
         try:
-            payment = contract.pay(f"withdraw {ether(account.balance)}", "finishExit", address, yes=yes)
+            payment = contract.transact(f"withdraw {format_ether(account.balance)}", "finishExit", address, yes=yes)
         except RuleRefused as refused:
             if refused.rule != "TaskMarketTooEarly":
                 raise
             if not account.exit_at_s:
                 raise Refused("no exit is under way", field="exit", fix="run `edgora wallet exit` first") from None
             raise contract.locked_error("the deposit", account.exit_at_s, "exit") from None
-        moved = account.balance and not payment.gained  # there was a deposit, but it did not come back to this key
+        moved = account.balance and not payment.received  # there was a deposit, but it did not come back to this key
         if moved:
-            return contract.payment_answer(payment, "the deposit is in the other region now")
-        return contract.payment_answer(payment)
+            return contract.payment_result(payment, "the deposit is in the other region now")
+        return contract.payment_result(payment)
 
 
 _KeystoreFile = Annotated[
@@ -247,30 +249,30 @@ _KeystoreFile = Annotated[
 
 
 @wallet_app.command("export")
-@verb(extra="chain")
-def wallet_export(file: _KeystoreFile, key: Key = None) -> Answer:
+@cli_command(needs_extra="chain")
+def wallet_export(file: _KeystoreFile, key: KeyFile = None) -> CommandResult:
     """Back up your key to a new passphrase-protected file.
 
     Other wallets can read the file too.
     """
     wallet, _ = open_wallet(key)
-    export_wallet(wallet, file, passphrase(new=True))
+    export_wallet(wallet, file, read_passphrase(new=True))
     summary = f"the key of 0x{wallet.address.hex()} is in {file}; keep it and its passphrase apart"
-    return Answer({"address": f"0x{wallet.address.hex()}", "file": str(file)}, summary)
+    return CommandResult({"address": f"0x{wallet.address.hex()}", "file": str(file)}, summary)
 
 
 @wallet_app.command("import")
-@verb(extra="chain")
-def wallet_import(file: _KeystoreFile, key: Key = None) -> Answer:
+@cli_command(needs_extra="chain")
+def wallet_import(file: _KeystoreFile, key: KeyFile = None) -> CommandResult:
     """Import a key from a passphrase-protected file.
 
     The file can be a backup from `edgora wallet export`, or come from another wallet.
     """
-    wallet = import_wallet(file, passphrase)
-    path = key or home() / "ue.key"
+    wallet = import_wallet(file, read_passphrase)
+    path = key or edgora_home() / "ue.key"
     wallet.save(path)
     document = {"address": f"0x{wallet.address.hex()}", "key": str(path)}
-    return Answer(document, f"the key of 0x{wallet.address.hex()} is in {path}, without a passphrase")
+    return CommandResult(document, f"the key of 0x{wallet.address.hex()} is in {path}, without a passphrase")
 
 
 def app_commands(app: typer.Typer) -> None:

@@ -41,10 +41,10 @@ from edgora.board.relay import relay_route
 from edgora.board.settings import BoardSettings
 from edgora.wire.errors import EdgoraError, Refused
 
-__all__ = ["STATIC", "build_board", "main", "policy", "run_board"]
+__all__ = ["STATIC", "build_board", "content_security_policy", "main", "run_board"]
 
 STATIC = Path(__file__).parent / "static"
-CLIENT = Path(__file__).parent.parent / "js"
+JS_CLIENT_FOLDER = Path(__file__).parent.parent / "js"
 """The folder of the JavaScript client, which is served at /static/edgora."""
 VERSION = importlib.metadata.version("edgora")
 _SECURITY_HEADERS = {
@@ -59,7 +59,7 @@ _REVALIDATE = "no-cache"
 """Browsers may cache files but must revalidate them, so a board update shows at the next page load."""
 
 
-def policy(urls: Sequence[str]) -> str:
+def content_security_policy(urls: Sequence[str]) -> str:
     """Return the Content-Security-Policy for a page that connects to the nodes at `urls`."""
     return "; ".join(
         (
@@ -93,7 +93,7 @@ class _SecurityHeaders:
                 headers = MutableHeaders(scope=message)
                 for name, value in _SECURITY_HEADERS.items():
                     headers[name] = value
-                headers["Content-Security-Policy"] = policy(self._node_origins())
+                headers["Content-Security-Policy"] = content_security_policy(self._node_origins())
                 headers.setdefault("Cache-Control", _REVALIDATE)
             await send(message)
 
@@ -106,10 +106,10 @@ def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[Bas
     kernels = shipped_kernels()
     relay = HttpRelay() if settings.certificate else None  # with TLS, the page reaches the nodes through the board
     phone_link = None
-    if settings.phones:
+    if settings.phones_url:
         phone_link = {
-            "url": settings.phones,
-            "code": segno.make_qr(settings.phones).svg_data_uri(scale=8, light="white"),
+            "url": settings.phones_url,
+            "code": segno.make_qr(settings.phones_url).svg_data_uri(scale=8, light="white"),
         }
 
     async def page(request: Request) -> Response:
@@ -162,7 +162,7 @@ def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[Bas
             Route("/healthz", healthz),
             *faults,
             *([relay_route(nodes, relay)] if relay else ()),
-            Mount("/static/edgora", StaticFiles(directory=CLIENT)),
+            Mount("/static/edgora", StaticFiles(directory=JS_CLIENT_FOLDER)),
             Mount("/static", static),
         ],
         middleware=[
@@ -192,7 +192,7 @@ def run_board(settings: BoardSettings) -> None:
     )
 
 
-def listen_at(text: str) -> tuple[str, int]:
+def parse_listen_address(text: str) -> tuple[str, int]:
     """Parse HOST:PORT into host and port. Raises Refused if the text is malformed."""
     host, colon, port = text.rpartition(":")
     if not (colon and host and port.isascii() and port.isdigit() and int(port) <= 65_535):
@@ -214,7 +214,7 @@ def main(arguments: list[str] | None = None) -> int:
     )
     options = parser.parse_args(sys.argv[1:] if arguments is None else arguments)
     try:
-        host, port = listen_at(options.listen)
+        host, port = parse_listen_address(options.listen)
         settings = BoardSettings(
             nodes=tuple(options.node),
             inside=options.inside,
@@ -222,7 +222,7 @@ def main(arguments: list[str] | None = None) -> int:
             port=port,
             scenario=options.scenario,
             faults=options.faults,
-            phones=options.phones,
+            phones_url=options.phones,
             certificate=options.certificate,
         )
         run_board(settings)
@@ -230,6 +230,9 @@ def main(arguments: list[str] | None = None) -> int:
         sys.stderr.write(f"{error.detail}\n" + (f"{error.fix}\n" if error.fix else ""))
         return 2 if isinstance(error, Refused) else 1
     return 0
+
+
+policy = content_security_policy  # backward compatibility
 
 
 if __name__ == "__main__":

@@ -17,7 +17,7 @@ from edgora.client import AsyncClient, Wallet
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, Refused
 
-__all__ = ["BoardNode", "BoardNodes", "Learned", "ask_nodes"]
+__all__ = ["BoardNode", "BoardNodes", "ServerListing", "server_fetcher"]
 
 _log = logging.getLogger("edgora.board")
 _MAX_SERVERS = 64
@@ -36,14 +36,14 @@ class BoardNode:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Learned:
+class ServerListing:
     """A node's answer: the list of servers, and whether the platform is in development mode."""
 
     servers: Sequence[rest.Server]
     development: bool
 
 
-def ask_nodes(settings: BoardSettings) -> Callable[[], Awaitable[Learned]]:
+def server_fetcher(settings: BoardSettings) -> Callable[[], Awaitable[ServerListing]]:
     """Return a function that fetches the list of servers from any of the configured nodes.
 
     A client pins the first genesis that it sees. Each call creates a new client, so the board still works after the
@@ -51,12 +51,12 @@ def ask_nodes(settings: BoardSettings) -> Callable[[], Awaitable[Learned]]:
     """
     wallet: Wallet | None = None  # a throwaway; generating it is slow, so the first call does that in a thread
 
-    async def fetch_servers() -> Learned:
+    async def fetch_servers() -> ServerListing:
         nonlocal wallet
         wallet = wallet or await asyncio.to_thread(Wallet.generate)
         async with AsyncClient(list(settings.nodes), wallet, inside=settings.inside) as client:
             info = await client.connect()
-            return Learned(servers=await client.servers(), development=info.development)
+            return ServerListing(servers=await client.servers(), development=info.development)
 
     return fetch_servers
 
@@ -64,11 +64,11 @@ def ask_nodes(settings: BoardSettings) -> Callable[[], Awaitable[Learned]]:
 class BoardNodes:
     """The list of nodes that the page receives. `run` keeps it up to date until cancelled."""
 
-    def __init__(self, settings: BoardSettings, ask: Callable[[], Awaitable[Learned]] | None = None) -> None:
+    def __init__(self, settings: BoardSettings, ask: Callable[[], Awaitable[ServerListing]] | None = None) -> None:
         """`ask` fetches the list of servers. With None, the nodes in `settings` are asked."""
         origins = [] if settings.inside else [origin_of(url) for url in settings.nodes]
         self._urls: dict[int, str] = dict(enumerate(origins))
-        self._fetch_servers = ask or ask_nodes(settings)
+        self._fetch_servers = ask or server_fetcher(settings)
         self.development = False
         """Whether the platform is in development mode."""
         self.learned = asyncio.Event()
@@ -100,3 +100,7 @@ class BoardNodes:
             except EdgoraError as error:
                 _log.info("no node has returned the list of servers", extra={"detail": error.detail})
             await asyncio.sleep(POLL_S if self.learned.is_set() else STARTUP_POLL_S)
+
+
+Learned = ServerListing  # backward compatibility
+ask_nodes = server_fetcher  # backward compatibility

@@ -14,7 +14,7 @@ from starlette.types import Receive, Scope, Send
 from edgora.adapters.http_relay import HttpRelay
 from edgora.board.nodes import BoardNodes
 from edgora.board.settings import CLIENT_HEADER
-from edgora.wire.rest.cors import open_to_pages
+from edgora.wire.rest.cors import is_open_to_browsers
 
 __all__ = ["relay_route"]
 
@@ -31,7 +31,7 @@ class _ProxyApp:
         index = request.path_params["index"]
         path = f"/{request.path_params['path']}"
         url = next((node.url for node in self._nodes.nodes if node.index == index), None)
-        if url is None or not open_to_pages(request.method, path):
+        if url is None or not is_open_to_browsers(request.method, path):
             raise HTTPException(404)
         client_address = request.client.host if request.client else ""
         # Request headers have lower-case names, so this replaces any value that the client sent itself.
@@ -39,8 +39,8 @@ class _ProxyApp:
         query = f"?{request.url.query}" if request.url.query else ""
         body = None if request.method in {"GET", "HEAD"} else request.stream()
         try:
-            async with self._relay.ask(request.method, f"{url}/v1{path}{query}", headers, body) as answer:
-                await StreamingResponse(answer.octets, answer.status, answer.headers)(scope, receive, send)
+            async with self._relay.forward(request.method, f"{url}/v1{path}{query}", headers, body) as answer:
+                await StreamingResponse(answer.body, answer.status, answer.headers)(scope, receive, send)
         except ClientDisconnect:
             return  # the client disconnected during its upload
 

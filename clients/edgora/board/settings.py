@@ -46,7 +46,7 @@ class BoardSettings:
     """Name shown on the page."""
     faults: str = ""
     """The base URL of the sidecar that injects faults. If empty, the page has no fault panel."""
-    phones: str = ""
+    phones_url: str = ""
     """The URL at which phones open the page, shown as a QR code. If empty, no code is shown."""
     certificate: Path | None = None
     """A PEM file with key and certificate. If set, the board uses TLS and proxies the nodes, as phones need."""

@@ -13,13 +13,13 @@ import httpx2
 import msgspec
 
 from edgora.client import exits, flow, funding, orders, session
-from edgora.client.connections import Connections
+from edgora.client.connections import ConnectionPool
 from edgora.client.flow import Delivery
 from edgora.client.hedging import RaceSchedule
 from edgora.client.orders import Order
 from edgora.client.session import Session
-from edgora.client.shell import Shell, copy_signature, node_urls, now_ms, request_of
-from edgora.client.steps import Flow, Follow, Http, OpenLock, Pause, Race, Reply, Turn, Unreachable
+from edgora.client.shell import Shell, copy_signature, node_urls, now_ms, request_arguments
+from edgora.client.steps import AcquireMutex, Flow, Http, NextEvent, OpenLock, Pause, Race, Reply, Unreachable
 from edgora.wire import rest
 
 __all__ = ["AsyncClient", "node_urls"]
@@ -73,8 +73,8 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
         return await self.deliver(ticket, patience_ms)
 
     @cached_property
-    def _connections(self) -> Connections:
-        return Connections()
+    def _connections(self) -> ConnectionPool:
+        return ConnectionPool()
 
     async def aclose(self) -> None:
         """Close the connections. An HTTP client that you passed as `http` stays open."""
@@ -108,7 +108,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
                         answer = (await self._race(Race((step,))))[0]
                     case Race():
                         answer = await self._race(step)
-                    case Follow(url, after, wait_ms):
+                    case NextEvent(url, after, wait_ms):
                         if events is not None and events.url != url:
                             await events.close()
                             events = None
@@ -118,7 +118,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
                             events = None
                     case Pause(ms):
                         await asyncio.sleep(ms / 1000)
-                    case Turn():
+                    case AcquireMutex():
                         holds_mutex = await self._signing_mutex.acquire()
                     case OpenLock():
                         await self._open_lock(step)
@@ -154,7 +154,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
         if self._owns_http and self._connections.can_send(step):
             return await self._connections.send(step)
         try:
-            response = await self._http.request(**request_of(step))
+            response = await self._http.request(**request_arguments(step))
             return Reply(response.status_code, response.content)
         except (httpx2.HTTPError, httpx2.StreamError) as error:
             return Unreachable(f"{type(error).__name__}: {error}")

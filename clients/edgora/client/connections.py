@@ -15,7 +15,7 @@ from urllib.request import getproxies
 
 from edgora.client.steps import Http, Reply, Unreachable
 
-__all__ = ["KEEPALIVE_S", "MAX_CONNECTIONS", "MAX_IDLE", "Connections"]
+__all__ = ["KEEPALIVE_S", "MAX_CONNECTIONS", "MAX_IDLE", "ConnectionPool"]
 
 MAX_CONNECTIONS = 100
 """The most connections in use at once."""
@@ -27,14 +27,16 @@ _Connection = tuple[StreamReader, StreamWriter]
 _BODILESS_STATUSES = frozenset((204, 304))
 
 
-class Connections:
+class ConnectionPool:
     """A connection pool for one event loop."""
 
-    def __init__(self, most: int = MAX_CONNECTIONS, kept: int = MAX_IDLE, kept_s: float = KEEPALIVE_S) -> None:
+    def __init__(
+        self, max_connections: int = MAX_CONNECTIONS, max_idle: int = MAX_IDLE, keepalive_s: float = KEEPALIVE_S
+    ) -> None:
         """Allow `max_connections` in use at once. Keep `max_idle` idle ones per address, for `keepalive_s` seconds."""
-        self._capacity = asyncio.Semaphore(most)
-        self._max_idle = kept
-        self._keepalive_s = kept_s
+        self._capacity = asyncio.Semaphore(max_connections)
+        self._max_idle = max_idle
+        self._keepalive_s = keepalive_s
         self._idle: defaultdict[str, list[tuple[float, _Connection]]] = defaultdict(list)
         """The idle connections of each address, with the time of their last use, newest last."""
         self._no_proxy = not getproxies()

@@ -12,14 +12,22 @@ from dataclasses import dataclass
 from functools import partial
 
 from edgora.client.inputs import upload_to_executor
-from edgora.client.nodes import PROBE_TIMEOUT_MS, ask_several, get, honest_count, learn, read
+from edgora.client.nodes import PROBE_TIMEOUT_MS, ask_several, decode_reply, get, learn_epochs, weak_quorum_size
 from edgora.client.orders import server_url
-from edgora.client.session import FRESH_MS, Session, listing
-from edgora.client.steps import Done, Flow, Http, Note, Now, Pause, Tell, UnixTime, Unreachable
+from edgora.client.session import CACHE_TTL_MS, Session, get_listing
+from edgora.client.steps import Done, Flow, Http, Now, Pause, Tell, UnixTime, Unreachable, WriteJournal
 from edgora.client.ticket import Ticket
 from edgora.client.transactions import post_task_action
 from edgora.client.trust import CertifiedResult, Untrusted, hex0x, newest_epoch, salted_digest
-from edgora.client.watch import FILED, WITHOUT_RESULT, EndReports, has_result, retry_not_found, timeout_error, watch
+from edgora.client.watch import (
+    NO_RESULT_STATES,
+    PAST_ASSIGNED,
+    EndReports,
+    has_result,
+    retry_not_found,
+    timeout_error,
+    watch,
+)
 from edgora.crypto.results import open_result
 from edgora.crypto.seal import Context, Envelope, SealError, open_sealed
 from edgora.wire import rest
@@ -27,7 +35,7 @@ from edgora.wire.errors import EdgoraError, NotFound, Refused, RuleRefused
 from edgora.wire.inputs import RunLog
 from edgora.wire.ledger import Kind
 from edgora.wire.market import Dispute, ResultCode
-from edgora.wire.units import OfferId, Wei, amount
+from edgora.wire.units import OfferId, Wei, cost_wei
 
 __all__ = ["Delivery", "deliver"]
 
@@ -84,8 +92,8 @@ def deliver(session: Session, ticket: Ticket, patience_ms: int = 600_000) -> Flo
 def _deliver(session: Session, ticket: Ticket, patience_ms: int) -> Flow[Delivery]:
     start_ms = yield Now()
     last_why = ""
-    if session.listened:  # follow the task's events first, to report them as progress
-        last_why = (yield from watch(session, ticket.task, FILED, patience_ms)).why
+    if session.reports_progress:  # follow the task's events first, to report them as progress
+        last_why = (yield from watch(session, ticket.task, PAST_ASSIGNED, patience_ms)).why
     path = f"/v1/tasks/{hex0x(ticket.task)}"
     end_reports = EndReports(session)
     responders: set[int] = set()  # node indices; after a request, `session.preferred` is the node that answered
@@ -104,7 +112,7 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int) -> Flow[Deliver
                 raise
         else:
             is_repeat = session.preferred in responders
-            reaches_too_few = is_repeat and len(responders) < honest_count(session)
+            reaches_too_few = is_repeat and len(responders) < weak_quorum_size(session)
             responders.add(session.preferred)
             if resubmitted or answer.result is not None or not reaches_too_few:
                 return answer
@@ -132,7 +140,7 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int) -> Flow[Deliver
                 forged_results += 1
                 if forged_results == len(session.nodes):
                     raise
-        elif state.state in WITHOUT_RESULT or (state.state in FILED and not has_result(state)):
+        elif state.state in NO_RESULT_STATES or (state.state in PAST_ASSIGNED and not has_result(state)):
             believed = end_reports.record_report()  # one node's word is not enough
             if believed:
                 fix = "nothing was charged; submit it again"
@@ -142,13 +150,13 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int) -> Flow[Deliver
             if (yield Now()) - start_ms > patience_ms:
                 raise timeout_error(state, patience_ms)
             yield from upload_to_executor(session, state)
-            if state.state in FILED:
+            if state.state in PAST_ASSIGNED:
                 yield Pause(100)  # this node cannot reach the servers that hold the result
         polls += 1
         session.prefer_next()
-    session.inputs.pop(ticket.task, None)
+    session.sealed_inputs.pop(ticket.task, None)
     certified = delivery.certified
-    yield Note(ticket.task, "delivered", {"code": certified.code.name, "fuel_used": certified.fuel_used})
+    yield WriteJournal(ticket.task, "delivered", {"code": certified.code.name, "fuel_used": certified.fuel_used})
     yield Tell("verified", f"certified by a quorum at height {certified.height}, run by server {certified.executor}")
     return delivery
 
@@ -157,7 +165,7 @@ def _resubmit(session: Session, ticket: Ticket) -> Flow[None]:
     """Submit the task again to f + 1 nodes, in case the node that accepted it did not pass it on."""
     request = Http("POST", f"/v1/tasks?timeout_ms={_FIRST_POLL_MS}", ticket.body)
     with suppress(EdgoraError):
-        yield from ask_several(session, request, lambda _: None, enough=honest_count(session), once=True)
+        yield from ask_several(session, request, lambda _: None, enough=weak_quorum_size(session), single_pass=True)
 
 
 def _poll_delivery(session: Session, path: str, polls: int) -> Flow[rest.TaskDelivery]:
@@ -168,11 +176,13 @@ def _poll_delivery(session: Session, path: str, polls: int) -> Flow[rest.TaskDel
     if len(session.nodes) == 1:
         long_poll_ms = _HELD_ALONE_MS
     else:
-        first_ms = _FIRST_POLL_MS if session.first in session.answering else _FIRST_POLL_MS // 2
+        first_ms = _FIRST_POLL_MS if session.first_node in session.responsive else _FIRST_POLL_MS // 2
         long_poll_ms = min(first_ms * 2**polls, _HELD_ALONE_MS)
     try:
         request = Http("GET", f"{path}/delivery?timeout_ms={long_poll_ms}")
-        answers = yield from ask_several(session, request, partial(read, kind=rest.TaskDelivery), held_ms=long_poll_ms)
+        answers = yield from ask_several(
+            session, request, partial(decode_reply, kind=rest.TaskDelivery), long_poll_ms=long_poll_ms
+        )
     except NotFound as error:
         if error.field is not None:
             raise  # the route exists, but the task is unknown
@@ -186,7 +196,7 @@ def _fetch_in_parts(session: Session, path: str) -> Flow[rest.TaskDelivery]:
     state = yield from get(session, path, rest.Task)
     proofs = yield from get(session, f"{path}/proof", rest.TaskProofs)
     result = None
-    if has_result(state) and state.state not in WITHOUT_RESULT and any(p.name == "RESULT_HASH" for p in proofs.items):
+    if has_result(state) and state.state not in NO_RESULT_STATES and any(p.name == "RESULT_HASH" for p in proofs.items):
         result = yield from get(session, f"{path}/result", rest.SealedResult)
     else:
         yield Pause(150)  # these requests are not long polls, so pace them here
@@ -200,8 +210,8 @@ def _verify_and_open(
     offer = ticket.offer
     trust, _ = session.known()
     envelope = Envelope.from_jwe(sealed.envelope)
-    yield from learn(session, newest_epoch(proofs.items))
-    certified = trust.result(ticket.task, envelope.cipher_digest, proofs.items)
+    yield from learn_epochs(session, newest_epoch(proofs.items))
+    certified = trust.certified_result(ticket.task, envelope.cipher_digest, proofs.items)
     if certified is None:
         raise Untrusted("the sealed result is not one that was certified for this task", field="result")
     context = Context(trust.genesis.chain_id, trust.id, offer.ue, offer.nonce, offer.module_digest)
@@ -221,7 +231,7 @@ def _verify_and_open(
         code=certified.code,
         output=output,
         fuel_used=certified.fuel_used,
-        cost=amount(certified.fuel_used, offer.price),
+        cost=cost_wei(certified.fuel_used, offer.price),
         executor=certified.executor,
         certified=certified,
         sealed=sealed,
@@ -240,8 +250,8 @@ def _dispute(session: Session, task: OfferId, lie: _ExecutorLied, patience_ms: i
         if not isinstance(error, RuleRefused) or error.rule != "NOT_DISPUTABLE":
             raise _undisputable_error(lie, error.detail) from None
         refusal = error.detail  # another process with our key, or an auditor, may have disputed it already
-    state = yield from watch(session, task, FILED - {"DONE"}, patience_ms)
-    if refusal is not None and state.state not in WITHOUT_RESULT:
+    state = yield from watch(session, task, PAST_ASSIGNED - {"DONE"}, patience_ms)
+    if refusal is not None and state.state not in NO_RESULT_STATES:
         raise _undisputable_error(lie, refusal)
 
 
@@ -252,7 +262,7 @@ def _undisputable_error(lie: _ExecutorLied, why: str) -> Untrusted:
 def _fetch_log(session: Session, task: bytes, executor: int, context: Context) -> Flow[RunLog | None]:
     """Fetch the run's log from the executor. Return None on any error, because the result is valid without the log."""
     try:
-        platform = yield from listing(session, FRESH_MS)
+        platform = yield from get_listing(session, CACHE_TTL_MS)
         url = next((server_url(session, server) for server in platform.servers if server.id == executor), None)
         if url is None:
             return None
@@ -261,7 +271,7 @@ def _fetch_log(session: Session, task: bytes, executor: int, context: Context) -
         )
         if isinstance(reply, Unreachable) or reply.status >= 300:
             return None
-        envelope = Envelope.from_jwe(read(reply, rest.JweEnvelope))
+        envelope = Envelope.from_jwe(decode_reply(reply, rest.JweEnvelope))
         return RunLog.unpack(open_sealed(envelope, session.wallet.sealing, context, None).plaintext)
     except EdgoraError:
         return None

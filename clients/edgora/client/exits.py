@@ -2,7 +2,7 @@
 
 import msgspec
 
-from edgora.client.nodes import ask, get, read
+from edgora.client.nodes import ask, decode_reply, get
 from edgora.client.session import Session, retry_unavailable
 from edgora.client.steps import Flow, Tell, UnixTime
 from edgora.client.trust import hex0x
@@ -13,7 +13,7 @@ from edgora.wire.region import Move
 from edgora.wire.settlement import Exit
 from edgora.wire.units import Address
 
-__all__ = ["leave", "neighbour", "withdraw"]
+__all__ = ["leave", "other_region_address", "withdraw"]
 
 _ORDER_VALIDITY_S = 600
 """How long a signed exit order stays valid."""
@@ -32,7 +32,7 @@ def leave(session: Session, patience_ms: int = 120_000, region: Genesis | None =
     """
     status = yield from get(session, _account_path(session, "exit"), rest.Exit)
     trust, _ = session.known()
-    destination = None if region is None else neighbour(trust.genesis, region)
+    destination = None if region is None else other_region_address(trust.genesis, region)
     if status.exit_at_s is not None:
         return status
     if not int(status.deposit):
@@ -55,7 +55,7 @@ def withdraw(session: Session, patience_ms: int = 120_000) -> Flow[rest.Exit]:
     return (yield from _post(session, "withdraw", None, patience_ms))
 
 
-def neighbour(own: Genesis, other: Genesis) -> Address:
+def other_region_address(own: Genesis, other: Genesis) -> Address:
     """Return the address of `other`'s region. Raises Refused unless it is another region of `own`'s contract."""
     same_contract = isinstance(own, RegionGenesis) and isinstance(other, RegionGenesis) and own.regions == other.regions
     if not same_contract or own == other:
@@ -80,10 +80,10 @@ def _post(session: Session, action: str, body: bytes | None, patience_ms: int) -
             "POST",
             _account_path(session, action),
             body,
-            node=session.first,
+            node=session.first_node,
             timeout_ms=_POST_TIMEOUT_MS,
             once=True,
         )
-        return read(reply, rest.Exit)
+        return decode_reply(reply, rest.Exit)
 
     return (yield from retry_unavailable(session, post, patience_ms))

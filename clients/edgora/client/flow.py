@@ -25,13 +25,25 @@ from typing import Any
 import msgspec
 
 from edgora.client.delivery import Delivery, deliver
-from edgora.client.funding import CLOCK_SLACK_S, fund, voucher_for
+from edgora.client.funding import CLOCK_SLACK_S, fund, sign_voucher
 from edgora.client.journal import FINAL_STAGES
-from edgora.client.nodes import ask_several, connect, read
-from edgora.client.offers import BadSource, Placed, ensure_funds, place_order
+from edgora.client.nodes import ask_several, connect, decode_reply
+from edgora.client.offers import PreparedOffer, SourceFailed, ensure_funds, prepare_offer
 from edgora.client.orders import Order, Quote
-from edgora.client.session import FRESH_MS, Session, account, listing, require_quorum, retry_unavailable
-from edgora.client.steps import Done, Flow, Http, Note, Now, OpenLock, Pause, Recall, Tell, Turn, UnixTime
+from edgora.client.session import CACHE_TTL_MS, Session, account, get_listing, require_quorum, retry_unavailable
+from edgora.client.steps import (
+    AcquireMutex,
+    Done,
+    Flow,
+    Http,
+    Now,
+    OpenLock,
+    Pause,
+    ReadJournal,
+    Tell,
+    UnixTime,
+    WriteJournal,
+)
 from edgora.client.ticket import Ticket, ticket_of
 from edgora.client.transactions import is_seq_conflict, next_seq, next_tx, post_task_action
 from edgora.client.trust import hex0x, offer_body
@@ -78,10 +90,10 @@ def submit(
     patience_ms: The timeout for each of these waits: live servers, a quorum of validators, a deposit, the transaction.
     """
     began_ms = yield UnixTime()
-    yield Turn()
+    yield AcquireMutex()
     ticket = yield from _submit(session, order, agreed, remark or {}, patience_ms)
-    session.ordered_ms = yield UnixTime()
-    yield Done("submit", ticket.task, began_ms, session.ordered_ms)
+    session.last_accepted_ms = yield UnixTime()
+    yield Done("submit", ticket.task, began_ms, session.last_accepted_ms)
     return ticket
 
 
@@ -100,18 +112,18 @@ def _submit(
     `earlier` is a refused ticket for the same order. The new transaction reuses its sequence number, so at most one of
     the two is executed, even if the refusing node lied. `is_retry` means that one source has already failed.
     """
-    use_cache = session.is_fresh((yield UnixTime()))
+    use_cache = session.is_cache_fresh((yield UnixTime()))
     try:
-        prepared = yield from place_order(session, order, agreed, patience_ms, relies=use_cache, again=is_retry)
+        prepared = yield from prepare_offer(session, order, agreed, patience_ms, use_cache=use_cache, is_retry=is_retry)
     except EdgoraError as error:
-        source_failed = isinstance(error, BadSource)
+        source_failed = isinstance(error, SourceFailed)
         if is_retry or not (use_cache or source_failed):
             cause = error.__cause__ if source_failed else None  # BadSource only wraps the real error
             raise (cause or error) from None
-        session.forget()
+        session.clear_cache()
         return (yield from _submit(session, order, agreed, remark, patience_ms, earlier, is_retry=source_failed))
     funds = prepared.funds or (yield from account(session))
-    funds = yield from ensure_funds(session, order, prepared.bid, funds, patience_ms)
+    funds = yield from ensure_funds(session, order, prepared.quote, funds, patience_ms)
     retry_until_ms = (yield Now()) + patience_ms
     if order.lock:
         lock_lag_ms = yield from _lock_funds(session, prepared)
@@ -120,15 +132,15 @@ def _submit(
         seq = next_seq(funds, order.lane) if earlier is None else earlier.submission.seq
         ticket = yield from _sign_task(session, prepared, remark, funds, seq)
         try:  # ask the source first: it has just answered, and it knows the account state that was used
-            yield from post_submission(session, ticket.task, ticket.body, patience_ms, prepared.bid.source_url)
+            yield from post_submission(session, ticket.task, ticket.body, patience_ms, prepared.quote.source_url)
         except RuleRefused as error:
             refusal = error
         else:
             if not order.lock:
-                session.owed += prepared.bid.maximum
+                session.max_owed_wei += prepared.quote.maximum
             return ticket
         if use_cache and refusal.rule in _STALE_OFFER_RULES:
-            session.forget()
+            session.clear_cache()
             session.prefer_next()  # in case this node's clock is wrong
             return (yield from _submit(session, order, agreed, remark, patience_ms, ticket))
         retryable = yield from _is_retryable(refusal, attempt, retry_until_ms)
@@ -157,12 +169,12 @@ def _is_retryable(refusal: RuleRefused, attempt: int, until_ms: int) -> Flow[boo
     return False
 
 
-def _lock_funds(session: Session, prepared: Placed) -> Flow[int]:
+def _lock_funds(session: Session, prepared: PreparedOffer) -> Flow[int]:
     """Lock the task's maximum cost until its latest possible payment. Return the ms until the ledger sees the lock."""
     trust, _ = session.known()
-    platform = yield from listing(session, FRESH_MS)
+    platform = yield from get_listing(session, CACHE_TTL_MS)
     lag_ms = 1000 * platform.info.chain_lag_s
-    left_ms = prepared.offer.deadline_ms - platform.time_ms((yield UnixTime()))
+    left_ms = prepared.offer.deadline_ms - platform.to_node_time((yield UnixTime()))
     if lag_ms >= left_ms:
         raise Refused(
             f"on this chain a lock counts after {lag_ms // 1000} s, and the task ends in {max(0, left_ms) // 1000} s",
@@ -174,21 +186,21 @@ def _lock_funds(session: Session, prepared: Placed) -> Flow[int]:
     # After the deadline, the result may still be filed, then audited, and then wait for a batch of payments.
     latest_payment_ms = prepared.offer.deadline_ms + params.file_ms + audits_ms + params.batch_ms
     end_s = -(-latest_payment_ms // 1000) + -(-params.margin_ms // 1000) + CLOCK_SLACK_S  # both rounded up
-    yield OpenLock(prepared.offer.digest(trust.market), prepared.bid.maximum, end_s)
+    yield OpenLock(prepared.offer.digest(trust.market), prepared.quote.maximum, end_s)
     return lag_ms
 
 
 def _sign_task(
-    session: Session, prepared: Placed, remark: Mapping[str, str], funds: rest.Account, seq: int
+    session: Session, prepared: PreparedOffer, remark: Mapping[str, str], funds: rest.Account, seq: int
 ) -> Flow[Ticket]:
     """Sign the transaction that carries the offer, write it to the journal, and return the ticket."""
     order, offer = prepared.order, prepared.offer
     trust, _ = session.known()
     voucher = None
     if not order.lock:
-        platform = yield from listing(session, FRESH_MS)
-        voucher = yield from voucher_for(session, offer, funds, platform.time_ms((yield UnixTime())))
-    payload = encode(TaskPayload(offer, prepared.stored, voucher))
+        platform = yield from get_listing(session, CACHE_TTL_MS)
+        voucher = yield from sign_voucher(session, offer, funds, platform.to_node_time((yield UnixTime())))
+    payload = encode(TaskPayload(offer, prepared.source_signature, voucher))
     tx = next_tx(session, Kind.TASK, order.lane, seq, payload, funds)
     tx_hash = tx.digest(trust.domain)
     voucher_body = None
@@ -200,7 +212,7 @@ def _sign_task(
         )
     submission = rest.TaskSubmission(
         offer=offer_body(offer),
-        stored=hex0x(prepared.stored),
+        stored=hex0x(prepared.source_signature),
         lane=tx.lane,
         seq=tx.seq,
         valid_until_height=tx.valid_until,
@@ -209,8 +221,8 @@ def _sign_task(
         voucher=voucher_body,
     )
     task = OfferId(offer.digest(trust.market))
-    salt = prepared.key.result_salt
-    secret = result_secret(prepared.key)
+    salt = prepared.content_key.result_salt
+    secret = result_secret(prepared.content_key)
     fields: dict[str, Any] = {
         **remark,
         "label": order.label,
@@ -221,12 +233,12 @@ def _sign_task(
         "nodes": session.nodes,
         "submission": msgspec.json.encode(submission).decode(),
     }
-    yield Note(task, "signed", fields)
+    yield WriteJournal(task, "signed", fields)
     return Ticket(task, offer, salt, tx_hash, order.label, fields, secret)
 
 
 def post_submission(
-    session: Session, task: bytes, body: bytes, patience_ms: int = 120_000, first: str | None = None
+    session: Session, task: bytes, body: bytes, patience_ms: int = 120_000, first_node: str | None = None
 ) -> Flow[None]:
     """Post a signed submission. This is idempotent: the ledger executes it at most once.
 
@@ -236,9 +248,9 @@ def post_submission(
 
     def post() -> Flow[Sequence[tuple[str, rest.TaskAccepted]]]:
         request = Http("POST", _SUBMIT_PATH, body, timeout_ms=2 * _EXECUTE_WAIT_MS)
-        accept = partial(read, kind=rest.TaskAccepted)
+        accept = partial(decode_reply, kind=rest.TaskAccepted)
         try:
-            return (yield from ask_several(session, request, accept, first=first, once=True))
+            return (yield from ask_several(session, request, accept, first_node=first_node, single_pass=True))
         except Conflict as conflict:  # another process with our key was faster; retry until its transaction is executed
             raise Unavailable(conflict.detail, field=conflict.field) from None
 
@@ -247,10 +259,10 @@ def post_submission(
     except RuleRefused as refusal:
         if refusal.rule != "OFFER_SEEN":
             raise
-        yield Note(task, "accepted", {})
+        yield WriteJournal(task, "accepted", {})
         yield Tell("ordered", "on the ledger by an earlier signature, whose answer was lost")
         return
-    yield Note(task, "accepted", {"height": accepted.height})
+    yield WriteJournal(task, "accepted", {"height": accepted.height})
     yield Tell("ordered", f"on the ledger at height {accepted.height}: {accepted.task.why}")
 
 
@@ -262,7 +274,7 @@ def _resend(session: Session, task: bytes, body: bytes) -> Flow[bool]:
     try:
         yield from post_submission(session, task, body)
     except RuleRefused as refusal:
-        yield Note(task, "refused", {"rule": refusal.rule, "why": refusal.detail})
+        yield WriteJournal(task, "refused", {"rule": refusal.rule, "why": refusal.detail})
         return False
     return True
 
@@ -271,7 +283,7 @@ def cancel(session: Session, task: bytes, lane: int = 1) -> Flow[rest.Task]:
     """Cancel a task that is still OPEN, which means that it has no executor. Raises RuleRefused otherwise."""
     if session.trust is None:
         yield from connect(session)
-    yield Turn()
+    yield AcquireMutex()
     return (yield from post_task_action(session, "cancel", Kind.CANCEL, Cancel(task), lane))
 
 
@@ -282,7 +294,7 @@ def resume(session: Session) -> Flow[list[Ticket]]:
     refuses, tasks of other consortia, and tasks delivered so long ago that the nodes no longer keep them.
     """
     tickets = []
-    for task, fields in (yield Recall()).items():
+    for task, fields in (yield ReadJournal()).items():
         if fields["stage"] in FINAL_STAGES or "submission" not in fields:
             continue
         if session.trust is None:

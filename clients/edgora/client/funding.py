@@ -7,9 +7,9 @@ from collections.abc import Callable
 
 import msgspec
 
-from edgora.client.nodes import PROBE_TIMEOUT_MS, ask, get, read
+from edgora.client.nodes import PROBE_TIMEOUT_MS, ask, decode_reply, get
 from edgora.client.orders import server_url
-from edgora.client.session import Session, account, retry_unavailable, servers, state
+from edgora.client.session import Session, account, fetch_state_proof, retry_unavailable, servers
 from edgora.client.steps import Flow, Http, Tell, Unreachable
 from edgora.client.trust import hex0x
 from edgora.wire import rest
@@ -19,9 +19,9 @@ from edgora.wire.gas import max_settlement_fee
 from edgora.wire.market import Offer, VoucherPart
 from edgora.wire.settlement import Voucher
 from edgora.wire.state_records import AccountTotals, account_key, read_record
-from edgora.wire.units import amount
+from edgora.wire.units import cost_wei
 
-__all__ = ["CLOCK_SLACK_S", "attested", "deposit", "fund", "voucher_for"]
+__all__ = ["CLOCK_SLACK_S", "attested", "deposit", "fund", "sign_voucher"]
 
 CLOCK_SLACK_S = 5
 """The allowance for clock skew in the expiry times of vouchers and locks."""
@@ -38,7 +38,9 @@ def fund(session: Session, wei: int, patience_ms: int = 120_000) -> Flow[rest.Ac
     return (yield from deposit(session, wei, lambda funds: _total_deposits(funds) >= goal, patience_ms))
 
 
-def deposit(session: Session, wei: int, enough: Callable[[rest.Account], bool], patience_ms: int) -> Flow[rest.Account]:
+def deposit(
+    session: Session, wei: int, is_enough: Callable[[rest.Account], bool], patience_ms: int
+) -> Flow[rest.Account]:
     """Deposit `wei` from the development faucet, and wait until `is_enough` is true of the account."""
     faucet = yield from _find_faucet(session)
     if faucet is None:
@@ -60,7 +62,7 @@ def deposit(session: Session, wei: int, enough: Callable[[rest.Account], bool], 
             )
             paid = True
         funds = yield from account(session)
-        if enough(funds):
+        if is_enough(funds):
             return funds
         raise Unknown(_NOT_ATTESTED, field="balance")
 
@@ -99,7 +101,7 @@ def _find_faucet(session: Session) -> Flow[str | None]:
     """
     listed = yield from servers(session)
     server_urls = [url for server in listed if (url := server_url(session, server)) is not None]
-    node_urls = [session.nodes[index] for index in session.in_turn()]
+    node_urls = [session.nodes[index] for index in session.ask_order()]
     urls = list(dict.fromkeys(node_urls + server_urls))
     for timeout_ms in (PROBE_TIMEOUT_MS, 5_000):  # a quick pass, then a slower one over the nodes that were silent
         silent = []
@@ -107,7 +109,7 @@ def _find_faucet(session: Session) -> Flow[str | None]:
             reply = yield Http("GET", url + "/v1/info", timeout_ms=timeout_ms)
             if isinstance(reply, Unreachable):
                 silent.append(url)
-            elif reply.status == 200 and read(reply, rest.Info).development:
+            elif reply.status == 200 and decode_reply(reply, rest.Info).development:
                 return url
         urls = silent
     if urls:
@@ -115,7 +117,7 @@ def _find_faucet(session: Session) -> Flow[str | None]:
     return None
 
 
-def voucher_for(session: Session, offer: Offer, funds: rest.Account, time_ms: int) -> Flow[VoucherPart]:
+def sign_voucher(session: Session, offer: Offer, funds: rest.Account, node_time_ms: int) -> Flow[VoucherPart]:
     """Sign a voucher for everything spent and reserved so far, plus the offer's maximum cost.
 
     The voucher is valid for as long as the ledger allows, because a later voucher must not expire before an earlier
@@ -124,8 +126,8 @@ def voucher_for(session: Session, offer: Offer, funds: rest.Account, time_ms: in
     trust, _ = session.known()
     params = trust.genesis.market
     owed = yield from _verify_owed(session, int(funds.spent) + int(funds.reserved))
-    cap = owed + amount(offer.fuel_limit, offer.price) + max_settlement_fee(params, len(trust.genesis.validators))
-    max_valid_until_s = (time_ms + 1000 * params.exit_delay_s - params.margin_ms) // 1000
+    cap = owed + cost_wei(offer.fuel_limit, offer.price) + max_settlement_fee(params, len(trust.genesis.validators))
+    max_valid_until_s = (node_time_ms + 1000 * params.exit_delay_s - params.margin_ms) // 1000
     valid_until_s = max_valid_until_s - CLOCK_SLACK_S
     if funds.voucher is not None:
         valid_until_s = max(valid_until_s, min(funds.voucher.valid_until_s, max_valid_until_s))
@@ -138,9 +140,9 @@ def _verify_owed(session: Session, claimed: int) -> Flow[int]:
 
     A claim above the session's own bound is checked against a certified proof, and capped at the proven amount.
     """
-    if claimed > session.owed:
-        proof = yield from state(session, account_key(session.wallet.address))
+    if claimed > session.max_owed_wei:
+        proof = yield from fetch_state_proof(session, account_key(session.wallet.address))
         if proof.value is not None:
             proven = read_record(proof.value, AccountTotals)
-            session.owed = from_u96(proven.spent) + from_u96(proven.reserved)
-    return min(claimed, session.owed)
+            session.max_owed_wei = from_u96(proven.spent) + from_u96(proven.reserved)
+    return min(claimed, session.max_owed_wei)

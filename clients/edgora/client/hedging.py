@@ -20,8 +20,8 @@ class RaceSchedule:
 
     def __init__(self, race: Race, now_ms: int) -> None:
         self._race = race
-        self._hedge_delay_ms = race.apart_ms
-        self._next_hedge_ms = now_ms + race.apart_ms
+        self._hedge_delay_ms = race.hedge_delay_ms
+        self._next_hedge_ms = now_ms + race.hedge_delay_ms
         self._grace_end_ms = sys.maxsize
         """The deadline for more good answers. It is set when the first good answer has arrived."""
         self._hedge_count = 0

@@ -15,14 +15,14 @@ from typing import Final
 from PIL import Image, ImageOps, UnidentifiedImageError
 
 from edgora.wire.errors import Refused, TooLarge, WireError
-from edgora.wire.extras import install
+from edgora.wire.extras import install_command
 
-__all__ = ["MAX_PICTURE", "MAX_SAMPLES", "Raster", "Strips", "photo"]
+__all__ = ["MAX_SAMPLES", "MAX_TILED_SAMPLES", "Raster", "Strips", "photo"]
 
 MAX_SAMPLES: Final = 16 * 1024 * 1024 - 1024
 """The most samples in one task: the largest input (market.md 8), less space for arguments and framing."""
 
-MAX_PICTURE: Final = 3 * 80_000_000
+MAX_TILED_SAMPLES: Final = 3 * 80_000_000
 """The most samples in a picture that is sent as tiles: 80 megapixels in colour."""
 
 _FORMATS: Final = ("PNG", "JPEG", "GIF", "BMP", "TIFF", "WEBP", "PPM", "JPEG2000", "AVIF")
@@ -48,7 +48,7 @@ class Raster:
     samples: bytes = field(repr=False)
 
     @classmethod
-    def from_file(cls, file: bytes, most: int = MAX_SAMPLES) -> "Raster":
+    def from_file(cls, file: bytes, max_samples: int = MAX_SAMPLES) -> "Raster":
         """Decode a picture file. This applies its EXIF orientation and puts transparent areas on white.
 
         A gray picture stays gray. Raises TooLarge, before decoding, if the picture has more than `max_samples`. Raises
@@ -59,16 +59,18 @@ class Raster:
                 gray = opened.mode in _GRAY_MODES or opened.mode.startswith("I;16")
                 channels = 1 if gray else 3
                 count = opened.width * opened.height * channels
-                if count > most:
+                if count > max_samples:
                     raise TooLarge(
-                        f"the picture is {opened.width} x {opened.height}: {count} samples; at most {most} fit",
+                        f"the picture is {opened.width} x {opened.height}: {count} samples; at most {max_samples} fit",
                         field="FILE",
-                        fix="scale it down first" if most > MAX_SAMPLES else "send it in tiles (client.tiles)",
+                        fix="scale it down first" if max_samples > MAX_SAMPLES else "send it in tiles (client.tiles)",
                     )
                 image = _flat(ImageOps.exif_transpose(opened), gray, signed=_is_signed(opened))
         except Image.DecompressionBombError:
             raise TooLarge(
-                f"the picture has far more than the {most} samples that fit", field="FILE", fix="scale it down first"
+                f"the picture has far more than the {max_samples} samples that fit",
+                field="FILE",
+                fix="scale it down first",
             ) from None
         except (UnidentifiedImageError, OSError, ValueError, SyntaxError, KeyError) as error:
             if _is_truncated(file, str(error)):
@@ -136,7 +138,7 @@ class Strips:
     def __iter__(self) -> Iterator[Raster]:
         return (self._picture.rows(top, bottom) for top, bottom in self._row_ranges)
 
-    def result(self, number: int, output: bytes) -> tuple[Raster, Raster, Raster]:
+    def split_output(self, number: int, output: bytes) -> tuple[Raster, Raster, Raster]:
         """Split a strip's output into the extra rows above, the strip's own rows, and the extra rows below.
 
         Raises WireError if the output does not have the strip's size.
@@ -153,7 +155,7 @@ class Strips:
         """Join the strips' outputs, given in order. Raises WireError if their number or sizes are wrong."""
         if len(outputs) != len(self):
             raise WireError(f"{len(outputs)} results for {len(self)} parts")
-        results = (self.result(number, output) for number, output in enumerate(outputs))
+        results = (self.split_output(number, output) for number, output in enumerate(outputs))
         parts = [own_rows for _above, own_rows, _below in results]
         samples = b"".join(part.samples for part in parts)
         return Raster(self._picture.width, self._picture.height, parts[0].channels, samples).to_octets()
@@ -171,7 +173,9 @@ def _formats_to_try(file: bytes) -> tuple[str, ...]:
     try:
         from pillow_heif import register_heif_opener
     except ImportError:
-        raise Refused("HEIC pictures need a library that is not installed", field="FILE", fix=install("heic")) from None
+        raise Refused(
+            "HEIC pictures need a library that is not installed", field="FILE", fix=install_command("heic")
+        ) from None
     register_heif_opener()
     return ("HEIF",)
 

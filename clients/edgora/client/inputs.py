@@ -5,23 +5,23 @@ The source is the server that the UE uploads to. The executor is the server that
 
 import msgspec
 
-from edgora.client.nodes import ask, read
+from edgora.client.nodes import ask, decode_reply
 from edgora.client.orders import server_url
-from edgora.client.session import FRESH_MS, Session, listing
+from edgora.client.session import CACHE_TTL_MS, Session, get_listing
 from edgora.client.steps import Flow, Tell
 from edgora.client.trust import hex0x, offer_body, unhex
-from edgora.crypto.seal import ContentKey, Envelope, reseal_with
+from edgora.crypto.seal import ContentKey, Envelope, reseal_with_key
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
 from edgora.wire.market import Offer
 
-__all__ = ["cache_input", "upload", "upload_to_executor"]
+__all__ = ["cache_input", "upload_input", "upload_to_executor"]
 
 _MAX_CACHED_OCTETS = 64 * 1024 * 1024
 """The most bytes of sealed inputs kept in memory. An evicted input can no longer be sent to an executor."""
 
 
-def upload(
+def upload_input(
     session: Session, offer: Offer, envelope: Envelope, node: str, *, timeout_ms: int, once: bool
 ) -> Flow[rest.StoredInput]:
     """Upload a sealed input to the server at the URL `node`. With `once`, a network error is not retried."""
@@ -33,16 +33,16 @@ def upload(
     query = f"offer={hex0x(offer_id)}&{session.wallet.upload_query(trust.domain, offer_id)}"
     path = f"/v1/inputs/{hex0x(offer.input_digest)}?{query}"
     reply = yield from ask(session, "PUT", path, msgspec.json.encode(body), node=node, timeout_ms=timeout_ms, once=once)
-    return read(reply, rest.StoredInput)
+    return decode_reply(reply, rest.StoredInput)
 
 
 def cache_input(session: Session, offer: Offer, envelope: Envelope, key: ContentKey) -> None:
     """Cache a task's sealed input for `upload_to_executor`, and evict the oldest inputs if the cache is full."""
     trust, _ = session.known()
-    session.inputs[offer.digest(trust.market)] = (offer, envelope, key)
-    while sum(cached.input_octets for cached, _, _ in session.inputs.values()) > _MAX_CACHED_OCTETS:
-        oldest_task = next(iter(session.inputs))
-        del session.inputs[oldest_task]
+    session.sealed_inputs[offer.digest(trust.market)] = (offer, envelope, key)
+    while sum(cached.input_octets for cached, _, _ in session.sealed_inputs.values()) > _MAX_CACHED_OCTETS:
+        oldest_task = next(iter(session.sealed_inputs))
+        del session.sealed_inputs[oldest_task]
 
 
 def upload_to_executor(session: Session, state: rest.Task) -> Flow[None]:
@@ -50,21 +50,21 @@ def upload_to_executor(session: Session, state: rest.Task) -> Flow[None]:
 
     A failure is reported as progress, not raised.
     """
-    cached = session.inputs.get(unhex(state.id))
+    cached = session.sealed_inputs.get(unhex(state.id))
     executor = state.executor
     input_missing = state.state == "ASSIGNED" and state.reason is not None and state.reason.code == "UNAVAILABLE"
-    if cached is None or executor is None or not input_missing or (state.id, executor) in session.brought:
+    if cached is None or executor is None or not input_missing or (state.id, executor) in session.direct_uploads:
         return
     offer, envelope, key = cached
     try:
         trust, _ = session.known()
-        platform = yield from listing(session, FRESH_MS)
+        platform = yield from get_listing(session, CACHE_TTL_MS)
         for server in platform.servers:
             url = server_url(session, server)
             if server.id == executor and url is not None:
-                sealed = reseal_with(envelope, key, trust.server_key(server))
-                yield from upload(session, offer, sealed, url, timeout_ms=60_000, once=True)
-                session.brought.add((state.id, executor))
+                sealed = reseal_with_key(envelope, key, trust.server_key(server))
+                yield from upload_input(session, offer, sealed, url, timeout_ms=60_000, once=True)
+                session.direct_uploads.add((state.id, executor))
                 yield Tell(
                     "brought", f"server {offer.source} forwarded no input; sent it directly to server {server.id}"
                 )

@@ -13,9 +13,9 @@ from edgora.wire.errors import NotFound, Refused
 from edgora.wire.hashing import keccak, merkle_path, merkle_root
 from edgora.wire.inputs import TaskInput
 from edgora.wire.kernels import Manifest, Value, load, names
-from edgora.wire.text import line_of, text_of
+from edgora.wire.text import decode_text, with_line_number
 
-__all__ = ["Option", "Options", "default_blur_radius", "demo_input", "numbers", "raster_input", "to_kernel_input"]
+__all__ = ["Option", "Options", "default_blur_radius", "demo_input", "parse_options", "raster_input", "to_kernel_input"]
 
 Option = str | int
 """The value of an option: an integer, or a string that holds one in decimal or 0x-hex."""
@@ -30,11 +30,11 @@ _MAX_MATRIX_SIDE: Final = 2048
 def to_kernel_input(kernel: str, file: bytes, options: Options) -> bytes:
     """Build the packed input of a bundled kernel from a file's content and options."""
     manifest = load(kernel).manifest
-    args, data = _READERS[kernel](manifest, file, numbers(options))
+    args, data = _READERS[kernel](manifest, file, parse_options(options))
     return TaskInput(args, data).pack()
 
 
-def numbers(options: Options) -> dict[str, int]:
+def parse_options(options: Options) -> dict[str, int]:
     """Convert option values to integers. Raises Refused, naming the option, if a value is not an integer."""
     return {name: _parse_number(name, value) for name, value in options.items()}
 
@@ -166,11 +166,13 @@ _READERS: Final[dict[str, Callable[[Manifest, bytes, Mapping[str, int]], _Input]
 
 
 def _parse_json(file: bytes, kind: type[_T]) -> _T:
-    text = text_of(file, "the file", "FILE")
+    text = decode_text(file, "the file", "FILE")
     try:
         return msgspec.json.decode(text, type=kind)
     except msgspec.DecodeError as error:
-        raise Refused(f"the file is not the JSON that is needed: {line_of(text, str(error))}", field="FILE") from None
+        raise Refused(
+            f"the file is not the JSON that is needed: {with_line_number(text, str(error))}", field="FILE"
+        ) from None
 
 
 def _parse_hex(name: str, text: str, octets: int) -> bytes:

@@ -5,7 +5,7 @@ from typing import Any, Final
 
 import msgspec
 
-from edgora.client.images import MAX_PICTURE, Raster
+from edgora.client.images import MAX_TILED_SAMPLES, Raster
 from edgora.wire.errors import Refused, WireError
 from edgora.wire.kernels import names
 
@@ -55,7 +55,7 @@ def _decode_output(kernel: str, output: bytes) -> dict[str, object]:
 def to_kernel_output(kernel: str, file: bytes) -> bytes:
     """Convert a file from `from_kernel_output` back to the kernel's output. Raises Refused for other files."""
     if kernel in _PICTURE_KERNELS:
-        return Raster.from_file(file, MAX_PICTURE).to_octets()
+        return Raster.from_file(file, MAX_TILED_SAMPLES).to_octets()
     if kernel not in names():
         return file
     try:

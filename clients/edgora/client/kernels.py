@@ -15,24 +15,24 @@ A bundled kernel's arguments bound the fuel that it can use, so its orders never
 from typing import Final
 
 from edgora.client.images import Raster
-from edgora.client.kernel_inputs import Option, Options, demo_input, numbers, raster_input, to_kernel_input
+from edgora.client.kernel_inputs import Option, Options, demo_input, parse_options, raster_input, to_kernel_input
 from edgora.client.kernel_outputs import from_kernel_output, to_kernel_output
 from edgora.client.orders import Order
 from edgora.wire.errors import Refused
 from edgora.wire.inputs import TaskInput
 from edgora.wire.kernels import load
 from edgora.wire.market import MAX_MODULE, MAX_PAGES
-from edgora.wire.module import inspect, stripped
+from edgora.wire.module import inspect, strip_custom_sections
 
 __all__ = [
     "Option",
     "demo_input",
     "from_kernel_output",
-    "numbers",
     "order_for_input",
     "order_for_kernel",
     "order_for_module",
     "order_for_raster",
+    "parse_options",
     "to_kernel_input",
     "to_kernel_output",
 ]
@@ -70,7 +70,7 @@ def order_for_input(kernel: str, plaintext: bytes) -> Order:
 
 def order_for_raster(kernel: str, raster: Raster, options: Options) -> Order:
     """Build an order for a picture kernel from a picture that is already decoded."""
-    args, data = raster_input(load(kernel).manifest, raster, numbers(options))
+    args, data = raster_input(load(kernel).manifest, raster, parse_options(options))
     return order_for_input(kernel, TaskInput(args, data).pack())
 
 
@@ -96,7 +96,7 @@ def order_for_module(
     if unknown:
         raise Refused(f"a module of one's own has the option args only, not {unknown[0]}", field=unknown[0])
     if len(module) > MAX_MODULE:
-        module = stripped(module)
+        module = strip_custom_sections(module)
     args = b"\0".join(word.encode() for word in str(options.get("args", "")).split())
     try:
         initial_pages = inspect(module).memory_pages

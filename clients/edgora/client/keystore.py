@@ -10,12 +10,12 @@ from typing import Any
 
 import msgspec
 
-from edgora.client.wallet import Wallet, read_private, write_private
+from edgora.client.wallet import Wallet, read_secret_file, write_secret_file
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
 from edgora.wire.errors import Refused
 
-__all__ = ["export_wallet", "import_wallet", "is_keystore", "signing_key"]
+__all__ = ["export_wallet", "import_wallet", "is_keystore", "load_signing_key"]
 
 _SEALING_FIELD = "edgora_sealing_key"
 
@@ -26,18 +26,18 @@ def export_wallet(wallet: Wallet, path: Path, passphrase: str) -> None:
 
     document = create_keyfile_json(wallet.signing.secret, passphrase.encode(), kdf="scrypt")
     document[_SEALING_FIELD] = wallet.sealing.to_pem(passphrase.encode()).decode()
-    write_private(path, msgspec.json.encode(document))
+    write_secret_file(path, msgspec.json.encode(document))
 
 
-def import_wallet(path: Path, passphrase: Callable[[], str], *, foreign: bool = True) -> Wallet:
+def import_wallet(path: Path, passphrase: Callable[[], str], *, allow_foreign: bool = True) -> Wallet:
     """Load a wallet from a keystore file. Raises Refused for a wrong passphrase.
 
     A file from another program has no sealing key. With `allow_foreign`, the wallet then gets a new one; without, the
     file is refused.
     """
-    document = _parse_keystore(path, read_private(path))
+    document = _parse_keystore(path, read_secret_file(path))
     sealing_pem = document.get(_SEALING_FIELD)
-    if sealing_pem is None and not foreign:
+    if sealing_pem is None and not allow_foreign:
         raise Refused(
             f"key file {path} has no key that opens results", field="key", fix=f"run `edgora wallet import {path}`"
         )
@@ -56,12 +56,12 @@ def is_keystore(path: Path) -> bool:
         return False  # the caller reports the error when it opens the file
 
 
-def signing_key(path: Path, passphrase: Callable[[], str]) -> SigningKey:
+def load_signing_key(path: Path, passphrase: Callable[[], str]) -> SigningKey:
     """Read the signing key from any key file: a wallet, a node's signer.key, or a keystore file."""
     if is_keystore(path):
-        return _decrypt_key(path, _parse_keystore(path, read_private(path)), passphrase())
+        return _decrypt_key(path, _parse_keystore(path, read_secret_file(path)), passphrase())
     try:
-        return SigningKey(bytes.fromhex(read_private(path).decode().strip().removeprefix("0x")))
+        return SigningKey(bytes.fromhex(read_secret_file(path).decode().strip().removeprefix("0x")))
     except ValueError:  # not the plain hex of a signer.key
         return Wallet.load(path).signing
 

@@ -17,22 +17,22 @@ from edgora.client.steps import Flow, Http, Now, Pause, Race, Reply, Tell, Unrea
 from edgora.client.trust import LaterEpoch, Trust, hex0x, unhex
 from edgora.released import released_keywords
 from edgora.wire import errors, rest
-from edgora.wire.ledger import faulty
-from edgora.wire.problems import error_in
+from edgora.wire.ledger import max_faulty
+from edgora.wire.problems import error_from_response
 
 __all__ = [
     "PROBE_TIMEOUT_MS",
-    "SILENCE",
+    "SILENCE_MESSAGE",
     "Nodes",
     "ask",
     "ask_several",
     "connect",
+    "decode_reply",
     "demote_node",
     "get",
-    "honest_count",
     "is_reachable",
-    "learn",
-    "read",
+    "learn_epochs",
+    "weak_quorum_size",
 ]
 
 R = TypeVar("R")
@@ -40,7 +40,7 @@ T = TypeVar("T")
 
 PROBE_TIMEOUT_MS = 500
 """The timeout of a quick request, such as a probe of whether a node is up."""
-SILENCE = "no node answers; it goes on by itself once one does"
+SILENCE_MESSAGE = "no node answers; it goes on by itself once one does"
 """The progress message for the user when no node answers."""
 _SILENCE_MS = 4_000
 """The shortest timeout of a GET's first attempt, and the silence after which the user is told.
@@ -81,13 +81,13 @@ class Nodes:
     """HTTP headers to add to the requests."""
     preferred: int = 0
     """The index of the node to ask first, usually the node that answered last."""
-    usual_ms: int = 0
+    latency_ms: int = 0
     """A moving average of recent latency. Timeouts grow with it: under load, extra requests would not help."""
-    resting: dict[str, int] = field(default_factory=dict)
+    demoted: dict[str, int] = field(default_factory=dict)
     """The URLs of the nodes that are asked last, each with the time (`Now`) at which that ends."""
-    answering: set[str] = field(default_factory=set)
+    responsive: set[str] = field(default_factory=set)
     """The URLs of the nodes that answered their latest request."""
-    silent: bool = False
+    silence_reported: bool = False
     """Whether the user has been told that no node answers."""
 
     def known(self) -> tuple[Trust, rest.Info]:
@@ -96,19 +96,19 @@ class Nodes:
             raise errors.Unavailable("not connected yet")
         return self.trust, self.info
 
-    def in_turn(self) -> list[int]:
+    def ask_order(self) -> list[int]:
         """Return the indices of the nodes in the order in which to ask them."""
         rotation = [(self.preferred + step) % len(self.nodes) for step in range(len(self.nodes))]
-        return sorted(rotation, key=lambda index: self.nodes[index] in self.resting)
+        return sorted(rotation, key=lambda index: self.nodes[index] in self.demoted)
 
     @property
-    def first(self) -> str:
+    def first_node(self) -> str:
         """The node to ask first."""
-        return self.nodes[self.in_turn()[0]]
+        return self.nodes[self.ask_order()[0]]
 
     def prefer_next(self) -> None:
         """Make the next node the preferred one."""
-        order = self.in_turn()
+        order = self.ask_order()
         if len(order) > 1:
             self.preferred = order[1]
 
@@ -138,7 +138,7 @@ def ask(
     """
     request = Http(method, path, body, content_type, headers or {}, timeout_ms)
     among = None if node is None else [node]
-    accepted = yield from ask_several(nodes, request, lambda reply: reply, among=among, once=once)
+    accepted = yield from ask_several(nodes, request, lambda reply: reply, among=among, single_pass=once)
     _, first_reply = accepted[0]
     return first_reply
 
@@ -150,34 +150,34 @@ def ask_several(
     *,
     enough: int = 1,
     among: Sequence[str] | None = None,
-    first: str | None = None,
-    held_ms: int = 0,
-    once: bool = False,
+    first_node: str | None = None,
+    long_poll_ms: int = 0,
+    single_pass: bool = False,
 ) -> Flow[Sequence[tuple[str, T]]]:
     """Like `ask`, but return up to `enough` accepted answers as pairs of node URL and value, and at least one.
 
     `request.url` is a path. `accept` converts a reply to a value, and raises EdgoraError if the reply is malformed or
     fails verification. `among` replaces the known nodes; its URLs are asked in the given order. `first_node` is asked
     before them. `long_poll_ms` is how long a node may hold the request; it delays asking the next node as long.
-    `single_pass` is the `once` of `ask`.
+    `single_pass` is the `single_pass` of `ask`.
     """
     if nodes.trust is None and request.url != _INFO_PATH:
         yield from connect(nodes)
     failed_passes = busy_wait_ms = 0
     while True:
         yield from _restore_demoted(nodes)
-        urls = among or [nodes.nodes[index] for index in nodes.in_turn()]
-        if first is not None:
-            urls = list(dict.fromkeys((first, *urls)))
+        urls = among or [nodes.nodes[index] for index in nodes.ask_order()]
+        if first_node is not None:
+            urls = list(dict.fromkeys((first_node, *urls)))
         began_ms = yield Now()
         # The first pass of a plain GET gives up early, so that the user soon learns of silent nodes.
-        short_timeout_ms = max(_SILENCE_MS, 8 * nodes.usual_ms)
-        is_plain_get = request.method == "GET" and not (held_ms or once)
+        short_timeout_ms = max(_SILENCE_MS, 8 * nodes.latency_ms)
+        is_plain_get = request.method == "GET" and not (long_poll_ms or single_pass)
         gives_up_early = is_plain_get and failed_passes == 0 and short_timeout_ms < request.timeout_ms
         timed_request = request._replace(timeout_ms=short_timeout_ms) if gives_up_early else request
-        accepted, problems = yield from _run_pass(nodes, timed_request, accept, urls, enough, held_ms)
+        accepted, problems = yield from _run_pass(nodes, timed_request, accept, urls, enough, long_poll_ms)
         if accepted:
-            nodes.silent = False
+            nodes.silence_reported = False
             last_url, _ = accepted[-1]
             if among is None and last_url in nodes.nodes:
                 nodes.preferred = nodes.nodes.index(last_url)
@@ -195,12 +195,12 @@ def ask_several(
             yield Pause(wait_ms)
             continue
         failed_passes += 1
-        if once or not transient or failed_passes == _ROUNDS:
+        if single_pass or not transient or failed_passes == _ROUNDS:
             raise error
         unreachable = error.field == "node"
-        if unreachable and not nodes.silent and (yield Now()) - began_ms >= _SILENCE_MS:
-            nodes.silent = True
-            yield Tell("waiting", SILENCE)
+        if unreachable and not nodes.silence_reported and (yield Now()) - began_ms >= _SILENCE_MS:
+            nodes.silence_reported = True
+            yield Tell("waiting", SILENCE_MESSAGE)
         yield Pause(_PAUSE_MS * failed_passes)
 
 
@@ -214,13 +214,13 @@ def _run_pass(
     while urls and len(accepted) < enough:
         requests = [request._replace(url=base + request.url, headers=headers) for base in urls]
         began_ms = yield Now()
-        hedge_delay_ms = min(long_poll_ms + max(_MIN_HEDGE_MS, 2 * nodes.usual_ms), _MAX_HEDGE_MS)
+        hedge_delay_ms = min(long_poll_ms + max(_MIN_HEDGE_MS, 2 * nodes.latency_ms), _MAX_HEDGE_MS)
         answers: Mapping[int, Reply | Unreachable | None]
         answers = yield Race(requests, min(enough - len(accepted), len(urls)), hedge_delay_ms)
         took_ms = (yield Now()) - began_ms
         first_answered = isinstance(answers.get(0), Reply)
         if first_answered and request.method in {"GET", "POST"} and not long_poll_ms:  # not an upload or a long poll
-            nodes.usual_ms = (3 * nodes.usual_ms + took_ms) // 4
+            nodes.latency_ms = (3 * nodes.latency_ms + took_ms) // 4
         for index, reply in answers.items():
             base = urls[index]
             request_line = f"{request.method} {requests[index].url}"
@@ -231,8 +231,8 @@ def _run_pass(
                     f"{request_line}: {reply.reason}", field="node", fix=_UNREACHABLE_FIX
                 )
             elif reply.status >= 300:  # it refuses, but it works, so it is not demoted
-                nodes.resting.pop(base, None)
-                problems.append(error_in(reply.status, reply.body, request_line))
+                nodes.demoted.pop(base, None)
+                problems.append(error_from_response(reply.status, reply.body, request_line))
                 continue
             else:
                 try:
@@ -240,8 +240,8 @@ def _run_pass(
                 except errors.EdgoraError as invalid:
                     problem = invalid
                 else:
-                    nodes.resting.pop(base, None)
-                    nodes.answering.add(base)
+                    nodes.demoted.pop(base, None)
+                    nodes.responsive.add(base)
                     continue
             problems.append(problem)
             yield from demote_node(nodes, base)
@@ -255,10 +255,10 @@ def _accept_reply(nodes: Nodes, base: str, accept: Callable[[Reply], T], reply: 
         try:
             return accept(reply)
         except LaterEpoch as later:
-            yield from learn(nodes, later.epoch, base)
+            yield from learn_epochs(nodes, later.epoch, base)
 
 
-def learn(nodes: Nodes, epoch: int, first: str | None = None) -> Flow[None]:
+def learn_epochs(nodes: Nodes, epoch: int, first_node: str | None = None) -> Flow[None]:
     """Fetch and verify the handovers up to `epoch`, so that its validators are known.
 
     `first_node` is the node to ask first. Raises Untrusted if no node has a valid handover.
@@ -269,10 +269,12 @@ def learn(nodes: Nodes, epoch: int, first: str | None = None) -> Flow[None]:
 
         def check(reply: Reply, wanted: int = wanted) -> None:
             if trust.epoch < wanted:  # otherwise a concurrent flow has already learnt this epoch
-                trust.learn(read(reply, rest.EpochInfo).handover or "")
+                trust.add_handover(decode_reply(reply, rest.EpochInfo).handover or "")
 
         try:
-            yield from ask_several(nodes, Http("GET", f"/v1/epochs/{wanted}"), check, first=first, once=True)
+            yield from ask_several(
+                nodes, Http("GET", f"/v1/epochs/{wanted}"), check, first_node=first_node, single_pass=True
+            )
         except errors.NotFound:
             raise LaterEpoch(epoch) from None
 
@@ -287,15 +289,15 @@ def _best_error(problems: Sequence[errors.EdgoraError]) -> errors.EdgoraError:
 
 def demote_node(nodes: Nodes, base: str) -> Flow[None]:
     """Move a node to the end of the order for `_DEMOTION_MS`."""
-    nodes.answering.discard(base)
-    nodes.resting[base] = (yield Now()) + _DEMOTION_MS
+    nodes.responsive.discard(base)
+    nodes.demoted[base] = (yield Now()) + _DEMOTION_MS
 
 
 def _restore_demoted(nodes: Nodes) -> Flow[None]:
     """Restore the nodes whose demotion is over to their normal place in the order."""
-    if nodes.resting:
+    if nodes.demoted:
         now_ms = yield Now()
-        nodes.resting = {base: until_ms for base, until_ms in nodes.resting.items() if until_ms > now_ms}
+        nodes.demoted = {base: until_ms for base, until_ms in nodes.demoted.items() if until_ms > now_ms}
 
 
 @released_keywords(session="nodes")
@@ -307,12 +309,12 @@ def get(nodes: Nodes, path: str, kind: type[R], node: str | None = None) -> Flow
     node: The base URL of the node to ask. With None, the client's nodes are asked in turn.
     """
     among = None if node is None else [node]
-    accepted = yield from ask_several(nodes, Http("GET", path), partial(read, kind=kind), among=among)
+    accepted = yield from ask_several(nodes, Http("GET", path), partial(decode_reply, kind=kind), among=among)
     _, resource = accepted[0]
     return resource
 
 
-def read(reply: Reply, kind: type[R]) -> R:
+def decode_reply(reply: Reply, kind: type[R]) -> R:
     """Decode a JSON reply as `kind`. Raises Unavailable if that fails, as it may with a node of another version."""
     try:
         return msgspec.json.decode(reply.body, type=kind)
@@ -348,16 +350,16 @@ def connect(nodes: Nodes) -> Flow[rest.Info]:
     return info
 
 
-def honest_count(nodes: Nodes) -> int:
+def weak_quorum_size(nodes: Nodes) -> int:
     """Return f + 1, the number of nodes that include an honest one. A liar cannot then pass off an old proof."""
     trust, _ = nodes.known()
-    return faulty(len(trust.validators)) + 1
+    return max_faulty(len(trust.validators)) + 1
 
 
 @released_keywords(session="nodes")
 def is_reachable(nodes: Nodes, base: str) -> Flow[bool]:
     """Return whether a node answers within `PROBE_TIMEOUT_MS`. A node that answered its latest request is not probed."""
-    if base in nodes.answering:
+    if base in nodes.responsive:
         return True
     reply = yield Http("GET", base + _INFO_PATH, None, headers=nodes.headers, timeout_ms=PROBE_TIMEOUT_MS)
     if isinstance(reply, Unreachable):
@@ -365,5 +367,5 @@ def is_reachable(nodes: Nodes, base: str) -> Flow[bool]:
         return False
     if reply.status >= 300:
         return False
-    nodes.answering.add(base)
+    nodes.responsive.add(base)
     return True

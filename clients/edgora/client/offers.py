@@ -9,10 +9,10 @@ from io import BytesIO
 from typing import Any, NamedTuple
 
 from edgora.client.funding import deposit
-from edgora.client.inputs import cache_input, upload
+from edgora.client.inputs import cache_input, upload_input
 from edgora.client.nodes import ask, demote_node, is_reachable
 from edgora.client.orders import Order, Quote, compute_quote, module_digest, module_name, quote, settlement_fee
-from edgora.client.session import FRESH_MS, Session, account, listing, require_quorum, retry_unavailable
+from edgora.client.session import CACHE_TTL_MS, Session, account, get_listing, require_quorum, retry_unavailable
 from edgora.client.steps import Entropy, Flow, Tell, UnixTime
 from edgora.client.trust import unhex
 from edgora.crypto.seal import ContentKey, Context, Envelope, seal
@@ -20,7 +20,7 @@ from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, NotFound, Refused
 from edgora.wire.market import Offer, OfferFlag
 
-__all__ = ["BadSource", "Placed", "ensure_funds", "place_order"]
+__all__ = ["PreparedOffer", "SourceFailed", "ensure_funds", "prepare_offer"]
 
 _RETRY_UPLOAD_TIMEOUT_MS = 60_000
 """The upload timeout after a first source has failed."""
@@ -30,55 +30,55 @@ _TOP_UP_TASKS = 10
 """A top-up from the faucet covers at least this many tasks like the current one."""
 
 
-class BadSource(EdgoraError):
+class SourceFailed(EdgoraError):
     """The source did not accept the module or the input. `__cause__` holds the reason."""
 
 
-class Placed(NamedTuple):
+class PreparedOffer(NamedTuple):
     """An unsigned offer whose input the source has stored."""
 
     order: Order
-    bid: Quote
+    quote: Quote
     """The quote that the offer is based on."""
     offer: Offer
-    key: ContentKey
+    content_key: ContentKey
     """The key that sealed the input."""
-    stored: bytes
+    source_signature: bytes
     """The source's signature that it keeps the input."""
     funds: rest.Account | None
     """The UE's account, if a node reported it along the way."""
 
 
-def place_order(
-    session: Session, order: Order, agreed: Quote | None, patience_ms: int, *, relies: bool, again: bool
-) -> Flow[Placed]:
+def prepare_offer(
+    session: Session, order: Order, agreed: Quote | None, patience_ms: int, *, use_cache: bool, is_retry: bool
+) -> Flow[PreparedOffer]:
     """Choose a price and a source, and upload the module and the sealed input.
 
     `use_cache` means that the session's cached data is recent, so the checks of quorum and funds are skipped.
     `is_retry` means that another source has already failed.
     """
     funds: rest.Account | None = None
-    if not relies:
-        session.modules.clear()
+    if not use_cache:
+        session.stored_modules.clear()
         yield from retry_unavailable(session, lambda: require_quorum(session), patience_ms)
-    bid = yield from _choose_quote(session, order, agreed, patience_ms, use_cache=relies)
+    bid = yield from _choose_quote(session, order, agreed, patience_ms, use_cache=use_cache)
     try:
-        yield from _upload_module(session, order, bid, is_retry=again)  # before funding: the module may be refused
+        yield from _upload_module(session, order, bid, is_retry=is_retry)  # before funding: the module may be refused
     except EdgoraError as error:
         yield from demote_node(session, bid.source_url)
-        raise BadSource(error.detail) from error
-    if not relies:
+        raise SourceFailed(error.detail) from error
+    if not use_cache:
         funds = yield from ensure_funds(session, order, bid, (yield from account(session)), patience_ms)
     offer, envelope, key = yield from _seal_offer(session, order, bid)
     try:
-        stored = yield from _store_input(session, offer, envelope, bid, is_retry=again)
+        stored = yield from _store_input(session, offer, envelope, bid, is_retry=is_retry)
     except EdgoraError as error:
         yield from demote_node(session, bid.source_url)
-        raise BadSource(error.detail) from error
+        raise SourceFailed(error.detail) from error
     if stored.account is not None and (funds is None or stored.account.height >= funds.height):
         funds = stored.account
     cache_input(session, offer, envelope, key)
-    return Placed(order, bid, offer, key, unhex(stored.stored), funds)
+    return PreparedOffer(order, bid, offer, key, unhex(stored.stored), funds)
 
 
 def _choose_quote(
@@ -87,13 +87,13 @@ def _choose_quote(
     """Return the agreed quote, with another source if its own does not answer. Without one, return a current quote."""
     if agreed is None:
         if use_cache:
-            return (yield from compute_quote(session, order, FRESH_MS))
+            return (yield from compute_quote(session, order, CACHE_TTL_MS))
         return (yield from quote(session, order, patience_ms))
     trust, _ = session.known()
     # Called only to refuse a lock where gas has a price: the quote may be for an order without a lock.
     settlement_fee(order, agreed.price, trust.genesis)
-    yield from listing(session, FRESH_MS)  # a refresh clears `responsive`, so the source is probed again
-    if agreed.source_url not in session.resting and (yield from is_reachable(session, agreed.source_url)):
+    yield from get_listing(session, CACHE_TTL_MS)  # a refresh clears `responsive`, so the source is probed again
+    if agreed.source_url not in session.demoted and (yield from is_reachable(session, agreed.source_url)):
         return agreed
     new_quote = yield from quote(session, replace(order, price=agreed.price), patience_ms)
     return replace(agreed, source=new_quote.source, source_url=new_quote.source_url)
@@ -107,12 +107,12 @@ def _upload_options(session: Session, octets: int, *, is_retry: bool) -> dict[st
     """
     if is_retry:
         return {"timeout_ms": _RETRY_UPLOAD_TIMEOUT_MS, "once": False}
-    return {"timeout_ms": _FIRST_UPLOAD_TIMEOUT_MS + 2 * session.usual_ms + octets // 1_000, "once": True}
+    return {"timeout_ms": _FIRST_UPLOAD_TIMEOUT_MS + 2 * session.latency_ms + octets // 1_000, "once": True}
 
 
 def _upload_module(session: Session, order: Order, bid: Quote, *, is_retry: bool) -> Flow[None]:
     name = module_name(order)
-    if (bid.source_url, name) in session.modules:
+    if (bid.source_url, name) in session.stored_modules:
         return
     path = f"/v1/modules/{name}"
     try:
@@ -128,7 +128,7 @@ def _upload_module(session: Session, order: Order, bid: Quote, *, is_retry: bool
             node=bid.source_url,
             **_upload_options(session, len(order.module), is_retry=is_retry),
         )
-    session.modules.add((bid.source_url, name))
+    session.stored_modules.add((bid.source_url, name))
 
 
 def ensure_funds(
@@ -144,14 +144,14 @@ def ensure_funds(
 
 def _seal_offer(session: Session, order: Order, bid: Quote) -> Flow[tuple[Offer, Envelope, ContentKey]]:
     trust, _ = session.known()
-    platform = yield from listing(session, FRESH_MS)
+    platform = yield from get_listing(session, CACHE_TTL_MS)
     source = next((server for server in platform.servers if server.id == bid.source), None)
     if source is None:
         raise Refused(f"there is no server {bid.source}", field="source", fix="leave the choice to the client")
     source_key = trust.server_key(source)
     deadline_ms = bid.deadline_ms
     if bid.patience_ms:  # the quote may be old, so count its time limit from now
-        deadline_ms = platform.time_ms((yield UnixTime())) + bid.patience_ms
+        deadline_ms = platform.to_node_time((yield UnixTime())) + bid.patience_ms
     entropy = BytesIO((yield Entropy(8 + 32 + 12)))  # the nonce, the content key and its IV
     nonce = int.from_bytes(entropy.read(8), "big") >> 1  # REST integers have 63 bits
     module = module_digest(order)
@@ -182,7 +182,7 @@ def _store_input(
     session: Session, offer: Offer, envelope: Envelope, bid: Quote, *, is_retry: bool
 ) -> Flow[rest.StoredInput]:
     """Upload the sealed input to the source, and verify the source's signature that it keeps the input."""
-    stored = yield from upload(
+    stored = yield from upload_input(
         session, offer, envelope, bid.source_url, **_upload_options(session, offer.input_octets, is_retry=is_retry)
     )
     trust, _ = session.known()

@@ -9,7 +9,7 @@ from functools import lru_cache
 from statistics import median_low
 
 from edgora.client.nodes import ask_several
-from edgora.client.session import FRESH_MS, Session, listing, retry_unavailable
+from edgora.client.session import CACHE_TTL_MS, Session, get_listing, retry_unavailable
 from edgora.client.steps import Flow, Http, UnixTime
 from edgora.client.trust import hex0x
 from edgora.wire import rest
@@ -17,8 +17,8 @@ from edgora.wire.errors import EdgoraError, Refused, RuleRefused, TooLarge, Unav
 from edgora.wire.gas import max_settlement_fee, min_task_pay
 from edgora.wire.genesis import Genesis
 from edgora.wire.hashing import keccak
-from edgora.wire.ledger import faulty
-from edgora.wire.units import Digest, Wei, amount
+from edgora.wire.ledger import max_faulty
+from edgora.wire.units import Digest, Wei, cost_wei
 
 __all__ = [
     "Order",
@@ -135,14 +135,14 @@ def quote(session: Session, order: Order, patience_ms: int = 30_000) -> Flow[Quo
 
 def compute_quote(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Quote]:
     """Compute a quote from adverts that are at most `max_age_ms` old."""
-    platform = yield from listing(session, max_age_ms)
+    platform = yield from get_listing(session, max_age_ms)
     info, listed = platform.info, platform.servers
     _check_limits(order, info.limits)
     live = _live_servers(listed)
     source = yield from _choose_source(session, live, order)
     assert source.advert is not None
     trust, _ = session.known()
-    price, max_price = _choose_price(order, live, source, info.params.slack_ms, faulty(len(trust.validators)))
+    price, max_price = _choose_price(order, live, source, info.params.slack_ms, max_faulty(len(trust.validators)))
     takers, refusals = _find_takers(order, live, price)
     settling = settlement_fee(order, price, trust.genesis)
     if order.auditable:
@@ -159,10 +159,10 @@ def compute_quote(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Q
         source_url=url,
         fuel_limit=order.fuel_limit,
         price=price,
-        maximum=Wei(amount(order.fuel_limit, price) + settling),
+        maximum=Wei(cost_wei(order.fuel_limit, price) + settling),
         expected_ms=expected_ms,
         desired_ms=desired_ms,
-        deadline_ms=platform.time_ms((yield UnixTime())) + patience_ms,
+        deadline_ms=platform.to_node_time((yield UnixTime())) + patience_ms,
         servers=len(takers),
         refusals=refusals,
         patience_ms=patience_ms,
@@ -178,7 +178,7 @@ def most_fuel(session: Session, patience_ms: int = 30_000) -> Flow[int]:
     """
 
     def compute_limit() -> Flow[int]:
-        platform = yield from listing(session, FRESH_MS)
+        platform = yield from get_listing(session, CACHE_TTL_MS)
         speeds, needed = _auditor_speeds(platform.servers, platform.info)
         auditable_fuel = speeds[needed - 1] * platform.info.params.audit_max_ms // 1000
         max_room = max(map(_room, _live_servers(platform.servers)))
@@ -271,7 +271,7 @@ def settlement_fee(order: Order, price: int, genesis: Genesis) -> Wei:
     if order.lock:
         detail = "users pay for settling here, and a lock cannot"
         raise RuleRefused(detail, rule="LOCK_UNPRICED", field="lock", fix="pay from a deposit")
-    max_pay = amount(order.fuel_limit, price)
+    max_pay = cost_wei(order.fuel_limit, price)
     min_pay = min_task_pay(params, validator_count)
     if max_pay < min_pay:
         min_price = _ceil_div(min_pay, 1000 * order.fuel_limit)
@@ -326,7 +326,7 @@ def _auditor_speeds(listed: Sequence[rest.Server], info: rest.Info) -> tuple[Seq
 
     Raises Unavailable if there are too few such servers.
     """
-    needed = faulty(len(info.validators)) + 1
+    needed = max_faulty(len(info.validators)) + 1
     speeds = sorted((s.advert.speed for s in listed if s.advert is not None), reverse=True)
     if len(speeds) < needed:
         raise Unavailable(f"{len(speeds)} servers have an advert, {needed} are needed for audits", field="servers")
@@ -366,13 +366,13 @@ def _choose_source(session: Session, live: Sequence[rest.Server], order: Order) 
         raise Unavailable("no live server has published its key document yet", field="source")
     nearest = session.nodes[0].rstrip("/")  # the user lists the nearest node first
     urls = {s.id: server_url(session, s) or "" for s in reachable}
-    ranked = sorted(reachable, key=lambda s: (urls[s.id] in session.resting, urls[s.id] != nearest, s.tasks, s.id))
+    ranked = sorted(reachable, key=lambda s: (urls[s.id] in session.demoted, urls[s.id] != nearest, s.tasks, s.id))
     ranked_urls = [urls[server.id] for server in ranked]
-    if ranked_urls[0] in session.answering:
+    if ranked_urls[0] in session.responsive:
         return ranked[0]
     probe = Http("GET", "/v1/info")
     try:
-        answers = yield from ask_several(session, probe, lambda _: None, among=ranked_urls, once=True)
+        answers = yield from ask_several(session, probe, lambda _: None, among=ranked_urls, single_pass=True)
     except EdgoraError:
         raise Unavailable(
             f"none of the {len(reachable)} live servers answers from here",

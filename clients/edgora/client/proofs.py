@@ -18,7 +18,7 @@ from edgora.wire.codec import decode, encode
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.ledger import Kind, Receipt, ReceiptProof, Tx, TxProof
 from edgora.wire.market import ResultCode, SettlementPayload, TaskPayload
-from edgora.wire.text import text_of
+from edgora.wire.text import decode_text
 
 __all__ = [
     "Check",
@@ -123,7 +123,7 @@ def read_document(data: bytes) -> ProofDocument:
 def read_documents(data: bytes) -> Sequence[ProofDocument]:
     """Parse a file that holds one document, or a list with one per tile of a picture. Raises Refused if invalid."""
     try:
-        content = msgspec.json.decode(text_of(data, "the proof", "proof"), type=_Documents)
+        content = msgspec.json.decode(decode_text(data, "the proof", "proof"), type=_Documents)
         return content if isinstance(content, list) else [content]
     except msgspec.DecodeError as error:
         raise Refused(f"not a proof document: {error}", field="proof") from None
@@ -144,10 +144,10 @@ def check_document(document: ProofDocument, pinned: bytes | None, output: bytes 
     checks = [Check("genesis", ok=True, sentence=consortium), _check_offer(trust, document)]
     try:
         for handover in document.handovers:
-            trust.learn(handover)
+            trust.add_handover(handover)
         certified = _verify_proofs(trust, document)
         checks += [_check_task(trust, document, certified), *_check_payment(certified)]
-        result = trust.result(unhex(document.task), unhex(document.cipher_digest), document.proofs)
+        result = trust.certified_result(unhex(document.task), unhex(document.cipher_digest), document.proofs)
     except (EdgoraError, IndexError) as error:
         checks.append(Check("result", ok=False, sentence=str(error)))
         return checks
@@ -177,12 +177,12 @@ def _verify_proofs(trust: Trust, document: ProofDocument) -> dict[str, tuple[Rec
         key = (item.name, item.tx_hash)
         if item.kind == "receipt":
             receipt_proof = decode(unhex(item.proof), ReceiptProof)
-            trust.receipt(receipt_proof)  # raises unless it is certified, as does `verify_transaction`
+            trust.verify_receipt(receipt_proof)  # raises unless it is certified, as does `verify_transaction`
             receipts[key] = receipt_proof.receipt
             proven_hash = receipt_proof.receipt.tx_hash
         else:
             tx_proof = decode(unhex(item.proof), TxProof)
-            trust.transaction(tx_proof)
+            trust.verify_transaction(tx_proof)
             tx = tx_proof.tx.tx
             if recover(tx.digest(trust.domain), tx_proof.tx.signature) != tx.sender:
                 raise Untrusted(f"the {item.name} transaction is not signed by its sender", field="proof")

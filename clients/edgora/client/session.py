@@ -11,7 +11,17 @@ from dataclasses import KW_ONLY, dataclass, field
 from functools import partial
 from typing import NamedTuple, TypeVar
 
-from edgora.client.nodes import SILENCE, Nodes, ask, ask_several, connect, get, honest_count, is_reachable, read
+from edgora.client.nodes import (
+    SILENCE_MESSAGE,
+    Nodes,
+    ask,
+    ask_several,
+    connect,
+    decode_reply,
+    get,
+    is_reachable,
+    weak_quorum_size,
+)
 from edgora.client.steps import Flow, Http, Now, Pause, Reply, Tell, UnixTime
 from edgora.client.trust import Untrusted, hex0x
 from edgora.client.wallet import Wallet
@@ -23,19 +33,19 @@ from edgora.wire.state_proof import StateProof
 from edgora.wire.state_records import server_key
 
 __all__ = [
-    "FRESH_MS",
+    "CACHE_TTL_MS",
     "Listing",
     "Session",
     "account",
     "answers",
     "ask",
     "connect",
+    "fetch_state_proof",
     "get",
-    "listing",
+    "get_listing",
     "require_quorum",
     "retry_unavailable",
     "servers",
-    "state",
     "task",
     "why",
 ]
@@ -43,21 +53,21 @@ __all__ = [
 T = TypeVar("T")
 
 _RETRY_PAUSE_MS = 300
-FRESH_MS = 60_000
+CACHE_TTL_MS = 60_000
 """How long the client relies on cached data."""
 
 
 class Listing(NamedTuple):
     """The platform's description as one node reported it, and its servers as a quorum certified them."""
 
-    at_ms: int
+    fetched_ms: int
     """When the listing was fetched, by this machine's clock."""
     info: rest.Info
     servers: Sequence[rest.Server]
 
-    def time_ms(self, now_ms: int) -> int:
+    def to_node_time(self, now_ms: int) -> int:
         """Convert a time on this machine's clock to the nodes' clock."""
-        return self.info.time_ms + now_ms - self.at_ms
+        return self.info.time_ms + now_ms - self.fetched_ms
 
 
 @released_order("nodes wallet pinned trust info inside headers")
@@ -69,42 +79,42 @@ class Session(Nodes):
     _: KW_ONLY
     inside: bool = False
     """Whether to use the nodes' addresses inside the deployment's own network."""
-    listened: bool = False
+    reports_progress: bool = False
     """Whether there is a progress callback. Without one, a delivery opens no event stream."""
     listing: Listing | None = None
-    modules: set[tuple[str, str]] = field(default_factory=set)
+    stored_modules: set[tuple[str, str]] = field(default_factory=set)
     """The modules that servers are known to hold, as pairs of server URL and module digest."""
-    owed: int = 0
+    max_owed_wei: int = 0
     """An upper bound on the wei spent and reserved: the last proven amount, plus each later task's maximum cost."""
-    inputs: dict[bytes, tuple[Offer, Envelope, ContentKey]] = field(default_factory=dict)
+    sealed_inputs: dict[bytes, tuple[Offer, Envelope, ContentKey]] = field(default_factory=dict)
     """Sealed inputs by task, oldest first, in case the source does not forward one (`client.inputs`)."""
-    brought: set[tuple[str, int]] = field(default_factory=set)
+    direct_uploads: set[tuple[str, int]] = field(default_factory=set)
     """The pairs of task and executor for which this client uploaded the input directly."""
-    ordered_ms: int = 0
+    last_accepted_ms: int = 0
     """When the ledger last accepted one of our tasks, by this machine's clock, or 0. Quorum and funds existed then."""
 
-    def forget(self) -> None:
+    def clear_cache(self) -> None:
         """Clear the cached data that may have gone stale."""
         self.listing = None
-        self.ordered_ms = 0
-        self.modules.clear()
-        self.answering.clear()
+        self.last_accepted_ms = 0
+        self.stored_modules.clear()
+        self.responsive.clear()
 
-    def is_fresh(self, now_ms: int) -> bool:
+    def is_cache_fresh(self, now_ms: int) -> bool:
         """Return whether a task was accepted so recently that the next submission can rely on the cache."""
-        return self.ordered_ms > 0 and 0 <= now_ms - self.ordered_ms < FRESH_MS
+        return self.last_accepted_ms > 0 and 0 <= now_ms - self.last_accepted_ms < CACHE_TTL_MS
 
 
-def listing(session: Session, max_age_ms: int = 0) -> Flow[Listing]:
+def get_listing(session: Session, max_age_ms: int = 0) -> Flow[Listing]:
     """Return the platform's description and servers, from the cache if that is younger than `max_age_ms`."""
     now_ms = yield UnixTime()
     current = session.listing
-    if current is None or not 0 <= now_ms - current.at_ms < max_age_ms:
+    if current is None or not 0 <= now_ms - current.fetched_ms < max_age_ms:
         if session.trust is None:
             yield from connect(session)
-        session.answering.clear()
+        session.responsive.clear()
         infos = yield from ask_several(
-            session, Http("GET", "/v1/info"), partial(read, kind=rest.Info), enough=honest_count(session)
+            session, Http("GET", "/v1/info"), partial(decode_reply, kind=rest.Info), enough=weak_quorum_size(session)
         )
         at_ms = yield UnixTime()
         # One node's clock may be off, so take the answer whose time is closest to ours.
@@ -127,35 +137,35 @@ def _certified_servers(session: Session, now_ms: int) -> Flow[Sequence[rest.Serv
     trust, _ = session.known()
 
     def check(reply: Reply) -> _ListedServers:
-        listed = read(reply, rest.ServerList)
+        listed = decode_reply(reply, rest.ServerList)
         if listed.proof is None:
             return _ListedServers(height=0, servers=listed.items, proven=False)
-        certified = trust.servers(listed.items, trust.states(listed.proof), now_ms)
+        certified = trust.verify_servers(listed.items, trust.verify_states(listed.proof), now_ms)
         return _ListedServers(listed.height, certified, proven=True)
 
     request = Http("GET", "/v1/servers?read=certified")
-    replies = yield from ask_several(session, request, check, enough=honest_count(session))
+    replies = yield from ask_several(session, request, check, enough=weak_quorum_size(session))
     newest = max((answer for _, answer in replies), key=lambda answer: answer.height)
     if newest.proven:
         return newest.servers
     proofs: list[StateProof] = []  # old nodes (release 398c6e2) prove one value at a time
     for server in trust.genesis.servers:
-        proofs += [(yield from state(session, server_key(server.id)))]
-    return trust.servers(newest.servers, proofs, now_ms)
+        proofs += [(yield from fetch_state_proof(session, server_key(server.id)))]
+    return trust.verify_servers(newest.servers, proofs, now_ms)
 
 
-def state(session: Session, key: bytes) -> Flow[StateProof]:
+def fetch_state_proof(session: Session, key: bytes) -> Flow[StateProof]:
     """Fetch and verify the value of `key` in the ledger's state. Return the newest proof from up to f + 1 nodes."""
 
     def check(reply: Reply) -> StateProof:
         trust, _ = session.known()
-        proof = trust.state(read(reply, rest.StateValue).proof or "")
+        proof = trust.verify_state(decode_reply(reply, rest.StateValue).proof or "")
         if proof.key != key:
             raise Untrusted(f"the node proves another value than {hex0x(key)}", field="proof")
         return proof
 
     request = Http("GET", f"/v1/state/{hex0x(key)}?read=certified")
-    proofs = yield from ask_several(session, request, check, enough=honest_count(session))
+    proofs = yield from ask_several(session, request, check, enough=weak_quorum_size(session))
     return max((proof for _, proof in proofs), key=lambda proof: proof.height)
 
 
@@ -173,10 +183,10 @@ def require_quorum(session: Session) -> Flow[None]:
 
 def _wait_message(cause: errors.Unavailable) -> str:
     """Return the progress message that explains a wait. It is cut before "; since N ms", which changes every time."""
-    return SILENCE if cause.field == "node" else cause.detail.partition("; since ")[0]
+    return SILENCE_MESSAGE if cause.field == "node" else cause.detail.partition("; since ")[0]
 
 
-def retry_unavailable(session: Session, steps: Callable[[], Flow[T]], patience_ms: int) -> Flow[T]:
+def retry_unavailable(session: Session, make_flow: Callable[[], Flow[T]], patience_ms: int) -> Flow[T]:
     """Run `make_flow()`, retry while it raises Unavailable, and report the reason as progress.
 
     After `patience_ms`, raise the lack of a quorum if that is the cause, and otherwise the last error. If no node has
@@ -186,7 +196,7 @@ def retry_unavailable(session: Session, steps: Callable[[], Flow[T]], patience_m
     last_message = ""
     while True:
         try:
-            return (yield from steps())
+            return (yield from make_flow())
         except errors.Unavailable as error:
             cause = error
         if session.trust is None:
@@ -202,7 +212,9 @@ def retry_unavailable(session: Session, steps: Callable[[], Flow[T]], patience_m
         message = _wait_message(cause)
         if message != last_message:
             last_message = message
-            if not (message == SILENCE and session.silent):  # `ask_several` may have reported the silence already
+            if not (
+                message == SILENCE_MESSAGE and session.silence_reported
+            ):  # `ask_several` may have reported the silence already
                 yield Tell("waiting", message)
         yield Pause(_RETRY_PAUSE_MS)
 

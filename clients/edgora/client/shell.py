@@ -15,12 +15,12 @@ import httpx2
 from edgora.client.connections import KEEPALIVE_S, MAX_CONNECTIONS, MAX_IDLE
 from edgora.client.journal import MemoryJournal
 from edgora.client.session import Session
-from edgora.client.steps import Done, Entropy, Http, Note, Now, OpenLock, Recall, Step, Tell, UnixTime
+from edgora.client.steps import Done, Entropy, Http, Now, OpenLock, ReadJournal, Step, Tell, UnixTime, WriteJournal
 from edgora.client.trust import unhex
 from edgora.client.wallet import Wallet
 from edgora.wire.errors import Refused, Unavailable
 
-__all__ = ["Shell", "copy_signature", "node_urls", "now_ms", "request_of"]
+__all__ = ["Shell", "copy_signature", "node_urls", "now_ms", "request_arguments"]
 
 HttpClient = TypeVar("HttpClient", httpx2.Client, httpx2.AsyncClient)
 Mutex = TypeVar("Mutex", threading.Lock, asyncio.Lock)
@@ -79,7 +79,7 @@ class Shell(Generic[HttpClient, Mutex, LockResult]):
             wallet or Wallet.generate(),
             pinned=pinned,
             inside=inside,
-            listened=on_progress is not None,
+            reports_progress=on_progress is not None,
         )
         self.journal = journal or MemoryJournal()
         self._on_progress = on_progress
@@ -103,9 +103,9 @@ class Shell(Generic[HttpClient, Mutex, LockResult]):
                 return time.time_ns() // 1_000_000
             case Entropy(octets):
                 return os.urandom(octets)
-            case Note(task, stage, fields):
+            case WriteJournal(task, stage, fields):
                 self.journal.note(task, stage, fields)
-            case Recall():
+            case ReadJournal():
                 return self.journal.tasks()
             case Tell() if self._on_progress is not None:
                 self._on_progress(step)
@@ -128,7 +128,7 @@ def node_urls(nodes: str | Sequence[str]) -> list[str]:
     return urls
 
 
-def request_of(step: Http) -> dict[str, Any]:
+def request_arguments(step: Http) -> dict[str, Any]:
     """Convert an `Http` step to keyword arguments for httpx2's `request`."""
     headers = dict(step.headers)
     if step.body is not None:

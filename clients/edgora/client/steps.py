@@ -13,23 +13,23 @@ from typing import Any, Literal, NamedTuple, TypeVar
 from edgora.wire.rest import Event
 
 __all__ = [
+    "AcquireMutex",
     "Done",
     "Entropy",
     "Flow",
-    "Follow",
     "Http",
-    "Note",
+    "NextEvent",
     "Now",
     "OpenLock",
     "Pause",
     "Race",
-    "Recall",
+    "ReadJournal",
     "Reply",
     "Step",
     "Tell",
-    "Turn",
     "UnixTime",
     "Unreachable",
+    "WriteJournal",
 ]
 
 T = TypeVar("T")
@@ -73,10 +73,10 @@ class Race(NamedTuple):
 
     requests: Sequence[Http]
     enough: int = 1
-    apart_ms: int = 300
+    hedge_delay_ms: int = 300
 
 
-class Follow(NamedTuple):
+class NextEvent(NamedTuple):
     """Wait for the next server-sent event after id `after`. Answer: Event, Unreachable, or None after `wait_ms`."""
 
     url: str
@@ -104,7 +104,7 @@ class Entropy(NamedTuple):
     octets: int
 
 
-class Note(NamedTuple):
+class WriteJournal(NamedTuple):
     """Write to the journal. Answer: None, once the entry would survive a crash of the process."""
 
     task: bytes
@@ -112,11 +112,11 @@ class Note(NamedTuple):
     fields: Mapping[str, Any]
 
 
-class Recall(NamedTuple):
+class ReadJournal(NamedTuple):
     """Read the journal. Answer: the noted fields of every task, oldest task first."""
 
 
-class Turn(NamedTuple):
+class AcquireMutex(NamedTuple):
     """Acquire the client's signing mutex, and hold it until this flow ends. Answer: None.
 
     Flows must sign one at a time, because each sequence number and each voucher total builds on the previous one.
@@ -155,5 +155,23 @@ class Done(NamedTuple):
     """Why a delivery failed. A failed submission is not reported, because it may have no task id yet."""
 
 
-Step = Http | Race | Follow | Pause | Now | UnixTime | Entropy | Note | Recall | Turn | OpenLock | Tell | Done
+Step = (
+    Http
+    | Race
+    | NextEvent
+    | Pause
+    | Now
+    | UnixTime
+    | Entropy
+    | WriteJournal
+    | ReadJournal
+    | AcquireMutex
+    | OpenLock
+    | Tell
+    | Done
+)
 Flow = Generator[Step, Any, T]
+
+
+Note = WriteJournal  # backward compatibility
+Follow = NextEvent  # backward compatibility

@@ -19,8 +19,8 @@ from edgora.client.flow import Delivery
 from edgora.client.hedging import RaceSchedule
 from edgora.client.orders import Order
 from edgora.client.session import Session
-from edgora.client.shell import Shell, copy_signature, now_ms, request_of
-from edgora.client.steps import Flow, Follow, Http, OpenLock, Pause, Race, Reply, Turn, Unreachable
+from edgora.client.shell import Shell, copy_signature, now_ms, request_arguments
+from edgora.client.steps import AcquireMutex, Flow, Http, NextEvent, OpenLock, Pause, Race, Reply, Unreachable
 from edgora.wire import rest
 
 __all__ = ["Client"]
@@ -100,14 +100,14 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
                         answer = self._race(Race((step,)))[0]
                     case Race():
                         answer = self._race(step)
-                    case Follow():
+                    case NextEvent():
                         events = events or _read_events(self._http, step)
                         answer = next(events)
                         if not isinstance(answer, rest.Event):
                             events = None
                     case Pause(ms):
                         time.sleep(ms / 1000)
-                    case Turn():
+                    case AcquireMutex():
                         holds_mutex = self._signing_mutex.acquire()
                     case OpenLock():
                         self._open_lock(step)
@@ -151,14 +151,14 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
 
     def _send(self, step: Http, race_over: threading.Event) -> Reply | Unreachable:
         try:
-            with self._http.stream(**request_of(step)) as response:
+            with self._http.stream(**request_arguments(step)) as response:
                 body = b"".join(takewhile(lambda _: not race_over.is_set(), response.iter_bytes()))
             return Reply(response.status_code, body)
         except (httpx2.HTTPError, httpx2.StreamError) as error:
             return Unreachable(f"{type(error).__name__}: {error}")
 
 
-def _read_events(http: httpx2.Client, step: Follow) -> Generator[rest.Event | Unreachable | None, None, None]:
+def _read_events(http: httpx2.Client, step: NextEvent) -> Generator[rest.Event | Unreachable | None, None, None]:
     """Yield a node's events from one open stream. The last item is None after a timeout, or else Unreachable."""
     timeout = httpx2.Timeout(10.0, read=step.wait_ms / 1000)
     try:

@@ -10,22 +10,22 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
-from edgora.client.images import MAX_PICTURE, MAX_SAMPLES, Raster, Strips
-from edgora.client.kernel_inputs import Options, default_blur_radius, numbers
+from edgora.client.images import MAX_SAMPLES, MAX_TILED_SAMPLES, Raster, Strips
+from edgora.client.kernel_inputs import Options, default_blur_radius, parse_options
 from edgora.client.kernels import order_for_raster
 from edgora.client.orders import Order
 from edgora.client.proofs import Strip
 from edgora.wire.errors import TooLarge
 from edgora.wire.kernels import load
 
-__all__ = ["Place", "TileResults", "Tiles", "outputs_of"]
+__all__ = ["TilePosition", "TileResults", "Tiles", "rebuild_outputs"]
 
 
 _MAX_TILE_FUEL = 300_000_000
 """The most fuel for one tile. The servers of the bundled scenarios can audit this much in time."""
 
 
-class Place(msgspec.Struct, frozen=True):
+class TilePosition(msgspec.Struct, frozen=True):
     """The position of a tile in its picture. Saved in the journal, it is enough to merge the results after a crash."""
 
     picture: str
@@ -42,10 +42,10 @@ class Place(msgspec.Struct, frozen=True):
 class TileResults:
     """Merges the results of a picture's tiles."""
 
-    def __init__(self, place: Place) -> None:
+    def __init__(self, position: TilePosition) -> None:
         """`position` may be that of any tile of the picture."""
-        size_only = Raster(place.width, place.cuts[-1], channels=1, samples=b"")  # merging needs no input samples
-        self._strips = Strips(size_only, place.cuts, place.halo)
+        size_only = Raster(position.width, position.cuts[-1], channels=1, samples=b"")  # merging needs no input samples
+        self._strips = Strips(size_only, position.cuts, position.halo)
 
     def __len__(self) -> int:
         return len(self._strips)
@@ -56,7 +56,7 @@ class TileResults:
 
     def strip(self, number: int, output: bytes) -> Strip:
         """Return the `Strip` for a tile's proof document, which relates the tile's output to the whole picture."""
-        above, middle, below = self._strips.result(number, output)
+        above, middle, below = self._strips.split_output(number, output)
         return Strip(rows=middle.height, above=above.samples, below=below.samples)
 
 
@@ -70,16 +70,16 @@ class Tiles(TileResults):
         option does not suit the kernel.
         """
         self._kernel = kernel
-        raster = Raster.from_file(file, MAX_PICTURE)
-        self._options = numbers(options)
+        raster = Raster.from_file(file, MAX_TILED_SAMPLES)
+        self._options = parse_options(options)
         if kernel == "blur":
             self._options.setdefault("radius", default_blur_radius(raster))
         sizes = {"width": raster.width, "height": raster.height, "channels": raster.channels}
         load(kernel).manifest.pack({**sizes, **self._options})  # called only to refuse bad options now
         self._raster = raster
-        self.fit(most_fuel)
+        self.recut(most_fuel)
 
-    def fit(self, most_fuel: int) -> None:
+    def recut(self, most_fuel: int) -> None:
         """Recut the picture so that no tile needs more than `most_fuel`. Raises TooLarge if its rows are too long."""
         raster = self._raster
         halo = self._options.get("radius", 1)  # sobel has no radius, and reads one row
@@ -105,12 +105,12 @@ class Tiles(TileResults):
     def __iter__(self) -> Iterator[Order]:
         return map(self._order_for, self._strips)
 
-    def place(self, picture: str, number: int) -> Place:
+    def position(self, picture: str, number: int) -> TilePosition:
         """Return the position of tile `number`. `picture` is the id that all tiles of this picture share."""
-        return Place(picture, number, self._raster.width, self._cuts, self._halo)
+        return TilePosition(picture, number, self._raster.width, self._cuts, self._halo)
 
 
-def outputs_of(strips: Sequence[Strip], picture: Raster) -> Sequence[bytes]:
+def rebuild_outputs(strips: Sequence[Strip], picture: Raster) -> Sequence[bytes]:
     """Rebuild each tile's output from the merged picture.
 
     If the picture's height differs from the strips' total, every output is empty, so that verification fails.

@@ -5,7 +5,7 @@ A sender's transactions go in lanes. Within a lane they carry consecutive sequen
 
 import msgspec
 
-from edgora.client.nodes import ask, read
+from edgora.client.nodes import ask, decode_reply
 from edgora.client.session import Session, account
 from edgora.client.steps import Flow, Pause
 from edgora.client.trust import hex0x
@@ -61,7 +61,7 @@ def post_task_action(session: Session, verb: str, kind: Kind, payload: Cancel | 
             if not attempts_left or not is_seq_conflict(error):
                 raise
         else:
-            return read(reply, rest.Task)
+            return decode_reply(reply, rest.Task)
         session.prefer_next()  # the node that reported the sequence number may be behind
         yield Pause(_RETRY_PAUSE_MS)
     raise AssertionError("the loop returns or raises")

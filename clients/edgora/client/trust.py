@@ -13,7 +13,7 @@ from typing import Any, Protocol, TypeVar
 
 import msgspec
 
-from edgora.crypto.keys import SealingPublicKey, public_key
+from edgora.crypto.keys import SealingPublicKey, parse_public_key
 from edgora.crypto.proof import (
     check_handover,
     check_receipt_proof,
@@ -119,7 +119,7 @@ class Trust:
     @classmethod
     def from_document(cls, document: bytes, pinned: bytes | None) -> "Trust":
         """Build a Trust from a genesis document. Raises Untrusted unless `pinned` is its hash or None."""
-        trust = cls(Genesis.read(document))
+        trust = cls(Genesis.from_bytes(document))
         if pinned is not None and trust.id != pinned:
             raise Untrusted(
                 f"the node's genesis id is {hex0x(trust.id)}, pinned is {hex0x(pinned)}",
@@ -133,7 +133,7 @@ class Trust:
         """The newest epoch whose validators are known."""
         return len(self.handovers)
 
-    def learn(self, proof: str) -> None:
+    def add_handover(self, proof: str) -> None:
         """Verify a handover in 0x-hex and advance to the next epoch. Raises Untrusted if the handover is invalid."""
         handover = decode(unhex(proof), Handover)
         failure = check_handover(handover, self.validators, self.domain, self.epoch)
@@ -160,7 +160,7 @@ class Trust:
         if server.keys is None:
             raise Refused(f"server {server.id} has published no key document yet", field="source")
         document = _verify_key_document(server.id, server.keys, self._server_terms(server.id).meta_hash)
-        return public_key(document.rsa_spki)
+        return parse_public_key(document.rsa_spki)
 
     def signer(self, server: int) -> bytes:
         """Return the address that a server signs with."""
@@ -176,19 +176,21 @@ class Trust:
                 return entry
         raise Refused(f"no server {server} in the genesis document", field="server")
 
-    def state(self, proof: str) -> StateProof:
+    def verify_state(self, proof: str) -> StateProof:
         """Decode and verify a proof of one value in the ledger's state, given in 0x-hex. Raises Untrusted."""
         decoded = decode(unhex(proof), StateProof)
         _raise_on_failure("state", check_state_proof(decoded, *self._epoch_context(decoded.certificate)))
         return decoded
 
-    def states(self, proof: str) -> Iterable[StateProof]:
+    def verify_states(self, proof: str) -> Iterable[StateProof]:
         """Like `verify_state`, for a proof of several values."""
         decoded = decode(unhex(proof), StateProofs)
         _raise_on_failure("state", check_state_proofs(decoded, *self._epoch_context(decoded.certificate)))
-        return decoded.each()
+        return decoded.single_proofs()
 
-    def servers(self, listed: Sequence[rest.Server], proofs: Iterable[StateProof], now_ms: int) -> list[rest.Server]:
+    def verify_servers(
+        self, listed: Sequence[rest.Server], proofs: Iterable[StateProof], now_ms: int
+    ) -> list[rest.Server]:
         """Return the listed servers with their terms, keys, URLs and liveness replaced by the certified values.
 
         Load and reputation stay as the node reported them. Raises Untrusted if `proofs` lacks a server.
@@ -210,15 +212,21 @@ class Trust:
         if recover(digest, stored) != self.signer(offer.source):
             raise Untrusted(f"Stored is not signed by server {offer.source}", field="stored")
 
-    def receipt(self, proof: ReceiptProof) -> None:
+    def verify_receipt(self, proof: ReceiptProof) -> None:
         """Raise Untrusted unless a quorum certified the receipt."""
         _raise_on_failure("receipt", check_receipt_proof(proof, *self._epoch_context(proof.certificate)))
 
-    def transaction(self, proof: TxProof) -> None:
+    receipt = verify_receipt  # backward compatibility
+
+    def verify_transaction(self, proof: TxProof) -> None:
         """Raise Untrusted unless a quorum certified the block that holds the transaction."""
         _raise_on_failure("transaction", check_tx_proof(proof, *self._epoch_context(proof.certificate)))
 
-    def result(self, task: bytes, cipher_digest: bytes, proofs: Sequence[StatedProof]) -> CertifiedResult | None:
+    transaction = verify_transaction  # backward compatibility
+
+    def certified_result(
+        self, task: bytes, cipher_digest: bytes, proofs: Sequence[StatedProof]
+    ) -> CertifiedResult | None:
         """Return the task's certified result whose ciphertext has `cipher_digest`, or None if `proofs` has none.
 
         Two proofs are needed. The transaction proof shows what the executor filed, and the receipt proof shows that the
@@ -230,8 +238,8 @@ class Trust:
                 continue
             receipt_proof = _decode_proof(item, ReceiptProof)
             tx_proof = _decode_proof(transactions[item.tx_hash], TxProof)
-            self.receipt(receipt_proof)
-            self.transaction(tx_proof)
+            self.verify_receipt(receipt_proof)
+            self.verify_transaction(tx_proof)
             tx, receipt = tx_proof.tx.tx, receipt_proof.receipt
             succeeded = tx.digest(self.domain) == receipt.tx_hash and not receipt.code  # code 0 means success
             if not succeeded or tx.kind != Kind.RESULT_HASH:
@@ -252,6 +260,8 @@ class Trust:
                 height=tx_proof.headers[0].height,
             )
         return None
+
+    result = certified_result  # backward compatibility
 
     def _server_of(self, signer: bytes) -> int | None:
         """Return the number of the server that signs with this address, or None."""

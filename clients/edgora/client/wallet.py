@@ -13,10 +13,10 @@ from edgora.wire.errors import Refused
 from edgora.wire.market import Upload
 from edgora.wire.units import Address
 
-__all__ = ["Wallet", "read_private", "write_private"]
+__all__ = ["Wallet", "read_secret_file", "write_secret_file"]
 
 
-def read_private(path: Path) -> bytes:
+def read_secret_file(path: Path) -> bytes:
     """Read a key file. Raises Refused if it is unreadable, or if other users have access to it."""
     try:
         mode = path.stat().st_mode & 0o777
@@ -28,7 +28,7 @@ def read_private(path: Path) -> bytes:
     return data
 
 
-def write_private(path: Path, data: bytes) -> None:
+def write_secret_file(path: Path, data: bytes) -> None:
     """Write a new file of mode 0600. Raises Refused if the file exists, because a lost key is a lost deposit."""
     try:
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -79,7 +79,7 @@ class Wallet:
     @classmethod
     def load(cls, path: Path) -> Self:
         """Load the keys from a file. Raises Refused if other users have access to it, or if it is not a wallet."""
-        data = read_private(path)
+        data = read_secret_file(path)
         try:
             file = msgspec.json.decode(data, type=_KeyFile)
             wallet = cls(
@@ -99,7 +99,7 @@ class Wallet:
             signing_key=self.signing.secret.hex(),
             sealing_key_pem=self.sealing.to_pem().decode(),
         )
-        write_private(path, msgspec.json.format(msgspec.json.encode(file), indent=1))
+        write_secret_file(path, msgspec.json.format(msgspec.json.encode(file), indent=1))
 
     @classmethod
     def open(cls, path: Path) -> tuple[Self, bool]:

@@ -9,20 +9,29 @@ from typing import TypeVar
 from edgora.client.inputs import upload_to_executor
 from edgora.client.nodes import get
 from edgora.client.session import Session
-from edgora.client.steps import Flow, Follow, Note, Now, Pause, Tell, Unreachable
+from edgora.client.steps import Flow, NextEvent, Now, Pause, Tell, Unreachable, WriteJournal
 from edgora.client.trust import hex0x
 from edgora.wire import rest
 from edgora.wire.errors import NotFound, Unknown
-from edgora.wire.ledger import faulty
+from edgora.wire.ledger import max_faulty
 from edgora.wire.market import TaskState
 
-__all__ = ["FILED", "WITHOUT_RESULT", "EndReports", "finish", "has_result", "retry_not_found", "timeout_error", "watch"]
+__all__ = [
+    "NO_RESULT_STATES",
+    "PAST_ASSIGNED",
+    "EndReports",
+    "finish",
+    "has_result",
+    "retry_not_found",
+    "timeout_error",
+    "watch",
+]
 
 T = TypeVar("T")
 
-FILED = frozenset(state.name for state in TaskState) - {"OPEN", "ASSIGNED"}
+PAST_ASSIGNED = frozenset(state.name for state in TaskState) - {"OPEN", "ASSIGNED"}
 """The states after OPEN and ASSIGNED, in which the task no longer waits for an executor's result."""
-WITHOUT_RESULT = frozenset(("LATE", "FAILED", "DISPUTED", "EXPIRED", "CANCELLED", "REFUNDED"))
+NO_RESULT_STATES = frozenset(("LATE", "FAILED", "DISPUTED", "EXPIRED", "CANCELLED", "REFUNDED"))
 """The states in which the task has no result to deliver."""
 _FINAL_STATES = frozenset(("SETTLED", "REFUNDED"))
 _NOT_FOUND_RETRY_MS = 20_000
@@ -52,10 +61,10 @@ class EndReports:
         unanimous = self._uncontested and node in self._reporters  # the nodes are asked in turn, and it has come round
         self._reporters.add(node)
         self._uncontested = True
-        return unanimous or len(self._reporters) > faulty(len(trust.validators))
+        return unanimous or len(self._reporters) > max_faulty(len(trust.validators))
 
 
-def retry_not_found(steps: Callable[[], Flow[T]], patience_ms: int) -> Flow[T]:
+def retry_not_found(make_flow: Callable[[], Flow[T]], patience_ms: int) -> Flow[T]:
     """Run `make_flow()`, a query about an accepted task, and retry on NotFound for a while.
 
     The node that accepted the task may be down, and the other nodes may be behind.
@@ -63,7 +72,7 @@ def retry_not_found(steps: Callable[[], Flow[T]], patience_ms: int) -> Flow[T]:
     start_ms = yield Now()
     while True:
         try:
-            return (yield from steps())
+            return (yield from make_flow())
         except NotFound:
             if (yield Now()) - start_ms > min(_NOT_FOUND_RETRY_MS, patience_ms):
                 raise
@@ -84,7 +93,7 @@ def finish(session: Session, task: bytes, patience_ms: int = 600_000) -> Flow[re
     Raises Unknown if that takes longer than `patience_ms`.
     """
     state = yield from watch(session, task, _FINAL_STATES, patience_ms)
-    yield Note(task, state.state.lower(), {"amount": state.amount})
+    yield WriteJournal(task, state.state.lower(), {"amount": state.amount})
     return state
 
 
@@ -97,7 +106,7 @@ def watch(session: Session, task: bytes, until_states: frozenset[str], patience_
     last_event_id = 0
     last_why = ""
     start_ms = yield Now()
-    event_node = session.first
+    event_node = session.first_node
     end_reports = EndReports(session)
     while True:
         state = yield from retry_not_found(lambda: get(session, path, rest.Task), patience_ms)
@@ -116,11 +125,11 @@ def watch(session: Session, task: bytes, until_states: frozenset[str], patience_
         if (yield Now()) - start_ms > patience_ms:
             raise timeout_error(state, patience_ms)
         yield from upload_to_executor(session, state)
-        event = yield Follow(f"{event_node}{path}/events", last_event_id, wait_ms=1_000)
+        event = yield NextEvent(f"{event_node}{path}/events", last_event_id, wait_ms=1_000)
         if event is None or isinstance(event, Unreachable):
             session.prefer_next()
-            if isinstance(event, Unreachable) or event_node in session.resting:
-                event_node = session.first
+            if isinstance(event, Unreachable) or event_node in session.demoted:
+                event_node = session.first_node
                 yield Pause(200)
         else:
             last_event_id = event.id

@@ -22,8 +22,8 @@ from edgora.allocator.plan_messages import UeShare
 from edgora.client import AsyncClient, Done, Order, Tell, Ticket, Wallet
 from edgora.client.trust import hex0x, unhex
 from edgora.released import released_call
-from edgora.ue.miner import KERNEL, Puzzle, Sent
-from edgora.ue.offloading import Parts, follow, measure
+from edgora.ue.miner import PUZZLE_KERNEL, Puzzle, SolvedPuzzle
+from edgora.ue.offloading import SplitTask, follow, record_measured_times
 from edgora.ue.plan import Arrival, Fleet
 from edgora.ue.radio import RadioTransport
 from edgora.ue.records import TaskRecord
@@ -32,7 +32,7 @@ from edgora.wire import rest
 from edgora.wire.errors import Conflict, EdgoraError, Refused, RuleRefused, TooMany, Unavailable
 from edgora.wire.gas import max_settlement_fee
 from edgora.wire.market import ResultCode
-from edgora.wire.units import amount
+from edgora.wire.units import cost_wei
 
 if TYPE_CHECKING:
     from edgora.ue.device import Device
@@ -206,7 +206,7 @@ class Equipment:
         is called whenever the record changes.
         """
         active = self._begin(record, changed)
-        split_task: Parts | None = None
+        split_task: SplitTask | None = None
         try:
             drawn = await self._task_cache.get(record.number)
             order = drawn.order
@@ -242,7 +242,7 @@ class Equipment:
         finally:
             if split_task is not None:
                 await split_task.cancel_local()
-                measure(record)
+                record_measured_times(record)
             self._task_cache.forget(record.number)
             record.done = True
             changed(record)
@@ -253,7 +253,7 @@ class Equipment:
         record.task = hex0x(ticket.task)
         trust, _ = self.client.session.known()
         genesis = trust.genesis
-        max_cost = amount(ticket.offer.fuel_limit, ticket.offer.price)
+        max_cost = cost_wei(ticket.offer.fuel_limit, ticket.offer.price)
         record.maximum = max_cost + max_settlement_fee(genesis.market, len(genesis.validators))
 
     def _begin(self, record: TaskRecord, on_change: Callable[[TaskRecord], None] = lambda _: None) -> _ActiveTask:
@@ -328,12 +328,12 @@ class Equipment:
                 return min(1.0, nearest.used / max(1, nearest.advert.capacity))
         return 1.0
 
-    async def send(self, puzzle: Puzzle) -> Sent:
+    async def send(self, puzzle: Puzzle) -> SolvedPuzzle:
         min_margin, _ = self._fleet.margin
-        arrival = Arrival(at_ms=0, ue=self.index, kernel=KERNEL, seed=0, margin=min_margin, fate="settle")
-        return await self.have_done(self._fleet, arrival, puzzle.order)
+        arrival = Arrival(at_ms=0, ue=self.index, kernel=PUZZLE_KERNEL, seed=0, margin=min_margin, fate="settle")
+        return await self.run_order(self._fleet, arrival, puzzle.order)
 
-    async def have_done(self, fleet: Fleet, bids: Arrival, order: Order) -> Sent:
+    async def run_order(self, fleet: Fleet, bids: Arrival, order: Order) -> SolvedPuzzle:
         """Send a task that has no record in the run, and follow it to its end. Raises EdgoraError.
 
         The arrival `bids` supplies only the kernel and the margin from which the offer's price is computed.
@@ -345,11 +345,13 @@ class Equipment:
         final = await self._retry(partial(self.client.finish, ticket.task))
         if delivery.code is not ResultCode.OK:
             raise Unavailable(f"the puzzle ended {delivery.code.name}: {final.why}", field="mining")
-        return Sent(hex0x(ticket.task), int(final.amount), delivery.output)
+        return SolvedPuzzle(hex0x(ticket.task), int(final.amount), delivery.output)
+
+    have_done = run_order  # backward compatibility
 
     async def compute(self, puzzle: Puzzle) -> bytes:
         assert self.device is not None
-        return (await self.device.run(KERNEL, puzzle.plaintext, self._fleet.mining.clock)).output
+        return (await self.device.run(PUZZLE_KERNEL, puzzle.plaintext, self._fleet.mining.clock)).output
 
 
 def _is_transient(error: EdgoraError) -> bool:

@@ -17,16 +17,16 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from edgora.allocator.mining import Miner
-from edgora.allocator.papers import Unusable
+from edgora.allocator.papers import UnusablePaper
 from edgora.allocator.radio import Channel
 from edgora.client import Done, Wallet
 from edgora.client.trust import hex0x
 from edgora.ue.equipment import Equipment
-from edgora.ue.miner import KERNEL, MinedSlot, load_miner, mine
-from edgora.ue.paper_activity import fleet_parts
-from edgora.ue.plan import Arrival, Fleet, draw_positions, nearest
+from edgora.ue.miner import PUZZLE_KERNEL, MinedSlot, load_miner, mine
+from edgora.ue.paper_activity import summarize_papers
+from edgora.ue.plan import Arrival, Fleet, draw_positions, servers_by_distance
 from edgora.ue.positions import tell_positions
-from edgora.ue.radio import draw_fading, rates
+from edgora.ue.radio import draw_fading, link_rates
 from edgora.ue.records import FleetRun, TaskRecord
 from edgora.ue.replanning import Planner, TaskCache, Waves
 from edgora.wire.errors import Refused
@@ -71,7 +71,7 @@ async def run_fleet(
         raise Refused(f"the fleet has the policy {fleet.allocation} and no allocator to ask", field="fleet.allocation")
     positions = draw_positions(fleet, seed)
     fading = draw_fading(fleet, seed, places)
-    rates_bits_s = rates(Channel(bandwidth_hz=fleet.bandwidth_hz), fleet.power_w, positions, places, fading)
+    rates_bits_s = link_rates(Channel(bandwidth_hz=fleet.bandwidth_hz), fleet.power_w, positions, places, fading)
     ue_wallets = list(wallets or [])
     while len(ue_wallets) < fleet.ues:
         ue_wallets.append(await asyncio.to_thread(Wallet.generate))
@@ -84,7 +84,7 @@ async def run_fleet(
             fleet,
             i,
             ue_wallets[i],
-            {server: urls[server] for server in nearest(positions[i], places)},
+            {server: urls[server] for server in servers_by_distance(positions[i], places)},
             rates_bits_s[i],
             task_cache,
             devices[i] if devices else None,
@@ -118,7 +118,7 @@ async def run_fleet(
         addresses[: fleet.ues],
         positions,
         urls,
-        parts=lambda: fleet_parts(waves.made if waves else [], records, mined_slots, fleet.mining.policy),
+        parts=lambda: summarize_papers(waves.made if waves else [], records, mined_slots, fleet.mining.policy),
     )
     reporter = asyncio.create_task(report())
     try:
@@ -138,8 +138,8 @@ async def run_fleet(
                     break
                 planned = None  # or the number of the UE's newest plan, and what that plan gives the UE
                 if waves is not None:
-                    waves.arrived(number)
-                    planned = waves.share(arrival.ue)
+                    waves.replan_if_due(number)
+                    planned = waves.latest_share(arrival.ue)
                 at_ms = int(1000 * (time.monotonic() - start))
                 record = TaskRecord(number=number, ue=arrival.ue, kernel=arrival.kernel, fate=arrival.fate, at_ms=at_ms)
                 records.append(record)
@@ -206,12 +206,12 @@ def _load_mining_policy(fleet: Fleet) -> Miner | None:
     """Return the mining policy, or None if none is set or its paper is unusable. Tasks run in either case."""
     try:
         return load_miner(fleet.mining) if fleet.mining.policy else None
-    except Unusable as error:
+    except UnusablePaper as error:
         _log.warning("nobody mines: %s", error.detail)
         return None
 
 
 def _mining_ues(fleet: Fleet, arrivals: Sequence[Arrival]) -> list[int]:
     """Return the UEs that mine: the first `fleet.mining.ues` that send a hash puzzle."""
-    puzzle_senders = dict.fromkeys(arrival.ue for arrival in arrivals if arrival.kernel == KERNEL)
+    puzzle_senders = dict.fromkeys(arrival.ue for arrival in arrivals if arrival.kernel == PUZZLE_KERNEL)
     return list(puzzle_senders)[: fleet.mining.ues]

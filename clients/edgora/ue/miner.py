@@ -20,7 +20,7 @@ import msgspec
 import numpy as np
 
 from edgora.allocator import papers
-from edgora.allocator.mining import Miner, Miners, Seen
+from edgora.allocator.mining import Miner, MinerFactory, SlotObservation
 from edgora.client import Order
 from edgora.client.kernel_checks import verify_output
 from edgora.client.kernels import order_for_kernel
@@ -29,20 +29,20 @@ from edgora.ue.plan import Mining
 from edgora.wire.errors import EdgoraError
 
 __all__ = [
-    "KERNEL",
-    "Means",
+    "PUZZLE_KERNEL",
     "MinedSlot",
+    "MiningUe",
+    "PolicyMeans",
     "Prepared",
     "Puzzle",
-    "Sent",
-    "Site",
+    "SolvedPuzzle",
     "compare_policies",
+    "draw_puzzle",
     "load_miner",
     "mine",
-    "puzzle",
 ]
 
-KERNEL = "hashpuzzle"
+PUZZLE_KERNEL = "hashpuzzle"
 _OCTETS_PER_KB = 125
 """A kb is 10^3 bits, as in the paper."""
 _DEFAULT_PAPER = "privacy"
@@ -83,7 +83,7 @@ class MinedSlot(msgspec.Struct, kw_only=True):
     error: str | None = None
 
 
-class Means(msgspec.Struct, kw_only=True):
+class PolicyMeans(msgspec.Struct, kw_only=True):
     """The means per slot of one policy, over all slots of all mining UEs."""
 
     policy: str
@@ -102,7 +102,7 @@ class Puzzle(NamedTuple):
     order: Order
 
 
-class Sent(NamedTuple):
+class SolvedPuzzle(NamedTuple):
     """A puzzle that the platform has solved."""
 
     task: str
@@ -112,7 +112,7 @@ class Sent(NamedTuple):
     output: bytes
 
 
-class Site(Protocol):
+class MiningUe(Protocol):
     """What `mine` needs from a UE: its radio, its servers and its processor."""
 
     def fade(self, share: float) -> None:
@@ -123,7 +123,7 @@ class Site(Protocol):
         """Return the load that the nearest live server reports, from 0 to 1."""
         ...
 
-    async def send(self, puzzle: Puzzle) -> Sent:
+    async def send(self, puzzle: Puzzle) -> SolvedPuzzle:
         """Solve the puzzle as a task on the platform. Raises EdgoraError."""
         ...
 
@@ -132,20 +132,20 @@ class Site(Protocol):
         ...
 
 
-def puzzle(kb: float, bits: int, seed: int) -> Puzzle:
+def draw_puzzle(kb: float, bits: int, seed: int) -> Puzzle:
     """Return a puzzle over `kb` of random data that needs `bits` leading zero bits. `seed` determines the data."""
     rng = np.random.default_rng([seed, 7])  # the constant separates this stream from the seed's other streams
     header = rng.bytes(max(1, round(kb * _OCTETS_PER_KB)))
-    order = order_for_kernel(KERNEL, header, {"bits": bits})
+    order = order_for_kernel(PUZZLE_KERNEL, header, {"bits": bits})
     return Puzzle(order.plaintext, order)
 
 
-def _find_miners(policy: str) -> tuple[Miners, str]:
+def _find_miners(policy: str) -> tuple[MinerFactory, str]:
     """Return the mining part of the policy's paper, and the policy's name in it. Raises Unusable or Refused."""
-    paper, name = papers.split(policy, _DEFAULT_PAPER)
+    paper, name = papers.split_policy_name(policy, _DEFAULT_PAPER)
     if paper not in papers.names():
-        raise papers.Unusable(f"{paper} is not installed", field="fleet.mining.policy")
-    miners: Miners = papers.part(paper, "mining", "fleet.mining.policy")
+        raise papers.UnusablePaper(f"{paper} is not installed", field="fleet.mining.policy")
+    miners: MinerFactory = papers.load_part(paper, "mining", "fleet.mining.policy")
     return miners, name
 
 
@@ -155,7 +155,7 @@ def load_miner(mining: Mining) -> Miner:
     Raises Unusable if the policy's paper is not installed. May also raise NotFound or Refused.
     """
     miners, name = _find_miners(mining.policy)
-    return miners.miner(name, mining.beta)
+    return miners.create_miner(name, mining.beta)
 
 
 @released_keywords(ready="miner")
@@ -164,7 +164,7 @@ async def mine(
     miner: Miner,
     ue: int,
     seed: int,
-    site: Site,
+    site: MiningUe,
     enough: asyncio.Event,
     on_slot: Callable[[MinedSlot], None] = lambda _: None,
 ) -> list[MinedSlot]:
@@ -189,11 +189,11 @@ async def mine(
                     await enough.wait()
         if enough.is_set():
             break
-        site.fade(1.0 if channel_good else miner.bad_rate)
-        new_kb = miner.new_kb(rng)
+        site.fade(1.0 if channel_good else miner.bad_rate_share)
+        new_kb = miner.draw_new_kb(rng)
         level = min(2, int(3.0 * await site.load()))  # the load in thirds: 0, 1 or 2
-        observation = Seen(new_kb, waiting_kb, good=channel_good, level=level)
-        sent = await asyncio.to_thread(miner.sends, observation)
+        observation = SlotObservation(new_kb, waiting_kb, channel_good=channel_good, load_level=level)
+        sent = await asyncio.to_thread(miner.should_offload, observation)
         slot, left_kb = _model_slot(miner, observation, sent=sent)
         slot.ue, slot.number = ue, number
         slot.at_ms = int(1000.0 * (time.monotonic() - start))
@@ -202,10 +202,10 @@ async def mine(
         on_slot(slot)
         if slot.puzzle_kb > 0.0:
             puzzle_seed = seed * 1_000_003 + ue * 1_009 + number  # the primes keep runs and UEs apart
-            slot_puzzle = puzzle(slot.puzzle_kb, mining.bits, puzzle_seed)
+            slot_puzzle = draw_puzzle(slot.puzzle_kb, mining.bits, puzzle_seed)
             solving.append(asyncio.create_task(_solve(slot, site, slot_puzzle)))
         waiting_kb = left_kb
-        if miner.turns(rng):
+        if miner.draw_channel_flip(rng):
             channel_good = not channel_good
     try:
         await asyncio.gather(*solving)
@@ -216,7 +216,7 @@ async def mine(
     return slots
 
 
-async def _solve(slot: MinedSlot, site: Site, slot_puzzle: Puzzle) -> None:
+async def _solve(slot: MinedSlot, site: MiningUe, slot_puzzle: Puzzle) -> None:
     """Solve the puzzle where the slot's decision says, and write the result or the error into `slot`."""
     start = time.monotonic()
     try:
@@ -226,23 +226,26 @@ async def _solve(slot: MinedSlot, site: Site, slot_puzzle: Puzzle) -> None:
         else:
             output = await site.compute(slot_puzzle)
         slot.met_ms = round(1000.0 * (time.monotonic() - start), 2)
-        slot.verified = await asyncio.to_thread(verify_output, KERNEL, slot_puzzle.plaintext, output)
+        slot.verified = await asyncio.to_thread(verify_output, PUZZLE_KERNEL, slot_puzzle.plaintext, output)
     except EdgoraError as error:
         slot.error = error.detail
 
 
-def _model_slot(miner: Miner, observation: Seen, *, sent: bool) -> tuple[MinedSlot, float]:
+def _model_slot(miner: Miner, observation: SlotObservation, *, sent: bool) -> tuple[MinedSlot, float]:
     """Return a slot record with the model's metrics for a decision, and the kb that stay queued.
 
     The record's `ue`, `number` and `at_ms` are 0; the caller sets them if it needs them.
     """
-    outcome = miner.outcome(observation, sent=sent)
+    outcome = miner.payoff(observation, offloaded=sent)
     slot = MinedSlot(
         ue=0,
         number=0,
         at_ms=0,
         sent=sent,
-        **observation._asdict(),
+        good=observation.channel_good,
+        level=observation.load_level,
+        new_kb=observation.new_kb,
+        waiting_kb=observation.waiting_kb,
         privacy=outcome.privacy,
         cost=outcome.cost,
         reward=outcome.reward,
@@ -252,7 +255,7 @@ def _model_slot(miner: Miner, observation: Seen, *, sent: bool) -> tuple[MinedSl
     return slot, outcome.left_kb
 
 
-def compare_policies(mining: Mining, slots: Sequence[MinedSlot]) -> list[Means]:
+def compare_policies(mining: Mining, slots: Sequence[MinedSlot]) -> list[PolicyMeans]:
     """Return the means of the run's policy, followed by those of its paper's baseline policies.
 
     Each baseline is replayed on the same data, channel states and load levels, with a queue that follows from its own
@@ -262,32 +265,37 @@ def compare_policies(mining: Mining, slots: Sequence[MinedSlot]) -> list[Means]:
         return []
     miners, _ = _find_miners(mining.policy)
     means = [_means(mining.policy, slots)]
-    for name in miners.compared:
-        miner = miners.miner(name, mining.beta)
+    for name in miners.baselines:
+        miner = miners.create_miner(name, mining.beta)
         replayed: list[MinedSlot] = []
         for ue in sorted({slot.ue for slot in slots}):
             waiting_kb = 0.0
             for slot in (slot for slot in slots if slot.ue == ue):
-                observation = Seen(slot.new_kb, waiting_kb, good=slot.good, level=slot.level)
-                baseline_slot, waiting_kb = _model_slot(miner, observation, sent=miner.sends(observation))
+                observation = SlotObservation(slot.new_kb, waiting_kb, channel_good=slot.good, load_level=slot.level)
+                baseline_slot, waiting_kb = _model_slot(miner, observation, sent=miner.should_offload(observation))
                 replayed.append(baseline_slot)
         means.append(_means(name, replayed))
     return means
 
 
-def _means(policy: str, slots: Sequence[MinedSlot]) -> Means:
+def _means(policy: str, slots: Sequence[MinedSlot]) -> PolicyMeans:
     names = ("reward", "privacy", "cost", "energy_mj", "latency_ms", "sent")
     means: Mapping[str, float] = {name: float(np.mean([getattr(slot, name) for slot in slots])) for name in names}
-    return Means(policy=policy, slots=len(slots), **means)
+    return PolicyMeans(policy=policy, slots=len(slots), **means)
 
 
 if not TYPE_CHECKING:
 
     def __getattr__(name: str) -> object:
         if name == "BESIDE":  # backward compatibility
-            return _find_miners("")[0].compared
+            return _find_miners("")[0].baselines
         raise AttributeError(name)
 
 
 prepared = load_miner  # backward compatibility
 beside = compare_policies  # backward compatibility
+Means = PolicyMeans  # backward compatibility
+Sent = SolvedPuzzle  # backward compatibility
+Site = MiningUe  # backward compatibility
+puzzle = draw_puzzle  # backward compatibility
+KERNEL = PUZZLE_KERNEL  # backward compatibility

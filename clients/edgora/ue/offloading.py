@@ -15,17 +15,17 @@ from edgora.allocator.plan_messages import PPM, UeShare
 from edgora.client import Order
 from edgora.client.kernels import order_for_input
 from edgora.client.split import Halves, SplitRefused, split
-from edgora.ue.records import Followed, TaskRecord
+from edgora.ue.records import FollowedPlan, TaskRecord
 from edgora.ue.workload import DrawnTask, air_bits
 
 if TYPE_CHECKING:
     from edgora.ue.device import Device, LocalRun
 
-__all__ = ["Parts", "follow", "measure"]
+__all__ = ["SplitTask", "follow", "record_measured_times"]
 
 
 @dataclass
-class Parts:
+class SplitTask:
     """A planned task: the order for the server, and the part that the UE computes meanwhile."""
 
     order: Order
@@ -33,7 +33,7 @@ class Parts:
     """The inputs of the server and of the UE; None if the task was not split."""
     local: "asyncio.Future[LocalRun] | None"
     """The UE's own run; None if the task was not split."""
-    followed: Followed
+    followed: FollowedPlan
     """The part of the task's record that compares planned and measured values."""
 
     async def merge(self, remote: bytes) -> bytes:
@@ -56,12 +56,12 @@ class Parts:
     give_up = cancel_local  # backward compatibility
 
 
-def follow(work: DrawnTask, record: TaskRecord, wave: int, share: UeShare, device: "Device | None") -> Parts:
+def follow(work: DrawnTask, record: TaskRecord, wave: int, share: UeShare, device: "Device | None") -> SplitTask:
     """Split the task as the plan says, start the UE's part, and write the planned times into `record`.
 
     `wave` is the plan's number in the run, and `share` is what that plan gives this UE.
     """
-    followed = record.followed = Followed(
+    followed = record.followed = FollowedPlan(
         wave=wave, server=share.server, speed=share.speed, local_speed=share.local_speed, phi=share.phi, met_ms={}
     )
     order = work.order
@@ -84,10 +84,10 @@ def follow(work: DrawnTask, record: TaskRecord, wave: int, share: UeShare, devic
     delays = share.delays(input_bits, work.order.fuel_limit, output_bits, followed.phi_met)
     followed.planned_ms = {name: round(ms, 2) for name, ms in delays._asdict().items()}
     followed.planned_ms["total"] = round(delays.total, 2)
-    return Parts(order, halves, local, followed)
+    return SplitTask(order, halves, local, followed)
 
 
-def measure(record: TaskRecord) -> None:
+def record_measured_times(record: TaskRecord) -> None:
     """Add the measured run time and total time to a planned task's record."""
     followed, ledger_ms = record.followed, record.ledger_ms
     if followed is None:
@@ -97,3 +97,7 @@ def measure(record: TaskRecord) -> None:
     if "delivered" in record.seen_ms:
         followed.met_ms["total"] = float(record.seen_ms["delivered"])
     followed.met_ms = {name: round(ms, 2) for name, ms in followed.met_ms.items()}
+
+
+Parts = SplitTask  # backward compatibility
+measure = record_measured_times  # backward compatibility

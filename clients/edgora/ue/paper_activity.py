@@ -12,13 +12,13 @@ from edgora.ue.records import TaskRecord
 from edgora.ue.replanning import Wave
 from edgora.wire import rest
 
-__all__ = ["fleet_parts"]
+__all__ = ["summarize_papers"]
 
 
-def fleet_parts(
-    waves: Sequence[Wave], records: Sequence[TaskRecord], mined: Sequence[MinedSlot], mining: str
+def summarize_papers(
+    waves: Sequence[Wave], records: Sequence[TaskRecord], mined: Sequence[MinedSlot], mining_policy: str
 ) -> list[rest.PaperPart]:
-    """Return one summary for each paper whose policy was used. `mining` is the name of the mining policy."""
+    """Return one summary for each paper whose policy was used. `mining_policy` is the name of the mining policy."""
     summaries = []
     for paper in dict.fromkeys(_paper_of(wave) for wave in waves):
         # A fallback plan is not the work of the paper's policy.
@@ -30,7 +30,7 @@ def fleet_parts(
         summaries.append(rest.PaperPart(paper=paper, says=text, task=_newest_task([r.task for r in planned])))
     puzzles = [slot for slot in mined if slot.puzzle_kb > 0]
     if puzzles:
-        paper, _ = papers.split(mining, "privacy")  # the paper of a policy without a `PAPER:` prefix
+        paper, _ = papers.split_policy_name(mining_policy, "privacy")  # the paper of a policy without a `PAPER:` prefix
         text = f"{sum(slot.sent for slot in puzzles)} of {len(puzzles)} puzzles sent"
         summaries.append(rest.PaperPart(paper=paper, says=text, task=_newest_task([slot.task for slot in puzzles])))
     return summaries

@@ -22,14 +22,14 @@ __all__ = [
     "Refunds",
     "draw_arrivals",
     "draw_positions",
-    "nearest",
+    "servers_by_distance",
     "with_duration",
 ]
 
-Positive = Annotated[int, msgspec.Meta(ge=1)]
-Share = Annotated[float, msgspec.Meta(ge=0)]
-Above0 = Annotated[float, msgspec.Meta(gt=0)]
-Part = Annotated[float, msgspec.Meta(ge=0, le=1)]
+PositiveInt = Annotated[int, msgspec.Meta(ge=1)]
+Weight = Annotated[float, msgspec.Meta(ge=0)]
+PositiveFloat = Annotated[float, msgspec.Meta(gt=0)]
+UnitInterval = Annotated[float, msgspec.Meta(ge=0, le=1)]
 Fate = Literal["settle", "cancel", "expire"]
 """How a task is meant to end: paid, cancelled by its UE, or expired."""
 
@@ -46,23 +46,23 @@ _DEFAULT_KERNELS = {"sobel": 2.0, "blur": 1.0, "hashpuzzle": 2.0, "matmul": 2.0,
 class Planning(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
     """Settings for the plans of a fleet that has an allocation policy (`fleet.allocation`)."""
 
-    tasks: Positive = 16
+    tasks: PositiveInt = 16
     """Number of upcoming tasks that one plan covers. After that many tasks, a new plan is made."""
     every_s: Annotated[float, msgspec.Meta(gt=0, le=3600)] = 20.0
     """Maximum age of a plan, in seconds. An older plan is replaced when the next task arrives."""
-    offload: tuple[Part, Part] = (0.5, 1.0)
+    offload: tuple[UnitInterval, UnitInterval] = (0.5, 1.0)
     """Smallest and largest share of a task that a server may get."""
-    clock: Positive = 1_000_000
+    clock: PositiveInt = 1_000_000
     """Computing speed of a UE, in fuel/s."""
-    compute_w: Above0 = 0.1
+    compute_w: PositiveFloat = 0.1
     """Power that a UE draws when it computes at full speed, in watts."""
-    server_compute_w: Above0 = 40.0
+    server_compute_w: PositiveFloat = 40.0
     """Power that a server draws with all slots at full speed, in watts."""
-    server_power_w: Above0 = 10.0
+    server_power_w: PositiveFloat = 10.0
     """Transmit power of a server, in watts. The server's UEs share it."""
-    w_t: Above0 = 0.5
+    w_t: PositiveFloat = 0.5
     """Weight of delay in a plan's cost, in 1/s."""
-    w_e: Above0 = 0.5
+    w_e: PositiveFloat = 0.5
     """Weight of energy in a plan's cost, in 1/J."""
     budget_s: Annotated[float, msgspec.Meta(gt=0, le=60)] = 5.0
     """Time limit of the solver for one plan, in seconds."""
@@ -75,42 +75,42 @@ class Mining(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tr
 
     policy: Annotated[str, msgspec.Meta(max_length=190)] = ""
     """The mining policy: a solver of the privacy paper, `PAPER:SOLVER` or `module:object`. If empty, no UE mines."""
-    ues: Positive = 1
+    ues: PositiveInt = 1
     """Number of UEs that mine. They are the first UEs that send a hash puzzle."""
     slots: Annotated[int, msgspec.Meta(ge=1, le=MAX_SLOTS)] = 10
     slot_ms: Annotated[int, msgspec.Meta(ge=10, le=3_600_000)] = 1_000
-    beta: Part = 0.5
+    beta: UnitInterval = 0.5
     """Weight of energy against latency."""
     bits: Annotated[int, msgspec.Meta(ge=0, le=20)] = 4
     """Difficulty of a puzzle, in leading zero bits."""
-    clock: Positive = 10_000_000
+    clock: PositiveInt = 10_000_000
     """Computing speed of a UE's own processor, in fuel/s."""
 
 
 class Fleet(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
     """The simulated UEs of a scenario."""
 
-    ues: Positive = 8
-    tasks: Positive = 24
-    rate_per_s: Above0 = 2.0
+    ues: PositiveInt = 8
+    tasks: PositiveInt = 24
+    rate_per_s: PositiveFloat = 2.0
     """Mean arrivals per second of the whole fleet (Poisson)."""
     arrivals: Annotated[str, msgspec.Meta(max_length=4096)] = ""
     """File with a public arrival trace, in its published format (experiments.md).
 
     Tasks then arrive at the trace's intervals, scaled to a mean of `rate_per_s`.
     """
-    area_m: Above0 = 400.0
+    area_m: PositiveFloat = 400.0
     """Side length of the square that contains the UEs and servers, in metres."""
-    kernels: dict[str, Share] = msgspec.field(default_factory=lambda: dict(_DEFAULT_KERNELS))
+    kernels: dict[str, Weight] = msgspec.field(default_factory=lambda: dict(_DEFAULT_KERNELS))
     """Relative share of the tasks for each kernel. Given enough tasks, each kernel with a share runs at least once."""
-    margin: tuple[Positive, Positive] = (2, 40)
+    margin: tuple[PositiveInt, PositiveInt] = (2, 40)
     """Range of the margin that a UE bids above the highest ask of a live server, in gwei/Mfuel. Drawn uniformly."""
-    desired_ms: Positive = 8_000
-    patience_ms: Positive = 90_000
+    desired_ms: PositiveInt = 8_000
+    patience_ms: PositiveInt = 90_000
     """Time from an offer to its deadline, in milliseconds."""
-    deposit_gwei: Positive = 300_000_000
-    bandwidth_hz: Above0 = 20e6
-    power_w: Above0 = 0.2
+    deposit_gwei: PositiveInt = 300_000_000
+    bandwidth_hz: PositiveFloat = 20e6
+    power_w: PositiveFloat = 0.2
     fading: Literal["none", "rayleigh"] = "none"
     """Random variation of a link's received power, on top of path loss. It is drawn once for each UE and server."""
     allocation: Annotated[str, msgspec.Meta(pattern=f"^({_POLICY_PATTERN}(, *{_POLICY_PATTERN})*)?$")] = ""
@@ -226,9 +226,10 @@ def draw_positions(fleet: Fleet, seed: int) -> list[tuple[float, float]]:
     return [(rng.uniform(0, fleet.area_m), rng.uniform(0, fleet.area_m)) for _ in range(fleet.ues)]
 
 
-def nearest(place: tuple[float, float], servers: Mapping[int, tuple[float, float]]) -> list[int]:
+def servers_by_distance(place: tuple[float, float], servers: Mapping[int, tuple[float, float]]) -> list[int]:
     """Return the server ids, nearest to `place` first. Ties go to the lower id."""
     return sorted(servers, key=lambda s: (math.dist(place, servers[s]), s))
 
 
 lasting = with_duration  # backward compatibility
+nearest = servers_by_distance  # backward compatibility

@@ -11,11 +11,11 @@ import httpx2
 import numpy as np
 
 from edgora.allocator.radio import Channel, RayleighFading
-from edgora.ue.plan import Fleet, nearest
+from edgora.ue.plan import Fleet, servers_by_distance
 
-__all__ = ["Aired", "RadioTransport", "draw_fading", "rates"]
+__all__ = ["RadioTransport", "TransmissionCallback", "draw_fading", "link_rates"]
 
-Aired = Callable[[httpx2.Request, bool, float], None]
+TransmissionCallback = Callable[[httpx2.Request, bool, float], None]
 """A callback after each transmission. It gets the request, True for the uplink, and the air time in seconds."""
 
 
@@ -29,7 +29,7 @@ def draw_fading(fleet: Fleet, seed: int, servers: Iterable[int]) -> list[dict[in
     return [dict(zip(ids, row, strict=True)) for row in factors.tolist()]
 
 
-def rates(
+def link_rates(
     channel: Channel,
     power_w: float,
     ues: Sequence[tuple[float, float]],
@@ -37,7 +37,7 @@ def rates(
     fading: Sequence[Mapping[int, float]] = (),
 ) -> list[float]:
     """Return each UE's rate to its nearest server, in bits/s. The UEs of one server share its bandwidth evenly."""
-    home_servers = [nearest(position, servers)[0] for position in ues]
+    home_servers = [servers_by_distance(position, servers)[0] for position in ues]
     shares = [1.0 / home_servers.count(home) for home in home_servers]
     gains = [
         float(channel.path_loss.gain(math.dist(position, servers[home])))
@@ -56,7 +56,7 @@ class RadioTransport(httpx2.AsyncBaseTransport):
         inner: httpx2.AsyncBaseTransport,
         up_bits_s: float,
         down_bits_s: float | None = None,
-        aired: Aired | None = None,
+        aired: TransmissionCallback | None = None,
     ) -> None:
         """If `down_bits_s` is None, the downlink has the same rate as the uplink.
 
@@ -109,3 +109,7 @@ class RadioTransport(httpx2.AsyncBaseTransport):
 
     async def aclose(self) -> None:
         await self._inner.aclose()
+
+
+Aired = TransmissionCallback  # backward compatibility
+rates = link_rates  # backward compatibility

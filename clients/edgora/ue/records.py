@@ -5,10 +5,10 @@ import msgspec
 from edgora.ue.miner import MinedSlot
 from edgora.ue.replanning import Wave
 
-__all__ = ["FleetRun", "Followed", "TaskRecord"]
+__all__ = ["FleetRun", "FollowedPlan", "TaskRecord"]
 
 
-class Followed(msgspec.Struct, kw_only=True):
+class FollowedPlan(msgspec.Struct, kw_only=True):
     """What the plan said about a task, and what was measured.
 
     The keys of `planned_ms` and `met_ms` are upload, run, download, local (the UE's part) and total.
@@ -71,7 +71,7 @@ class TaskRecord(msgspec.Struct, kw_only=True):
     """When the UE first saw each stage or event, in milliseconds since the task's arrival."""
     ledger_ms: dict[str, int] = {}
     """The ledger time at which each event first happened."""
-    followed: Followed | None = None
+    followed: FollowedPlan | None = None
     """The task's plan and measured times, if the fleet has an allocation policy."""
     done: bool = False
     """Whether the UE has stopped following the task, so that the record is final."""
@@ -90,3 +90,6 @@ class FleetRun(msgspec.Struct, kw_only=True):
     """The plans that the fleet followed; none without an allocation policy."""
     mined: list[MinedSlot] = []
     """What mining UEs decided in each slot; none without a mining policy."""
+
+
+Followed = FollowedPlan  # backward compatibility

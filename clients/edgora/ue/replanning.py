@@ -20,11 +20,11 @@ from typing import Protocol
 import httpx2
 import msgspec
 
-from edgora.allocator.plan_messages import Costs, PlanRequest, PlanServer, PlanUser, RadioPlan, UeShare, policies_of
-from edgora.allocator.radio_plan import nearest_equal
+from edgora.allocator.plan_messages import Costs, PlanRequest, PlanServer, PlanUser, RadioPlan, UeShare, split_policies
+from edgora.allocator.radio_plan import fallback_plan
 from edgora.client.split import splittable
 from edgora.ue.plan import Arrival, Fleet
-from edgora.ue.workload import DrawnTask, air_bits, draw_work
+from edgora.ue.workload import DrawnTask, air_bits, draw_task
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, Refused, TooMany, Unavailable
 
@@ -32,7 +32,7 @@ __all__ = ["PlanService", "Planner", "TaskCache", "Wave", "Waves"]
 
 _log = logging.getLogger("edgora.ue.replanning")
 
-Places = Mapping[int, tuple[float, float]]
+ServerPositions = Mapping[int, tuple[float, float]]
 _TIMEOUT_MARGIN_S = 30.0
 """Added to the solver's budget to give the timeout of a request to the allocator service."""
 HISTORY = 0.5
@@ -96,7 +96,7 @@ class TaskCache:
         """Return the task of the arrival with this number."""
         if number not in self._drawn:
             arrival = self._arrivals[number]
-            self._drawn[number] = asyncio.ensure_future(asyncio.to_thread(draw_work, arrival.kernel, arrival.seed))
+            self._drawn[number] = asyncio.ensure_future(asyncio.to_thread(draw_task, arrival.kernel, arrival.seed))
         return await asyncio.shield(self._drawn[number])
 
     of = get  # backward compatibility
@@ -119,7 +119,7 @@ class Waves:
     """The UEs' addresses, as 0x-prefixed hex."""
     positions: Sequence[tuple[float, float]]
     """The UEs' positions, in metres."""
-    places: Places
+    places: ServerPositions
     """The servers' positions, in metres, by id."""
     planner: Planner
     servers: Callable[[], Awaitable[Sequence[rest.Server]]]
@@ -145,7 +145,7 @@ class Waves:
         self._start = time.monotonic()
         await self._plan_wave(0)
 
-    def arrived(self, number: int) -> None:
+    def replan_if_due(self, number: int) -> None:
         """Start planning a new wave from this arrival if one is due. Earlier tasks keep their plan."""
         planning = self.fleet.planning
         expired = time.monotonic() - self._attempted_at_s >= planning.every_s
@@ -154,19 +154,23 @@ class Waves:
         if due and self._making is None:
             self._making = asyncio.ensure_future(self._replan(number))
 
+    arrived = replan_if_due  # backward compatibility
+
     async def end(self) -> None:
         """Cancel any planning in progress."""
         if self._making is not None:
             self._making.cancel()
             await asyncio.gather(self._making, return_exceptions=True)
 
-    def share(self, ue: int) -> tuple[int, UeShare] | None:
+    def latest_share(self, ue: int) -> tuple[int, UeShare] | None:
         """Return the number of the newest wave that includes this UE, and the UE's share in it; None if none does."""
         for wave in reversed(self.made):
             share = wave.plan.of(self.ues[ue])
             if share is not None:
                 return wave.number, share
         return None
+
+    share = latest_share  # backward compatibility
 
     async def _replan(self, number: int) -> None:
         try:
@@ -180,21 +184,21 @@ class Waves:
         self._first_arrival = number
         self._attempted_at_s = time.monotonic()
         at_ms = int(1000 * (self._attempted_at_s - self._start))
-        request = await self.request(number)
+        request = await self.build_request(number)
         self._attempts += 1
         if request is None:
             return
         try:
             plan = await self.planner.plan(request)
         except (TooMany, Unavailable) as error:
-            plan = await asyncio.to_thread(nearest_equal, request, error.detail)
+            plan = await asyncio.to_thread(fallback_plan, request, error.detail)
         self.made.append(Wave(number=len(self.made), at_ms=at_ms, first=number, plan=plan, request=request))
         for ue, address in enumerate(self.ues):
             share = plan.of(address)
             if share is not None:
                 self.tuned(ue, share)
 
-    async def request(self, number: int) -> PlanRequest | None:
+    async def build_request(self, number: int) -> PlanRequest | None:
         """Build the request for a plan from arrival `number` on. Return None if no task that is to be paid remains."""
         fleet, planning = self.fleet, self.fleet.planning
         servers = tuple(
@@ -218,7 +222,7 @@ class Waves:
             return None
         if not servers:
             raise Unavailable("no server is live", field="servers")
-        policies = policies_of(fleet.allocation)
+        policies = split_policies(fleet.allocation)
         min_offload, max_offload = planning.offload
         return PlanRequest(
             policy=policies[self._attempts % len(policies)],
@@ -232,6 +236,8 @@ class Waves:
             valid_s=planning.every_s + fleet.patience_ms / 1000,
             settings=planning.settings,
         )
+
+    request = build_request  # backward compatibility
 
     def _upcoming(self, number: int) -> dict[int, list[int]]:
         """Return each UE's arrivals that are to be paid, within the look-ahead from `number`.

@@ -7,7 +7,7 @@ from edgora.client import Order
 from edgora.client.kernel_checks import verify_output
 from edgora.client.kernels import demo_input, order_for_input
 
-__all__ = ["DrawnTask", "Work", "air_bits", "draw_work"]
+__all__ = ["DrawnTask", "Work", "air_bits", "draw_task"]
 
 _OVERHEAD_OCTETS = 2_048
 """The bytes of overhead on a sealed input or result: keys, offer and header."""
@@ -25,7 +25,7 @@ def air_bits(octets: int) -> float:
     return 8.0 * (_OVERHEAD_OCTETS + 4.0 * octets / 3.0)
 
 
-def draw_work(kernel: str, seed: int) -> DrawnTask:
+def draw_task(kernel: str, seed: int) -> DrawnTask:
     """Draw a task for this kernel. The same seed gives the same task."""
     plaintext = demo_input(kernel, seed)
 
@@ -36,3 +36,4 @@ def draw_work(kernel: str, seed: int) -> DrawnTask:
 
 
 Work = DrawnTask  # backward compatibility
+draw_work = draw_task  # backward compatibility

@@ -19,13 +19,13 @@ from typing import NamedTuple, cast
 
 from edgora.wire.eip712 import Domain
 from edgora.wire.hashing import keccak
-from edgora.wire.region import Parameters
+from edgora.wire.region import ContractParameters
 from edgora.wire.settlement import market_address
 from edgora.wire.units import Digest
 
 __all__ = [
     "Artifact",
-    "Parameters",
+    "ContractParameters",
     "constructor_arguments",
     "expected_code",
     "gas_table",
@@ -96,7 +96,7 @@ def gas_table() -> Mapping[str, int]:
     return cast("Mapping[str, int]", json.loads(files(__name__).joinpath("gas.json").read_text("utf-8")))
 
 
-def constructor_arguments(parameters: Parameters) -> bytes:
+def constructor_arguments(parameters: ContractParameters) -> bytes:
     """ABI-encode the arguments of the constructor or of `begin`: seven words, then the packed validators."""
     packed = b"".join(parameters.validators)
     words = (
@@ -113,12 +113,14 @@ def constructor_arguments(parameters: Parameters) -> bytes:
     return b"".join(word.to_bytes(32, "big") for word in words) + packed + padding
 
 
-def initcode(parameters: Parameters, artifact: Artifact | None = None) -> bytes:
+def initcode(parameters: ContractParameters, artifact: Artifact | None = None) -> bytes:
     """Return the data of a deployment transaction: the bytecode followed by the constructor's arguments."""
     return (artifact or settlement()).bytecode + constructor_arguments(parameters)
 
 
-def expected_code(parameters: Parameters, chain_id: int, deployer: bytes, artifact: Artifact | None = None) -> bytes:
+def expected_code(
+    parameters: ContractParameters, chain_id: int, deployer: bytes, artifact: Artifact | None = None
+) -> bytes:
     """Return the exact runtime code that results if `deployer` deploys the contract in its first transaction."""
     artifact = artifact or settlement()
     address = market_address(deployer)
@@ -144,3 +146,6 @@ def expected_code(parameters: Parameters, chain_id: int, deployer: bytes, artifa
         for offset in offsets:
             code[offset : offset + 32] = word
     return bytes(code)
+
+
+Parameters = ContractParameters  # backward compatibility

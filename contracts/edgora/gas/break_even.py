@@ -6,14 +6,14 @@ from typing import NamedTuple
 from edgora.wire.gas import GAS_PRICE_UNIT, PricedParams, max_settlement_fee, min_task_pay
 from edgora.wire.settlement import MIN_VALIDATORS
 
-__all__ = ["COINS", "LeastTask", "least_tasks"]
+__all__ = ["COIN_PRICES_USD", "BreakEven", "break_even_rows"]
 
-COINS = (100, 1_000, 4_000)
+COIN_PRICES_USD = (100, 1_000, 4_000)
 """The prices of the chain's coin (10^18 wei) to tabulate, in dollars."""
 _GAS_PRICES_GWEI = (0.01, 0.1, 1, 10, 100)
 
 
-class LeastTask(NamedTuple):
+class BreakEven(NamedTuple):
     """The smallest worthwhile task at one gas price, with four validators."""
 
     gas_gwei: float
@@ -26,11 +26,11 @@ class LeastTask(NamedTuple):
     """What the task pays for gas, on top of `pays_gwei`, if it is alone in its batch."""
 
 
-def least_tasks() -> Iterator[LeastTask]:
+def break_even_rows() -> Iterator[BreakEven]:
     for gwei in _GAS_PRICES_GWEI:
         params = PricedParams(gas_price=round(gwei * GAS_PRICE_UNIT))
         pay_wei = min_task_pay(params, MIN_VALIDATORS)
         alone_wei = max_settlement_fee(params, MIN_VALIDATORS)
-        dollars = tuple(float(f"{pay_wei * coin / 1e18:.2g}") for coin in COINS)  # two significant digits
+        dollars = tuple(float(f"{pay_wei * coin / 1e18:.2g}") for coin in COIN_PRICES_USD)  # two significant digits
         # Both amounts are rounded up to whole gwei.
-        yield LeastTask(gwei, pays_gwei=-(-pay_wei // 10**9), dollars=dollars, alone_gwei=-(-alone_wei // 10**9))
+        yield BreakEven(gwei, pays_gwei=-(-pay_wei // 10**9), dollars=dollars, alone_gwei=-(-alone_wei // 10**9))

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from edgora.gas.limits import PAPER_GAS
 
-__all__ = ["Trade", "compare"]
+__all__ = ["Trade", "compare_trades"]
 
 
 class Trade(NamedTuple):
@@ -36,7 +36,7 @@ _OTHER_SYSTEMS = (
 )
 
 
-def compare(table: Mapping[str, int], paper_trading: tuple[int, int]) -> list[Trade]:
+def compare_trades(table: Mapping[str, int], paper_trading: tuple[int, int]) -> list[Trade]:
     """Return all trades, the most expensive first.
 
     `table` comes from `measure_gas`, and `paper_trading` from `measure_paper_trading`. Deposits are not counted,

@@ -18,11 +18,11 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from edgora.adapters.anvil_chain import start_anvil
-from edgora.adapters.chain_region import begin_region
+from edgora.adapters.chain_region import ensure_region
 from edgora.adapters.contract_abi import interface
 from edgora.crypto.sign import SigningKey
 from edgora.gas.limits import BUDGETS, GOALS, PAPER_GAS, ratios
-from edgora.gas.testbed import EXIT_DELAY_S, RECEIPTS, TIME_S, Testbed, open_testbed, parameters_of
+from edgora.gas.testbed import BLOCK_RECEIPTS, EXIT_DELAY_S, START_TIME_S, Testbed, contract_parameters, open_testbed
 from edgora.wire.hashing import keccak
 from edgora.wire.ledger import Phase, Vote
 from edgora.wire.settlement import (
@@ -44,7 +44,7 @@ from edgora.wire.settlement import (
 
 __all__ = ["BUDGETS", "GOALS", "PAPER_GAS", "gas_json", "measure_gas", "measure_on_fresh_anvil", "ratios"]
 
-_VALID_UNTIL_S = TIME_S + 86_400
+_VALID_UNTIL_S = START_TIME_S + 86_400
 """The expiry of vouchers, locks and signed exits: a day after the start, later than any measurement."""
 
 
@@ -99,7 +99,7 @@ _CASES = (
 async def _funded_ue(testbed: Testbed, number: int) -> SigningKey:
     key = SigningKey.derived(f"gas ue {number}")
     await testbed.fund(key.address)
-    await testbed.tick()
+    await testbed.advance_time()
     await testbed.chain.deposit_for(key, key.address, 10**20)
     return key
 
@@ -108,7 +108,7 @@ def _section(testbed: Testbed, key: SigningKey, lines: Sequence[Line]) -> Sectio
     """Return the part of a batch in which the UE with `key` pays for `lines` by voucher."""
     cap = sum(map(line_amount, lines)) + 10**17  # the voucher allows more than this batch takes
     voucher = Voucher(cap, _VALID_UNTIL_S)
-    return Section(key.sign(voucher.digest(testbed.domain)), voucher.cap, voucher.valid_until, tuple(lines))
+    return Section(key.sign(voucher.digest(testbed.market_domain)), voucher.cap, voucher.valid_until, tuple(lines))
 
 
 async def _case_payload(testbed: Testbed, case: _Case) -> Payload:
@@ -125,7 +125,7 @@ async def _case_payload(testbed: Testbed, case: _Case) -> Payload:
         await testbed.fund(ue.address)
         line = rng.line(servers)
         offer = keccak(b"gas offer" + bytes([number]))
-        await testbed.tick()
+        await testbed.advance_time()
         # Without a remainder the lock is emptied, as when a task runs to its limit. Zeroing its word earns a refund.
         await testbed.chain.open(ue, offer, _VALID_UNTIL_S, line_amount(line) + case.remainder)
         locks.append(LockLine(lock_key(ue.address, offer), line))
@@ -136,7 +136,7 @@ async def _measure_settles(testbed: Testbed) -> None:
     for case in _CASES:
         async with testbed.revert_afterwards():
             payload = await _case_payload(testbed, case)
-            await testbed.note(case.name, await testbed.settle(payload))
+            await testbed.record_gas(case.name, await testbed.settle(payload))
     async with testbed.revert_afterwards():
         payload = await _case_payload(testbed, _SINGLE_TASK)
         gas_with_link = (await testbed.settle(payload, links=1)).gas_used
@@ -148,37 +148,39 @@ async def _measure_market(testbed: Testbed) -> None:
     chain = testbed.chain
     ue = SigningKey.derived("gas market ue")
     await testbed.fund(ue.address)
-    await testbed.tick()
-    await testbed.note("deposit_first", await chain.deposit_for(testbed.relayer, ue.address, 10**19))
-    await testbed.tick()
-    await testbed.note("deposit_later", await chain.deposit_for(testbed.relayer, ue.address, 10**19))
+    await testbed.advance_time()
+    await testbed.record_gas("deposit_first", await chain.deposit_for(testbed.relayer, ue.address, 10**19))
+    await testbed.advance_time()
+    await testbed.record_gas("deposit_later", await chain.deposit_for(testbed.relayer, ue.address, 10**19))
     offer = keccak(b"gas offer")
-    await testbed.tick()
-    await testbed.note("open", await chain.open(ue, offer, testbed.now_s + 600, 10**16))
+    await testbed.advance_time()
+    await testbed.record_gas("open", await chain.open(ue, offer, testbed.now_s + 600, 10**16))
     async with testbed.revert_afterwards():
-        await testbed.tick(601)  # past the lock's expiry
-        await testbed.note("refund", await chain.refund(ue, ue.address, offer))
-    await testbed.tick(601)
-    await testbed.note("refund_by_another", await chain.refund(testbed.relayer, ue.address, offer))
+        await testbed.advance_time(601)  # past the lock's expiry
+        await testbed.record_gas("refund", await chain.refund(ue, ue.address, offer))
+    await testbed.advance_time(601)
+    await testbed.record_gas("refund_by_another", await chain.refund(testbed.relayer, ue.address, offer))
     async with testbed.revert_afterwards():
-        await testbed.tick()
-        await testbed.note("request_exit", await chain.transact(ue, "requestExit"))
+        await testbed.advance_time()
+        await testbed.record_gas("request_exit", await chain.transact(ue, "requestExit"))
         async with testbed.revert_afterwards():
-            await testbed.tick(EXIT_DELAY_S)
-            await testbed.note("finish_exit", await chain.transact(ue, "finishExit", ue.address))
-        await testbed.tick(EXIT_DELAY_S)
-        await testbed.note("finish_exit_by_another", await chain.transact(testbed.relayer, "finishExit", ue.address))
+            await testbed.advance_time(EXIT_DELAY_S)
+            await testbed.record_gas("finish_exit", await chain.transact(ue, "finishExit", ue.address))
+        await testbed.advance_time(EXIT_DELAY_S)
+        await testbed.record_gas(
+            "finish_exit_by_another", await chain.transact(testbed.relayer, "finishExit", ue.address)
+        )
     async with testbed.revert_afterwards():
         exit_ = Exit(nonce=0, valid_until=_VALID_UNTIL_S)
-        signature = ue.sign(exit_.digest(testbed.domain))
-        await testbed.tick()
+        signature = ue.sign(exit_.digest(testbed.market_domain))
+        await testbed.advance_time()
         relayed = await chain.transact(testbed.relayer, "requestExitFor", ue.address, exit_.valid_until, signature)
-        await testbed.note("request_exit_for", relayed)
+        await testbed.record_gas("request_exit_for", relayed)
     async with testbed.revert_afterwards():
         await testbed.settle(await _case_payload(testbed, _SINGLE_TASK))  # server 0 earns something to withdraw
         owner = testbed.quorum.keys[0]
-        await testbed.tick()
-        await testbed.note("withdraw", await chain.transact(owner, "withdraw", 0, owner.address))
+        await testbed.advance_time()
+        await testbed.record_gas("withdraw", await chain.transact(owner, "withdraw", 0, owner.address))
 
 
 async def _measure_slash(testbed: Testbed) -> None:
@@ -190,9 +192,9 @@ async def _measure_slash(testbed: Testbed) -> None:
     first, second = [(block, accused.sign(digest)) for block, digest in zip(hashes, digests, strict=True)]
     arguments = (Phase.COMMIT, epoch, view, height, *first, *second)
     async with testbed.revert_afterwards():
-        await testbed.tick()
+        await testbed.advance_time()
         slashed = await testbed.chain.transact(testbed.relayer, "slash", *arguments)
-        await testbed.note("slash", slashed)
+        await testbed.record_gas("slash", slashed)
 
 
 async def _measure_epoch(testbed: Testbed, name: str) -> None:
@@ -202,10 +204,10 @@ async def _measure_epoch(testbed: Testbed, name: str) -> None:
     params_hash = keccak(b"gas params")
     header, certificate = testbed.quorum.hand_over(height=2_047, following=next_validators, params_hash=params_hash)
     async with testbed.revert_afterwards():
-        await testbed.tick()
+        await testbed.advance_time()
         exact = exact_quorum(certificate, len(next_validators))
         arguments = epoch_arguments(header, exact, next_validators, params_hash)
-        await testbed.note(name, await testbed.chain.transact(testbed.relayer, "advanceEpoch", *arguments))
+        await testbed.record_gas(name, await testbed.chain.transact(testbed.relayer, "advanceEpoch", *arguments))
 
 
 async def _measure_region(testbed: Testbed) -> None:
@@ -216,17 +218,17 @@ async def _measure_region(testbed: Testbed) -> None:
         if case.name in {"settle_1", "settle_1000x10"}:
             async with testbed.revert_afterwards():
                 settled = await testbed.settle(await _case_payload(testbed, case))
-                await testbed.note(f"region_{case.name}", settled)
+                await testbed.record_gas(f"region_{case.name}", settled)
     async with testbed.revert_afterwards():
         shared_contract = market_address(SigningKey.derived("gas deployer 4").address)  # see `open_testbed`
-        neighbour = await begin_region(
-            chain, testbed.relayer, shared_contract, parameters_of(testbed.quorum.keys, keccak(b"gas neighbour"))
+        neighbour = await ensure_region(
+            chain, testbed.relayer, shared_contract, contract_parameters(testbed.quorum.keys, keccak(b"gas neighbour"))
         )
         ue = await _funded_ue(testbed, 0)
-        await testbed.tick()
-        await testbed.note("request_move", await chain.transact(ue, "requestMove", neighbour.market))
-        await testbed.tick(EXIT_DELAY_S)
-        await testbed.note("finish_move", await chain.transact(testbed.relayer, "finishExit", ue.address))
+        await testbed.advance_time()
+        await testbed.record_gas("request_move", await chain.transact(ue, "requestMove", neighbour.market))
+        await testbed.advance_time(EXIT_DELAY_S)
+        await testbed.record_gas("finish_move", await chain.transact(testbed.relayer, "finishExit", ue.address))
 
 
 def _meter_code(market: bytes) -> bytes:
@@ -249,8 +251,8 @@ async def _measure_check(testbed: Testbed) -> int:
     batch = Batch(
         testbed.chain_id, testbed.chain.market, batch_id=1, task_root=leaf, payload_hash=keccak(b"gas payload")
     )
-    proof = testbed.quorum.settlement(batch, receipts=RECEIPTS, leaf=RECEIPTS - 2)
-    inclusion = (leaf, 0, 1, [])  # leaf, index, number of leaves, Merkle path
+    proof = testbed.quorum.settlement(batch, receipts=BLOCK_RECEIPTS, leaf=BLOCK_RECEIPTS - 2)
+    inclusion = (leaf, 0, 1, list[bytes]())  # leaf, index, number of leaves, Merkle path
     data = interface().call(
         "verifyTask", batch.batch_id, leaf, batch.payload_hash, certificate_arguments(proof), *inclusion
     )

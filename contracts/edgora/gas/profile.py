@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from itertools import pairwise
 from typing import Any
 
-__all__ = ["CAUSES", "causes"]
+__all__ = ["CAUSES", "split_by_cause"]
 
 _BY_OPCODE = {
     "SSTORE": "storage",
@@ -41,7 +41,7 @@ storage words that became zero.
 """
 
 
-def causes(trace: Mapping[str, Any], gas_used: int) -> dict[str, int]:
+def split_by_cause(trace: Mapping[str, Any], gas_used: int) -> dict[str, int]:
     """Split `gas_used` by cause. `trace` is the result of `debug_traceTransaction` for a call, not for a deployment."""
     # Take only the top-level steps. The drop in gas from one to the next includes any nested calls.
     steps = [step for step in trace["structLogs"] if step["depth"] == 1]

@@ -5,22 +5,22 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
 from edgora.adapters.chain_deploy import deploy_settlement
-from edgora.adapters.chain_region import begin_region
+from edgora.adapters.chain_region import ensure_region
 from edgora.adapters.rpc_chain import RpcChain
 from edgora.crypto.sign import SigningKey
 from edgora.gas.certified import Quorum
-from edgora.gas.profile import causes
+from edgora.gas.profile import split_by_cause
 from edgora.ports.chain import Mined
 from edgora.wire.eip712 import Domain
 from edgora.wire.hashing import keccak
-from edgora.wire.region import Parameters, region_address
+from edgora.wire.region import ContractParameters, region_address
 from edgora.wire.settlement import Batch, Payload, encode_payload, market_address, payload_hash
 
-__all__ = ["EXIT_DELAY_S", "RECEIPTS", "TIME_S", "Testbed", "open_testbed", "parameters_of"]
+__all__ = ["BLOCK_RECEIPTS", "EXIT_DELAY_S", "START_TIME_S", "Testbed", "contract_parameters", "open_testbed"]
 
-TIME_S = 2_000_000_000
+START_TIME_S = 2_000_000_000
 """The Unix time at which a testbed's clock starts."""
-RECEIPTS = 256
+BLOCK_RECEIPTS = 256
 """The number of receipts in the block that holds a settlement's receipt."""
 _SOURCE_SHARE_BPS = 1_000
 """The share of a payment that goes to the task's source, in 1/10,000."""
@@ -37,33 +37,33 @@ class Testbed:
 
     chain: RpcChain
     quorum: Quorum
-    domain: Domain
+    market_domain: Domain
     chain_id: int
     relayer: SigningKey
     """An account that sends the transactions that anyone may send, such as settlements."""
     deploy_gas: int = 0
     register_gas: list[int] = field(default_factory=list)
     """The gas of each server's registration, in order."""
-    now_s: int = TIME_S
+    now_s: int = START_TIME_S
     table: dict[str, int] = field(default_factory=dict)
     """The gas of each measurement so far, by name."""
     profile: dict[str, dict[str, int]] | None = None
     """For each measurement, its gas by cause. None turns profiling off."""
 
-    async def note(self, name: str, mined: Mined) -> None:
+    async def record_gas(self, name: str, mined: Mined) -> None:
         """Record a transaction's gas under `name`, and its gas by cause if profiling is on."""
         self.table[name] = mined.gas_used
         if self.profile is not None:
             options = {"disableStack": True, "disableMemory": True, "disableStorage": True}
             trace = await self.chain.rpc("debug_traceTransaction", "0x" + mined.tx_hash.hex(), options)
-            self.profile[name] = causes(trace, mined.gas_used)
+            self.profile[name] = split_by_cause(trace, mined.gas_used)
 
-    async def gas_of(self, number: int) -> int:
+    async def block_gas(self, number: int) -> int:
         """Return the gas used by block `number`, which holds a single transaction."""
         block = await self.chain.rpc("eth_getBlockByNumber", hex(number), False)
         return int(block["gasUsed"], 16)
 
-    async def tick(self, seconds: int = 10) -> None:
+    async def advance_time(self, seconds: int = 10) -> None:
         """Set the timestamp of the next block to `seconds` after the last one that was set."""
         self.now_s += seconds
         await self.chain.rpc("evm_setNextBlockTimestamp", self.now_s)
@@ -81,8 +81,8 @@ class Testbed:
         batch_id = 1
         task_root = keccak(b"edgora gas tasks")
         batch = Batch(self.chain_id, self.chain.market, batch_id, task_root, payload_hash(packed))
-        proof = self.quorum.settlement(batch, receipts=RECEIPTS, leaf=RECEIPTS - 2, links=links)
-        await self.tick()
+        proof = self.quorum.settlement(batch, receipts=BLOCK_RECEIPTS, leaf=BLOCK_RECEIPTS - 2, links=links)
+        await self.advance_time()
         return await self.chain.settle(self.relayer, batch_id, task_root, packed, proof)
 
     @asynccontextmanager
@@ -97,10 +97,12 @@ class Testbed:
             self.now_s = saved_now_s
 
 
-def parameters_of(keys: Sequence[SigningKey], genesis: bytes = _GENESIS_ID) -> Parameters:
+def contract_parameters(keys: Sequence[SigningKey], genesis: bytes = _GENESIS_ID) -> ContractParameters:
     addresses = tuple(key.address for key in keys)
     unbond_delay_s = 2 * EXIT_DELAY_S
-    return Parameters(addresses, _CONSORTIUM_ID, genesis, _SOURCE_SHARE_BPS, EXIT_DELAY_S, _STAKE_WEI, unbond_delay_s)
+    return ContractParameters(
+        addresses, _CONSORTIUM_ID, genesis, _SOURCE_SHARE_BPS, EXIT_DELAY_S, _STAKE_WEI, unbond_delay_s
+    )
 
 
 @asynccontextmanager
@@ -112,12 +114,12 @@ async def open_testbed(url: str, validators: int, *, region: bool = False) -> As
     deployer = SigningKey.derived(f"gas deployer {validators}")
     keys = tuple(SigningKey.derived(f"gas validator {index}") for index in range(validators))
     address = market_address(deployer.address)
-    chain = RpcChain(url, region_address(address, parameters_of(keys)) if region else address)
+    chain = RpcChain(url, region_address(address, contract_parameters(keys)) if region else address)
     chain_id = await chain.chain_id()
     testbed = Testbed(
         chain=chain,
         quorum=Quorum(keys, Domain.ledger(_CONSORTIUM_ID, _GENESIS_ID)),
-        domain=Domain.market(chain_id, chain.market, _GENESIS_ID),
+        market_domain=Domain.market(chain_id, chain.market, _GENESIS_ID),
         chain_id=chain_id,
         relayer=SigningKey.derived("gas relayer"),
     )
@@ -135,16 +137,16 @@ async def _set_up(testbed: Testbed, deployer: SigningKey, *, region: bool) -> No
     keys = testbed.quorum.keys
     for key in (deployer, testbed.relayer, *keys):
         await testbed.fund(key.address)
-    await testbed.tick()
-    parameters = parameters_of(keys)
+    await testbed.advance_time()
+    parameters = contract_parameters(keys)
     if region:
-        deployment = await begin_region(chain, deployer, market_address(deployer.address), parameters)
+        deployment = await ensure_region(chain, deployer, market_address(deployer.address), parameters)
         # The block before the region's holds the deployment of the shared contract.
-        testbed.table["share"] = await testbed.gas_of(deployment.block - 1)
+        testbed.table["share"] = await testbed.block_gas(deployment.block - 1)
     else:
         deployment = await deploy_settlement(chain, deployer, *parameters)
-    testbed.deploy_gas = await testbed.gas_of(deployment.block)
+    testbed.deploy_gas = await testbed.block_gas(deployment.block)
     for key in keys:
-        await testbed.tick()
+        await testbed.advance_time()
         registered = await chain.register(key, key.address, keccak(key.address), _STAKE_WEI)
         testbed.register_gas.append(registered.gas_used)

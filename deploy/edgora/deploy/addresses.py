@@ -12,19 +12,26 @@ from edgora.wire.errors import Refused
 from edgora.wire.genesis import LinkEndpoint
 from edgora.wire.member_document import MemberDocument
 
-__all__ = ["LOCAL", "Listens", "check_links", "check_reachable", "default_link_address", "listens"]
+__all__ = [
+    "LOOPBACK_LISTEN",
+    "ListenAddresses",
+    "check_link_address",
+    "check_reachable",
+    "default_link_address",
+    "default_listen_addresses",
+]
 
 LINKS_PORT = 7000
 
 
-class Listens(NamedTuple):
+class ListenAddresses(NamedTuple):
     """The listen addresses of a node, each as host:port. An empty host means all addresses of the machine."""
 
     api: str
     links: str
 
 
-LOCAL = Listens("127.0.0.1:8100", f"127.0.0.1:{LINKS_PORT}")
+LOOPBACK_LISTEN = ListenAddresses("127.0.0.1:8100", f"127.0.0.1:{LINKS_PORT}")
 """The listen addresses of a node that is reachable from this machine only."""
 
 
@@ -34,9 +41,9 @@ def default_link_address(url: str) -> str:
     return f"[{host}]:{LINKS_PORT}" if ":" in host else f"{host}:{LINKS_PORT}"
 
 
-def check_links(links: str) -> None:
+def check_link_address(links: str) -> None:
     """Raise Refused unless `links` is a valid host:port. An IPv6 address must be in brackets."""
-    is_ipv6 = ":" in LinkEndpoint.of(links, "links").host
+    is_ipv6 = ":" in LinkEndpoint.parse(links, "links").host
     if is_ipv6 and not links.startswith("["):
         raise Refused(
             f"{links!r} is ambiguous", field="links", fix="put the IPv6 address into brackets: [ADDRESS]:7000"
@@ -63,7 +70,7 @@ def _is_loopback(host: str) -> bool:
 
 def check_reachable(members: Sequence[MemberDocument]) -> None:
     """Raise Refused if some members, but not all, have a loopback link address: the others could not reach them."""
-    hosts = [LinkEndpoint.of(member.links, "links").host for member in members]
+    hosts = [LinkEndpoint.parse(member.links, "links").host for member in members]
     on_loopback = [i for i, host in enumerate(hosts) if _is_loopback(host)]
     if on_loopback and len(on_loopback) < len(hosts):
         raise Refused(
@@ -73,15 +80,15 @@ def check_reachable(members: Sequence[MemberDocument]) -> None:
         )
 
 
-def listens(url: str, links: str) -> Listens:
+def default_listen_addresses(url: str, links: str) -> ListenAddresses:
     """Return the default listen addresses of a node, from the REST URL and the link address in its member document.
 
     If the link address is on loopback, the node listens on exactly these two addresses. Otherwise it listens on their
     ports on all interfaces. An https URL implies a reverse proxy on the same machine, so REST then stays on loopback.
     """
     host, port = _host_and_port(url)
-    link_endpoint = LinkEndpoint.of(links, "links")
+    link_endpoint = LinkEndpoint.parse(links, "links")
     if _is_loopback(link_endpoint.host):
-        return Listens(f"{host}:{port}", links)
-    api = LOCAL.api if url.startswith("https") else f":{port}"
-    return Listens(api, f":{link_endpoint.port}")
+        return ListenAddresses(f"{host}:{port}", links)
+    api = LOOPBACK_LISTEN.api if url.startswith("https") else f":{port}"
+    return ListenAddresses(api, f":{link_endpoint.port}")

@@ -21,10 +21,10 @@ from edgora.wire.genesis import Genesis
 from edgora.wire.ledger import Kind, SignedTx, Tx, Upgrade
 from edgora.wire.market import VoucherPart
 from edgora.wire.members import NextMembers
-from edgora.wire.problems import error_in
+from edgora.wire.problems import error_from_response
 from edgora.wire.settlement import Voucher
 
-__all__ = ["TIMEOUT_S", "file_approval", "file_pool", "request_json"]
+__all__ = ["TIMEOUT_S", "fund_reward_pool", "request_json", "submit_approval"]
 
 R = TypeVar("R")
 TIMEOUT_S = 30.0
@@ -33,36 +33,36 @@ _POOL_VALID_S = 10 * 365 * 86_400
 _MSGPACK_HEADERS = {"content-type": "application/msgpack"}
 
 
-def request_json(http: httpx2.Client, address: str, kind: type[R], tx: bytes | None = None) -> R:
+def request_json(http: httpx2.Client, url: str, response_type: type[R], tx: bytes | None = None) -> R:
     """GET `url`, or POST `tx` to it if one is given, and decode the JSON response as `response_type`."""
     try:
-        response = http.get(address) if tx is None else http.post(address, content=tx, headers=_MSGPACK_HEADERS)
+        response = http.get(url) if tx is None else http.post(url, content=tx, headers=_MSGPACK_HEADERS)
     except (httpx2.HTTPError, httpx2.InvalidURL) as error:
-        raise Unavailable(f"{address}: {error}", field="node") from None
+        raise Unavailable(f"{url}: {error}", field="node") from None
     if response.status_code >= 300:
-        raise error_in(response.status_code, response.content, address)
-    return msgspec.json.decode(response.content, type=kind)
+        raise error_from_response(response.status_code, response.content, url)
+    return msgspec.json.decode(response.content, type=response_type)
 
 
-def file_approval(home: Path, approved: Upgrade | NextMembers) -> None:
+def submit_approval(home: Path, change: Upgrade | NextMembers) -> None:
     """Sign the approval and submit it through the node of `home`. Raises RuleRefused if the ledger rejects it."""
     url = read_endpoint(home).network_url
     key = read_signing_key(home / "signer.key", "home")
-    _submit(url, key, Kind.RECONFIG, approved)
+    _submit(url, key, Kind.RECONFIG, change)
 
 
-def file_pool(homes: Path, url: str, cap: int) -> None:
+def fund_reward_pool(homes: Path, url: str, cap_wei: int) -> None:
     """Allow rewards to draw up to `cap_wei` in total from the deployer's deposit (market.md 11).
 
     `homes` is the folder that holds the deployer's key. Raises RuleRefused if the ledger rejects the voucher.
     """
     with httpx2.Client(timeout=TIMEOUT_S) as http:
         info = request_json(http, f"{url}/v1/info", rest.Info)
-    genesis = Genesis.read(bytes.fromhex(info.genesis[2:]))
+    genesis = Genesis.from_bytes(bytes.fromhex(info.genesis[2:]))
     key = read_deployer_key(homes, genesis)
     valid_until = info.time_ms // 1_000 + _POOL_VALID_S
-    signature = key.sign(Voucher(cap, valid_until).digest(genesis.market_domain()))
-    _submit(url, key, Kind.POOL, VoucherPart(to_u96(cap), valid_until, signature))
+    signature = key.sign(Voucher(cap_wei, valid_until).digest(genesis.market_domain()))
+    _submit(url, key, Kind.POOL, VoucherPart(to_u96(cap_wei), valid_until, signature))
 
 
 def _submit(url: str, key: SigningKey, kind: Kind, payload: msgspec.Struct) -> None:
@@ -73,7 +73,7 @@ def _submit(url: str, key: SigningKey, kind: Kind, payload: msgspec.Struct) -> N
         lane = lane_of(kind)
         seq = next((entry.next_seq for entry in account.lanes if entry.lane == lane), 0)
         tx = Tx(kind, key.address, lane, seq, info.height + VALID_BLOCKS, encode(payload))
-        domain = Genesis.read(bytes.fromhex(info.genesis[2:])).ledger_domain()
+        domain = Genesis.from_bytes(bytes.fromhex(info.genesis[2:])).ledger_domain()
         signed = SignedTx(tx, key.sign(tx.digest(domain)))
         receipt = request_json(http, f"{url}/v1/tx", rest.TxOutcome, encode(signed)).receipt
     if receipt is not None and receipt.code:  # code 0 is success

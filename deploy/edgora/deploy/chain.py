@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, cast
 
-from edgora.adapters.anvil_chain import GET_ANVIL, find_anvil, start_anvil
+from edgora.adapters.anvil_chain import ANVIL_INSTALL_COMMAND, find_anvil, start_anvil
 from edgora.adapters.chain_deploy import (
     Deployment,
     check_deployment,
@@ -18,14 +18,14 @@ from edgora.adapters.chain_deploy import (
     read_deployment,
     write_deployment,
 )
-from edgora.adapters.chain_region import begin_region
+from edgora.adapters.chain_region import ensure_region
 from edgora.adapters.rpc_chain import RpcChain
 from edgora.crypto.sign import SigningKey
 from edgora.deploy.run_folder import Setup
-from edgora.deploy.stakes import DEVELOPMENT_CHAIN
+from edgora.deploy.stakes import DEVELOPMENT_CHAIN_ID
 from edgora.ports.chain import Chain, Mined
 from edgora.released import released_keywords
-from edgora.wire.coins import ether
+from edgora.wire.coins import format_ether
 from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.genesis import Genesis, RegionGenesis
 from edgora.wire.units import Wei
@@ -39,7 +39,7 @@ __all__ = [
     "deploy_once",
     "fund",
     "open_chain",
-    "server_number",
+    "server_id_of",
 ]
 
 EVM_CHAIN_ID = 131277322940537
@@ -97,7 +97,9 @@ def chain_kind(wanted: str) -> str:
     Raises Unavailable if "anvil" is wanted but not installed.
     """
     if wanted == "anvil" and find_anvil() is None:
-        raise Unavailable("anvil was not found", field="chain.kind", fix=f"{GET_ANVIL}, or take chain.kind=evm")
+        raise Unavailable(
+            "anvil was not found", field="chain.kind", fix=f"{ANVIL_INSTALL_COMMAND}, or take chain.kind=evm"
+        )
     if wanted != "auto":
         return wanted
     return "anvil" if find_anvil() else "evm"
@@ -123,12 +125,12 @@ async def fund(chain: RpcChain, addresses: Sequence[tuple[bytes, int]]) -> None:
         )
 
 
-def accounts(genesis: Genesis) -> list[tuple[bytes, int]]:
+def starting_balances(genesis: Genesis) -> list[tuple[bytes, int]]:
     """Return the accounts that pay gas, with their starting balances: the deployer and the validators."""
     return [(genesis.deployer, _DEPLOYER_BALANCE), *((v.address, _VALIDATOR_BALANCE) for v in genesis.validators)]
 
 
-async def server_number(chain: RpcChain, genesis: Genesis, signer: bytes) -> int:
+async def server_id_of(chain: RpcChain, genesis: Genesis, signer: bytes) -> int:
     """Return the server id that the contract has assigned to `signer`, or will assign when it registers.
 
     Raises Unavailable if the contract is not deployed yet, or if the signer cannot pay for its stake and gas.
@@ -141,18 +143,20 @@ async def server_number(chain: RpcChain, genesis: Genesis, signer: bytes) -> int
     if server_id is not None:
         return server_id
     stake = Wei(genesis.min_stake_gwei * 10**9)
-    if genesis.chain_id == DEVELOPMENT_CHAIN:
+    if genesis.chain_id == DEVELOPMENT_CHAIN_ID:
         await fund(chain, [(signer, _VALIDATOR_BALANCE)])
     if await chain.balance(signer) <= stake:
-        raise Unavailable(f"0x{signer.hex()} needs ether for gas and its stake: send it more than {ether(stake)}")
-    return await chain.id_for(signer, stake)
+        raise Unavailable(
+            f"0x{signer.hex()} needs ether for gas and its stake: send it more than {format_ether(stake)}"
+        )
+    return await chain.offered_id(signer, stake)
 
 
 async def deploy(chain: Chain, deployer: SigningKey, genesis: Genesis) -> Deployment:
     """Deploy the contract, or create the region, at the address in the genesis document. Does nothing if it exists."""
     if isinstance(genesis, RegionGenesis):
-        return await begin_region(chain, deployer, genesis.regions, genesis.parameters)
-    return await deploy_settlement(chain, deployer, *genesis.parameters)
+        return await ensure_region(chain, deployer, genesis.regions, genesis.contract_parameters)
+    return await deploy_settlement(chain, deployer, *genesis.contract_parameters)
 
 
 async def deploy_once(chain: Chain, deployer: SigningKey, genesis: Genesis, folder: Path) -> Deployment:
@@ -180,7 +184,7 @@ async def open_chain(kind: str, setup: Setup, port: int = 0) -> RunningChain:
     if kind == "evm":
         from edgora.adapters.evm_chain import EvmChain  # py-evm is not installed in a node's image
 
-        chain: Chain = EvmChain(market, dict(accounts(setup.genesis)))
+        chain: Chain = EvmChain(market, dict(starting_balances(setup.genesis)))
         gas = GasMeter(chain)
         deployment = await deploy(chain, setup.deployer, setup.genesis)
         return RunningChain(cast("Chain", gas), gas, kind, url=None, deployment=deployment, stop=lambda: None)
@@ -193,7 +197,7 @@ async def open_chain(kind: str, setup: Setup, port: int = 0) -> RunningChain:
             url = anvil.url
         remote = RpcChain(url, market)
         try:
-            await fund(remote, accounts(setup.genesis))
+            await fund(remote, starting_balances(setup.genesis))
             deployment = await deploy(remote, setup.deployer, setup.genesis)
         except BaseException:
             await remote.close()

@@ -18,7 +18,7 @@ from rich.table import Table
 
 from edgora.client import AsyncClient
 from edgora.deploy.embedded import Cluster
-from edgora.deploy.phones import choose_address, invite, own_addresses
+from edgora.deploy.phones import choose_address, interface_addresses, print_invitation
 from edgora.deploy.reports.run import Report, report_run
 from edgora.deploy.scenario import Scenario, load
 from edgora.ue.fleet import run_fleet, until_interrupted
@@ -26,7 +26,7 @@ from edgora.ue.plan import MAX_MINUTES, Arrival, Fleet, draw_arrivals, with_dura
 from edgora.ue.records import FleetRun, TaskRecord
 from edgora.wire.errors import Unavailable
 
-__all__ = ["DEMO_SETTINGS", "run_demo", "run_scenario", "run_serving", "scenario_of", "serve", "wait_live"]
+__all__ = ["DEMO_SETTINGS", "load_demo_scenario", "run_demo", "run_scenario", "run_serving", "serve", "wait_live"]
 
 DEMO_SETTINGS = (
     "name=demo",
@@ -165,14 +165,14 @@ async def run_scenario(scenario: Scenario, keep: Path | None, progress: Console)
         return report
 
 
-def scenario_of(path: Path | None, settings: Sequence[str]) -> Scenario:
+def load_demo_scenario(path: Path | None, settings: Sequence[str]) -> Scenario:
     """Load the scenario for `edgora demo` from a file or by name; None gives the built-in city. Raises Refused."""
     return load(path, settings if path is not None else [*DEMO_SETTINGS, *_MINING_SETTINGS, *settings])
 
 
 def run_demo(scenario: Path | None, settings: Sequence[str], keep: Path | None, progress: Console) -> Report:
     """Run `edgora demo`. `settings` are overrides of the scenario, each as a.b=value."""
-    loaded = scenario_of(scenario, settings)
+    loaded = load_demo_scenario(scenario, settings)
     if keep is not None:
         keep.mkdir(parents=True, exist_ok=True)
     return asyncio.run(run_scenario(loaded, keep, progress))
@@ -186,7 +186,7 @@ async def serve(
     `lan` is the address at which phones can open the page. "" chooses one automatically, and None disables phone
     access.
     """
-    interfaces = own_addresses()
+    interfaces = interface_addresses()
     phone_address = "" if lan is None else choose_address(lan, interfaces)
     fleet = with_duration(scenario.fleet, per_minute, MAX_MINUTES)
     arrivals = draw_arrivals(fleet, scenario.plan, scenario.seed)
@@ -194,7 +194,7 @@ async def serve(
         await _announce_when_live(cluster, progress)
         progress.print(f"board: {cluster.board_url}; Ctrl-C ends it", highlight=False)
         if phone_address:
-            invite(cluster.phones_url, interfaces, progress)
+            print_invitation(cluster.phones_url, interfaces, progress)
 
         def print_error(record: TaskRecord) -> None:
             if record.done and record.error is not None:

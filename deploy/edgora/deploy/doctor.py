@@ -11,13 +11,13 @@ from pathlib import Path
 import httpx2
 import msgspec
 
-from edgora.adapters.anvil_chain import GET_ANVIL, find_anvil
+from edgora.adapters.anvil_chain import ANVIL_INSTALL_COMMAND, find_anvil
 from edgora.adapters.dial import connect
-from edgora.adapters.durable import durability, sync
-from edgora.adapters.loopback import is_free, listener
+from edgora.adapters.durable import describe_durability, sync
+from edgora.adapters.loopback import describe_listener, is_port_free
 from edgora.adapters.rpc_chain import RpcChain
 from edgora.compute.engine import ENGINE
-from edgora.compute.meter import local_speed
+from edgora.compute.meter import calibrated_speed
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
 from edgora.wire.genesis import LinkEndpoint
@@ -46,10 +46,10 @@ class Finding(msgspec.Struct):
 
 
 def _check_port(port: int) -> Finding:
-    if is_free(port):
+    if is_port_free(port):
         return Finding(f"port {port}", "ok", f"127.0.0.1:{port} is free")
     fix = "stop it, or set other ports (scenario: ports; compose: EDGORA_NODE<i>_PORT, EDGORA_CHAIN_PORT)"
-    return Finding(f"port {port}", "warn", f"127.0.0.1:{port} is taken by {listener(port)}", fix)
+    return Finding(f"port {port}", "warn", f"127.0.0.1:{port} is taken by {describe_listener(port)}", fix)
 
 
 def _check_disk(folder: Path) -> Finding:
@@ -70,14 +70,14 @@ def _check_disk(folder: Path) -> Finding:
         verdict, fix = "bad", "free at least 2 GiB: a node that cannot write stops"
     elif median > _SLOW_SYNC_MS:
         verdict, fix = "warn", "every vote waits for the disk; a faster one shortens each block"
-    synced = f"64 KiB synced in {median:.2f} ms (worst {worst:.1f} ms) {durability()}"
+    synced = f"64 KiB synced in {median:.2f} ms (worst {worst:.1f} ms) {describe_durability()}"
     numbers = {"free_octets": free, "sync_ms_p50": round(median, 3), "sync_ms_max": round(worst, 3)}
     return Finding("disk", verdict, f"{free / 1e9:.1f} GB free in {folder}; {synced}", fix, numbers)
 
 
 def _check_speed(slots: int, advertised: int) -> Finding:
     """Measure the fuel per second that each of `slots` parallel tasks gets, and compare it with `advertised`."""
-    speed = local_speed(slots)
+    speed = calibrated_speed(slots)
     sentence = f"{speed:,} fuel/s in each of {slots} slots, all busy, whatever a module does: advertise at most that"
     numbers = {"fuel_per_s": speed, "slots": slots}
     if advertised <= speed:
@@ -98,7 +98,7 @@ def _check_engine(genesis_engine: str | None) -> Finding:
 def _check_anvil() -> Finding:
     path = find_anvil()
     if path is None:
-        return Finding("anvil", "warn", "no anvil found; the demo uses the in-process EVM", GET_ANVIL)
+        return Finding("anvil", "warn", "no anvil found; the demo uses the in-process EVM", ANVIL_INSTALL_COMMAND)
     return Finding("anvil", "ok", f"anvil at {path}")
 
 
@@ -121,7 +121,7 @@ async def _check_chain(url: str) -> Finding:
 
 async def _check_link(address: str) -> Finding:
     """Check that this machine can connect to a validator's link port."""
-    endpoint = LinkEndpoint.of(address, "links")
+    endpoint = LinkEndpoint.parse(address, "links")
     try:
         (await connect(endpoint.host, endpoint.port)).close()
     except ConnectionError as error:

@@ -32,11 +32,11 @@ from edgora.client import Done
 from edgora.compute.sandbox import Sandbox
 from edgora.deploy.chain import EVM_CHAIN_ID, RunningChain, chain_kind, open_chain
 from edgora.deploy.phones import ensure_certificate, phones_url
-from edgora.deploy.run_folder import Setup, draw_setup, loopback_endpoints
+from edgora.deploy.run_folder import Setup, generate_setup, loopback_endpoints
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.web_server import Uvicorn, WebServer
 from edgora.market.machine import Market
-from edgora.node.api_node import ApiNode, MakeTaskRunner, MoreDuties, Ports, no_extra_duties
+from edgora.node.api_node import ApiNode, MoreDuties, Ports, TaskRunnerFactory, no_extra_duties
 from edgora.node.consensus_node import ConsensusNode
 from edgora.node.duties.pacing import Pace
 from edgora.node.records import NodeKeys
@@ -188,7 +188,7 @@ class Cluster:
         chain_id = EVM_CHAIN_ID if kind == "evm" else scenario.chain.chain_id
         count = scenario.consortium.nodes
         endpoints = loopback_endpoints(scenario, first_port=scenario.ports.api if self._uses_scenario_ports else 0)
-        self.setup = await asyncio.to_thread(draw_setup, scenario, endpoints, clock.now_ms(), chain_id)
+        self.setup = await asyncio.to_thread(generate_setup, scenario, endpoints, clock.now_ms(), chain_id)
         if self._kept_folder is None:
             self.folder = Path(tempfile.mkdtemp(prefix="edgora-"))
             self._cleanup.push_async_callback(asyncio.to_thread, shutil.rmtree, self.folder, ignore_errors=True)
@@ -244,11 +244,11 @@ class Cluster:
             confirmations=0,  # a local development chain has no reorgs
             cors_origins=() if self._board_port is None else board_origins("127.0.0.1", self._board_port),
             client_header=CLIENT_HEADER,
-            advert=AdvertSettings(**server.advert()),
+            advert=AdvertSettings(**server.advert_settings()),
         )
         runner: Runner = PoolRunner(Sandbox(), server.slots)
         extra_duties: MoreDuties = no_extra_duties
-        task_runner: MakeTaskRunner = TaskRunner
+        task_runner: TaskRunnerFactory = TaskRunner
         if self.faults is not None:
             runner = self.faults.runner(index, runner)
             extra_duties = self.faults.duties(index)
@@ -267,7 +267,7 @@ class Cluster:
             board = build_board(settings, BoardNodes(settings))
             page = await WebServer.start(port, board, lifespan="on", host=self._phone_address, certificate=certificate)
             self._cleanup.push_async_callback(page.stop, at_once=True)  # the phones' event streams never end
-        settings = BoardSettings(nodes=nodes, port=port, scenario=name, phones=self.phones_url)
+        settings = BoardSettings(nodes=nodes, port=port, scenario=name, phones_url=self.phones_url)
         fault_panel = () if self.faults is None else fault_routes(self.faults)
         page = await WebServer.start(port, build_board(settings, BoardNodes(settings), fault_panel), lifespan="on")
         self._cleanup.push_async_callback(page.stop, at_once=True)

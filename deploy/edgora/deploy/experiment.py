@@ -13,13 +13,13 @@ import msgspec
 from rich.console import Console
 
 from edgora.allocator.experiment.pieces import Cell, Settings
-from edgora.deploy.demo import run_scenario, scenario_of
+from edgora.deploy.demo import load_demo_scenario, run_scenario
 from edgora.deploy.reports.run import Report
 from edgora.deploy.scenario import Scenario
 
-__all__ = ["CITY", "ScenarioWork", "report_metrics"]
+__all__ = ["DEMO_SCENARIO", "ScenarioWork", "report_metrics"]
 
-CITY = "demo"
+DEMO_SCENARIO = "demo"
 """The name that selects the default scenario of `edgora demo`."""
 _MAX_WHY_CHARS = 1_000
 
@@ -27,7 +27,7 @@ _MAX_WHY_CHARS = 1_000
 class ScenarioWork:
     """Implements `allocator.experiment.pieces.Work`. Settings are dotted scenario keys, such as `fleet.ues`."""
 
-    shown: tuple[str, ...] = ("total_p50_ms", "utility_share")
+    default_figures: tuple[str, ...] = ("total_p50_ms", "utility_share")
     """The metrics that are plotted by default."""
 
     def __init__(self, name: str) -> None:
@@ -35,7 +35,7 @@ class ScenarioWork:
         self.name = name
         self._scenario({}, seed=0)  # only to validate the name
 
-    def given(self, settings: Settings) -> object:
+    def checked_inputs(self, settings: Settings) -> object:
         """Return the complete scenario that `settings` result in, with a fixed seed."""
         return msgspec.to_builtins(self._scenario(settings, seed=0))
 
@@ -46,7 +46,7 @@ class ScenarioWork:
 
     def _scenario(self, settings: Settings, seed: int) -> Scenario:
         changes = [f"{name}={json.dumps(value)}" for name, value in {**settings, "seed": seed}.items()]
-        return scenario_of(None if self.name == CITY else Path(self.name), changes)
+        return load_demo_scenario(None if self.name == DEMO_SCENARIO else Path(self.name), changes)
 
 
 def _mean(values: Iterable[float | None]) -> float | None:

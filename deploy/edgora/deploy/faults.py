@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from edgora.adapters.links import Identity
 from edgora.adapters.memory_links import MemoryNetwork
 from edgora.deploy.web_server import App, Message, Receive, Send
-from edgora.node.api_node import MakeTaskRunner, MoreDuties
+from edgora.node.api_node import MoreDuties, TaskRunnerFactory
 from edgora.node.lies import EquivocatingLinks, FalseAllocations, FalseSeals, FalsifyingRunner
 from edgora.ports.clock import Clock
 from edgora.ports.faults import Act, FaultOrder, Lie, NodeFault, State, allowed_order
@@ -94,7 +94,7 @@ class EmbeddedFaults:
     def duties(self, index: int) -> MoreDuties:
         return lambda member: (FalseAllocations(member, partial(self._current_lie, index)),)
 
-    def task_runner(self, index: int) -> MakeTaskRunner:
+    def task_runner(self, index: int) -> TaskRunnerFactory:
         return partial(FalseSeals, partial(self._current_lie, index))
 
     def gate(self, index: int, app: App) -> App:

@@ -17,7 +17,14 @@ from typing import Any, NamedTuple
 import msgspec
 
 from edgora.crypto.sign import SigningKey, recover
-from edgora.deploy.addresses import LOCAL, Listens, check_links, check_reachable, default_link_address, listens
+from edgora.deploy.addresses import (
+    LOOPBACK_LISTEN,
+    ListenAddresses,
+    check_link_address,
+    check_reachable,
+    default_link_address,
+    default_listen_addresses,
+)
 from edgora.deploy.run_folder import (
     Endpoint,
     NodeKeys,
@@ -25,47 +32,47 @@ from edgora.deploy.run_folder import (
     read_endpoint,
     read_genesis,
     read_node_keys,
-    write_deployer,
+    write_deployer_key,
     write_genesis,
     write_home,
 )
 from edgora.deploy.scenario import Scenario
 from edgora.wire.errors import Refused
 from edgora.wire.genesis import Genesis, LinkEndpoint
-from edgora.wire.member_document import Agreement, MemberDocument
+from edgora.wire.member_document import GenesisAgreement, MemberDocument
 
 __all__ = [
-    "Signed",
-    "check_agreed",
-    "draw_member",
+    "GenesisSignatures",
+    "check_all_signed",
     "found_consortium",
-    "founders",
-    "links_of",
-    "listens_of",
+    "generate_member",
+    "read_founders",
+    "read_link_addresses",
+    "read_listen_addresses",
     "read_member",
     "read_signatures",
-    "sign",
+    "sign_genesis",
 ]
 
 _HEX_FIELDS = ("signer", "link_key", "sealing_key", "signature")
 
 
-class Signed(NamedTuple):
+class GenesisSignatures(NamedTuple):
     """A genesis document, and which of its members have signed it."""
 
     genesis: Genesis
-    agreed: tuple[bool, ...]
+    has_signed: tuple[bool, ...]
     """Whether each member has signed, indexed by member number."""
 
 
-def draw_member(home: Path, endpoint: Endpoint, links: str = "") -> MemberDocument:
+def generate_member(home: Path, endpoint: Endpoint, links: str = "") -> MemberDocument:
     """Generate a node's keys and its public member document in `home`. Raises Refused if `home` has keys already.
 
     `links` is the link address as host:port. It defaults to port 7000 on the host of the endpoint's network URL.
     """
     default_links = default_link_address(endpoint.network_url)  # also validates the URL
     links = links or default_links
-    check_links(links)
+    check_link_address(links)
     if (home / "signer.key").exists():
         raise Refused(
             f"{home} holds keys already; they are never overwritten", field="home", fix="take an empty folder"
@@ -75,7 +82,7 @@ def draw_member(home: Path, endpoint: Endpoint, links: str = "") -> MemberDocume
         keys.signing.address, keys.link.spki, keys.sealing.public.spki, links, endpoint.network_url, endpoint.public_url
     )
     write_home(home, keys, endpoint)
-    _write_member(home / "member.json", member, keys.signing.sign(member.to_sign))
+    _write_member(home / "member.json", member, keys.signing.sign(member.signing_digest))
     return member
 
 
@@ -107,12 +114,12 @@ def _parse_member(octets: bytes, path: Path) -> MemberDocument:
         }
         signature = fields.pop("signature")
         member = MemberDocument(**fields)
-        signer = recover(member.to_sign, signature)
+        signer = recover(member.signing_digest, signature)
     except (KeyError, TypeError, ValueError, msgspec.DecodeError) as error:
         raise Refused(
             f"{path} is not a member document: {error}", field="members", fix="`edgora keys new` makes one"
         ) from None
-    LinkEndpoint.of(member.links, "links")  # raises Refused if the address is malformed
+    LinkEndpoint.parse(member.links, "links")  # raises Refused if the address is malformed
     if signer != member.signer:
         raise Refused(f"{path} is not signed by its member 0x{member.signer.hex()}", field="members")
     return member
@@ -137,12 +144,12 @@ def found_consortium(scenario: Scenario, documents: Sequence[Path], folder: Path
     deployer = SigningKey(os.urandom(32))
     genesis = make_genesis(
         scenario,
-        [member.validator for member in members],
-        [member.server(i) for i, member in enumerate(members)],
+        [member.genesis_validator for member in members],
+        [member.genesis_server(i) for i, member in enumerate(members)],
         deployer.address,
         time_ms,
     )
-    write_deployer(homes, deployer)  # only after all checks: an existing key would block a retry
+    write_deployer_key(homes, deployer)  # only after all checks: an existing key would block a retry
     for i, octets in enumerate(contents):
         target = _document_path(folder, i)
         target.parent.mkdir(parents=True, exist_ok=True)
@@ -155,7 +162,7 @@ def _document_path(folder: Path, index: int) -> Path:
     return folder / "members" / f"{index}.json"
 
 
-def founders(folder: Path) -> list[MemberDocument]:
+def read_founders(folder: Path) -> list[MemberDocument]:
     """Return the founding members' documents in member order; [] if one machine generated all keys."""
     count = len(read_genesis(folder).validators)
     if not _document_path(folder, 0).exists():
@@ -163,21 +170,25 @@ def founders(folder: Path) -> list[MemberDocument]:
     return [read_member(_document_path(folder, i)) for i in range(count)]
 
 
-def links_of(folder: Path) -> list[str]:
+def read_link_addresses(folder: Path) -> list[str]:
     """Return the founding members' link addresses in member order."""
-    return [member.links for member in founders(folder)]
+    return [member.links for member in read_founders(folder)]
 
 
-def listens_of(home: Path) -> Listens:
+def read_listen_addresses(home: Path) -> ListenAddresses:
     """Return the default listen addresses of the node in `home`."""
     path = home / "member.json"
-    return listens(read_endpoint(home).network_url, read_member(path).links) if path.exists() else LOCAL
+    return (
+        default_listen_addresses(read_endpoint(home).network_url, read_member(path).links)
+        if path.exists()
+        else LOOPBACK_LISTEN
+    )
 
 
-def read_signatures(folder: Path) -> Signed:
+def read_signatures(folder: Path) -> GenesisSignatures:
     """Read the genesis document in `folder`, and check which members have signed it."""
     genesis = read_genesis(folder)
-    digest = Agreement.to_sign(genesis)
+    digest = GenesisAgreement.signing_digest(genesis)
     agreed = []
     for i, address in enumerate(genesis.addresses):
         try:
@@ -185,14 +196,14 @@ def read_signatures(folder: Path) -> Signed:
         except (OSError, ValueError):
             signature = b""
         agreed.append(recover(digest, signature) == address)
-    return Signed(genesis, tuple(agreed))
+    return GenesisSignatures(genesis, tuple(agreed))
 
 
 def _signature_path(folder: Path, index: int) -> Path:
     return folder / "agreed" / f"{index}.txt"
 
 
-def sign(home: Path, folder: Path) -> int:
+def sign_genesis(home: Path, folder: Path) -> int:
     """Sign the genesis document as the member of `home`, and return that member's number.
 
     Raises Refused if the genesis document lacks this member, or lists other keys or addresses than its member document.
@@ -203,7 +214,7 @@ def sign(home: Path, folder: Path) -> int:
     if member.signer not in genesis.addresses:
         raise Refused(f"0x{member.signer.hex()} is not a member of the genesis document in {folder}", field="folder")
     index = genesis.addresses.index(member.signer)
-    if genesis.validators[index] != member.validator or genesis.servers[index] != member.server(index):
+    if genesis.validators[index] != member.genesis_validator or genesis.servers[index] != member.genesis_server(index):
         raise Refused(
             f"the genesis document in {folder} gives member {index} other keys or addresses than {home}/member.json",
             field="folder",
@@ -211,17 +222,17 @@ def sign(home: Path, folder: Path) -> int:
         )
     path = _signature_path(folder, index)
     path.parent.mkdir(exist_ok=True)
-    path.write_text(keys.signing.sign(Agreement.to_sign(genesis)).hex() + "\n")
+    path.write_text(keys.signing.sign(GenesisAgreement.signing_digest(genesis)).hex() + "\n")
     return index
 
 
-def check_agreed(home: Path, folder: Path) -> None:
+def check_all_signed(home: Path, folder: Path) -> None:
     """Raise Refused if the member of `home` is a founder and some founder has not signed the genesis document."""
     if not (home / "member.json").exists():
         return
     signer = read_member(home / "member.json").signer
     status = read_signatures(folder)
-    missing = [str(i) for i, agreed in enumerate(status.agreed) if not agreed]
+    missing = [str(i) for i, agreed in enumerate(status.has_signed) if not agreed]
     if signer in status.genesis.addresses and missing:
         raise Refused(
             f"the genesis document in {folder} is not signed by the members {', '.join(missing)}",

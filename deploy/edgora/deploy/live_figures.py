@@ -9,19 +9,21 @@ from pathlib import Path
 
 import msgspec
 
-from edgora.allocator.experiment import Piece, Plan, Work, run
+from edgora.allocator.experiment import Piece, SweepGrid, Work, run_pieces
 from edgora.allocator.learn.intervals import mean
 from edgora.allocator.learn.problem import Statistic
 from edgora.allocator.reproduce.item import Note, Setting, make_folder
-from edgora.allocator.reproduce.live import Live, Row
+from edgora.allocator.reproduce.live import LiveFigure, LiveRow
 from edgora.deploy.experiment import ScenarioWork
-from edgora.deploy.live_points import LIVE, Column, Points
+from edgora.deploy.live_points import LIVE, Column, FigureRuns
 from edgora.wire.errors import Unavailable
 
-__all__ = ["measure"]
+__all__ = ["measure_figure"]
 
 
-def measure(item: str, out: Path, setting: Setting, note: Note, work: Callable[[str], Work] = ScenarioWork) -> Live:
+def measure_figure(
+    item: str, out: Path, setting: Setting, note: Note, make_work: Callable[[str], Work] = ScenarioWork
+) -> LiveFigure:
     """Run the item's points and write ITEM.live.json into `out`.
 
     `item` names a figure or table, such as "tcr.fig6". `note` receives progress messages. `make_work` builds the
@@ -30,40 +32,40 @@ def measure(item: str, out: Path, setting: Setting, note: Note, work: Callable[[
     make_folder(out)
     spec = LIVE.get(item, "none: its paper does not say how a platform could show it")
     if isinstance(spec, str):  # the reason why the item has no live runs
-        result = Live(item=item, none=spec)
+        result = LiveFigure(item=item, none=spec)
     else:
-        result = _measure_points(item, spec, out, setting, note, work)
+        result = _measure_points(item, spec, out, setting, note, make_work)
     (out / f"{item}.live.json").write_bytes(msgspec.json.format(msgspec.json.encode(result)) + b"\n")
     return result
 
 
 def _measure_points(
-    item: str, spec: Points, out: Path, setting: Setting, note: Note, work: Callable[[str], Work]
-) -> Live:
-    platform = work(spec.scenario)
-    seeds = setting.seeds(spec.seeds, quick=1)
+    item: str, spec: FigureRuns, out: Path, setting: Setting, note: Note, make_work: Callable[[str], Work]
+) -> LiveFigure:
+    platform = make_work(spec.scenario)
+    seeds = setting.seeds(spec.seed_count, quick=1)
     names = list(spec.points)
     if setting.quick:
         names = list(dict.fromkeys([names[0], names[-1]]))  # only the first and the last point
     pieces: dict[str, list[Piece]] = {}
     for name in names:
-        note(f"{spec.across} {name}")
-        outcome = run(platform, Plan(fixed={**spec.fixed, **spec.points[name]}, swept={}, seeds=seeds), out)
+        note(f"{spec.x_label} {name}")
+        outcome = run_pieces(platform, SweepGrid(fixed={**spec.fixed, **spec.points[name]}, swept={}, seeds=seeds), out)
         if not outcome.finished:
             raise KeyboardInterrupt
         if outcome.failed:
             _, seed, reason = outcome.failed[0]
-            raise Unavailable(f"{item}: {spec.across} {name} with seed {seed} failed: {reason}")
+            raise Unavailable(f"{item}: {spec.x_label} {name} with seed {seed} failed: {reason}")
         pieces[name] = list(outcome.pieces)
     all_pieces = [piece for runs in pieces.values() for piece in runs]
-    return Live(
+    return LiveFigure(
         item=item,
-        across=spec.across,
-        columns=[column.words for column in spec.columns],
-        model=next((column.words for column in spec.columns if column.model), ""),
-        rows=[Row(name, [_column_mean(column, runs) for column in spec.columns]) for name, runs in pieces.items()],
-        simulated=spec.simulated,
-        differs=spec.differs,
+        across=spec.x_label,
+        columns=[column.heading for column in spec.columns],
+        model=next((column.heading for column in spec.columns if column.is_prediction), ""),
+        rows=[LiveRow(name, [_column_mean(column, runs) for column in spec.columns]) for name, runs in pieces.items()],
+        simulated=spec.simulated_trend,
+        differs=spec.caveat,
         scenario=spec.scenario,
         seeds=list(seeds),
         wall_s=round(sum(piece.took_s for piece in all_pieces), 1),
@@ -76,6 +78,6 @@ def _measure_points(
 def _column_mean(column: Column, pieces: list[Piece]) -> Statistic | None:
     """Return the column's mean over the pieces that have a number for it; None if none has."""
     values = [
-        value / column.unit for piece in pieces if isinstance(value := piece.figures.get(column.figure), int | float)
+        value / column.divisor for piece in pieces if isinstance(value := piece.figures.get(column.metric), int | float)
     ]
     return mean(values) if values else None

@@ -11,22 +11,22 @@ from pathlib import Path
 import httpx2
 import msgspec
 
-from edgora.deploy.approvals import TIMEOUT_S, file_approval, request_json
+from edgora.deploy.approvals import TIMEOUT_S, request_json, submit_approval
 from edgora.deploy.run_folder import read_endpoint
 from edgora.node.process import read_signing_key
 from edgora.wire import rest
 from edgora.wire.errors import Refused
-from edgora.wire.ledger import faulty
+from edgora.wire.ledger import max_faulty
 from edgora.wire.member_document import MemberDocument
 from edgora.wire.members import MIN_MEMBERS, Member, NextMembers
 
-__all__ = ["Validators", "approve", "next_validators", "validators"]
+__all__ = ["ValidatorStatus", "approve", "fetch_validators", "next_validators"]
 
 _JOIN_TIMEOUT_S = 60.0
 """How long to wait for joining nodes. A node registers within seconds, and validators attest that some blocks later."""
 
 
-class Validators(msgspec.Struct, frozen=True):
+class ValidatorStatus(msgspec.Struct, frozen=True):
     """The current validators, and pending changes to them."""
 
     epoch: int
@@ -40,7 +40,7 @@ class Validators(msgspec.Struct, frozen=True):
     """The sets that have approvals, but not yet from a quorum."""
 
 
-def validators(url: str) -> Validators:
+def fetch_validators(url: str) -> ValidatorStatus:
     """Fetch the validators from the node at `url`. Raises Refused if its release is too old to report them."""
     with httpx2.Client(timeout=TIMEOUT_S) as http:
         info = request_json(http, f"{url}/v1/info", rest.Info)
@@ -51,19 +51,19 @@ def validators(url: str) -> Validators:
             field="node",
             fix="install this release there, or ask another node",
         )
-    return Validators(
+    return ValidatorStatus(
         info.epoch, info.quorum, membership.can_change, membership.validators, membership.upcoming, membership.proposed
     )
 
 
-def approve(home: Path, joining: Sequence[MemberDocument], leaving: Sequence[int]) -> Validators:
+def approve(home: Path, joining: Sequence[MemberDocument], leaving: Sequence[int]) -> ValidatorStatus:
     """Approve a change of validators as the node of `home`, and return the status afterwards.
 
     `leaving` holds server ids. Raises Refused if the node is not a validator or the change is not allowed.
     """
     url = read_endpoint(home).network_url
     key = read_signing_key(home / "signer.key", "home")
-    status = validators(url)
+    status = fetch_validators(url)
     own_address = "0x" + key.address.hex()
     if own_address not in {validator.address for validator in status.validators}:
         raise Refused(
@@ -72,8 +72,8 @@ def approve(home: Path, joining: Sequence[MemberDocument], leaving: Sequence[int
             fix="run this at a validator; `edgora consortium members` lists them",
         )
     server_ids = _wait_for_server_ids(url, joining)
-    file_approval(home, next_validators(status, server_ids, joining, leaving))
-    return validators(url)
+    submit_approval(home, next_validators(status, server_ids, joining, leaving))
+    return fetch_validators(url)
 
 
 def _wait_for_server_ids(url: str, joining: Sequence[MemberDocument]) -> Mapping[str, int]:
@@ -90,7 +90,7 @@ def _wait_for_server_ids(url: str, joining: Sequence[MemberDocument]) -> Mapping
 
 
 def next_validators(
-    status: Validators, registered: Mapping[str, int], joining: Sequence[MemberDocument], leaving: Sequence[int]
+    status: ValidatorStatus, registered: Mapping[str, int], joining: Sequence[MemberDocument], leaving: Sequence[int]
 ) -> NextMembers:
     """Compute the next validator set. Raises Refused if the change is not allowed.
 
@@ -115,7 +115,7 @@ def next_validators(
             server_ids = ", ".join(map(str, present))
             raise Refused(f"server {server} is not a validator", field="server", fix=f"give one of {server_ids}")
     newcomers = [_newcomer(document, status, registered) for document in joining]
-    max_changes = faulty(len(present))  # f, the number of faulty validators that PBFT tolerates
+    max_changes = max_faulty(len(present))  # f, the number of faulty validators that PBFT tolerates
     for action, count in (("join", len(newcomers)), ("leave", len(set(leaving)))):
         if count > max_changes:
             raise Refused(
@@ -144,7 +144,7 @@ def _member(validator: rest.Validator) -> Member:
     return Member(_from_hex(validator.address), validator.server, _from_hex(validator.link_key), validator.endpoint)
 
 
-def _newcomer(document: MemberDocument, status: Validators, registered: Mapping[str, int]) -> Member:
+def _newcomer(document: MemberDocument, status: ValidatorStatus, registered: Mapping[str, int]) -> Member:
     signer = "0x" + document.signer.hex()
     if signer in {validator.address for validator in status.validators}:
         raise Refused(f"{signer} is a validator already", field="member", fix="give the document of another node")

@@ -23,7 +23,7 @@ from rich.text import Text
 from edgora.deploy.run_folder import write_secret
 from edgora.wire.errors import Refused
 
-__all__ = ["choose_address", "ensure_certificate", "invite", "own_addresses", "phones_url"]
+__all__ = ["choose_address", "ensure_certificate", "interface_addresses", "phones_url", "print_invitation"]
 
 _PRIVATE_NETWORKS = [ipaddress.IPv4Network(net) for net in ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")]
 _PHYSICAL_PREFIXES = ("wl", "en", "eth")
@@ -34,7 +34,7 @@ _RENEW_BEFORE = dt.timedelta(days=30)
 """A certificate is replaced when less than this is left of its lifetime."""
 
 
-def own_addresses() -> dict[str, str]:
+def interface_addresses() -> dict[str, str]:
     """Map each non-loopback IPv4 address of this machine to its interface name. Sends no network traffic."""
     up = {name for name, state in psutil.net_if_stats().items() if state.isup}
     return {
@@ -100,7 +100,7 @@ def ensure_certificate(folder: Path, address: str) -> Path:
     return path
 
 
-def invite(url: str, interfaces: Mapping[str, str], progress: Console) -> None:
+def print_invitation(url: str, interfaces: Mapping[str, str], progress: Console) -> None:
     """Print the URL for phones, a QR code on a terminal, and how to get past the certificate warning."""
     address = url.removeprefix("https://").partition(":")[0]
 

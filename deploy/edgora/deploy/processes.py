@@ -21,18 +21,18 @@ import msgspec
 from rich.console import Console
 
 from edgora.adapters.anvil_chain import start_anvil
-from edgora.adapters.child_group import ChildGroup, Program, own_group
-from edgora.adapters.loopback import free_port, is_free, listener
+from edgora.adapters.child_group import ChildGroup, ServiceProcess, default_group
+from edgora.adapters.loopback import describe_listener, free_port, is_port_free
 from edgora.adapters.rpc_chain import RpcChain
 from edgora.board.settings import CLIENT_HEADER, board_origins
 from edgora.deploy import chain as chains
 from edgora.deploy.folder_lock import FolderLock
-from edgora.deploy.phones import choose_address, ensure_certificate, invite, own_addresses, phones_url
-from edgora.deploy.run_folder import Setup, describe_differences, lay_out, loopback_endpoints, read_setup
+from edgora.deploy.phones import choose_address, ensure_certificate, interface_addresses, phones_url, print_invitation
+from edgora.deploy.run_folder import Setup, describe_differences, ensure_setup, loopback_endpoints, read_setup
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.supervise import (
     Child,
-    NodePlan,
+    LaunchConfig,
     allocator_children,
     keep_running,
     node_children,
@@ -44,7 +44,15 @@ from edgora.released import released_keywords
 from edgora.wire.errors import Unavailable
 from edgora.wire.ledger import quorum
 
-__all__ = ["Services", "lay_out_local", "node_plans", "prepare_chain", "run_platform", "start_redis", "start_services"]
+__all__ = [
+    "Services",
+    "ensure_local_setup",
+    "launch_configs",
+    "prepare_chain",
+    "run_platform",
+    "start_redis",
+    "start_services",
+]
 
 _POLL_S = 0.25
 """The interval for polling whether the chain or Redis has exited, and whether the nodes are ready."""
@@ -58,21 +66,24 @@ def start_redis(stack: ExitStack) -> str | None:
     """Run Redis on a free port until `stack` closes. Return its URL, or None if Redis is not installed."""
     if shutil.which("redis-server") is None:
         return None
-    redis = _launch_redis(free_port(), own_group())
+    redis = _launch_redis(free_port(), default_group())
     stack.callback(redis.stop)
     return redis.url
 
 
-def _launch_redis(port: int, group: ChildGroup) -> Program:
+def _launch_redis(port: int, group: ChildGroup) -> ServiceProcess:
     """Start Redis and wait until it accepts connections."""
     options = f"--bind 127.0.0.1 --port {port} --appendonly no --protected-mode yes --save"
     # The final "" is the value of --save. It turns snapshots off.
     process = subprocess.Popen(
-        ["redis-server", *options.split(), ""], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, **group.options
+        ["redis-server", *options.split(), ""],
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.DEVNULL,
+        **group.popen_options,
     )
-    redis = Program(process, f"redis://127.0.0.1:{port}/0")
+    redis = ServiceProcess(process, f"redis://127.0.0.1:{port}/0")
     deadline = time.monotonic() + _REDIS_START_S
-    while redis.status() is None and time.monotonic() < deadline:
+    while redis.exit_status() is None and time.monotonic() < deadline:
         try:
             socket.create_connection(("127.0.0.1", port), timeout=0.2).close()
         except OSError:
@@ -94,16 +105,16 @@ def _single_process(child: Child) -> _ChildFactory:
 class _BackingService:
     """An external service (anvil or Redis). The constructor starts it, and `run` restarts it if it has exited."""
 
-    def __init__(self, name: str, start: Callable[[], Program], stack: ExitStack) -> None:
+    def __init__(self, name: str, start: Callable[[], ServiceProcess], stack: ExitStack) -> None:
         self._name, self._start = name, start
         self.running = start()
         stack.callback(self._stop)
 
     async def run(self) -> tuple[str, int]:
         """Restart the program if necessary, and wait until it exits. Return its name and exit status."""
-        if self.running.status() is not None:
+        if self.running.exit_status() is not None:
             await asyncio.to_thread(self._restart)
-        while (status := self.running.status()) is None:  # noqa: ASYNC110 - it was started outside the event loop
+        while (status := self.running.exit_status()) is None:  # noqa: ASYNC110 - it was started outside the event loop
             await asyncio.sleep(_POLL_S)
         return self._name, status
 
@@ -119,16 +130,16 @@ async def prepare_chain(url: str, setup: Setup, folder: Path) -> None:
     """Fund the deployer and the validators, deploy the contract, and write deployment.json. Idempotent."""
     remote = RpcChain(url, setup.genesis.market_address)
     try:
-        await chains.fund(remote, chains.accounts(setup.genesis))
+        await chains.fund(remote, chains.starting_balances(setup.genesis))
         await chains.deploy_once(remote, setup.deployer, setup.genesis, folder)
     finally:
         await remote.close()
 
 
 @released_keywords(ground="setup")
-def node_plans(
+def launch_configs(
     setup: Setup, folder: Path, links: Sequence[int], rpc: str, redis_url: str, origins: Sequence[str] = ()
-) -> list[NodePlan]:
+) -> list[LaunchConfig]:
     """Return the launch configuration of each node on this machine. `links` has one link port per node.
 
     Only node 0 is a faucet: two processes that send from the same chain account would use the same nonces.
@@ -136,7 +147,7 @@ def node_plans(
     link_addresses = [f"127.0.0.1:{port}" for port in links]
     board_access = {"EDGORA_CORS_ORIGINS": msgspec.json.encode(origins).decode(), "EDGORA_CLIENT_HEADER": CLIENT_HEADER}
     return [
-        NodePlan(
+        LaunchConfig(
             home=folder / f"node{i}",
             genesis=folder,
             index=i,
@@ -153,7 +164,7 @@ def node_plans(
     ]
 
 
-def lay_out_local(scenario: Scenario, folder: Path) -> Setup:
+def ensure_local_setup(scenario: Scenario, folder: Path) -> Setup:
     """Read the setup in `folder`, or create one for nodes on this machine. Raises Refused if a REST port is in use.
 
     The REST ports are chosen only once, because the URLs are part of the certified key documents.
@@ -167,7 +178,7 @@ def lay_out_local(scenario: Scenario, folder: Path) -> Setup:
         fix = "stop it, or add `--set ports.api=0` for free ports, and another --folder if this one has run before"
         rest_port = int(endpoint.public_url.rpartition(":")[2])
         bind_socket(rest_port, "ports.api", fix).close()  # only checks that the port is free
-    return lay_out(scenario, endpoints, folder, time.time_ns() // 1_000_000)
+    return ensure_setup(scenario, endpoints, folder, time.time_ns() // 1_000_000)
 
 
 class Services(NamedTuple):
@@ -176,7 +187,7 @@ class Services(NamedTuple):
     chain_url: str
     allocator_url: str | None
     """The URL of the first allocator. None without Redis, because there are no allocators then."""
-    parts: Mapping[str, _ChildFactory]
+    child_factories: Mapping[str, _ChildFactory]
     """The nodes and allocators, not started yet, by names such as "node 0" and "allocator 1"."""
     backing: Mapping[str, _BackingService]
     """The running chain and Redis."""
@@ -188,11 +199,11 @@ def start_services(
     stack: ExitStack,
     *,
     chain_port: int,
-    origins: Sequence[str] = (),
-    jobs: bool = False,
+    cors_origins: Sequence[str] = (),
+    accept_jobs: bool = False,
     group: ChildGroup | None = None,
-    rewire: Callable[[NodePlan], NodePlan] | None = None,
-    allocators: bool = True,
+    reroute: Callable[[LaunchConfig], LaunchConfig] | None = None,
+    with_allocators: bool = True,
 ) -> Services:
     """Start anvil and Redis until `stack` closes, and deploy the contract. The caller starts nodes and allocators.
 
@@ -202,7 +213,7 @@ def start_services(
     With `accept_jobs`, the first allocator accepts `edgora jobs`. anvil and Redis run in `group`, by default the group
     that ends with this process. `reroute` may change each node's launch configuration.
     """
-    group = group or own_group()
+    group = group or default_group()
     launch_anvil = partial(
         start_anvil,
         port=chain_port,
@@ -213,21 +224,21 @@ def start_services(
     )
     chain_url = _external_chain_url(setup.scenario)
     backing = {} if chain_url else {"the chain": _BackingService("anvil", launch_anvil, stack)}
-    if allocators and shutil.which("redis-server") is not None:
+    if with_allocators and shutil.which("redis-server") is not None:
         backing["Redis"] = _BackingService("redis-server", partial(_launch_redis, free_port(), group), stack)
     chain_url = chain_url or backing["the chain"].running.url
     redis_url = backing["Redis"].running.url if "Redis" in backing else ""
     asyncio.run(prepare_chain(chain_url, setup, folder))
     first_port = setup.scenario.ports.links
     link_ports = [first_port + i if first_port else free_port() for i in range(len(setup.nodes))]
-    configs = node_plans(setup, folder, link_ports, chain_url, redis_url, origins)
-    if rewire is not None:
-        configs = list(map(rewire, configs))
+    configs = launch_configs(setup, folder, link_ports, chain_url, redis_url, cors_origins)
+    if reroute is not None:
+        configs = list(map(reroute, configs))
     parts: dict[str, _ChildFactory] = {f"node {p.index}": partial(node_children, p) for p in configs}
     if not redis_url:
         return Services(chain_url, None, parts, backing)
     allocator_ports = [free_port() for _ in setup.nodes]
-    jobs_folder = folder / "jobs" if jobs else None
+    jobs_folder = folder / "jobs" if accept_jobs else None
     for i, child in enumerate(allocator_children(setup.scenario, redis_url, allocator_ports, jobs=jobs_folder)):
         parts[f"allocator {i}"] = _single_process(child)
     return Services(chain_url, f"http://127.0.0.1:{allocator_ports[0]}", parts, backing)
@@ -255,12 +266,12 @@ def run_platform(
         print_line(f"edgora: {line}")
 
     scenario = load(scenario_file, settings)
-    interfaces = own_addresses()
+    interfaces = interface_addresses()
     phone_address = "" if lan is None else choose_address(lan, interfaces)
     with ExitStack() as stack:
         lock = FolderLock(folder, report)
         stack.callback(lock.close)
-        setup = lay_out_local(scenario, folder)
+        setup = ensure_local_setup(scenario, folder)
         if differences := describe_differences(setup, scenario):
             report(f"{folder} goes on with the scenario that it was made from: {differences}")
         ports = setup.scenario.ports
@@ -274,11 +285,14 @@ def run_platform(
         if not _external_chain_url(setup.scenario):
             chain_port = _choose_port(ports.chain or _ANVIL_PORT, "the chain", report)
         services = start_services(
-            setup, folder, stack, chain_port=chain_port, origins=origins, jobs=True, group=lock.group
+            setup, folder, stack, chain_port=chain_port, cors_origins=origins, accept_jobs=True, group=lock.group
         )
         board_args = ["--scenario", setup.scenario.name, *(f"--node={url}" for url in node_urls)]
         local_args = [*board_args, "--listen", f"127.0.0.1:{board_port}", "--phones", phones]
-        parts = {**services.parts, "the board": _single_process(Child("board", "edgora.board.app", local_args))}
+        parts = {
+            **services.child_factories,
+            "the board": _single_process(Child("board", "edgora.board.app", local_args)),
+        }
         if phone_address:
             certificate = ensure_certificate(folder, phone_address)
             phone_args = [*board_args, "--listen", f"{phone_address}:{board_port}", "--certificate", str(certificate)]
@@ -303,7 +317,7 @@ def run_platform(
             print_line(f"board: {locations['board']}")
             print_line(f"chain: {locations['chain']}; keys and ledgers in {folder}; Ctrl-C stops everything")
             if phones:
-                invite(phones, interfaces, progress)
+                print_invitation(phones, interfaces, progress)
 
         async def run() -> int | None:
             supervisors = [keep_running(name, backing.run, report) for name, backing in services.backing.items()]
@@ -344,9 +358,12 @@ async def _run_fresh_children(factory: _ChildFactory, group: ChildGroup) -> tupl
 
 def _choose_port(wanted: int, service: str, report: Callable[[str], None]) -> int:
     """Return `wanted` if that port is free. If it is taken or 0, return any free port."""
-    if wanted and is_free(wanted):
+    if wanted and is_port_free(wanted):
         return wanted
     port = free_port()
     if wanted:
-        report(f"127.0.0.1:{wanted} is taken by {listener(wanted)}; {service} gets port {port}")
+        report(f"127.0.0.1:{wanted} is taken by {describe_listener(wanted)}; {service} gets port {port}")
     return port
+
+
+node_plans = launch_configs  # backward compatibility

@@ -24,9 +24,9 @@ from edgora.compute.engine import ENGINE
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.links import LinkKey
 from edgora.crypto.sign import SigningKey
-from edgora.deploy.scenario import NEW, Scenario
-from edgora.deploy.stakes import stake_gwei
-from edgora.node.process import retired_keys
+from edgora.deploy.scenario import NEW_CONTRACT, Scenario
+from edgora.deploy.stakes import required_stake_gwei
+from edgora.node.process import retired_key_files
 from edgora.wire.codec import encode
 from edgora.wire.coins import parse_address
 from edgora.wire.errors import Refused
@@ -35,14 +35,14 @@ from edgora.wire.genesis import (
     GenesisServer,
     GenesisValidator,
     RegionGenesis,
-    in_region,
-    with_work,
+    as_region,
+    with_work_rounds,
     work_params,
 )
 from edgora.wire.key_document import ServerMetadata
 from edgora.wire.settlement import market_address
 from edgora.wire.units import Address
-from edgora.wire.versions import NEWEST
+from edgora.wire.versions import NEWEST_VERSION
 
 __all__ = [
     "Endpoint",
@@ -51,8 +51,8 @@ __all__ = [
     "Setup",
     "describe_differences",
     "draw_ground",
-    "draw_setup",
-    "lay_out",
+    "ensure_setup",
+    "generate_setup",
     "loopback_endpoints",
     "make_genesis",
     "read_deployer_key",
@@ -63,7 +63,7 @@ __all__ = [
     "read_scenario",
     "read_setup",
     "rotate_sealing_key",
-    "write_deployer",
+    "write_deployer_key",
     "write_genesis",
     "write_home",
     "write_secret",
@@ -121,7 +121,9 @@ def loopback_endpoints(scenario: Scenario, first_port: int) -> list[Endpoint]:
     return [Endpoint(f"http://127.0.0.1:{port}", f"http://127.0.0.1:{port}") for port in ports]
 
 
-def draw_setup(scenario: Scenario, endpoints: Sequence[Endpoint], time_ms: int, chain_id: int | None = None) -> Setup:
+def generate_setup(
+    scenario: Scenario, endpoints: Sequence[Endpoint], time_ms: int, chain_id: int | None = None
+) -> Setup:
     """Make new keys and the genesis document that names them. Nothing is written."""
     nodes = tuple(NodeKeys.generate() for _ in range(scenario.consortium.nodes))
     deployer = SigningKey(os.urandom(32))
@@ -149,7 +151,7 @@ def make_genesis(
 ) -> Genesis:
     """Build the genesis document for these members. All other parameters come from the scenario."""
     genesis = Genesis(
-        version=NEWEST,
+        version=NEWEST_VERSION,
         consortium_id=scenario.consortium.id,
         chain_id=chain_id or scenario.chain.chain_id,
         validators=tuple(validators),
@@ -159,32 +161,32 @@ def make_genesis(
         market=scenario.market_params(),
         engine=ENGINE,
         time_ms=time_ms,
-        min_stake_gwei=stake_gwei(scenario),
+        min_stake_gwei=required_stake_gwei(scenario),
         unbond_delay_s=scenario.chain.unbond_delay_s,
     )
     work = scenario.work_params()
     if work is not None:
-        genesis = with_work(genesis, work)
+        genesis = with_work_rounds(genesis, work)
     regions = scenario.chain.regions
     if not regions:
         return genesis
-    shared_contract = market_address(deployer) if regions == NEW else parse_address(regions, "chain.regions")
-    return in_region(genesis, shared_contract)
+    shared_contract = market_address(deployer) if regions == NEW_CONTRACT else parse_address(regions, "chain.regions")
+    return as_region(genesis, shared_contract)
 
 
-Ground, draw_ground = Setup, draw_setup  # backward compatibility
+Ground, draw_ground = Setup, generate_setup  # backward compatibility
 
 
 _IDENTITY_FIELDS = ("name", "seed", "consortium", "chain")
 """The scenario fields that identify a consortium. A folder cannot be reused if one of them differs."""
 
 
-def describe_differences(setup: Setup, asked: Scenario) -> str:
+def describe_differences(setup: Setup, wanted: Scenario) -> str:
     """Describe the settings in which the setup's stored scenario differs from `wanted`; "" if there are none.
 
     The text shows the stored values, because those stay in force.
     """
-    stored, requested = (_flatten(msgspec.to_builtins(scenario)) for scenario in (setup.scenario, asked))
+    stored, requested = (_flatten(msgspec.to_builtins(scenario)) for scenario in (setup.scenario, wanted))
     changed = [name for name in stored | requested if stored.get(name) != requested.get(name)]
     entries = [
         f"{name} = {msgspec.json.encode(stored[name]).decode()}" if name in stored else f"no {name}" for name in changed
@@ -203,7 +205,7 @@ def _flatten(table: object, prefix: str = "") -> dict[str, object]:
     return {name: value for key, part in parts for name, value in _flatten(part, f"{prefix}.{key}".lstrip(".")).items()}
 
 
-def lay_out(
+def ensure_setup(
     scenario: Scenario, endpoints: Sequence[Endpoint], folder: Path, time_ms: int, homes: Path | None = None
 ) -> Setup:
     """Generate a setup and write it to `folder`, or read the existing one. Secrets go to `homes` if it is given.
@@ -236,8 +238,8 @@ def lay_out(
             field="folder" if homes == folder else "homes",
             fix="take a new folder",
         )
-    setup = draw_setup(scenario, endpoints, time_ms)
-    write_deployer(homes, setup.deployer)
+    setup = generate_setup(scenario, endpoints, time_ms)
+    write_deployer_key(homes, setup.deployer)
     for i, (keys, endpoint) in enumerate(zip(setup.nodes, setup.endpoints, strict=True)):
         write_home(homes / f"node{i}", keys, endpoint)
     write_genesis(folder, scenario, setup.genesis)
@@ -253,7 +255,7 @@ def write_home(home: Path, keys: NodeKeys, endpoint: Endpoint) -> None:
     _write_public(home / "endpoint.json", msgspec.json.encode(endpoint))
 
 
-def write_deployer(homes: Path, key: SigningKey) -> None:
+def write_deployer_key(homes: Path, key: SigningKey) -> None:
     """Write the key that deploys the contract."""
     write_secret(homes / "deployer" / "deployer.key", key.secret.hex().encode())
 
@@ -269,7 +271,7 @@ def read_genesis(folder: Path) -> Genesis:
     """Read the genesis document in `folder`. Raises Refused if there is none."""
     path = folder / "genesis.bin"
     try:
-        return Genesis.read(path.read_bytes())
+        return Genesis.from_bytes(path.read_bytes())
     except OSError as error:
         raise Refused(
             f"no genesis document at {path}: {error.strerror}", field="folder", fix="run `edgora genesis`"
@@ -300,7 +302,7 @@ def rotate_sealing_key(home: Path) -> SealingKey:
     new_key = SealingKey.generate()
     if not path.exists():
         raise Refused(f"{home} is not a node's home: it has no sealing.pem", field="home")
-    retired = retired_keys(path)  # files named sealing.<number>.pem, the highest number first
+    retired = retired_key_files(path)  # files named sealing.<number>.pem, the highest number first
     number = 1 + (int(retired[0].name.split(".")[1]) if retired else 0)
     write_secret(home / "sealing.new", new_key.to_pem())
     os.link(path, home / f"sealing.{number}.pem")
@@ -380,3 +382,6 @@ def write_secret(path: Path, data: bytes) -> None:
 def _write_public(path: Path, data: bytes) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_bytes(data)
+
+
+lay_out = ensure_setup  # backward compatibility

@@ -10,19 +10,19 @@ from typing import Annotated, Any, Literal, TypeVar
 
 import msgspec
 
-from edgora.market.execution import check_params, check_work
+from edgora.market.execution import check_params, check_work_params
 from edgora.ue.plan import Fleet, Refunds
 from edgora.wire.coins import parse_address
 from edgora.wire.errors import Refused
 from edgora.wire.gas import PricedParams
 from edgora.wire.genesis import ConsensusParams
-from edgora.wire.ledger import faulty
+from edgora.wire.ledger import max_faulty
 from edgora.wire.market import MarketParams
-from edgora.wire.text import toml_of
+from edgora.wire.text import parse_toml
 from edgora.wire.work import WorkParams
 
 __all__ = [
-    "NEW",
+    "NEW_CONTRACT",
     "Chain",
     "Chaos",
     "Consortium",
@@ -53,7 +53,7 @@ _MAX_WINDOW = 16
 _NEVER_ZERO = ("block_txs", "block_octets", "timeout_ms", "timeout_cap_ms", "checkpoint_every", "valid_blocks")
 """Consensus parameters that must be positive. If one of them is 0, no transaction is ever ordered."""
 
-NEW = "new"
+NEW_CONTRACT = "new"
 """The value of `chain.regions` that makes this consortium's deployer deploy the shared contract."""
 
 Positive = Annotated[int, msgspec.Meta(ge=1)]
@@ -140,14 +140,14 @@ class Server(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tr
     y_m: float = 0.0
     policy: str = "greedy-global"
 
-    def advert(self) -> dict[str, Any]:
+    def advert_settings(self) -> dict[str, Any]:
         """Return the keyword arguments for `node.settings.AdvertSettings`."""
         terms = {name: getattr(self, name) for name in ("speed", "capacity", "slots", "ask", "uplink", "forward")}
         return {**terms, "position_m": [self.x_m, self.y_m]}
 
     def environment(self) -> dict[str, str]:
         """Return the advert settings as environment variables for a node."""
-        return {f"EDGORA_ADVERT__{name.upper()}": str(value) for name, value in self.advert().items()}
+        return {f"EDGORA_ADVERT__{name.upper()}": str(value) for name, value in self.advert_settings().items()}
 
 
 class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
@@ -172,8 +172,8 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
         return self.servers[index] if index < len(self.servers) else _CITY_SERVERS[index % len(_CITY_SERVERS)]
 
     def market_params(self) -> MarketParams:
-        # `faulty` gives f, the number of faulty validators that PBFT tolerates.
-        defaults = {"auditors": max(2, 2 * faulty(self.consortium.nodes)), "audit_max_ms": _AUDIT_MAX_MS}
+        # `max_faulty` gives f, the number of faulty validators that PBFT tolerates.
+        defaults = {"auditors": max(2, 2 * max_faulty(self.consortium.nodes)), "audit_max_ms": _AUDIT_MAX_MS}
         priced = _with_changes(PricedParams, {**defaults, **self.market}, "market")
         if priced.gas_price:
             return priced
@@ -240,13 +240,13 @@ def _check_rules(scenario: Scenario) -> None:
     for name, value, maximum in limits:
         if not 1 <= value <= maximum:
             raise Refused(f"{name} is {value}; it must be within 1..{maximum:,}", field=name)
-    if scenario.chain.regions not in {"", NEW}:
+    if scenario.chain.regions not in {"", NEW_CONTRACT}:
         parse_address(scenario.chain.regions, "chain.regions")
     work = scenario.work_params()
     try:
         check_params(scenario.market_params(), scenario.consortium.nodes)
         if work is not None:
-            check_work(work)
+            check_work_params(work)
     except ValueError as error:
         raise Refused(f"scenario: {error}", field="market") from None
 
@@ -306,7 +306,7 @@ def load(path: Path | None, settings: Sequence[str] = ()) -> Scenario:
     if path is not None:
         path = _find_file(path)
         try:
-            tables = _lower_keys(toml_of(path.read_bytes(), f"scenario {path}", "scenario"))
+            tables = _lower_keys(parse_toml(path.read_bytes(), f"scenario {path}", "scenario"))
         except OSError as error:
             raise Refused(f"scenario {path}: {error.strerror}", field="scenario") from None
     return parse(override(tables, settings))

@@ -5,25 +5,25 @@ a new server may take on. The rarer the audits, the higher the fines that the st
 """
 
 from edgora.deploy.scenario import Scenario
-from edgora.market.stakes import least_stake
+from edgora.market.stakes import required_stake
 from edgora.wire.errors import Refused
 
-__all__ = ["DEVELOPMENT_CHAIN", "stake_gwei"]
+__all__ = ["DEVELOPMENT_CHAIN_ID", "required_stake_gwei"]
 
-DEVELOPMENT_CHAIN = 31337
+DEVELOPMENT_CHAIN_ID = 31337
 """The default chain id of anvil and Hardhat. Ether on such a chain has no value."""
 _MAX_STAKE_GWEI = 2**32 - 1
 """The largest stake that a genesis document can require, in gwei."""
 
 
-def stake_gwei(scenario: Scenario) -> int:
+def required_stake_gwei(scenario: Scenario) -> int:
     """Return the scenario's minimum stake, raised if necessary to cover the fines for a new server's full credit.
 
     Raises Refused if audits are disabled on a chain with real money, or if the required stake is too large.
     """
     params, chain = scenario.market_params(), scenario.chain
     if not params.audit_bps:
-        if chain.kind == "rpc" and chain.chain_id != DEVELOPMENT_CHAIN:
+        if chain.kind == "rpc" and chain.chain_id != DEVELOPMENT_CHAIN_ID:
             raise Refused(
                 "market.audit_bps is 0: no result is checked, so false ones pay",
                 field="market.audit_bps",
@@ -31,7 +31,7 @@ def stake_gwei(scenario: Scenario) -> int:
             )
         return chain.min_stake_gwei
     max_ask = max(scenario.server(i).ask for i in range(scenario.consortium.nodes))
-    needed = -(-least_stake(params, max_ask) // 10**9)  # in gwei, rounded up
+    needed = -(-required_stake(params, max_ask) // 10**9)  # in gwei, rounded up
     if needed > _MAX_STAKE_GWEI:
         min_audit_bps = min(10_000, -(-params.audit_bps * needed // _MAX_STAKE_GWEI))
         raise Refused(

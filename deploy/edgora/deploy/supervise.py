@@ -17,17 +17,17 @@ from typing import TypeVar
 import msgspec
 import tomlkit
 
-from edgora.adapters.child_group import ChildGroup, own_group
-from edgora.deploy.founding import check_agreed
+from edgora.adapters.child_group import ChildGroup, default_group
+from edgora.deploy.founding import check_all_signed
 from edgora.deploy.run_folder import read_endpoint
 from edgora.deploy.scenario import Scenario
 from edgora.node.backup import OBSERVER
-from edgora.node.process import end_signal
+from edgora.node.process import stop_on_signal
 from edgora.wire.errors import Refused
 
 __all__ = [
     "Child",
-    "NodePlan",
+    "LaunchConfig",
     "allocator_children",
     "keep_running",
     "lie_file",
@@ -64,7 +64,7 @@ class Child:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class NodePlan:
+class LaunchConfig:
     """The launch configuration of one node."""
 
     home: Path
@@ -93,7 +93,7 @@ def lie_file(home: Path) -> Path:
     return home / "lie"
 
 
-def node_children(plan: NodePlan) -> list[Child]:
+def node_children(plan: LaunchConfig) -> list[Child]:
     """Return the two processes of the node that `plan` configures, and write consensus.toml into its home.
 
     A node that was restored from a backup runs as an observer and does not vote, because the backup may be stale.
@@ -102,7 +102,7 @@ def node_children(plan: NodePlan) -> list[Child]:
         raise Refused(
             f"{plan.home} holds no node keys", field="home", fix="run `edgora keys new` or `edgora genesis` first"
         )
-    check_agreed(plan.home, plan.genesis)
+    check_all_signed(plan.home, plan.genesis)
     endpoint = read_endpoint(plan.home)
     config = {
         "genesis_file": str((plan.genesis / "genesis.bin").resolve()),
@@ -187,7 +187,7 @@ async def start_children(
     They run in `group`, by default the group that ends with this process. `errors` is their `stderr`, as for
     `subprocess.Popen`.
     """
-    options = (group or own_group()).options
+    options = (group or default_group()).popen_options
     running: list[asyncio.subprocess.Process] = []
     try:
         for child in children:
@@ -237,7 +237,7 @@ async def run_until_one_ends(children: Sequence[Child], group: ChildGroup | None
 
 async def until_signal(work: Collection[Awaitable[T]]) -> T | None:
     """Run `work` concurrently, and return the first result, or None on SIGINT or SIGTERM. The rest is cancelled."""
-    stop = asyncio.ensure_future(end_signal().wait())
+    stop = asyncio.ensure_future(stop_on_signal().wait())
     tasks = [asyncio.ensure_future(item) for item in work]
     try:
         await asyncio.wait([*tasks, stop], return_when=asyncio.FIRST_COMPLETED)
@@ -289,3 +289,6 @@ async def keep_running(name: str, run: Callable[[], Awaitable[tuple[str, int]]],
             return max(status, 1)
         notify(f"{process} {describe_exit(status)}; starting {name} again")
         await asyncio.sleep(PAUSE_S * (quick_exits - 1))
+
+
+NodePlan = LaunchConfig  # backward compatibility

@@ -10,14 +10,14 @@ from pathlib import Path
 import httpx2
 import msgspec
 
-from edgora.deploy.approvals import TIMEOUT_S, file_approval, request_json
+from edgora.deploy.approvals import TIMEOUT_S, request_json, submit_approval
 from edgora.deploy.run_folder import read_endpoint
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.ledger import Upgrade
-from edgora.wire.versions import NEWEST, VERSIONS
+from edgora.wire.versions import NEWEST_VERSION, VERSIONS
 
-__all__ = ["NodeRules", "RulesStatus", "approve", "rules_status"]
+__all__ = ["NodeRules", "RulesStatus", "approve", "fetch_rules_status"]
 
 
 class NodeRules(msgspec.Struct, frozen=True):
@@ -48,7 +48,7 @@ class RulesStatus(msgspec.Struct, frozen=True):
     nodes: Sequence[NodeRules]
 
 
-def rules_status(url: str) -> RulesStatus:
+def fetch_rules_status(url: str) -> RulesStatus:
     """Fetch the rules in force from the node at `url`, and ask every other node which version it supports."""
     with httpx2.Client(timeout=TIMEOUT_S) as http:
         info = request_json(http, f"{url}/v1/info", rest.Info)
@@ -65,8 +65,8 @@ def rules_status(url: str) -> RulesStatus:
     return RulesStatus(
         version=rules.version,
         upcoming=rules.upcoming,
-        newest=NEWEST,
-        changes=VERSIONS[NEWEST],
+        newest=NEWEST_VERSION,
+        changes=VERSIONS[NEWEST_VERSION],
         quorum=info.quorum,
         nodes=[_node_rules(number, urls.get(number, ""), infos.get(number), rules) for number in _validator_ids(info)],
     )
@@ -82,7 +82,7 @@ def _validator_ids(info: rest.Info) -> Sequence[int]:
 def _node_rules(number: int, url: str, info: rest.Info | None, rules: rest.Rules) -> NodeRules:
     if info is None:
         knows = 0
-    elif info.rules is None:  # an old release, as in `rules_status`
+    elif info.rules is None:  # an old release, as in `fetch_rules_status`
         knows = 1
     else:
         knows = info.rules.newest
@@ -96,16 +96,16 @@ def approve(home: Path, from_height: int = 0) -> RulesStatus:
     Raises Refused if a reachable validator runs a release that does not know these rules.
     """
     url = read_endpoint(home).network_url
-    status = rules_status(url)
+    status = fetch_rules_status(url)
     decided_version = status.upcoming.version if status.upcoming else status.version
-    if decided_version >= NEWEST:
+    if decided_version >= NEWEST_VERSION:
         return status
-    outdated = [str(node.server) for node in status.nodes if node.release and node.knows < NEWEST]
+    outdated = [str(node.server) for node in status.nodes if node.release and node.knows < NEWEST_VERSION]
     if outdated:
         raise Refused(
-            f"node {', '.join(outdated)} runs a release that does not know version {NEWEST} of the rules",
+            f"node {', '.join(outdated)} runs a release that does not know version {NEWEST_VERSION} of the rules",
             field="nodes",
             fix="install this release on every node first",
         )
-    file_approval(home, Upgrade(NEWEST, from_height))
-    return rules_status(url)
+    submit_approval(home, Upgrade(NEWEST_VERSION, from_height))
+    return fetch_rules_status(url)

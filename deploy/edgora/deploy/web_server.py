@@ -11,7 +11,7 @@ from typing import Any, Literal, Self
 import uvicorn
 
 from edgora.adapters.http_connections import HttpConnection
-from edgora.adapters.loopback import listener
+from edgora.adapters.loopback import describe_listener
 from edgora.wire.errors import Refused
 
 __all__ = ["App", "Message", "Receive", "Send", "Uvicorn", "WebServer", "bind_socket"]
@@ -37,7 +37,9 @@ def bind_socket(
     except OSError as error:
         sock.close()
         reason = (
-            f"is taken by {listener(port)}" if error.errno == errno.EADDRINUSE else f"cannot be used: {error.strerror}"
+            f"is taken by {describe_listener(port)}"
+            if error.errno == errno.EADDRINUSE
+            else f"cannot be used: {error.strerror}"
         )
         raise Refused(f"{host}:{port} {reason}", field=field, fix=fix) from None
     return sock

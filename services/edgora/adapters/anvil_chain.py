@@ -10,16 +10,16 @@ from pathlib import Path
 
 import httpx2
 
-from edgora.adapters.child_group import ChildGroup, Program, own_group
-from edgora.adapters.loopback import free_port, is_free, listener
+from edgora.adapters.child_group import ChildGroup, ServiceProcess, default_group
+from edgora.adapters.loopback import describe_listener, free_port, is_port_free
 from edgora.adapters.rpc_chain import RpcChain
 from edgora.wire.errors import Unavailable
 
-__all__ = ["GET_ANVIL", "Anvil", "AnvilChain", "find_anvil", "start_anvil"]
+__all__ = ["ANVIL_INSTALL_COMMAND", "Anvil", "AnvilChain", "find_anvil", "start_anvil"]
 
 AnvilChain = RpcChain  # backward compatibility
 
-GET_ANVIL = "npm install --no-save @foundry-rs/anvil@1.7.1"
+ANVIL_INSTALL_COMMAND = "npm install --no-save @foundry-rs/anvil@1.7.1"
 """The command that installs anvil where `find_anvil` looks. Run it in the folder in which Edgora is used."""
 _KEEP_STATE_SCRIPT = Path(__file__).with_name("keep_anvil.sh")
 """A wrapper script that runs anvil and keeps a complete copy of its state file, even if anvil is killed."""
@@ -47,7 +47,7 @@ def find_anvil() -> Path | None:
     return None
 
 
-class Anvil(Program):
+class Anvil(ServiceProcess):
     """A running anvil."""
 
     def stop(self) -> None:
@@ -87,9 +87,11 @@ def start_anvil(
     """
     executable = binary or find_anvil()
     if executable is None:
-        raise Unavailable("anvil was not found", fix=GET_ANVIL)
-    if port is not None and not is_free(port):  # otherwise the other process would answer instead of anvil
-        raise Unavailable(f"127.0.0.1:{port} is taken by {listener(port)}", field="port", fix="give another port")
+        raise Unavailable("anvil was not found", fix=ANVIL_INSTALL_COMMAND)
+    if port is not None and not is_port_free(port):  # otherwise the other process would answer instead of anvil
+        raise Unavailable(
+            f"127.0.0.1:{port} is taken by {describe_listener(port)}", field="port", fix="give another port"
+        )
     for _ in range(_START_ATTEMPTS):
         listen_port = port or free_port()
         command = [str(executable), "--host", "127.0.0.1", "--port", str(listen_port), "--silent", *arguments]
@@ -99,12 +101,12 @@ def start_anvil(
             command += ["--timestamp", str(timestamp_s)]
         if state is not None:
             command = ["/bin/sh", str(_KEEP_STATE_SCRIPT), str(state), *command]
-        options = (group or own_group()).options
+        options = (group or default_group()).popen_options
         stdout = subprocess.DEVNULL if state is None else subprocess.PIPE
         try:
             process = subprocess.Popen(command, stdout=stdout, stderr=subprocess.PIPE, **options)
         except OSError as error:  # EDGORA_ANVIL may name anything
-            raise Unavailable(f"{executable} cannot be started: {error.strerror}", fix=GET_ANVIL) from None
+            raise Unavailable(f"{executable} cannot be started: {error.strerror}", fix=ANVIL_INSTALL_COMMAND) from None
         anvil = Anvil(process, f"http://127.0.0.1:{listen_port}")
         deadline = time.monotonic() + timeout_s
         while process.poll() is None and time.monotonic() < deadline:

@@ -10,10 +10,10 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
-from edgora.ports.archive_store import Room, ShelfRecord
+from edgora.ports.archive_store import ArchiveRecord, RecordKind
 from edgora.wire.errors import Broken
 
-__all__ = ["ShelfDb"]
+__all__ = ["ArchiveDb"]
 
 _FILTER_LABELS = ("ue", "kernel", "state", "server")
 """The labels that a query can filter by, most selective first."""
@@ -51,16 +51,16 @@ def _open_database(path: Path | None) -> sqlite3.Connection:
 
 
 def _group_by_statement(
-    records: Iterable[tuple[Room, ShelfRecord]],
-) -> Mapping[tuple[Room, tuple[str, ...]], Sequence[_Row]]:
+    records: Iterable[tuple[RecordKind, ArchiveRecord]],
+) -> Mapping[tuple[RecordKind, tuple[str, ...]], Sequence[_Row]]:
     """Group the records by table and label names, so that each group needs one SQL statement."""
-    groups = defaultdict[tuple[Room, tuple[str, ...]], list[_Row]](list)
+    groups = defaultdict[tuple[RecordKind, tuple[str, ...]], list[_Row]](list)
     for room, record in records:
         groups[room, tuple(record.labels)].append((record.number, record.key, record.data, *record.labels.values()))
     return groups
 
 
-class ShelfDb:
+class ArchiveDb:
     """Records are found by `key`, and listed by `number`. Listings can filter by a record's labels."""
 
     def __init__(self, path: Path | None) -> None:
@@ -75,12 +75,12 @@ class ShelfDb:
                 path.with_name(path.name + suffix).unlink(missing_ok=True)
             self._db = _open_database(path)
 
-    def get(self, room: Room, key: bytes) -> bytes | None:
-        row = self._db.execute(f"SELECT data FROM {room} WHERE key = ?", (key,)).fetchone()
+    def get(self, kind: RecordKind, key: bytes) -> bytes | None:
+        row = self._db.execute(f"SELECT data FROM {kind} WHERE key = ?", (key,)).fetchone()
         return None if row is None else bytes(row[0])
 
-    def newest(
-        self, room: Room, below: int | None, limit: int, labels: Mapping[str, int | bytes] = {}
+    def list_newest(
+        self, kind: RecordKind, below: int | None, limit: int, labels: Mapping[str, int | bytes] = {}
     ) -> Sequence[tuple[int, bytes]]:
         conditions = ["number < ?"]
         values: list[int | bytes] = [_MAX_NUMBER if below is None else below]
@@ -90,10 +90,10 @@ class ShelfDb:
             any_column = " OR ".join(f"{no_index}{column} = ?" for column in columns)
             conditions.append(f"({any_column})")
             values += [labels[label]] * len(columns)
-        query = f"SELECT number, data FROM {room} WHERE {' AND '.join(conditions)} ORDER BY number DESC LIMIT ?"
+        query = f"SELECT number, data FROM {kind} WHERE {' AND '.join(conditions)} ORDER BY number DESC LIMIT ?"
         return [(number, bytes(data)) for number, data in self._db.execute(query, (*values, limit))]
 
-    def save(self, records: Iterable[tuple[Room, ShelfRecord]], summary: bytes) -> None:
+    def save(self, records: Iterable[tuple[RecordKind, ArchiveRecord]], summary: bytes) -> None:
         try:
             self._save(records, summary)
         except sqlite3.OperationalError as error:
@@ -102,7 +102,7 @@ class ShelfDb:
                 fix="make room on the disk; the node goes on where it was when it starts again",
             ) from error
 
-    def _save(self, records: Iterable[tuple[Room, ShelfRecord]], summary: bytes) -> None:
+    def _save(self, records: Iterable[tuple[RecordKind, ArchiveRecord]], summary: bytes) -> None:
         with self._db:
             self._db.execute("BEGIN")
             for (room, labels), rows in _group_by_statement(records).items():
@@ -115,8 +115,8 @@ class ShelfDb:
                 )
             self._db.execute("INSERT OR REPLACE INTO standing VALUES (1, ?)", (summary,))
 
-    def forget(self, room: Room, below: int) -> None:
-        self._db.execute(f"DELETE FROM {room} WHERE number < ?", (below,))
+    def delete_below(self, kind: RecordKind, below: int) -> None:
+        self._db.execute(f"DELETE FROM {kind} WHERE number < ?", (below,))
 
     def summary(self) -> bytes | None:
         row = self._db.execute("SELECT data FROM standing").fetchone()

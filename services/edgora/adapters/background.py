@@ -5,12 +5,12 @@ import itertools
 from collections.abc import Awaitable, Callable
 from typing import Generic, TypeVar
 
-__all__ = ["Background", "PendingRequests"]
+__all__ = ["BackgroundTasks", "PendingRequests"]
 
 T = TypeVar("T")
 
 
-class Background:
+class BackgroundTasks:
     """A set of asyncio tasks that run until they finish or `stop` cancels them."""
 
     def __init__(self) -> None:
@@ -37,7 +37,7 @@ class PendingRequests(Generic[T]):
         self._numbers = itertools.count(1)
         self._waiting: dict[int, asyncio.Future[T]] = {}
 
-    async def ask(self, send: Callable[[int], None]) -> T:
+    async def request(self, send: Callable[[int], None]) -> T:
         """Call `send` with a new request number and wait for the response with that number."""
         number = next(self._numbers) % 2**32  # wraps, to fit a fixed-size field
         response: asyncio.Future[T] = asyncio.get_running_loop().create_future()
@@ -58,7 +58,7 @@ class PendingRequests(Generic[T]):
         else:
             future.set_result(answer)
 
-    def fail(self, error: Exception) -> None:
+    def fail_all(self, error: Exception) -> None:
         """Fail all pending requests with `error`, for example because the connection is lost."""
         for number in self._waiting:
             self.resolve(number, error)

@@ -13,15 +13,20 @@ from pathlib import Path
 from typing import Any
 
 from edgora.adapters.durable import write_file
-from edgora.ports.blobs import Room, Stored
+from edgora.ports.blobs import StorageArea, Stored
 from edgora.wire.errors import TooMany
 
 __all__ = ["DEFAULT_QUOTA", "BlobFiles"]
 
 GIB = 1024**3
-DEFAULT_QUOTA: Mapping[Room, int] = {Room.MODULES: GIB, Room.INPUTS: 4 * GIB, Room.RESULTS: 4 * GIB, Room.LOGS: GIB}
+DEFAULT_QUOTA: Mapping[StorageArea, int] = {
+    StorageArea.MODULES: GIB,
+    StorageArea.INPUTS: 4 * GIB,
+    StorageArea.RESULTS: 4 * GIB,
+    StorageArea.LOGS: GIB,
+}
 """The disk quota for each kind of blob, in bytes."""
-SMALL = 64 * 1024
+MAX_ROW_OCTETS = 64 * 1024
 """Blobs of up to this many bytes are stored as rows. Stores from earlier releases hold them as files."""
 
 
@@ -59,13 +64,13 @@ class _Connection:
 class BlobFiles:
     """`ports.blobs.Blobs` in a folder. Any thread may read while one thread writes."""
 
-    def __init__(self, folder: Path, quota: Mapping[Room, int] | None = None) -> None:
+    def __init__(self, folder: Path, quota: Mapping[StorageArea, int] | None = None) -> None:
         """`quota` limits the bytes of each kind of blob: above it, `put` raises TooMany.
 
         It is kept for backward compatibility. A node passes none, and counts its own quota.
         """
         self._folder, self._quota = folder, quota
-        for room in Room:
+        for room in StorageArea:
             room_folder = folder / room
             room_folder.mkdir(parents=True, exist_ok=True)
             for unfinished in room_folder.glob("*.*"):  # only unfinished files have a suffix
@@ -74,17 +79,17 @@ class BlobFiles:
         self._writer = _Connection(folder / "small.sqlite")
         self._reader = _Connection(folder / "small.sqlite")
 
-    def _path(self, room: Room, key: bytes) -> Path:
+    def _path(self, room: StorageArea, key: bytes) -> Path:
         return self._folder / room / key.hex()
 
-    def put(self, room: Room, key: bytes, data: bytes, *, durable: bool = True) -> None:
+    def put(self, room: StorageArea, key: bytes, data: bytes, *, durable: bool = True) -> None:
         if self._quota is not None:
             used = sum(blob.octets for blob in self.all(room) if blob.key != key)
             if used + len(data) > self._quota[room]:
                 raise TooMany(f"the store for {room} is full ({self._quota[room]} octets)", retry_after_s=60)
         # The key may exist in the other form, as a file or as a row. Each branch deletes that copy last.
         path = self._path(room, key)
-        if len(data) <= SMALL:
+        if len(data) <= MAX_ROW_OCTETS:
             row = (room, key, time.time_ns() // 1_000_000, data)
             self._writer.write("INSERT OR REPLACE INTO small VALUES (?, ?, ?, ?)", *row, durable=durable)
             path.unlink(missing_ok=True)
@@ -97,7 +102,7 @@ class BlobFiles:
             temporary.replace(path)
         self._writer.write("DELETE FROM small WHERE key = ? AND room = ?", key, room)
 
-    def get(self, room: Room, key: bytes) -> bytes | None:
+    def get(self, room: StorageArea, key: bytes) -> bytes | None:
         for (data,) in self._reader.read("SELECT data FROM small WHERE key = ? AND room = ?", key, room):
             return bytes(data)
         try:
@@ -105,10 +110,10 @@ class BlobFiles:
         except FileNotFoundError:
             return None
 
-    def has(self, room: Room, key: bytes) -> bool:
-        return self.octets(room, key) is not None
+    def has(self, room: StorageArea, key: bytes) -> bool:
+        return self.size_of(room, key) is not None
 
-    def octets(self, room: Room, key: bytes) -> int | None:
+    def size_of(self, room: StorageArea, key: bytes) -> int | None:
         for (octets,) in self._reader.read("SELECT length(data) FROM small WHERE key = ? AND room = ?", key, room):
             return int(octets)
         try:
@@ -116,11 +121,11 @@ class BlobFiles:
         except FileNotFoundError:
             return None
 
-    def delete(self, room: Room, key: bytes) -> None:
+    def delete(self, room: StorageArea, key: bytes) -> None:
         self._writer.write("DELETE FROM small WHERE key = ? AND room = ?", key, room)
         self._path(room, key).unlink(missing_ok=True)
 
-    def all(self, room: Room) -> Iterable[Stored]:
+    def all(self, room: StorageArea) -> Iterable[Stored]:
         for row in self._reader.read("SELECT key, length(data), stored_ms FROM small WHERE room = ?", room):
             yield Stored(*row)
         for file in sorted((self._folder / room).iterdir()):

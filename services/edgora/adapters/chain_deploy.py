@@ -10,7 +10,7 @@ from pathlib import Path
 
 import msgspec
 
-from edgora.contracts import Parameters, expected_code, initcode
+from edgora.contracts import ContractParameters, expected_code, initcode
 from edgora.crypto.sign import SigningKey
 from edgora.ports.chain import Chain
 from edgora.wire.errors import Conflict, NotFound, Refused, WireError
@@ -19,8 +19,8 @@ from edgora.wire.settlement import market_address
 
 __all__ = [
     "Deployment",
-    "check_chain",
     "check_deployment",
+    "check_evm_version",
     "deploy_settlement",
     "describe_deployment",
     "read_deployment",
@@ -52,7 +52,7 @@ class Deployment(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         return bytes.fromhex(self.address[2:])
 
 
-def describe_deployment(parameters: Parameters, chain_id: int, address: bytes, code_hash: bytes) -> Deployment:
+def describe_deployment(parameters: ContractParameters, chain_id: int, address: bytes, code_hash: bytes) -> Deployment:
     """Return the `Deployment` of an existing contract with these parameters. Its `block` is 0."""
     return Deployment(
         address="0x" + address.hex(),
@@ -85,7 +85,7 @@ async def deploy_settlement(
     Raises Refused if the chain's EVM version is too old. Raises Conflict if the address holds other code, or if the
     deployer has sent a transaction before. Raises RuleRefused if the constructor rejects the parameters.
     """
-    parameters = Parameters(
+    parameters = ContractParameters(
         tuple(validators), consortium_id, genesis_id, lambda_bps, exit_delay_s, min_stake, unbond_delay_s
     )
     chain_id = await chain.chain_id()
@@ -93,9 +93,9 @@ async def deploy_settlement(
     code_hash = keccak(expected_code(parameters, chain_id, deployer_key.address))
     deployment = describe_deployment(parameters, chain_id, address, code_hash)
     if await chain.code_hash(address) is None:
-        await check_chain(chain)
+        await check_evm_version(chain)
         # An interrupted run may have left a deployment pending; a second one would cost the gas again.
-        await chain.quiet(deployer_key.address)
+        await chain.wait_for_pending(deployer_key.address)
     if await chain.code_hash(address) is None:  # still missing after that wait
         mined = await chain.deploy(deployer_key, initcode(parameters))
         if mined.contract == address:
@@ -111,7 +111,7 @@ async def deploy_settlement(
     return deployment
 
 
-async def check_chain(chain: Chain) -> None:
+async def check_evm_version(chain: Chain) -> None:
     """Raise Refused if the chain's EVM version is too old for the contract."""
     if not await chain.has_transient_storage():
         raise Refused(

@@ -6,19 +6,19 @@ all of its parameters, so the result does not depend on the sender.
 
 import msgspec
 
-from edgora.adapters.chain_deploy import Deployment, check_chain, check_deployment, describe_deployment
+from edgora.adapters.chain_deploy import Deployment, check_deployment, check_evm_version, describe_deployment
 from edgora.contracts import regions
 from edgora.crypto.sign import SigningKey
 from edgora.ports.chain import Chain
 from edgora.wire.errors import Conflict, NotFound, RuleRefused
 from edgora.wire.hashing import keccak
-from edgora.wire.region import Parameters, region_address, region_code
+from edgora.wire.region import ContractParameters, region_address, region_code
 from edgora.wire.settlement import market_address
 
-__all__ = ["begin_region"]
+__all__ = ["ensure_region"]
 
 
-async def begin_region(chain: Chain, key: SigningKey, shared: bytes, parameters: Parameters) -> Deployment:
+async def ensure_region(chain: Chain, key: SigningKey, shared: bytes, parameters: ContractParameters) -> Deployment:
     """Create a region of the shared contract at the address `shared`, unless the region already exists.
 
     If the shared contract is missing and the first transaction of `key` would create it at `shared`, it is deployed
@@ -29,10 +29,10 @@ async def begin_region(chain: Chain, key: SigningKey, shared: bytes, parameters:
     code_hash = keccak(region_code(shared, parameters) + regions().runtime)
     deployment = describe_deployment(parameters, await chain.chain_id(), address, code_hash)
     if await chain.code_hash(address) is None:
-        await chain.quiet(key.address)  # an interrupted run may have left its transaction pending
+        await chain.wait_for_pending(key.address)  # an interrupted run may have left its transaction pending
         await _ensure_shared_contract(chain, key, shared)
         try:
-            mined = await chain.begin(key, shared, parameters)
+            mined = await chain.create_region(key, shared, parameters)
         except RuleRefused:
             if await chain.code_hash(address) is None:
                 raise
@@ -47,7 +47,7 @@ async def _ensure_shared_contract(chain: Chain, key: SigningKey, shared: bytes) 
     """Deploy the shared contract if it is missing and `key` can create it at `shared`. Then check its code hash."""
     code_hash = await chain.code_hash(shared)
     if code_hash is None and shared == market_address(key.address):  # where the key's first transaction deploys
-        await check_chain(chain)
+        await check_evm_version(chain)
         await chain.deploy(key, regions().bytecode)
         code_hash = await chain.code_hash(shared)
     if code_hash is None:

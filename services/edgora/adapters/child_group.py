@@ -11,7 +11,7 @@ import subprocess
 from functools import cache
 from typing import Any, Self
 
-__all__ = ["ChildGroup", "Program", "own_group"]
+__all__ = ["ChildGroup", "ServiceProcess", "default_group"]
 
 _GUARD_SCRIPT = 'trap "" TERM INT HUP; read -r _ || { kill -TERM 0; sleep 40; kill -KILL 0; }'
 """A line on stdin means a clean exit. On EOF the group gets SIGTERM, and SIGKILL 40 s later."""
@@ -30,7 +30,11 @@ class ChildGroup:
             process_group=0,
         )
         self.id = self._guard.pid
-        self.options: dict[str, Any] = {"process_group": self.id, "pass_fds": pass_fds, "stdin": subprocess.DEVNULL}
+        self.popen_options: dict[str, Any] = {
+            "process_group": self.id,
+            "pass_fds": pass_fds,
+            "stdin": subprocess.DEVNULL,
+        }
         """Keyword arguments for `subprocess.Popen` and for asyncio's subprocess functions."""
 
     def close(self) -> None:
@@ -40,14 +44,14 @@ class ChildGroup:
 
 
 @cache
-def own_group() -> ChildGroup:
+def default_group() -> ChildGroup:
     """Return this process's default group, for children that have no group of their own."""
     group = ChildGroup()
     atexit.register(group.close)
     return group
 
 
-class Program:
+class ServiceProcess:
     """A child process that serves at `url`, on 127.0.0.1. Leaving the `with` block stops that one process."""
 
     def __init__(self, process: "subprocess.Popen[bytes]", url: str) -> None:
@@ -58,7 +62,7 @@ class Program:
     def pid(self) -> int:
         return self._process.pid
 
-    def status(self) -> int | None:
+    def exit_status(self) -> int | None:
         """Return the exit status, or None while the process runs."""
         return self._process.poll()
 

@@ -15,7 +15,7 @@ from edgora.wire.errors import RuleRefused
 from edgora.wire.hashing import keccak
 from edgora.wire.market import ChainFact, Fact
 
-__all__ = ["Interface", "Log", "facts", "interface"]
+__all__ = ["Interface", "Log", "facts_from_logs", "interface"]
 
 _SELECTOR_OCTETS = 4
 """Calldata and revert data begin with a selector of this length, which names the function or the error."""
@@ -111,7 +111,7 @@ def _build_fact(name: str, values: Sequence[Any]) -> Fact | None:
     return fact
 
 
-def facts(logs: Sequence[Log]) -> list[FoundFact]:
+def facts_from_logs(logs: Sequence[Log]) -> list[FoundFact]:
     """Return the facts in `logs`, which must cover whole transactions in chain order.
 
     A batch charges sections (a UE's deposit) and locks (money locked for one task). The contract emits an event for

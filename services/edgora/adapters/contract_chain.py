@@ -12,7 +12,7 @@ from typing import Any
 import msgspec
 import rlp
 
-from edgora.adapters.contract_abi import Interface, Log, facts, interface
+from edgora.adapters.contract_abi import Interface, Log, facts_from_logs, interface
 from edgora.crypto.sign import SigningKey
 from edgora.ports.chain import AccountView, ChainBlock, EarnedView, FoundFact, HeadView, LockView, Mined, ServerView
 from edgora.released import released_call
@@ -21,23 +21,23 @@ from edgora.wire.hashing import keccak
 from edgora.wire.ledger import Certificate, Header, ReceiptProof
 from edgora.wire.members import Handover, members_hash
 from edgora.wire.pbft import SignedVote
-from edgora.wire.region import Parameters, shared_code
+from edgora.wire.region import ContractParameters, shared_contract_of
 from edgora.wire.settlement import certificate_arguments, epoch_arguments, exact_quorum
-from edgora.wire.units import NOBODY
+from edgora.wire.units import ZERO_ADDRESS
 
 __all__ = [
-    "REFUND_GAS",
+    "PAYOUT_GAS_LIMIT",
     "ContractChain",
     "Interface",
     "Log",
     "Reverted",
+    "decode_transaction",
     "interface",
-    "signed_fields",
     "signed_transaction",
 ]
 
 
-REFUND_GAS = 100_000
+PAYOUT_GAS_LIMIT = 100_000
 """The gas limit of a call that pays an address.
 
 If the address has code, that code runs at the sender's expense. Even a user's own address can have code (EIP-7702).
@@ -60,7 +60,7 @@ def signed_transaction(key: SigningKey, fields: Mapping[str, Any]) -> bytes:
     return _EIP_1559_TYPE + bytes(rlp.encode([*body, y_parity, int.from_bytes(r, "big"), int.from_bytes(s, "big")]))
 
 
-def signed_fields(raw: bytes) -> dict[str, Any]:
+def decode_transaction(raw: bytes) -> dict[str, Any]:
     """Decode the fields of a transaction that `signed_transaction` made."""
     chain_id, nonce, tip, fee, gas, to, value, data, *_ = rlp.decode(raw[1:])
     numbers = {
@@ -90,7 +90,7 @@ class ContractChain(ABC):
     # ---- primitives
 
     @abstractmethod
-    async def _call(self, data: bytes, sender: bytes = NOBODY, wei: int = 0) -> bytes:
+    async def _call(self, data: bytes, sender: bytes = ZERO_ADDRESS, wei: int = 0) -> bytes:
         """Run a read-only call against the latest block and return its output. Raises RuleRefused on a revert."""
 
     @abstractmethod
@@ -128,7 +128,7 @@ class ContractChain(ABC):
 
     # ---- defaults for an in-process chain
 
-    async def final(self) -> int | None:
+    async def finalised_block(self) -> int | None:
         return None
 
     async def has_transient_storage(self) -> bool:
@@ -156,23 +156,23 @@ class ContractChain(ABC):
 
     async def code_hash(self, address: bytes) -> bytes | None:
         code = await self._code(address)
-        shared = shared_code(code)
+        shared = shared_contract_of(code)
         if shared is not None:  # a region: its hash also covers the shared contract that it delegates to
             code += await self._code(shared)
         return keccak(code) if code else None
 
     async def events(self, from_block: int, to_block: int) -> Sequence[FoundFact]:
-        return facts(await self._logs(from_block, to_block))
+        return facts_from_logs(await self._logs(from_block, to_block))
 
     # ---- sends
 
-    async def quiet(self, sender: bytes) -> None:
+    async def wait_for_pending(self, sender: bytes) -> None:
         del sender  # no transaction stays pending on a chain that mines at once
 
     async def deploy(self, key: SigningKey, initcode: bytes) -> Mined:
         return await self._send(key, None, initcode)
 
-    async def begin(self, key: SigningKey, shared: bytes, parameters: Parameters) -> Mined:
+    async def create_region(self, key: SigningKey, shared: bytes, parameters: ContractParameters) -> Mined:
         validators, *terms = parameters
         return await self._send(key, shared, interface().call("begin", b"".join(validators), *terms))
 
@@ -183,7 +183,7 @@ class ContractChain(ABC):
         return await self.transact(key, "open", offer, deadline_s, wei=wei)
 
     async def refund(self, key: SigningKey, ue: bytes, offer: bytes) -> Mined:
-        return await self._send(key, self.market, interface().call("refund", ue, offer), most_gas=REFUND_GAS)
+        return await self._send(key, self.market, interface().call("refund", ue, offer), most_gas=PAYOUT_GAS_LIMIT)
 
     async def request_exit_for(self, key: SigningKey, ue: bytes, valid_until_s: int, signature: bytes) -> Mined:
         return await self.transact(key, "requestExitFor", ue, valid_until_s, signature)
@@ -194,7 +194,7 @@ class ContractChain(ABC):
         return await self.transact(key, "requestMoveFor", ue, region, valid_until_s, signature)
 
     async def finish_exit(self, key: SigningKey, ue: bytes) -> Mined:
-        return await self._send(key, self.market, interface().call("finishExit", ue), most_gas=REFUND_GAS)
+        return await self._send(key, self.market, interface().call("finishExit", ue), most_gas=PAYOUT_GAS_LIMIT)
 
     async def register(self, key: SigningKey, owner: bytes, meta_hash: bytes, stake: int) -> Mined:
         return await self.transact(key, "register", owner, meta_hash, wei=stake)
@@ -275,12 +275,12 @@ class ContractChain(ABC):
         (id_plus_one,) = await self._call_view("serverOf", signer)  # 0 means "not registered"
         return id_plus_one - 1 if id_plus_one else None
 
-    async def id_for(self, signer: bytes, stake: int) -> int:
+    async def offered_id(self, signer: bytes, stake: int) -> int:
         call = interface().call("register", signer, bytes(32))  # the key document's hash does not affect the id
         (server,) = interface().result("register", await self._call(call, signer, stake))  # a dry run
         return int(server)
 
-    async def burnt(self) -> int:
+    async def burnt_wei(self) -> int:
         _server_count, burnt_wei = await self._call_view("counters")
         return int(burnt_wei)
 

@@ -4,13 +4,13 @@ import asyncio
 import socket
 from urllib.parse import urlsplit
 
-__all__ = ["connect", "server_of"]
+__all__ = ["connect", "url_origin"]
 
 _TIMEOUT_S = 4.0
 """The connect timeout. It is long enough to survive the loss of the first two packets."""
 
 
-def server_of(url: str) -> str:
+def url_origin(url: str) -> str:
     """Return the scheme, host and port of an HTTP URL, without password, path or query. Empty if the URL is invalid."""
     try:
         parts = urlsplit(url.strip())
@@ -21,7 +21,7 @@ def server_of(url: str) -> str:
     return f"{parts.scheme}://{host_and_port}" if valid else ""
 
 
-async def connect(host: str, port: int, turn: int = 0) -> socket.socket:
+async def connect(host: str, port: int, attempt: int = 0) -> socket.socket:
     """Open a TCP connection and return its socket. Raises ConnectionError.
 
     `attempt` selects one of the host's addresses. Increase it with each retry, because IPv6 may fail where IPv4 works.
@@ -32,7 +32,7 @@ async def connect(host: str, port: int, turn: int = 0) -> socket.socket:
         addresses = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError) as error:
         raise ConnectionError(f"the name {host} has no address here ({error})") from None
-    family, kind, protocol, _, address = addresses[turn % len(addresses)]
+    family, kind, protocol, _, address = addresses[attempt % len(addresses)]
     sock = socket.socket(family, kind, protocol)
     try:
         sock.setblocking(False)

@@ -8,7 +8,7 @@ import fcntl
 import os
 from pathlib import Path
 
-__all__ = ["durability", "reserve", "sync", "sync_directory", "write_file"]
+__all__ = ["describe_durability", "preallocate", "sync", "sync_directory", "write_file"]
 
 _UNSUPPORTED = frozenset((errno.EINVAL, errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY))
 
@@ -50,7 +50,7 @@ def write_file(path: Path, content: bytes) -> None:
     sync_directory(path.parent)
 
 
-def reserve(descriptor: int, octets: int) -> None:
+def preallocate(descriptor: int, octets: int) -> None:
     """Set the size of a new file, and preallocate its disk space if the system supports that."""
     if hasattr(os, "posix_fallocate"):
         try:
@@ -63,7 +63,7 @@ def reserve(descriptor: int, octets: int) -> None:
     os.ftruncate(descriptor, octets)
 
 
-def durability() -> str:
+def describe_durability() -> str:
     """Describe for the user which sync call this system uses and which failures the data survives."""
     if hasattr(fcntl, "F_FULLFSYNC"):
         return "by F_FULLFSYNC, which outlasts a power cut"

@@ -22,7 +22,7 @@ from edgora.crypto.sign import SigningKey
 from edgora.ports.chain import ChainBlock, Mined
 from edgora.wire.errors import Refused, RuleRefused
 from edgora.wire.hashing import keccak
-from edgora.wire.units import NOBODY
+from edgora.wire.units import ZERO_ADDRESS
 
 __all__ = ["EvmChain"]
 
@@ -101,7 +101,7 @@ class EvmChain(ContractChain):
 
     # ---- primitives of ContractChain
 
-    async def _call(self, data: bytes, sender: bytes = NOBODY, wei: int = 0) -> bytes:
+    async def _call(self, data: bytes, sender: bytes = ZERO_ADDRESS, wei: int = 0) -> bytes:
         return await self._in_evm_thread(self._dry_run, data, sender, wei)
 
     async def _logs(self, from_block: int, to_block: int) -> Sequence[Log]:

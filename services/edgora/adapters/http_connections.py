@@ -11,17 +11,17 @@ from ipaddress import IPv6Address, IPv6Network
 
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
-__all__ = ["HttpConnection", "network_of"]
+__all__ = ["HttpConnection", "client_key"]
 
 HEAD_SECONDS = 15.0
 """The timeout for a request's headers, counted from the connection's opening or the request's first byte."""
-HEAD_OCTETS = 64 * 1024
+MAX_HEADER_OCTETS = 64 * 1024
 """The limit on consecutive bytes outside a body: path, headers and trailers."""
 TAKE_SECONDS = 30.0
 """How long a client may leave a pending response unread before its connection is aborted."""
 
 
-def network_of(host: str) -> str:
+def client_key(host: str) -> str:
     """Return the key that identifies a client: its IPv4 address, or its IPv6 /64 network, which one client controls."""
     if ":" not in host:
         return host
@@ -50,7 +50,7 @@ class HttpConnection(HttpToolsProtocol):
     proxy.
     """
 
-    held = Counter[str]()
+    open_per_client = Counter[str]()
     """The number of open connections per client, shared by all instances."""
     _head_octets = 0
     """Consecutive bytes received outside a body. Body data resets it, as does the end of headers or a request."""
@@ -59,26 +59,26 @@ class HttpConnection(HttpToolsProtocol):
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
-        self._client_key = network_of(self.client[0]) if self.client else "127.0.0.1"
-        self.held[self._client_key] += 1
+        self._client_key = client_key(self.client[0]) if self.client else "127.0.0.1"
+        self.open_per_client[self._client_key] += 1
         is_loopback = self._client_key.startswith(("127.", "::1"))
-        if self.held[self._client_key] > _most_of_one() and not is_loopback:
+        if self.open_per_client[self._client_key] > _most_of_one() and not is_loopback:
             transport.abort()
         else:
             self._start_header_timer()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._stop_header_timer()
-        self.held[self._client_key] -= 1
-        if not self.held[self._client_key]:
-            del self.held[self._client_key]
+        self.open_per_client[self._client_key] -= 1
+        if not self.open_per_client[self._client_key]:
+            del self.open_per_client[self._client_key]
         super().connection_lost(exc)
         self._stop_write_timer()
 
     def data_received(self, data: bytes) -> None:
         self._head_octets += len(data)
         super().data_received(data)
-        if self._head_octets > HEAD_OCTETS:
+        if self._head_octets > MAX_HEADER_OCTETS:
             self.transport.abort()
 
     def on_message_begin(self) -> None:

@@ -5,10 +5,10 @@ from typing import TypeVar
 import httpx2
 import msgspec
 
-from edgora.adapters.dial import server_of
+from edgora.adapters.dial import url_origin
 from edgora.ports.faults import FaultList, FaultOrder, NodeFault
 from edgora.wire.errors import Refused, Unavailable
-from edgora.wire.problems import error_of
+from edgora.wire.problems import error_from_problem
 from edgora.wire.rest import Problem
 
 __all__ = ["HttpFaults"]
@@ -24,7 +24,7 @@ class HttpFaults:
 
     def __init__(self, url: str, transport: httpx2.AsyncBaseTransport | None = None) -> None:
         """`url` is the server's base URL; Refused is raised if it is invalid. A `transport` of None means TCP."""
-        if not server_of(url):
+        if not url_origin(url):
             raise Refused(f"board {url!r} is not a URL", field="board", fix="give it as http://127.0.0.1:8080")
         self._url = f"{url.rstrip('/')}/faults"
         self._transport = transport
@@ -54,4 +54,4 @@ class HttpFaults:
             raise Unavailable(f"{self._url} answers with HTTP {reply.status_code}, and not as a board does") from None
         if problem.code == "http_404":  # no such route: this board cannot cause faults
             raise Refused("this platform's scenario does not allow faults", field="faults.allowed")
-        raise error_of(problem)
+        raise error_from_problem(problem)

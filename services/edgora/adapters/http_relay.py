@@ -11,7 +11,7 @@ import httpx2
 
 from edgora.wire.errors import Unavailable
 
-__all__ = ["HttpRelay", "Relayed"]
+__all__ = ["HttpRelay", "UpstreamResponse"]
 
 _REQUEST_HEADERS = ("content-type", "content-length", "idempotency-key", "last-event-id", "if-none-match", "x-real-ip")
 """The request headers that are forwarded. Others apply to one connection only, or would reveal too much."""
@@ -30,12 +30,12 @@ class NoAnswer(Unavailable):
 
 
 @dataclass(frozen=True, slots=True)
-class Relayed:
+class UpstreamResponse:
     """An upstream response whose body has not been read yet."""
 
     status: int
     headers: Mapping[str, str]
-    octets: AsyncIterator[bytes]
+    body: AsyncIterator[bytes]
 
 
 class HttpRelay:
@@ -47,9 +47,9 @@ class HttpRelay:
         self._http = httpx2.AsyncClient(transport=transport, timeout=_TIMEOUT_S, limits=limits, trust_env=False)
 
     @asynccontextmanager
-    async def ask(
+    async def forward(
         self, method: str, url: str, headers: Mapping[str, str], body: AsyncIterator[bytes] | None
-    ) -> AsyncIterator[Relayed]:
+    ) -> AsyncIterator[UpstreamResponse]:
         """Forward a request and yield the response. Raises NoAnswer if the server does not respond."""
         request_headers = {name: headers[name] for name in _REQUEST_HEADERS if name in headers}
         request_headers["accept-encoding"] = "identity"
@@ -60,7 +60,7 @@ class HttpRelay:
             raise NoAnswer(f"{request.url.host}:{request.url.port} does not answer: {type(error).__name__}") from None
         try:
             response_headers = {name: response.headers[name] for name in _RESPONSE_HEADERS if name in response.headers}
-            yield Relayed(response.status_code, response_headers, _body_chunks(response))
+            yield UpstreamResponse(response.status_code, response_headers, _body_chunks(response))
         finally:
             await response.aclose()
 

@@ -4,10 +4,10 @@ import sqlite3
 import threading
 from pathlib import Path
 
-__all__ = ["NodeDb"]
+__all__ = ["JournalDb"]
 
 
-class NodeDb:
+class JournalDb:
     """Implements `ports.journal.Journal`. If `path` is None, the journal is kept in memory."""
 
     def __init__(self, path: Path | None) -> None:
@@ -29,3 +29,6 @@ class NodeDb:
     def close(self) -> None:
         with self._lock:
             self._db.close()
+
+
+NodeDb = JournalDb  # backward compatibility

@@ -15,10 +15,10 @@ from typing import Any, cast
 import httpx2
 
 from edgora.adapters.contract_abi import interface
-from edgora.adapters.dial import server_of
+from edgora.adapters.dial import url_origin
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
 
-__all__ = ["Behind", "Busy", "JsonRpc", "NonceTaken", "Underpriced", "rpc_exception"]
+__all__ = ["JsonRpc", "NodeBehind", "NonceTaken", "RateLimited", "Underpriced", "rpc_exception"]
 
 _FIRST_BACKOFF_S = 0.5
 _MAX_BACKOFF_S = 30.0
@@ -28,13 +28,13 @@ _LIMIT_CODES = frozenset((-32005, -32007))
 """The error codes of a provider's limits. Only the message tells a rate limit from other limits."""
 
 
-class Busy(Unavailable):
+class RateLimited(Unavailable):
     """The provider's rate limit was hit. `requested_wait_s` is the wait that the provider asked for, or 0."""
 
-    after_s = 0.0
+    requested_wait_s = 0.0
 
 
-class Behind(Unavailable):
+class NodeBehind(Unavailable):
     """The Ethereum node has not yet seen or indexed the requested block or transaction."""
 
 
@@ -65,7 +65,7 @@ _ERROR_PATTERNS: tuple[tuple[re.Pattern[str], type[EdgoraError]], ...] = (
             "sync is still in progress",
             "is syncing",
         ),
-        Behind,
+        NodeBehind,
     ),
     (_any_of("nonce too low", "oldnonce", "replacement", "could not replace"), NonceTaken),
     (
@@ -94,8 +94,8 @@ def rpc_exception(method: str, error: Mapping[str, Any], status: int = 200) -> E
     """Convert the `error` object of a JSON-RPC response to an exception. `status` is the HTTP status."""
     code, message, data = error.get("code"), str(error.get("message", "")), error.get("data")
     if HTTPStatus.TOO_MANY_REQUESTS in {status, code} or (code in _LIMIT_CODES and _RATE_LIMITED.search(message)):
-        rate_limited = Busy(f"the chain's provider limits requests: {message}")
-        rate_limited.after_s = float(data.get("backoff_seconds", 0)) if isinstance(data, Mapping) else 0.0
+        rate_limited = RateLimited(f"the chain's provider limits requests: {message}")
+        rate_limited.requested_wait_s = float(data.get("backoff_seconds", 0)) if isinstance(data, Mapping) else 0.0
         return rate_limited
     if (revert_data := _revert_data(code, message, data)) is not None:
         return interface().refusal(revert_data)
@@ -116,7 +116,7 @@ class JsonRpc:
     ) -> None:
         self.url = url
         self._sleep = sleep
-        self.name = server_of(url)
+        self.origin = url_origin(url)
         """The URL's scheme, host and port, for error messages.
 
         Those messages are public in /v1/status, and the rest of the URL may contain the user's API key.
@@ -133,7 +133,7 @@ class JsonRpc:
 
         Raises Unavailable, RuleRefused for a revert, or Refused with the node's message.
         """
-        if not self.name:
+        if not self.origin:
             raise Refused("the chain's URL is not an HTTP URL", field="rpc", fix="give it as http://127.0.0.1:8545")
         backoff_s = _FIRST_BACKOFF_S
         while True:
@@ -141,12 +141,12 @@ class JsonRpc:
                 pass
             try:
                 return await self._post(method, params)
-            except (Busy, Behind) as error:
+            except (RateLimited, NodeBehind) as error:
                 tries -= 1
-                requested_s = error.after_s if isinstance(error, Busy) else 0.0
+                requested_s = error.requested_wait_s if isinstance(error, RateLimited) else 0.0
                 if tries <= 0 or requested_s > _MAX_BACKOFF_S:
                     raise
-                if isinstance(error, Busy):
+                if isinstance(error, RateLimited):
                     async with self._backoff_lock:
                         await self._sleep(max(backoff_s, requested_s))
                 else:
@@ -158,7 +158,7 @@ class JsonRpc:
         try:
             reply = await self._http.post(self.url, json=call)
         except httpx2.HTTPError as error:
-            raise Unavailable(f"the chain at {self.name} does not answer {method}: {error!r}") from error
+            raise Unavailable(f"the chain at {self.origin} does not answer {method}: {error!r}") from error
         try:
             body = reply.json()
         except ValueError:
@@ -167,7 +167,7 @@ class JsonRpc:
             if reply.status_code in {HTTPStatus.REQUEST_ENTITY_TOO_LARGE, HTTPStatus.TOO_MANY_REQUESTS}:
                 raise rpc_exception(method, {"message": reply.reason_phrase}, reply.status_code)
             raise Unavailable(
-                f"the chain at {self.name} answers {method} with HTTP {reply.status_code} and no JSON-RPC"
+                f"the chain at {self.origin} answers {method} with HTTP {reply.status_code} and no JSON-RPC"
             )
         rpc_error = cast("Mapping[str, Any] | None", body.get("error"))
         if rpc_error is None:

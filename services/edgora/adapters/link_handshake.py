@@ -66,7 +66,7 @@ class Handshake:
         self._domain = identity.genesis.ledger_domain()
         self._genesis_id = identity.genesis.id
 
-    def hello(self, traffic: TrafficClass) -> bytes:
+    def hello_frame(self, traffic: TrafficClass) -> bytes:
         """Return the HELLO frame for a connection of this traffic class."""
         expires_ms = self._clock.now_ms() + _STATEMENT_VALIDITY_MS
         key = self._identity.signing_key
@@ -76,7 +76,7 @@ class Handshake:
         )
         return frame(Kind.HELLO, encode(Hello(_VERSION, self._genesis_id, epoch, traffic, self._boot_nonce, statement)))
 
-    def objection(self, validator: bytes, key: bytes, hello: Hello, traffic: TrafficClass) -> str | None:
+    def rejection_reason(self, validator: bytes, key: bytes, hello: Hello, traffic: TrafficClass) -> str | None:
         """Check a HELLO from the validator with this address and link key. Return why it is invalid, or None."""
         if hello.version != _VERSION:
             return f"speaks link version {hello.version}, we speak {_VERSION}"

@@ -15,7 +15,7 @@ class Connection:
 
     def __init__(self, stream: Stream, traffic: TrafficClass, now: float) -> None:
         self.stream, self.traffic = stream, traffic
-        self.wake = asyncio.Event()
+        self.wake_writer = asyncio.Event()
         """Wakes the writer task, when frames are queued or the connection closes."""
         self.heard_at = self.sent_at = now
         """When the last frame was received, and when the last one was written."""
@@ -28,7 +28,7 @@ class Connection:
         """
         self.closed = True
         self.stream.close()
-        self.wake.set()
+        self.wake_writer.set()
 
 
 class Peer:
@@ -38,15 +38,15 @@ class Peer:
         self.index, self.address, self.link_key = index, address, link_key
         self.queue = EgressQueue()
         self.connections: dict[TrafficClass, Connection] = {}
-        self.nonce = 0
+        self.boot_nonce = 0
         """The number that the peer drew at its start, as its current connections report it."""
         self.heard_at: float | None = None
-        self.refused = ""
+        self.failure_reason = ""
         """Why the latest connection failed or was cut. A new connection clears it."""
         self.banned_until = 0.0
-        self.calls = PendingRequests[bytes]()
+        self.pending_requests = PendingRequests[bytes]()
         """Our requests that the peer has not answered yet."""
-        self.serving = 0
+        self.requests_in_progress = 0
         """The number of the peer's requests that we are still answering."""
 
     def close(self) -> None:

@@ -7,7 +7,7 @@ retransmits after a partition. A cut connection therefore stays open until one o
 import asyncio
 import contextlib
 
-from edgora.adapters.background import Background
+from edgora.adapters.background import BackgroundTasks
 from edgora.adapters.loopback import free_port
 
 __all__ = ["Direction", "LinkRelay"]
@@ -25,14 +25,14 @@ class Direction:
         self._uncut = asyncio.Event()
         self._uncut.set()
 
-    def set(self, *, cut: bool, delay_s: float = 0.0) -> None:
+    def set_faults(self, *, cut: bool, delay_s: float = 0.0) -> None:
         self.delay_s = delay_s
         if cut:
             self._uncut.clear()
         else:
             self._uncut.set()
 
-    async def open(self) -> None:
+    async def wait_until_uncut(self) -> None:
         """Wait until this direction is not cut."""
         await self._uncut.wait()
 
@@ -43,9 +43,9 @@ class LinkRelay:
     def __init__(self, host: str, port: int) -> None:
         """`host` and `port` are the target address."""
         self.port = free_port()
-        self.there, self.back = Direction(), Direction()
+        self.to_target, self.from_target = Direction(), Direction()
         self._target = (host, port)
-        self._background = Background()
+        self._background = BackgroundTasks()
         self._server: asyncio.Server | None = None
 
     async def start(self) -> None:
@@ -61,16 +61,16 @@ class LinkRelay:
 
     async def _relay(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.closing(writer):
-            await self.there.open()
-            await self.back.open()
+            await self.to_target.wait_until_uncut()
+            await self.from_target.wait_until_uncut()
             try:
                 target_reader, target_writer = await asyncio.open_connection(*self._target)
             except OSError:
                 return
             with contextlib.closing(target_writer):
                 async with asyncio.TaskGroup() as group:
-                    group.create_task(_forward(reader, target_writer, self.there))
-                    group.create_task(_forward(target_reader, writer, self.back))
+                    group.create_task(_forward(reader, target_writer, self.to_target))
+                    group.create_task(_forward(target_reader, writer, self.from_target))
 
 
 async def _forward(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, direction: Direction) -> None:
@@ -93,7 +93,7 @@ async def _forward(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, d
         while True:
             arrived_s, data = await chunks.get()
             await asyncio.sleep(arrived_s + direction.delay_s - now())
-            await direction.open()
+            await direction.wait_until_uncut()
             if not data:
                 break
             writer.write(data)

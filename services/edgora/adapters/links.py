@@ -18,7 +18,7 @@ import math
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Protocol
 
-from edgora.adapters.background import Background
+from edgora.adapters.background import BackgroundTasks
 from edgora.adapters.link_frames import HEADER, Hello, Kind, LinkLimits, Pacer, frame, parse_header
 from edgora.adapters.link_handshake import Handshake, HandshakeError, Identity, Stream, read_hello, refuse
 from edgora.adapters.link_peer import Connection, Peer
@@ -74,7 +74,7 @@ class Links:
         founders = enumerate(identity.genesis.validators)
         self._peers = {i: Peer(i, peer.address, peer.link_key) for i, peer in founders if i != identity.index}
         self._peer_by_key = {peer.link_key: peer for peer in self._peers.values()}
-        self._background = Background()
+        self._background = BackgroundTasks()
         self._stopping = False
         self._handshake: Handshake  # `start` sets this and the receiver
         self._receiver: Receiver
@@ -99,7 +99,7 @@ class Links:
         for peer in self._peers.values():
             self._start_dialling(peer)
 
-    def admit(self, member: Member) -> None:
+    def add_peer(self, member: Member) -> None:
         """Link with a member that joined after genesis, or switch to a known member's new link key."""
         if member.server == self._identity.index:
             return
@@ -127,7 +127,7 @@ class Links:
 
     @released_keywords(lane="traffic")
     def send(self, peer: int, traffic: TrafficClass, data: bytes) -> None:
-        if peer in self._peers:  # `admit` may have failed for this peer
+        if peer in self._peers:  # `add_peer` may have failed for this peer
             self._enqueue(self._peers[peer], traffic, frame(traffic, data))
 
     async def call(self, peer: int, request: bytes, timeout_ms: int) -> bytes:
@@ -135,7 +135,9 @@ class Links:
         if len(request) > MAX_ANSWER:
             raise TooLarge(f"a request of {len(request)} octets; at most {MAX_ANSWER} may be asked")
         if remote is None or TrafficClass.SYNC not in remote.connections:
-            raise Unavailable(f"server {peer} is not connected: {(remote and remote.refused) or 'no link is up'}")
+            raise Unavailable(
+                f"server {peer} is not connected: {(remote and remote.failure_reason) or 'no link is up'}"
+            )
 
         def send(number: int) -> None:
             content = number.to_bytes(_NUMBER_OCTETS, "big") + request
@@ -143,14 +145,14 @@ class Links:
 
         try:
             async with asyncio.timeout(timeout_ms / 1000):
-                return await remote.calls.ask(send)
+                return await remote.pending_requests.request(send)
         except TimeoutError:
             raise Unavailable(f"server {peer} did not answer within {timeout_ms} ms") from None
 
     def cut(self, peer: int, reason: str) -> None:
         """Disconnect a peer that broke the protocol, and ban it for `LinkLimits.penalty_s`."""
         remote = self._peers[peer]
-        remote.refused = reason
+        remote.failure_reason = reason
         remote.banned_until = self._now() + self._limits.penalty_s
         remote.close()
 
@@ -161,7 +163,7 @@ class Links:
                 peer=peer.index,
                 connected=len(peer.connections) == len(TrafficClass),
                 heard_ms_ago=None if peer.heard_at is None else int((now - peer.heard_at) * 1000),
-                refused=peer.refused,
+                refused=peer.failure_reason,
                 dropped_frames=peer.queue.dropped,
             )
             for peer in self._peers.values()
@@ -184,9 +186,9 @@ class Links:
         elif connection is None:  # only other classes are connected: the frame waits in the queue
             return
         elif fits:
-            connection.wake.set()
+            connection.wake_writer.set()
         else:
-            peer.refused = "it does not read: 16 MiB are queued for it"
+            peer.failure_reason = "it does not read: 16 MiB are queued for it"
             peer.queue.clear()
             peer.close()
 
@@ -194,8 +196,8 @@ class Links:
         while not connection.closed:
             batch = peer.queue.take(connection.traffic, _MAX_WRITE_OCTETS)
             if not batch:
-                connection.wake.clear()
-                await connection.wake.wait()
+                connection.wake_writer.clear()
+                await connection.wake_writer.wait()
                 continue
             connection.sent_at = self._now()
             connection.stream.write(batch)
@@ -226,10 +228,10 @@ class Links:
         if len(content) < _NUMBER_OCTETS:
             raise WireError("a request without its number")
         number = content[:_NUMBER_OCTETS]
-        if peer.serving >= _MAX_REQUESTS:
+        if peer.requests_in_progress >= _MAX_REQUESTS:
             self._send_answer(peer, number, _STATUS_ERROR, b"busy: too many requests are in progress")
             return
-        peer.serving += 1
+        peer.requests_in_progress += 1
         self._background.start(self._serve_request(peer, number, content[_NUMBER_OCTETS:]))
 
     async def _serve_request(self, peer: Peer, number: bytes, request: bytes) -> None:
@@ -241,7 +243,7 @@ class Links:
         except EdgoraError as error:
             self._send_answer(peer, number, _STATUS_ERROR, error.detail.encode())
         finally:
-            peer.serving -= 1
+            peer.requests_in_progress -= 1
 
     def _send_answer(self, peer: Peer, number: bytes, status: int, answer: bytes) -> None:
         self._enqueue(peer, TrafficClass.SYNC, frame(Kind.ANSWER, number + bytes((status,)) + answer))
@@ -254,10 +256,10 @@ class Links:
         status = content[_NUMBER_OCTETS]
         body = content[_NUMBER_OCTETS + 1 :]
         if status == _STATUS_OK:
-            peer.calls.resolve(number, body)
+            peer.pending_requests.resolve(number, body)
         else:
             reason = body.decode(errors="replace")[:300]
-            peer.calls.resolve(number, Unavailable(f"server {peer.index} refused: {reason}"))
+            peer.pending_requests.resolve(number, Unavailable(f"server {peer.index} refused: {reason}"))
 
     # ---- connections -------------------------------------------------------------------------------------------------
 
@@ -269,11 +271,11 @@ class Links:
                 async with asyncio.timeout(SILENCE_S):
                     stream = await self._carrier.dial(peer.index)
             except (OSError, EOFError, UnicodeError) as error:  # TimeoutError is an OSError
-                peer.refused = str(error) or f"cannot be reached: {type(error).__name__}"
+                peer.failure_reason = str(error) or f"cannot be reached: {type(error).__name__}"
             else:
                 connected_at = self._now()
                 if failure := await self._run_connection(stream, (peer, traffic)):
-                    peer.refused = failure
+                    peer.failure_reason = failure
                 if self._now() - connected_at > 1:  # it lasted a second, so it counts as a success
                     backoff_s = _FIRST_BACKOFF_S
             await asyncio.sleep(backoff_s)
@@ -302,7 +304,7 @@ class Links:
             if traffic in peer.connections:
                 peer.connections[traffic].close()
             peer.connections[traffic] = connection
-            peer.refused = ""
+            peer.failure_reason = ""
             await self._read_and_write(peer, connection)
         except Refused as error:
             return error.detail
@@ -316,7 +318,7 @@ class Links:
         return ""
 
     async def _read_and_write(self, peer: Peer, connection: Connection) -> None:
-        connection.wake.set()
+        connection.wake_writer.set()
         tasks = [asyncio.create_task(loop(peer, connection)) for loop in (self._read_loop, self._write_loop)]
         try:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -331,7 +333,7 @@ class Links:
             if peer.connections.get(connection.traffic) is connection:  # no newer one has replaced it
                 del peer.connections[connection.traffic]
                 if connection.traffic is TrafficClass.SYNC:
-                    peer.calls.fail(Unavailable(f"the link to server {peer.index} broke"))
+                    peer.pending_requests.fail_all(Unavailable(f"the link to server {peer.index} broke"))
                 if not peer.connections:
                     peer.queue.clear(keep=_OFFLINE_QUEUE_OCTETS)
 
@@ -341,7 +343,7 @@ class Links:
         """Do the handshake as the side that dialled."""
         if self._peer_by_key.get(stream.peer_key) is not peer:
             raise HandshakeError(f"another validator answers at the address of validator {peer.index}")
-        stream.write(self._handshake.hello(traffic))
+        stream.write(self._handshake.hello_frame(traffic))
         self._check_hello(peer, stream.peer_key, await read_hello(stream), traffic)
         return peer, traffic
 
@@ -355,21 +357,21 @@ class Links:
         try:
             self._check_hello(peer, stream.peer_key, hello, traffic)
         except HandshakeError as error:
-            peer.refused = error.detail
-            await refuse(stream, peer.refused)
-        stream.write(self._handshake.hello(traffic))
+            peer.failure_reason = error.detail
+            await refuse(stream, peer.failure_reason)
+        stream.write(self._handshake.hello_frame(traffic))
         return peer, traffic
 
     def _check_hello(self, peer: Peer, key: bytes, hello: Hello, traffic: TrafficClass) -> None:
         """Record the peer's boot nonce. Raises HandshakeError for a bad HELLO, a banned peer or a second instance."""
-        objection = self._handshake.objection(peer.address, key, hello, traffic)
+        objection = self._handshake.rejection_reason(peer.address, key, hello, traffic)
         if self._now() < peer.banned_until:
-            objection = peer.refused
-        elif peer.connections and peer.nonce != hello.boot_nonce:
+            objection = peer.failure_reason
+        elif peer.connections and peer.boot_nonce != hello.boot_nonce:
             objection = "is a second instance of a validator that is connected already: never run one key twice"
         if objection is not None:
             raise HandshakeError(f"validator {peer.index}: {objection}")
-        peer.nonce = hello.boot_nonce
+        peer.boot_nonce = hello.boot_nonce
 
     async def _watch_silence(self) -> None:
         """Once a second, close connections whose peer has gone silent, and send a PING on idle ones."""
@@ -380,7 +382,7 @@ class Links:
             for peer in self._peers.values():
                 for connection in list(peer.connections.values()):
                     if now - connection.heard_at > SILENCE_S:
-                        peer.refused = f"silent for {SILENCE_S:.0f} s"
+                        peer.failure_reason = f"silent for {SILENCE_S:.0f} s"
                         connection.close()
                     elif now - connection.sent_at >= 1:
                         self._enqueue(peer, connection.traffic, ping)

@@ -10,7 +10,7 @@ from contextlib import suppress
 
 import psutil
 
-__all__ = ["free_port", "is_free", "listener"]
+__all__ = ["describe_listener", "free_port", "is_port_free"]
 
 _LOW = 20_000
 _HIGH = 32_767
@@ -65,7 +65,7 @@ def _reserve(port: int) -> bool:
     return True
 
 
-def is_free(port: int) -> bool:
+def is_port_free(port: int) -> bool:
     """Return whether no process is listening on this port."""
     with socket.socket() as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -76,7 +76,7 @@ def is_free(port: int) -> bool:
     return True
 
 
-def listener(port: int) -> str:
+def describe_listener(port: int) -> str:
     """Describe the process that listens on a port, for an error message. Only root sees other users' processes."""
     for process in psutil.process_iter():
         with suppress(psutil.Error):  # the process belongs to another user, or has exited

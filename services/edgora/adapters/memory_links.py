@@ -8,7 +8,7 @@ import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable
 
-from edgora.adapters.background import Background
+from edgora.adapters.background import BackgroundTasks
 from edgora.adapters.links import Identity, LinkLimits, Links, Stream
 from edgora.ports.clock import Clock
 
@@ -102,7 +102,7 @@ class MemoryNetwork:
         self._paused: set[int] = set()
         self._streams: dict[frozenset[int], list[_MemoryStream]] = {}
         """The dialling end of each stream, by pair of validators."""
-        self._background = Background()
+        self._background = BackgroundTasks()
 
     def links(self, identity: Identity, clock: Clock, limits: LinkLimits | None = None) -> Links:
         """Return the transport for one validator on this network."""

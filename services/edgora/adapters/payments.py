@@ -15,17 +15,17 @@ from typing import Any, NamedTuple, cast
 import msgspec
 
 from edgora.adapters.contract_abi import Log, interface
-from edgora.adapters.contract_chain import signed_fields
+from edgora.adapters.contract_chain import decode_transaction
 from edgora.adapters.durable import write_file
 from edgora.adapters.json_rpc import NonceTaken, Underpriced
 from edgora.adapters.rpc_chain import RpcChain
-from edgora.adapters.tx_sender import LAG_S, Fields, Sending, call_of
+from edgora.adapters.tx_sender import MAX_NODE_LAG_S, TxFields, TxSender, eth_call_params
 from edgora.crypto.sign import SigningKey
-from edgora.wire.coins import ether
+from edgora.wire.coins import format_ether
 from edgora.wire.errors import Conflict, EdgoraError, Refused, Unavailable
 from edgora.wire.hashing import keccak
 
-__all__ = ["Bill", "Paid", "Purse"]
+__all__ = ["Bill", "MinedPayment", "Payer"]
 
 _PAYMENT_EVENTS = frozenset(("EarningsWithdrawn", "Exited", "OfferRefunded", "StakeReturned"))
 """The contract's events whose last two arguments are a recipient and the wei paid to it."""
@@ -54,47 +54,47 @@ class _SavedTx(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class Bill(NamedTuple):
     """A transaction that is ready to be sent, and its cost in wei."""
 
-    data: bytes
+    calldata: bytes
     wei: int
     """The amount that the call sends to the contract."""
-    fee: int
+    max_fee: int
     """The maximum gas fee, which also covers a replacement at a higher gas price."""
-    before: int
-    fields: Fields
-    sent: _SavedTx | None = None
+    balance_before: int
+    tx_fields: TxFields
+    saved_tx: _SavedTx | None = None
     """Set if an interrupted run has already signed the transaction."""
 
     @property
-    def dearer(self) -> bool:
+    def needs_higher_fee(self) -> bool:
         """Whether a resumed transaction now needs a higher fee than the payer agreed to."""
-        return self.sent is not None and self.fee > int(self.sent.fee)
+        return self.saved_tx is not None and self.max_fee > int(self.saved_tx.fee)
 
 
-class Paid(NamedTuple):
+class MinedPayment(NamedTuple):
     """A mined transaction, with the payer's balance before and after it. Amounts are in wei."""
 
     tx_hash: bytes
-    block: int
+    block_number: int
     wei: int
     fee: int
-    gained: int
+    received: int
     """The amount that the contract paid to the payer in this transaction."""
-    before: int
-    after: int
+    balance_before: int
+    balance_after: int
 
 
-class Purse:
+class Payer:
     """Prices and sends the transactions of one key on one chain."""
 
     def __init__(
-        self, chain: RpcChain, key: SigningKey, folder: Path, tell: Callable[[str], None] = lambda _: None
+        self, chain: RpcChain, key: SigningKey, folder: Path, notify: Callable[[str], None] = lambda _: None
     ) -> None:
         """`folder` stores a transaction until it is mined. `notify` is called with a message when one is replaced."""
         self.chain = chain
         self.address = key.address
-        self._key, self._folder, self._notify = key, folder, tell
+        self._key, self._folder, self._notify = key, folder, notify
 
-    async def bill(self, function: str, *arguments: object, wei: int = 0) -> Bill:
+    async def prepare_bill(self, function: str, *arguments: object, wei: int = 0) -> Bill:
         """Return the cost of a contract call. If the saved transaction is the same call, the bill resumes it.
 
         Raises Refused if the balance is too low, RuleRefused if the call would revert, and Conflict if the saved
@@ -121,18 +121,18 @@ class Purse:
             path.unlink(missing_ok=True)
         balance = await self.chain.balance(self.address)
         self._check_balance(balance, wei, fee=0)  # before the gas estimate, which needs the money to be there
-        fields = await self.chain.fields(self.address, self.chain.market, data, wei)
+        fields = await self.chain.build_tx(self.address, self.chain.market, data, wei)
         gas, gas_price = fields["gas"], fields["maxFeePerGas"]
         self._check_balance(balance, wei, fee=gas * gas_price)
         return Bill(data, wei, self._max_fee(gas, gas_price, balance - wei), balance, fields)
 
     async def _resume_bill(self, saved: _SavedTx, tx: Mapping[str, Any] | None) -> Bill:
         """Return the bill of a saved transaction. Its fee is raised if it is unmined and no longer covers the gas."""
-        fields = signed_fields(saved.raw)
+        fields = decode_transaction(saved.raw)
         fee = int(saved.fee)
         if tx is None or tx["blockNumber"] is None:
             with suppress(Unavailable):  # gas is above the cap: the transaction keeps waiting at its old fee
-                gas_price = (await self.chain.fees())["maxFeePerGas"]
+                gas_price = (await self.chain.fee_fields())["maxFeePerGas"]
                 if fields["gas"] * gas_price > fee:
                     spendable = await self.chain.balance(self.address) - int(saved.wei)
                     fee = max(fee, self._max_fee(fields["gas"], gas_price, spendable))
@@ -140,9 +140,9 @@ class Purse:
 
     def _max_fee(self, gas: int, gas_price: int, spendable: int) -> int:
         """Return the maximum gas fee: enough for twice `gas_price`, within the chain's cap and what is `spendable`."""
-        return min(gas * min(2 * gas_price, self.chain.most_fee_wei), spendable)
+        return min(gas * min(2 * gas_price, self.chain.max_gas_price_wei), spendable)
 
-    async def pay(self, bill: Bill, *, keep: bool = False) -> Paid:
+    async def pay(self, bill: Bill, *, keep_saved: bool = False) -> MinedPayment:
         """Sign and send a transaction, and wait until it is mined. Raises Unknown on timeout; repeat the request then.
 
         Set `keep_saved` if the payer still waits for something after the payment. The saved transaction then stays
@@ -150,12 +150,12 @@ class Purse:
         """
         path = await self._saved_tx_path()
         with self._locked(path):
-            if bill.sent is None and path.exists():
+            if bill.saved_tx is None and path.exists():
                 raise Conflict("another command has just sent a transaction of this key", field="key")
             try:
                 receipt = await self._send_and_wait(bill, path)
-                call = call_of(self.address, self.chain.market, bill.data, bill.wei)
-                mined = await self.chain.outcome(receipt, call)
+                call = eth_call_params(self.address, self.chain.market, bill.calldata, bill.wei)
+                mined = await self.chain.check_receipt(receipt, call)
             except Unavailable as error:
                 error.fix = error.fix or "run the same command again: it goes on with this transaction"
                 raise
@@ -164,11 +164,13 @@ class Purse:
                 raise
             fee = mined.gas_used * int(receipt["effectiveGasPrice"], 16)
             after = await self.chain.balance(self.address)
-            if not keep:
+            if not keep_saved:
                 path.unlink(missing_ok=True)
-        return Paid(mined.tx_hash, mined.block_number, bill.wei, fee, self._wei_received(receipt), bill.before, after)
+        return MinedPayment(
+            mined.tx_hash, mined.block_number, bill.wei, fee, self._wei_received(receipt), bill.balance_before, after
+        )
 
-    async def forget(self, paid: Paid) -> None:
+    async def delete_saved(self, paid: MinedPayment) -> None:
         """Delete the transaction that `pay(keep_saved=True)` kept. Repeating the request then makes a new payment."""
         path = await self._saved_tx_path()
         saved = _read_saved(path)
@@ -180,34 +182,36 @@ class Purse:
 
         If another program has taken the nonce, try the next one, up to `retries` times.
         """
-        saved = bill.sent
-        max_price_wei = bill.fee // bill.fields["gas"]
+        saved = bill.saved_tx
+        max_price_wei = bill.max_fee // bill.tx_fields["gas"]
 
-        def save(raw: bytes, fields: Fields) -> None:
-            amounts = (str(bill.wei), str(bill.fee), str(bill.before))
+        def save(raw: bytes, fields: TxFields) -> None:
+            amounts = (str(bill.wei), str(bill.max_fee), str(bill.balance_before))
             earlier = tuple(sender.hashes)
-            signed = _SavedTx(self.chain.market, bill.data, *amounts, fields["nonce"], raw, earlier)
+            signed = _SavedTx(self.chain.market, bill.calldata, *amounts, fields["nonce"], raw, earlier)
             write_file(path, msgspec.json.encode(signed))
             if earlier:
                 price = f"up to {fields['maxFeePerGas'] / 1e9:.3g} gwei for a unit of gas"
                 self._notify(f"the transaction was not mined: 0x{keccak(raw).hex()} replaces it, and offers {price}")
 
         hashes = () if saved is None else (*saved.earlier, saved.hash)
-        sender = Sending(self.chain, self._key, bill.fields, most_fee_wei=max_price_wei, hashes=hashes, keep=save)
+        sender = TxSender(
+            self.chain, self._key, bill.tx_fields, max_gas_price_wei=max_price_wei, hashes=hashes, save_tx=save
+        )
         if saved is not None:
-            underpriced = bill.dearer
+            underpriced = bill.needs_higher_fee
             if await self._find_tx(saved) is None:
                 try:
                     await self.chain.broadcast(saved.raw)
                 except Underpriced:
                     underpriced = True
-            return await sender.wait_until_mined(stuck=underpriced)
+            return await sender.wait_until_mined(is_stuck=underpriced)
         try:
             await sender.send()
         except NonceTaken:  # a running node may use the same key
             if retries == 0:
                 raise
-            retry_bill = bill._replace(fields={**bill.fields, "nonce": await self._next_nonce()})
+            retry_bill = bill._replace(tx_fields={**bill.tx_fields, "nonce": await self._next_nonce()})
             return await self._send_and_wait(retry_bill, path, retries - 1)
         return await sender.wait_until_mined()
 
@@ -235,9 +239,9 @@ class Purse:
             address = f"0x{self.address.hex()}"
             missing = wei + fee - balance
             raise Refused(
-                f"{address} has {ether(balance)}; {ether(wei)} and at most {ether(fee)} for gas are needed",
+                f"{address} has {format_ether(balance)}; {format_ether(wei)} and at most {format_ether(fee)} for gas are needed",
                 field="balance",
-                fix=f"send it {ether(missing)} or more from another wallet",
+                fix=f"send it {format_ether(missing)} or more from another wallet",
             )
 
     async def _saved_tx_path(self) -> Path:
@@ -273,7 +277,7 @@ class Purse:
 
         A lagging Ethereum node may not know the transaction yet, and paying again too early would pay twice.
         """
-        for _ in range(LAG_S):  # one poll per second
+        for _ in range(MAX_NODE_LAG_S):  # one poll per second
             if await self._next_nonce() == saved.nonce:
                 return None
             await self.chain.sleep(1)
@@ -282,7 +286,7 @@ class Purse:
         return None
 
     async def _next_nonce(self) -> int:
-        return await self.chain.nonce(self.address, "pending")
+        return await self.chain.next_nonce(self.address, "pending")
 
 
 def _read_saved(path: Path) -> _SavedTx | None:

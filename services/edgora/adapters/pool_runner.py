@@ -49,7 +49,7 @@ class PoolRunner:
         self._sleep = sleep
         self._free_slots = asyncio.Semaphore(slots)
         self._pool = ThreadPoolExecutor(slots, thread_name_prefix="edgora-slot")
-        self._running: set[Stop] = set()
+        self._stop_handles: set[Stop] = set()
         """The cancellation handles of the jobs that are computing."""
         self._prepare_lock = asyncio.Lock()
         self._closed = False
@@ -69,7 +69,7 @@ class PoolRunner:
         if self._closed:
             raise Unavailable("the runner is closed")
         stop = Stop()
-        self._running.add(stop)
+        self._stop_handles.add(stop)
         call = partial(self._sandbox.run, job.wasm, job.plaintext, job.limits, digest=job.digest, stop=stop)
         future = asyncio.get_running_loop().run_in_executor(self._pool, call)
         future.add_done_callback(_retrieve_exception)
@@ -82,7 +82,7 @@ class PoolRunner:
             await asyncio.wait((future,))
             raise
         finally:
-            self._running.discard(stop)
+            self._stop_handles.discard(stop)
 
     async def check(self, wasm: bytes) -> ModuleInfo:
         return await asyncio.to_thread(self._sandbox.check, wasm)
@@ -98,6 +98,6 @@ class PoolRunner:
 
     async def close(self) -> None:
         self._closed = True
-        for stop in self._running:
+        for stop in self._stop_handles:
             stop.stop()
         await asyncio.to_thread(self._pool.shutdown)

@@ -10,9 +10,9 @@ from contextlib import suppress
 from multiprocessing.connection import Connection, wait
 from typing import Any, TypeVar
 
-from edgora.ports.workers import MAX_ATTEMPTS, Lost
+from edgora.ports.workers import MAX_ATTEMPTS, PieceLost
 
-__all__ = ["Processes"]
+__all__ = ["ProcessWorkers"]
 
 Item = TypeVar("Item")
 Result = TypeVar("Result")
@@ -23,13 +23,13 @@ _EXIT_TIMEOUT_S = 5.0
 """How long a process has to exit after SIGTERM before it is killed."""
 
 
-class Processes:
+class ProcessWorkers:
     """A pool of up to `count` local processes. Each call of `run` starts its own and ends them."""
 
     def __init__(self, count: int) -> None:
         self.count = count
 
-    def run(self, task: Callable[[Item], Result], items: Sequence[Item]) -> Iterator[tuple[Item, Result | Lost]]:
+    def run(self, task: Callable[[Item], Result], items: Sequence[Item]) -> Iterator[tuple[Item, Result | PieceLost]]:
         waiting = deque((item, 1) for item in items)  # (item, number of its next attempt)
         busy: dict[Connection, tuple[_Worker, Item, int]] = {}
         idle: list[_Worker] = []
@@ -51,7 +51,7 @@ class Processes:
                             waiting.appendleft((item, attempt + 1))
                         else:
                             detail = f"the worker died on all {MAX_ATTEMPTS} attempts; last exit status {exit_status}"
-                            yield item, Lost(detail)
+                            yield item, PieceLost(detail)
                     else:
                         idle.append(worker)
                         yield item, result

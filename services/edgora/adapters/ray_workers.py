@@ -23,7 +23,7 @@ os.environ.setdefault("RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER", "0")
 import ray
 from ray import exceptions
 
-from edgora.ports.workers import MAX_ATTEMPTS, Lost, Workers
+from edgora.ports.workers import MAX_ATTEMPTS, PieceLost, Workers
 from edgora.wire.errors import Refused, Unavailable
 
 __all__ = ["ray_workers"]
@@ -66,7 +66,7 @@ class _Cluster:
     def __init__(self) -> None:
         self.count = int(ray.cluster_resources().get("CPU", 1))
 
-    def run(self, task: Callable[[Item], Result], items: Sequence[Item]) -> Iterator[tuple[Item, Result | Lost]]:
+    def run(self, task: Callable[[Item], Result], items: Sequence[Item]) -> Iterator[tuple[Item, Result | PieceLost]]:
         perform = ray.remote(num_cpus=1, max_retries=0)(_remote_function())
 
         def submit(item: Item) -> "Future[tuple[bytes, str]]":
@@ -74,7 +74,7 @@ class _Cluster:
             return future
 
         for item, answer in _run_with_retries(submit, items, *_WORKER_ERRORS):
-            if isinstance(answer, Lost):
+            if isinstance(answer, PieceLost):
                 yield item, answer
                 continue
             pickled, error_message = answer
@@ -116,7 +116,7 @@ def _remote_function() -> Callable[[bytes], tuple[bytes, str]]:
 
 def _run_with_retries(
     submit: Callable[[Item], "Future[Result]"], items: Sequence[Item], *worker_errors: type[Exception]
-) -> Iterator[tuple[Item, Result | Lost]]:
+) -> Iterator[tuple[Item, Result | PieceLost]]:
     """Submit all items and yield each with its result.
 
     `worker_errors` mean that a worker died. The item is then retried, up to MAX_ATTEMPTS attempts in all.
@@ -143,6 +143,6 @@ def _run_with_retries(
             if attempt < MAX_ATTEMPTS:
                 start(item, attempt + 1)
             else:
-                yield item, Lost(f"{MAX_ATTEMPTS} workers died on this piece; last error: {error}")
+                yield item, PieceLost(f"{MAX_ATTEMPTS} workers died on this piece; last error: {error}")
         else:
             yield item, result

@@ -10,20 +10,20 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from statistics import median_low
 from typing import Any
 
-from edgora.adapters.background import Background
+from edgora.adapters.background import BackgroundTasks
 from edgora.adapters.contract_abi import Log, interface
 from edgora.adapters.contract_chain import ContractChain
-from edgora.adapters.json_rpc import Behind, JsonRpc, NonceTaken
-from edgora.adapters.tx_sender import BLOCK_S, Fields, Sending, call_of
+from edgora.adapters.json_rpc import JsonRpc, NodeBehind, NonceTaken
+from edgora.adapters.tx_sender import MINING_TIMEOUT_S, TxFields, TxSender, eth_call_params
 from edgora.crypto.sign import SigningKey
 from edgora.ports.chain import ChainBlock, Mined
 from edgora.wire.errors import Refused, Unavailable, Unknown
 from edgora.wire.hashing import keccak
-from edgora.wire.units import NOBODY
+from edgora.wire.units import ZERO_ADDRESS
 
-__all__ = ["MOST_FEE_GWEI", "RpcChain"]
+__all__ = ["MAX_GAS_PRICE_GWEI", "RpcChain"]
 
-MOST_FEE_GWEI = 200
+MAX_GAS_PRICE_GWEI = 200
 """The default cap on the gas price, in gwei."""
 _MIN_TIP_WEI = 10**6
 """The smallest tip that is offered. By default, geth's block producers accept no less."""
@@ -59,22 +59,22 @@ class RpcChain(ContractChain):
         market: bytes,
         *,
         call_timeout_s: float = 10,
-        block_timeout_s: float = BLOCK_S,
-        most_fee_gwei: int = MOST_FEE_GWEI,
+        block_timeout_s: float = MINING_TIMEOUT_S,
+        max_gas_price_gwei: int = MAX_GAS_PRICE_GWEI,
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
     ) -> None:
         super().__init__(market)
         self._client = JsonRpc(url, timeout_s=call_timeout_s, sleep=sleep)
         self.rpc = self._client.call
-        self.most_fee_wei = most_fee_gwei * 10**9
+        self.max_gas_price_wei = max_gas_price_gwei * 10**9
         self.sleep = sleep
         self.block_timeout_s = block_timeout_s
         self._chain_id: int | None = None
         self._log_window = _MAX_LOG_WINDOW
         """The number of blocks in the next eth_getLogs request."""
-        self.waiting: set[tuple[bytes, int]] = set()
+        self.awaited_txs: set[tuple[bytes, int]] = set()
         """The sender and nonce of each transaction whose receipt is being awaited."""
-        self._background = Background()
+        self._background = BackgroundTasks()
 
     async def close(self) -> None:
         await self._background.stop()
@@ -90,16 +90,16 @@ class RpcChain(ContractChain):
     async def latest(self) -> ChainBlock:
         block = await self._block("latest")
         if block is None:
-            raise Unavailable(f"the chain at {self._client.name} has no block yet")
+            raise Unavailable(f"the chain at {self._client.origin} has no block yet")
         return self._record_interval(block)
 
     async def block(self, number: int) -> ChainBlock | None:
         return await self._block(hex(number))
 
-    async def final(self) -> int | None:
+    async def finalised_block(self) -> int | None:
         try:
             block = await self._block("finalized", tries=1)
-        except (Behind, Refused):  # geth says "finalized block not found"; old clients lack the tag
+        except (NodeBehind, Refused):  # geth says "finalized block not found"; old clients lack the tag
             return None
         return block.number if block and block.number > 0 else None
 
@@ -123,17 +123,17 @@ class RpcChain(ContractChain):
 
         return await can_run(_TRANSIENT_PROBE) or not await can_run(_MEMORY_PROBE)  # if neither runs, assume support
 
-    async def nonce(self, address: bytes, which: str) -> int:
+    async def next_nonce(self, address: bytes, tag: str) -> int:
         """Return the next nonce. `tag` is "latest" to count mined transactions, "pending" to count unmined too."""
-        return _int(await self.rpc("eth_getTransactionCount", _hex(address), which))
+        return _int(await self.rpc("eth_getTransactionCount", _hex(address), tag))
 
     # ---- primitives of ContractChain
 
     async def _code(self, address: bytes) -> bytes:
         return _bytes(await self.rpc("eth_getCode", _hex(address), "latest"))
 
-    async def _call(self, data: bytes, sender: bytes = NOBODY, wei: int = 0) -> bytes:
-        return _bytes(await self.rpc("eth_call", call_of(sender, self.market, data, wei), "latest"))
+    async def _call(self, data: bytes, sender: bytes = ZERO_ADDRESS, wei: int = 0) -> bytes:
+        return _bytes(await self.rpc("eth_call", eth_call_params(sender, self.market, data, wei), "latest"))
 
     async def _logs(self, from_block: int, to_block: int) -> Sequence[Log]:
         """Fetch the logs, one window of blocks at a time.
@@ -169,33 +169,36 @@ class RpcChain(ContractChain):
 
     # ---- transactions
 
-    async def quiet(self, sender: bytes) -> None:
+    async def wait_for_pending(self, sender: bytes) -> None:
         for _ in range(math.ceil(self.block_timeout_s)):
-            if await self.nonce(sender, "pending") <= await self.nonce(sender, "latest"):
+            if await self.next_nonce(sender, "pending") <= await self.next_nonce(sender, "latest"):
                 return
             await self.sleep(1)
         raise Unknown(
             f"a transaction of {_hex(sender)} is not mined after {self.block_timeout_s:g} s", fix="run this again later"
         )
 
-    async def fields(
-        self, sender: bytes, to: bytes | None, data: bytes, wei: int, most_gas: int | None = None
-    ) -> Fields:
+    async def build_tx(
+        self, sender: bytes, to: bytes | None, data: bytes, wei: int, max_gas: int | None = None
+    ) -> TxFields:
         """Build the fields of the sender's next transaction, for `signed_transaction`. Nothing is sent.
 
         The transaction's fee is at most gas x maxFeePerGas. Raises RuleRefused if it would revert, which includes
-        needing more than `most_gas`.
+        needing more than `max_gas`.
         """
-        call = call_of(sender, to, data, wei) | ({} if most_gas is None else {"gas": hex(most_gas)})
+        call = eth_call_params(sender, to, data, wei) | ({} if max_gas is None else {"gas": hex(max_gas)})
         # Estimate on the pending block: this transaction may depend on one that is not mined yet.
         estimate, nonce, fees, chain_id = await asyncio.gather(
-            self.rpc("eth_estimateGas", call, "pending"), self.nonce(sender, "pending"), self.fees(), self.chain_id()
+            self.rpc("eth_estimateGas", call, "pending"),
+            self.next_nonce(sender, "pending"),
+            self.fee_fields(),
+            self.chain_id(),
         )
         # Add an eighth to the estimate: each nested call withholds 1/64 of the gas, and the state may change before the
         # block is made. Add a small random amount too: otherwise two programs that send the same call with one key
         # would sign identical bytes, and each would take the one mined transaction for its own.
         gas = _int(estimate) * 9 // 8 + secrets.randbelow(1_000)
-        gas = gas if most_gas is None else min(gas, most_gas)
+        gas = gas if max_gas is None else min(gas, max_gas)
         return {"chainId": chain_id, "nonce": nonce, "to": to, "value": wei, "data": data, "gas": gas, **fees}
 
     async def gas_price(self) -> int:
@@ -208,18 +211,18 @@ class RpcChain(ContractChain):
         tips = [_int(reward[0]) for reward in history.get("reward") or () if _int(reward[0])]
         return base, max(median_low(tips) if tips else 0, _MIN_TIP_WEI)
 
-    async def fees(self) -> dict[str, int]:
+    async def fee_fields(self) -> dict[str, int]:
         """Return fee fields with the median tip and headroom for the base fee to double.
 
         Raises Unavailable if the current gas price is above `max_gas_price_wei`.
         """
         base, tip = await self._base_fee_and_tip()
-        if base + tip > self.most_fee_wei:
+        if base + tip > self.max_gas_price_wei:
             price_gwei = (base + tip) / 1e9
-            max_gwei = self.most_fee_wei // 10**9
+            max_gwei = self.max_gas_price_wei // 10**9
             fix = "wait until gas is cheaper; a node's limit is EDGORA_CHAIN_MOST_FEE_GWEI"
             raise Unavailable(f"gas costs {price_gwei:.1f} gwei now, and we pay {max_gwei} at most", fix=fix)
-        return {"maxFeePerGas": min(2 * base + tip, self.most_fee_wei), "maxPriorityFeePerGas": tip}
+        return {"maxFeePerGas": min(2 * base + tip, self.max_gas_price_wei), "maxPriorityFeePerGas": tip}
 
     async def broadcast(self, raw: bytes) -> bytes:
         """Send a signed transaction and return its hash. Raises Unknown if its arrival is not confirmed."""
@@ -237,7 +240,7 @@ class RpcChain(ContractChain):
     ) -> asyncio.Future[Mined]:
         backoff_s = _FIRST_NONCE_BACKOFF_S
         while True:
-            tx_sender = Sending(self, key, await self.fields(key.address, to, data, wei, most_gas))
+            tx_sender = TxSender(self, key, await self.build_tx(key.address, to, data, wei, most_gas))
             try:
                 await tx_sender.send()
             except NonceTaken:  # another program used this key, and the node's nonce count lags behind
@@ -248,12 +251,14 @@ class RpcChain(ContractChain):
                 continue
             except Unknown:
                 pass  # if the transaction did not arrive, `wait_until_mined` sends a replacement
-            return self._background.start(self._wait_for_outcome(tx_sender, call_of(key.address, to, data, wei)))
+            return self._background.start(
+                self._wait_for_outcome(tx_sender, eth_call_params(key.address, to, data, wei))
+            )
 
-    async def _wait_for_outcome(self, tx_sender: Sending, call: Mapping[str, str]) -> Mined:
-        return await self.outcome(await tx_sender.wait_until_mined(), call)
+    async def _wait_for_outcome(self, tx_sender: TxSender, call: Mapping[str, str]) -> Mined:
+        return await self.check_receipt(await tx_sender.wait_until_mined(), call)
 
-    async def outcome(self, receipt: Mapping[str, Any], call: Mapping[str, str]) -> Mined:
+    async def check_receipt(self, receipt: Mapping[str, Any], call: Mapping[str, str]) -> Mined:
         """Convert a receipt to `Mined`. Raises RuleRefused if the transaction reverted.
 
         `call` is the transaction in the form of `eth_call_params`. It is replayed to find the reason for a revert.

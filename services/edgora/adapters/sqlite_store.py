@@ -87,22 +87,24 @@ class SqliteReader:
         with self._lock:
             self._reader.close()
 
-    def _all(self, query: str, *values: object) -> list[Any]:
+    def _fetch_all(self, query: str, *values: object) -> list[Any]:
         with self._lock:
             return self._reader.execute(query, values).fetchall()
 
-    def _one(self, query: str, *values: object) -> Any:
+    def _fetch_one(self, query: str, *values: object) -> Any:
         """Return the first row of a query's result, or None."""
-        rows = self._all(query, *values)
+        rows = self._fetch_all(query, *values)
         return rows[0] if rows else None
 
     def height(self) -> int:
         # A snapshot can be ahead of the blocks: a replica that catches up from one lacks the blocks below it.
-        rows = self._all("SELECT max(height) FROM blocks UNION ALL SELECT max(height) FROM snapshots")
+        rows = self._fetch_all("SELECT max(height) FROM blocks UNION ALL SELECT max(height) FROM snapshots")
         return max(height or 0 for (height,) in rows)
 
     def block(self, height: int) -> StoredBlock | None:
-        row = self._one("SELECT header, txs, certificate, receipts, state_root FROM blocks WHERE height = ?", height)
+        row = self._fetch_one(
+            "SELECT header, txs, certificate, receipts, state_root FROM blocks WHERE height = ?", height
+        )
         if row is None:
             return None
         header, txs, certificate, receipts, state_root = row
@@ -114,16 +116,16 @@ class SqliteReader:
         )
 
     def headers(self, first: int, last: int) -> Sequence[Header]:
-        rows = self._all("SELECT header FROM blocks WHERE height BETWEEN ? AND ? ORDER BY height", first, last)
+        rows = self._fetch_all("SELECT header FROM blocks WHERE height BETWEEN ? AND ? ORDER BY height", first, last)
         return [decode(header, Header) for (header,) in rows]
 
     def roots(self, after: int, limit: int) -> Sequence[tuple[int, bytes, bytes]]:
         """Return the height, hash and state root of up to `limit` blocks above the height `after`."""
         query = "SELECT height, hash, state_root FROM blocks WHERE height > ? ORDER BY height LIMIT ?"
-        return self._all(query, after, limit)
+        return self._fetch_all(query, after, limit)
 
     def certificate_from(self, height: int) -> tuple[int, Certificate] | None:
-        row = self._one(
+        row = self._fetch_one(
             "SELECT height, certificate FROM blocks WHERE height >= ? AND certificate IS NOT NULL"
             " ORDER BY height LIMIT 1",
             height,
@@ -134,29 +136,33 @@ class SqliteReader:
         return certified_height, decode(certificate, Certificate)
 
     def place_of(self, tx_hash: bytes) -> tuple[int, int] | None:
-        height_and_index: tuple[int, int] | None = self._one("SELECT height, place FROM txs WHERE hash = ?", tx_hash)
+        height_and_index: tuple[int, int] | None = self._fetch_one(
+            "SELECT height, place FROM txs WHERE hash = ?", tx_hash
+        )
         return height_and_index
 
     def events(self, after: int, limit: int) -> Sequence[StoredEvent]:
-        rows = self._all("SELECT id, height, time_ms, data FROM events WHERE id > ? ORDER BY id LIMIT ?", after, limit)
+        rows = self._fetch_all(
+            "SELECT id, height, time_ms, data FROM events WHERE id > ? ORDER BY id LIMIT ?", after, limit
+        )
         return [StoredEvent(*row) for row in rows]
 
     def changes(self, height: int) -> Changes | None:
         try:
-            row = self._one("SELECT data FROM writes WHERE height = ?", height)
+            row = self._fetch_one("SELECT data FROM writes WHERE height = ?", height)
         except sqlite3.OperationalError:  # a store from the first release has no `writes` table
             return None
         if row is None:
             return None
         first_id = height * EVENTS_PER_BLOCK
-        event_rows = self._all(
+        event_rows = self._fetch_all(
             "SELECT data FROM events WHERE id BETWEEN ? AND ? ORDER BY id", first_id, first_id + EVENTS_PER_BLOCK - 1
         )
         return Changes([data for (data,) in event_rows], _writes_decoder.decode(row[0]))
 
     def newest_snapshot(self) -> SnapshotImage | None:
         """Return the newest snapshot, or None. Raises Broken if the snapshot is damaged."""
-        row = self._one("SELECT image FROM snapshots ORDER BY height DESC LIMIT 1")
+        row = self._fetch_one("SELECT image FROM snapshots ORDER BY height DESC LIMIT 1")
         return None if row is None else decode_snapshot(row[0])
 
     def snapshot(self) -> tuple[int, Mapping[bytes, bytes]] | None:  # backward compatibility
@@ -170,17 +176,17 @@ class SqliteStore(SqliteReader):
     def __init__(self, path: Path, genesis_id: bytes) -> None:
         """Open or create the file. Raises Broken if it has another genesis or schema version, or is not writable."""
         try:
-            self._write = sqlite3.connect(path, isolation_level=None, check_same_thread=False)
-            self._write.execute("PRAGMA journal_mode = WAL")
-            self._write.execute("PRAGMA synchronous = NORMAL")
-            self._write.execute("PRAGMA wal_autocheckpoint = 0")  # WAL checkpoints are slow; see `save_snapshot`
-            (version,) = self._write.execute("PRAGMA user_version").fetchone()
+            self._writer = sqlite3.connect(path, isolation_level=None, check_same_thread=False)
+            self._writer.execute("PRAGMA journal_mode = WAL")
+            self._writer.execute("PRAGMA synchronous = NORMAL")
+            self._writer.execute("PRAGMA wal_autocheckpoint = 0")  # WAL checkpoints are slow; see `save_snapshot`
+            (version,) = self._writer.execute("PRAGMA user_version").fetchone()
             if version == 0:  # a new file
-                self._write.executescript(
+                self._writer.executescript(
                     f"BEGIN IMMEDIATE; {_SCHEMA} PRAGMA user_version = {_SCHEMA_VERSION};"
                     f"INSERT INTO meta VALUES ('genesis', x'{genesis_id.hex()}'); COMMIT;"
                 )
-            self._write.execute(_CREATE_WRITES)
+            self._writer.execute(_CREATE_WRITES)
             self._wal_descriptor = os.open(path.with_name(path.name + "-wal"), os.O_RDONLY)
             """The file descriptor of SQLite's WAL, which holds the blocks since the last snapshot."""
         except (sqlite3.Error, OSError) as error:
@@ -189,7 +195,7 @@ class SqliteStore(SqliteReader):
 
     def close(self) -> None:
         super().close()
-        self._write.close()
+        self._writer.close()
         if self._wal_descriptor >= 0:  # -1 once closed
             os.close(self._wal_descriptor)
             self._wal_descriptor = -1
@@ -200,8 +206,8 @@ class SqliteStore(SqliteReader):
         if len(events) > EVENTS_PER_BLOCK:
             raise Broken(f"block {header.height} has {len(events)} events; ids hold {EVENTS_PER_BLOCK}")
         try:
-            with self._write:
-                self._write.execute("BEGIN IMMEDIATE")
+            with self._writer:
+                self._writer.execute("BEGIN IMMEDIATE")
                 self._insert(stored, events, writes)
         except sqlite3.Error as error:
             raise Broken(f"block {header.height} cannot be stored: {error}") from error
@@ -218,32 +224,32 @@ class SqliteStore(SqliteReader):
             stored.state_root,
             None if stored.certificate is None else encode(stored.certificate),
         )
-        cursor = self._write.execute("INSERT INTO blocks VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO NOTHING", row)
+        cursor = self._writer.execute("INSERT INTO blocks VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO NOTHING", row)
         if cursor.rowcount == 0:  # this height is stored already
             return
-        self._write.executemany(
+        self._writer.executemany(
             "INSERT INTO txs VALUES (?, ?, ?, ?) ON CONFLICT (hash) DO UPDATE SET height = excluded.height,"
             f" place = excluded.place, code = excluded.code WHERE code IN ({_NOT_EXECUTED_SQL})",
             [(receipt.tx_hash, height, receipt.index, receipt.code) for receipt in stored.receipts],
         )
         first_id = height * EVENTS_PER_BLOCK
-        self._write.executemany(
+        self._writer.executemany(
             "INSERT INTO events VALUES (?, ?, ?, ?)",
             [(first_id + index, height, header.time_ms, data) for index, data in enumerate(events)],
         )
         if writes is not None:
-            self._write.execute("INSERT INTO writes VALUES (?, ?)", (height, encode(writes)))
+            self._writer.execute("INSERT INTO writes VALUES (?, ?)", (height, encode(writes)))
 
     def add_certificate(self, certificate: Certificate) -> None:  # backward compatibility
         """Add a commit certificate to a block that has none. Raises ValueError if it is not for a stored block."""
         vote = certificate.vote
         hash_query = "SELECT hash FROM blocks WHERE height = ?"
-        if vote.phase != Phase.COMMIT or self._one(hash_query, vote.height) != (vote.block_hash,):
+        if vote.phase != Phase.COMMIT or self._fetch_one(hash_query, vote.height) != (vote.block_hash,):
             raise ValueError(f"no stored block is committed by a certificate of height {vote.height}")
         query = "UPDATE blocks SET certificate = ? WHERE height = ? AND certificate IS NULL"
-        self._write.execute(query, (encode(certificate), vote.height))
+        self._writer.execute(query, (encode(certificate), vote.height))
 
-    def write_out(self) -> None:
+    def sync_to_disk(self) -> None:
         try:
             sync(self._wal_descriptor, only_data=True)
         except OSError as error:
@@ -252,19 +258,19 @@ class SqliteStore(SqliteReader):
     def save_snapshot(self, image: SnapshotImage) -> None:
         """Store a snapshot with an fsync, keep only the newest two, and copy the WAL into the database file."""
         try:
-            self._write.execute("PRAGMA synchronous = FULL")
-            with self._write:
-                self._write.execute("BEGIN IMMEDIATE")
-                self._write.execute(
+            self._writer.execute("PRAGMA synchronous = FULL")
+            with self._writer:
+                self._writer.execute("BEGIN IMMEDIATE")
+                self._writer.execute(
                     "INSERT OR REPLACE INTO snapshots VALUES (?, ?)", (image.height, encode_snapshot(image))
                 )
-                self._write.execute(
+                self._writer.execute(
                     "DELETE FROM snapshots WHERE height NOT IN"
                     " (SELECT height FROM snapshots ORDER BY height DESC LIMIT 2)"
                 )
                 # A follower that is further behind starts from a snapshot, so older writes are not needed.
-                self._write.execute("DELETE FROM writes WHERE height <= (SELECT min(height) FROM snapshots)")
-            self._write.execute("PRAGMA synchronous = NORMAL")
-            self._write.execute("PRAGMA wal_checkpoint")
+                self._writer.execute("DELETE FROM writes WHERE height <= (SELECT min(height) FROM snapshots)")
+            self._writer.execute("PRAGMA synchronous = NORMAL")
+            self._writer.execute("PRAGMA wal_checkpoint")
         except sqlite3.Error as error:
             raise Broken(f"the snapshot of height {image.height} cannot be stored: {error}") from error

@@ -106,7 +106,7 @@ class TlsCarrier:
         for context in (self._server_context, self._client_context):
             context.load_verify_locations(cadata=anchor_pem(link_key).decode())
         if endpoint:
-            self._endpoints[peer] = LinkEndpoint.of(endpoint, "endpoint")
+            self._endpoints[peer] = LinkEndpoint.parse(endpoint, "endpoint")
 
     async def dial(self, peer: int) -> Stream:
         endpoint = self._endpoints[peer]

@@ -15,7 +15,7 @@ from edgora.crypto.sign import SigningKey
 from edgora.wire.errors import Refused, Unavailable, Unknown
 from edgora.wire.hashing import keccak
 
-__all__ = ["BLOCK_S", "LAG_S", "Fields", "Sending", "call_of"]
+__all__ = ["MAX_NODE_LAG_S", "MINING_TIMEOUT_S", "TxFields", "TxSender", "eth_call_params"]
 
 _EXTRA_TIP_WEI = 10**9
 """Added to the tip when the Ethereum node rejects the first attempt as underpriced."""
@@ -24,18 +24,18 @@ _TRANSFER_GAS = 21_000
 _FIRST_POLL_S = 0.02
 _MAX_POLL_S = 1.0
 """The interval between polls for a receipt doubles up to this limit."""
-BLOCK_S = 120
+MINING_TIMEOUT_S = 120
 """How long to wait for a transaction to be mined."""
 _STUCK_AFTER_S = 40
 """A transaction that is pending for this long is replaced by one with a higher fee."""
-LAG_S = 10
+MAX_NODE_LAG_S = 10
 """How far the Ethereum nodes behind one URL may lag in learning that a transaction is mined."""
 
-Fields = dict[str, Any]
+TxFields = dict[str, Any]
 """An unsigned transaction, under the field names of JSON-RPC: chainId, nonce, to, value, data, gas and the two fees."""
 
 
-def call_of(sender: bytes, to: bytes | None, data: bytes, wei: int) -> dict[str, str]:
+def eth_call_params(sender: bytes, to: bytes | None, data: bytes, wei: int) -> dict[str, str]:
     """Return a transaction as the parameter object of the read-only `eth_call`."""
     call = {"from": "0x" + sender.hex(), "data": "0x" + data.hex(), "value": hex(wei)}
     return call if to is None else {**call, "to": "0x" + to.hex()}
@@ -44,29 +44,29 @@ def call_of(sender: bytes, to: bytes | None, data: bytes, wei: int) -> dict[str,
 class _Chain(Protocol):
     """The part of `RpcChain` that `TxSender` uses."""
 
-    most_fee_wei: int
+    max_gas_price_wei: int
     block_timeout_s: float
-    waiting: set[tuple[bytes, int]]
+    awaited_txs: set[tuple[bytes, int]]
     sleep: Callable[[float], Awaitable[None]]
 
     async def rpc(self, method: str, *params: object, tries: int = 6) -> Any: ...
-    async def nonce(self, address: bytes, which: str) -> int: ...
-    async def fees(self) -> dict[str, int]: ...
+    async def next_nonce(self, address: bytes, tag: str) -> int: ...
+    async def fee_fields(self) -> dict[str, int]: ...
     async def broadcast(self, raw: bytes) -> bytes: ...
 
 
-class Sending:
+class TxSender:
     """Sends one transaction, and its replacements with higher fees."""
 
     def __init__(
         self,
         chain: _Chain,
         key: SigningKey,
-        fields: Fields,
+        fields: TxFields,
         *,
-        most_fee_wei: int | None = None,
+        max_gas_price_wei: int | None = None,
         hashes: Iterable[bytes] = (),
-        keep: Callable[[bytes, Fields], None] | None = None,
+        save_tx: Callable[[bytes, TxFields], None] | None = None,
     ) -> None:
         """Prepare a new transaction, or resume one that was signed earlier.
 
@@ -78,9 +78,9 @@ class Sending:
         """
         self.fields = fields
         self.hashes = list(hashes)
-        self._chain, self._key, self._save = chain, key, keep
-        self._is_personal_key = keep is not None
-        self._max_gas_price_wei = chain.most_fee_wei if most_fee_wei is None else most_fee_wei
+        self._chain, self._key, self._save = chain, key, save_tx
+        self._is_personal_key = save_tx is not None
+        self._max_gas_price_wei = chain.max_gas_price_wei if max_gas_price_wei is None else max_gas_price_wei
         self._sender_and_nonce = key.address, fields["nonce"]
 
     async def send(self) -> None:
@@ -94,7 +94,7 @@ class Sending:
                 raise
             await self._sign_and_send({**self.fields, **higher_fees})
 
-    async def _sign_and_send(self, fields: Fields) -> None:
+    async def _sign_and_send(self, fields: TxFields) -> None:
         raw = signed_transaction(self._key, fields)
         if self._save is not None:
             self._save(raw, fields)
@@ -102,28 +102,28 @@ class Sending:
         self.hashes.append(keccak(raw))
         await self._chain.broadcast(raw)
 
-    async def wait_until_mined(self, *, stuck: bool = False) -> Mapping[str, Any]:
+    async def wait_until_mined(self, *, is_stuck: bool = False) -> Mapping[str, Any]:
         """Wait until the transaction is mined, replacing it whenever it is stuck. Return the receipt.
 
         With `is_stuck`, the first replacement is sent without waiting. Raises Unknown on timeout, and Unavailable if
         another transaction has used the nonce.
         """
-        self._chain.waiting.add(self._sender_and_nonce)
+        self._chain.awaited_txs.add(self._sender_and_nonce)
         nonce_taken = False  # a mined transaction has our nonce: ours, if its receipt is only late, or another
         blocked = False  # an older transaction that we may not cancel is stuck before ours
         limit_s = self._chain.block_timeout_s
         try:
             for attempt in range(math.ceil(limit_s / _STUCK_AFTER_S)):
-                timeout_s = 0 if stuck and attempt == 0 else min(_STUCK_AFTER_S, limit_s - attempt * _STUCK_AFTER_S)
+                timeout_s = 0 if is_stuck and attempt == 0 else min(_STUCK_AFTER_S, limit_s - attempt * _STUCK_AFTER_S)
                 if receipt := await self._poll_receipt(timeout_s):
                     return receipt
                 with suppress(Unavailable, Refused):  # an earlier attempt may still be mined
-                    first_unmined = await self._chain.nonce(self._key.address, "latest")
+                    first_unmined = await self._chain.next_nonce(self._key.address, "latest")
                     nonce_taken = first_unmined > self.fields["nonce"]
                     if nonce_taken:
                         break
                     # An older transaction that nobody in this process awaits would block ours for ever.
-                    is_awaited = (self._key.address, first_unmined) in self._chain.waiting
+                    is_awaited = (self._key.address, first_unmined) in self._chain.awaited_txs
                     is_abandoned = first_unmined < self.fields["nonce"] and not is_awaited
                     blocked = is_abandoned and self._is_personal_key
                     if blocked:
@@ -131,10 +131,10 @@ class Sending:
                     if is_abandoned:
                         await self._cancel_older(first_unmined)
                     await self._sign_and_send(await self._with_higher_fees(self.fields))
-            if receipt := await self._poll_receipt(LAG_S):  # the receipt may only be late
+            if receipt := await self._poll_receipt(MAX_NODE_LAG_S):  # the receipt may only be late
                 return receipt
         finally:
-            self._chain.waiting.discard(self._sender_and_nonce)
+            self._chain.awaited_txs.discard(self._sender_and_nonce)
         address = f"0x{self._key.address.hex()}"
         if nonce_taken:
             fix = "try again, and give each program a key of its own"
@@ -147,12 +147,12 @@ class Sending:
             raise Unknown(f"{detail}: an older one of {address} is stuck before it", fix=fix)
         raise Unknown(detail)
 
-    async def _with_higher_fees(self, fields: Fields) -> Fields:
+    async def _with_higher_fees(self, fields: TxFields) -> TxFields:
         """Return `fields` with both fees raised by an eighth or more: nodes require 10 % more of a replacement.
 
         Raises Unavailable if that exceeds the cap on the gas price.
         """
-        fees = await self._chain.fees()
+        fees = await self._chain.fee_fields()
         higher_fees = {name: max(min(fees[name], self._max_gas_price_wei), fields[name] * 9 // 8 + 1) for name in fees}
         if higher_fees["maxFeePerGas"] > self._max_gas_price_wei:
             raise Unavailable(

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from itertools import pairwise
 from pathlib import Path
 
-from edgora.adapters.durable import reserve, sync, sync_directory, write_file
+from edgora.adapters.durable import preallocate, sync, sync_directory, write_file
 from edgora.ledger.wal import SEGMENT_OCTETS, Write, scan
 from edgora.wire.errors import Broken, Conflict
 from edgora.wire.pbft import WalRecord
@@ -25,14 +25,14 @@ _LOG_COMPLETE_FILE = "begun"
 """An empty marker file. It tells a log that is still empty from a log that was lost."""
 
 
-def begin_log(folder: Path) -> None:
+def mark_log_complete(folder: Path) -> None:
     """Durably mark that this directory's log holds everything that its validator signs, even if it is still empty."""
     folder.mkdir(parents=True, exist_ok=True)
-    if not has_begun(folder):
+    if not is_log_complete(folder):
         write_file(folder / _LOG_COMPLETE_FILE, b"")
 
 
-def has_begun(folder: Path) -> bool:
+def is_log_complete(folder: Path) -> bool:
     """Return whether this directory's log holds everything that its validator has signed (ledger.md 12)."""
     return (folder / _LOG_COMPLETE_FILE).exists()
 
@@ -159,7 +159,7 @@ class WalFiles:
             self._close_segment()
             path = self._segment_path(write.segment)
             descriptor = self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600)
-            reserve(descriptor, max(self._segment_octets, len(write.data)))
+            preallocate(descriptor, max(self._segment_octets, len(write.data)))
             sync(descriptor)
             sync_directory(self._folder)
         elif self._descriptor is None:  # continue the segment that the previous process wrote

@@ -34,11 +34,11 @@ from edgora.compute import wasi
 from edgora.compute.cache import Artifact
 from edgora.compute.engine import assemble, compile_module, first_line, new_engine
 from edgora.compute.limits import MAX_TABLE_ELEMENTS, MAX_TABLES, PAGE, Limits, RunResult
-from edgora.compute.watchdog import watch
+from edgora.compute.watchdog import interrupt_after
 from edgora.wire.hashing import keccak
 from edgora.wire.inputs import RunLog, TaskInput
 from edgora.wire.market import ResultCode
-from edgora.wire.module import ABORT
+from edgora.wire.module import ABORT_IMPORT
 from edgora.wire.units import Fuel, ModuleDigest
 
 __all__ = ["Ended", "Stop", "Stopped", "execute"]
@@ -98,13 +98,13 @@ def execute(artifact: Artifact, digest: ModuleDigest, task: TaskInput, limits: L
         run = _Run(engine, artifact, limits)
     except wasmtime.WasmtimeError as error:
         return RunResult(ResultCode.UNAVAILABLE, reason=f"the engine cannot load it: {type(error).__name__}")
-    timeout = watch(engine, limits.wall_ms / 1000)
+    timeout = interrupt_after(engine, limits.wall_ms / 1000)
     stop.watch(engine)
     try:
         result = run.run_wasi(digest, task) if artifact.wasi else run.run_bare(task)
     finally:
         stop.watch(None)
-        timeout.end()
+        timeout.cancel()
     if result.code is ResultCode.WALL and stop.asked:  # a cancellation interrupts the engine just as a timeout does
         raise Stopped
     return replace(result, memory_pages=run.memory_pages(), log=run.log(result.reason), trace=run.trace())
@@ -139,10 +139,10 @@ class _Run:
         self._memory: wasmtime.Memory | None = None
         self._fuel_at_halt: Fuel | None = None
         """The fuel to charge, once a host call has halted the module by taking away its fuel; None until then."""
-        self._host: wasi.World | None = None
+        self._host: wasi.WasiHost | None = None
         self._exit_status: int | None = None
         self._abort_exports: _Exports | None = None
-        if any((imported.module, imported.name) == ABORT for imported in self._module.imports):
+        if any((imported.module, imported.name) == ABORT_IMPORT for imported in self._module.imports):
             self._abort_exports = self._instantiate_adapter(wasi.ABORT_ADAPTER).exports(self._store)
 
     def _instantiate_adapter(self, text: str) -> wasmtime.Instance:
@@ -176,7 +176,7 @@ class _Run:
     def run_wasi(self, digest: ModuleDigest, task: TaskInput) -> RunResult:
         """Call `_start` with the task's arguments, and with its data on stdin. The output is stdout."""
         seed = keccak(b"edgora random" + digest + keccak(task.args) + keccak(task.data))
-        host = self._host = wasi.World(task.args, task.data, seed, self._limits.output_octets, self)
+        host = self._host = wasi.WasiHost(task.args, task.data, seed, self._limits.output_octets, self)
         adapter = self._instantiate_adapter(wasi.ADAPTER)
         try:
             exports = self._instantiate(lambda: self._link_module(host, adapter))
@@ -197,24 +197,24 @@ class _Run:
             return self._result(ResultCode.TRAP, f"exit status {status}")
         return self._result(ResultCode.OK, "", bytes(host.output))
 
-    def _link_module(self, host: wasi.World, adapter: wasmtime.Instance) -> wasmtime.Instance:
+    def _link_module(self, host: wasi.WasiHost, adapter: wasmtime.Instance) -> wasmtime.Instance:
         linker = wasmtime.Linker(self._engine)
-        linker.define_instance(self._store, wasi.NAMESPACE, adapter)
+        linker.define_instance(self._store, wasi.WASI_NAMESPACE, adapter)
         if self._abort_exports is not None:
-            linker.define(self._store, *ABORT, self._abort_exports["abort"])
+            linker.define(self._store, *ABORT_IMPORT, self._abort_exports["abort"])
         for name, (signature, function) in host.served().items():
             # A signature has one letter per parameter: "i" for i32, "l" for i64.
             types = [wasmtime.ValType.i32() if letter == "i" else wasmtime.ValType.i64() for letter in signature]
             masks = [_U32_MASK if letter == "i" else (1 << 64) - 1 for letter in signature]
             linker.define_func(
-                wasi.NAMESPACE,
+                wasi.WASI_NAMESPACE,
                 name,
                 wasmtime.FuncType(types, [wasmtime.ValType.i32()]),
                 partial(self._host_call, host, function, masks),
             )
         return linker.instantiate(self._store, self._module)
 
-    def _host_call(self, host: wasi.World, function: Callable[..., int], masks: list[int], *arguments: int) -> int:
+    def _host_call(self, host: wasi.WasiHost, function: Callable[..., int], masks: list[int], *arguments: int) -> int:
         """Perform a host call. It must not raise: wasmtime would re-raise the error in whichever thread traps next."""
         unsigned = tuple(value & mask for value, mask in zip(arguments, masks, strict=True))
         return host.call(function, self, unsigned)
@@ -284,7 +284,7 @@ class _Run:
 
     def log(self, reason: str) -> RunLog:
         """Return the log for the task's owner."""
-        errors = b"" if self._host is None else bytes(self._host.errors)
+        errors = b"" if self._host is None else bytes(self._host.stderr_tail)
         return RunLog(reason, self._exit_status, errors + self._abort_message().encode())
 
     def _abort_message(self) -> str:
@@ -307,7 +307,7 @@ class _Run:
         if length_prefix is None:
             return ""
         length = int.from_bytes(length_prefix, "little")
-        octets = self.read(address, min(length, wasi.LOG_OCTETS))
+        octets = self.read(address, min(length, wasi.MAX_LOG_OCTETS))
         return "" if octets is None else octets.decode("utf-16-le", errors="replace")
 
     # ---- Meter

@@ -22,7 +22,7 @@ from edgora.wire.inputs import TaskInput
 from edgora.wire.market import ResultCode
 from edgora.wire.units import Fuel, Millis, Octets
 
-__all__ = ["SlotSpeed", "calibrate", "local_speed", "release_ms"]
+__all__ = ["SlotSpeed", "calibrate", "calibrated_speed", "release_ms"]
 
 SlotSpeed = int
 """The fuel per second of one slot. An advert's `speed` has this unit."""
@@ -55,7 +55,7 @@ def calibrate(
     to the number of cores that this process may use. If there are more slots than cores, the slots share the cores.
     `steps` is about how often each module executes its slow instruction in the measured run.
     """
-    digests = {wasm: sandbox.prepare(wasm) for wasm in map(worst_case.module, worst_case.MIXES)}
+    digests = {wasm: sandbox.prepare(wasm) for wasm in map(worst_case.build_module, worst_case.INSTRUCTION_MIXES)}
     speeds: list[float] = []
 
     def run(wasm: bytes, rounds: int) -> tuple[int, float]:
@@ -88,7 +88,7 @@ def calibrate(
     return total_speed * numerator // (slots * denominator)
 
 
-def local_speed(slots: int) -> SlotSpeed:
+def calibrated_speed(slots: int) -> SlotSpeed:
     """Return this machine's calibrated speed. The first call for each `slots` takes about a second, and is cached."""
     with _CALIBRATION_LOCK:
         return _cached_speed(slots)

@@ -12,21 +12,21 @@ import hashlib
 from collections.abc import Callable
 from typing import Final, Protocol
 
-from edgora.wire.wasi import CONSTANT, FUNCTIONS, NAMESPACE, SERVED
+from edgora.wire.wasi import IMPLEMENTED_FUNCTIONS, STUB_FUNCTIONS, WASI_FUNCTIONS, WASI_NAMESPACE
 
 __all__ = [
     "ABORT_ADAPTER",
     "ADAPTER",
     "EXIT_CODE",
-    "FUNCTIONS",
     "HOST_CALL",
     "HOST_VECTOR",
-    "LOG_OCTETS",
-    "NAMESPACE",
+    "MAX_LOG_OCTETS",
     "RUNNING",
+    "WASI_FUNCTIONS",
+    "WASI_NAMESPACE",
     "GuestMemory",
     "Meter",
-    "World",
+    "WasiHost",
 ]
 
 HOST_CALL: Final = 10_000
@@ -56,7 +56,7 @@ ADAPTER: Final = "\n".join(
         f'  (global $exit_code (export "{EXIT_CODE}") (mut i64) (i64.const {RUNNING}))',
         '  (func (export "proc_exit") (param i32)',
         "    (global.set $exit_code (i64.extend_i32_u (local.get 0))) (unreachable))",
-        *(_constant_function(name, parameters, errno) for name, (parameters, errno) in CONSTANT.items()),
+        *(_constant_function(name, parameters, errno) for name, (parameters, errno) in STUB_FUNCTIONS.items()),
         ")",
     )
 )
@@ -72,7 +72,7 @@ ABORT_ADAPTER: Final = """(module
     (global.set $line (local.get 2)) (global.set $column (local.get 3)) (unreachable)))"""
 """A helper module for AssemblyScript's env.abort(message, file, line, column). It saves the arguments and traps."""
 
-LOG_OCTETS: Final = 16_384
+MAX_LOG_OCTETS: Final = 16_384
 """How many bytes are kept from the end of standard error."""
 
 _MAX_IOVECS: Final = 1024
@@ -102,7 +102,7 @@ class Meter(Protocol):
         ...
 
 
-class World:
+class WasiHost:
     """The WASI host of one run: its state and its host functions."""
 
     def __init__(self, args: bytes, stdin: bytes, seed: bytes, output_limit: int, meter: Meter) -> None:
@@ -117,14 +117,14 @@ class World:
         self._meter = meter
         self.output = bytearray()
         """All of standard output."""
-        self.errors = bytearray()
+        self.stderr_tail = bytearray()
         """The end of standard error."""
         self.overflow = False
         """Set once stdout would exceed the output limit."""
 
     def served(self) -> dict[str, tuple[str, Callable[..., int]]]:
         """Map each host function's name to its parameter types and its method. Each method takes the memory first."""
-        return {name: (parameters, getattr(self, f"_{name}")) for name, parameters in SERVED.items()}
+        return {name: (parameters, getattr(self, f"_{name}")) for name, parameters in IMPLEMENTED_FUNCTIONS.items()}
 
     def call(self, function: Callable[..., int], memory: GuestMemory, arguments: tuple[int, ...]) -> int:
         """Charge for a host call and perform it. Without enough fuel, skip the call; the module then stops."""
@@ -224,15 +224,15 @@ class World:
             return _NOTSUP
         for address, length in iovecs:
             # Only the end of standard error is kept, so only the end of its buffers is read.
-            tail_length = length if fd == _STDOUT else min(length, LOG_OCTETS)
+            tail_length = length if fd == _STDOUT else min(length, MAX_LOG_OCTETS)
             chunk = memory.read(address + length - tail_length, tail_length)
             if chunk is None:
                 return _FAULT
             if fd == _STDOUT:
                 self.output += chunk
             else:
-                self.errors += chunk
-                del self.errors[:-LOG_OCTETS]
+                self.stderr_tail += chunk
+                del self.stderr_tail[:-MAX_LOG_OCTETS]
         return _ok_or_fault(memory.write(result_ptr, _u32(total & 0xFFFFFFFF)))
 
 
@@ -252,3 +252,8 @@ def _read_iovecs(memory: GuestMemory, address: int, count: int) -> list[tuple[in
         return None
     words = [int.from_bytes(table[i : i + 4], "little") for i in range(0, len(table), 4)]
     return list(zip(words[::2], words[1::2], strict=True))
+
+
+NAMESPACE = WASI_NAMESPACE  # backward compatibility
+FUNCTIONS = WASI_FUNCTIONS  # backward compatibility
+World = WasiHost  # backward compatibility

@@ -12,28 +12,28 @@ from functools import cache
 
 import wasmtime
 
-__all__ = ["Watch", "watch"]
+__all__ = ["EngineTimeout", "interrupt_after"]
 
 
-class Watch:
+class EngineTimeout:
     """A pending timeout for one engine. `cancel` clears its engine, so that nothing is interrupted."""
 
     def __init__(self, engine: wasmtime.Engine) -> None:
         self.engine: wasmtime.Engine | None = engine
 
-    def end(self) -> None:
+    def cancel(self) -> None:
         self.engine = None
 
 
 class _Watchdog:
     def __init__(self) -> None:
         self._changed = threading.Condition()
-        self._deadlines: list[tuple[float, int, Watch]] = []
+        self._deadlines: list[tuple[float, int, EngineTimeout]] = []
         """A heap of (deadline, sequence number, timeout). The number breaks ties."""
         self._sequence = itertools.count()
         self._thread: threading.Thread | None = None
 
-    def add(self, timeout: Watch, seconds: float) -> None:
+    def add(self, timeout: EngineTimeout, seconds: float) -> None:
         entry = (time.monotonic() + seconds, next(self._sequence), timeout)
         with self._changed:
             heapq.heappush(self._deadlines, entry)
@@ -73,8 +73,8 @@ if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_process_watchdog.cache_clear)  # a forked process lacks the thread
 
 
-def watch(engine: wasmtime.Engine, seconds: float) -> Watch:
+def interrupt_after(engine: wasmtime.Engine, seconds: float) -> EngineTimeout:
     """Interrupt `engine` after `seconds`, unless the returned timeout is cancelled first."""
-    timeout = Watch(engine)
+    timeout = EngineTimeout(engine)
     _process_watchdog().add(timeout, seconds)
     return timeout

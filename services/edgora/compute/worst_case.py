@@ -8,7 +8,7 @@ from typing import Final
 
 from edgora.compute.engine import assemble
 
-__all__ = ["MIXES", "module"]
+__all__ = ["INSTRUCTION_MIXES", "build_module"]
 
 _UNROLL: Final = 64
 """How many times a loop body repeats its slow instruction."""
@@ -30,7 +30,7 @@ def _chain(instruction: str, variable: str) -> str:
     return f"(local.set {variable} {nested})"
 
 
-MIXES: Final = {
+INSTRUCTION_MIXES: Final = {
     "loads that miss the cache": (_POINTER_CYCLE, _chain("i32.load", "$x")),
     "references to functions": ("", "(drop (ref.func $none))" * _UNROLL),
     "growing the memory too far": ("", "(drop (memory.grow (i32.const -1)))" * _UNROLL),
@@ -40,9 +40,9 @@ MIXES: Final = {
 """For each mix of instructions, its setup code and its loop body, in WAT."""
 
 
-def module(mix: str) -> bytes:
+def build_module(mix: str) -> bytes:
     """Build the module for `mix`. The module's input is a u32: the number of loop iterations."""
-    setup, loop_body = MIXES[mix]
+    setup, loop_body = INSTRUCTION_MIXES[mix]
     output_location = 8 << 32 | 16  # what `run` returns: address 8, length 16
     return assemble(f"""(module
   (memory (export "memory") 1000)

@@ -15,7 +15,7 @@ from edgora.wire.errors import Refused
 from edgora.wire.hashing import keccak
 from edgora.wire.units import Digest
 
-__all__ = ["KEY_BITS", "BadKey", "SealingKey", "SealingPublicKey", "key_digest", "key_id", "public_key"]
+__all__ = ["KEY_BITS", "BadKey", "SealingKey", "SealingPublicKey", "key_digest", "key_id", "parse_public_key"]
 
 KEY_BITS = 3072
 _MAX_BITS = 4096
@@ -76,7 +76,7 @@ class SealingPublicKey:
 
 
 @lru_cache(4_096)
-def public_key(spki: bytes) -> SealingPublicKey:
+def parse_public_key(spki: bytes) -> SealingPublicKey:
     """Parse a public key. Results are cached, because parsing is slow. Raises BadKey."""
     return SealingPublicKey(spki)
 

@@ -9,14 +9,14 @@ from collections.abc import Callable, Iterable, Sequence
 from edgora.crypto.sign import recover
 from edgora.wire.eip712 import Domain
 from edgora.wire.hashing import merkle_verify
-from edgora.wire.ledger import Certificate, Header, Phase, ReceiptProof, TxProof, follow, quorum, tx_leaves
+from edgora.wire.ledger import Certificate, Header, Phase, ReceiptProof, TxProof, chain_end_hash, quorum, tx_leaves
 from edgora.wire.members import Handover
 from edgora.wire.state_proof import StateProof, StateProofs
 from edgora.wire.transfer import CheckpointCertificate
-from edgora.wire.units import NOBODY
+from edgora.wire.units import ZERO_ADDRESS
 
 Recover = Callable[[bytes, bytes], bytes]
-"""(digest, signature) -> the signer's address, or NOBODY."""
+"""(digest, signature) -> the signer's address, or ZERO_ADDRESS."""
 
 __all__ = [
     "check_certificate",
@@ -33,7 +33,7 @@ def check_signatures(
     certificate: Certificate | CheckpointCertificate,
     digest: bytes,
     validators: Sequence[bytes],
-    need: int,
+    min_signers: int,
     recover: Recover = recover,
 ) -> str | None:
     """Check that at least `min_signers` validators signed the digest, and that the signatures match the bitmap."""
@@ -42,11 +42,11 @@ def check_signatures(
         return f"the certificate names signer {signers[-1]}, the epoch has {len(validators)} validators"
     if len(signers) != len(signatures):
         return f"{len(signatures)} signatures for {len(signers)} signers"
-    if len(signers) < need:
-        return f"{len(signers)} of {need} needed signatures"
+    if len(signers) < min_signers:
+        return f"{len(signers)} of {min_signers} needed signatures"
     for index, signature in zip(signers, signatures, strict=True):
         signer = recover(digest, signature)
-        if signer == NOBODY or signer != validators[index]:
+        if signer == ZERO_ADDRESS or signer != validators[index]:
             return f"signature of validator {index} is not by {validators[index].hex()}"
     return None
 
@@ -72,7 +72,7 @@ def _check_chain(
         return "the proof holds no header"
     first, last = headers[0], headers[-1]
     vote = certificate.vote
-    top_hash = follow(headers[1:], first.hash, first.height)
+    top_hash = chain_end_hash(headers[1:], first.hash, first.height)
     if top_hash is None:
         return "the proof's headers do not form a chain"
     if vote.phase != Phase.COMMIT or vote.epoch != epoch or last.epoch != epoch:
@@ -89,7 +89,7 @@ def check_handover(
     error = _check_chain((handover.header,), handover.certificate, validators, domain, epoch, recover)
     if error:
         return error
-    return None if handover.consistent() else "the header names other validators for the next epoch"
+    return None if handover.is_consistent() else "the header names other validators for the next epoch"
 
 
 def check_receipt_proof(
@@ -127,7 +127,7 @@ def check_state_proofs(
     proofs: StateProofs, validators: Sequence[bytes], domain: Domain, epoch: int = 0, recover: Recover = recover
 ) -> str | None:
     """Like `check_state_proof`, for every key in `proofs`."""
-    return _check_state(proofs, proofs.each(), validators, domain, epoch, recover)
+    return _check_state(proofs, proofs.single_proofs(), validators, domain, epoch, recover)
 
 
 def _check_state(

@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from edgora.crypto.keys import SealingKey, SealingPublicKey
-from edgora.crypto.seal import ContentKey, Context, Envelope, open_sealed, open_with, seal
+from edgora.crypto.seal import ContentKey, Context, Envelope, open_sealed, open_with_key, seal
 from edgora.crypto.sign import SigningKey
 from edgora.wire.eip712 import Domain
 from edgora.wire.market import Computed, HeldPart
@@ -78,5 +78,5 @@ def open_result(
         if envelope.iv == key_and_iv[_KEY_OCTETS:]:  # otherwise the server sealed it with a random key
             # Only iv, ciphertext and tag are certified. Ignore the other fields: the serving node could change them.
             certified = Envelope(context.aad(), envelope.iv, envelope.ciphertext, envelope.tag, recipients=())
-            return open_with(certified, ContentKey(key_and_iv[:_KEY_OCTETS]), context).plaintext
+            return open_with_key(certified, ContentKey(key_and_iv[:_KEY_OCTETS]), context).plaintext
     return open_sealed(envelope, rsa_key, context, commit=None).plaintext

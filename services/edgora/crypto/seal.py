@@ -54,15 +54,15 @@ __all__ = [
     "Tampered",
     "WrongContext",
     "add_recipient",
-    "content_key",
     "open_sealed",
-    "open_with",
+    "open_with_key",
     "reseal",
-    "reseal_with",
+    "reseal_with_key",
+    "resolve_content_key",
     "result_digest",
     "seal",
     "unwrap",
-    "wrapped_for",
+    "wrapped_key_for",
 ]
 
 MAX_SEALED_OCTETS: Final = 16 * 1024 * 1024
@@ -271,10 +271,10 @@ def seal(
 
 def unwrap(envelope: Envelope, own: SealingKey, commit: bytes | None) -> ContentKey:
     """Unwrap the content key with our RSA key, and check it against `commit`. Raises NotRecipient or KeyMismatch."""
-    return content_key(envelope, own.unwrap(wrapped_for(envelope, own.public)), commit)
+    return resolve_content_key(envelope, own.unwrap(wrapped_key_for(envelope, own.public)), commit)
 
 
-def wrapped_for(envelope: Envelope, recipient: SealingPublicKey) -> bytes:
+def wrapped_key_for(envelope: Envelope, recipient: SealingPublicKey) -> bytes:
     """Return the key that was wrapped for this recipient. Raises NotRecipient."""
     for entry in envelope.recipients:
         if entry.key == recipient.digest:
@@ -282,7 +282,7 @@ def wrapped_for(envelope: Envelope, recipient: SealingPublicKey) -> bytes:
     raise NotRecipient(f"the envelope is not sealed to {recipient.kid}")
 
 
-def content_key(envelope: Envelope, unwrapped: bytes | None, commit: bytes | None) -> ContentKey:
+def resolve_content_key(envelope: Envelope, unwrapped: bytes | None, commit: bytes | None) -> ContentKey:
     """Return an envelope's content key, checked against `commit` if that is given. Raises KeyMismatch.
 
     `unwrapped` is what our RSA key unwrapped, or None if unwrapping failed. It is either the content key itself, or a
@@ -314,10 +314,10 @@ def open_sealed(envelope: Envelope, own: SealingKey, context: Context, commit: b
     """
     if len(envelope.ciphertext) > MAX_SEALED_OCTETS:
         raise TooLarge(f"{len(envelope.ciphertext)} sealed octets; at most {MAX_SEALED_OCTETS} are allowed")
-    return open_with(envelope, unwrap(envelope, own, commit), context)
+    return open_with_key(envelope, unwrap(envelope, own, commit), context)
 
 
-def open_with(envelope: Envelope, key: ContentKey, context: Context) -> Opened:
+def open_with_key(envelope: Envelope, key: ContentKey, context: Context) -> Opened:
     """As `open_sealed`, with a content key that is unwrapped already."""
     if envelope.aad != context.aad():
         raise WrongContext("the envelope was sealed for another task, UE, module, chain or consortium")
@@ -330,10 +330,10 @@ def open_with(envelope: Envelope, key: ContentKey, context: Context) -> Opened:
 
 def reseal(envelope: Envelope, own: SealingKey, recipient: SealingPublicKey, commit: bytes | None) -> Envelope:
     """Return an envelope with the same ciphertext and `recipient` as its only recipient."""
-    return reseal_with(envelope, unwrap(envelope, own, commit), recipient)
+    return reseal_with_key(envelope, unwrap(envelope, own, commit), recipient)
 
 
-def reseal_with(envelope: Envelope, key: ContentKey, recipient: SealingPublicKey) -> Envelope:
+def reseal_with_key(envelope: Envelope, key: ContentKey, recipient: SealingPublicKey) -> Envelope:
     """As `reseal`, with a content key that is unwrapped already."""
     return replace(envelope, recipients=(_wrap(key, recipient),))
 

@@ -9,7 +9,7 @@ from functools import lru_cache
 import coincurve
 
 from edgora.wire.hashing import keccak
-from edgora.wire.units import NOBODY, Address
+from edgora.wire.units import ZERO_ADDRESS, Address
 
 __all__ = ["HALF_ORDER", "SigningKey", "address_of", "recover"]
 
@@ -50,16 +50,16 @@ class SigningKey:
 
 @lru_cache(8_192)  # a node checks a task's signatures on admission, and again when it executes their block
 def recover(digest: bytes, signature: bytes) -> Address:
-    """Return the address that signed the digest, or NOBODY if the signature is malformed. Results are cached."""
+    """Return the address that signed the digest, or ZERO_ADDRESS if the signature is malformed. Results are cached."""
     if len(signature) != 65:
-        return NOBODY
+        return ZERO_ADDRESS
     s = int.from_bytes(signature[32:64], "big")
     recovery_id = signature[64] - _V_OFFSET
     if recovery_id not in (0, 1) or s > HALF_ORDER:
-        return NOBODY
+        return ZERO_ADDRESS
     compact = signature[:64] + bytes((recovery_id,))
     try:
         public_key = coincurve.PublicKey.from_signature_and_message(compact, digest, hasher=None)
     except Exception:  # coincurve raises bare Exception and ValueError alike
-        return NOBODY
+        return ZERO_ADDRESS
     return address_of(public_key.format(compressed=False))

@@ -5,11 +5,11 @@ from dataclasses import dataclass, field
 
 from edgora.wire.ledger import Block, Certificate, Header
 
-__all__ = ["ChainState", "Known"]
+__all__ = ["ChainState", "KnownBlock"]
 
 
 @dataclass(slots=True, eq=False)
-class Known:
+class KnownBlock:
     """A block that we hold in full, with its transactions."""
 
     block: Block
@@ -34,7 +34,7 @@ class ChainState:
 
     head: Header
     head_hash: bytes
-    known: dict[bytes, Known] = field(default_factory=dict)
+    known: dict[bytes, KnownBlock] = field(default_factory=dict)
     at_height: dict[int, list[bytes]] = field(default_factory=dict)
     """Hashes of the known blocks above the head, by height."""
     headers: dict[bytes, Header] = field(default_factory=dict)
@@ -59,14 +59,14 @@ class ChainState:
     """The ledger time at which the application next changes without any transaction."""
     committed_ms: int = 0
     """When the head was committed here."""
-    room_ms: int = -1
+    unfilled_block_ms: int = -1
     """When we accepted the latest committed block that had space for more transactions."""
-    took_ms: int = 0
+    commit_latency_ms: int = 0
     """The commit latency of the last block that we accepted: the time from acceptance to commit."""
     retained_octets: int = 0
     """Size of the committed blocks in memory."""
 
-    def keep(self, known: Known) -> None:
+    def keep(self, known: KnownBlock) -> None:
         """Add a block that is not known yet."""
         self.known[known.hash] = known
         self.at_height.setdefault(known.header.height, []).append(known.hash)

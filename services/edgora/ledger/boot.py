@@ -11,8 +11,8 @@ here. The tip is our certificate with the highest (view, height).
 from edgora.ledger import chain, checkpoints, epochs, views
 from edgora.ledger.blocks import ChainState
 from edgora.ledger.effects import ALL, DurableState, SnapshotImage
-from edgora.ledger.normal_case import catch_up
-from edgora.ledger.proposing import pre_prepare
+from edgora.ledger.normal_case import skip_committed
+from edgora.ledger.proposing import build_pre_prepare
 from edgora.ledger.state import Accepted, ReplicaState, VotingStatus
 from edgora.ledger.sync import own_status
 from edgora.wire import pbft
@@ -58,7 +58,7 @@ class _LogReplay:
                 case pbft.WalLinks(_, headers):
                     core.chain.headers.update({h.hash: h for h in headers if h.height > executed_height})
                 case pbft.WalCommit(_, certificate):
-                    chain.learn_valid(core, certificate)
+                    chain.learn_valid_certificate(core, certificate)
                 case pbft.WalCheckpoint(_, body, signature):
                     core.checkpoints.own = pbft.CheckpointVote(core.config.epoch, body, signature)
                 case pbft.WalStable(_, certificate):
@@ -72,7 +72,7 @@ class _LogReplay:
     @staticmethod
     def _replay_block(core: ReplicaState, record: pbft.WalBlock) -> None:
         block_hash = record.block.header.hash
-        known = core.chain.known.get(block_hash) or chain.identify(core, record.block, block_hash)
+        known = core.chain.known.get(block_hash) or chain.verify_body(core, record.block, block_hash)
         if known is None:
             raise Broken(f"the log holds a block of height {record.block.header.height} whose body is not its header's")
         known.logged = True
@@ -83,7 +83,7 @@ class _LogReplay:
 def boot(core: ReplicaState, state: DurableState) -> None:
     """Rebuild the state, execute the committed blocks, and resend our last messages."""
     core.booted = True
-    if core.config.voting and not state.begun:
+    if core.config.voting and not state.log_is_complete:
         core.voting_status = VotingStatus.UNKNOWN  # our key may have voted before: `first_start` finds out
     core.boot_nonce = state.boot_nonce
     core.view.entered_ms = core.timers.heartbeat_ms = core.timers.status_ms = core.timers.rearmed_ms = core.now
@@ -92,7 +92,7 @@ def boot(core: ReplicaState, state: DurableState) -> None:
     core.chain.wake_at = core.application.wake_at()
     for record in state.records:
         if isinstance(record, pbft.WalHandover):
-            epochs.keep(core, record.handover)
+            epochs.store_handover(core, record.handover)
     core.out.persist.clear()  # these handovers are in the log already
     epochs.advance_epoch(core)  # the snapshot may belong to a later epoch than the first
     while True:  # one replay per epoch, because the replayed blocks may end theirs
@@ -111,7 +111,7 @@ def _restore_snapshot(core: ReplicaState, image: SnapshotImage) -> None:
     core.executor.restore(image.header, dict(image.state), image.state_root)
     core.add_decided_members()
     header = image.header
-    results_height = core.executor.latest_receipts()
+    results_height = core.executor.last_receipts_height()
     core.chain = ChainState(header, image.block_hash, results_height=results_height, results_since=core.now)
     core.checkpoints.states[header.height] = (header, core.executor.freeze())
 
@@ -141,7 +141,7 @@ def _restore_votes(core: ReplicaState, log: _LogReplay) -> None:
             known.accepted_view = vote_view
     if not view.active:
         return
-    catch_up(core)
+    skip_committed(core)
     _restore_prepares(core, log)
     _restore_commits(core, log)
     for block_hash in chain.ancestry(core, view.last_hash):
@@ -162,7 +162,7 @@ def _restore_prepares(core: ReplicaState, log: _LogReplay) -> None:
         if known is None:
             raise Broken(f"the log names block {height} as accepted in view {vote_view} and does not hold it")
         message: pbft.Prepare | pbft.PrePrepare = (
-            pre_prepare(core, known, record.signature)
+            build_pre_prepare(core, known, record.signature)
             if core.is_primary
             else pbft.Prepare(epoch, vote_view, height, record.block_hash, record.signature)
         )
@@ -192,4 +192,4 @@ def _resend_last_messages(core: ReplicaState) -> None:
     checkpoint_vote = core.checkpoints.own
     if checkpoint_vote is not None and checkpoint_vote.body.height > core.checkpoints.stable_height:
         core.send(ALL, checkpoint_vote)
-        checkpoints.count(core, core.me, checkpoint_vote)
+        checkpoints.count_vote(core, core.me, checkpoint_vote)

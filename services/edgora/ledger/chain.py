@@ -11,7 +11,7 @@ replica has diverged. It then stops voting for good and attempts no repair.
 """
 
 from edgora.ledger import checkpoints, evidence
-from edgora.ledger.blocks import Known
+from edgora.ledger.blocks import KnownBlock
 from edgora.ledger.effects import Executed
 from edgora.ledger.state import ReplicaState
 from edgora.wire import pbft
@@ -23,12 +23,12 @@ __all__ = [
     "advance_commits",
     "ancestry",
     "certified_links",
-    "identify",
     "learn_certificate",
-    "learn_valid",
+    "learn_valid_certificate",
     "log_body",
-    "missing_path",
-    "remember",
+    "lowest_missing_block",
+    "store_block",
+    "verify_body",
 ]
 
 _MAX_UNCOMMITTED_BUFFERS = 16
@@ -41,7 +41,7 @@ _MAX_CERTIFICATE_LEAD = 2_048
 # ---- blocks ----------------------------------------------------------------------------------------------------------
 
 
-def identify(core: ReplicaState, block: Block, block_hash: bytes) -> Known | None:
+def verify_body(core: ReplicaState, block: Block, block_hash: bytes) -> KnownBlock | None:
     """Hash a block's transactions and return it as a `KnownBlock`, or None if they do not match the header."""
     hashes: list[bytes] = []
     for signed in block.txs:
@@ -50,10 +50,10 @@ def identify(core: ReplicaState, block: Block, block_hash: bytes) -> Known | Non
     header = block.header
     if header.tx_count != len(hashes) or merkle_root(tx_leaves(block.txs, hashes)) != header.tx_root:
         return None
-    return Known(block, block_hash, tuple(hashes), len(encode(block)))
+    return KnownBlock(block, block_hash, tuple(hashes), len(encode(block)))
 
 
-def remember(core: ReplicaState, known: Known) -> Known:
+def store_block(core: ReplicaState, known: KnownBlock) -> KnownBlock:
     """Store a block and return it. If the block is already stored, return the stored object."""
     chain = core.chain
     existing = chain.known.get(known.hash)
@@ -66,7 +66,7 @@ def remember(core: ReplicaState, known: Known) -> Known:
     return known
 
 
-def _evict(core: ReplicaState, newest: Known) -> None:
+def _evict(core: ReplicaState, newest: KnownBlock) -> None:
     """Evict one uncommitted block that is on no chain we may still need: the one accepted in the oldest view."""
     needed = {newest.hash, *ancestry(core, core.view.last_hash), *ancestry(core, newest.header.parent)}
     if core.chain.tip is not None:
@@ -78,7 +78,7 @@ def _evict(core: ReplicaState, newest: Known) -> None:
         del core.chain.known[oldest.hash]
 
 
-def log_body(core: ReplicaState, known: Known) -> None:
+def log_body(core: ReplicaState, known: KnownBlock) -> None:
     """Append a block to the log, once."""
     if not known.logged:
         known.logged = True
@@ -99,7 +99,7 @@ def ancestry(core: ReplicaState, block_hash: bytes) -> list[bytes]:
     return path
 
 
-def missing_path(core: ReplicaState, block_hash: bytes) -> bytes | None:
+def lowest_missing_block(core: ReplicaState, block_hash: bytes) -> bytes | None:
     """Return the hash of the lowest missing block above the head, up to and including this one; None if there is none.
 
     If the block does not descend from the head, its lowest known ancestor hash counts as missing.
@@ -139,14 +139,14 @@ def learn_certificate(core: ReplicaState, certificate: Certificate) -> bool:
     """Verify and record a commit certificate. Return False if it is invalid."""
     if certificate == core.chain.best:
         return True
-    if certificate.vote.epoch != core.config.epoch or not core.check.good(certificate, Phase.COMMIT):
+    if certificate.vote.epoch != core.config.epoch or not core.check.is_valid(certificate, Phase.COMMIT):
         return False
     evidence.find_double_votes(core, certificate)
-    learn_valid(core, certificate)
+    learn_valid_certificate(core, certificate)
     return True
 
 
-def learn_valid(core: ReplicaState, certificate: Certificate) -> None:
+def learn_valid_certificate(core: ReplicaState, certificate: Certificate) -> None:
     """Record a commit certificate that is known to be valid."""
     chain, vote = core.chain, certificate.vote
     is_new = False
@@ -172,9 +172,9 @@ def _adopt_proposal(core: ReplicaState, vote: Vote) -> None:
     proposal = core.view.proposals.get(vote.rank)
     if proposal is None or proposal.block_hash != vote.block_hash or vote.block_hash in core.chain.known:
         return
-    known = proposal.known or identify(core, Block(proposal.message.header, proposal.message.txs), vote.block_hash)
+    known = proposal.known or verify_body(core, Block(proposal.message.header, proposal.message.txs), vote.block_hash)
     if known is not None:
-        remember(core, known)
+        store_block(core, known)
 
 
 # ---- commits ---------------------------------------------------------------------------------------------------------
@@ -243,7 +243,7 @@ def results_mismatch(core: ReplicaState, header: Header, parent: Header) -> str 
     return None
 
 
-def _commit(core: ReplicaState, known: Known, certificate: Certificate | None) -> None:
+def _commit(core: ReplicaState, known: KnownBlock, certificate: Certificate | None) -> None:
     """Commit the block that follows the head: execute it, publish it, and drop obsolete state."""
     chain, header, params = core.chain, known.header, core.params
     mismatch = results_mismatch(core, header, chain.head)
@@ -261,10 +261,10 @@ def _commit(core: ReplicaState, known: Known, certificate: Certificate | None) -
     chain.committed_ms = core.timers.progress_since = core.now
     accepted = core.view.accepted.get(header.height)
     if accepted is not None:  # `proposing` paces blocks by the latency; `timers` expects spare space to be used
-        chain.took_ms = core.now - accepted.at_ms
+        chain.commit_latency_ms = core.now - accepted.at_ms
         had_space = len(known.hashes) < params.block_txs and known.octets + params.tx_octets <= params.block_octets
         if had_space:
-            chain.room_ms = accepted.at_ms
+            chain.unfilled_block_ms = accepted.at_ms
     chain.wake_at = core.application.wake_at()
     if result.substantial:  # a later header must certify these results
         if chain.results_height <= header.exec_height:  # no earlier results are still waiting
@@ -273,22 +273,22 @@ def _commit(core: ReplicaState, known: Known, certificate: Certificate | None) -
     core.out.executed.append(
         Executed(known.block, certificate, result.receipts, result.events, result.state_root, result.writes)
     )
-    core.report_dropped(core.pool.executed(known.block.txs, known.hashes, core.now, header.height))
+    core.report_dropped(core.pool.remove_executed(known.block.txs, known.hashes, core.now, header.height))
     view = core.view
     view.in_flight.difference_update(known.hashes)
     if view.selection is not None:
-        view.selection.committed(known.hashes, result.unconsumed)
+        view.selection.forget_committed(known.hashes, result.unconsumed)
     if view.active:
         view.committed_here = True
         view.failures = 0
-    core.forget_below(header.height)
+    core.forget_up_to(header.height)
     _drop_siblings(core, known)
     core.executor.forget_below(min(header.exec_height, header.height - params.buffer))
     if header.height % params.checkpoint_interval == 0:
         checkpoints.take(core)
 
 
-def _drop_siblings(core: ReplicaState, known: Known) -> None:
+def _drop_siblings(core: ReplicaState, known: KnownBlock) -> None:
     """Drop the other blocks of this block's height. The pool still has their transactions."""
     chain, height = core.chain, known.header.height
     for block_hash in chain.at_height.pop(height, ()):
@@ -298,3 +298,9 @@ def _drop_siblings(core: ReplicaState, known: Known) -> None:
         del chain.headers[block_hash]
     for block_hash in [key for key, c in chain.heard.items() if c.vote.height <= height]:
         del chain.heard[block_hash]
+
+
+identify = verify_body  # backward compatibility
+remember = store_block  # backward compatibility
+learn_valid = learn_valid_certificate  # backward compatibility
+missing_path = lowest_missing_block  # backward compatibility

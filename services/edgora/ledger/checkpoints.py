@@ -17,7 +17,7 @@ from edgora.ledger.state import ReplicaState
 from edgora.wire import pbft
 from edgora.wire.ledger import CheckpointBody, Phase
 
-__all__ = ["compact", "count", "make_stable", "on_checkpoint", "release", "take"]
+__all__ = ["compact", "count_vote", "drop_old_blocks", "make_stable", "on_checkpoint", "take"]
 
 _MAX_VOTES_PER_SIGNER = 4
 """How many votes for checkpoints that are not yet stable are kept per signer. The highest ones are kept."""
@@ -37,7 +37,7 @@ def take(core: ReplicaState) -> None:
     core.checkpoints.own = vote
     core.persist(pbft.WalCheckpoint(core.config.epoch, body, vote.signature), sync=True)
     core.send(ALL, vote)
-    count(core, core.me, vote)
+    count_vote(core, core.me, vote)
 
 
 def on_checkpoint(core: ReplicaState, peer: int, vote: pbft.CheckpointVote) -> None:
@@ -53,12 +53,12 @@ def on_checkpoint(core: ReplicaState, peer: int, vote: pbft.CheckpointVote) -> N
         core.fault(peer, "CHECKPOINT with a bad signature")
         return
     if earlier is not None:
-        evidence.double_checkpoint(core, peer, earlier, vote)
+        evidence.report_double_checkpoint(core, peer, earlier, vote)
         return
-    count(core, peer, vote)
+    count_vote(core, peer, vote)
 
 
-def count(core: ReplicaState, signer: int, vote: pbft.CheckpointVote) -> None:
+def count_vote(core: ReplicaState, signer: int, vote: pbft.CheckpointVote) -> None:
     """Store a verified vote, and check whether its checkpoint is now stable."""
     state, height = core.checkpoints, vote.body.height
     state.votes.setdefault(height, {})[signer] = vote
@@ -99,11 +99,11 @@ def make_stable(core: ReplicaState, certificate: pbft.CheckpointCertificate) -> 
         del state.states[height]
     for height in [h for h in state.votes if h <= body.height]:
         del state.votes[height]
-    release(core)
+    drop_old_blocks(core)
     compact(core)
 
 
-def release(core: ReplicaState) -> None:
+def drop_old_blocks(core: ReplicaState) -> None:
     """Drop committed blocks below the stable checkpoint from memory.
 
     Blocks of the last checkpoint interval stay for lagging peers, as far as `Params.retained_octets` allows. The
@@ -163,3 +163,7 @@ def _log_tips(core: ReplicaState) -> None:
             core.persist(pbft.WalTip(core.config.epoch, tip, signature=None))
     for height in sorted(commit_records):
         core.persist(commit_records[height])
+
+
+count = count_vote  # backward compatibility
+release = drop_old_blocks  # backward compatibility

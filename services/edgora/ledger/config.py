@@ -11,8 +11,8 @@ import msgspec
 from edgora.wire.eip712 import Domain
 from edgora.wire.genesis import ConsensusParams
 from edgora.wire.hashing import EMPTY_ROOT
-from edgora.wire.ledger import Header, faulty, quorum
-from edgora.wire.units import NOBODY, Address
+from edgora.wire.ledger import Header, max_faulty, quorum
+from edgora.wire.units import ZERO_ADDRESS, Address
 
 __all__ = ["LedgerConfig", "Params", "Recover", "Signer", "genesis_header", "params_of"]
 
@@ -133,7 +133,7 @@ class LedgerConfig(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def f(self) -> int:
         """The number of faulty validators that the consortium tolerates."""
-        return faulty(self.n)
+        return max_faulty(self.n)
 
     @property
     def q(self) -> int:
@@ -160,5 +160,5 @@ def genesis_header(genesis_id: bytes, time_ms: int) -> Header:
         receipt_count=0,
         next_epoch=zero,
         time_ms=time_ms,
-        proposer=NOBODY,
+        proposer=ZERO_ADDRESS,
     )

@@ -167,7 +167,7 @@ class DurableState(NamedTuple):
     snapshot: SnapshotImage | None
     records: tuple[pbft.WalRecord, ...]
     boot_nonce: int
-    begun: bool = True
+    log_is_complete: bool = True
     """Whether the log is known to hold everything this validator signed. False until it may first vote on this disk."""
 
 

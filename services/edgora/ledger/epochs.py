@@ -14,7 +14,7 @@ from edgora.ledger.state import Base, ReplicaState
 from edgora.wire import pbft
 from edgora.wire.members import Handover
 
-__all__ = ["advance_epoch", "keep"]
+__all__ = ["advance_epoch", "store_handover"]
 
 
 def advance_epoch(core: ReplicaState) -> bool:
@@ -25,7 +25,7 @@ def advance_epoch(core: ReplicaState) -> bool:
     certificate = chain.certificates.get(chain.head.height)
     last_height = members.term.first_height - 1  # of the epoch that has ended
     if certificate is not None and chain.head.height == last_height:
-        keep(core, Handover(chain.head, certificate, members.term.members))
+        store_handover(core, Handover(chain.head, certificate, members.term.members))
     chain.end_epoch()
     core.checkpoints.votes.clear()
     core.checkpoints.own = None
@@ -33,16 +33,16 @@ def advance_epoch(core: ReplicaState) -> bool:
     index = members.addresses.index(core.address) if core.address in members.validators else -1  # -1: we only follow
     config = replace(core.config, validators=members.addresses, index=index, epoch=members.epoch)
     origin = Base(view=0, height=last_height, hash=members.term.parent, is_tip=False)
-    core.check.enter(config.epoch, config.validators, origin.height)
+    core.check.add_epoch(config.epoch, config.validators, origin.height)
     core.enter_epoch(config, origin)
     return True
 
 
-def keep(core: ReplicaState, handover: Handover) -> None:
+def store_handover(core: ReplicaState, handover: Handover) -> None:
     """Store and log a handover, so that we can send it to nodes that are in an older epoch."""
     epoch = handover.header.epoch
     if epoch not in core.handovers:
         core.handovers[epoch] = handover
-        core.check.learn(handover)
+        core.check.add_handover(handover)
         core.add_members(handover.members)
         core.persist(pbft.WalHandover(core.config.epoch, handover))

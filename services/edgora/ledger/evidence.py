@@ -14,23 +14,23 @@ view, height), in which each validator may vote once.
 """
 
 from edgora.ledger.effects import ALL
-from edgora.ledger.quorum import Cast, Slot
+from edgora.ledger.quorum import ReceivedVote, VoteSlot
 from edgora.ledger.state import ReplicaState
 from edgora.wire import pbft
-from edgora.wire.evidence import guilty
+from edgora.wire.evidence import find_offender
 from edgora.wire.ledger import Certificate, Phase, Vote
 
 __all__ = [
-    "double_checkpoint",
-    "double_vote",
     "find_double_votes",
-    "forgotten_tip",
-    "fork",
+    "halt_on_fork",
     "on_primary_vote",
     "proven",
     "receive",
+    "report_double_checkpoint",
+    "report_double_vote",
+    "report_forgotten_tip",
     "resend_primary_vote",
-    "show_primary_vote",
+    "send_primary_vote",
 ]
 
 _MAX_EVIDENCE = 64
@@ -47,7 +47,7 @@ def proven(core: ReplicaState, item: pbft.Evidence) -> bool:
     """Whether the accused signed both messages, and they contradict each other."""
     if item.epoch != core.config.epoch or item.accused >= core.n:
         return False
-    return guilty(item, core.config.domain, core.recover) == core.config.validators[item.accused]
+    return find_offender(item, core.config.domain, core.recover) == core.config.validators[item.accused]
 
 
 def _has_evidence(core: ReplicaState, accused: int, offence: int) -> bool:
@@ -82,13 +82,13 @@ def receive(core: ReplicaState, peer: int, item: pbft.Evidence) -> None:
         core.fault(peer, "evidence that proves nothing")
 
 
-def _signed_vote(core: ReplicaState, slot: Slot, block_hash: bytes, signature: bytes) -> pbft.SignedVote:
+def _signed_vote(core: ReplicaState, slot: VoteSlot, block_hash: bytes, signature: bytes) -> pbft.SignedVote:
     phase, view, height = slot
     return pbft.SignedVote(Vote(phase, core.config.epoch, view, height, block_hash), signature)
 
 
-def double_vote(
-    core: ReplicaState, signer: int, slot: Slot, earlier: Cast, block_hash: bytes, signature: bytes
+def report_double_vote(
+    core: ReplicaState, signer: int, slot: VoteSlot, earlier: ReceivedVote, block_hash: bytes, signature: bytes
 ) -> None:
     """Record and broadcast evidence that a validator voted for two blocks in one slot."""
     first = _signed_vote(core, slot, earlier.block_hash, earlier.signature)
@@ -96,7 +96,7 @@ def double_vote(
     _report(core, pbft.Offence.DOUBLE_VOTE, signer, first, second)
 
 
-def show_primary_vote(core: ReplicaState, dest: int, view: int, height: int, block_hash: bytes) -> None:
+def send_primary_vote(core: ReplicaState, dest: int, view: int, height: int, block_hash: bytes) -> None:
     """Send `dest` the primary's vote if `dest` voted for a different block than the primary proposed to us."""
     primary_vote = _primary_vote(core, view, height)
     peer = core.peers.get(dest)
@@ -105,36 +105,38 @@ def show_primary_vote(core: ReplicaState, dest: int, view: int, height: int, blo
     if peer is None or dest == core.config.primary(view):
         return
     message = pbft.PrimaryVote(core.config.epoch, view, height, *primary_vote)
-    if peer.contradicts is None or (view, height) < (peer.contradicts.view, peer.contradicts.height):
-        peer.contradicts = message
+    if peer.primary_vote is None or (view, height) < (peer.primary_vote.view, peer.primary_vote.height):
+        peer.primary_vote = message
     _send_throttled(core, dest, message)
 
 
 def resend_primary_vote(core: ReplicaState, dest: int) -> None:
     """Resend the PRIMARY_VOTE of our earliest conflict with this peer, in case it was lost."""
-    message = core.peers[dest].contradicts if dest in core.peers else None
+    message = core.peers[dest].primary_vote if dest in core.peers else None
     if message is not None and _primary_vote(core, message.view, message.height) is not None:
         _send_throttled(core, dest, message)
 
 
 def _send_throttled(core: ReplicaState, dest: int, message: pbft.PrimaryVote) -> None:
     peer = core.peers[dest]
-    if core.now - peer.shown_ms >= _PRIMARY_VOTE_GAP_MS:
-        peer.shown_ms = core.now
+    if core.now - peer.primary_vote_ms >= _PRIMARY_VOTE_GAP_MS:
+        peer.primary_vote_ms = core.now
         core.send(dest, message)
 
 
-def _primary_vote(core: ReplicaState, view: int, height: int) -> Cast | None:
+def _primary_vote(core: ReplicaState, view: int, height: int) -> ReceivedVote | None:
     """Return the primary's vote for the block that it proposed to us at this view and height.
 
     Return None if we have no such vote, or already have evidence of a double vote by this primary.
     """
     primary = core.config.primary(view)
-    cast = core.votes.verified((Phase.PREPARE, view, height), primary)
+    cast = core.votes.verified_vote((Phase.PREPARE, view, height), primary)
     if cast is None:  # the vote may have been pruned, but a PRIMARY_VOTE that we sent still holds a copy
-        sent_votes = (peer.contradicts for peer in core.peers.values() if peer.contradicts is not None)
+        sent_votes = (peer.primary_vote for peer in core.peers.values() if peer.primary_vote is not None)
         copies = (
-            Cast(vote.block_hash, vote.signature) for vote in sent_votes if (vote.view, vote.height) == (view, height)
+            ReceivedVote(vote.block_hash, vote.signature)
+            for vote in sent_votes
+            if (vote.view, vote.height) == (view, height)
         )
         cast = next(copies, None)
     return None if cast is None or _has_evidence(core, primary, pbft.Offence.DOUBLE_VOTE) else cast
@@ -148,7 +150,7 @@ def on_primary_vote(core: ReplicaState, peer: int, message: pbft.PrimaryVote) ->
     if cast is None or cast.block_hash == message.block_hash:
         return
     if core.signed_by(primary, message.vote(), message.signature):
-        double_vote(core, primary, slot, cast, message.block_hash, message.signature)
+        report_double_vote(core, primary, slot, cast, message.block_hash, message.signature)
     else:
         core.fault(peer, "a vote of the primary with a bad signature")
 
@@ -156,17 +158,17 @@ def on_primary_vote(core: ReplicaState, peer: int, message: pbft.PrimaryVote) ->
 def find_double_votes(core: ReplicaState, certificate: Certificate) -> None:
     """Find double votes: signers of this valid certificate that sent us a different vote for the same slot."""
     vote = certificate.vote
-    slot: Slot = (Phase(vote.phase), *vote.rank)
+    slot: VoteSlot = (Phase(vote.phase), *vote.rank)
     received_votes = core.votes.votes(slot)
     if not received_votes:
         return
     for signer, signature in zip(certificate.signers(), certificate.signatures, strict=True):
         cast = received_votes.get(signer)
         if cast is not None and cast.block_hash != vote.block_hash:
-            double_vote(core, signer, slot, cast, vote.block_hash, signature)
+            report_double_vote(core, signer, slot, cast, vote.block_hash, signature)
 
 
-def fork(core: ReplicaState, ours: Certificate, theirs: Certificate) -> None:
+def halt_on_fork(core: ReplicaState, ours: Certificate, theirs: Certificate) -> None:
     """Collect evidence and halt, because two quorums committed different blocks at one height.
 
     At least f + 1 validators signed both certificates. If the views are equal, these validators voted twice. Otherwise
@@ -176,23 +178,30 @@ def fork(core: ReplicaState, ours: Certificate, theirs: Certificate) -> None:
     slot = (Phase.COMMIT, *older.vote.rank)
     view_changes = () if core.view.new_view is None else core.view.new_view.view_changes
     for signer, signature in zip(older.signers(), older.signatures, strict=True):
-        cast = Cast(older.vote.block_hash, signature)
+        cast = ReceivedVote(older.vote.block_hash, signature)
         if older.vote.view == newer.vote.view and signer in newer.signers():
             second_signature = newer.signatures[newer.signers().index(signer)]
-            double_vote(core, signer, slot, cast, newer.vote.block_hash, second_signature)
+            report_double_vote(core, signer, slot, cast, newer.vote.block_hash, second_signature)
         for change in view_changes:
             if change.signer == signer:  # the pair is stored only if it proves the offence
-                forgotten_tip(core, slot, cast, change)
+                report_forgotten_tip(core, slot, cast, change)
     core.halt(f"two quorums committed different blocks at height {theirs.vote.height}")
 
 
-def forgotten_tip(core: ReplicaState, slot: Slot, cast: Cast, change: pbft.ViewChange) -> None:
+def report_forgotten_tip(core: ReplicaState, slot: VoteSlot, cast: ReceivedVote, change: pbft.ViewChange) -> None:
     """Record and broadcast evidence that a validator sent a COMMIT for a block, then left it out of its VIEW_CHANGE."""
     second = pbft.SignedViewChange(change.body, change.signature)
     _report(core, pbft.Offence.FORGOTTEN_TIP, change.signer, _signed_vote(core, slot, *cast), second)
 
 
-def double_checkpoint(core: ReplicaState, signer: int, first: pbft.CheckpointVote, second: pbft.CheckpointVote) -> None:
+def report_double_checkpoint(
+    core: ReplicaState, signer: int, first: pbft.CheckpointVote, second: pbft.CheckpointVote
+) -> None:
     """Record and broadcast evidence that a validator signed two different checkpoints of one height."""
     items = pbft.SignedCheckpoint(first.body, first.signature), pbft.SignedCheckpoint(second.body, second.signature)
     _report(core, pbft.Offence.DOUBLE_CHECKPOINT, signer, *items)
+
+
+double_vote = report_double_vote  # backward compatibility
+forgotten_tip = report_forgotten_tip  # backward compatibility
+double_checkpoint = report_double_checkpoint  # backward compatibility

@@ -6,7 +6,7 @@ if the transaction fails. Senders that the application does not know can store n
 Each receipt's output begins with the transaction's kind, so no kind can produce the output of another.
 
 A block's results appear in a header some blocks later. Until then they are kept in the state, under keys that begin
-with LEDGER_KEYS, so a replica that starts from a snapshot can check and build the next header.
+with LEDGER_KEY_PREFIX, so a replica that starts from a snapshot can check and build the next header.
 
 A lane is one sender's numbered sequence of transactions. A sender may have several lanes.
 """
@@ -17,10 +17,10 @@ from typing import NamedTuple
 import msgspec
 
 from edgora.ledger.config import Params
-from edgora.ledger.members import Electorate
+from edgora.ledger.members import ValidatorSets
 from edgora.ledger.state_tree import FrozenState, StateTree
 from edgora.ledger.upgrades import Upgrades
-from edgora.wire.application import LEDGER_KEYS, Application, Applied, Outcome, Writes
+from edgora.wire.application import LEDGER_KEY_PREFIX, Application, Applied, Outcome, Writes
 from edgora.wire.codes import NOT_EXECUTED
 from edgora.wire.errors import Broken
 from edgora.wire.hashing import merkle_root
@@ -30,10 +30,10 @@ from edgora.wire.versions import check_version
 
 __all__ = ["PREFIX", "BlockResult", "Executor", "Lane"]
 
-PREFIX = LEDGER_KEYS  # backward compatibility
-LANE_PREFIX = LEDGER_KEYS + b"lane/"
+PREFIX = LEDGER_KEY_PREFIX  # backward compatibility
+LANE_PREFIX = LEDGER_KEY_PREFIX + b"lane/"
 """Followed by the sender and the lane number (4 bytes). The value is the lane's next sequence number."""
-RESULT_PREFIX = LEDGER_KEYS + b"result/"
+RESULT_PREFIX = LEDGER_KEY_PREFIX + b"result/"
 """Followed by a height (8 bytes). The value is the state root BEFORE that block, then the block's receipt hashes."""
 _LANE_NUMBER_OCTETS = 4
 
@@ -70,7 +70,7 @@ class Executor:
         check_version(version)
         self._application = application
         self.upgrades = Upgrades(version, validators)
-        self.members = Electorate(validators, params, application.may_validate)
+        self.members = ValidatorSets(validators, params, application.may_validate)
         self._lanes_per_sender = params.lanes_per_sender
         self._tree = StateTree(application.snapshot())
         self._lanes: dict[bytes, dict[int, int]] = {}
@@ -119,9 +119,11 @@ class Executor:
         results = self._results_by_height.get(height)
         return None if results is None else results.root
 
-    def latest_receipts(self) -> int:
+    def last_receipts_height(self) -> int:
         """Return the height of the latest block whose receipts are in no header yet; 0 if there is none."""
         return max((h for h in self._pending_heights if self._results_by_height[h].receipt_hashes), default=0)
+
+    latest_receipts = last_receipts_height  # backward compatibility
 
     def receipts_between(self, above: int, upto: int) -> tuple[Digest, int] | None:
         """Return the Merkle root and count of the receipts of blocks `above + 1` to `upto`; None if any is unknown."""
@@ -140,15 +142,15 @@ class Executor:
     ) -> BlockResult:
         """Execute the next block. Raises Broken if the application violates its interface."""
         assert header.height == self.height + 1
-        version = self.upgrades.version(header.height)
+        version = self.upgrades.version_at(header.height)
         check_version(version, header.height)
         writes: dict[bytes, bytes | None] = {}
         context = self._context(header, block_hash, version)
         ledger_outcomes = [self._run_in_ledger(signed.tx, version, writes) for signed in txs]
         self.upgrades.decide(header.height, writes)
-        epoch_began = self.members.close(header.height, block_hash, writes)
+        epoch_began = self.members.finish_block(header.height, block_hash, writes)
         if epoch_began:
-            self.upgrades.elect(self.members.addresses)
+            self.upgrades.set_validators(self.members.addresses)
         to_run = [OrderedTx(hashes[i], txs[i].tx) for i, outcome in enumerate(ledger_outcomes) if outcome is None]
         applied = self._apply(context, to_run)
         app_outcomes = iter(applied.outcomes)
@@ -174,7 +176,9 @@ class Executor:
         return BlockResult(receipts, tuple(applied.events), root_after, substantial, unconsumed, writes)
 
     def _context(self, header: Header, block_hash: bytes, version: int) -> BlockContext:
-        return BlockContext(header.height, header.time_ms, block_hash, header.proposer, version, self.members.changed)
+        return BlockContext(
+            header.height, header.time_ms, block_hash, header.proposer, version, self.members.elected_addresses
+        )
 
     def _run_in_ledger(self, tx: Tx, version: int, writes: dict[bytes, bytes | None]) -> Outcome | None:
         """Return the outcome of a transaction that the ledger handles itself, or None if the application must run it.
@@ -205,8 +209,8 @@ class Executor:
         applied = self._application.apply(context, txs)
         if len(applied.outcomes) != len(txs):
             raise Broken(f"the application answered {len(applied.outcomes)} of {len(txs)} transactions")
-        if any(key.startswith(LEDGER_KEYS) for key in applied.writes):
-            raise Broken(f"the application wrote under {LEDGER_KEYS!r}, which is the ledger's")
+        if any(key.startswith(LEDGER_KEY_PREFIX) for key in applied.writes):
+            raise Broken(f"the application wrote under {LEDGER_KEY_PREFIX!r}, which is the ledger's")
         return applied
 
     def forget_below(self, height: int) -> None:
@@ -223,8 +227,8 @@ class Executor:
             raise Broken(f"the snapshot of height {header.height} has another state root than it claims")
         self._tree = tree
         self._restore_rules(state)
-        check_version(self.upgrades.version(header.height + 1), header.height + 1)
-        self._application.restore({key: value for key, value in state.items() if not key.startswith(LEDGER_KEYS)})
+        check_version(self.upgrades.version_at(header.height + 1), header.height + 1)
+        self._application.restore({key: value for key, value in state.items() if not key.startswith(LEDGER_KEY_PREFIX)})
         self._lanes, self._pending_heights = {}, {}
         self._results_by_height = {header.exec_height: _Results(Digest(header.state_root), ())}
         self.height = header.height
@@ -240,7 +244,7 @@ class Executor:
         """Load the validator set and the versions of the rules."""
         self.members.restore(state)
         self.upgrades.restore(state)
-        self.upgrades.elect(self.members.addresses)
+        self.upgrades.set_validators(self.members.addresses)
 
     def _load_lane(self, key: bytes, value: bytes) -> None:
         """Load a state entry under LANE_PREFIX."""

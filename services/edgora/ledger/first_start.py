@@ -21,7 +21,7 @@ __all__ = ["advance_first_start", "on_client_tx"]
 def on_client_tx(core: ReplicaState, event: ClientTx) -> None:
     """Handle a transaction from our API. Hold back those from our own key until the voting status is decided."""
     if core.voting_status is VotingStatus.UNKNOWN and event.tx.tx.sender == core.address:
-        core.held.append(event)
+        core.held_txs.append(event)
     else:
         gossip.on_client_tx(core, event)
 
@@ -34,14 +34,14 @@ def advance_first_start(core: ReplicaState) -> bool:
     peers_not_ahead = sum(peer.status is not None and peer.status.height <= head for peer in core.peers.values())
     is_validator = core.me >= 0
     needed_peers = core.q - 1 if is_validator else core.q  # a validator counts towards the quorum itself
-    if peers_not_ahead < needed_peers or sync.behind_target(core) > head:
+    if peers_not_ahead < needed_peers or sync.target_height(core) > head:
         return False
     has_filed = bool(core.executor.lanes(core.address))  # a sender's first transaction opens a lane
     core.voting_status = VotingStatus.LOST_LOG if has_filed else VotingStatus.VOTES
     core.out.voting_status = core.voting_status
-    for event in core.held:
+    for event in core.held_txs:
         gossip.on_client_tx(core, event)
-    core.held.clear()
+    core.held_txs.clear()
     core.view.entered_ms = core.timers.heartbeat_ms = core.now  # the primary's timeouts start only now
     core.send(ALL, sync.own_status(core))  # other validators on their first start are waiting for our STATUS
     return core.may_sign

@@ -13,7 +13,7 @@ from edgora.ledger.state import ReplicaState
 from edgora.wire import pbft
 from edgora.wire.ledger import SignedTx, tx_hash
 
-__all__ = ["flush", "on_client_tx", "on_gossip", "on_gossip_verified", "repeat"]
+__all__ = ["flush", "on_client_tx", "on_gossip", "on_gossip_verified", "resend_waiting"]
 
 _BROADCAST_GAP_MS = 5
 """The minimum time between two broadcasts. Transactions that arrive sooner are batched into the next one."""
@@ -49,7 +49,7 @@ def flush(core: ReplicaState) -> None:
         core.gossiped_ms = core.now
 
 
-def repeat(core: ReplicaState) -> None:
+def resend_waiting(core: ReplicaState) -> None:
     """Resend transactions that have waited for a timeout: our own, and the oldest ready one of any origin.
 
     If no other replica knew that oldest transaction, we alone would suspect the primary, forever.
@@ -91,7 +91,7 @@ def on_gossip(core: ReplicaState, peer: int, message: pbft.TxGossip) -> None:
         if core.pool.find_identical(signed) is None and core.pool.refusal(signed, octets=0, next_height=height) is None
     )
     if new_txs:
-        core.verify(new_txs, work=(peer, new_txs))
+        core.request_verification(new_txs, work=(peer, new_txs))
 
 
 def on_gossip_verified(
@@ -104,3 +104,6 @@ def on_gossip_verified(
             core.pool.add(signed, digest, core.now, height)
         else:
             core.fault(peer, "a gossiped transaction with a bad signature")
+
+
+repeat = resend_waiting  # backward compatibility

@@ -5,7 +5,7 @@ set. It takes effect at the first multiple of the checkpoint interval K that is 
 `Params.window`), so every replica learns of it in time.
 
 A set tolerates f faulty validators. At most f may join and at most f may leave at a time, so a correct validator with
-the last block remains. An epoch is the period with one set; a `Term` is the state's record of an epoch after the first.
+the last block remains. An epoch is the period with one set; a `EpochRecord` is the state's record of an epoch after the first.
 """
 
 from collections import Counter
@@ -14,22 +14,22 @@ from collections.abc import Callable, Sequence
 from msgspec.structs import replace
 
 from edgora.ledger.config import Params
-from edgora.wire.application import LEDGER_KEYS, Outcome
+from edgora.wire.application import LEDGER_KEY_PREFIX, Outcome
 from edgora.wire.codec import decode, encode
 from edgora.wire.errors import Refused, WireError
 from edgora.wire.genesis import LinkEndpoint
-from edgora.wire.ledger import LedgerCode, Tx, faulty, quorum
-from edgora.wire.members import MIN_MEMBERS, Member, NextMembers, Term
-from edgora.wire.units import NOBODY
+from edgora.wire.ledger import LedgerCode, Tx, max_faulty, quorum
+from edgora.wire.members import MIN_MEMBERS, EpochRecord, Member, NextMembers
+from edgora.wire.units import ZERO_ADDRESS
 
-__all__ = ["Electorate"]
+__all__ = ["ValidatorSets"]
 
-_TERM_PREFIX = LEDGER_KEYS + b"epoch/"
-_UPCOMING_KEY = LEDGER_KEYS + b"upcoming"
-_APPROVAL_PREFIX = LEDGER_KEYS + b"member-approval/"
+_TERM_PREFIX = LEDGER_KEY_PREFIX + b"epoch/"
+_UPCOMING_KEY = LEDGER_KEY_PREFIX + b"upcoming"
+_APPROVAL_PREFIX = LEDGER_KEY_PREFIX + b"member-approval/"
 
 
-class Electorate:
+class ValidatorSets:
     """The current validators, the decided change if there is one, and the pending approvals."""
 
     def __init__(self, founders: Sequence[bytes], params: Params, may_validate: Callable[[bytes, int], bool]) -> None:
@@ -37,21 +37,21 @@ class Electorate:
         self._founders = tuple(founders)
         self._params = params
         self._may_validate = may_validate
-        self.terms: dict[int, Term] = {}
+        self.terms: dict[int, EpochRecord] = {}
         """All epochs after the first, by number."""
-        self.term: Term | None = None
+        self.term: EpochRecord | None = None
         """The current epoch; None during the first epoch."""
         self.addresses = self._founders
         """The addresses of the current validators, by index."""
         self.validators = frozenset(founders)
         """The same addresses, as a set."""
-        self.servers = tuple(range(len(self._founders)))
+        self.server_ids = tuple(range(len(self._founders)))
         """The server ids of the current validators, by index."""
-        self.upcoming: Term | None = None
+        self.next_term: EpochRecord | None = None
         """The next epoch, once it is decided."""
         self.approvals: dict[bytes, NextMembers] = {}
         """The pending approval of each validator, by address."""
-        self.named: list[Member] = []
+        self.newly_decided: list[Member] = []
         """The members of newly decided sets. `ReplicaState.add_decided_members` reads and clears this list."""
 
     @property
@@ -68,13 +68,13 @@ class Electorate:
         return version >= 2
 
     @property
-    def changed(self) -> tuple[bytes, ...]:
+    def elected_addresses(self) -> tuple[bytes, ...]:
         """The addresses of the current validators; empty during the first epoch."""
         return () if self.term is None else self.addresses
 
     def next_epoch_hash(self, height: int) -> bytes:
         """Return the `next_epoch` field for the header of this height, which must not be executed yet."""
-        upcoming = self.upcoming
+        upcoming = self.next_term
         if upcoming is None or upcoming.first_height != height + 1:
             return bytes(32)  # the epoch does not end at this height
         return upcoming.hash
@@ -99,21 +99,21 @@ class Electorate:
 
     def _refusal(self, proposal: NextMembers) -> Outcome | None:
         """Return why this set cannot be the next one, or None if it can."""
-        if self.upcoming is not None:
-            return Outcome(LedgerCode.EPOCH_DECIDED, encode((self.upcoming.first_height,)))
+        if self.next_term is not None:
+            return Outcome(LedgerCode.EPOCH_DECIDED, encode((self.next_term.first_height,)))
         if proposal.epoch != self.epoch + 1:
             return Outcome(LedgerCode.EPOCH_OTHER, encode((proposal.epoch, self.epoch + 1)))
         old_set = self.validators
         new_set = {member.address for member in proposal.members}
         link_keys = {member.link_key for member in proposal.members}
         servers = {member.server for member in proposal.members}
-        server_ids = dict(zip(self.addresses, self.servers, strict=True))
+        server_ids = dict(zip(self.addresses, self.server_ids, strict=True))
         renumbered = any(server_ids.get(member.address, member.server) != member.server for member in proposal.members)
         all_distinct = len(proposal.members) == len(new_set) == len(link_keys) == len(servers)
-        if not all_distinct or len(new_set) < MIN_MEMBERS or NOBODY in new_set or renumbered:
+        if not all_distinct or len(new_set) < MIN_MEMBERS or ZERO_ADDRESS in new_set or renumbered:
             return Outcome(LedgerCode.SET_INVALID)
         joining, leaving = len(new_set - old_set), len(old_set - new_set)
-        max_changes = faulty(len(old_set))
+        max_changes = max_faulty(len(old_set))
         if max(joining, leaving) > max_changes:
             return Outcome(LedgerCode.SET_TOO_DIFFERENT, encode((joining, leaving, max_changes)))
         for member in proposal.members:
@@ -128,21 +128,21 @@ class Electorate:
         if not member.endpoint:
             return member.server < len(self._founders)
         try:
-            return LinkEndpoint.of(member.endpoint, "endpoint").port > 0
+            return LinkEndpoint.parse(member.endpoint, "endpoint").port > 0
         except Refused:
             return False
 
-    def close(self, height: int, block_hash: bytes, writes: dict[bytes, bytes | None]) -> bool:
+    def finish_block(self, height: int, block_hash: bytes, writes: dict[bytes, bytes | None]) -> bool:
         """Finish a block: count the approvals, or begin the next epoch if this block is the last of its epoch.
 
         Return True if a new epoch began.
         """
-        if self.upcoming is None:
+        if self.next_term is None:
             self._count_approvals(height, writes)
             return False
-        if self.upcoming.first_height != height + 1:
+        if self.next_term.first_height != height + 1:
             return False
-        term = replace(self.upcoming, parent=block_hash)
+        term = replace(self.next_term, parent=block_hash)
         writes[_TERM_PREFIX + term.number.to_bytes(8, "big")] = encode(term)
         writes[_UPCOMING_KEY] = None
         self._begin_term(term)
@@ -158,34 +158,34 @@ class Electorate:
         # Execution may lag W + 1 blocks behind a header. A replica must know of the change by the time that it checks
         # the epoch's last header.
         first_height = (height + self._params.window + 1) // interval * interval + interval
-        self.upcoming = Term(approved.epoch, first_height, approved.members)
-        self.named.extend(approved.members)
-        writes[_UPCOMING_KEY] = encode(self.upcoming)
+        self.next_term = EpochRecord(approved.epoch, first_height, approved.members)
+        self.newly_decided.extend(approved.members)
+        writes[_UPCOMING_KEY] = encode(self.next_term)
         writes.update(dict.fromkeys((_APPROVAL_PREFIX + validator for validator in self.approvals), None))
         self.approvals = {}
 
-    def _begin_term(self, term: Term | None) -> None:
+    def _begin_term(self, term: EpochRecord | None) -> None:
         """Make `term` the current epoch. None stands for the first epoch, whose validators are the founders."""
         self.term = term
-        self.upcoming = None
+        self.next_term = None
         if term is not None:
             self.terms[term.number] = term
         self.addresses = self._founders if term is None else term.addresses
         self.validators = frozenset(self.addresses)
-        self.servers = tuple(range(len(self._founders))) if term is None else tuple(m.server for m in term.members)
+        self.server_ids = tuple(range(len(self._founders))) if term is None else tuple(m.server for m in term.members)
 
     def restore(self, state: dict[bytes, bytes]) -> None:
         """Load the epochs and the approvals from the ledger's state."""
-        terms = [decode(value, Term) for key, value in state.items() if key.startswith(_TERM_PREFIX)]
+        terms = [decode(value, EpochRecord) for key, value in state.items() if key.startswith(_TERM_PREFIX)]
         self.terms = {term.number: term for term in terms}
         self._begin_term(self.terms[max(self.terms)] if terms else None)
         if _UPCOMING_KEY in state:
-            self.upcoming = decode(state[_UPCOMING_KEY], Term)
+            self.next_term = decode(state[_UPCOMING_KEY], EpochRecord)
         self.approvals = {
             key[len(_APPROVAL_PREFIX) :]: decode(value, NextMembers)
             for key, value in state.items()
             if key.startswith(_APPROVAL_PREFIX)
         }
-        for term in (self.term, self.upcoming):
+        for term in (self.term, self.next_term):
             if term is not None:
-                self.named.extend(term.members)
+                self.newly_decided.extend(term.members)

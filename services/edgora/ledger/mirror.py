@@ -10,15 +10,15 @@ from collections.abc import Sequence
 from edgora.ledger.config import Params
 from edgora.ledger.executor import LANE_PREFIX, RESULT_PREFIX, BlockResult, Executor
 from edgora.ledger.state_tree import FrozenState
-from edgora.wire.application import LEDGER_KEYS, Application, Writes
+from edgora.wire.application import LEDGER_KEY_PREFIX, Application, Writes
 from edgora.wire.ledger import BlockContext, Header, SignedTx
 from edgora.wire.units import Digest
 from edgora.wire.versions import check_version
 
-__all__ = ["FollowingExecutor"]
+__all__ = ["MirrorExecutor"]
 
 
-class FollowingExecutor(Executor):
+class MirrorExecutor(Executor):
     """An executor that can also adopt the results of a block (`adopt_block`) instead of executing it."""
 
     def __init__(self, application: Application, validators: Sequence[bytes], params: Params, version: int = 1) -> None:
@@ -26,20 +26,20 @@ class FollowingExecutor(Executor):
         self._pending_writes = deque[tuple[int, Writes]]()
         """(height, writes) of the blocks that are not yet applied to the tree."""
 
-    def follow(self, header: Header, block_hash: bytes, writes: Writes, root: bytes) -> BlockContext:
+    def adopt_block(self, header: Header, block_hash: bytes, writes: Writes, root: bytes) -> BlockContext:
         """Adopt the writes that another executor computed for the next block, and the state root after that block.
 
         Return the block's context, which the caller passes to the application together with the application's writes.
         """
         assert header.height == self.height + 1
-        version = self.upgrades.version(header.height)
+        version = self.upgrades.version_at(header.height)
         check_version(version, header.height)
         context = self._context(header, block_hash, version)
         self._pending_writes.append((header.height, writes))
         self.height = header.height
         rules_changed = False
         for key, value in writes.items():
-            if not key.startswith(LEDGER_KEYS):
+            if not key.startswith(LEDGER_KEY_PREFIX):
                 continue
             if key.startswith(LANE_PREFIX) and value is not None:
                 self._load_lane(key, value)

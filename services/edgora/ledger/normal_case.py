@@ -16,10 +16,10 @@ here. A vote slot is a (phase, view, height), in which each validator may vote o
 """
 
 from edgora.ledger import chain, evidence, views
-from edgora.ledger.blocks import Known
+from edgora.ledger.blocks import KnownBlock
 from edgora.ledger.effects import ALL
-from edgora.ledger.pool import malformed
-from edgora.ledger.quorum import Slot
+from edgora.ledger.pool import find_defect
+from edgora.ledger.quorum import VoteSlot
 from edgora.ledger.state import Accepted, Proposal, ReplicaState
 from edgora.wire import pbft
 from edgora.wire.codec import encode
@@ -28,11 +28,11 @@ from edgora.wire.ledger import Block, Certificate, Header, Phase, Vote
 __all__ = [
     "advance_accept",
     "advance_votes",
-    "catch_up",
     "ends_epoch",
     "on_pre_prepare",
     "on_verified",
     "on_vote",
+    "skip_committed",
     "too_far_ahead",
 ]
 
@@ -77,10 +77,10 @@ def on_pre_prepare(core: ReplicaState, peer: int, message: pbft.PrePrepare) -> N
     slot = (Phase.PREPARE, *key)
     earlier_vote = core.votes.cast(peer, slot, block_hash, message.signature, verified=True)
     if earlier_vote is not None:
-        evidence.double_vote(core, peer, slot, earlier_vote, block_hash, message.signature)
+        evidence.report_double_vote(core, peer, slot, earlier_vote, block_hash, message.signature)
         return
     for voter, cast in core.votes.votes(slot).items():
-        evidence.show_primary_vote(core, voter, *key, cast.block_hash)
+        evidence.send_primary_vote(core, voter, *key, cast.block_hash)
     commit_certificate = message.executed
     if commit_certificate is not None and commit_certificate.vote.height > core.chain.best_height:
         chain.learn_certificate(core, commit_certificate)
@@ -91,14 +91,14 @@ def on_pre_prepare(core: ReplicaState, peer: int, message: pbft.PrePrepare) -> N
 
 def on_vote(core: ReplicaState, peer: int, message: pbft.Prepare | pbft.Commit) -> None:
     """Count a peer's vote."""
-    evidence.show_primary_vote(core, peer, message.view, message.height, message.block_hash)
+    evidence.send_primary_vote(core, peer, message.view, message.height, message.block_hash)
     is_stale = message.PHASE == Phase.PREPARE and message.view < core.view.view
     if is_stale or not _is_in_range(core, message.view, message.height):
         return
     slot = (message.PHASE, message.view, message.height)
     earlier_vote = core.votes.cast(peer, slot, message.block_hash, message.signature)
     if earlier_vote is not None:
-        evidence.double_vote(core, peer, slot, earlier_vote, message.block_hash, message.signature)
+        evidence.report_double_vote(core, peer, slot, earlier_vote, message.block_hash, message.signature)
 
 
 def on_verified(core: ReplicaState, proposal: Proposal, ok: tuple[bool, ...]) -> None:
@@ -123,7 +123,7 @@ def advance_votes(core: ReplicaState) -> bool:
             accepted = view.accepted.get(height) if view.active and vote_view == view.view else None
             if accepted is None or accepted.block_hash != core.votes.ripe[slot]:
                 continue  # we prepare only a block that we have accepted in this view
-        certificate, bad_signers = core.votes.ripen(slot)
+        certificate, bad_signers = core.votes.try_certify(slot)
         for peer in bad_signers:
             core.fault(peer, "a vote with a bad signature")
         if certificate is None:
@@ -132,11 +132,11 @@ def advance_votes(core: ReplicaState) -> bool:
         if phase == Phase.PREPARE:
             _on_prepared(core, slot, certificate)
         else:
-            chain.learn_valid(core, certificate)
+            chain.learn_valid_certificate(core, certificate)
     return certified
 
 
-def _on_prepared(core: ReplicaState, slot: Slot, certificate: Certificate) -> None:
+def _on_prepared(core: ReplicaState, slot: VoteSlot, certificate: Certificate) -> None:
     """Keep the prepare certificate if it is our highest (the tip), then send COMMIT."""
     core.chain.raise_tip(certificate)
     _, view, height = slot
@@ -155,7 +155,7 @@ def _on_prepared(core: ReplicaState, slot: Slot, certificate: Certificate) -> No
 # ---- accepting -------------------------------------------------------------------------------------------------------
 
 
-def catch_up(core: ReplicaState) -> None:
+def skip_committed(core: ReplicaState) -> None:
     """Move the view's last accepted block forward if commits have overtaken it.
 
     All blocks prepared in one view lie on one chain. The head is known to be on that chain only if the commit
@@ -185,7 +185,7 @@ def ends_epoch(core: ReplicaState, header: Header) -> bool:
 
 def advance_accept(core: ReplicaState) -> bool:
     """Accept the view's next proposal if it has arrived and is valid. Return True if it was accepted."""
-    catch_up(core)
+    skip_committed(core)
     view, head = core.view, core.chain.head.height
     height = view.last_height + 1
     proposal = view.proposals.get((view.view, height))
@@ -200,16 +200,18 @@ def advance_accept(core: ReplicaState) -> bool:
         return False
     if known is None:
         return False
-    known = chain.remember(core, known)
+    known = chain.store_block(core, known)
     vote = proposal.message.vote(known.hash)
     signature = core.sign(vote)
     message = pbft.Prepare(vote.epoch, vote.view, vote.height, vote.block_hash, signature)
-    accept(core, known, message, signature)
+    accept_block(core, known, message, signature)
     core.send(ALL, message)
     return True
 
 
-def accept(core: ReplicaState, known: Known, message: pbft.Prepare | pbft.PrePrepare, signature: bytes) -> None:
+def accept_block(
+    core: ReplicaState, known: KnownBlock, message: pbft.Prepare | pbft.PrePrepare, signature: bytes
+) -> None:
     """Log that we accept this block, so that we never accept another one at its height in this view."""
     view, header = core.view, known.header
     chain.log_body(core, known)
@@ -241,7 +243,7 @@ def _reject_proposal(core: ReplicaState, proposal: Proposal, reason: str) -> Non
         views.leave(core, view + 1, reason)
 
 
-def _check_proposal(core: ReplicaState, proposal: Proposal) -> Known | None:
+def _check_proposal(core: ReplicaState, proposal: Proposal) -> KnownBlock | None:
     """Return the proposed block if it can be accepted now, or None if it must wait. Raises _InvalidProposal."""
     view, message = core.view, proposal.message
     base = view.pending_base
@@ -249,12 +251,12 @@ def _check_proposal(core: ReplicaState, proposal: Proposal) -> Known | None:
         raise _InvalidProposal(f"the view starts with a different block than its base at height {base.height}")
     known = proposal.known or core.chain.known.get(proposal.block_hash)
     if known is None:
-        known = chain.identify(core, Block(message.header, message.txs), proposal.block_hash)
+        known = chain.verify_body(core, Block(message.header, message.txs), proposal.block_hash)
     if known is None:
         raise _InvalidProposal("a body that is not the header's")
     proposal.known = known
     if base is not None:
-        return known if base_ready(core, known) else None
+        return known if is_base_ready(core, known) else None
     parent = core.chain.header(view.last_hash)
     if parent is None:
         return None
@@ -273,13 +275,13 @@ def _check_proposal(core: ReplicaState, proposal: Proposal) -> Known | None:
     return known
 
 
-def base_ready(core: ReplicaState, known: Known) -> bool:
+def is_base_ready(core: ReplicaState, known: KnownBlock) -> bool:
     """Whether we have all ancestors of the base, and have computed the same results as its header states.
 
     If our results differ, this replica has diverged and halts.
     """
     parent = core.chain.header(known.header.parent)
-    if parent is None or chain.missing_path(core, known.header.parent) is not None:
+    if parent is None or chain.lowest_missing_block(core, known.header.parent) is not None:
         return False
     if core.executor.root_after(known.header.exec_height) is None:
         return False
@@ -289,7 +291,7 @@ def base_ready(core: ReplicaState, known: Known) -> bool:
     return mismatch is None
 
 
-def _check_form(core: ReplicaState, proposal: Proposal, known: Known, parent: Header) -> None:
+def _check_form(core: ReplicaState, proposal: Proposal, known: KnownBlock, parent: Header) -> None:
     """Run the checks that do not depend on the application's state. Raises _InvalidProposal."""
     header, params, txs = known.header, core.params, known.block.txs
     exec_lag = header.height - header.exec_height
@@ -310,21 +312,21 @@ def _check_form(core: ReplicaState, proposal: Proposal, known: Known, parent: He
     ):
         if not holds:
             raise _InvalidProposal(reason)
-    version = core.executor.upgrades.version(header.height)
+    version = core.executor.upgrades.version_at(header.height)
     for signed in txs:
         # The pool has already checked the size of its transactions.
         octets = 0 if core.pool.find_identical(signed) is not None else len(encode(signed))
-        defect = malformed(signed, octets, header.height, version, params)
+        defect = find_defect(signed, octets, header.height, version, params)
         if defect is not None:
             raise _InvalidProposal(f"a transaction that is {defect.name}")
 
 
-def _check_signatures(core: ReplicaState, proposal: Proposal, known: Known) -> None:
+def _check_signatures(core: ReplicaState, proposal: Proposal, known: KnownBlock) -> None:
     """Request a signature check for the block's transactions that are not in the pool."""
     txs = zip(known.block.txs, known.hashes, strict=True)
     unverified = [(signed, tx_hash) for signed, tx_hash in txs if core.pool.find_identical(signed) is None]
     if unverified:
-        proposal.token = core.verify(unverified, proposal)
+        proposal.token = core.request_verification(unverified, proposal)
     else:
         proposal.sound = True
 
@@ -337,3 +339,6 @@ def _is_timely(core: ReplicaState, proposal: Proposal, parent: Header) -> bool:
     # Time must increase, so a parent that is ahead of our clock allows its child the smallest possible step.
     is_minimal_step = time_ms == parent.time_ms + 1 and parent.time_ms >= latest
     return earliest <= time_ms <= latest or is_minimal_step
+
+
+catch_up = skip_committed  # backward compatibility

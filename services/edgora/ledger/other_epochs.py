@@ -14,10 +14,10 @@ from edgora.wire import pbft
 from edgora.wire.ledger import Phase
 from edgora.wire.members import Handover
 
-__all__ = ["on_outsider", "on_put_handovers"]
+__all__ = ["on_message", "on_put_handovers"]
 
 
-def on_outsider(core: ReplicaState, peer: int, message: pbft.Message) -> None:
+def on_message(core: ReplicaState, peer: int, message: pbft.Message) -> None:
     """Handle a message from another epoch, or from a node that is not a current validator. Votes are ignored."""
     same_epoch = message.epoch == core.config.epoch
     match message:
@@ -25,7 +25,7 @@ def on_outsider(core: ReplicaState, peer: int, message: pbft.Message) -> None:
             gossip.on_gossip(core, peer, message)
         case pbft.Status():
             if same_epoch:
-                sync.repair(core, peer, message)
+                sync.resend_missing(core, peer, message)
             elif message.epoch < core.config.epoch:
                 _send_handovers(core, peer, message.epoch)
         case pbft.GetBlocks() if message.epoch <= core.config.epoch:
@@ -59,11 +59,15 @@ def on_put_handovers(core: ReplicaState, peer: int, message: pbft.PutHandovers) 
         epoch = handover.header.epoch
         if epoch in core.handovers:
             continue
-        verifiable = core.check.knows(epoch) and handover.certificate.vote.epoch == epoch
-        if not verifiable or not handover.consistent() or not core.check.good(handover.certificate, Phase.COMMIT):
+        verifiable = core.check.knows_epoch(epoch) and handover.certificate.vote.epoch == epoch
+        if (
+            not verifiable
+            or not handover.is_consistent()
+            or not core.check.is_valid(handover.certificate, Phase.COMMIT)
+        ):
             core.fault(peer, f"a false proof of how epoch {epoch} ended")
             return
-        epochs.keep(core, handover)
+        epochs.store_handover(core, handover)
     own_handover = core.handovers.get(core.config.epoch)
     if own_handover is not None:  # our epoch has ended, and this certificate commits its last block
-        chain.learn_valid(core, own_handover.certificate)
+        chain.learn_valid_certificate(core, own_handover.certificate)

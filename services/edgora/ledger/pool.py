@@ -17,7 +17,7 @@ from edgora.ledger.executor import Executor, Lane
 from edgora.wire.codec import encode
 from edgora.wire.ledger import Kind, SignedTx, Tx
 
-__all__ = ["Admission", "Entry", "Pool", "Selection", "malformed"]
+__all__ = ["Admission", "Entry", "Pool", "Selection", "find_defect"]
 
 
 class Admission(StrEnum):
@@ -48,7 +48,7 @@ _V1_KINDS = frozenset(range(Kind.ADVERT, Kind.CANCEL + 1))
 _KINDS = frozenset(int(kind) for kind in Kind)
 
 
-def malformed(signed: SignedTx, octets: int, height: int, version: int, params: Params) -> Admission | None:
+def find_defect(signed: SignedTx, octets: int, height: int, version: int, params: Params) -> Admission | None:
     """Run the stateless checks: return why a block of this height must not hold the transaction, or None if it may.
 
     `version` is the version of the rules at that height.
@@ -137,8 +137,8 @@ class Pool:
     def refusal(self, signed: SignedTx, octets: int, next_height: int) -> Admission | None:
         """Return why the transaction cannot enter the pool now, or None if it can. The signature is not checked."""
         tx = signed.tx
-        version = self._executor.upgrades.version(next_height)
-        defect = malformed(signed, octets, next_height, version, self._params)
+        version = self._executor.upgrades.version_at(next_height)
+        defect = find_defect(signed, octets, next_height, version, self._params)
         if defect is not None:
             return defect
         if not self._executor.knows(tx.sender):
@@ -197,7 +197,7 @@ class Pool:
         if not lane_entries:
             del self._lanes[lane]
 
-    def executed(
+    def remove_executed(
         self, txs: Sequence[SignedTx], hashes: Sequence[bytes], now: int, height: int
     ) -> list[tuple[Entry, Admission]]:
         """Remove the transactions of an executed block, and all entries that can no longer run.
@@ -230,7 +230,9 @@ class Pool:
                 self.ready[lane] = now
         return dropped
 
-    def resettle(self, now: int, height: int) -> list[tuple[Entry, Admission]]:
+    executed = remove_executed  # backward compatibility
+
+    def remove_stale(self, now: int, height: int) -> list[tuple[Entry, Admission]]:
         """Remove and return the entries that can no longer run after a snapshot has replaced the state."""
         dropped = []
         for entry in list(self._by_hash.values()):
@@ -243,6 +245,8 @@ class Pool:
         ready_lanes = [lane for lane in self._lanes if self.at(lane, self._executor.next_seq(lane)) is not None]
         self.ready = {lane: self.ready.get(lane, now) for lane in ready_lanes}
         return dropped
+
+    resettle = remove_stale  # backward compatibility
 
 
 class Selection:
@@ -305,7 +309,7 @@ class Selection:
             if successor is not None:
                 self._enqueue_if_next(successor)
 
-    def close(self, height: int) -> list[Entry]:
+    def take_batch(self, height: int) -> list[Entry]:
         """Return the batch and start a new one.
 
         A transaction that has expired or left the pool is omitted, and so are the later transactions of its lane.
@@ -324,7 +328,9 @@ class Selection:
         self.batch, self.octets = [], 0
         return entries
 
-    def committed(self, hashes: Sequence[bytes], unconsumed: Iterable[Lane]) -> None:
+    close = take_batch  # backward compatibility
+
+    def forget_committed(self, hashes: Sequence[bytes], unconsumed: Iterable[Lane]) -> None:
         """Forget a committed block's transactions. Rewind the `unconsumed` lanes, whose transactions did not run."""
         self._selected.difference_update(hashes)
         for lane in unconsumed:
@@ -332,3 +338,8 @@ class Selection:
             entry = self._pool.at(lane, self._next_seq(lane))
             if entry is not None:
                 self._enqueue_if_next(entry)
+
+    committed = forget_committed  # backward compatibility
+
+
+malformed = find_defect  # backward compatibility

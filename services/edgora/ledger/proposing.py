@@ -12,7 +12,7 @@ results of all blocks up to its `exec_height`.
 """
 
 from edgora.ledger import chain, normal_case
-from edgora.ledger.blocks import Known
+from edgora.ledger.blocks import KnownBlock
 from edgora.ledger.effects import ALL
 from edgora.ledger.pool import Selection
 from edgora.ledger.state import ReplicaState
@@ -21,7 +21,7 @@ from edgora.wire.codec import encode
 from edgora.wire.hashing import merkle_root
 from edgora.wire.ledger import Block, Header, Phase, SignedTx, Vote, tx_leaves
 
-__all__ = ["advance_propose", "pre_prepare", "seal_due"]
+__all__ = ["advance_propose", "build_pre_prepare", "seal_due"]
 
 _LATENCY_FACTOR = 4
 """The gap between two blocks, as a multiple of the last commit latency."""
@@ -35,14 +35,14 @@ def seal_due(core: ReplicaState, above: Header) -> int | None:
     `above` is the header that the empty block would follow. The block is needed to certify results which that header
     does not cover yet, or to reach the height of a decided validator change.
     """
-    if core.chain.results_height <= above.exec_height and core.executor.members.upcoming is None:
+    if core.chain.results_height <= above.exec_height and core.executor.members.next_term is None:
         return None
     return core.chain.results_since + core.params.seal_delay_ms
 
 
 def advance_propose(core: ReplicaState) -> bool:
     """Propose a block if we are the primary and one is due. Return True if we did."""
-    normal_case.catch_up(core)
+    normal_case.skip_committed(core)
     view, head = core.view, core.chain.head
     lacks_blocks = core.chain.best_height > head.height
     if not view.active or not core.may_sign or not core.is_primary or lacks_blocks:
@@ -51,7 +51,7 @@ def advance_propose(core: ReplicaState) -> bool:
     if view.pending_base is not None:  # after a view change, first propose the carried-over block again
         core.set_timer("propose", None)
         base = core.chain.known.get(view.pending_base.hash)
-        if base is None or not normal_case.base_ready(core, base):
+        if base is None or not normal_case.is_base_ready(core, base):
             return False
         _propose(core, base)
         return True
@@ -77,7 +77,7 @@ def advance_propose(core: ReplicaState) -> bool:
         core.set_timer("propose", due_ms)
         return False
     core.set_timer("propose", None)
-    _propose(core, chain.remember(core, _build_block(core, view.selection, parent)))
+    _propose(core, chain.store_block(core, _build_block(core, view.selection, parent)))
     return True
 
 
@@ -122,14 +122,14 @@ def _min_gap_ms(core: ReplicaState) -> int:
     fewer, larger blocks give more throughput.
     """
     gap = core.params.block_gap_ms
-    return min(max(_LATENCY_FACTOR * core.chain.took_ms, gap), _MAX_GAP_FACTOR * gap)
+    return min(max(_LATENCY_FACTOR * core.chain.commit_latency_ms, gap), _MAX_GAP_FACTOR * gap)
 
 
-def _build_block(core: ReplicaState, selection: Selection, parent: Header) -> Known:
+def _build_block(core: ReplicaState, selection: Selection, parent: Header) -> KnownBlock:
     view = core.view
     height = view.last_height + 1
     exec_height = core.executor.height
-    batch = selection.close(height)
+    batch = selection.take_batch(height)
     view.batch_since = None
     txs = tuple(entry.signed for entry in batch)
     hashes = tuple(entry.hash for entry in batch)
@@ -153,10 +153,10 @@ def _build_block(core: ReplicaState, selection: Selection, parent: Header) -> Kn
         proposer=core.config.validators[core.me],
     )
     block = Block(header, txs)
-    return Known(block, header.hash, hashes, len(encode(block)))
+    return KnownBlock(block, header.hash, hashes, len(encode(block)))
 
 
-def pre_prepare(core: ReplicaState, known: Known, signature: bytes) -> pbft.PrePrepare:
+def build_pre_prepare(core: ReplicaState, known: KnownBlock, signature: bytes) -> pbft.PrePrepare:
     """Build our PRE_PREPARE for a block. Its commit certificate lets backups execute up to `exec_height`."""
     certificate = core.chain.certificates.get(known.header.exec_height) or core.chain.best
     return pbft.PrePrepare(
@@ -170,11 +170,11 @@ def pre_prepare(core: ReplicaState, known: Known, signature: bytes) -> pbft.PreP
     )
 
 
-def _propose(core: ReplicaState, known: Known) -> None:
+def _propose(core: ReplicaState, known: KnownBlock) -> None:
     view = core.view
     signature = core.sign(Vote(Phase.PREPARE, core.config.epoch, view.view, known.header.height, known.hash))
-    message = pre_prepare(core, known, signature)
-    normal_case.accept(core, known, message, signature)
+    message = build_pre_prepare(core, known, signature)
+    normal_case.accept_block(core, known, message, signature)
     core.send(ALL, message)
     view.proposed_ms = core.timers.heartbeat_ms = core.now
     if known.hashes:

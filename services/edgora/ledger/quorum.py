@@ -15,7 +15,7 @@ from edgora.wire.eip712 import Domain
 from edgora.wire.ledger import Certificate, CheckpointBody, Phase, Vote, quorum
 from edgora.wire.members import Handover
 
-__all__ = ["Cast", "CertificateCheck", "Slot", "VoteBook", "certify", "certify_checkpoint"]
+__all__ = ["CertificateCheck", "ReceivedVote", "VoteBook", "VoteSlot", "certify", "certify_checkpoint"]
 
 _CACHE_SIZE = 1_024
 """How many valid certificates are cached. The same certificate arrives in proposals, view changes and responses."""
@@ -51,20 +51,20 @@ class CertificateCheck:
         self._good: dict[Certificate | pbft.CheckpointCertificate, None] = {}
         """The cache of valid certificates, oldest first."""
 
-    def learn(self, handover: Handover) -> None:
+    def add_handover(self, handover: Handover) -> None:
         """Add the next epoch's validators from a handover. The old epoch can certify nothing above its last block."""
         last_header = handover.header
         self._last_heights[last_header.epoch] = last_header.height
         self._epochs[last_header.epoch + 1] = tuple(member.address for member in handover.members)
 
-    def enter(self, epoch: int, validators: tuple[bytes, ...], last_height: int) -> None:
+    def add_epoch(self, epoch: int, validators: tuple[bytes, ...], last_height: int) -> None:
         """Add an epoch's validators from our own state. `last_height` is the last block of the previous epoch."""
         for old_epoch in self._epochs:
             if old_epoch < epoch:
                 self._last_heights.setdefault(old_epoch, last_height)
         self._epochs[epoch] = validators
 
-    def knows(self, epoch: int) -> bool:
+    def knows_epoch(self, epoch: int) -> bool:
         """Whether certificates of this epoch can be checked."""
         return epoch in self._epochs
 
@@ -74,12 +74,16 @@ class CertificateCheck:
         if len(self._good) > _CACHE_SIZE:
             del self._good[next(iter(self._good))]  # the oldest entry
 
-    def good(self, certificate: Certificate, phase: Phase) -> bool:
+    def is_valid(self, certificate: Certificate, phase: Phase) -> bool:
         """Whether the certificate is for this phase and is signed by a quorum."""
         return certificate.vote.phase == phase and self._is_signed(certificate, certificate.vote)
 
-    def good_checkpoint(self, certificate: pbft.CheckpointCertificate) -> bool:
+    good = is_valid  # backward compatibility
+
+    def is_valid_checkpoint(self, certificate: pbft.CheckpointCertificate) -> bool:
         return self._is_signed(certificate, certificate.body)
+
+    good_checkpoint = is_valid_checkpoint  # backward compatibility
 
     def _is_signed(self, certificate: Certificate | pbft.CheckpointCertificate, body: Vote | CheckpointBody) -> bool:
         if certificate in self._good:
@@ -97,14 +101,14 @@ class CertificateCheck:
         return True
 
 
-class Cast(NamedTuple):
+class ReceivedVote(NamedTuple):
     """One validator's vote as received. Its signature may be unverified."""
 
     block_hash: bytes
     signature: bytes
 
 
-Slot = tuple[Phase, int, int]
+VoteSlot = tuple[Phase, int, int]
 """(phase, view, height)."""
 
 
@@ -120,19 +124,21 @@ class VoteBook:
         self._recover = recover
         self._check = check
         self._quorum_size = quorum(len(validators))
-        self._slots: dict[Slot, dict[int, Cast]] = {}
-        self._verified: dict[Slot, set[int]] = {}
-        self._certified: set[Slot] = set()
-        self.ripe: dict[Slot, bytes] = {}
+        self._slots: dict[VoteSlot, dict[int, ReceivedVote]] = {}
+        self._verified: dict[VoteSlot, set[int]] = {}
+        self._certified: set[VoteSlot] = set()
+        self.ripe: dict[VoteSlot, bytes] = {}
         """The block hash of each slot in which a quorum has voted for one block, until `try_certify` checks it."""
 
-    def cast(self, signer: int, slot: Slot, block_hash: bytes, signature: bytes, verified: bool = False) -> Cast | None:
+    def cast(
+        self, signer: int, slot: VoteSlot, block_hash: bytes, signature: bytes, verified: bool = False
+    ) -> ReceivedVote | None:
         """Count a vote. If the signer already voted for another block in this slot, return the earlier vote."""
         votes = self._slots.setdefault(slot, {})
         earlier = votes.get(signer)
         if earlier is not None:
             return earlier if earlier.block_hash != block_hash else None
-        votes[signer] = Cast(block_hash, signature)
+        votes[signer] = ReceivedVote(block_hash, signature)
         if verified:
             self._verified.setdefault(slot, set()).add(signer)
         matching = sum(cast.block_hash == block_hash for cast in votes.values())
@@ -140,7 +146,7 @@ class VoteBook:
             self.ripe[slot] = block_hash
         return None
 
-    def ripen(self, slot: Slot) -> tuple[Certificate | None, list[int]]:
+    def try_certify(self, slot: VoteSlot) -> tuple[Certificate | None, list[int]]:
         """Verify the signatures of a slot in `ripe`.
 
         Return the certificate (None if too few signatures are valid) and the signers of invalid signatures.
@@ -174,11 +180,13 @@ class VoteBook:
         self._certified.add(slot)
         return certificate, bad_signers
 
-    def votes(self, slot: Slot) -> dict[int, Cast]:
+    ripen = try_certify  # backward compatibility
+
+    def votes(self, slot: VoteSlot) -> dict[int, ReceivedVote]:
         """Votes of a slot by signer."""
         return self._slots.get(slot, {})
 
-    def verified(self, slot: Slot, signer: int) -> Cast | None:
+    def verified_vote(self, slot: VoteSlot, signer: int) -> ReceivedVote | None:
         """Return a signer's vote if its signature has been verified, or else None."""
         return self._slots[slot].get(signer) if signer in self._verified.get(slot, ()) else None
 
@@ -196,3 +204,7 @@ class VoteBook:
             self._verified.pop(slot, None)
             self._certified.discard(slot)
             self.ripe.pop(slot, None)
+
+
+Cast = ReceivedVote  # backward compatibility
+Slot = VoteSlot  # backward compatibility

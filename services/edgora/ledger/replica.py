@@ -25,7 +25,7 @@ from edgora.ledger import (
 )
 from edgora.ledger.config import LedgerConfig, Recover, Signer
 from edgora.ledger.effects import Boot, ClientTx, Effects, Input, Recv, TimerFired, Verified
-from edgora.ledger.state import GUEST, Proposal, ReplicaState
+from edgora.ledger.state import GUEST_OFFSET, Proposal, ReplicaState
 from edgora.ledger.status import ReplicaStatus
 from edgora.wire import pbft
 from edgora.wire.application import Application
@@ -56,10 +56,10 @@ class Replica:
         """
         core = self._core
         core.out = out = Effects()
-        elapsed = core.turn(now_ms)
+        elapsed = core.set_clocks(now_ms)
         if elapsed > max(core.params.timeout_ms, 2 * core.params.status_interval_ms):
             # So long without a step counts as a pause of the process, or as a jump of its clock.
-            timers.clock_leapt(core, elapsed)
+            timers.on_clock_jump(core, elapsed)
         match event:
             case Boot(state):
                 if core.booted:
@@ -68,7 +68,7 @@ class Replica:
             case _ if not core.booted:
                 raise ValueError("the first input of a replica is Boot")
             case Recv(server_id, message):
-                self._receive(core.peer_of(server_id), message)
+                self._receive(core.peer_number_of(server_id), message)
                 is_vote = isinstance(message, pbft.Prepare | pbft.Commit)
                 if is_vote and not core.votes.ripe and not self._advance_deferred:
                     return out  # shortcut: this vote completed no quorum, so nothing can advance
@@ -93,8 +93,8 @@ class Replica:
     def _receive(self, peer: int, message: pbft.Message) -> None:
         core = self._core
         if peer not in core.peers or message.epoch != core.config.epoch:
-            if peer >= GUEST or peer in core.peers:  # a validator of any epoch; unknown nodes are ignored
-                other_epochs.on_outsider(core, peer, message)
+            if peer >= GUEST_OFFSET or peer in core.peers:  # a validator of any epoch; unknown nodes are ignored
+                other_epochs.on_message(core, peer, message)
             return
         match message:
             case pbft.Prepare() | pbft.Commit():

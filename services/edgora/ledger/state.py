@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from edgora.ledger.blocks import ChainState, Known
+from edgora.ledger.blocks import ChainState, KnownBlock
 from edgora.ledger.config import LedgerConfig, Recover, Signer
 from edgora.ledger.effects import ALL, Answer, ClientTx, Effects, Fault, Send, SetTimer, Verify, VotingStatus
 from edgora.ledger.executor import Executor
@@ -23,14 +23,14 @@ from edgora.wire.ledger import Header, SignedTx
 from edgora.wire.members import Handover, Member
 
 __all__ = [
-    "GUEST",
+    "GUEST_OFFSET",
     "Accepted",
     "Base",
     "ChainState",
     "CheckpointState",
     "Core",
     "Fetch",
-    "Known",
+    "KnownBlock",
     "PeerState",
     "Proposal",
     "ReplicaState",
@@ -41,7 +41,7 @@ __all__ = [
     "VotingStatus",
 ]
 
-GUEST = 64
+GUEST_OFFSET = 64
 """A node that is not a validator of this epoch has this + its server id as peer number. It may fetch, but not vote."""
 
 
@@ -62,7 +62,7 @@ class Proposal:
     message: pbft.PrePrepare
     block_hash: bytes
     received_ms: int
-    known: Known | None = None
+    known: KnownBlock | None = None
     """The block, once its transactions have been checked against its header."""
     token: int | None = None
     """The token of the pending signature check of the block's transactions, if there is one."""
@@ -150,11 +150,11 @@ class PeerState:
     """When we last answered this peer's VIEW_CHANGE with our NEW_VIEW."""
     ahead_since: int | None = None
     """When the peer began to wait for a later view than ours; None if it is not waiting."""
-    followed: int = 0
+    times_followed: int = 0
     """How often we have left a view while this peer was waiting for a later one."""
-    contradicts: pbft.PrimaryVote | None = None
+    primary_vote: pbft.PrimaryVote | None = None
     """The primary's vote at the earliest (view, height) where this peer voted against the proposal that we received."""
-    shown_ms: int = 0
+    primary_vote_ms: int = 0
     """When we last sent this peer a PRIMARY_VOTE."""
 
 
@@ -226,7 +226,7 @@ class ReplicaState:
         """The handover of each finished epoch, by epoch number."""
         self.evidence: list[pbft.Evidence] = []
         self.voting_status = VotingStatus.VOTES if config.voting else VotingStatus.OBSERVES
-        self.held: list[ClientTx] = []
+        self.held_txs: list[ClientTx] = []
         """Transactions of our own key, held back until we know whether we may vote."""
         self.halted: str | None = None  # why we stopped voting for good, if we did
         self.boot_nonce = 0
@@ -255,17 +255,17 @@ class ReplicaState:
         self.timers.status_ms -= self.params.status_interval_ms  # send a STATUS at once
         self.verifying: dict[int, Proposal | tuple[int, tuple[tuple[SignedTx, bytes], ...]]] = {}
         """The pending signature checks, by token. Each is for a proposal, or for gossip: (peer, (tx, hash) pairs)."""
-        self._server_ids = self.executor.members.servers
+        self._server_ids = self.executor.members.server_ids
         self._indices = {server_id: index for index, server_id in enumerate(self._server_ids)}
 
     # ---- identities --------------------------------------------------------------------------------------------------
 
-    def peer_of(self, node: int) -> int:
+    def peer_number_of(self, server_id: int) -> int:
         """Convert a server id to a peer number: the validator index, GUEST_OFFSET + id if known, or else -1."""
-        return self._indices.get(node, GUEST + node if node in self._known_server_ids else -1)
+        return self._indices.get(server_id, GUEST_OFFSET + server_id if server_id in self._known_server_ids else -1)
 
-    def node_of(self, peer: int) -> int:
-        return peer - GUEST if peer >= GUEST else self._server_ids[peer]
+    def server_id_of(self, peer: int) -> int:
+        return peer - GUEST_OFFSET if peer >= GUEST_OFFSET else self._server_ids[peer]
 
     def add_members(self, members: Sequence[Member]) -> None:
         """Record validators of any epoch as known nodes, and ask the driver for links to them."""
@@ -274,9 +274,9 @@ class ReplicaState:
 
     def add_decided_members(self) -> None:
         """Call `add_members` for the members of validator sets that were decided since the last call."""
-        if self.executor.members.named:
-            self.add_members(self.executor.members.named)
-            self.executor.members.named = []
+        if self.executor.members.newly_decided:
+            self.add_members(self.executor.members.newly_decided)
+            self.executor.members.newly_decided = []
 
     @property
     def address(self) -> bytes:
@@ -313,7 +313,7 @@ class ReplicaState:
         """Whether this validator signed the structure."""
         return self.recover(struct.digest(self.config.domain), signature) == self.config.validators[index]
 
-    def verify(
+    def request_verification(
         self, txs: Iterable[tuple[SignedTx, bytes]], work: Proposal | tuple[int, tuple[tuple[SignedTx, bytes], ...]]
     ) -> int:
         """Request a signature check of these transactions. Return the token that the `Verified` input will carry."""
@@ -334,10 +334,10 @@ class ReplicaState:
             self.persist(pbft.WalLinks(self.config.epoch, tuple(headers[start : start + pbft.MAX_ANSWER])))
 
     def send(self, dest: int, message: pbft.Message) -> None:
-        self.out.send.append(Send(dest if dest == ALL else self.node_of(dest), message))
+        self.out.send.append(Send(dest if dest == ALL else self.server_id_of(dest), message))
 
     def fault(self, peer: int, reason: str) -> None:
-        self.out.faults.append(Fault(self.node_of(peer), reason))
+        self.out.faults.append(Fault(self.server_id_of(peer), reason))
 
     def report_dropped(self, dropped: Iterable[tuple[Entry, Admission]]) -> None:
         """Tell our API which of its transactions left the pool without running, and why."""
@@ -367,7 +367,7 @@ class ReplicaState:
 
     # ---- a step ------------------------------------------------------------------------------------------------------
 
-    def turn(self, wall_ms: int) -> int:
+    def set_clocks(self, wall_ms: int) -> int:
         """Set the clocks at the start of a step. Return the ms since the previous step."""
         if wall_ms < self.wall:  # the clock was set back, so the driver needs new deadlines
             self.shift += self.wall - wall_ms
@@ -377,7 +377,9 @@ class ReplicaState:
         self.wall, self.now = wall_ms, wall_ms + self.shift
         return elapsed
 
-    def forget_below(self, height: int) -> None:
+    turn = set_clocks  # backward compatibility
+
+    def forget_up_to(self, height: int) -> None:
         """Drop the view's proposals and own votes up to and including this height, and prune the vote book."""
         view = self.view
         for old_height in [h for h in view.accepted if h <= height]:
@@ -390,3 +392,4 @@ class ReplicaState:
 
 
 Core = ReplicaState  # backward compatibility
+Known = KnownBlock  # backward compatibility

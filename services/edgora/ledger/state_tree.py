@@ -14,7 +14,7 @@ from edgora.wire.hashing import keccak
 from edgora.wire.state_proof import DEPTH, bucket_hash, bucket_of
 from edgora.wire.units import Digest
 
-__all__ = ["FrozenState", "StateTree", "bucket_hash", "bucket_of", "fold"]
+__all__ = ["FrozenState", "StateTree", "bucket_hash", "bucket_of", "root_of_buckets"]
 
 _INNER_NODE = b"\x01"
 """The first byte of what an inner node hashes, as in `wire.hashing`."""
@@ -24,7 +24,7 @@ def _parent_row(row: Sequence[bytes]) -> list[bytes]:
     return [keccak(_INNER_NODE + row[i] + row[i + 1]) for i in range(0, len(row), 2)]
 
 
-def fold(bucket_hashes: Sequence[bytes]) -> Digest:
+def root_of_buckets(bucket_hashes: Sequence[bytes]) -> Digest:
     """Return the Merkle root of the bucket hashes."""
     row = list(bucket_hashes)
     while len(row) > 1:
@@ -123,3 +123,6 @@ class StateTree:
         """Return an immutable copy of the current state."""
         root = self.root  # from here on each bucket is copied before it is written
         return FrozenState(tuple(self._buckets), tuple(self._levels[0]), root)
+
+
+fold = root_of_buckets  # backward compatibility

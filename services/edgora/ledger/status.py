@@ -6,13 +6,13 @@ The head is the last block that the replica has committed and executed. Validato
 import msgspec
 
 from edgora.wire import pbft
-from edgora.wire.reasons import CONSENSUS
+from edgora.wire.reasons import CONSENSUS_WAITS
 
 __all__ = ["PeerStatus", "ReplicaStatus", "VoteStatus", "WaitReason"]
 
 
 class WaitReason(msgspec.Struct, frozen=True):
-    """Why consensus waits: a code of `wire.reasons.CONSENSUS`, and the numbers in its sentence."""
+    """Why consensus waits: a code of `wire.reasons.CONSENSUS_WAITS`, and the numbers in its sentence."""
 
     code: str
     numbers: dict[str, int] = {}
@@ -22,7 +22,7 @@ class WaitReason(msgspec.Struct, frozen=True):
     def sentence(self) -> str:
         """Return the reason as a sentence, followed by the validators that we are waiting for."""
         validators = ", ".join(map(str, self.silent))
-        text = CONSENSUS[self.code].sentence.format(**self.numbers)
+        text = CONSENSUS_WAITS[self.code].sentence.format(**self.numbers)
         return f"{text}; silent: {validators}" if validators else text
 
 

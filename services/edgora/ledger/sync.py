@@ -14,11 +14,10 @@ committed and executed here. `chain.best` is our highest commit certificate, who
 from edgora.ledger import chain, evidence, transfer
 from edgora.ledger.state import Fetch, ReplicaState
 from edgora.wire import pbft
-from edgora.wire.ledger import Block, Phase, follow
+from edgora.wire.ledger import Block, Phase, chain_end_hash
 
 __all__ = [
     "advance_sync",
-    "behind_target",
     "on_get_blocks",
     "on_get_body",
     "on_put_blocks",
@@ -26,7 +25,8 @@ __all__ = [
     "on_put_certificate",
     "on_status",
     "own_status",
-    "repair",
+    "resend_missing",
+    "target_height",
 ]
 
 _FETCH_DELAY_MS = 100
@@ -64,12 +64,12 @@ def on_status(core: ReplicaState, peer: int, status: pbft.Status) -> None:
     # At least one of the f + 1 highest claims comes from a correct peer.
     core.sync.claimed = claimed_heights[core.f] if len(claimed_heights) > core.f else 0
     if core.now - peer_state.repaired_ms >= core.params.status_interval_ms // 2:
-        sent_any = repair(core, peer, status)
+        sent_any = resend_missing(core, peer, status)
         if sent_any:
             peer_state.repaired_ms = core.now
 
 
-def repair(core: ReplicaState, peer: int, status: pbft.Status) -> bool:
+def resend_missing(core: ReplicaState, peer: int, status: pbft.Status) -> bool:
     """Send a peer the certificates and votes that it should have received by now. Return True if any were sent."""
     view = core.view
     sent_before = len(core.out.send)
@@ -114,10 +114,10 @@ def on_put_certificate(core: ReplicaState, peer: int, message: pbft.PutCertifica
     vote = message.certificate.vote
     existing = core.chain.certificates.get(vote.height)
     if existing is not None and existing.vote.block_hash != vote.block_hash:
-        if core.check.good(message.certificate, Phase.COMMIT):
+        if core.check.is_valid(message.certificate, Phase.COMMIT):
             if core.halted is None:
                 core.send(peer, pbft.PutCertificate(core.config.epoch, existing))  # the peer must see the fork too
-            evidence.fork(core, existing, message.certificate)
+            evidence.halt_on_fork(core, existing, message.certificate)
         else:
             core.fault(peer, "an invalid commit certificate")
         return
@@ -130,7 +130,7 @@ def on_put_certificate(core: ReplicaState, peer: int, message: pbft.PutCertifica
 # ---- what we miss ----------------------------------------------------------------------------------------------------
 
 
-def behind_target(core: ReplicaState) -> int:
+def target_height(core: ReplicaState) -> int:
     """Return the highest height known to be committed, from a certificate or from the STATUS of f + 1 peers."""
     return max(core.chain.best_height, core.sync.claimed)
 
@@ -143,7 +143,7 @@ def _find_missing_body(core: ReplicaState) -> tuple[bytes, list[int]] | None:
     view, base = core.view, core.view.pending_base
     if not view.active or base is None or view.new_view is None:
         return None
-    missing = chain.missing_path(core, base.hash)
+    missing = chain.lowest_missing_block(core, base.hash)
     if missing is None:
         return None
     prepare_certificates = [
@@ -167,7 +167,7 @@ def advance_sync(core: ReplicaState) -> None:
 
 def _advance_blocks(core: ReplicaState) -> None:
     sync, head = core.sync, core.chain.head.height
-    target = behind_target(core)
+    target = target_height(core)
     if target <= head or core.halted is not None or not core.peers:
         sync.behind_since = sync.blocks = sync.snapshot = None
         return
@@ -214,7 +214,9 @@ def _next_peer(core: ReplicaState, height: int) -> int:
     candidates = [p for p in all_peers if (status := core.peers[p].status) is not None and status.height >= height]
     if core.config.epoch in core.handovers:
         newest_members = core.handovers[max(core.handovers)].members
-        candidates = sorted(core.peer_of(member.server) for member in newest_members if member.address != core.address)
+        candidates = sorted(
+            core.peer_number_of(member.server) for member in newest_members if member.address != core.address
+        )
     candidates = candidates or all_peers
     core.sync.turn += 1
     return candidates[core.sync.turn % len(candidates)]
@@ -230,7 +232,7 @@ def on_get_blocks(core: ReplicaState, peer: int, message: pbft.GetBlocks) -> Non
         core.send(peer, pbft.PutBlocks(message.epoch, blocks=(), links=(), certificate=None))
         return
     if message.first not in chain_state.committed:
-        offer = transfer.offer_of(core, message.epoch)
+        offer = transfer.build_snapshot_offer(core, message.epoch)
         if offer is not None:
             core.send(peer, offer)
         return
@@ -261,7 +263,7 @@ def on_put_blocks(core: ReplicaState, peer: int, message: pbft.PutBlocks) -> Non
     head = core.chain.head.height
     blocks = [b for b in message.blocks if b.header.height > head]
     new_headers = [header for header in (*(b.header for b in blocks), *message.links) if header.height > head]
-    top_hash = follow(new_headers, core.chain.head_hash, head)
+    top_hash = chain_end_hash(new_headers, core.chain.head_hash, head)
     if new_headers and top_hash != message.certificate.vote.block_hash:
         core.fault(peer, "blocks that do not lead from our head to their certificate")
         return
@@ -270,7 +272,7 @@ def on_put_blocks(core: ReplicaState, peer: int, message: pbft.PutBlocks) -> Non
         return
     for block in blocks:
         block_hash = block.header.hash
-        known = core.chain.known.get(block_hash) or chain.identify(core, block, block_hash)
+        known = core.chain.known.get(block_hash) or chain.verify_body(core, block, block_hash)
         if known is None:
             core.fault(peer, "a block whose body is not its header's")
             return
@@ -295,10 +297,13 @@ def on_put_body(core: ReplicaState, peer: int, message: pbft.PutBody) -> None:
     sync, block_hash = core.sync, message.block.header.hash
     if sync.body is None or sync.body.peer != peer or sync.body.what != block_hash:
         return
-    known = chain.identify(core, message.block, block_hash)
+    known = chain.verify_body(core, message.block, block_hash)
     if known is None:
         core.fault(peer, "a body that is not its header's")
         return
     if known.header.height > core.chain.head.height:
-        chain.remember(core, known)
+        chain.store_block(core, known)
     sync.body = sync.wanted_since = None
+
+
+behind_target = target_height  # backward compatibility

@@ -25,7 +25,7 @@ from edgora.ledger import gossip, proposing, sync
 from edgora.ledger.effects import ALL
 from edgora.ledger.state import PeerState, ReplicaState, VotingStatus
 
-__all__ = ["clock_leapt", "has_pending_work", "heartbeat_interval", "on_heartbeat", "on_timer", "update"]
+__all__ = ["has_pending_work", "heartbeat_interval", "on_clock_jump", "on_heartbeat", "on_timer", "update"]
 
 _MISSED_HEARTBEATS = 4
 """A backup suspects the primary after this many missed heartbeats, but not before T has passed.
@@ -75,7 +75,7 @@ def has_pending_work(core: ReplicaState) -> bool:
 
 def _progress_deadline(core: ReplicaState) -> int | None:
     view, timers, chain = core.view, core.timers, core.chain
-    if sync.behind_target(core) > chain.head.height:
+    if sync.target_height(core) > chain.head.height:
         timers.progress_since = None  # the others commit: we lack blocks, the primary is not to blame
         return None
     if not has_pending_work(core):
@@ -101,7 +101,7 @@ def _inclusion_deadline(core: ReplicaState) -> int | None:
         return None
     entry, ready_ms = oldest
     overtaken = entry.arrival <= core.pool.last_executed_arrival
-    had_space = core.chain.room_ms >= ready_ms
+    had_space = core.chain.unfilled_block_ms >= ready_ms
     if not overtaken and not had_space:
         return None
     since = max(ready_ms, core.view.entered_ms, core.timers.rearmed_ms)
@@ -121,7 +121,7 @@ def _follow_deadline(core: ReplicaState, peer: PeerState) -> int | None:
     silent = core.now - peer.heard_ms > _MISSED_HEARTBEATS * core.params.status_interval_ms
     if peer.ahead_since is None or peer.status is None or peer.status.view <= core.view.view or silent:
         return None
-    backoff = 1 << min(peer.followed, _MAX_STRANDED_DOUBLINGS)
+    backoff = 1 << min(peer.times_followed, _MAX_STRANDED_DOUBLINGS)
     return peer.ahead_since + _STRANDED_TIMEOUTS * core.params.timeout_ms * backoff
 
 
@@ -178,7 +178,7 @@ def on_timer(core: ReplicaState, name: str) -> None:
         case "status":
             core.timers.status_ms = core.now
             _broadcast_status(core)
-            gossip.repeat(core)
+            gossip.resend_waiting(core)
         case _:
             pass  # the other timers only trigger a step
 
@@ -205,7 +205,7 @@ def _count_idle_heartbeat(core: ReplicaState) -> None:
         core.view.failures = 0
 
 
-def clock_leapt(core: ReplicaState, by_ms: int) -> None:
+def on_clock_jump(core: ReplicaState, by_ms: int) -> None:
     """Restart the timeouts after the process was paused or the clock jumped forward."""
     timers = core.timers
     timers.rearmed_ms = core.now
@@ -218,3 +218,4 @@ def clock_leapt(core: ReplicaState, by_ms: int) -> None:
 
 
 duties = has_pending_work  # backward compatibility
+clock_leapt = on_clock_jump  # backward compatibility

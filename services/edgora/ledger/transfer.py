@@ -14,17 +14,17 @@ from edgora.ledger import chain, checkpoints, epochs
 from edgora.ledger.blocks import ChainState
 from edgora.ledger.effects import SnapshotImage
 from edgora.ledger.state import Fetch, ReplicaState, SnapshotFetch
-from edgora.ledger.state_tree import bucket_hash, fold
+from edgora.ledger.state_tree import bucket_hash, root_of_buckets
 from edgora.wire import pbft
 from edgora.wire.codec import encode
-from edgora.wire.ledger import Phase, follow
+from edgora.wire.ledger import Phase, chain_end_hash
 
-__all__ = ["next_bucket", "offer_of", "on_get_chunk", "on_put_chunk", "on_snapshot_offer"]
+__all__ = ["build_snapshot_offer", "next_bucket", "on_get_chunk", "on_put_chunk", "on_snapshot_offer"]
 
 _EMPTY_BUCKET = bucket_hash(())
 
 
-def offer_of(core: ReplicaState, epoch: int) -> pbft.SnapshotOffer | None:
+def build_snapshot_offer(core: ReplicaState, epoch: int) -> pbft.SnapshotOffer | None:
     """Build the offer of our stable checkpoint for a peer in `epoch`. Return None if we lack its state or proof."""
     stable = core.checkpoints.stable
     if stable is None:
@@ -44,7 +44,7 @@ def on_snapshot_offer(core: ReplicaState, peer: int, offer: pbft.SnapshotOffer) 
     sync, body = core.sync, offer.checkpoint.body
     if sync.blocks is None or sync.blocks.peer != peer or body.height <= core.chain.head.height:
         return
-    if not core.check.knows(body.epoch):
+    if not core.check.knows_epoch(body.epoch):
         return  # we do not know the validators of that epoch yet
     current_fetch = sync.snapshot
     if current_fetch is not None and current_fetch.offer.checkpoint.body.height >= body.height:
@@ -67,15 +67,15 @@ def on_snapshot_offer(core: ReplicaState, peer: int, offer: pbft.SnapshotOffer) 
 
 def _offer_error(core: ReplicaState, offer: pbft.SnapshotOffer) -> str | None:
     body = offer.checkpoint.body
-    if not core.check.good_checkpoint(offer.checkpoint):
+    if not core.check.is_valid_checkpoint(offer.checkpoint):
         return "a snapshot without a quorum of checkpoints"
     if offer.header.hash != body.block_hash or offer.header.height != body.height:
         return "a snapshot with another header"
     hashes = [_offered_hash(offer, bucket) for bucket in range(pbft.BUCKETS)]
-    if fold(hashes) != body.state_root:
+    if root_of_buckets(hashes) != body.state_root:
         return "bucket hashes that do not give the state root"
-    top_hash = follow(offer.links, body.block_hash, body.height)
-    if offer.certificate.vote.block_hash != top_hash or not core.check.good(offer.certificate, Phase.COMMIT):
+    top_hash = chain_end_hash(offer.links, body.block_hash, body.height)
+    if offer.certificate.vote.block_hash != top_hash or not core.check.is_valid(offer.certificate, Phase.COMMIT):
         return "a snapshot without a commit certificate above it"
     return None
 
@@ -95,7 +95,7 @@ def on_get_chunk(core: ReplicaState, peer: int, message: pbft.GetChunk) -> None:
     snapshot = core.checkpoints.states.get(message.height)
     stable_height = core.checkpoints.stable_height
     if snapshot is None or message.height > stable_height or message.first >= pbft.BUCKETS:
-        offer = offer_of(core, message.epoch)
+        offer = build_snapshot_offer(core, message.epoch)
         if offer is not None and message.height < stable_height:
             core.send(peer, offer)
         return
@@ -157,7 +157,7 @@ def _install(core: ReplicaState, fetch: SnapshotFetch) -> None:
         tip=old_chain.tip,
         wake_at=core.application.wake_at(),
         committed_ms=core.now,
-        results_height=core.executor.latest_receipts(),
+        results_height=core.executor.last_receipts_height(),
         results_since=core.now,
         heard={block_hash: c for block_hash, c in old_chain.heard.items() if c.vote.height > header.height},
     )
@@ -169,10 +169,10 @@ def _install(core: ReplicaState, fetch: SnapshotFetch) -> None:
             core.chain.keep(known)
     core.chain.keep_headers((*old_chain.headers.values(), *offer.links))
     if offer.certificate.vote.epoch == core.config.epoch:
-        chain.learn_valid(core, offer.certificate)
-    core.report_dropped(core.pool.resettle(core.now, header.height))
+        chain.learn_valid_certificate(core, offer.certificate)
+    core.report_dropped(core.pool.remove_stale(core.now, header.height))
     core.view.selection = None
-    core.forget_below(header.height)
+    core.forget_up_to(header.height)
     for height in [h for h in core.checkpoints.votes if h <= header.height]:
         del core.checkpoints.votes[height]
     frozen = core.executor.freeze()
@@ -184,3 +184,6 @@ def _install(core: ReplicaState, fetch: SnapshotFetch) -> None:
     checkpoints.compact(core)
     core.sync.snapshot = core.sync.blocks = core.sync.behind_since = None
     core.timers.progress_since = core.now
+
+
+offer_of = build_snapshot_offer  # backward compatibility

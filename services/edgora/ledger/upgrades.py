@@ -8,27 +8,27 @@ replica knows, so an approval cannot make old and new releases diverge.
 from collections import Counter
 from collections.abc import Sequence
 
-from edgora.wire.application import LEDGER_KEYS, Outcome
+from edgora.wire.application import LEDGER_KEY_PREFIX, Outcome
 from edgora.wire.codec import decode, encode
 from edgora.wire.errors import WireError
 from edgora.wire.ledger import LedgerCode, Upgrade, quorum
 
-__all__ = ["LEAD", "Upgrades"]
+__all__ = ["LEAD_BLOCKS", "Upgrades"]
 
-LEAD = 16
+LEAD_BLOCKS = 16
 """The number of blocks between the decision on an upgrade and its effect.
 
 No primary may have more blocks in flight, so a block's version is known before the block is proposed.
 """
-_DECIDED_KEY = LEDGER_KEYS + b"upgrades"
-_APPROVAL_PREFIX = LEDGER_KEYS + b"approval/"
+_DECIDED_KEY = LEDGER_KEY_PREFIX + b"upgrades"
+_APPROVAL_PREFIX = LEDGER_KEY_PREFIX + b"approval/"
 
 
 class Upgrades:
     """The decided upgrades, and the pending approvals."""
 
     def __init__(self, version: int, validators: Sequence[bytes]) -> None:
-        """`version` is the version of the rules with which the consortium began."""
+        """`version_at` is the version of the rules with which the consortium began."""
         self._initial_version = version
         self._validators = frozenset(validators)
         self.decided: tuple[Upgrade, ...] = ()
@@ -36,11 +36,11 @@ class Upgrades:
         self.approvals: dict[bytes, Upgrade] = {}
         """The pending approval of each validator, by address."""
 
-    def elect(self, validators: Sequence[bytes]) -> None:
+    def set_validators(self, validators: Sequence[bytes]) -> None:
         """Replace the validator set. Approvals by former validators no longer count."""
         self._validators = frozenset(validators)
 
-    def version(self, height: int) -> int:
+    def version_at(self, height: int) -> int:
         """Return the version of the rules for the block at this height."""
         for upgrade in reversed(self.decided):
             if upgrade.height <= height:
@@ -48,7 +48,7 @@ class Upgrades:
         return self._initial_version
 
     @property
-    def newest(self) -> int:
+    def newest_version(self) -> int:
         """The newest decided version, even if it has not taken effect yet."""
         return self.decided[-1].version if self.decided else self._initial_version
 
@@ -60,8 +60,8 @@ class Upgrades:
             return Outcome(LedgerCode.BAD_PAYLOAD)
         if sender not in self._validators:
             return Outcome(LedgerCode.BAD_PAYLOAD)
-        if upgrade.version <= self.newest:
-            return Outcome(LedgerCode.UPGRADE_OLD, encode((upgrade.version, self.newest)))
+        if upgrade.version <= self.newest_version:
+            return Outcome(LedgerCode.UPGRADE_OLD, encode((upgrade.version, self.newest_version)))
         self.approvals[sender] = upgrade
         writes[_APPROVAL_PREFIX + sender] = encode(upgrade)
         return Outcome(LedgerCode.OK)
@@ -75,7 +75,7 @@ class Upgrades:
         )
         approved_versions = [version for version, count in counts.items() if count >= quorum(len(self._validators))]
         if approved_versions:
-            self.decided += (Upgrade(max(approved_versions), height + LEAD),)
+            self.decided += (Upgrade(max(approved_versions), height + LEAD_BLOCKS),)
             writes[_DECIDED_KEY] = encode(self.decided)
             writes.update(dict.fromkeys((_APPROVAL_PREFIX + validator for validator in self.approvals), None))
             self.approvals = {}

@@ -27,7 +27,7 @@ from edgora.ledger import chain, evidence
 from edgora.ledger.effects import ALL, ViewEntered, ViewLeft
 from edgora.ledger.state import Base, ReplicaState
 from edgora.wire import pbft
-from edgora.wire.ledger import Certificate, Header, Phase, follow
+from edgora.wire.ledger import Certificate, Header, Phase, chain_end_hash
 
 __all__ = ["advance_views", "base_of", "enter", "leave", "on_new_view", "on_view_change"]
 
@@ -60,7 +60,7 @@ def leave(core: ReplicaState, new_view: int, why: str) -> None:
     core.out.views.append(ViewLeft(view.view, new_view, core.config.primary(new_view), why))
     for peer in core.peers.values():
         if peer.ahead_since is not None:
-            peer.followed += 1
+            peer.times_followed += 1
     view.view = new_view
     view.active = False
     view.own_change = change
@@ -133,7 +133,7 @@ def on_view_change(core: ReplicaState, peer: int, change: pbft.ViewChange) -> No
     previous = view.changes.get(peer)
     if previous is not None and previous.body.new_view >= new_view:
         return
-    if not valid_change(core, change, new_view):
+    if not is_valid_change(core, change, new_view):
         core.fault(peer, "an invalid VIEW_CHANGE")
         return
     view.changes[peer] = change
@@ -158,11 +158,11 @@ def _report_omitted_commit(core: ReplicaState, change: pbft.ViewChange) -> None:
         slot = (Phase.COMMIT, view, height)
         cast = core.votes.votes(slot).get(change.signer)
         if cast is not None and highest_rank < (view, height):
-            evidence.forgotten_tip(core, slot, cast, change)
+            evidence.report_forgotten_tip(core, slot, cast, change)
             return
 
 
-def valid_change(core: ReplicaState, change: pbft.ViewChange, new_view: int) -> bool:
+def is_valid_change(core: ReplicaState, change: pbft.ViewChange, new_view: int) -> bool:
     """Whether `change` is a valid VIEW_CHANGE for `new_view`.
 
     A valid commit certificate in it is recorded, even if a later check fails.
@@ -191,10 +191,10 @@ def _is_valid_tip(core: ReplicaState, change: pbft.ViewChange, tip: Certificate)
     distance = body.tip_height - body.commit_height
     if body.tip_view >= body.new_view or not 0 < distance <= core.params.buffer:
         return False
-    if len(change.headers) != distance or tip.vote.epoch != body.epoch or not core.check.good(tip, Phase.PREPARE):
+    if len(change.headers) != distance or tip.vote.epoch != body.epoch or not core.check.is_valid(tip, Phase.PREPARE):
         return False
     evidence.find_double_votes(core, tip)
-    return follow(change.headers, body.commit_hash, body.commit_height) == body.tip_hash
+    return chain_end_hash(change.headers, body.commit_hash, body.commit_height) == body.tip_hash
 
 
 # ---- deciding --------------------------------------------------------------------------------------------------------
@@ -279,7 +279,7 @@ def on_new_view(core: ReplicaState, peer: int, message: pbft.NewView) -> None:
     if not core.signed_by(config.primary(message.view), body, message.signature):
         core.fault(peer, "a NEW_VIEW not signed by its primary")
         return
-    if not all(valid_change(core, change, message.view) for change in changes):
+    if not all(is_valid_change(core, change, message.view) for change in changes):
         core.fault(peer, "a NEW_VIEW with an invalid view change")
         return
     core.persist(pbft.WalNewView(config.epoch, message), sync=True)

@@ -2,7 +2,7 @@
 
 `core` is the replica's state, `core.me` its validator index (-1 if it has none), and `core.q` the size of a quorum
 among `core.n` validators. The head is the last block committed and executed here. The code of each `WaitReason` has a
-sentence in `wire.reasons.CONSENSUS`.
+sentence in `wire.reasons.CONSENSUS_WAITS`.
 """
 
 from edgora.ledger import sync, timers
@@ -36,7 +36,7 @@ def reason(core: ReplicaState) -> WaitReason:
         return WaitReason("booting")
     if core.halted is not None:
         return WaitReason("halted", {"height": head})
-    target = sync.behind_target(core)
+    target = sync.target_height(core)
     if target > head:
         fetch = core.sync.snapshot
         if fetch is not None:
@@ -141,5 +141,5 @@ def status(core: ReplicaState, now: int) -> ReplicaStatus:
         evidence=tuple(core.evidence),
         halted=core.halted,
         validators=core.config.validators,
-        servers=core.executor.members.servers,
+        servers=core.executor.members.server_ids,
     )

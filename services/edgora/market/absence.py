@@ -12,18 +12,18 @@ from edgora.market.records import Absence, Server, Task
 from edgora.market.rules import require
 from edgora.wire.market import Code
 
-__all__ = ["REPORT_TTL_MS", "movable", "report"]
+__all__ = ["REPORT_TTL_MS", "movable_tasks", "report"]
 
 REPORT_TTL_MS = 30_000
 """A report expires after this time."""
 
 
-def movable(core: Execution, server: int) -> list[Task]:
+def movable_tasks(core: Execution, server: int) -> list[Task]:
     """The tasks of a server that others could take now."""
     tasks = (core.state.tasks[offer_id] for offer_id in core.state.assigned)
     server_tasks = [task for task in tasks if task.executor == server and not task.reopened]
     server_tasks.sort(key=lambda task: task.order)
-    return [task for task in server_tasks if lifecycle.another_pair_ok(core, task, server)]
+    return [task for task in server_tasks if lifecycle.can_reassign(core, task, server)]
 
 
 def report(core: Execution, reporter: Server, absent: int, *, dry: bool) -> None:
@@ -31,12 +31,12 @@ def report(core: Execution, reporter: Server, absent: int, *, dry: bool) -> None
 
     Raises Refusal if no task can be moved or the report is a repeat. With `dry`, only check the report.
     """
-    require(absent != reporter.id and bool(movable(core, absent)), Code.NOTHING_TO_MOVE, absent)
+    require(absent != reporter.id and bool(movable_tasks(core, absent)), Code.NOTHING_TO_MOVE, absent)
     absence = core.state.absences.get(absent) or Absence()
     reports = tuple(  # the earlier reports that still count: unexpired, and from a current validator
         (reporter_id, at_ms)
         for reporter_id, at_ms in absence.reports
-        if at_ms + REPORT_TTL_MS > core.now_ms and core.place_of(reporter_id) is not None
+        if at_ms + REPORT_TTL_MS > core.now_ms and core.validator_index(reporter_id) is not None
     )
     require(all(reporter_id != reporter.id for reporter_id, _ in reports), Code.ABSENCE_TOLD, absent)
     if dry:
@@ -46,5 +46,5 @@ def report(core: Execution, reporter: Server, absent: int, *, dry: bool) -> None
         return
     if absent in core.state.absences:
         core.state.absences.delete(absent)
-    for task in movable(core, absent):
+    for task in movable_tasks(core, absent):
         lifecycle.reopen(core, task, "ABSENT")

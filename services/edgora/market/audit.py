@@ -32,18 +32,18 @@ Version 2 of the rules adds the following. A result that was filed under version
 from msgspec.structs import replace
 
 from edgora.market import checks, lifecycle, stakes
-from edgora.market.auditors import draw_auditors, number_of, witness_of
+from edgora.market.auditors import draw_auditors, hash_to_int, witness_of
 from edgora.market.checks import ExecutorFiling
 from edgora.market.costs import auditable
 from edgora.market.execution import BAN_MS, Execution
 from edgora.market.records import Audit, DisputeRecord, Filing, Result, RunProof, Server, Task
 from edgora.market.rules import BASIS_POINTS
-from edgora.market.verdicts import close_auditors, conclude, file_audit, no_verdict
+from edgora.market.verdicts import close_auditors, end_without_verdict, evaluate_filings, file_audit
 from edgora.wire import market_events as events
 from edgora.wire.hashing import keccak
 from edgora.wire.market import PAID_CODES, Draw, Reason, ResultCode, TaskState
 
-__all__ = ["dispute", "draw", "file_audit", "file_result", "give_up", "pass_time", "witness_of"]
+__all__ = ["dispute", "draw", "end_late", "file_audit", "file_result", "handle_timeout", "witness_of"]
 
 _BAD_TASK_CODES = frozenset((ResultCode.BAD_INPUT, ResultCode.BAD_MODULE))
 _DISPUTE_WINDOW_MS = 2_000
@@ -66,7 +66,7 @@ def file_result(core: Execution, given: ExecutorFiling) -> None:
     )
     task = replace(task, result=result)
     if given.run_key is not None:
-        core.state.proofs.put(task.offer_id, RunProof(given.run_key))
+        core.state.run_proofs.put(task.offer_id, RunProof(given.run_key))
     if code in PAID_CODES:
         _handle_paid_code(core, task, executor)
     else:
@@ -108,7 +108,7 @@ def _handle_paid_code(core: Execution, task: Task, executor: int) -> None:
         task = replace(task, accused=None)
     if not in_time:
         late_by_ms = result.done_ms - task.offer.deadline_ms
-        give_up(core, task, Reason("DONE_LATE", task.offer_id.hex(), (executor, late_by_ms)))
+        end_late(core, task, Reason("DONE_LATE", task.offer_id.hex(), (executor, late_by_ms)))
         return
     task = replace(task, state=TaskState.DONE, audit=audit)
     core.state.put_task(task)
@@ -125,23 +125,23 @@ def _handle_unpaid_code(core: Execution, task: Task, executor: int, code: Result
     elif core.now_ms > task.offer.deadline_ms:  # BAD_INPUT or BAD_MODULE, filed too late
         lifecycle.free_room(core, executor, task.weight)
         late_by_ms = core.now_ms - task.offer.deadline_ms
-        give_up(core, task, Reason("DONE_LATE", task.offer_id.hex(), (executor, late_by_ms)))
+        end_late(core, task, Reason("DONE_LATE", task.offer_id.hex(), (executor, late_by_ms)))
         return
     source_withheld = code == ResultCode.UNAVAILABLE and executor != task.offer.source
     if source_withheld and core.version >= 2 and not task.reopened:
         task = replace(task, excluded=(task.offer.source,))  # a source must gain nothing by withholding an input
-    if not task.reopened and lifecycle.another_pair_ok(core, task, executor):
+    if not task.reopened and lifecycle.can_reassign(core, task, executor):
         lifecycle.reopen(core, replace(task, result=None), code.name, accused=code in _BAD_TASK_CODES)
         return
     lifecycle.free_room(core, executor, task.weight)
     server = core.state.servers[executor]
     core.state.put_server(replace(server, failed=server.failed + 1))
     if code in _BAD_TASK_CODES:
-        lifecycle.reputation(core, task, executor, lifecycle.measured_ms(task))
+        lifecycle.update_reputation(core, task, executor, lifecycle.measured_ms(task))
     lifecycle.end_unpaid(core, task, TaskState.FAILED, Reason(code.name, task.offer_id.hex(), (executor,)))
 
 
-def give_up(core: Execution, task: Task, reason: Reason) -> None:
+def end_late(core: Execution, task: Task, reason: Reason) -> None:
     """The task ends as LATE: the executor is not paid, and loses credit and reputation."""
     assert task.executor is not None
     lifecycle.count_late(core, task, task.executor, "LATE")
@@ -155,7 +155,7 @@ def give_up(core: Execution, task: Task, reason: Reason) -> None:
 def draw(core: Execution, witness: Server, payload: Draw) -> None:
     """Execute DRAW: the witness's revealed number decides which of the results that wait for it are audited."""
     core.state.put_server(replace(witness, tip=payload.preimage))
-    waiting = checks.waiting_for(core, witness.id)
+    waiting = checks.tasks_awaiting_draw(core, witness.id)
     rates = stakes.audit_rates(core, waiting)
     for task in waiting:
         result, audit = task.result, task.audit
@@ -165,7 +165,7 @@ def draw(core: Execution, witness: Server, payload: Draw) -> None:
         # A later result is left out: its executor may have seen the revealed number.
         if result.height <= payload.up_to and core.now_ms <= audit.draw_by_ms:
             seed = keccak(payload.preimage + result.block_hash + task.offer_id)
-            if number_of(seed) % BASIS_POINTS < rates[task.executor]:
+            if hash_to_int(seed) % BASIS_POINTS < rates[task.executor]:
                 draw_auditors(core, task, number=1, seed=seed, witness=witness.id)
             else:
                 core.emit(events.AuditDrawn(task.offer_id, 1, witness.id, audited=False, auditors=()))
@@ -197,14 +197,14 @@ def dispute(core: Execution, task: Task) -> None:
 # ---- time ------------------------------------------------------------------------------------------------------------
 
 
-def pass_time(core: Execution, task: Task) -> None:
+def handle_timeout(core: Execution, task: Task) -> None:
     """Handle the timeout of a DONE task: the deadline for a dispute, the verdict, the DRAW or an auditor has passed."""
     audit = task.audit
     assert audit is not None
-    if audit.spared:  # nobody disputed it
+    if audit.is_spared:  # nobody disputed it
         lifecycle.finalise(core, task)
     elif core.now_ms >= core.resolved_ms(task.offer.deadline_ms):
-        no_verdict(core, task)
+        end_without_verdict(core, task)
     elif audit.number == 0:  # no DRAW came, so the result is audited
         if audit.witness is not None:
             core.emit(events.DrawMissed(task.offer_id, audit.witness))
@@ -215,4 +215,8 @@ def pass_time(core: Execution, task: Task) -> None:
         for server in sorted(missed):
             core.emit(events.AuditMissed(task.offer_id, server))
             lifecycle.mark_not_live(core, server, "AUDIT_MISSED", task.offer_id.hex())
-        conclude(core, close_auditors(core, task, missed))
+        evaluate_filings(core, close_auditors(core, task, missed))
+
+
+give_up = end_late  # backward compatibility
+pass_time = handle_timeout  # backward compatibility

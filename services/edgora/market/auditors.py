@@ -10,13 +10,13 @@ from edgora.wire import market_events as events
 from edgora.wire.hashing import keccak
 from edgora.wire.market import ResultCode
 
-__all__ = ["draw_auditors", "number_of", "witness_of"]
+__all__ = ["draw_auditors", "hash_to_int", "witness_of"]
 
 _OFFLINE_GRACE_MS = 60_000
 """The minimum duration of a second draw, and the duration of a draw without auditors. `audit_max_ms` caps it."""
 
 
-def number_of(digest: bytes) -> int:
+def hash_to_int(digest: bytes) -> int:
     """Read a hash as a random number."""
     return int.from_bytes(digest, "big")
 
@@ -26,7 +26,7 @@ def witness_of(core: Execution, task: Task) -> int | None:
     live = core.live()
     if not live:
         return None
-    first = number_of(keccak(task.offer_id)) % len(live)
+    first = hash_to_int(keccak(task.offer_id)) % len(live)
     for offset in range(len(live)):
         server = live[(first + offset) % len(live)]
         if server.id not in {task.executor, task.offer.source}:
@@ -39,7 +39,7 @@ def _eligible_auditors(core: Execution, task: Task, audit: Audit, seed: bytes) -
     # Since version 2 the seed selects among live servers only. Among all servers, it would favour a server whose
     # predecessors in the list have left.
     servers = core.live() if core.version >= 2 else list(core.state.servers.values())
-    first = number_of(seed) % max(1, len(servers))
+    first = hash_to_int(seed) % max(1, len(servers))
     # Since version 2 an auditor that did not get the input's key may be drawn again.
     already_filed = {
         a.server

@@ -14,7 +14,7 @@ from edgora.market.execution import Execution
 from edgora.market.offer_checks import CheckedOffer, task
 from edgora.market.records import Auditor, Server, Task
 from edgora.market.rules import Refusal, require, run_ms
-from edgora.wire.evidence import guilty
+from edgora.wire.evidence import find_offender
 from edgora.wire.hashing import keccak
 from edgora.wire.market import (
     AUDITOR_CODES,
@@ -34,7 +34,7 @@ from edgora.wire.market import (
     TaskState,
 )
 from edgora.wire.pbft import Evidence
-from edgora.wire.units import NOBODY
+from edgora.wire.units import ZERO_ADDRESS
 
 __all__ = [
     "Admission",
@@ -52,7 +52,7 @@ __all__ = [
     "sender_validator",
     "settlement",
     "task",
-    "waiting_for",
+    "tasks_awaiting_draw",
 ]
 
 ADVERT_GAP_MS = 100
@@ -103,11 +103,11 @@ def sender_validator(core: Execution, sender: bytes) -> Server:
 def evidence(core: Execution, sender: bytes, item: Evidence) -> Server:
     """Check EVIDENCE that a server signed conflicting messages. Return that server."""
     sender_server(core, sender)
-    offender = guilty(item, core.ledger_domain, recover)
+    offender = find_offender(item, core.ledger_domain, recover)
     server = core.server_of(offender or b"")
     if server is None:
         raise Refusal(Code.EVIDENCE_WEAK)
-    conviction = core.state.guilt.get(server.signer)
+    conviction = core.state.convictions.get(server.signer)
     if conviction is not None:
         raise Refusal(Code.GUILTY_ALREADY, server.id, conviction.height)
     return server
@@ -130,7 +130,7 @@ def advert(core: Execution, sender: bytes, advert: Advert) -> Server:
     if advert.tip is None:
         if server.tip is None:
             raise Refusal(Code.TIP_MISSING)
-    elif server.tip is not None and (waiting := waiting_for(core, server.id)):
+    elif server.tip is not None and (waiting := tasks_awaiting_draw(core, server.id)):
         raise Refusal(Code.TIP_BUSY, len(waiting))
     if core.version >= 2 and advert.capacity:  # a capacity of 0 withdraws the server
         _check_server_limit(core, server)
@@ -139,14 +139,14 @@ def advert(core: Execution, sender: bytes, advert: Advert) -> Server:
 
 def _check_server_limit(core: Execution, server: Server) -> None:
     """Refuse a non-validator that would exceed MAX_SERVERS live servers. Each validator has a reserved place."""
-    if core.place_of(server.id) is None and not core.is_live(server):
-        non_validators = sum(core.place_of(other.id) is None for other in core.live())
+    if core.validator_index(server.id) is None and not core.is_live(server):
+        non_validators = sum(core.validator_index(other.id) is None for other in core.live())
         require(non_validators + core.validators < MAX_SERVERS, Code.SERVERS_FULL, non_validators)
 
 
-def waiting_for(core: Execution, server_id: int) -> list[Task]:
+def tasks_awaiting_draw(core: Execution, server_id: int) -> list[Task]:
     """DONE tasks whose result waits for this witness's DRAW, in ledger order."""
-    waiting = (core.state.tasks[offer_id] for offer_id in core.state.undrawn.get(server_id, ()))
+    waiting = (core.state.tasks[offer_id] for offer_id in core.state.awaiting_draw.get(server_id, ()))
     return sorted(waiting, key=lambda task: task.result.order if task.result else 0)
 
 
@@ -189,7 +189,7 @@ def _recover_run_key(core: Execution, server: Server, filing: ResultHash) -> byt
     digest = Computed(filing.offer_id, server.id).digest(core.ledger_domain)
     # The proof travels in `held`, as the entry under the server's own id.
     proofs = [recover(digest, part.signature) for part in filing.held if part.server == server.id]
-    return proofs[0] if len(proofs) == 1 and proofs[0] != NOBODY else None
+    return proofs[0] if len(proofs) == 1 and proofs[0] != ZERO_ADDRESS else None
 
 
 def _holder_times(core: Execution, executor: Server, filing: ResultHash, cipher_digest: bytes) -> dict[int, int]:
@@ -215,7 +215,7 @@ def _check_audit_filing(core: Execution, server: Server, task: Task, filing: Res
     require(bool(drawn), Code.NOT_YOURS, server.id)
     require(drawn[-1].filing is None, Code.RESULT_GIVEN, server.id)  # a server may be in both draws
     require(filing.code in AUDITOR_CODES, Code.RESULT_CODE, filing.code)
-    needs_proof = filing.code in PAID_CODES and task.offer_id in core.state.proofs
+    needs_proof = filing.code in PAID_CODES and task.offer_id in core.state.run_proofs
     run_key = _recover_run_key(core, server, filing) if needs_proof else None
     # In an auditor's filing, `held` carries the proof of its run if one is needed, and nothing else.
     held_ok = (len(filing.held) == 1 and run_key is not None) if needs_proof else not filing.held
@@ -266,7 +266,7 @@ def _has_underpaid_auditors(core: Execution, task: Task) -> bool:
     """Whether auditors upheld a disputed result and got less than the price of their runs."""
     if task.state not in {TaskState.FINAL, TaskState.CERTIFIED, TaskState.SETTLED} or task.result is None:
         return False
-    paid_fuel = core.state.disputes[task.offer_id].pays
+    paid_fuel = core.state.disputes[task.offer_id].auditor_fuel
     return not paid_fuel or any(fuel < task.result.filing.fuel_used for _, fuel in paid_fuel)
 
 
@@ -290,3 +290,4 @@ def settlement(core: Execution, sender: bytes, payload: SettlementPayload) -> No
 
 
 Admission = CheckedOffer  # backward compatibility
+waiting_for = tasks_awaiting_draw  # backward compatibility

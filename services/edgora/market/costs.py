@@ -2,16 +2,16 @@
 
 from edgora.wire.market import Offer, OfferFlag
 from edgora.wire.settlement import split
-from edgora.wire.units import Fuel, GweiPerMfuel, Wei, amount
+from edgora.wire.units import Fuel, GweiPerMfuel, Wei, cost_wei
 
 __all__ = [
     "MAX_WEI",
     "auditable",
-    "by_lock",
     "gwei_down",
     "gwei_up",
+    "is_paid_by_lock",
     "lock_lane",
-    "maximum",
+    "max_fuel_cost",
     "penalty_shares",
     "price_of",
     "split",
@@ -22,14 +22,14 @@ MAX_WEI = 2**96 - 1
 GWEI = 10**9
 
 
-def maximum(offer: Offer) -> Wei:
+def max_fuel_cost(offer: Offer) -> Wei:
     """The maximum cost of the offer: its whole fuel limit at its price."""
-    return amount(Fuel(offer.fuel_limit), GweiPerMfuel(offer.price))
+    return cost_wei(Fuel(offer.fuel_limit), GweiPerMfuel(offer.price))
 
 
 def price_of(offer: Offer, fuel_used: int) -> Wei:
     """The cost of `fuel_used` at the offer's price."""
-    return amount(Fuel(fuel_used), GweiPerMfuel(offer.price))
+    return cost_wei(Fuel(fuel_used), GweiPerMfuel(offer.price))
 
 
 def penalty_shares(pay: int, agreeing: int) -> tuple[int, int]:
@@ -42,12 +42,12 @@ def auditable(offer: Offer) -> bool:
     return bool(offer.flags & OfferFlag.AUDITABLE)
 
 
-def by_lock(offer: Offer) -> bool:
+def is_paid_by_lock(offer: Offer) -> bool:
     """Whether the task is paid from its own lock. Otherwise a voucher on the UE's deposit pays it."""
     return bool(offer.flags & OfferFlag.BY_LOCK)
 
 
-lock_lane = by_lock  # backward compatibility
+lock_lane = is_paid_by_lock  # backward compatibility
 
 
 def gwei_down(wei: int) -> int:
@@ -58,3 +58,6 @@ def gwei_down(wei: int) -> int:
 def gwei_up(wei: int) -> int:
     """Convert wei to gwei, rounding up. Use this for required amounts."""
     return -(-wei // GWEI)
+
+
+maximum = max_fuel_cost  # backward compatibility

@@ -33,9 +33,11 @@ class AuditChain:
 
     def preimage(self, tip: bytes) -> Digest | None:
         """The number whose hash is `tip`; None if the hash chain is used up or does not contain `tip`."""
-        remaining = self.left(tip)
+        remaining = self.draws_left(tip)
         return self._links[remaining - 1] if remaining else None
 
-    def left(self, tip: bytes) -> int:
+    def draws_left(self, tip: bytes) -> int:
         """The number of draws left after `tip`; 0 if the hash chain does not contain `tip`."""
         return self._index_of.get(tip, 0)
+
+    left = draws_left  # backward compatibility

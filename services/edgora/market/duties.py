@@ -6,7 +6,7 @@ These functions keep no state of their own, so a node has the same duties after 
 from bisect import bisect_left
 from typing import NamedTuple
 
-from edgora.market.checks import waiting_for
+from edgora.market.checks import tasks_awaiting_draw
 from edgora.market.machine import BatchView, Market
 from edgora.market.records import ENDED_UNPAID, Lock, Task
 from edgora.wire.market import PAID_CODES, Offer, SettlementPayload, TaskState
@@ -43,7 +43,7 @@ class RunDuty(NamedTuple):
     """The duration that the round computed for the run and its transfers."""
     file_by_ms: int
     """The filing deadline. After it the server counts as late."""
-    withheld: bool = False
+    input_withheld: bool = False
     """Whether the source failed to forward the input to the first executor. If so, the UE may upload it directly."""
 
 
@@ -55,7 +55,7 @@ class AuditDuty(NamedTuple):
     executor: int
     by_ms: int
     """The deadline for the auditor's filing."""
-    proven: bool
+    needs_proof: bool
     """Whether the executor proved its run. If so, the auditors must prove theirs."""
 
 
@@ -81,7 +81,7 @@ def runs_owed(market: Market, server: int) -> list[RunDuty]:
             closes_ms = task.offer.deadline_ms + market.params.file_ms
             file_by_ms = min(task.file_by_ms or closes_ms, closes_ms)
             owed.append(
-                RunDuty(task.offer_id, task.offer, task.assigned_ms, task.expected_ms, file_by_ms, task.withheld)
+                RunDuty(task.offer_id, task.offer, task.assigned_ms, task.expected_ms, file_by_ms, task.input_withheld)
             )
     return sorted(owed, key=lambda duty: (duty.offer.deadline_ms, duty.offer_id))
 
@@ -98,7 +98,9 @@ def forwards_owed(market: Market, server: int) -> list[tuple[bytes, int]]:
 def audits_owed(market: Market, server: int) -> list[AuditDuty]:
     """Audits to run, the most urgent first."""
     owed = [
-        AuditDuty(task.offer_id, task.offer, task.executor, auditor.by_ms, task.offer_id in market.core.state.proofs)
+        AuditDuty(
+            task.offer_id, task.offer, task.executor, auditor.by_ms, task.offer_id in market.core.state.run_proofs
+        )
         for task in market.tasks(TaskState.DONE)
         if task.audit is not None and task.executor is not None
         for auditor in task.audit.auditors
@@ -122,7 +124,7 @@ def draw_due(market: Market, server: int) -> list[Task]:
     """Results that wait for a DRAW of this server. One DRAW is enough for all."""
     return [
         task
-        for task in waiting_for(market.core, server)
+        for task in tasks_awaiting_draw(market.core, server)
         if task.audit is not None and task.result is not None and task.audit.draw_by_ms >= market.now_ms
     ]
 
@@ -209,16 +211,16 @@ def _first_publisher(market: Market, batch_id: int) -> int:
     state = market.core.state
     index = None
     if state.publisher is not None and state.publisher.batch == batch_id:
-        index = market.core.place_of(state.publisher.server)
-    elif state.settling is not None:
-        index = market.core.place_of(state.settling.server)
+        index = market.core.validator_index(state.publisher.server)
+    elif state.settler is not None:
+        index = market.core.validator_index(state.settler.server)
     return batch_id % market.core.validators if index is None else index
 
 
 def refundable_locks(market: Market, chain_now_s: int) -> list[Lock]:
     """Locks that the chain would refund now, except those whose task still waits to be paid."""
     state = market.core.state
-    expired = state.lock_ends[: bisect_left(state.lock_ends, (chain_now_s, b""))]  # deadline_s < chain_now_s
+    expired = state.lock_deadlines[: bisect_left(state.lock_deadlines, (chain_now_s, b""))]  # deadline_s < chain_now_s
     refundable = []
     for key in sorted(key for _, key in expired):
         lock = state.locks[key]

@@ -9,18 +9,18 @@ the form that a round takes as input, a `LiveServer`.
 
 import msgspec
 
-from edgora.market.records import Account, Electorate, Server, Task
+from edgora.market.records import Account, Server, Task, ValidatorSet
 from edgora.market.rules import run_ms, transfer_ms
 from edgora.market.state import State
 from edgora.wire import market_events as events
 from edgora.wire.codec import to_u96
 from edgora.wire.eip712 import Domain
 from edgora.wire.genesis import Genesis, GenesisServer, work_params
-from edgora.wire.ledger import faulty, quorum
+from edgora.wire.ledger import max_faulty, quorum
 from edgora.wire.market import LiveServer, MarketParams, OpenTask, TaskState
 from edgora.wire.work import WorkParams
 
-__all__ = ["BAN_MS", "FORGIVE_MS", "U48_MAX", "Core", "Execution", "ServerKey", "check_params", "check_work"]
+__all__ = ["BAN_MS", "FORGIVE_MS", "U48_MAX", "Core", "Execution", "ServerKey", "check_params", "check_work_params"]
 
 FORGIVE_MS = 600_000
 """A reduced credit is restored to `credit0` this long after it was last halved."""
@@ -32,7 +32,7 @@ ServerKey = GenesisServer  # backward compatibility
 
 def check_params(params: MarketParams, validators: int) -> None:
     """Raises ValueError for parameters under which the market could not keep its promises."""
-    min_file_ms = 10_000 * (faulty(validators) + 1)
+    min_file_ms = 10_000 * (max_faulty(validators) + 1)
     rules = (
         (params.file_ms >= min_file_ms, f"file_ms {params.file_ms} is below {min_file_ms} = 10,000 (f+1)"),
         (params.round_ms >= 1 and params.proposal_ms >= 1, "round_ms and proposal_ms must be at least 1"),
@@ -53,7 +53,7 @@ def check_params(params: MarketParams, validators: int) -> None:
             raise ValueError(message)
 
 
-def check_work(params: WorkParams) -> None:
+def check_work_params(params: WorkParams) -> None:
     """Raises ValueError for work round parameters that are out of range."""
     rules = (
         (1 <= params.least <= params.mean <= params.greatest, "1 <= least <= mean <= greatest does not hold"),
@@ -73,24 +73,24 @@ class Execution:
     def __init__(self, genesis: Genesis, ledger_domain: Domain | None = None) -> None:
         """Create the genesis state. Simulations that sign in another EIP-712 domain pass it as `ledger_domain`."""
         self.params = genesis.market
-        self.founders = len(genesis.validators)
+        self.genesis_validators = len(genesis.validators)
         """The number of validators in the genesis document."""
-        check_params(self.params, self.founders)
+        check_params(self.params, self.genesis_validators)
         self.ledger_domain = ledger_domain or genesis.ledger_domain()
         self.market_domain = genesis.market_domain()
         self.chain_id = genesis.chain_id
         self.market_address = genesis.market_address
-        self.work = work_params(genesis)
+        self.work_params = work_params(genesis)
         """The parameters of work rounds; None in a consortium without them."""
-        if self.work is not None:
-            check_work(self.work)
+        if self.work_params is not None:
+            check_work_params(self.work_params)
         self.genesis_id = genesis.id
         self.deployer = bytes(genesis.deployer)
         """The address that deployed the contract. Its deposit is the pool that pays the rewards of work rounds."""
         self.min_stake = genesis.min_stake_gwei * 10**9
         """The minimum stake of a server, in wei."""
         self.state = State(self.due_ms)
-        self.count_validators()
+        self.recount_validators()
         self.now_ms = 0
         self.height = 0
         self.block_hash = bytes(32)
@@ -103,7 +103,7 @@ class Execution:
 
     @property
     def has_work_rounds(self) -> bool:
-        return self.work is not None and self.version >= 2
+        return self.work_params is not None and self.version >= 2
 
     def emit(self, event: msgspec.Struct) -> None:
         self.events.append(event)
@@ -117,27 +117,27 @@ class Execution:
     def validator_of(self, address: bytes) -> Server | None:
         """The server that signs with this address; None unless that server is a validator."""
         server = self.server_of(address)
-        return server if server is not None and self.place_of(server.id) is not None else None
+        return server if server is not None and self.validator_index(server.id) is not None else None
 
-    def place_of(self, server: int) -> int | None:
+    def validator_index(self, server: int) -> int | None:
         """A server's validator index; None if it is not a validator. In the genesis set, the index is the server id."""
-        electorate = self.state.electorate
+        electorate = self.state.validator_set
         record = self.state.servers.get(server)
         if electorate is None:
-            return server if server < self.founders else None
+            return server if server < self.genesis_validators else None
         return electorate.addresses.index(record.signer) if record and record.signer in electorate.addresses else None
 
-    def elect(self, addresses: tuple[bytes, ...]) -> None:
+    def set_validators(self, addresses: tuple[bytes, ...]) -> None:
         """Make `addresses` the validator set, starting with the current block."""
-        if self.state.electorate is None or self.state.electorate.addresses != addresses:
-            self.state.electorate = Electorate(addresses)
-            self.count_validators()
+        if self.state.validator_set is None or self.state.validator_set.addresses != addresses:
+            self.state.validator_set = ValidatorSet(addresses)
+            self.recount_validators()
 
-    def count_validators(self) -> None:
+    def recount_validators(self) -> None:
         """Recompute the number of validators, the tolerated number of faulty ones `f`, and the quorum size `q`."""
-        electorate = self.state.electorate
-        self.validators = self.founders if electorate is None else len(electorate.addresses)
-        self.f = faulty(self.validators)
+        electorate = self.state.validator_set
+        self.validators = self.genesis_validators if electorate is None else len(electorate.addresses)
+        self.f = max_faulty(self.validators)
         self.q = quorum(self.validators)
 
     def is_live(self, server: Server) -> bool:
@@ -187,7 +187,7 @@ class Execution:
 
     # ---- time
 
-    def least_ms(self, fuel: int, input_octets: int, output_octets: int, source: int) -> int:
+    def shortest_ms(self, fuel: int, input_octets: int, output_octets: int, source: int) -> int:
         """The shortest time in which any server with an advert could finish such a task; 0 if there is no advert."""
         source_server = self.state.servers.get(source)
         forward_ms = 0
@@ -204,9 +204,13 @@ class Execution:
             default=0,
         )
 
-    def end_ms(self, deadline_ms: int) -> int:
+    least_ms = shortest_ms  # backward compatibility
+
+    def payable_by_ms(self, deadline_ms: int) -> int:
         """The latest time at which a task with this deadline can become payable."""
         return self.resolved_ms(deadline_ms) + self.params.batch_ms
+
+    end_ms = payable_by_ms  # backward compatibility
 
     def resolved_ms(self, deadline_ms: int) -> int:
         """The time by which every task with this deadline is FINAL or has ended without pay."""
@@ -217,7 +221,7 @@ class Execution:
         """The time of the task's next timeout, which is 1 ms after a time limit; None if its state has no timeout."""
         offer = task.offer
         if task.state == TaskState.OPEN:
-            shortest_ms = self.least_ms(offer.fuel_limit, offer.input_octets, offer.output_octets, offer.source)
+            shortest_ms = self.shortest_ms(offer.fuel_limit, offer.input_octets, offer.output_octets, offer.source)
             return max(0, offer.deadline_ms - self.params.slack_ms - shortest_ms) + 1
         if task.state == TaskState.ASSIGNED:
             closes_ms = offer.deadline_ms + self.params.file_ms
@@ -234,7 +238,9 @@ class Execution:
     def chain_seen_ms(self) -> int:
         """The latest time since which a quorum of validators has reported a chain head; 0 if no quorum ever has."""
         heads = self.state.heads
-        report_times = [heads[server].filed_ms for server in heads.ordered() if self.place_of(server) is not None]
+        report_times = [
+            heads[server].filed_ms for server in heads.ordered() if self.validator_index(server) is not None
+        ]
         report_times.sort(reverse=True)
         return report_times[self.q - 1] if len(report_times) >= self.q else 0
 

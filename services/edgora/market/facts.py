@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from edgora.market.costs import MAX_WEI
 from edgora.market.execution import Execution
-from edgora.market.lifecycle import lock_refunded
+from edgora.market.lifecycle import mark_refunded
 from edgora.market.records import ENDED_UNPAID, Account, Attestation, FactRecord, HeadSeen, Lock, Server
 from edgora.market.rules import Refusal, require
 from edgora.market.settlement import close_batch
@@ -40,13 +40,13 @@ from edgora.wire.market import (
 from edgora.wire.settlement import lock_key
 from edgora.wire.units import Digest
 
-__all__ = ["MAX_PENDING", "attest", "check_attestation", "place_of"]
+__all__ = ["MAX_PENDING", "attest", "check_attestation", "fact_key"]
 
 MAX_PENDING = 256
 """The most attestations of one validator that may wait for a quorum. Beyond that, its oldest one is dropped."""
 
 
-def place_of(fact: ChainFact) -> Digest:
+def fact_key(fact: ChainFact) -> Digest:
     """The key of the fact's place on the chain."""
     return keccak(fact.block_hash + fact.tx_index.to_bytes(4, "big") + fact.log_index.to_bytes(4, "big"))
 
@@ -59,7 +59,7 @@ def check_attestation(core: Execution, server: Server, fact: ChainFact) -> None:
     """Raises Refusal if the attestation repeats or contradicts the validator's own, or contradicts the applied fact."""
     if isinstance(fact.fact, Head):
         return
-    record = core.state.facts.get(place_of(fact)) or FactRecord()
+    record = core.state.facts.get(fact_key(fact)) or FactRecord()
     content = _content_hash(fact)
     own_content = next((a.content for a in record.attestations if a.server == server.id), None)
     require(own_content != content, Code.FACT_GIVEN)
@@ -78,12 +78,12 @@ def attest(core: Execution, server: Server, fact: ChainFact) -> None:
         if refusal.code == Code.FACT_CONFLICT:
             core.emit(events.FactConflict(server.id, fact.block_hash, fact.tx_index, fact.log_index))
         raise
-    key = place_of(fact)
+    key = fact_key(fact)
     content = _content_hash(fact)
     record = core.state.facts.get(key) or FactRecord()
     if record.applied is not None:
         return
-    matching = [a for a in record.attestations if a.content == content and core.place_of(a.server) is not None]
+    matching = [a for a in record.attestations if a.content == content and core.validator_index(a.server) is not None]
     if len(matching) + 1 >= core.q:  # with this attestation, a quorum
         _apply(core, fact.fact)
         core.state.put_fact(key, FactRecord(applied=content))
@@ -168,7 +168,7 @@ def _apply_refund(core: Execution, fact: OfferRefunded) -> None:
     core.emit(events.LockChanged(fact.offer, fact.ue, wei=to_u96(0), deadline_s=0))
     task = core.state.tasks.get(fact.offer)
     if task is not None and task.offer.ue == fact.ue and task.state in ENDED_UNPAID:
-        lock_refunded(core, task)
+        mark_refunded(core, task)
 
 
 def _apply_registration(core: Execution, fact: ServerRegistered) -> None:
@@ -181,3 +181,6 @@ def _apply_registration(core: Execution, fact: ServerRegistered) -> None:
     elif server.signer != fact.signer:
         raise Refusal(Code.FACT_UNFIT)
     core.state.put_server(replace(server, registered=True, meta_hash=fact.meta_hash))
+
+
+place_of = fact_key  # backward compatibility

@@ -11,12 +11,12 @@ import msgspec
 
 from edgora.market.machine import Market
 from edgora.market.records import Account, Server, Task
-from edgora.market.reference_rules import evaluate_plan, greedy_value, least_ms, max_gas_cost, maximum
+from edgora.market.reference_rules import evaluate_plan, greedy_value, max_fuel_cost, max_gas_cost, shortest_ms
 from edgora.wire import market_events as events
 from edgora.wire.application import Applied
 from edgora.wire.codec import decode, from_u96, from_u128
 from edgora.wire.hashing import keccak
-from edgora.wire.ledger import Kind, OrderedTx, faulty
+from edgora.wire.ledger import Kind, OrderedTx, max_faulty
 from edgora.wire.market import PAID_CODES, Allocation, OfferFlag, ResultCode, RoundInstance, TaskPayload, TaskState
 from edgora.wire.settlement import Batch, decode_payload, payload_gas
 
@@ -97,7 +97,7 @@ def _check_reservations(market: Market, tasks: Sequence[Task]) -> Iterator[str]:
     unfinished: dict[bytes, int] = {}
     for task in tasks:
         if _is_paid_by_voucher(task) and task.state not in _FINISHED:
-            reserved[task.offer.ue] = reserved.get(task.offer.ue, 0) + maximum(task) + max_gas_cost(market)
+            reserved[task.offer.ue] = reserved.get(task.offer.ue, 0) + max_fuel_cost(task) + max_gas_cost(market)
             unfinished[task.offer.ue] = unfinished.get(task.offer.ue, 0) + 1
     for account in market.accounts():
         needed = reserved.pop(account.ue, 0)
@@ -110,7 +110,7 @@ def _check_reservations(market: Market, tasks: Sequence[Task]) -> Iterator[str]:
 def _check_task(market: Market, task: Task) -> Iterator[str]:
     """J1, J6: a task's state is consistent with its fields and with the current time."""
     params, now = market.params, market.now_ms
-    f = faulty(market.core.validators)
+    f = max_faulty(market.core.validators)
     deadline = task.offer.deadline_ms
     if task.state in {S.OPEN, S.ASSIGNED} and task.result is not None:
         yield "J1: has a result already"
@@ -120,7 +120,7 @@ def _check_task(market: Market, task: Task) -> Iterator[str]:
         yield "J1: does not say how it ended"
     if task.cause and task.reason is None:
         yield "J1: does not say why it ended"
-    if task.state == S.OPEN and now + params.slack_ms + least_ms(market, task) > deadline:
+    if task.state == S.OPEN and now + params.slack_ms + shortest_ms(market, task) > deadline:
         yield f"J1: still open, {deadline} cannot be met at {now}"
     if task.state == S.ASSIGNED and now > deadline + params.file_ms:
         yield f"J1: still assigned, filing closed at {deadline + params.file_ms}"
@@ -197,7 +197,7 @@ class Watch:
         self._states = {task.offer_id: TaskState(task.state) for task in market.tasks()}
         self._accounts = {account.ue: account for account in market.accounts()}
         self._moved_wei: dict[bytes, int] = {
-            t.offer_id: maximum(t) + max_gas_cost(market) for t in market.tasks() if t.state in _FINISHED
+            t.offer_id: max_fuel_cost(t) + max_gas_cost(market) for t in market.tasks() if t.state in _FINISHED
         }
         """For each finished task, the wei paid plus the wei released. The sum must equal the task's reservation."""
         open_round = market.round_state()
@@ -208,7 +208,7 @@ class Watch:
         """The (offer id, server) pairs that the block's latest round close chose."""
         batch = market.batch()
         self._frozen_batch = (batch.record.id, batch.record.payload) if batch is not None else None
-        self._max_costs: dict[bytes, int] = {task.offer_id: maximum(task) for task in market.tasks()}
+        self._max_costs: dict[bytes, int] = {task.offer_id: max_fuel_cost(task) for task in market.tasks()}
 
     def observe(self, txs: Sequence[OrderedTx], applied: Applied) -> list[str]:
         """Return the violations after a block with these transactions and results."""
@@ -271,7 +271,7 @@ class Watch:
             return
         amount = task.result.filing.fuel_used * task.offer.price * 1000
         source, executor = from_u96(event.source_share), from_u96(event.executor_share)
-        if from_u96(event.amount) != amount or amount > maximum(task):
+        if from_u96(event.amount) != amount or amount > max_fuel_cost(task):
             yield f"J4: {_label(task)} costs {from_u96(event.amount)} wei, fuel x price is {amount}"
         withheld = len(task.excluded) > 1  # the source withheld the input, so it is excluded too
         source_due = 0 if withheld else amount * self._market.params.lambda_bps // 10_000
@@ -288,7 +288,7 @@ class Watch:
 
     def _check_verdict(self, event: events.Verdict) -> Iterator[str]:
         """Each server against the verdict pays a fine, of which the agreeing auditors get `audit_pay`."""
-        f = faulty(self._market.core.validators)
+        f = max_faulty(self._market.core.validators)
         if len(set(event.agreeing)) < f + 1:
             yield f"J4: a verdict of {len(event.agreeing)} filings, {f + 1} are needed"
         params = self._market.params

@@ -13,12 +13,12 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from edgora.market import gas
-from edgora.market.costs import by_lock, price_of, split
+from edgora.market.costs import is_paid_by_lock, price_of, split
 from edgora.market.execution import FORGIVE_MS, U48_MAX, Execution
 from edgora.market.records import DisputeRecord, Entry, Server, Task
-from edgora.market.reputation import count_task
+from edgora.market.reputation import record_latency
 from edgora.market.rules import pair_ok, room_of
-from edgora.market.work_records import Mark
+from edgora.market.work_records import LatencySample
 from edgora.wire import market_events as events
 from edgora.wire.codec import to_u96
 from edgora.wire.market import Offer, Reason, TaskState, VoucherPart
@@ -26,27 +26,27 @@ from edgora.wire.settlement import MAX_PENALTIES, lock_key
 from edgora.wire.units import Wei
 
 __all__ = [
-    "another_pair_ok",
     "assign",
+    "can_reassign",
     "certify",
-    "cost",
     "count_late",
+    "delete_old_tasks",
     "end_unpaid",
     "finalise",
-    "forget",
     "free_room",
-    "lock_refunded",
     "lose_dispute",
     "mark_not_live",
+    "mark_refunded",
     "measured_ms",
     "open_task",
     "pay_auditors",
+    "payment_shares",
     "recover_credits",
     "reopen",
-    "reputation",
     "requeue",
     "settle",
-    "shares",
+    "task_cost",
+    "update_reputation",
 ]
 
 MAX_RETENTION_MS = 60_000
@@ -92,7 +92,7 @@ def recover_credits(core: Execution) -> None:
                 core.state.put_server(forgiven)
 
 
-def reputation(
+def update_reputation(
     core: Execution,
     task: Task,
     server_id: int,
@@ -115,7 +115,7 @@ def reputation(
         )
     )
     capped_ms = min(actual_ms, _U32_MAX)
-    count_task(core, server_id, Mark(task.offer_id, desired_ms, capped_ms, paid=line))
+    record_latency(core, server_id, LatencySample(task.offer_id, desired_ms, capped_ms, paid=line))
     entry = Entry(task.offer_id, server_id, desired_ms, capped_ms, line, core.now_ms, penalties[:MAX_PENALTIES])
     core.state.put_entry(core.state.next_order(), entry)
     for first in range(MAX_PENALTIES, len(penalties), MAX_PENALTIES):  # split off what one batch cannot hold
@@ -130,7 +130,7 @@ def count_late(core: Execution, task: Task, server_id: int, reason: str) -> None
     """Penalise a late server: halve its credit, and lower its reputation."""
     server = core.state.servers[server_id]
     _store_credit(core, _halve_credit(core, replace(server, late=server.late + 1)), reason)
-    reputation(core, task, server_id, _LATE_FACTOR * task.offer.desired_ms)
+    update_reputation(core, task, server_id, _LATE_FACTOR * task.offer.desired_ms)
 
 
 def lose_dispute(core: Execution, server_id: int) -> None:
@@ -151,7 +151,9 @@ def _reserve(core: Execution, offer: Offer, voucher: VoucherPart) -> None:
     account = core.state.accounts[offer.ue]
     core.put_account(
         account._replace(
-            reserved=account.reserved + gas.reserve(core, offer), unfinished=account.unfinished + 1, voucher=voucher
+            reserved=account.reserved + gas.max_task_cost(core, offer),
+            unfinished=account.unfinished + 1,
+            voucher=voucher,
         )
     )
 
@@ -165,7 +167,7 @@ def _release(core: Execution, offer: Offer, paid: int = 0) -> None:
             balance=max(balance, 0),
             shortfall=account.shortfall + max(-balance, 0),
             spent=account.spent + paid,
-            reserved=account.reserved - gas.reserve(core, offer),
+            reserved=account.reserved - gas.max_task_cost(core, offer),
             unfinished=account.unfinished - 1,
         )
     )
@@ -194,7 +196,7 @@ def open_task(core: Execution, offer_id: bytes, offer: Offer, voucher: VoucherPa
         _reserve(core, offer, voucher)
     core.state.put_task(Task(offer_id, offer, core.state.next_order(), core.now_ms))
     core.state.meta = replace(core.state.meta, last_task_ms=core.now_ms)
-    core.emit(events.TaskOpened(offer_id, offer, to_u96(gas.reserve(core, offer))))
+    core.emit(events.TaskOpened(offer_id, offer, to_u96(gas.max_task_cost(core, offer))))
 
 
 def assign(core: Execution, task: Task, executor: int, round_: int, weight: int, expected_ms: int) -> None:
@@ -220,7 +222,7 @@ def assign(core: Execution, task: Task, executor: int, round_: int, weight: int,
     core.emit(events.TaskAssigned(task.offer_id, executor, round_, expected_ms, due_ms, weight))
 
 
-def another_pair_ok(core: Execution, task: Task, without: int) -> bool:
+def can_reassign(core: Execution, task: Task, without: int) -> bool:
     """Whether a live server other than `without` could take the task in the next round."""
     candidate = core.as_open(replace(task, excluded=(*task.excluded, without)))
     sellers = {seller.id: seller for seller in core.sellers()}
@@ -265,13 +267,13 @@ def end_unpaid(core: Execution, task: Task, state: TaskState, reason: Reason) ->
     """End the task without pay. It becomes REFUNDED at once, or stays in `state` until the chain refunds its lock."""
     offer = task.offer
     core.emit(events.TaskEnded(task.offer_id, state, reason))
-    if by_lock(offer):
+    if is_paid_by_lock(offer):
         refunded = lock_key(offer.ue, task.offer_id) not in core.state.locks
     else:
         _release(core, offer)
         refunded = True
     if refunded:
-        core.emit(events.TaskRefunded(task.offer_id, to_u96(gas.reserve(core, offer))))
+        core.emit(events.TaskRefunded(task.offer_id, to_u96(gas.max_task_cost(core, offer))))
     core.state.put_task(
         replace(task, state=TaskState.REFUNDED if refunded else state, cause=state, reason=reason, ended_ms=core.now_ms)
     )
@@ -290,8 +292,8 @@ def finalise(core: Execution, task: Task, penalties: tuple[events.PenaltyPart, .
     else:
         core.state.put_server(server)
     amount = price_of(task.offer, result.filing.fuel_used)
-    source_share, executor_share = shares(core, task)
-    reputation(core, task, executor, measured_ms(task), line=True, penalties=penalties)
+    source_share, executor_share = payment_shares(core, task)
+    update_reputation(core, task, executor, measured_ms(task), line=True, penalties=penalties)
     core.state.put_task(replace(task, state=TaskState.FINAL, ended_ms=core.now_ms))
     core.emit(events.TaskFinal(task.offer_id, to_u96(amount), to_u96(source_share), to_u96(executor_share)))
 
@@ -304,7 +306,7 @@ def pay_auditors(core: Execution, task: Task, auditors: Sequence[int]) -> None:
     """
     assert task.result is not None
     fuel_used = task.result.filing.fuel_used
-    fuel = 0 if by_lock(task.offer) else min(fuel_used, (task.offer.fuel_limit - fuel_used) // len(auditors))
+    fuel = 0 if is_paid_by_lock(task.offer) else min(fuel_used, (task.offer.fuel_limit - fuel_used) // len(auditors))
     if fuel:
         core.state.disputes.put(task.offer_id, DisputeRecord(tuple((auditor, fuel) for auditor in auditors)))
         wei = to_u96(price_of(task.offer, fuel))
@@ -312,19 +314,19 @@ def pay_auditors(core: Execution, task: Task, auditors: Sequence[int]) -> None:
         core.emit(events.AuditorsPaid(task.offer_id, pays))
 
 
-def cost(core: Execution, task: Task) -> Wei:
+def task_cost(core: Execution, task: Task) -> Wei:
     """The amount that the UE pays for a task with a result, including auditors' pay and excluding gas."""
     assert task.result is not None
     dispute = core.state.disputes.get(task.offer_id)
-    audit_fuel = sum(fuel for _, fuel in dispute.pays) if dispute else 0
+    audit_fuel = sum(fuel for _, fuel in dispute.auditor_fuel) if dispute else 0
     return price_of(task.offer, task.result.filing.fuel_used + audit_fuel)
 
 
-def shares(core: Execution, task: Task) -> tuple[Wei, Wei]:
+def payment_shares(core: Execution, task: Task) -> tuple[Wei, Wei]:
     """Return the source's and the executor's share of the payment. A source that withheld the input gets nothing."""
     assert task.result is not None
     source_share, executor_share = split(price_of(task.offer, task.result.filing.fuel_used), core.params.lambda_bps)
-    return (Wei(0), Wei(source_share + executor_share)) if task.withheld else (source_share, executor_share)
+    return (Wei(0), Wei(source_share + executor_share)) if task.input_withheld else (source_share, executor_share)
 
 
 def measured_ms(task: Task) -> int:
@@ -340,13 +342,15 @@ def certify(core: Execution, task: Task) -> None:
 
 def settle(core: Execution, task: Task, batch_id: int) -> None:
     """CERTIFIED -> SETTLED: the chain paid the task."""
-    paid = Wei(cost(core, task) + gas.share(core))
-    if by_lock(task.offer):
+    paid = Wei(task_cost(core, task) + gas.fee_per_task(core))
+    if is_paid_by_lock(task.offer):
         _pay_from_lock(core, task, paid)
     else:
         _release(core, task.offer, paid)
     core.state.put_task(replace(task, state=TaskState.SETTLED))
-    core.emit(events.TaskSettled(task.offer_id, batch_id, to_u96(paid), to_u96(gas.reserve(core, task.offer) - paid)))
+    core.emit(
+        events.TaskSettled(task.offer_id, batch_id, to_u96(paid), to_u96(gas.max_task_cost(core, task.offer) - paid))
+    )
 
 
 def requeue(core: Execution, task: Task, batch_id: int) -> None:
@@ -358,13 +362,13 @@ def requeue(core: Execution, task: Task, batch_id: int) -> None:
     core.emit(events.TaskRequeued(task.offer_id, batch_id))
 
 
-def lock_refunded(core: Execution, task: Task) -> None:
+def mark_refunded(core: Execution, task: Task) -> None:
     """Mark an unpaid task as REFUNDED, after the chain has refunded its lock."""
     core.state.put_task(replace(task, state=TaskState.REFUNDED))
-    core.emit(events.TaskRefunded(task.offer_id, to_u96(gas.reserve(core, task.offer))))
+    core.emit(events.TaskRefunded(task.offer_id, to_u96(gas.max_task_cost(core, task.offer))))
 
 
-def forget(core: Execution) -> None:
+def delete_old_tasks(core: Execution) -> None:
     """Delete finished tasks some time after their deadline. By then the deadline prevents a replay of the offer."""
     retention_ms = core.params.keep_ms if core.version < 2 else min(core.params.keep_ms, MAX_RETENTION_MS)
     while (offer_id := core.state.ends.pop_due(core.now_ms - retention_ms - 1)) is not None:
@@ -373,3 +377,7 @@ def forget(core: Execution) -> None:
 
 
 not_live = mark_not_live  # backward compatibility
+reputation = update_reputation  # backward compatibility
+another_pair_ok = can_reassign  # backward compatibility
+lock_refunded = mark_refunded  # backward compatibility
+forget = delete_old_tasks  # backward compatibility

@@ -30,7 +30,7 @@ from edgora.market import (
 )
 from edgora.market.execution import FORGIVE_MS, Execution
 from edgora.market.queries import BatchView, MarketView, RoundView
-from edgora.market.records import Guilt, Task
+from edgora.market.records import Conviction, Task
 from edgora.market.rules import Refusal
 from edgora.wire import market_events as events
 from edgora.wire.application import Applied, Outcome, Writes
@@ -72,8 +72,8 @@ class Market(MarketView):
     def __init__(self, genesis: Genesis, ledger_domain: Domain | None = None) -> None:
         """Raises ValueError for invalid market parameters. Only simulations pass `ledger_domain`."""
         self.core = Execution(genesis, ledger_domain)
-        self._round_cache: rounds.Book | None = None
-        self._placement_cache = rounds.Outlook()
+        self._round_cache: rounds.RoundCache | None = None
+        self._placement_cache = rounds.PlacementCache()
         self._speeds_changed = False
         """Whether an advert in this block changed a speed or an uplink, and with it the expiry of OPEN tasks."""
         self._handlers: dict[int, Callable[[OrderedTx, bool], bytes]] = {
@@ -103,7 +103,7 @@ class Market(MarketView):
         core = self.core
         self._begin_block(block)
         if block.validators:  # empty in the first epoch, whose validators the genesis document names
-            core.elect(block.validators)
+            core.set_validators(block.validators)
         self._lift_sanctions()
         outcomes = [self._execute(tx, dry=False) for tx in txs]
         if self._speeds_changed:
@@ -117,7 +117,7 @@ class Market(MarketView):
         if (round_cache := rounds.open_round(core, self._placement_cache)) is not None:
             self._round_cache = round_cache
         freeze_ms = settlement.freeze(core)
-        lifecycle.forget(core)
+        lifecycle.delete_old_tasks(core)
         return Applied(outcomes, self._drain_writes(freeze_ms), core.events)
 
     def follow(self, block: BlockContext, writes: Writes) -> None:
@@ -125,8 +125,8 @@ class Market(MarketView):
         core = self.core
         self._begin_block(block)
         previous_round = core.state.round
-        core.state.take(writes)
-        core.count_validators()
+        core.state.apply_writes(writes)
+        core.recount_validators()
         if core.state.round is not previous_round:
             self._rebuild_round_cache()
 
@@ -163,14 +163,14 @@ class Market(MarketView):
         """Load a snapshot. Until the next block, time and height are those of the snapshot's last change."""
         core = self.core
         core.state.restore(state)
-        core.count_validators()
+        core.recount_validators()
         core.now_ms, core.height = core.state.meta.time_ms, core.state.meta.height
         core.events = []
         self._rebuild_round_cache()
 
     def _rebuild_round_cache(self) -> None:
         round_ = self.core.state.round
-        self._round_cache = rounds.open_book(round_.instance) if round_ is not None else None
+        self._round_cache = rounds.build_round_cache(round_.instance) if round_ is not None else None
 
     def precheck(self, tx: OrderedTx) -> Outcome:
         return self._execute(tx, dry=True)
@@ -273,7 +273,7 @@ class Market(MarketView):
     def _evidence(self, sender: bytes, item: Evidence, dry: bool) -> bytes:
         offender = checks.evidence(self.core, sender, item)
         if not dry:
-            self.core.state.guilt.put(offender.signer, Guilt(item.offence, self.core.height))
+            self.core.state.convictions.put(offender.signer, Conviction(item.offence, self.core.height))
             self.core.state.put_server(replace(offender, leaving=True))
             lifecycle.mark_not_live(self.core, offender.id, "GUILTY")
         return b""
@@ -283,7 +283,7 @@ class Market(MarketView):
         return b""
 
     def _work(self, sender: bytes, proof: WorkPayload, dry: bool) -> bytes:
-        work_rounds.prove(self.core, checks.sender_validator(self.core, sender).id, proof, dry=dry)
+        work_rounds.file_proof(self.core, checks.sender_validator(self.core, sender).id, proof, dry=dry)
         return b""
 
     def _grants(self, sender: bytes, proposal: GrantsPayload, dry: bool) -> bytes:
@@ -291,7 +291,7 @@ class Market(MarketView):
         return b""
 
     def _pool(self, sender: bytes, voucher: VoucherPart, dry: bool) -> bytes:
-        rewards.fund(self.core, sender, voucher, dry=dry)
+        rewards.set_pool_voucher(self.core, sender, voucher, dry=dry)
         return b""
 
     # ---- time
@@ -311,12 +311,12 @@ class Market(MarketView):
             reason = Reason("EXPIRED", subject, (offer.deadline_ms, core.now_ms))
             lifecycle.end_unpaid(core, task, TaskState.EXPIRED, reason)
         elif task.state == TaskState.DONE:
-            audit.pass_time(core, task)
+            audit.handle_timeout(core, task)
         elif task.executor is not None:  # ASSIGNED
             if core.now_ms > offer.deadline_ms + core.params.file_ms:
                 lifecycle.free_room(core, task.executor, task.weight)
-                audit.give_up(core, task, Reason("NOTHING_FILED", subject, (task.executor,)))
-            elif lifecycle.another_pair_ok(core, task, task.executor):
+                audit.end_late(core, task, Reason("NOTHING_FILED", subject, (task.executor,)))
+            elif lifecycle.can_reassign(core, task, task.executor):
                 lifecycle.count_late(core, task, task.executor, "LATE")
                 lifecycle.reopen(core, task, "OVERDUE")
             else:  # no other server can take the task, so the executor keeps it until filing closes

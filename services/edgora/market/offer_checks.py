@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from edgora.crypto.sign import recover
 from edgora.market import gas
-from edgora.market.costs import MAX_WEI, auditable, by_lock, gwei_down, gwei_up, maximum
+from edgora.market.costs import MAX_WEI, auditable, gwei_down, gwei_up, is_paid_by_lock, max_fuel_cost
 from edgora.market.execution import Execution
 from edgora.market.rules import Refusal, ceil_div, require, run_ms
 from edgora.wire.codec import from_u96
@@ -60,7 +60,7 @@ def task(core: Execution, sender: bytes, payload: TaskPayload) -> CheckedOffer:
     gas.check_offer(core, offer)
     if auditable(offer):
         _check_auditable(core, offer)
-    if by_lock(offer):
+    if is_paid_by_lock(offer):
         _check_lock(core, offer, offer_id, payload.voucher)
     else:
         _check_voucher(core, offer, payload.voucher)
@@ -82,7 +82,7 @@ def _check_limits(core: Execution, offer: Offer) -> None:
     require(not offer.flags & ~_ALL_FLAGS, Code.FLAGS, offer.flags)
     if offer.deadline_ms > core.now_ms + MAX_DEADLINE_MS:
         raise Refusal(Code.DEADLINE_TOO_FAR, offer.deadline_ms, core.now_ms + MAX_DEADLINE_MS)
-    fastest_ms = core.least_ms(offer.fuel_limit, offer.input_octets, offer.output_octets, offer.source)
+    fastest_ms = core.shortest_ms(offer.fuel_limit, offer.input_octets, offer.output_octets, offer.source)
     earliest_ms = core.now_ms + core.params.slack_ms + fastest_ms
     if offer.deadline_ms < earliest_ms:  # it would be EXPIRED at once
         raise Refusal(Code.DEADLINE_TOO_SOON, offer.deadline_ms, earliest_ms)
@@ -132,8 +132,8 @@ def _check_lock(core: Execution, offer: Offer, offer_id: bytes, voucher: Voucher
     lock = core.state.locks.get(lock_key(offer.ue, offer_id))
     if lock is None:
         raise Refusal(Code.LOCK_UNKNOWN)
-    require(lock.wei >= maximum(offer), Code.LOCK_SHORT, gwei_down(lock.wei), gwei_up(maximum(offer)))
-    min_expiry_ms = core.end_ms(offer.deadline_ms) + core.params.margin_ms
+    require(lock.wei >= max_fuel_cost(offer), Code.LOCK_SHORT, gwei_down(lock.wei), gwei_up(max_fuel_cost(offer)))
+    min_expiry_ms = core.payable_by_ms(offer.deadline_ms) + core.params.margin_ms
     require(lock.deadline_s * 1000 >= min_expiry_ms, Code.LOCK_DEADLINE, lock.deadline_s, ceil_div(min_expiry_ms, 1000))
 
 
@@ -146,7 +146,7 @@ def _check_voucher(core: Execution, offer: Offer, voucher: VoucherPart | None) -
         raise Refusal(Code.VOUCHER_MISSING)
     require(core.chain_seen(), Code.CHAIN_NOT_SEEN, core.now_ms - core.chain_seen_ms())
     account = core.state.accounts.get(offer.ue)
-    max_cost = gas.reserve(core, offer)
+    max_cost = gas.max_task_cost(core, offer)
     if account is None:
         raise Refusal(Code.DEPOSIT_SHORT, 0, gwei_up(max_cost))
     require(not account.exit_at_s, Code.EXIT_PENDING, account.exit_at_s)
@@ -165,7 +165,7 @@ def _check_voucher(core: Execution, offer: Offer, voucher: VoucherPart | None) -
         gwei_up(account.spent + needed),
         previous_until_s,
     )
-    min_expiry_ms = core.end_ms(offer.deadline_ms) + core.params.margin_ms
+    min_expiry_ms = core.payable_by_ms(offer.deadline_ms) + core.params.margin_ms
     require(until_s * 1000 >= min_expiry_ms, Code.VOUCHER_TOO_EARLY, until_s, ceil_div(min_expiry_ms, 1000))
     # The voucher must expire before an exit that is requested now could be paid.
     max_expiry_ms = core.now_ms + core.params.exit_delay_s * 1000 - core.params.margin_ms

@@ -6,7 +6,7 @@ from typing import NamedTuple
 from edgora.market import facts, gas, lifecycle, rounds, settlement
 from edgora.market.costs import price_of
 from edgora.market.execution import Execution
-from edgora.market.records import Account, BatchRecord, Entry, Guilt, HeadSeen, Lock, Meta, Server, Task, Voter
+from edgora.market.records import Account, BatchRecord, Conviction, Entry, HeadSeen, Lock, Meta, Server, Task, Voter
 from edgora.wire.market import ChainFact, MarketParams, Offer, RoundInstance, TaskState
 from edgora.wire.settlement import TaskLeaf, lock_key
 from edgora.wire.units import Digest
@@ -36,7 +36,7 @@ class MarketView:
     """The read-only methods of `machine.Market`."""
 
     core: Execution
-    _round_cache: rounds.Book | None
+    _round_cache: rounds.RoundCache | None
     """Data derived from the open round's instance; None if no round is open."""
 
     @property
@@ -68,25 +68,25 @@ class MarketView:
         """The tasks in the given states, in arrival order. Without arguments, all tasks."""
         state = self.core.state
         wanted_states = states or TaskState
-        matching = (state.tasks[offer_id] for wanted in wanted_states for offer_id in state.of_state[wanted])
+        matching = (state.tasks[offer_id] for wanted in wanted_states for offer_id in state.tasks_by_state[wanted])
         return iter(sorted(matching, key=lambda task: task.order))
 
-    def auditors_paid(self, task: Task) -> dict[int, int]:
+    def auditor_payments(self, task: Task) -> dict[int, int]:
         """The wei, by server id, that the task's UE pays auditors because it disputed a correct result."""
         dispute = self.core.state.disputes.get(task.offer_id)
-        return {server: price_of(task.offer, fuel) for server, fuel in (dispute.pays if dispute else ())}
+        return {server: price_of(task.offer, fuel) for server, fuel in (dispute.auditor_fuel if dispute else ())}
 
-    def reserve(self, offer: Offer) -> int:
+    def max_task_cost(self, offer: Offer) -> int:
         """The most that a task with this offer can cost its UE, including gas."""
-        return gas.reserve(self.core, offer)
+        return gas.max_task_cost(self.core, offer)
 
-    def shares(self, task: Task) -> tuple[int, int]:
+    def payment_shares(self, task: Task) -> tuple[int, int]:
         """The source's and the executor's share of the payment for a task with a result."""
-        return lifecycle.shares(self.core, task)
+        return lifecycle.payment_shares(self.core, task)
 
-    def guilt(self, signer: bytes) -> Guilt | None:
+    def conviction(self, signer: bytes) -> Conviction | None:
         """The conviction of the validator with this signer address; None if it has none."""
-        return self.core.state.guilt.get(signer)
+        return self.core.state.convictions.get(signer)
 
     def account(self, ue: bytes) -> Account | None:
         return self.core.state.accounts.get(ue)
@@ -120,7 +120,7 @@ class MarketView:
         voters = tuple(self.core.state.voters.values())
         return RoundView(round_.instance, self._round_cache.digest, round_.opened_ms, round_.closes_ms, voters)
 
-    def book(self) -> rounds.Book | None:
+    def book(self) -> rounds.RoundCache | None:
         return self._round_cache
 
     def batch(self, batch_id: int | None = None) -> BatchView | None:
@@ -147,7 +147,7 @@ class MarketView:
 
     def has_fact(self, fact: ChainFact, server_id: int) -> bool:
         """Whether the fact has taken effect or this validator has attested it, so that it need not attest again."""
-        record = self.core.state.facts.get(facts.place_of(fact))
+        record = self.core.state.facts.get(facts.fact_key(fact))
         if record is None:
             return False
         return record.applied is not None or any(a.server == server_id for a in record.attestations)

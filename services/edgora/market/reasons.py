@@ -14,12 +14,19 @@ from edgora.wire import market_events as events
 from edgora.wire.codec import from_u128
 from edgora.wire.codes import Code, refusal_sentence
 from edgora.wire.market import Reason, TaskState
-from edgora.wire.reasons import NODE_CODES, sentence, skipped_sentence
+from edgora.wire.reasons import NODE_REASON_CODES, reason_sentence, skipped_sentence
 
-__all__ = ["NODE_CODES", "sentence", "server_reason", "skipped_sentence", "verdict", "why"]
+__all__ = [
+    "NODE_REASON_CODES",
+    "explain_task",
+    "explain_winner",
+    "reason_sentence",
+    "server_reason",
+    "skipped_sentence",
+]
 
 
-def verdict(closed: events.RoundClosed, late: int, prefer: str) -> Reason:
+def explain_winner(closed: events.RoundClosed, late: int, prefer: str) -> Reason:
     """Explain why the winning plan won its round.
 
     `late` counts the proposals that arrived after the close. `prefer` names the consortium's preferred policy, if any.
@@ -44,7 +51,7 @@ def verdict(closed: events.RoundClosed, late: int, prefer: str) -> Reason:
 # ---- why is my task waiting ------------------------------------------------------------------------------------------
 
 
-def why(market: Market, offer_id: bytes, now_ms: int) -> list[Reason]:
+def explain_task(market: Market, offer_id: bytes, now_ms: int) -> list[Reason]:
     """Explain what a task waits for, or how it ended, with the main reason first. Empty for an unknown task."""
     task = market.task(offer_id)
     return [] if task is None else list(_task_reasons(market, task, offer_id.hex(), now_ms))
@@ -138,7 +145,7 @@ def _explain_audit(task: Task, subject: str) -> Reason:
     if audit.number:  # auditors were drawn
         waiting = tuple(a.server for a in audit.auditors if not a.closed)
         return Reason("AUDIT" if waiting else "AUDIT_ENDS", subject, (audit.ends_ms, *waiting))
-    if audit.spared:
+    if audit.is_spared:
         return Reason("DISPUTABLE", subject, (audit.draw_by_ms,))
     if audit.witness is None:
         return Reason("DRAW_BY_BLOCK", subject, (audit.draw_by_ms,))
@@ -172,3 +179,9 @@ def server_reason(market: Market, server: Server) -> str:
     if server.advert is None or server.advert.until_ms <= market.now_ms:
         return "it has no live advert"
     return "it has withdrawn" if not server.advert.capacity else "it must file a new advert after a fault"
+
+
+sentence = reason_sentence  # backward compatibility
+NODE_CODES = NODE_REASON_CODES  # backward compatibility
+verdict = explain_winner  # backward compatibility
+why = explain_task  # backward compatibility

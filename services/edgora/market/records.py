@@ -24,11 +24,11 @@ __all__ = [
     "Auditor",
     "Ban",
     "BatchRecord",
+    "Conviction",
     "DisputeRecord",
     "Entry",
     "FactRecord",
     "Filing",
-    "Guilt",
     "HeadSeen",
     "Lock",
     "Meta",
@@ -36,7 +36,7 @@ __all__ = [
     "RoundRecord",
     "RunProof",
     "Server",
-    "Settling",
+    "Settler",
     "Task",
     "Voter",
 ]
@@ -72,7 +72,7 @@ class Server(ServerTerms, frozen=True, forbid_unknown_fields=True):
     disputed: U32 = 0
 
 
-class Guilt(_Record, frozen=True):
+class Conviction(_Record, frozen=True):
     """The conviction of a validator that signed two conflicting messages."""
 
     offence: U8
@@ -229,7 +229,7 @@ class Audit(_Record, frozen=True):
     auditors: tuple[Auditor, ...] = ()
 
     @property
-    def spared(self) -> bool:
+    def is_spared(self) -> bool:
         """Whether the draw decided against an audit. The UE can still force one with a dispute."""
         return not self.number and self.seed != bytes(32)
 
@@ -264,7 +264,7 @@ class Task(_Record, frozen=True):
     """The id of the batch that holds the task; 0 if none does."""
 
     @property
-    def withheld(self) -> bool:
+    def input_withheld(self) -> bool:
         """Whether the source failed to give the first executor the input. Only then are two servers excluded."""
         return len(self.excluded) > 1
 
@@ -272,7 +272,7 @@ class Task(_Record, frozen=True):
     def receiver(self) -> int:
         """The server that gets the source's share: the source, or the executor if the source withheld the input."""
         assert self.executor is not None
-        return self.executor if self.withheld else self.offer.source
+        return self.executor if self.input_withheld else self.offer.source
 
     @property
     def code(self) -> ResultCode | None:
@@ -282,7 +282,7 @@ class Task(_Record, frozen=True):
 class DisputeRecord(_Record, frozen=True):
     """The record that a UE disputed the result of its task."""
 
-    pays: tuple[tuple[U16, U48], ...] = ()
+    auditor_fuel: tuple[tuple[U16, U48], ...] = ()
     """Pairs of (auditor, fuel) that the UE pays for because the result was correct."""
 
 
@@ -316,11 +316,11 @@ class BatchRecord(_Record, frozen=True):
     """The contract's epoch when the batch was last certified; None if the batch is not certified yet."""
 
 
-class Settling(_Record, frozen=True):
+class Settler(_Record, frozen=True):
     """The server that is paid for settling the frozen batch. This record does not exist where gas is free."""
 
     server: U16
-    gas: U32
+    gas_per_task: U32
     """The gas that each task of the batch pays for."""
 
 
@@ -375,7 +375,7 @@ class HeadSeen(_Record, frozen=True):
     filed_ms: U48
 
 
-class Electorate(_Record, frozen=True):
+class ValidatorSet(_Record, frozen=True):
     """The current validator set. Without this record the validators are those of the genesis document."""
 
     addresses: tuple[B20, ...]

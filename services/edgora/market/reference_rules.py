@@ -12,10 +12,10 @@ from edgora.market.machine import Market
 from edgora.market.records import Task
 from edgora.wire.market import LiveServer, OpenTask, RoundInstance
 
-__all__ = ["evaluate_plan", "greedy_value", "least_ms", "max_gas_cost", "maximum"]
+__all__ = ["evaluate_plan", "greedy_value", "max_fuel_cost", "max_gas_cost", "shortest_ms"]
 
 
-def maximum(task: Task) -> int:
+def max_fuel_cost(task: Task) -> int:
     """The task's maximum cost in wei, without gas. 1 gwei per Mfuel is 1000 wei per fuel."""
     return task.offer.fuel_limit * task.offer.price * 1000
 
@@ -24,11 +24,11 @@ def max_gas_cost(market: Market) -> int:
     """The wei that a task pays for gas if it is alone in its batch."""
     batch_gas = 102_100  # with four validators, five servers and one section
     lines_gas = 4 * 456  # four payload lines
-    extra_validators_gas = 3_100 * max(market.core.founders - 4, 0)
+    extra_validators_gas = 3_100 * max(market.core.genesis_validators - 4, 0)
     return (batch_gas + lines_gas + extra_validators_gas) * market.params.gas_price * 1000
 
 
-def least_ms(market: Market, task: Task) -> int:
+def shortest_ms(market: Market, task: Task) -> int:
     """The shortest time in which any server with an advert could finish this task; 0 if there is no advert."""
     offer = task.offer
     source = market.server(offer.source)

@@ -13,20 +13,20 @@ work does. The contract keeps separate, plain sums that never decay.
 """
 
 from edgora.market.execution import Execution
-from edgora.market.work_records import Mark, Miner
+from edgora.market.work_records import LatencySample, Miner
 from edgora.wire.work import PPM, TrustChanged, WorkParams
 
-__all__ = ["MAX_MARKS", "MAX_WEIGHT_MS", "PRIOR_MS", "add_latency", "count_task", "miner_of", "trust_ppm"]
+__all__ = ["MAX_SAMPLES", "MAX_WEIGHT_MS", "PRIOR_MS", "add_latency", "miner_of", "record_latency", "reputation_ppm"]
 
 PRIOR_MS = 1_000
 """The prior c in the formula. It gives a server without history a reputation of 1."""
 MAX_WEIGHT_MS = 10_000
 """The most that one task adds to either sum."""
-MAX_MARKS = 8
+MAX_SAMPLES = 8
 """The number of recent tasks that are kept to explain a reputation."""
 
 
-def trust_ppm(miner: Miner) -> int:
+def reputation_ppm(miner: Miner) -> int:
     """Y in millionths. 1,000,000 without history."""
     return (miner.desired_ms + PRIOR_MS) * PPM // (miner.actual_ms + PRIOR_MS)
 
@@ -47,11 +47,13 @@ def miner_of(core: Execution, server: int) -> Miner:
     return core.state.miners.get(server) or Miner()
 
 
-def count_task(core: Execution, server: int, mark: Mark) -> None:
+def record_latency(core: Execution, server: int, sample: LatencySample) -> None:
     """Add an ended task to a server's reputation. Does nothing in a consortium without work rounds."""
-    if core.work is None or not core.has_work_rounds:
+    if core.work_params is None or not core.has_work_rounds:
         return
-    miner = add_latency(core.work, miner_of(core, server), mark.desired_ms, mark.actual_ms)
-    miner = miner._replace(marks=(*miner.marks, mark)[-MAX_MARKS:])
+    miner = add_latency(core.work_params, miner_of(core, server), sample.desired_ms, sample.actual_ms)
+    miner = miner._replace(samples=(*miner.samples, sample)[-MAX_SAMPLES:])
     core.state.miners.put(server, miner)
-    core.emit(TrustChanged(server, mark.offer_id, mark.desired_ms, mark.actual_ms, mark.paid, trust_ppm(miner)))
+    core.emit(
+        TrustChanged(server, sample.offer_id, sample.desired_ms, sample.actual_ms, sample.paid, reputation_ppm(miner))
+    )

@@ -19,7 +19,7 @@ from edgora.wire.market import Code, VoucherPart
 from edgora.wire.settlement import Line, Section, Voucher
 from edgora.wire.work import RewardPaid
 
-__all__ = ["Reward", "due", "fund", "pay", "section"]
+__all__ = ["Reward", "book_payment", "next_reward", "pool_section", "set_pool_voucher"]
 
 _GWEI_PER_FUEL_PRICE = 10**6
 """The price, in gwei per Mfuel, at which one unit of fuel costs one gwei. A line's fuel field then holds gwei."""
@@ -38,7 +38,7 @@ def _pool_account(core: Execution) -> Account:
     return core.state.accounts.get(core.deployer) or Account(core.deployer)
 
 
-def fund(core: Execution, sender: bytes, voucher: VoucherPart, *, dry: bool) -> None:
+def set_pool_voucher(core: Execution, sender: bytes, voucher: VoucherPart, *, dry: bool) -> None:
     """Execute POOL: store the voucher that caps the total paid from the deployer's deposit. With `dry`, only check.
 
     The voucher replaces the account's current one, so it must also cover the deployer's own unfinished tasks.
@@ -57,21 +57,21 @@ def fund(core: Execution, sender: bytes, voucher: VoucherPart, *, dry: bool) -> 
         core.put_account(pool._replace(voucher=voucher))
 
 
-def due(core: Execution, tasks: int) -> Reward | None:
-    """The reward for a batch that freezes now and pays `tasks` tasks; None if there is no winner or no money."""
-    params = core.work
-    winner = work_rounds.publisher(core)
+def next_reward(core: Execution, task_count: int) -> Reward | None:
+    """The reward for a batch that freezes now and pays `task_count` tasks; None if there is no winner or no money."""
+    params = core.work_params
+    winner = work_rounds.next_publisher(core)
     pool = _pool_account(core)
     if params is None or winner is None or pool.voucher is None or pool.exit_at_s:
         return None
-    reward = Reward(winner, params.fixed_gwei + params.line_gwei * tasks)
+    reward = Reward(winner, params.fixed_gwei + params.line_gwei * task_count)
     needed = pool.reserved + reward.wei
     is_funded = pool.balance >= needed and min(from_u96(pool.voucher.cap), MAX_WEI) >= pool.spent + needed
     is_unexpired = pool.voucher.valid_until_s * 1_000 >= core.now_ms + core.params.margin_ms
     return reward if reward.gwei and is_funded and is_unexpired else None
 
 
-def section(core: Execution, reward: Reward, row: int) -> Section:
+def pool_section(core: Execution, reward: Reward, row: int) -> Section:
     """The batch section that pays the reward. `row` is the winner's index in the payload's server table."""
     voucher = _pool_account(core).voucher
     if voucher is None:
@@ -80,7 +80,7 @@ def section(core: Execution, reward: Reward, row: int) -> Section:
     return Section(voucher.signature, from_u96(voucher.cap), voucher.valid_until_s, (line,))
 
 
-def pay(core: Execution, batch_id: int, skipped_ues: frozenset[bytes]) -> None:
+def book_payment(core: Execution, batch_id: int, skipped_ues: frozenset[bytes]) -> None:
     """Book the reward of a batch that the chain has settled, unless the chain skipped the pool's section."""
     publisher = core.state.publisher
     if publisher is None or publisher.batch != batch_id or not from_u96(publisher.reward):

@@ -25,12 +25,12 @@ from edgora.wire.units import Digest
 
 __all__ = [
     "MAX_TRIES",
-    "Book",
-    "Outlook",
+    "PlacementCache",
+    "RoundCache",
+    "build_round_cache",
     "close_due",
     "close_round",
     "next_opening_ms",
-    "open_book",
     "open_round",
     "placeable",
     "propose",
@@ -44,7 +44,7 @@ _FREE_REFUSALS = frozenset((Code.NO_ROUND, Code.WRONG_ROUND, Code.ALREADY_ACCEPT
 """Refusals that do not count as a try, because they say nothing about the plan."""
 
 
-class Book(NamedTuple):
+class RoundCache(NamedTuple):
     """Data derived from the open round's instance. It is cached in memory and is not part of the state."""
 
     table: rules.Table
@@ -52,15 +52,15 @@ class Book(NamedTuple):
     greedy: rules.Plan
 
 
-def open_book(instance: RoundInstance) -> Book:
+def build_round_cache(instance: RoundInstance) -> RoundCache:
     table = rules.round_table(instance)
-    return Book(table, rules.instance_digest(instance), rules.greedy(table))
+    return RoundCache(table, rules.instance_digest(instance), rules.greedy(table))
 
 
 # ---- opening ---------------------------------------------------------------------------------------------------------
 
 
-class Outlook:
+class PlacementCache:
     """A cache of the live servers that could take each OPEN task, ignoring room and deadline.
 
     It keeps blocks cheap when thousands of open tasks find no server.
@@ -77,7 +77,7 @@ class Outlook:
         if cache_key != self._cache_key or len(self._cache) > 2 * len(core.state.open) + 64:
             self._cache_key, self._cache = cache_key, {}
 
-    def chances(self, core: Execution, task: Task, sellers: Sequence[LiveServer]) -> tuple[tuple[int, int], ...]:
+    def options(self, core: Execution, task: Task, sellers: Sequence[LiveServer]) -> tuple[tuple[int, int], ...]:
         """Return (index in `sellers`, milliseconds needed) for each server that could take the task."""
         cached_task, cached_options = self._cache.get(task.offer_id, (None, ()))
         if cached_task is task:  # records are immutable, so the same object means an unchanged task
@@ -95,9 +95,11 @@ class Outlook:
         self._cache[task.offer_id] = (task, options)
         return options
 
+    chances = options  # backward compatibility
+
 
 def placeable(
-    core: Execution, outlook: Outlook, opening_ms: int, most: int = rules.MAX_ROUND_TASKS
+    core: Execution, outlook: PlacementCache, opening_ms: int, most: int = rules.MAX_ROUND_TASKS
 ) -> tuple[list[OpenTask], list[LiveServer]]:
     """Return the first `most` tasks that a round opening at `opening_ms` could place, and the live servers."""
     sellers = core.sellers()
@@ -110,7 +112,7 @@ def placeable(
     count_by_ue: dict[bytes, int] = {}
     for _, offer_id in core.state.open:
         task = core.state.tasks[offer_id]
-        options = outlook.chances(core, task, sellers)
+        options = outlook.options(core, task, sellers)
         if not options:
             continue
         offer = task.offer
@@ -127,8 +129,8 @@ def placeable(
     return tasks, sellers
 
 
-def open_round(core: Execution, outlook: Outlook) -> Book | None:
-    """Open a round if one is due. Return its `Book` if the round stays open for proposals.
+def open_round(core: Execution, outlook: PlacementCache) -> RoundCache | None:
+    """Open a round if one is due. Return its `RoundCache` if the round stays open for proposals.
 
     Since rules version 2 a round closes at once if greedy's plan is unbeatable and no policy is preferred. Such rounds
     do not wait for `round_ms`.
@@ -137,8 +139,8 @@ def open_round(core: Execution, outlook: Outlook) -> Book | None:
     is_due = core.now_ms >= core.state.meta.last_close_ms + params.round_ms
     always_propose = core.version < 2 or bool(params.prefer)  # whether every round takes proposals
     while (is_due or not always_propose) and (instance := _next_instance(core, outlook)) is not None:
-        book = open_book(instance)
-        takes_proposals = always_propose or not rules.unbeatable(book.table, book.greedy)
+        book = build_round_cache(instance)
+        takes_proposals = always_propose or not rules.is_unbeatable(book.table, book.greedy)
         if takes_proposals and not is_due:
             return None
         core.state.meta = replace(core.state.meta, round=instance.round)
@@ -150,7 +152,7 @@ def open_round(core: Execution, outlook: Outlook) -> Book | None:
     return None
 
 
-def _next_instance(core: Execution, outlook: Outlook) -> RoundInstance | None:
+def _next_instance(core: Execution, outlook: PlacementCache) -> RoundInstance | None:
     """The instance of a round that opens now; None if a round is already open or no task can be placed."""
     state, params = core.state, core.params
     if state.round is not None or not state.open or not state.placement_dirty:
@@ -164,7 +166,7 @@ def _next_instance(core: Execution, outlook: Outlook) -> RoundInstance | None:
     )
 
 
-def next_opening_ms(core: Execution, outlook: Outlook) -> int | None:
+def next_opening_ms(core: Execution, outlook: PlacementCache) -> int | None:
     """The time when the next round opens if no transaction arrives; None if a round is open or no task can be placed.
 
     Waiting does not make a task placeable, because deadlines only come closer. The caller accounts for bans that expire
@@ -186,7 +188,7 @@ def _accepted_voters(core: Execution) -> list[Voter]:
     return sorted((v for v in core.state.voters.values() if v.pairs is not None), key=lambda v: v.order)
 
 
-def try_proposal(core: Execution, book: Book | None, server: int, allocation: Allocation) -> int:
+def try_proposal(core: Execution, book: RoundCache | None, server: int, allocation: Allocation) -> int:
     """Check a proposal without recording it, and return its value. Raises Refusal if the round would not accept it."""
     if book is None:
         raise rules.Refusal(Code.NO_ROUND)
@@ -204,7 +206,7 @@ def try_proposal(core: Execution, book: Book | None, server: int, allocation: Al
     )
 
 
-def propose(core: Execution, book: Book | None, server: int, allocation: Allocation) -> None:
+def propose(core: Execution, book: RoundCache | None, server: int, allocation: Allocation) -> None:
     """Accept a proposal or raise Refusal. Either uses up one of the validator's tries, except for `_FREE_REFUSALS`."""
     try:
         value = try_proposal(core, book, server, allocation)
@@ -273,7 +275,7 @@ def _drop_stale_pairs(core: Execution, table: rules.Table, pairs: rules.Pairs) -
     return rules.Plan(tuple(valid_pairs), rules.plan_value(table, valid_pairs))
 
 
-def _candidates(core: Execution, book: Book) -> list[_Candidate]:
+def _candidates(core: Execution, book: RoundCache) -> list[_Candidate]:
     """Greedy first, then the accepted proposals in ledger order."""
     plans: list[tuple[int | None, str, rules.Pairs, Voter | None]] = [(None, GREEDY, book.greedy.pairs, None)]
     plans += [(v.server, v.policy, v.pairs, v) for v in _accepted_voters(core) if v.pairs is not None]
@@ -294,7 +296,7 @@ def _pick_winner(core: Execution, candidates: Sequence[_Candidate]) -> _Candidat
     return max(candidates, key=rank)  # of equal ones, `max` returns the first
 
 
-def close_round(core: Execution, book: Book) -> None:
+def close_round(core: Execution, book: RoundCache) -> None:
     """Close the open round and assign tasks according to the winning plan."""
     round_, table = core.state.round, book.table
     assert round_ is not None
@@ -389,3 +391,8 @@ def _why_not_chosen(table: rules.Table, j: int, server: int, chosen_value: int |
     if weight > room_left[i]:
         return Reason("ROOM_TAKEN", "", (weight, max(0, room_left[i])))
     return Reason("NOT_CHOSEN", "", (pair_value // rules.GWEI,))
+
+
+Book = RoundCache  # backward compatibility
+Outlook = PlacementCache  # backward compatibility
+open_book = build_round_cache  # backward compatibility

@@ -40,6 +40,7 @@ __all__ = [
     "exclusion",
     "greedy",
     "instance_digest",
+    "is_unbeatable",
     "pair_ms",
     "pair_ok",
     "pair_value",
@@ -51,7 +52,6 @@ __all__ = [
     "run_ms",
     "slot_weight",
     "transfer_ms",
-    "unbeatable",
 ]
 
 BASIS_POINTS = 10_000
@@ -235,7 +235,7 @@ def greedy(table: Table) -> Plan:
     return Plan(tuple(sorted(chosen.items())), total)
 
 
-def unbeatable(table: Table, plan: Plan) -> bool:
+def is_unbeatable(table: Table, plan: Plan) -> bool:
     """Try to prove that no plan is worth over 0.1% more than `plan`. False means only that the proof failed.
 
     The proof relaxes the problem by replacing weights with seats. A server has as many seats as its lightest allowed

@@ -19,13 +19,13 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from edgora.market import gas, lifecycle, rewards, work_rounds
-from edgora.market.costs import by_lock
+from edgora.market.costs import is_paid_by_lock
 from edgora.market.execution import Execution
-from edgora.market.records import BatchRecord, Entry, Settling, Task
+from edgora.market.records import BatchRecord, Entry, Settler, Task
 from edgora.market.rules import Refusal
 from edgora.wire import market_events as events
 from edgora.wire.codec import from_u96, to_u96
-from edgora.wire.gas import FULL_BATCH, max_settlement_fee
+from edgora.wire.gas import FULL_BATCH_TASKS, max_settlement_fee
 from edgora.wire.market import BatchSettled, Code, Reason, TaskState
 from edgora.wire.settlement import (
     BURN,
@@ -50,7 +50,7 @@ from edgora.wire.settlement import (
 
 __all__ = ["FULL_QUEUE", "batch_leaves", "certify_batch", "close_batch", "freeze", "freeze_at_ms", "task_leaf"]
 
-FULL_QUEUE = FULL_BATCH  # backward compatibility
+FULL_QUEUE = FULL_BATCH_TASKS  # backward compatibility
 _LATENCY_LIMIT = 2**31
 """In one payload, a server's sums of desired and of actual ms must stay below this."""
 _MAX_COUNT = 0xFFFF
@@ -62,14 +62,14 @@ _MAX_ENTRIES = 10_240
 # ---- what a batch holds ----------------------------------------------------------------------------------------------
 
 
-class Draft(NamedTuple):
+class BatchDraft(NamedTuple):
     """The content of a batch before it is frozen."""
 
     payload: Payload
-    lines: tuple[Task, ...]
+    tasks: tuple[Task, ...]
     """The tasks to pay, in the order of their Merkle leaves."""
-    settling: Settling | None
-    reward: int
+    settler: Settler | None
+    reward_wei: int
     """The publisher's reward in wei."""
 
 
@@ -100,18 +100,18 @@ def _first_entries(core: Execution, count: int) -> list[Entry]:
     return [core.state.entries[order] for order in core.state.queue[:count]]
 
 
-def _draft_batch(core: Execution, count: int) -> Draft | None:
+def _draft_batch(core: Execution, count: int) -> BatchDraft | None:
     """Draft a batch from the first `count` entries of the queue; None if they exceed the contract's limits."""
     entries = _first_entries(core, count)
     paid_tasks = [core.state.tasks[entry.offer_id] for entry in entries if entry.line]
-    lock_tasks = [task for task in paid_tasks if by_lock(task.offer)]
+    lock_tasks = [task for task in paid_tasks if is_paid_by_lock(task.offer)]
     tasks_by_ue: dict[bytes, list[Task]] = {}
     for task in paid_tasks:
-        if not by_lock(task.offer):
+        if not is_paid_by_lock(task.offer):
             tasks_by_ue.setdefault(task.offer.ue, []).append(task)
     penalties = [part for entry in entries for part in entry.penalties]
-    settler = _settler(core) if gas.priced(core) and paid_tasks else None
-    reward = rewards.due(core, len(paid_tasks))
+    settler = _settler(core) if gas.is_priced(core) and paid_tasks else None
+    reward = rewards.next_reward(core, len(paid_tasks))
     payees = [settler, None if reward is None else reward.server, *(part.to for part in penalties)]
     for task in paid_tasks:
         payees += [task.receiver, *(auditor for auditor, _ in _auditor_pays(core, task))]
@@ -132,13 +132,13 @@ def _draft_batch(core: Execution, count: int) -> Draft | None:
     )
     settling = None
     if settler is not None:
-        payload, settling = gas.charge(core, payload, [len(tasks) for tasks in tasks_by_ue.values()], settler)
+        payload, settling = gas.add_gas_lines(core, payload, [len(tasks) for tasks in tasks_by_ue.values()], settler)
     if reward is not None:
-        pool_section = rewards.section(core, reward, row_of[reward.server])
+        pool_section = rewards.pool_section(core, reward, row_of[reward.server])
         payload = payload._replace(sections=(*payload.sections, pool_section))
     if any(len(section.lines) > MAX_LINES for section in payload.sections) or not fits(payload, core.validators):
         return None
-    return Draft(payload, tuple(paid_tasks), settling, 0 if reward is None else reward.wei)
+    return BatchDraft(payload, tuple(paid_tasks), settling, 0 if reward is None else reward.wei)
 
 
 def _latency_sums(entries: Sequence[Entry], payees: Sequence[int | None]) -> dict[int, tuple[int, int]]:
@@ -152,8 +152,8 @@ def _latency_sums(entries: Sequence[Entry], payees: Sequence[int | None]) -> dic
 
 def _settler(core: Execution) -> int:
     """The server that UEs pay for settling the next batch: the work round's winner, or else the validator in turn."""
-    winner = work_rounds.publisher(core)
-    return gas.payee(core, core.state.meta.last_batch + 1) if winner is None else winner
+    winner = work_rounds.next_publisher(core)
+    return gas.settler_in_turn(core, core.state.meta.last_batch + 1) if winner is None else winner
 
 
 def _line(task: Task, row_of: dict[int, int]) -> Line:
@@ -165,7 +165,7 @@ def _line(task: Task, row_of: dict[int, int]) -> Line:
 def _auditor_pays(core: Execution, task: Task) -> tuple[tuple[int, int], ...]:
     """The pairs of (auditor, fuel) that a UE pays for because it disputed a correct result."""
     dispute = core.state.disputes.get(task.offer_id)
-    return dispute.pays if dispute else ()
+    return dispute.auditor_fuel if dispute else ()
 
 
 def _task_and_auditor_lines(core: Execution, task: Task, row_of: dict[int, int]) -> Iterator[Line]:
@@ -186,7 +186,7 @@ def _section(core: Execution, ue: bytes, tasks: list[Task], row_of: dict[int, in
 
 def _expiry_ms(core: Execution, task: Task) -> int:
     """The time when the voucher or lock that pays the task expires; 0 if there is none."""
-    if by_lock(task.offer):
+    if is_paid_by_lock(task.offer):
         lock = core.state.locks.get(lock_key(task.offer.ue, task.offer_id))
         return lock.deadline_s * 1000 if lock is not None else 0
     voucher = core.state.accounts[task.offer.ue].voucher
@@ -199,11 +199,13 @@ def _freeze_timeouts(core: Execution) -> list[tuple[int, str]]:
         return []
     waiting = (core.state.entries[order] for order in core.state.queue)
     # Where gas has a price, only an entry that pays a task can trigger a batch.
-    oldest = next((entry for entry in waiting if entry.line or not gas.priced(core)), None)
+    oldest = next((entry for entry in waiting if entry.line or not gas.is_priced(core)), None)
     if oldest is None:
         return []
     timeouts = [(oldest.queued_ms + core.params.batch_ms, "AGE")]
-    expiries = [_expiry_ms(core, core.state.tasks[e.offer_id]) for e in _first_entries(core, FULL_BATCH) if e.line]
+    expiries = [
+        _expiry_ms(core, core.state.tasks[e.offer_id]) for e in _first_entries(core, FULL_BATCH_TASKS) if e.line
+    ]
     if expiries:
         timeouts.append((min(expiries) - core.params.margin_ms // 2, "EXPIRY"))
     return timeouts
@@ -219,15 +221,15 @@ def _freeze_reason(core: Execution, timeouts: Sequence[tuple[int, str]]) -> Reas
     if not timeouts:
         return None
     waiting = len(state.queue)
-    if waiting >= FULL_BATCH:
+    if waiting >= FULL_BATCH_TASKS:
         return Reason("FULL", "", (waiting,))
     for instant, reason in timeouts:
         if instant <= core.now_ms:
             return Reason(reason, "", (waiting,))
-    if gas.priced(core):
+    if gas.is_priced(core):
         _, draft = _longest_draft(core)
-        pay = [lifecycle.cost(core, task) for task in draft.lines]
-        if draft.settling and gas.worthwhile(core, draft.settling, pay):
+        pay = [lifecycle.task_cost(core, task) for task in draft.tasks]
+        if draft.settler and gas.is_worth_settling(core, draft.settler, pay):
             return Reason("WORTH", "", (waiting,))
         return None
     is_busy = state.open or state.assigned or state.done
@@ -241,24 +243,24 @@ def freeze(core: Execution) -> int | None:
     if reason is None:
         return min((instant for instant, _ in timeouts), default=None)
     count, draft = _longest_draft(core)
-    root = task_root([task_leaf(task) for task in draft.lines])
+    root = task_root([task_leaf(task) for task in draft.tasks])
     data = encode_payload(draft.payload)
     batch_id = core.state.meta.last_batch + 1
     digest = Batch(core.chain_id, core.market_address, batch_id, root, payload_hash(data)).struct_hash()
     core.state.drop_entries(count)
-    for task in draft.lines:
+    for task in draft.tasks:
         core.state.put_task(replace(task, batch=batch_id))
-    offer_ids = tuple(task.offer_id for task in draft.lines)
+    offer_ids = tuple(task.offer_id for task in draft.tasks)
     core.state.batch = BatchRecord(batch_id, data, root, digest, offer_ids, core.now_ms)
-    core.state.settling = draft.settling
+    core.state.settler = draft.settler
     core.state.meta = replace(core.state.meta, last_batch=batch_id)
     batch_gas = payload_gas(draft.payload, core.validators)
-    core.emit(events.BatchFrozen(batch_id, digest, root, len(draft.lines), len(data), batch_gas, reason))
-    work_rounds.batch_frozen(core, batch_id, digest, draft.reward)
+    core.emit(events.BatchFrozen(batch_id, digest, root, len(draft.tasks), len(data), batch_gas, reason))
+    work_rounds.on_batch_frozen(core, batch_id, digest, draft.reward_wei)
     return None
 
 
-def _longest_draft(core: Execution) -> tuple[int, Draft]:
+def _longest_draft(core: Execution) -> tuple[int, BatchDraft]:
     """Find the longest prefix of the queue that fits into a batch, by bisection. Return its length and its draft."""
     max_count = min(len(core.state.queue), _MAX_ENTRIES)
     draft = _draft_batch(core, max_count)
@@ -303,7 +305,7 @@ def close_batch(core: Execution, fact: BatchSettled) -> None:
     for offer_id in batch.lines:
         task = core.state.tasks[offer_id]
         ue = task.offer.ue
-        was_skipped = (lock_key(ue, offer_id) in skipped_locks) if by_lock(task.offer) else (ue in skipped_ues)
+        was_skipped = (lock_key(ue, offer_id) in skipped_locks) if is_paid_by_lock(task.offer) else (ue in skipped_ues)
         if was_skipped:
             skipped.append(task)
         else:
@@ -313,11 +315,11 @@ def close_batch(core: Execution, fact: BatchSettled) -> None:
     for task in skipped:
         if core.state.tasks[task.offer_id].state == TaskState.CERTIFIED:  # it was not requeued
             lifecycle.end_unpaid(core, task, TaskState.UNPAYABLE, Reason("UNPAYABLE", task.offer_id.hex(), (batch.id,)))
-    if core.state.settling is not None:
-        paid = gas.share(core) * (len(batch.lines) - len(skipped))
-        core.emit(events.SettlerPaid(batch.id, core.state.settling.server, to_u96(paid)))
-        core.state.settling = None
-    rewards.pay(core, batch.id, skipped_ues)
+    if core.state.settler is not None:
+        paid = gas.fee_per_task(core) * (len(batch.lines) - len(skipped))
+        core.emit(events.SettlerPaid(batch.id, core.state.settler.server, to_u96(paid)))
+        core.state.settler = None
+    rewards.book_payment(core, batch.id, skipped_ues)
     core.emit(events.BatchClosed(batch.id, fact.paid, len(skipped)))
 
 
@@ -327,10 +329,10 @@ def _still_payable(core: Execution, skipped: list[Task]) -> list[Task]:
     needed: dict[bytes, int] = {}  # for each UE, the cost of its tasks in `payable`
     payable = []
     for task in skipped:
-        cost = lifecycle.cost(core, task) + max_settlement_fee(core.params, core.founders)
+        cost = lifecycle.task_cost(core, task) + max_settlement_fee(core.params, core.genesis_validators)
         if _expiry_ms(core, task) < min_expiry_ms:
             continue
-        if by_lock(task.offer):
+        if is_paid_by_lock(task.offer):
             lock = core.state.locks.get(lock_key(task.offer.ue, task.offer_id))
             if lock is not None and lock.wei >= cost:
                 payable.append(task)

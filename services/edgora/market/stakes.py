@@ -7,18 +7,26 @@ more of the server's results are audited.
 
 from collections.abc import Sequence
 
-from edgora.market.costs import MAX_WEI, maximum, penalty_shares, price_of
+from edgora.market.costs import MAX_WEI, max_fuel_cost, penalty_shares, price_of
 from edgora.market.execution import Execution
 from edgora.market.records import Server, Task
 from edgora.market.rules import BASIS_POINTS
 from edgora.wire import market_events as events
 from edgora.wire.codec import from_u96, to_u96
 from edgora.wire.market import MarketParams
-from edgora.wire.units import Fuel, GweiPerMfuel, amount
+from edgora.wire.units import Fuel, GweiPerMfuel, cost_wei
 
-__all__ = ["MARGIN", "audit_rates", "fine", "idle_penalties", "least_stake", "min_remaining_stake", "penalties"]
+__all__ = [
+    "DETERRENCE_FACTOR",
+    "audit_rates",
+    "fine",
+    "idle_penalties",
+    "min_remaining_stake",
+    "required_stake",
+    "split_fine",
+]
 
-MARGIN = 2
+DETERRENCE_FACTOR = 2
 """The ratio of a liar's expected fine to the gain from the lie."""
 _STAKE_DIVISOR = 10
 """One batch takes at most the stake divided by this."""
@@ -31,11 +39,11 @@ def fine(core: Execution, task: Task) -> int:
     pay = core.params.audit_pay
     if core.version < 2:
         return pay
-    deterrent = MARGIN * maximum(task.offer) * BASIS_POINTS // max(core.params.audit_bps, 1)
+    deterrent = DETERRENCE_FACTOR * max_fuel_cost(task.offer) * BASIS_POINTS // max(core.params.audit_bps, 1)
     return max(pay, min(deterrent, MAX_WEI))
 
 
-def penalties(core: Execution, task: Task, server: int, auditors: Sequence[int]) -> tuple[events.PenaltyPart, ...]:
+def split_fine(core: Execution, task: Task, server: int, auditors: Sequence[int]) -> tuple[events.PenaltyPart, ...]:
     """Split a server's fine: the agreeing auditors share `audit_pay`, and the rest is burnt.
 
     If auditors got more, a liar could recover much of its fine through a colluding auditor.
@@ -82,19 +90,21 @@ def audit_rates(core: Execution, drawn: Sequence[Task]) -> dict[int, int]:
     in_audit = [core.state.tasks[offer_id] for offer_id in core.state.in_audit]
     for task in (*in_audit, *drawn):
         if task.executor in gains:
-            gains[task.executor] += maximum(task.offer)
+            gains[task.executor] += max_fuel_cost(task.offer)
     collectable = {server: min_remaining_stake(core, core.state.servers[server]) // _STAKE_DIVISOR for server in rates}
     for order in core.state.queue:  # fines that are queued already reduce what is left to collect
         for part in core.state.entries[order].penalties:
             if part.server in collectable:
                 collectable[part.server] -= from_u96(part.wei)
     for server, gain in gains.items():
-        needed_rate = MARGIN * gain * BASIS_POINTS // collectable[server] if collectable[server] > 0 else BASIS_POINTS
+        needed_rate = (
+            DETERRENCE_FACTOR * gain * BASIS_POINTS // collectable[server] if collectable[server] > 0 else BASIS_POINTS
+        )
         rates[server] = min(max(base_rate, needed_rate), BASIS_POINTS)
     return rates
 
 
-def least_stake(params: MarketParams, price: int) -> int:
+def required_stake(params: MarketParams, price: int) -> int:
     """The stake in wei with which one batch can collect the fines for a new server's credit in tasks at this price."""
-    max_gain = amount(Fuel(params.credit0), GweiPerMfuel(price))
-    return _STAKE_DIVISOR * MARGIN * max_gain * BASIS_POINTS // max(params.audit_bps, 1)
+    max_gain = cost_wei(Fuel(params.credit0), GweiPerMfuel(price))
+    return _STAKE_DIVISOR * DETERRENCE_FACTOR * max_gain * BASIS_POINTS // max(params.audit_bps, 1)

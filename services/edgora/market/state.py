@@ -21,7 +21,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from edgora.market import records, work_records
-from edgora.market.tables import Table, int_key_codec, named, numbered
+from edgora.market.tables import Table, bytes_keyed_table, int_key_codec, int_keyed_table
 from edgora.market.timers import Timers
 from edgora.wire.application import Writes
 from edgora.wire.codec import decode, encode
@@ -52,10 +52,10 @@ class State:
 
     def __init__(self, due: Callable[[records.Task], int | None]) -> None:
         self._next_timeout_ms = due
-        self.servers = numbered("s", 2, records.Server)
-        self.entries = numbered("q", 8, records.Entry)
-        self.voters = numbered("v", 2, records.Voter)
-        self.heads = numbered("h", 2, records.HeadSeen)
+        self.servers = int_keyed_table("s", 2, records.Server)
+        self.entries = int_keyed_table("q", 8, records.Entry)
+        self.voters = int_keyed_table("v", 2, records.Voter)
+        self.heads = int_keyed_table("h", 2, records.HeadSeen)
         self.bans: Table[tuple[int, int], records.Ban] = Table(
             "x",
             lambda pair: pair[0].to_bytes(2, "big") + pair[1].to_bytes(2, "big"),
@@ -69,26 +69,26 @@ class State:
         self.locks: Table[bytes, records.Lock] = Table(
             "k", bytes, bytes, lambda x: encode(x.to_wire()), lambda data: decode(data, records.LockWire).to_record()
         )
-        self.tasks = named("t", records.Task)
-        self.disputes = named("d", records.DisputeRecord)
-        self.proofs = named("p", records.RunProof)
-        self.facts = named("f", records.FactRecord)
-        self.guilt = named("g", records.Guilt)
-        self.absences = numbered("i", 2, records.Absence)
-        self._batch = named("b", records.BatchRecord)
-        self._settling = named("c", records.Settling)
-        self._round = named("r", records.RoundRecord)
-        self._meta = named("m", records.Meta)
-        self._electorate = named("e", records.Electorate)
-        self.grants = numbered("n", 2, work_records.ProposedGrants)
+        self.tasks = bytes_keyed_table("t", records.Task)
+        self.disputes = bytes_keyed_table("d", records.DisputeRecord)
+        self.run_proofs = bytes_keyed_table("p", records.RunProof)
+        self.facts = bytes_keyed_table("f", records.FactRecord)
+        self.convictions = bytes_keyed_table("g", records.Conviction)
+        self.absences = int_keyed_table("i", 2, records.Absence)
+        self._batch = bytes_keyed_table("b", records.BatchRecord)
+        self._settling = bytes_keyed_table("c", records.Settler)
+        self._round = bytes_keyed_table("r", records.RoundRecord)
+        self._meta = bytes_keyed_table("m", records.Meta)
+        self._electorate = bytes_keyed_table("e", records.ValidatorSet)
+        self.grant_proposals = int_keyed_table("n", 2, work_records.ProposedGrants)
         self.miners: Table[int, work_records.Miner] = Table(
             "y",
             *int_key_codec(2),
             lambda m: encode(m.to_wire()),
             lambda data: decode(data, work_records.MinerWire).to_record(),
         )
-        self._work_round = named("w", work_records.WorkRound)
-        self._publisher = named("u", work_records.Publisher)
+        self._work_round = bytes_keyed_table("w", work_records.WorkRound)
+        self._publisher = bytes_keyed_table("u", work_records.Publisher)
         self._tables: tuple[Table[Any, Any], ...] = tuple(x for x in vars(self).values() if isinstance(x, Table))
         self._by_prefix = {table.prefix: table for table in self._tables}
         self._reset_indexes()
@@ -99,12 +99,12 @@ class State:
         """The (order, offer id) of each OPEN task, in arrival order."""
         self.open_of: dict[bytes, int] = {}
         """The number of OPEN tasks of each UE."""
-        self.of_state: dict[int, set[bytes]] = {state: set() for state in TaskState}
+        self.tasks_by_state: dict[int, set[bytes]] = {state: set() for state in TaskState}
         """The offer ids of the tasks in each state."""
-        self.assigned, self.done = self.of_state[TaskState.ASSIGNED], self.of_state[TaskState.DONE]
+        self.assigned, self.done = self.tasks_by_state[TaskState.ASSIGNED], self.tasks_by_state[TaskState.DONE]
         self.in_audit: set[bytes] = set()
         """The DONE tasks that are being audited."""
-        self.undrawn: dict[int, set[bytes]] = {}
+        self.awaiting_draw: dict[int, set[bytes]] = {}
         """For each witness, the DONE tasks that wait for its DRAW."""
         self.queue: list[int] = []
         """Keys of `entries`, ascending."""
@@ -118,7 +118,7 @@ class State:
         """The server id of each signer address."""
         self.lock_ues: dict[bytes, int] = {}
         """The number of locks of each UE that has any."""
-        self.lock_ends: list[tuple[int, bytes]] = []
+        self.lock_deadlines: list[tuple[int, bytes]] = []
         """(deadline_s, key) of every lock, ascending."""
         self.pending: dict[int, dict[int, bytes]] = {}
         """Attestations that wait for a quorum, as server id -> order -> the fact's key in `facts`."""
@@ -144,12 +144,12 @@ class State:
         self._batch.put(b"", batch)
 
     @property
-    def settling(self) -> records.Settling | None:
+    def settler(self) -> records.Settler | None:
         """The server that is paid for settling the frozen batch; None if no server is paid."""
         return self._settling.get(b"")
 
-    @settling.setter
-    def settling(self, settling: records.Settling | None) -> None:
+    @settler.setter
+    def settler(self, settling: records.Settler | None) -> None:
         self._settling.put(b"", settling)
 
     @property
@@ -161,11 +161,11 @@ class State:
         self._round.put(b"", round_)
 
     @property
-    def electorate(self) -> records.Electorate | None:
+    def validator_set(self) -> records.ValidatorSet | None:
         return self._electorate.get(b"")
 
-    @electorate.setter
-    def electorate(self, electorate: records.Electorate) -> None:
+    @validator_set.setter
+    def validator_set(self, electorate: records.ValidatorSet) -> None:
         self._electorate.put(b"", electorate)
 
     @property
@@ -198,7 +198,7 @@ class State:
     def delete_task(self, offer_id: bytes) -> None:
         self._index_task(self.tasks[offer_id], None)
         self.tasks.delete(offer_id)
-        for table in (self.disputes, self.proofs):
+        for table in (self.disputes, self.run_proofs):
             if offer_id in table:
                 table.delete(offer_id)
 
@@ -213,12 +213,12 @@ class State:
         self.lock_ues[lock.ue] -= 1
         if not self.lock_ues[lock.ue]:
             del self.lock_ues[lock.ue]
-        del self.lock_ends[bisect_left(self.lock_ends, (lock.deadline_s, key))]
+        del self.lock_deadlines[bisect_left(self.lock_deadlines, (lock.deadline_s, key))]
         self.locks.delete(key)
 
     def _index_lock(self, key: bytes, lock: records.Lock) -> None:
         self.lock_ues[lock.ue] = self.lock_ues.get(lock.ue, 0) + 1
-        insort(self.lock_ends, (lock.deadline_s, key))
+        insort(self.lock_deadlines, (lock.deadline_s, key))
 
     def put_entry(self, order: int, entry: records.Entry) -> None:
         self.queue.append(order)  # orders only grow, so the queue stays sorted
@@ -273,17 +273,17 @@ class State:
                 if not self.open_of[ue]:
                     del self.open_of[ue]
             if old_state is not None:
-                self.of_state[old_state].discard(offer_id)
+                self.tasks_by_state[old_state].discard(offer_id)
             if new_state is not None:
-                self.of_state[new_state].add(offer_id)
+                self.tasks_by_state[new_state].add(offer_id)
             if new_state == TaskState.OPEN:
                 insort(self.open, (task.order, offer_id))
                 self.open_of[ue] = self.open_of.get(ue, 0) + 1
                 self.placement_dirty = True
         if (witness := _awaited_witness(old)) is not None:
-            self.undrawn[witness].discard(offer_id)
+            self.awaiting_draw[witness].discard(offer_id)
         if (witness := _awaited_witness(new)) is not None:
-            self.undrawn.setdefault(witness, set()).add(offer_id)
+            self.awaiting_draw.setdefault(witness, set()).add(offer_id)
         if new_state == TaskState.DONE and new is not None and new.audit is not None and new.audit.number:
             self.in_audit.add(offer_id)
         else:
@@ -307,12 +307,12 @@ class State:
             table.dump(state)
         return dict(sorted(state.items()))
 
-    def take(self, writes: Writes) -> None:
+    def apply_writes(self, writes: Writes) -> None:
         """Apply the writes that another replica drained after executing the next block."""
         old_adverts = [server.advert for server in self.servers.values()]
         for key, value in writes.items():
             table = self._table_of(key)
-            row_key, row = table.read(key, value)
+            row_key, row = table.decode_write(key, value)
             self._apply_write(table, row_key, row)
         if old_adverts != [server.advert for server in self.servers.values()]:
             self.refresh_open()

@@ -5,7 +5,7 @@ from typing import Generic, TypeVar
 
 from edgora.wire.codec import decode, encode
 
-__all__ = ["Table", "int_key_codec", "named", "numbered"]
+__all__ = ["Table", "bytes_keyed_table", "int_key_codec", "int_keyed_table"]
 
 K = TypeVar("K")
 R = TypeVar("R")
@@ -84,13 +84,13 @@ class Table(Generic[K, R]):
         for key, row in self._rows.items():
             into[self.prefix + self._encode_key(key)] = self._to_bytes(row)
 
-    def read(self, key: bytes, value: bytes | None) -> tuple[K, R | None]:
+    def decode_write(self, key: bytes, value: bytes | None) -> tuple[K, R | None]:
         """Decode a key and a value that `drain` wrote."""
         return self._decode_key(key[len(self.prefix) :]), None if value is None else self._from_bytes(value)
 
     def load(self, key: bytes, value: bytes) -> None:
         """Insert a record that `dump` wrote, without tracking it as a change."""
-        row_key, row = self.read(key, value)
+        row_key, row = self.decode_write(key, value)
         assert row is not None
         self._rows[row_key] = row
 
@@ -105,12 +105,12 @@ def int_key_codec(width: int) -> tuple[Callable[[int], bytes], Callable[[bytes],
     return lambda key: key.to_bytes(width, "big"), lambda data: int.from_bytes(data, "big")
 
 
-def numbered(letter: str, width: int, kind: type[R]) -> Table[int, R]:
+def int_keyed_table(letter: str, width: int, kind: type[R]) -> Table[int, R]:
     """A table whose keys are integers of `width` bytes."""
     encode_key, decode_key = int_key_codec(width)
     return Table(letter, encode_key, decode_key, encode, lambda data: decode(data, kind))
 
 
-def named(letter: str, kind: type[R]) -> Table[bytes, R]:
+def bytes_keyed_table(letter: str, kind: type[R]) -> Table[bytes, R]:
     """A table whose keys are byte strings."""
     return Table(letter, bytes, bytes, encode, lambda data: decode(data, kind))

@@ -15,7 +15,7 @@ from edgora.wire import market_events as events
 from edgora.wire.hashing import keccak
 from edgora.wire.market import DETERMINISTIC_CODES, Reason, ResultCode, TaskState, audit_digest
 
-__all__ = ["close_auditors", "conclude", "file_audit", "no_verdict"]
+__all__ = ["close_auditors", "end_without_verdict", "evaluate_filings", "file_audit"]
 
 _WRONG_RESULT_FACTOR = 4
 """For the executor's reputation, a lost audit counts as having taken this many times the desired time."""
@@ -30,14 +30,14 @@ def file_audit(core: Execution, given: AuditFiling) -> None:
     if given.run_key is not None:
         # Two filings agree only if both their digests and their run keys are equal.
         expected_digest = audit_digest(result.filing.result_digest, result.cipher_digest or b"")
-        executor_key = core.state.proofs[task.offer_id].address
+        executor_key = core.state.run_proofs[task.offer_id].address
         agrees = digest == expected_digest and given.run_key == executor_key
         # Store the executor's digest for an agreeing filing, so that comparing `Filing`s is enough from here on.
         digest = result.filing.result_digest if agrees else keccak(digest + given.run_key)
     filing = Filing(payload.code, digest, payload.fuel_used)
     core.emit(events.AuditFiled(task.offer_id, auditor.server, payload.code, digest, payload.fuel_used))
     task = close_auditors(core, task, {auditor.server}, filing)
-    conclude(core, task)
+    evaluate_filings(core, task)
 
 
 def close_auditors(core: Execution, task: Task, servers: set[int], filing: Filing | None = None) -> Task:
@@ -56,7 +56,7 @@ def close_auditors(core: Execution, task: Task, servers: set[int], filing: Filin
     return task
 
 
-def conclude(core: Execution, task: Task) -> None:
+def evaluate_filings(core: Execution, task: Task) -> None:
     """Reach a verdict if f+1 filings agree. If the draw is over without one, draw a second time or end the task."""
     audit, result, executor = task.audit, task.result, task.executor
     assert audit is not None
@@ -80,15 +80,15 @@ def conclude(core: Execution, task: Task) -> None:
         if audit.number == 1:  # it was the first draw
             draw_auditors(core, task, number=2, seed=keccak(audit.seed + core.block_hash), witness=None)
         else:
-            no_verdict(core, task)
+            end_without_verdict(core, task)
 
 
 def _end_for_missing_key(core: Execution, task: Task, executor: int, without_key: int) -> None:
     """End the task as DISPUTED and penalise the executor, whose key `without_key` auditors did not get."""
     task = _release_auditors(core, task)
     lifecycle.lose_dispute(core, executor)
-    fines = stakes.penalties(core, task, executor, auditors=()) if core.version >= 2 else ()
-    lifecycle.reputation(core, task, executor, _WRONG_RESULT_FACTOR * task.offer.desired_ms, penalties=fines)
+    fines = stakes.split_fine(core, task, executor, auditors=()) if core.version >= 2 else ()
+    lifecycle.update_reputation(core, task, executor, _WRONG_RESULT_FACTOR * task.offer.desired_ms, penalties=fines)
     lifecycle.end_unpaid(core, task, TaskState.DISPUTED, Reason("NO_KEY", task.offer_id.hex(), (executor, without_key)))
 
 
@@ -114,12 +114,12 @@ def _release_auditors(core: Execution, task: Task) -> Task:
     return close_auditors(core, task, {a.server for a in task.audit.auditors})
 
 
-def no_verdict(core: Execution, task: Task) -> None:
+def end_without_verdict(core: Execution, task: Task) -> None:
     """End the task as DISPUTED without fining anyone."""
     executor = task.executor
     assert executor is not None
     task = _release_auditors(core, task)
-    lifecycle.reputation(core, task, executor, lifecycle.measured_ms(task))
+    lifecycle.update_reputation(core, task, executor, lifecycle.measured_ms(task))
     lifecycle.end_unpaid(core, task, TaskState.DISPUTED, Reason("NO_VERDICT", task.offer_id.hex(), (executor,)))
 
 
@@ -139,7 +139,7 @@ def _apply_verdict(core: Execution, task: Task, filing: Filing, agreeing: list[i
     idle = _idle_auditors(task.audit) if core.version >= 2 else []
     task = _release_auditors(core, task)
     auditors = sorted(server for server in agreeing if server != executor)
-    penalties = [part for server in sorted(against) for part in stakes.penalties(core, task, server, auditors)]
+    penalties = [part for server in sorted(against) for part in stakes.split_fine(core, task, server, auditors)]
     penalties += stakes.idle_penalties(task, filing.fuel_used, idle)
     upheld = executor in agreeing
     for server in sorted(against):
@@ -162,5 +162,5 @@ def _apply_verdict(core: Execution, task: Task, filing: Filing, agreeing: list[i
             lifecycle.pay_auditors(core, task, auditors)
     else:
         counted_ms = _WRONG_RESULT_FACTOR * task.offer.desired_ms
-        lifecycle.reputation(core, task, executor, counted_ms, penalties=tuple(penalties))
+        lifecycle.update_reputation(core, task, executor, counted_ms, penalties=tuple(penalties))
         lifecycle.end_unpaid(core, task, TaskState.DISPUTED, Reason("LOST_DISPUTE", task.offer_id.hex(), (executor,)))

@@ -5,9 +5,9 @@ from typing import NamedTuple
 import msgspec
 
 from edgora.wire.codec import B32, U16, U32, U48, U64, U96, U128, from_u96, to_u96
-from edgora.wire.work import Grant, Trust
+from edgora.wire.work import Grant, ServerReputation
 
-__all__ = ["Mark", "Miner", "MinerWire", "ProposedGrants", "Publisher", "WorkRound"]
+__all__ = ["LatencySample", "Miner", "MinerWire", "ProposedGrants", "Publisher", "WorkRound"]
 
 
 class _Record(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -23,11 +23,11 @@ class WorkRound(_Record, frozen=True):
     """The proof that won the round before; the genesis id in the first one."""
     batch: B32
     """The hash of the batch whose freezing opened the round."""
-    base: B32
+    base_target: B32
     """The proof-of-work target for a hash power of 1."""
     grants: tuple[Grant, ...]
     """The hash power of each miner, sorted by server id."""
-    trusted: tuple[Trust, ...]
+    next_miners: tuple[ServerReputation, ...]
     """The miners of the next round, each with the reputation against which proposed grants are checked."""
     spent_ms: U64 = 0
     """The total duration of the rounds that were won since the base target was last set."""
@@ -56,7 +56,7 @@ class Publisher(_Record, frozen=True):
     """The reward in wei that the batch pays the publisher."""
 
 
-class Mark(_Record, frozen=True):
+class LatencySample(_Record, frozen=True):
     """The contribution of one ended task to a server's reputation."""
 
     offer_id: B32
@@ -70,7 +70,7 @@ class Miner(NamedTuple):
 
     desired_ms: int = 0
     actual_ms: int = 0
-    marks: tuple[Mark, ...] = ()
+    samples: tuple[LatencySample, ...] = ()
     """The latencies of the most recent tasks, oldest first."""
     wins: int = 0
     orphans: int = 0
@@ -82,13 +82,13 @@ class Miner(NamedTuple):
 
     def to_wire(self) -> "MinerWire":
         reward = to_u96(self.reward)
-        return MinerWire(self.desired_ms, self.actual_ms, self.marks, self.wins, self.orphans, self.published, reward)
+        return MinerWire(self.desired_ms, self.actual_ms, self.samples, self.wins, self.orphans, self.published, reward)
 
 
 class MinerWire(_Record, frozen=True):
     desired_ms: U64
     actual_ms: U64
-    marks: tuple[Mark, ...]
+    samples: tuple[LatencySample, ...]
     wins: U32
     orphans: U32
     published: U32
@@ -96,4 +96,4 @@ class MinerWire(_Record, frozen=True):
 
     def to_record(self) -> Miner:
         reward = from_u96(self.reward)
-        return Miner(self.desired_ms, self.actual_ms, self.marks, self.wins, self.orphans, self.published, reward)
+        return Miner(self.desired_ms, self.actual_ms, self.samples, self.wins, self.orphans, self.published, reward)

@@ -23,7 +23,16 @@ from edgora.wire.codec import to_u96, to_u128
 from edgora.wire.market import Code
 from edgora.wire.work import BatchPublisher, WorkOrphaned, WorkParams, WorkPayload, WorkRoundOpened, WorkWon
 
-__all__ = ["RETARGET_ROUNDS", "batch_frozen", "due_ms", "first_base", "prove", "publisher", "retargeted", "target"]
+__all__ = [
+    "RETARGET_ROUNDS",
+    "adjusted_base_target",
+    "earliest_proof_ms",
+    "file_proof",
+    "initial_base_target",
+    "next_publisher",
+    "on_batch_frozen",
+    "target",
+]
 
 RETARGET_ROUNDS = 64
 """The number of rounds between two adjustments of the base target."""
@@ -35,13 +44,13 @@ _MAX_RETARGET_FACTOR = 4
 # ---- targets ---------------------------------------------------------------------------------------------------------
 
 
-def first_base(params: WorkParams, miners: int) -> int:
+def initial_base_target(params: WorkParams, miner_count: int) -> int:
     """The base target with which a round takes `pace_ms` on average if the whole budget is granted and used."""
-    tries = grants.budget(params, miners) * params.tries_per_s * params.pace_ms // 1_000
+    tries = grants.power_budget(params, miner_count) * params.tries_per_s * params.pace_ms // 1_000
     return _MAX_TARGET // max(tries, params.greatest)  # base x the greatest grant must fit 256 bits
 
 
-def retargeted(params: WorkParams, base: int, spent_ms: int) -> int:
+def adjusted_base_target(params: WorkParams, base: int, spent_ms: int) -> int:
     """The next base target, given that the last RETARGET_ROUNDS rounds took `spent_ms` in total."""
     expected_ms = RETARGET_ROUNDS * params.pace_ms
     clamped_ms = min(max(spent_ms, expected_ms // _MAX_RETARGET_FACTOR), expected_ms * _MAX_RETARGET_FACTOR)
@@ -50,10 +59,10 @@ def retargeted(params: WorkParams, base: int, spent_ms: int) -> int:
 
 def target(round_: WorkRound, server: int) -> int:
     """The number that the server's proof must be below; 0 if the server has no grant."""
-    return int.from_bytes(round_.base, "big") * dict(round_.grants).get(server, 0)
+    return int.from_bytes(round_.base_target, "big") * dict(round_.grants).get(server, 0)
 
 
-def due_ms(params: WorkParams, round_: WorkRound, nonce: int) -> int:
+def earliest_proof_ms(params: WorkParams, round_: WorkRound, nonce: int) -> int:
     """The earliest ledger time at which a proof with this nonce is valid."""
     return round_.opened_ms + ceil_div(1_000 * nonce, params.tries_per_s)
 
@@ -61,12 +70,12 @@ def due_ms(params: WorkParams, round_: WorkRound, nonce: int) -> int:
 # ---- proofs ----------------------------------------------------------------------------------------------------------
 
 
-def prove(core: Execution, server: int, proof: WorkPayload, *, dry: bool) -> None:
+def file_proof(core: Execution, server: int, proof: WorkPayload, *, dry: bool) -> None:
     """Execute WORK: the first valid proof wins the round. With `dry`, only check the proof.
 
     Raises Refusal for every other proof. A valid proof that comes after the winner's is also counted as an orphan.
     """
-    params = core.work
+    params = core.work_params
     round_ = core.state.work_round
     if params is None or round_ is None:
         raise Refusal(Code.NO_WORK_ROUND)
@@ -75,7 +84,7 @@ def prove(core: Execution, server: int, proof: WorkPayload, *, dry: bool) -> Non
     require(server != round_.winner and server not in round_.orphans, Code.WORK_GIVEN, server, round_.number)
     own_target = target(round_, server)
     require(own_target > 0, Code.NO_GRANT, server, round_.number)
-    wait_ms = due_ms(params, round_, proof.nonce) - core.now_ms
+    wait_ms = earliest_proof_ms(params, round_, proof.nonce) - core.now_ms
     require(wait_ms <= 0, Code.TOO_MANY_HASHES, proof.nonce, wait_ms)
     digest = proof.digest
     require(int.from_bytes(digest, "big") < own_target, Code.WORK_WEAK, dict(round_.grants)[server])
@@ -97,45 +106,45 @@ def prove(core: Execution, server: int, proof: WorkPayload, *, dry: bool) -> Non
 # ---- batches ---------------------------------------------------------------------------------------------------------
 
 
-def publisher(core: Execution) -> int | None:
+def next_publisher(core: Execution) -> int | None:
     """The server with the first turn to publish the next batch: the newest round's winner, if still a validator."""
     round_ = core.state.work_round
     winner = None if round_ is None or not core.has_work_rounds else round_.winner
-    return winner if winner is not None and core.place_of(winner) is not None else None
+    return winner if winner is not None and core.validator_index(winner) is not None else None
 
 
-def batch_frozen(core: Execution, batch_id: int, batch_hash: bytes, reward: int) -> None:
+def on_batch_frozen(core: Execution, batch_id: int, batch_hash: bytes, reward_wei: int) -> None:
     """Make the last winner the publisher of the batch that just froze. Open the next round, unless one is open."""
-    params = core.work
+    params = core.work_params
     last_round = core.state.work_round
     if params is None or not core.has_work_rounds:
         return
-    winner = publisher(core)
+    winner = next_publisher(core)
     if winner is not None and last_round is not None:
-        core.state.publisher = Publisher(batch_id, winner, last_round.number, to_u96(reward))
+        core.state.publisher = Publisher(batch_id, winner, last_round.number, to_u96(reward_wei))
         miner = miner_of(core, winner)
         core.state.miners.put(winner, miner._replace(published=miner.published + 1))
-        core.emit(BatchPublisher(batch_id, winner, last_round.number, to_u96(reward)))
+        core.emit(BatchPublisher(batch_id, winner, last_round.number, to_u96(reward_wei)))
     if last_round is None or last_round.winner is not None:
         _open_round(core, params, batch_hash)
 
 
 def _open_round(core: Execution, params: WorkParams, batch_hash: bytes) -> None:
-    miners = grants.trusted(core)
+    miners = grants.eligible_miners(core)
     last_round = core.state.work_round
     chosen = grants.choose(core, params, miners)
     if last_round is None:
         number = 1
         previous_proof = bytes(core.genesis_id)
         spent_ms = 0
-        base = first_base(params, len(miners))
+        base = initial_base_target(params, len(miners))
     else:
         number = last_round.number + 1
         previous_proof = last_round.proof
         spent_ms = last_round.spent_ms
-        base = int.from_bytes(last_round.base, "big")
+        base = int.from_bytes(last_round.base_target, "big")
         if last_round.number % RETARGET_ROUNDS == 0:
-            base = retargeted(params, base, spent_ms)
+            base = adjusted_base_target(params, base, spent_ms)
             spent_ms = 0
     encoded_base = base.to_bytes(32, "big")
     core.state.work_round = WorkRound(

@@ -13,11 +13,11 @@ from functools import partial
 
 from fastapi import FastAPI
 
-from edgora.adapters.archive_db import ShelfDb
-from edgora.adapters.background import Background
+from edgora.adapters.archive_db import ArchiveDb
+from edgora.adapters.background import BackgroundTasks
 from edgora.adapters.blob_files import DEFAULT_QUOTA, BlobFiles
-from edgora.adapters.journal_db import NodeDb
-from edgora.compute.meter import local_speed
+from edgora.adapters.journal_db import JournalDb
+from edgora.compute.meter import calibrated_speed
 from edgora.crypto.sign import SigningKey
 from edgora.node.api import bulk as bulk_routes
 from edgora.node.api import events, ledger, market, operations, tasks, tx
@@ -25,34 +25,34 @@ from edgora.node.api import work as work_routes
 from edgora.node.api.app import build_app, prepare_schemas
 from edgora.node.api.fast_path import FastPath
 from edgora.node.api.ingress import RateLimits
-from edgora.node.api.uploaders import Uploaders
+from edgora.node.api.uploaders import UploadAuthenticator
 from edgora.node.audit_chain import AuditChains
 from edgora.node.bulk import Bulk
 from edgora.node.content_keys import ContentKeys
 from edgora.node.deliveries import Deliveries
 from edgora.node.development import Faucet
 from edgora.node.directory import Directory
-from edgora.node.duties.absences import Absences
+from edgora.node.duties.absences import AbsenceDuty
 from edgora.node.duties.adverts import Adverts
 from edgora.node.duties.audits import Audits, Draws
 from edgora.node.duties.chain_facts import DEV_CHAINS, ChainFacts
 from edgora.node.duties.cleanup import Cleanup
 from edgora.node.duties.duty import Duty, supervise
-from edgora.node.duties.epochs import Epochs
+from edgora.node.duties.epochs import EpochDuty
 from edgora.node.duties.evidence import EvidenceDuty
-from edgora.node.duties.mining import Mine
-from edgora.node.duties.old_keys import OldKeys
+from edgora.node.duties.mining import MiningDuty
+from edgora.node.duties.old_keys import OldKeyCleanup
 from edgora.node.duties.pacing import Pace, Pacing
 from edgora.node.duties.registration import Registration
-from edgora.node.duties.reward_pool import Pool
+from edgora.node.duties.reward_pool import RewardPool
 from edgora.node.duties.rounds import Rounds
 from edgora.node.duties.runs import Runs
 from edgora.node.duties.settle import Settle
-from edgora.node.exits import MIN_WEI, Exits
-from edgora.node.follower import Follower, Step
+from edgora.node.exits import MIN_DEPOSIT_WEI, ExitRelay
+from edgora.node.follower import AppliedBlock, Follower
 from edgora.node.gateway import Gateway
 from edgora.node.health import Health
-from edgora.node.load_shedding import Load
+from edgora.node.load_shedding import LoadShedder
 from edgora.node.member import Member
 from edgora.node.outbox import Outbox, lane_of
 from edgora.node.peer_answers import PeerAnswers
@@ -80,7 +80,7 @@ from edgora.wire.genesis import Genesis, work_params
 from edgora.wire.key_document import ServerMetadata
 from edgora.wire.ledger import Kind
 
-__all__ = ["ApiNode", "MakeTaskRunner", "MoreDuties", "Ports", "no_extra_duties"]
+__all__ = ["ApiNode", "MoreDuties", "Ports", "TaskRunnerFactory", "no_extra_duties"]
 
 _log = logging.getLogger("edgora.node")
 RECONNECT_S = 0.2
@@ -88,7 +88,7 @@ RECONNECT_S = 0.2
 _STARTUP_CHUNK_BLOCKS = 256
 """The number of blocks that `ApiNode.start` applies before it yields to the event loop."""
 MoreDuties = Callable[[Member], Sequence[Duty]]
-MakeTaskRunner = Callable[[Genesis, ContentKeys, Runner], TaskRunner]
+TaskRunnerFactory = Callable[[Genesis, ContentKeys, Runner], TaskRunner]
 
 
 def no_extra_duties(_: Member) -> Sequence[Duty]:
@@ -121,8 +121,8 @@ class ApiNode:
         keys: NodeKeys,
         settings: NodeSettings,
         ports: Ports,
-        more: MoreDuties = no_extra_duties,
-        task_runner: MakeTaskRunner = TaskRunner,
+        extra_duties: MoreDuties = no_extra_duties,
+        make_task_runner: TaskRunnerFactory = TaskRunner,
     ) -> None:
         """`extra_duties` and `make_task_runner` are the hooks through which a node is made to lie (`node.lies`).
 
@@ -137,20 +137,20 @@ class ApiNode:
         self._ports = ports
         self._data_dir = settings.data_dir
         settings.data_dir.mkdir(parents=True, exist_ok=True)
-        self._journal = NodeDb(settings.data_dir / "journal.sqlite")
+        self._journal = JournalDb(settings.data_dir / "journal.sqlite")
         self._blobs = BlobFiles(settings.data_dir)
         self._metrics = NodeMetrics()
         trace_settings = TraceSettings(settings.trace, settings.trace_endpoint, settings.trace_file)
         self._span_exporter = open_tracing("node", str(index), trace_settings)
         self._ledger_spans = LedgerSpans(self._span_exporter, index, clock.now_ms)
         self._task_log = TaskLog(index, clock.now_ms)
-        self._shedder = Load(clock_s, index)
+        self._shedder = LoadShedder(clock_s, index)
 
         # ---- the ledger, and this server's place in it
 
-        self.follower = follower = Follower(genesis, ports.store, ShelfDb(settings.data_dir / "archive.sqlite"))
+        self.follower = follower = Follower(genesis, ports.store, ArchiveDb(settings.data_dir / "archive.sqlite"))
         self._outbox = _create_outbox(keys.signer, genesis, follower, ports.consensus)
-        member = Member(genesis, index, clock, follower, self._outbox, self._ledger_spans, self._metrics.work)
+        member = Member(genesis, index, clock, follower, self._outbox, self._ledger_spans, self._metrics.observe_work)
         documents = keys.documents(settings.network_url, settings.public_url)
         newest_hash = documents[0].hash
         _check_documents(documents, member)
@@ -171,7 +171,7 @@ class ApiNode:
 
         # ---- duties
 
-        runner = task_runner(genesis, content_keys, ports.runner)
+        runner = make_task_runner(genesis, content_keys, ports.runner)
         audit_chains = AuditChains(self._journal)
         self._registration = Registration(member, ports.chain, newest_hash, settings.code_hash)
         facts = ChainFacts(member, ports.chain, self._journal, settings.confirmations, settings.contract_block)
@@ -188,7 +188,7 @@ class ApiNode:
         faucet_key = keys.faucet if development else None
 
         def measure_speed() -> int:
-            return settings.measured_speed or local_speed(settings.advert.slots)
+            return settings.measured_speed or calibrated_speed(settings.advert.slots)
 
         self.duties: tuple[Duty, ...] = (
             self._registration,
@@ -199,14 +199,14 @@ class ApiNode:
             Audits(member, bulk, runner),
             facts,
             settle,
-            Absences(member, ports.consensus),
+            AbsenceDuty(member, ports.consensus),
             EvidenceDuty(member, ports.consensus, ports.chain),
-            Epochs(member, ports.chain),
+            EpochDuty(member, ports.chain),
             pacing,
-            OldKeys(member, content_keys, self._blobs, settings.sealing_key_file, newest_hash),
+            OldKeyCleanup(member, content_keys, self._blobs, settings.sealing_key_file, newest_hash),
             Cleanup(member, storage),
             *self._work_duties(member, faucet_key),
-            *more(member),
+            *extra_duties(member),
         )
 
         # ---- REST
@@ -218,8 +218,8 @@ class ApiNode:
         self._health = health = Health(member, ports.consensus, self.duties, lambda: self._runs.running)
         self._streams = EventStreams(follower, limits.streams)
         faucet = None if faucet_key is None else Faucet(ports.chain, faucet_key, limits.faucet_wei, clock_s)
-        min_exit_wei = 0 if development else MIN_WEI  # gas is free on a development chain
-        exits = Exits(ports.chain, member.signer, min_exit_wei, clock_s)
+        min_exit_wei = 0 if development else MIN_DEPOSIT_WEI  # gas is free on a development chain
+        exits = ExitRelay(ports.chain, member.signer, min_exit_wei, clock_s)
         version = importlib.metadata.version("edgora")
         prepare_schemas()
         deliveries = Deliveries(follower, queries, proofs, bulk)
@@ -250,13 +250,13 @@ class ApiNode:
             rate_limits.requests,
             settings.cors_origins,
             fast_path,
-            Uploaders(genesis.ledger_domain(), follower),
+            UploadAuthenticator(genesis.ledger_domain(), follower),
             limits,
             settings.data_dir,
             settings.client_header,
         )
         self.failed: asyncio.Future[None] | None = None
-        self._background = Background()
+        self._background = BackgroundTasks()
 
     def _work_duties(self, member: Member, deployer: SigningKey | None) -> Iterator[Duty]:
         """Yield the duties for work rounds, if the consortium has work rounds.
@@ -266,18 +266,18 @@ class ApiNode:
         params = work_params(member.genesis)
         if params is None:
             return
-        yield Mine(member, self._ports.bus, params)
+        yield MiningDuty(member, self._ports.bus, params)
         pays_rewards = params.fixed_gwei + params.line_gwei != 0
         if deployer is not None and member.index == 0 and pays_rewards:  # one server funds the pool for all
             outbox = _create_outbox(deployer, member.genesis, member.follower, self._ports.consensus)
-            yield Pool(member, self._ports.chain, outbox, params)
+            yield RewardPool(member, self._ports.chain, outbox, params)
 
-    def _observe_block(self, applied: Step) -> None:
+    def _observe_block(self, applied: AppliedBlock) -> None:
         timed_events = [(item.time_ms, item.event) for item in applied.events]
-        self._metrics.block(applied.stored, timed_events)
-        self._ledger_spans.block(timed_events)
-        self._task_log.block(timed_events)
-        self._shedder.block(timed_events)
+        self._metrics.observe_block(applied.stored, timed_events)
+        self._ledger_spans.observe_block(timed_events)
+        self._task_log.observe_block(timed_events)
+        self._shedder.observe_block(timed_events)
 
     async def _metrics_text(self) -> bytes:
         try:
@@ -285,7 +285,7 @@ class ApiNode:
         except Unavailable:
             self._metrics.set_gauges({"consensus_reached": 0})
         else:
-            self._metrics.status(status, running=self._runs.running, streams=self._streams.open)
+            self._metrics.set_status(status, running=self._runs.running, streams=self._streams.open)
         disk = shutil.disk_usage(self._data_dir)
         self._metrics.set_gauges(self._health.gauges() | {"disk_octets": disk.total, "disk_free_octets": disk.free})
         return self._metrics.exposition()
@@ -365,7 +365,9 @@ class ApiNode:
 def _create_outbox(key: SigningKey, genesis: Genesis, follower: Follower, consensus: Consensus) -> Outbox:
     """Create an outbox for `key` that receives the receipts of every block."""
     outbox = Outbox(key, genesis.ledger_domain(), follower, consensus)
-    follower.listen(lambda applied: outbox.executed(applied.stored.block.header.height, applied.stored.receipts))
+    follower.listen(
+        lambda applied: outbox.process_receipts(applied.stored.block.header.height, applied.stored.receipts)
+    )
     return outbox
 
 
@@ -375,8 +377,8 @@ def _check_documents(documents: Sequence[ServerMetadata], member: Member) -> Non
     A joining server passes the check, because it has no certified document until it is registered.
     """
     certified = [server.meta_hash for server in member.genesis.servers if server.id == member.index]
-    if member.own is not None:
-        certified.append(member.own.meta_hash)
+    if member.own_record is not None:
+        certified.append(member.own_record.meta_hash)
     if certified and not any(document.hash in certified for document in documents):
         raise Refused(
             f"the key document of server {member.index} hashes to 0x{documents[0].hash.hex()}, certified is "

@@ -21,17 +21,17 @@ from edgora.adapters.sqlite_store import SqliteReader
 from edgora.adapters.system_clock import SystemClock
 from edgora.compute.sandbox import Sandbox
 from edgora.node import consensus as consensus_process
-from edgora.node.api_node import ApiNode, MakeTaskRunner, MoreDuties, Ports, no_extra_duties
+from edgora.node.api_node import ApiNode, MoreDuties, Ports, TaskRunnerFactory, no_extra_duties
 from edgora.node.consensus_link import SocketConsensus
 from edgora.node.member import Member
 from edgora.node.process import (
-    end_signal,
-    exit_status,
     read_file,
     read_genesis,
     read_sealing_key,
     read_signing_key,
-    retired_keys,
+    retired_key_files,
+    run_main,
+    stop_on_signal,
     wait_until_stopped,
 )
 from edgora.node.records import NodeKeys
@@ -84,16 +84,18 @@ async def run_api(settings: NodeSettings) -> None:
         sealing=read_sealing_key(settings.sealing_key_file, "sealing_key_file"),
         link_spki=read_file(settings.link_key_file, "link_key_file"),
         faucet=None if faucet_file is None else read_signing_key(faucet_file, "deployer_key_file"),
-        retired=tuple(read_sealing_key(path, "sealing_key_file") for path in retired_keys(settings.sealing_key_file)),
+        retired=tuple(
+            read_sealing_key(path, "sealing_key_file") for path in retired_key_files(settings.sealing_key_file)
+        ),
     )
-    stop = end_signal()
+    stop = stop_on_signal()
     store = await _open_store(settings, genesis, stop)
     if store is None:
         return
     async with contextlib.AsyncExitStack() as cleanup:
         cleanup.callback(store.close)
         consensus = await SocketConsensus.open(settings.consensus_socket)
-        chain = RpcChain(settings.chain_rpc, genesis.market_address, most_fee_gwei=settings.chain_most_fee_gwei)
+        chain = RpcChain(settings.chain_rpc, genesis.market_address, max_gas_price_gwei=settings.chain_most_fee_gwei)
         bus = _open_bus(settings)
         for port in (consensus, chain, bus):
             cleanup.push_async_callback(port.close)
@@ -102,13 +104,13 @@ async def run_api(settings: NodeSettings) -> None:
         sandbox = Sandbox(cache_folder=settings.data_dir / "compiled", folder_octets=settings.limits.disk_octets // 10)
         runner: Runner = PoolRunner(sandbox, processes)
         extra_duties: MoreDuties = no_extra_duties
-        task_runner: MakeTaskRunner = TaskRunner
+        task_runner: TaskRunnerFactory = TaskRunner
         clock = SystemClock()
         if settings.lie_file is not None:  # the scenario allows faults
-            from edgora.node.lies import FalseAllocations, FalseSeals, FalsifyingRunner, LieFile, WrongClock
+            from edgora.node.lies import FalseAllocations, FalseSeals, FalsifyingRunner, LieFile, SkewedClock
 
             active_lie = LieFile(settings.lie_file)
-            clock = WrongClock(settings.lie_file)
+            clock = SkewedClock(settings.lie_file)
 
             def false_duties(member: Member) -> tuple[FalseAllocations]:
                 return (FalseAllocations(member, active_lie),)
@@ -161,7 +163,7 @@ def main(arguments: list[str] | None = None) -> int:
         configure(settings.log_level)
         await run_api(settings)
 
-    return exit_status(serve)
+    return run_main(serve)
 
 
 no_more = no_extra_duties  # backward compatibility

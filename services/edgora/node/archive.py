@@ -28,7 +28,7 @@ from edgora.node.archive_records import (
     WorkRoundRecord,
 )
 from edgora.node.records_by_key import RecordsByKey
-from edgora.ports.archive_store import Room, Shelf
+from edgora.ports.archive_store import ArchiveStore, RecordKind
 from edgora.ports.store import StoredBlock, StoredEvent
 from edgora.wire import market_events as events
 from edgora.wire.codec import decode, from_u96
@@ -48,7 +48,7 @@ from edgora.wire.market import (
 )
 
 __all__ = [
-    "BATCHES",
+    "CACHED_RECORDS",
     "Archive",
     "ArchivedEvent",
     "BatchRecord",
@@ -61,7 +61,7 @@ __all__ = [
 
 CACHED_TASKS = 4_096
 """The number of task records cached in memory."""
-BATCHES = 256
+CACHED_RECORDS = 256
 """The number of records cached in memory for each of batches, rounds and work rounds."""
 KEPT_ROUNDS = 4_096
 """The number of recent rounds kept on disk. Older rounds are deleted."""
@@ -98,21 +98,21 @@ _EMPTY_SUMMARY = _Summary(height=0, last_event=0, tasks_opened=0, earned={}, evi
 class Archive:
     """Builds the records from blocks and their events. It never reads a clock."""
 
-    def __init__(self, shelf: Shelf) -> None:
-        self._store = shelf
+    def __init__(self, store: ArchiveStore) -> None:
+        self._store = store
         self.tasks = RecordsByKey[bytes, TaskRecord](
-            shelf, Room.TASKS, TaskRecord, lambda task: task.order, CACHED_TASKS, _labels
+            store, RecordKind.TASKS, TaskRecord, lambda task: task.order, CACHED_TASKS, _labels
         )
         self.rounds = RecordsByKey[int, RoundRecord](
-            shelf, Room.ROUNDS, RoundRecord, lambda record: record.instance.round, BATCHES
+            store, RecordKind.ROUNDS, RoundRecord, lambda record: record.instance.round, CACHED_RECORDS
         )
         self.batches = RecordsByKey[int, BatchRecord](
-            shelf, Room.BATCHES, BatchRecord, lambda batch: batch.frozen.batch_id, BATCHES
+            store, RecordKind.BATCHES, BatchRecord, lambda batch: batch.frozen.batch_id, CACHED_RECORDS
         )
-        self.work = RecordsByKey[int, WorkRoundRecord](
-            shelf, Room.WORK, WorkRoundRecord, lambda record: record.opened.round, BATCHES
+        self.work_rounds = RecordsByKey[int, WorkRoundRecord](
+            store, RecordKind.WORK, WorkRoundRecord, lambda record: record.opened.round, CACHED_RECORDS
         )
-        saved = shelf.summary()
+        saved = store.summary()
         summary = _EMPTY_SUMMARY if saved is None else msgspec.msgpack.decode(saved, type=_Summary)
         self.height, self.last_event, self.opened = summary.height, summary.last_event, summary.tasks_opened
         """The last block that the records cover, the id of the last event, and the number of tasks opened so far."""
@@ -124,7 +124,7 @@ class Archive:
 
     def save(self) -> None:
         """Save all changes. Call this only between blocks."""
-        tables = (self.tasks, self.rounds, self.batches, self.work)
+        tables = (self.tasks, self.rounds, self.batches, self.work_rounds)
         earned = {server: wei.to_bytes(16, "big") for server, wei in self.earned.items()}
         summary = _Summary(self.height, self.last_event, self.opened, earned, list(self.evidence))
         self._store.save(chain.from_iterable(table.changed() for table in tables), msgspec.msgpack.encode(summary))
@@ -147,7 +147,7 @@ class Archive:
             newest = next(self.rounds.newest(), None)
             if newest is not None:
                 newest_round, _ = newest
-                self._store.forget(Room.ROUNDS, newest_round - KEPT_ROUNDS)
+                self._store.delete_below(RecordKind.ROUNDS, newest_round - KEPT_ROUNDS)
 
     def close(self) -> None:
         """Save the records and close their store. Idempotent."""
@@ -243,17 +243,17 @@ class Archive:
             case events.RoundClosed():
                 self._close_round(event, item)
             case events.WorkRoundOpened():
-                previous = self.work.get(event.round - 1)
+                previous = self.work_rounds.get(event.round - 1)
                 proposals = previous.later if previous else []  # they were made during the previous round
-                self.work[event.round] = WorkRoundRecord(event, item.height, item.time_ms, proposals)
-            case events.GrantsProposed() if event.round - 1 in self.work:
-                self.work[event.round - 1].later.append(event)
-            case events.WorkWon() if event.round in self.work:
-                self.work[event.round].won = event
-            case events.WorkOrphaned() if event.round in self.work:
-                self.work[event.round].orphans.append(event.server)
-            case events.BatchPublisher() if event.round in self.work:
-                self.work[event.round].published = event
+                self.work_rounds[event.round] = WorkRoundRecord(event, item.height, item.time_ms, proposals)
+            case events.GrantsProposed() if event.round - 1 in self.work_rounds:
+                self.work_rounds[event.round - 1].later.append(event)
+            case events.WorkWon() if event.round in self.work_rounds:
+                self.work_rounds[event.round].won = event
+            case events.WorkOrphaned() if event.round in self.work_rounds:
+                self.work_rounds[event.round].orphans.append(event.server)
+            case events.BatchPublisher() if event.round in self.work_rounds:
+                self.work_rounds[event.round].published = event
             case events.RewardPaid() | events.SettlerPaid():
                 self.earned[event.server] = self.earned.get(event.server, 0) + from_u96(event.wei)
             case events.BatchFrozen():
@@ -344,7 +344,7 @@ class Archive:
         for task in market.tasks():
             record = self.tasks.get(task.offer_id)
             if record is None:
-                record = self._add_task(task.offer_id, task.offer, task.opened_ms, market.reserve(task.offer))
+                record = self._add_task(task.offer_id, task.offer, task.opened_ms, market.max_task_cost(task.offer))
             elif (record.state, record.executor) == (task.state, task.executor):
                 continue
             record.state, record.executor, record.reason = TaskState(task.state), task.executor, task.reason
@@ -357,8 +357,8 @@ class Archive:
                 record.done_ms = task.result.done_ms
             if record.state in {TaskState.FINAL, TaskState.SETTLED} and task.result is not None:
                 record.amount = price_of(task.offer, task.result.filing.fuel_used)
-                record.shares = market.shares(task)
-                record.auditors = market.auditors_paid(task)
+                record.shares = market.payment_shares(task)
+                record.auditors = market.auditor_payments(task)
                 record.amount += sum(record.auditors.values())
             if record.state is TaskState.SETTLED:
                 self._credit_earnings(record)
@@ -393,3 +393,6 @@ def _result_filed_event(task: Task) -> events.ResultFiled:
         audit.witness if audit else None,
         audit.draw_by_ms if audit else 0,
     )
+
+
+BATCHES = CACHED_RECORDS  # backward compatibility

@@ -35,14 +35,16 @@ class AuditChains:
         """The first tip of the newest chain. An ADVERT commits to this value."""
         return self._chains[-1].first_tip
 
-    def left(self, tip: bytes) -> int:
+    def draws_left(self, tip: bytes) -> int:
         """Return the number of draws left from `tip`, or 0 if `tip` is on neither chain."""
-        return max(chain.left(tip) for chain in self._chains)
+        return max(chain.draws_left(tip) for chain in self._chains)
+
+    left = draws_left  # backward compatibility
 
     def newest_has(self, tip: bytes) -> bool:
         """Return whether `tip` is on the newest chain. If so, that chain must not be committed a second time."""
         used_up = tip == self._seeds[-1]  # the seed is the last value that a chain reveals
-        return used_up or self._chains[-1].left(tip) > 0
+        return used_up or self._chains[-1].draws_left(tip) > 0
 
     def preimage(self, tip: bytes) -> bytes | None:
         """Return the value that hashes to `tip`, or None if `tip` is on neither chain or its chain is used up."""

@@ -3,13 +3,13 @@
 from collections import OrderedDict
 from typing import TypeVar
 
-__all__ = ["Latest"]
+__all__ = ["BoundedMap"]
 
 K = TypeVar("K")
 V = TypeVar("V")
 
 
-class Latest(OrderedDict[K, V]):
+class BoundedMap(OrderedDict[K, V]):
     """A dictionary with at most `limit` entries. Inserting beyond the limit evicts the oldest entry."""
 
     def __init__(self, limit: int) -> None:

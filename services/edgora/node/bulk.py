@@ -16,8 +16,8 @@ from edgora.node.peers import Peers
 from edgora.node.quota import Owner
 from edgora.node.records import InputRecord, ResultRecord
 from edgora.node.storage import Storage
-from edgora.node.threads import SMALL
-from edgora.ports.blobs import Room
+from edgora.node.threads import MAX_INLINE_OCTETS
+from edgora.ports.blobs import StorageArea
 from edgora.wire.codec import decode, encode
 from edgora.wire.errors import TooMany, Unavailable, WireError
 from edgora.wire.market import HeldPart, Offer
@@ -44,40 +44,40 @@ class Bulk:
         self._fetching: dict[tuple[bytes, bytes], asyncio.Future[tuple[Envelope, int]]] = {}
         """Pending fetches of results, by (offer id, cipher digest). Concurrent requests share one fetch."""
 
-    async def get(self, area: Room, key: bytes) -> bytes | None:
+    async def get(self, area: StorageArea, key: bytes) -> bytes | None:
         """Return a blob from the local store, or None. No other server is asked."""
         blobs = self._storage.blobs
-        octets = blobs.octets(area, key)
+        octets = blobs.size_of(area, key)
         self._storage.touch(area, key)
         if octets is None:
             return None
-        if octets <= SMALL:
+        if octets <= MAX_INLINE_OCTETS:
             return blobs.get(area, key)
         async with self._large_reads:
             return await asyncio.to_thread(blobs.get, area, key)
 
-    async def put(self, area: Room, key: bytes, data: bytes, *, durable: bool = True) -> None:
+    async def put(self, area: StorageArea, key: bytes, data: bytes, *, durable: bool = True) -> None:
         """Store a blob. `durable=False` skips the fsync, for data that other servers also hold."""
         await self._storage.put(area, key, data, durable=durable)
 
-    async def record(self, area: Room, key: bytes, kind: type[T]) -> T | None:
+    async def read_record(self, area: StorageArea, key: bytes, record_type: type[T]) -> T | None:
         """Read and decode a local record. Return None if it is missing or was damaged by a power loss."""
         data = await self.get(area, key)
         try:
-            return None if data is None else decode(data, kind)
+            return None if data is None else decode(data, record_type)
         except WireError:
             return None
 
-    def has(self, area: Room, key: bytes) -> bool:
+    def has(self, area: StorageArea, key: bytes) -> bool:
         """Return whether a blob is stored here. Asking counts as a use, which delays its eviction."""
         self._storage.touch(area, key)
         return self._storage.has(area, key)
 
-    def octets(self, area: Room, key: bytes) -> int | None:
+    def size_of(self, area: StorageArea, key: bytes) -> int | None:
         """Return the size of a blob in bytes, or None if it is not stored here."""
-        return self._storage.blobs.octets(area, key) if self.has(area, key) else None
+        return self._storage.blobs.size_of(area, key) if self.has(area, key) else None
 
-    async def keep(self, area: Room, key: bytes, data: bytes, owner: Owner) -> bool:
+    async def store_upload(self, area: StorageArea, key: bytes, data: bytes, owner: Owner) -> bool:
         """Store an upload unless it is already stored. Return whether it was new."""
         is_new = not self.has(area, key)
         if is_new:
@@ -86,21 +86,21 @@ class Bulk:
             self._storage.claim(area, key, owner)
         return is_new
 
-    async def module(self, digest: bytes, servers: Sequence[int]) -> bytes:
+    async def fetch_module(self, digest: bytes, servers: Sequence[int]) -> bytes:
         """Return a module from the local store, or else from the first of `servers` that has it. Raises Unavailable."""
-        local = await self.get(Room.MODULES, digest)
+        local = await self.get(StorageArea.MODULES, digest)
         if local is not None:
             return local
         wasm = await self._peers.first_of(
             self._other_servers(servers), lambda server: self._peers.module(server, digest)
         )
         with contextlib.suppress(TooMany):
-            await self.put(Room.MODULES, digest, wasm)
+            await self.put(StorageArea.MODULES, digest, wasm)
         return wasm
 
     async def sealed_input(self, offer_id: bytes, offer: Offer, servers: Sequence[int]) -> InputRecord:
         """Return a task's input, sealed to this server. Fetch it from `servers` if necessary. Raises Unavailable."""
-        local = await self.record(Room.INPUTS, offer_id, InputRecord)
+        local = await self.read_record(StorageArea.INPUTS, offer_id, InputRecord)
         if local is not None and local.envelope.cipher_digest == offer.input_digest:
             return local
         envelope, result_key = await self._peers.first_of(
@@ -108,14 +108,14 @@ class Bulk:
         )
         record = InputRecord(offer, envelope, result_key)
         with contextlib.suppress(TooMany):  # the caller has the input; the stored copy only serves other servers
-            await self.put(Room.INPUTS, offer_id, encode(record), durable=False)
+            await self.put(StorageArea.INPUTS, offer_id, encode(record), durable=False)
         return record
 
     async def sealed_result(
         self, offer_id: bytes, code: int, cipher_digest: bytes, servers: Sequence[int]
     ) -> tuple[Envelope, int]:
         """Return a task's sealed result and the id of the server that supplied it. Raises Unavailable."""
-        local = await self.record(Room.RESULTS, offer_id, ResultRecord)
+        local = await self.read_record(StorageArea.RESULTS, offer_id, ResultRecord)
         if local is not None and local.envelope.cipher_digest == cipher_digest:
             return local.envelope, self._member.index
         key = (offer_id, cipher_digest)
@@ -141,33 +141,35 @@ class Bulk:
                 continue
             copy = encode(ResultRecord(offer_id, code, digest, envelope))
             with contextlib.suppress(TooMany):
-                await self.put(Room.RESULTS, offer_id, copy, durable=False)
+                await self.put(StorageArea.RESULTS, offer_id, copy, durable=False)
             return envelope, server
         raise Unavailable(
             "no holder of the result can be reached, or all have cleared it", fix="ask one of the holders itself"
         )
 
-    async def keep_log(self, offer_id: bytes, log: Envelope) -> None:
+    async def store_log(self, offer_id: bytes, log: Envelope) -> None:
         """Store the sealed log of a run if there is space. A full store is not an error: logs are optional."""
         with contextlib.suppress(TooMany):
-            await self.put(Room.LOGS, offer_id, encode(log))
+            await self.put(StorageArea.LOGS, offer_id, encode(log))
 
-    async def log(self, offer_id: bytes) -> Envelope | None:
+    async def read_log(self, offer_id: bytes) -> Envelope | None:
         """Return the sealed log of a run on this server, or None."""
-        return await self.record(Room.LOGS, offer_id, Envelope)
+        return await self.read_record(StorageArea.LOGS, offer_id, Envelope)
 
     def _other_servers(self, servers: Sequence[int]) -> list[int]:
         return [server for server in servers if server != self._member.index]
 
     # ---- copies of a result at other servers
 
-    async def spread(self, result: ResultRecord, on_progress: Callable[[int, int], None]) -> tuple[HeldPart, ...]:
+    async def replicate_result(
+        self, result: ResultRecord, on_progress: Callable[[int, int], None]
+    ) -> tuple[HeldPart, ...]:
         """Store a result locally and replicate it to f+1 other servers. Return their signed confirmations.
 
         At most f servers are faulty, so at least one holder is honest. `on_progress` is called with the number of
         servers that hold the result and the number needed. The method retries until it succeeds or is cancelled.
         """
-        await self.put(Room.RESULTS, result.offer_id, encode(result), durable=False)
+        await self.put(StorageArea.RESULTS, result.offer_id, encode(result), durable=False)
         needed = self._member.market.core.f + 1
         confirmations: dict[int, HeldPart] = {}
         while True:

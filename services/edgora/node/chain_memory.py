@@ -42,53 +42,53 @@ class ChainMemory:
     If it is not, `trouble` says why and `fix` says what to do. Otherwise both are empty.
     """
 
-    def __init__(self, journal: Journal, first_block: int = 0, *, forgives: bool = False) -> None:
+    def __init__(self, journal: Journal, first_block: int = 0, *, tolerates_rollback: bool = False) -> None:
         """`first_block` is the block in which the contract was deployed. No fact is older.
 
         `tolerates_rollback` is set for a development chain, which may lose its last seconds in a crash. A rollback then
         does not set `trouble`.
         """
         self._journal = journal
-        self._tolerates_rollback = forgives
+        self._tolerates_rollback = tolerates_rollback
         self._before_deployment = _BlockRef(max(0, first_block - 1), hash=b"")
         read_entry = journal.get(_READ_KEY) or b""
         fact_entry = journal.get(_FACT_KEY) or b""
         self._last_read = _decode_ref(read_entry) if read_entry else self._before_deployment
         self._last_fact = _decode_ref(fact_entry)
-        self.log = FactLog(journal, self._before_deployment.number, self._last_fact)
+        self.fact_log = FactLog(journal, self._before_deployment.number, self._last_fact)
         self._head_hash = b""
         """The hash of the chain's newest block at the last `check_chain`."""
         self.trouble = ""
         self.fix = ""
-        self.rolled_back_to = 0
+        self.lost_fact_block = 0
         """The number of the newest block with an attested fact, if a rollback has removed that block. Otherwise 0."""
 
     @property
-    def read(self) -> int:
+    def last_read_block(self) -> int:
         """The number of the last block whose facts were read."""
         return self._last_read.number
 
-    async def advance(self, chain: Chain, number: int, facts: Sequence[FoundFact]) -> None:
+    async def mark_read(self, chain: Chain, number: int, facts: Sequence[FoundFact]) -> None:
         """Record that all blocks up to `number` were read, and that the `facts` in them were attested."""
         if facts:
-            self.log.add(facts)
+            self.fact_log.add(facts)
             self._last_fact = await self._remember_block(chain, _FACT_KEY, facts[-1].block_number)
         self._last_read = await self._remember_block(chain, _READ_KEY, number)
 
-    def go_back(self, rollback: Rollback | None) -> None:
+    def rewind(self, rollback: Rollback | None) -> None:
         """Rewind after a rollback was reported to the ledger, so that the replacement blocks are read.
 
         If `rollback` is None, everything since the deployment is read again.
         """
         target = self._before_deployment
         if rollback is not None:
-            self.log.take_back(rollback.lost)
+            self.fact_log.remove_lost(rollback.lost)
             target = _BlockRef(rollback.block_number, rollback.block_hash)
         for key in (_FACT_KEY, _READ_KEY):
             self._store_ref(key, target)
         self._last_read = self._last_fact = target
         self.trouble = self.fix = ""
-        self.rolled_back_to = 0
+        self.lost_fact_block = 0
 
     async def _remember_block(self, chain: Chain, key: str, number: int) -> _BlockRef:
         block = await chain.block(number)
@@ -99,16 +99,16 @@ class ChainMemory:
     def _store_ref(self, key: str, ref: _BlockRef) -> None:
         self._journal.put(key, ref.number.to_bytes(8, "big") + ref.hash)
 
-    async def compare(self, chain: Chain, latest: ChainBlock) -> None:
+    async def check_chain(self, chain: Chain, latest: ChainBlock) -> None:
         """Check that the chain is still the known one, and update `trouble`, `fix` and `lost_fact_block`.
 
         If only blocks after the last attested fact were replaced, rewind `last_read_block` to the block of that fact.
         """
         continues_head = self._head_hash and self._head_hash in {latest.hash, latest.parent}
-        if continues_head and not self.trouble and not self.rolled_back_to:
+        if continues_head and not self.trouble and not self.lost_fact_block:
             self._head_hash = latest.hash
             return
-        self.rolled_back_to = 0
+        self.lost_fact_block = 0
         self.trouble, self.fix = await self._diagnose(chain, latest)
         self._head_hash = latest.hash
         if not self.trouble and not await self._is_on_chain(chain, self._last_read):
@@ -130,14 +130,14 @@ class ChainMemory:
             return "", ""
         number = self._last_fact.number
         if self._tolerates_rollback:
-            self.rolled_back_to = number
+            self.lost_fact_block = number
             return "", ""
         if latest.number < number:
             return (
                 f"the chain ends at block {latest.number}, the ledger knows block {number}: it was rolled back or is catching up",
                 "wait until it has caught up, or restore a newer state of the chain",
             )
-        self.rolled_back_to = number
+        self.lost_fact_block = number
         return (
             f"the chain was rolled back and went on differently: block {number}, which the ledger knows, is another one now",
             "wait until the new blocks are deep enough: then the ledger is told what was lost",

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from edgora.ports.chain import Chain, FoundFact
 from edgora.ports.journal import Journal
 from edgora.wire.codec import decode, encode, from_u96
-from edgora.wire.coins import ether
+from edgora.wire.coins import format_ether
 from edgora.wire.hashing import keccak
 from edgora.wire.market import (
     BatchSettled,
@@ -26,7 +26,7 @@ from edgora.wire.market import (
     ServerRegistered,
 )
 
-__all__ = ["FactLog", "Rollback", "describe_fatal_loss", "opposite"]
+__all__ = ["FactLog", "Rollback", "cancelling_fact", "describe_fatal_loss"]
 
 MAX_FACTS = 256
 """The number of recent facts in the log. A rollback that loses more facts cannot be reported to the ledger."""
@@ -38,7 +38,7 @@ _MISSING_KEY = "chain.missing"
 """The journal key of the lost deposits."""
 
 
-def opposite(lost: ChainFact) -> ChainFact | None:
+def cancelling_fact(lost: ChainFact) -> ChainFact | None:
     """Return the fact that cancels a lost fact on the ledger, or None if the loss harms no other user."""
     inverse: Exited | Deposited | ExitRequested | OfferRefunded
     match lost.fact:
@@ -121,7 +121,7 @@ class FactLog:
             entry = self._journal.get(_ENTRY_KEY.format(index % MAX_FACTS)) or b""
             yield FoundFact(int.from_bytes(entry[:8], "big"), decode(entry[8:], ChainFact))
 
-    async def rollback(self, chain: Chain) -> Rollback | None:
+    async def find_rollback(self, chain: Chain) -> Rollback | None:
         """Return the facts that the chain lost, or None if the rollback reaches back further than this log."""
         lost: list[ChainFact] = []
         for number, fact in self._newest_first():
@@ -134,7 +134,7 @@ class FactLog:
         log_is_complete = self._count <= MAX_FACTS
         return Rollback(lost, self._start_block, block_hash=b"") if log_is_complete else None
 
-    def take_back(self, lost: Sequence[ChainFact]) -> None:
+    def remove_lost(self, lost: Sequence[ChainFact]) -> None:
         """Remove lost facts from the log after their loss was reported to the ledger. Remember the lost deposits."""
         self._count -= len(lost)
         self._journal.put(_COUNT_KEY, self._count.to_bytes(8, "big"))
@@ -145,10 +145,10 @@ class FactLog:
         self._journal.put(_MISSING_KEY, encode(self._lost_deposits))
 
     @property
-    def missing(self) -> str:
+    def lost_deposits_message(self) -> str:
         """A message that lists the lost deposits that have not been made again, or "" if there are none."""
         deposits = [
-            f"{ether(from_u96(lost.fact.wei))} of 0x{lost.fact.ue.hex()}"
+            f"{format_ether(from_u96(lost.fact.wei))} of 0x{lost.fact.ue.hex()}"
             for lost in self._lost_deposits
             if isinstance(lost.fact, Deposited)
         ]

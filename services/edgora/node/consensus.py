@@ -20,14 +20,21 @@ from edgora.ledger.wal import SEGMENT_OCTETS
 from edgora.market.machine import Market
 from edgora.node.consensus_link import ConsensusSocket
 from edgora.node.consensus_node import ConsensusNode, ledger_config
-from edgora.node.process import end_signal, exit_status, read_genesis, read_secret, read_signing_key, wait_until_stopped
+from edgora.node.process import (
+    read_genesis,
+    read_secret,
+    read_signing_key,
+    run_main,
+    stop_on_signal,
+    wait_until_stopped,
+)
 from edgora.ports.transport import Transport
 from edgora.telemetry import logs
 from edgora.wire.application import Application
 from edgora.wire.codec import U16
 from edgora.wire.errors import Refused
 from edgora.wire.genesis import Genesis, LinkEndpoint
-from edgora.wire.text import toml_of
+from edgora.wire.text import parse_toml
 
 __all__ = [
     "ConsensusConfig",
@@ -76,7 +83,7 @@ class ConsensusConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 def read_config(path: Path) -> ConsensusConfig:
     """Read the configuration file and resolve its paths. Raises Refused, naming the invalid setting."""
     try:
-        config = msgspec.convert(toml_of(path.read_bytes(), str(path), "config"), type=ConsensusConfig)
+        config = msgspec.convert(parse_toml(path.read_bytes(), str(path), "config"), type=ConsensusConfig)
     except OSError as error:
         raise Refused(f"{path} cannot be read: {error.strerror}", field="config") from None
     except msgspec.ValidationError as error:
@@ -89,8 +96,8 @@ def read_config(path: Path) -> ConsensusConfig:
 def _parse_bind(text: str) -> LinkEndpoint | None:
     """Parse the setting `bind`. The parser requires a host, so ":port" gets the placeholder "*" while it is parsed."""
     if text.startswith(":"):
-        return msgspec.structs.replace(LinkEndpoint.of(f"*{text}", "bind"), host="")
-    return LinkEndpoint.of(text, "bind") if text else None
+        return msgspec.structs.replace(LinkEndpoint.parse(f"*{text}", "bind"), host="")
+    return LinkEndpoint.parse(text, "bind") if text else None
 
 
 async def run(
@@ -111,10 +118,10 @@ async def run(
     clock = SystemClock()
     lie_file = Path(config.lie_file)
     if config.lie_file:
-        from edgora.node.lies import EquivocatingLinks, LieFile, WrongClock
+        from edgora.node.lies import EquivocatingLinks, LieFile, SkewedClock
 
-        clock = WrongClock(lie_file)
-    endpoints = [LinkEndpoint.of(text, "endpoints") for text in config.endpoints]
+        clock = SkewedClock(lie_file)
+    endpoints = [LinkEndpoint.parse(text, "endpoints") for text in config.endpoints]
     identity = Identity(genesis, config.index, signing_key, link_key)
     links: Transport = tls_links(identity, endpoints, clock, _parse_bind(config.bind))
     if config.lie_file:
@@ -130,7 +137,7 @@ async def run(
         segment_octets=config.segment_octets,
         check_threads=config.check_threads,
     )
-    stop = end_signal()
+    stop = stop_on_signal()
     async with contextlib.AsyncExitStack() as cleanup:
         cleanup.push_async_callback(node.stop)
         try:
@@ -160,7 +167,7 @@ def main(
         logs.configure(config.log_level)
         await run(config, make_application)
 
-    return exit_status(serve)
+    return run_main(serve)
 
 
 if __name__ == "__main__":

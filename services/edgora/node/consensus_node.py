@@ -17,7 +17,7 @@ from typing import Any
 
 from edgora.adapters.links import Identity
 from edgora.adapters.sqlite_store import SqliteStore
-from edgora.adapters.wal_files import DataDirectory, WalFiles, begin_log, has_begun, write_file
+from edgora.adapters.wal_files import DataDirectory, WalFiles, is_log_complete, mark_log_complete, write_file
 from edgora.crypto.links import LinkKey
 from edgora.crypto.sign import SigningKey
 from edgora.ledger.config import LedgerConfig, genesis_header, params_of
@@ -126,7 +126,7 @@ class ConsensusNode:
             self.store = SqliteStore(self._data_dir / "blocks.sqlite", self._genesis.id)
             stack.callback(self.store.close)
             snapshot = self.store.newest_snapshot()
-            log_begun = has_begun(self._data_dir)  # whether `_record_voting_status` has allowed it to vote
+            log_begun = is_log_complete(self._data_dir)  # whether `_record_voting_status` has allowed it to vote
             required_log_missing = self._require_log and not log_begun
             if not log.records and (required_log_missing or snapshot is not None or self.store.height() > 0):
                 raise Broken(
@@ -157,7 +157,7 @@ class ConsensusNode:
     def _record_voting_status(self, voting_status: VotingStatus) -> None:
         """Record on disk that this validator may vote from now on, or log an error if it has lost its log."""
         if voting_status is VotingStatus.VOTES:
-            begin_log(self._data_dir)
+            mark_log_complete(self._data_dir)
         else:
             _log.error(
                 "validator %d has voted before, and its log is not in %s: it only observes from now on. Restore its newest "

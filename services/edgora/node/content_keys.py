@@ -8,8 +8,8 @@ import asyncio
 from collections.abc import Sequence
 
 from edgora.crypto.keys import SealingKey
-from edgora.crypto.seal import ContentKey, content_key, wrapped_for
-from edgora.node.bounded_map import Latest
+from edgora.crypto.seal import ContentKey, resolve_content_key, wrapped_key_for
+from edgora.node.bounded_map import BoundedMap
 from edgora.node.records import InputRecord
 
 __all__ = ["ContentKeys"]
@@ -21,14 +21,14 @@ CACHED_KEYS = 4_096
 class ContentKeys:
     """This server's RSA keys, and a cache of the content keys that they unwrapped."""
 
-    def __init__(self, own: SealingKey, retired: Sequence[SealingKey] = ()) -> None:
+    def __init__(self, current: SealingKey, retired: Sequence[SealingKey] = ()) -> None:
         """`retired` are the sealing keys that `current` replaced."""
-        self.own = own
+        self.current = current
         self.retired: dict[bytes, SealingKey] = {key.public.digest: key for key in retired}
         """The retired keys, by the digest of their public key."""
-        self.used = set[bytes]()
+        self.used_retired = set[bytes]()
         """The digests of the retired keys that were used since the `OldKeys` duty last cleared this set."""
-        self._unwrapped = Latest[bytes, bytes | None](CACHED_KEYS)
+        self._unwrapped = BoundedMap[bytes, bytes | None](CACHED_KEYS)
         """Content keys by their wrapped form. None if unwrapping failed."""
 
     async def unwrap(self, record: InputRecord) -> ContentKey:
@@ -37,9 +37,9 @@ class ContentKeys:
             (recipient.key for recipient in record.envelope.recipients if recipient.key in self.retired), None
         )
         if retired_digest is not None:
-            self.used.add(retired_digest)
-        key = self.own if retired_digest is None else self.retired[retired_digest]
-        wrapped = wrapped_for(record.envelope, key.public)
+            self.used_retired.add(retired_digest)
+        key = self.current if retired_digest is None else self.retired[retired_digest]
+        wrapped = wrapped_key_for(record.envelope, key.public)
         if wrapped not in self._unwrapped:
             self._unwrapped[wrapped] = await asyncio.to_thread(key.unwrap, wrapped)
-        return content_key(record.envelope, self._unwrapped[wrapped], record.offer.key_commit)
+        return resolve_content_key(record.envelope, self._unwrapped[wrapped], record.offer.key_commit)

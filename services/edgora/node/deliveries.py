@@ -5,10 +5,10 @@ import contextlib
 
 from edgora.node import resources
 from edgora.node.archive import TaskRecord
-from edgora.node.bounded_map import Latest
+from edgora.node.bounded_map import BoundedMap
 from edgora.node.bulk import Bulk
-from edgora.node.follower import Follower, Step
-from edgora.node.member import within
+from edgora.node.follower import AppliedBlock, Follower
+from edgora.node.member import wait_at_most
 from edgora.node.proofs import Proofs
 from edgora.node.queries import Queries
 from edgora.wire import rest
@@ -18,7 +18,7 @@ from edgora.wire.market_events import ResultFiled, TaskEnded
 
 __all__ = ["Deliveries"]
 
-NOT_SERVED = frozenset((TaskState.LATE, TaskState.DISPUTED))
+WITHHELD_STATES = frozenset((TaskState.LATE, TaskState.DISPUTED))
 """The states in which the UE pays nothing for a result, and so does not get it."""
 MAX_AWAITED = 16_384
 """The maximum number of tasks with a wake-up event. A request whose event is evicted wakes after POLL_S."""
@@ -33,10 +33,10 @@ class Deliveries:
 
     def __init__(self, follower: Follower, queries: Queries, proofs: Proofs, bulk: Bulk) -> None:
         self._follower, self._queries, self._proofs, self._bulk = follower, queries, proofs, bulk
-        self._wakeups = Latest[bytes, asyncio.Event](MAX_AWAITED)
+        self._wakeups = BoundedMap[bytes, asyncio.Event](MAX_AWAITED)
         follower.listen(self._on_block)
 
-    async def result(self, record: TaskRecord) -> rest.SealedResult:
+    async def sealed_result(self, record: TaskRecord) -> rest.SealedResult:
         """Return the sealed result of a task.
 
         Raises Conflict if the result is withheld (WITHHELD_STATES), NotFound if there is no result, and Unavailable if no
@@ -44,7 +44,7 @@ class Deliveries:
         """
         filed = record.result
         state = record.cause or self._queries.state(record)  # for a refunded task, the state that ended it
-        if state in NOT_SERVED:
+        if state in WITHHELD_STATES:
             raise Conflict(
                 f"the task is {state.name}: its result is not served",
                 field="id",
@@ -55,7 +55,7 @@ class Deliveries:
             raise NotFound(f"there is no result: {why}", field="id", fix="wait for the ResultFiled event of the task")
         servers = [*filed.holders, filed.executor]
         envelope, server = await self._bulk.sealed_result(record.offer_id, filed.code, filed.cipher_digest, servers)
-        return resources.like(
+        return resources.build(
             rest.SealedResult,
             filed,
             task=record.offer_id,
@@ -64,7 +64,7 @@ class Deliveries:
             server=server,
         )
 
-    async def of_task(self, offer_id: bytes, timeout_ms: int) -> rest.TaskDelivery:
+    async def wait_for_delivery(self, offer_id: bytes, timeout_ms: int) -> rest.TaskDelivery:
         """Return a task with its proofs and, if available, its result.
 
         Waits until the result is certified, the task ends without a result, or the timeout expires.
@@ -75,7 +75,7 @@ class Deliveries:
             async with asyncio.timeout(timeout_ms / 1000):
                 while not self._is_certified(record) and not self._ended_without_result(record):
                     if record.result:
-                        await self._follower.moved()  # filed already; a later block certifies it
+                        await self._follower.wait_for_block()  # filed already; a later block certifies it
                     else:
                         await self._wait_for_change(offer_id)
                     record = archive.task(offer_id)
@@ -83,7 +83,7 @@ class Deliveries:
         result = None
         if any(proof.name == "RESULT_HASH" for proof in proofs.items):
             with contextlib.suppress(Conflict, NotFound, Unavailable):  # the client asks another node
-                result = await self.result(record)
+                result = await self.sealed_result(record)
         return rest.TaskDelivery(task=self._queries.task(record), proofs=proofs, result=result)
 
     async def _wait_for_change(self, offer_id: bytes) -> None:
@@ -91,9 +91,9 @@ class Deliveries:
 
         The timeout is needed because a state transfer can change the task without an event.
         """
-        await within(POLL_S, self._wakeups.setdefault(offer_id, asyncio.Event()).wait())
+        await wait_at_most(POLL_S, self._wakeups.setdefault(offer_id, asyncio.Event()).wait())
 
-    def _on_block(self, applied: Step) -> None:
+    def _on_block(self, applied: AppliedBlock) -> None:
         if self._wakeups:
             for item in applied.events:
                 if isinstance(item.event, (ResultFiled, TaskEnded)) and item.event.offer_id in self._wakeups:
@@ -109,4 +109,4 @@ class Deliveries:
     def _is_certified(self, record: TaskRecord) -> bool:
         """Return whether the transaction that filed the task's result is certified."""
         is_filed = record.result_tx is not None and self._queries.state(record) not in _UNFILED
-        return is_filed and record.filed_height <= self._follower.certified
+        return is_filed and record.filed_height <= self._follower.certified_height

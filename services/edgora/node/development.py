@@ -3,8 +3,8 @@
 from collections.abc import Callable
 
 from edgora.crypto.sign import SigningKey
-from edgora.node.bounded_map import Latest
-from edgora.node.rate_limits import Buckets
+from edgora.node.bounded_map import BoundedMap
+from edgora.node.rate_limits import TokenBuckets
 from edgora.node.resources import hex_of, unhex
 from edgora.ports.chain import Chain
 from edgora.wire import rest
@@ -28,7 +28,7 @@ class Faucet:
     def __init__(self, chain: Chain, key: SigningKey, most_wei: int, clock_s: Callable[[], float]) -> None:
         """`most_wei` is the maximum amount per call."""
         self._chain, self._key, self._max_wei = chain, key, most_wei
-        self._rate_limit = Buckets(FAUCET_CALLS_PER_S, FAUCET_BURST, clock_s, "faucet calls")
+        self._rate_limit = TokenBuckets(FAUCET_CALLS_PER_S, FAUCET_BURST, clock_s, "faucet calls")
 
     async def give(self, order: rest.FaucetOrder) -> rest.FaucetReceipt:
         """Make a deposit for an address, and return once the transaction is mined."""
@@ -47,8 +47,8 @@ class Positions:
     """
 
     def __init__(self) -> None:
-        self._positions = Latest[str, rest.Position](MAX_POSITIONS)
-        self._parts = Latest[str, rest.PaperPart](MAX_PARTS)
+        self._positions = BoundedMap[str, rest.Position](MAX_POSITIONS)
+        self._parts = BoundedMap[str, rest.PaperPart](MAX_PARTS)
 
     def update(self, report: rest.PositionReport) -> rest.PositionList:
         for position in report.items:

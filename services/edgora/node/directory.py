@@ -8,7 +8,7 @@ import asyncio
 import logging
 from collections.abc import Sequence
 
-from edgora.crypto.keys import SealingPublicKey, public_key
+from edgora.crypto.keys import SealingPublicKey, parse_public_key
 from edgora.node.follower import Follower
 from edgora.node.peers import Peers
 from edgora.wire.codec import decode
@@ -27,7 +27,7 @@ class Directory:
 
     def __init__(
         self,
-        own: int,
+        own_id: int,
         documents: Sequence[ServerMetadata],
         position_mm: tuple[int, int] | None,
         follower: Follower,
@@ -35,9 +35,9 @@ class Directory:
     ) -> None:
         """`documents` are this server's key documents, newest first."""
         self._follower, self._peers = follower, peers
-        self._own_id = own
-        self._documents: dict[int, Sequence[ServerMetadata]] = {own: documents}
-        self._positions: dict[int, tuple[int, int] | None] = {own: position_mm}
+        self._own_id = own_id
+        self._documents: dict[int, Sequence[ServerMetadata]] = {own_id: documents}
+        self._positions: dict[int, tuple[int, int] | None] = {own_id: position_mm}
         self._fetching: set[int] = set()
         """The servers to which `run` has a pending request."""
 
@@ -48,7 +48,7 @@ class Directory:
             return None
         return next((doc for doc in self._documents.get(server, ()) if doc.hash == record.meta_hash), None)
 
-    def own(self) -> ServerMetadata:
+    def own_document(self) -> ServerMetadata:
         """Return this server's certified document, or its newest document if none is certified."""
         return self.get(self._own_id) or self._documents[self._own_id][0]
 
@@ -59,7 +59,7 @@ class Directory:
         """Return a server's RSA key, fetching its document if necessary. Raises Unavailable."""
         document = self.get(server) or await self._fetch(server)
         try:
-            return public_key(document.rsa_spki)
+            return parse_public_key(document.rsa_spki)
         except EdgoraError as error:
             raise Unavailable(f"server {server} certifies a key that is not usable: {error.detail}") from None
 

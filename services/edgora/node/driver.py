@@ -212,7 +212,7 @@ class Driver:
             else:
                 await asyncio.shield(self._height_changed)
 
-    def quiet_ms(self) -> int:
+    def ms_since_block(self) -> int:
         """Return the time since this node last stored a block."""
         return max(0, self._clock.now_ms() - self._last_stored_ms)
 
@@ -224,7 +224,7 @@ class Driver:
     async def _run(self) -> None:
         while True:
             await self._inbox.ready()
-            await self._writer.wait_for_room()
+            await self._writer.wait_for_space()
             events, budget = self._take_inputs(_TURN_INPUTS)
             while events:
                 for position, event in enumerate(events, 1):
@@ -258,7 +258,7 @@ class Driver:
         if effects.voting_status is not None:
             self._on_voting_status(effects.voting_status)
         for member in effects.members:
-            self._transport.admit(member)
+            self._transport.add_peer(member)
         self._record_history(effects)
         if effects.send or effects.executed or effects.answers or effects.snapshot or effects.compacted:
             self._held.append(_HeldEffects(effects, first_record))

@@ -122,7 +122,7 @@ class StoreWriter:
         if len(self._jobs) > _MAX_BACKLOG:
             self._below_backlog.clear()
 
-    async def wait_for_room(self) -> None:
+    async def wait_for_space(self) -> None:
         """Wait until the backlog is small enough for the replica to continue."""
         await self._below_backlog.wait()
 
@@ -153,7 +153,7 @@ class StoreWriter:
                 return
             self._last_sync.result()  # raises the error of the previous sync, if any
         self._jobs_since_sync = 0
-        self._last_sync = asyncio.get_running_loop().run_in_executor(self._thread, self._store.write_out)
+        self._last_sync = asyncio.get_running_loop().run_in_executor(self._thread, self._store.sync_to_disk)
 
     def _perform(self, jobs: Sequence[StoreJob]) -> None:
         """Perform the jobs, with one database transaction per block."""

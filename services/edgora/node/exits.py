@@ -7,15 +7,15 @@ The user signs the exit. This node sends the chain transaction and pays the gas.
 from collections.abc import Callable
 
 from edgora.crypto.sign import SigningKey
-from edgora.node.rate_limits import Buckets
+from edgora.node.rate_limits import TokenBuckets
 from edgora.node.resources import unhex
 from edgora.ports.chain import Chain
 from edgora.wire import rest
 from edgora.wire.errors import Conflict, Refused, RuleRefused
 
-__all__ = ["MIN_WEI", "Exits"]
+__all__ = ["MIN_DEPOSIT_WEI", "ExitRelay"]
 
-MIN_WEI = 10**15
+MIN_DEPOSIT_WEI = 10**15
 """The smallest deposit whose exit the node relays. A smaller one is not worth the 70,000 gas that the exit costs.
 
 Development chains have no minimum, because their gas is free.
@@ -26,10 +26,10 @@ EXIT_BURST = 16
 """The burst size of that rate limit."""
 
 
-class Exits:
+class ExitRelay:
     def __init__(self, chain: Chain, key: SigningKey, min_wei: int, clock_s: Callable[[], float]) -> None:
         self._chain, self._key, self._min_wei = chain, key, min_wei
-        self._rate_limit = Buckets(EXITS_PER_S, EXIT_BURST, clock_s, "exits")
+        self._rate_limit = TokenBuckets(EXITS_PER_S, EXIT_BURST, clock_s, "exits")
 
     async def status(self, address: str) -> rest.Exit:
         """Return the deposit and exit status of an address on the chain."""
@@ -43,7 +43,7 @@ class Exits:
             chain_time_s=latest.time_s,
         )
 
-    async def relay(self, address: str, order: rest.ExitOrder | rest.MoveOrder) -> rest.Exit:
+    async def announce(self, address: str, order: rest.ExitOrder | rest.MoveOrder) -> rest.Exit:
         """Announce a signed exit or move on the chain. Do nothing if an exit is already pending."""
         status = await self._checked_status(address)
         if status.exit_at_s is None:
@@ -65,7 +65,7 @@ class Exits:
                 raise
         return await self.status(address)
 
-    async def finish(self, address: str) -> rest.Exit:
+    async def pay_out(self, address: str) -> rest.Exit:
         """Pay out an exit whose delay has passed: to the user's address or, for a move, to the target region."""
         status = await self._checked_status(address)
         if status.exit_at_s is None:

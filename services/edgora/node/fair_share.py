@@ -9,12 +9,12 @@ from contextlib import contextmanager
 
 from edgora.wire.errors import TooMany
 
-__all__ = ["Shares"]
+__all__ = ["FairShare"]
 
 RETRY_AFTER_S = 5
 
 
-class Shares:
+class FairShare:
     """Tracks how much of `capacity` each client holds.
 
     The caller identifies a client by its authenticated account (bytes) or its network address (str).
@@ -24,35 +24,35 @@ class Shares:
         """`name` describes the resource in error messages."""
         self._capacity, self._name = capacity, name
         self._held_by_client: dict[str | bytes, int] = {}
-        self.held = 0
+        self.in_use = 0
         """The total that all clients hold."""
 
-    def take(self, client: str | bytes, count: int = 1) -> None:
+    def acquire(self, client: str | bytes, count: int = 1) -> None:
         """Reserve `count` units. Raises TooMany if the client's new total would exceed what is free now."""
         if not count:
             return
         client_total = self._held_by_client.get(client, 0)
-        if client_total + count > self._capacity - self.held:
+        if client_total + count > self._capacity - self.in_use:
             raise TooMany(
-                f"{self.held} of {self._capacity} {self._name} are in use here, {client_total} of them by you",
+                f"{self.in_use} of {self._capacity} {self._name} are in use here, {client_total} of them by you",
                 retry_after_s=RETRY_AFTER_S,
                 fix=f"wait {RETRY_AFTER_S} s and send the identical request again, or use another node",
             )
         self._held_by_client[client] = client_total + count
-        self.held += count
+        self.in_use += count
 
-    def give_back(self, client: str | bytes, count: int = 1) -> None:
+    def release(self, client: str | bytes, count: int = 1) -> None:
         """Release units that `acquire` reserved."""
         remaining = self._held_by_client.pop(client, 0) - count
-        self.held -= count
+        self.in_use -= count
         if remaining:
             self._held_by_client[client] = remaining
 
     @contextmanager
     def hold(self, client: str | bytes, count: int = 1) -> Iterator[None]:
         """Reserve `count` units for the duration of the `with` block. Raises TooMany."""
-        self.take(client, count)
+        self.acquire(client, count)
         try:
             yield
         finally:
-            self.give_back(client, count)
+            self.release(client, count)

@@ -21,17 +21,17 @@ from itertools import chain, groupby
 from typing import NamedTuple, cast
 
 from edgora.ledger.config import params_of
-from edgora.ledger.mirror import FollowingExecutor
+from edgora.ledger.mirror import MirrorExecutor
 from edgora.ledger.state_tree import FrozenState
 from edgora.market.machine import Market
 from edgora.market.records import Server
 from edgora.node.archive import Archive, ArchivedEvent, decode_event
-from edgora.node.bounded_map import Latest
+from edgora.node.bounded_map import BoundedMap
 from edgora.node.recent_blocks import RecentBlocks
-from edgora.ports.archive_store import Shelf
+from edgora.ports.archive_store import ArchiveStore
 from edgora.ports.consensus import Consensus
 from edgora.ports.store import EVENTS_PER_BLOCK, BlockReader, StoredBlock, StoredEvent
-from edgora.wire.application import LEDGER_KEYS, Outcome
+from edgora.wire.application import LEDGER_KEY_PREFIX, Outcome
 from edgora.wire.codes import NOT_EXECUTED
 from edgora.wire.errors import Broken, Unavailable, Unknown
 from edgora.wire.genesis import Genesis
@@ -40,7 +40,7 @@ from edgora.wire.market_events import BatchCertified, BatchFrozen, Event, Result
 from edgora.wire.members import Handover
 from edgora.wire.settlement import payload_hash
 
-__all__ = ["COMPARE_EVERY", "CertifiedState", "Follower", "Step"]
+__all__ = ["COMPARE_EVERY", "AppliedBlock", "CertifiedState", "Follower"]
 
 _log = logging.getLogger("edgora.follower")
 EVENTS_PER_READ = 1_024
@@ -52,14 +52,14 @@ COMPARE_EVERY = 32
 """The state root is computed and compared with the stored root every this many blocks, and on each certified read."""
 
 
-class Step(NamedTuple):
+class AppliedBlock(NamedTuple):
     """A block that the follower has just applied."""
 
     stored: StoredBlock
     events: Sequence[ArchivedEvent]
 
 
-Signed = tuple[tuple[Header, ...], Certificate]
+SignedHeaders = tuple[tuple[Header, ...], Certificate]
 """Consecutive headers, and the commit certificate of the last one."""
 
 
@@ -75,23 +75,23 @@ class CertifiedState(NamedTuple):
 class Follower:
     """State, archive and receipts of one node's API half."""
 
-    def __init__(self, genesis: Genesis, store: BlockReader, shelf: Shelf) -> None:
+    def __init__(self, genesis: Genesis, store: BlockReader, archive_store: ArchiveStore) -> None:
         self._genesis, self.store = genesis, RecentBlocks(store)
         self.market = Market.from_genesis(genesis)
         self._params = params_of(genesis.consensus)
-        self.executor = FollowingExecutor(self.market, genesis.addresses, self._params, genesis.version)
-        self.archive = Archive(shelf)
+        self.executor = MirrorExecutor(self.market, genesis.addresses, self._params, genesis.version)
+        self.archive = Archive(archive_store)
         self.header_time_ms = genesis.time_ms
         self.state_root: bytes = self.executor.state_root
         """The state root after the last applied block, as the consensus half stored it."""
         self.restored = 0
         """The number of restarts from a snapshot after a state transfer."""
-        self._listeners: list[Callable[[Step], None]] = []
+        self._listeners: list[Callable[[AppliedBlock], None]] = []
         self._receipt_waiters: dict[bytes, list[asyncio.Future[Receipt]]] = {}
-        self._kept_states = Latest[int, FrozenState](KEPT_STATES)
+        self._kept_states = BoundedMap[int, FrozenState](KEPT_STATES)
         self._height_changed = asyncio.Event()
         self._wakeups: dict[type[Event], list[tuple[Callable[[Event], bool], asyncio.Event]]] = {}
-        self.certified = 0
+        self.certified_height = 0
         """The height up to which execution results are covered by a header that a quorum has signed."""
         self._restore_snapshot()
 
@@ -103,7 +103,7 @@ class Follower:
     def next_seq(self, sender: bytes, lane: int) -> int:
         return self.executor.next_seq((sender, lane))
 
-    def advise(self, tx: OrderedTx, now_ms: int) -> Outcome:
+    def predict(self, tx: OrderedTx, now_ms: int) -> Outcome:
         """Predict the outcome of executing `tx` now.
 
         The caller supplies `now_ms`, because ledger time does not advance while the ledger is idle.
@@ -115,6 +115,8 @@ class Follower:
             return self.market.precheck(tx)
         finally:
             core.now_ms = ledger_ms
+
+    advise = predict  # backward compatibility
 
     def lanes_of(self, sender: bytes) -> list[tuple[int, int]]:
         """Return (lane, next sequence number) for each lane of a sender."""
@@ -130,10 +132,10 @@ class Follower:
         advert = server.advert
         return self.market.is_live(server) and advert is not None and advert.until_ms > now_ms
 
-    def listen(self, listener: Callable[[Step], None]) -> None:
+    def listen(self, listener: Callable[[AppliedBlock], None]) -> None:
         self._listeners.append(listener)
 
-    def alarm(self, *kinds: type[Event], concerns: Callable[[Event], bool] = lambda _: True) -> asyncio.Event:
+    def wakeup_on(self, *kinds: type[Event], concerns: Callable[[Event], bool] = lambda _: True) -> asyncio.Event:
         """Return an asyncio event that is set by each matching ledger event, and by each state transfer.
 
         A ledger event matches if its type is one of `kinds` and `concerns` returns True. The caller clears the result.
@@ -151,10 +153,10 @@ class Follower:
             return
         height = snapshot.header.height
         self.market = Market.from_genesis(self._genesis)
-        self.executor = FollowingExecutor(self.market, self._genesis.addresses, self._params, self._genesis.version)
+        self.executor = MirrorExecutor(self.market, self._genesis.addresses, self._params, self._genesis.version)
         self.executor.restore(snapshot.header, dict(snapshot.state), snapshot.state_root)
-        self.market.core.version = self.executor.upgrades.version(height + 1)  # duties read it before the next block
-        self.header_time_ms, self.certified = snapshot.header.time_ms, snapshot.header.exec_height
+        self.market.core.version = self.executor.upgrades.version_at(height + 1)  # duties read it before the next block
+        self.header_time_ms, self.certified_height = snapshot.header.time_ms, snapshot.header.exec_height
         if self.archive.height < height:
             self._archive_stored_events(height)
             self.archive.adopt(self.market)
@@ -199,7 +201,7 @@ class Follower:
         self.header_time_ms, self.state_root = header.time_ms, stored.state_root
         self.store.remember(stored)
         if stored.certificate is not None:
-            self.certified = header.exec_height
+            self.certified_height = header.exec_height
         first_id = header.height * EVENTS_PER_BLOCK
         events = [
             ArchivedEvent(first_id + index, header.height, header.time_ms, event)
@@ -217,7 +219,7 @@ class Follower:
         if header.height % COMPARE_EVERY == 0:
             with suppress(Unavailable):
                 self.certified_state()  # called only because it compares the state roots
-        applied = Step(stored, events)
+        applied = AppliedBlock(stored, events)
         for listener in self._listeners:
             listener(applied)
         for item in events:
@@ -234,8 +236,8 @@ class Follower:
             result = self.executor.execute(header, header.hash, stored.block.txs, hashes)
             self._keep_state(stored)
             return cast("Sequence[Event]", result.events)
-        context = self.executor.follow(header, header.hash, changes.writes, stored.state_root)
-        market_writes = {key: value for key, value in changes.writes.items() if not key.startswith(LEDGER_KEYS)}
+        context = self.executor.adopt_block(header, header.hash, changes.writes, stored.state_root)
+        market_writes = {key: value for key, value in changes.writes.items() if not key.startswith(LEDGER_KEY_PREFIX)}
         self.market.follow(context, market_writes)
         return [decode_event(data) for data in changes.events]
 
@@ -280,12 +282,12 @@ class Follower:
 
     def receipt(self, tx_hash: bytes) -> Receipt | None:
         """Return the receipt of a transaction, or None if no applied block has executed it."""
-        if (location := self.executed(tx_hash)) is None:
+        if (location := self.locate_tx(tx_hash)) is None:
             return None
         stored, index = location
         return stored.receipts[index]
 
-    def executed(self, tx_hash: bytes) -> tuple[StoredBlock, int] | None:
+    def locate_tx(self, tx_hash: bytes) -> tuple[StoredBlock, int] | None:
         """Return the block that executed a transaction and the transaction's index in it, or None."""
         if (position := self.store.place_of(tx_hash)) is None:
             return None
@@ -319,17 +321,19 @@ class Follower:
         try:
             async with asyncio.timeout(timeout_ms / 1000):
                 while self.height < height:
-                    await self.moved()
+                    await self.wait_for_block()
         except TimeoutError:
             raise Unknown(f"height {height} was not reached in {timeout_ms} ms", fix="try again") from None
 
-    async def moved(self) -> None:
+    async def wait_for_block(self) -> None:
         """Wait until at least one more block is applied."""
         await self._height_changed.wait()
 
+    moved = wait_for_block  # backward compatibility
+
     # ---- what a quorum has signed
 
-    def signed_from(self, height: int) -> Signed | None:
+    def signed_headers_from(self, height: int) -> SignedHeaders | None:
         """Return the headers from `height` up to the next one with a commit certificate, and that certificate.
 
         Return None if there is no such certificate yet, or if a header is not stored here.
@@ -346,26 +350,26 @@ class Follower:
         Return None if the epoch has not ended, or if the proof is not stored here.
         """
         term = self.executor.members.terms.get(epoch + 1)
-        if term is None or (signed := self.signed_from(term.first_height - 1)) is None:
+        if term is None or (signed := self.signed_headers_from(term.first_height - 1)) is None:
             return None
         headers, certificate = signed
         if len(headers) > 1:  # the epoch's last header needs its own certificate
             return None
         return Handover(headers[0], certificate, term.members)
 
-    def certified_by(self, height: int) -> Signed | None:
+    def certified_by(self, height: int) -> SignedHeaders | None:
         """Return the headers and the certificate that prove the execution results of `height`, or None.
 
         The first header is the one that commits to those results.
         """
         later_headers = self.store.headers(height + 1, height + KEPT_STATES)
         covering = next((header for header in later_headers if header.exec_height >= height), None)
-        return None if covering is None else self.signed_from(covering.height)
+        return None if covering is None else self.signed_headers_from(covering.height)
 
     def certified_state(self) -> CertifiedState:
         """Return the newest state whose root has a commit certificate. Raises Unavailable shortly after a start."""
         for header in reversed(self.store.headers(max(1, self.height - KEPT_STATES), self.height)):
-            if (signed := self.signed_from(header.height)) is None:
+            if (signed := self.signed_headers_from(header.height)) is None:
                 continue
             stored = self.store.block(header.exec_height)
             newest_kept = next(reversed(self._kept_states), 0)
@@ -389,3 +393,6 @@ class Follower:
     def value(self, key: bytes) -> bytes | None:
         """Return the value of a state key as of `height`."""
         return self.executor.value(key)
+
+
+Step = AppliedBlock  # backward compatibility

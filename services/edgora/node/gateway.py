@@ -10,7 +10,7 @@ from typing import Literal, NamedTuple
 
 from edgora.crypto.sign import recover
 from edgora.node.follower import Follower
-from edgora.node.rate_limits import Buckets
+from edgora.node.rate_limits import TokenBuckets
 from edgora.ports.consensus import Admission, Consensus
 from edgora.wire.codec import encode
 from edgora.wire.codes import code_name, refusal_numbers, refusal_sentence
@@ -29,7 +29,7 @@ from edgora.wire.errors import (
 from edgora.wire.genesis import Genesis
 from edgora.wire.ledger import Kind, LedgerCode, Receipt, SignedTx
 
-__all__ = ["TX_OCTETS", "Gateway", "Ordered", "rule_refused"]
+__all__ = ["TX_OCTETS", "Gateway", "TxProgress", "rule_refused"]
 
 TX_OCTETS = 16 * 1024
 """The maximum size of an encoded transaction."""
@@ -39,7 +39,7 @@ Level = Literal["admitted", "committed", "certified"]
 """How far a client waits: until its transaction is in the pool, has a receipt, or a quorum has signed that receipt."""
 
 
-class Ordered(NamedTuple):
+class TxProgress(NamedTuple):
     """The progress of a transaction. `receipt` is None if the transaction has only been admitted."""
 
     tx_hash: bytes
@@ -85,12 +85,12 @@ _FIELD_BY_RULE = {rule: field for field, rules in _RULES_BY_FIELD.items() for ru
 class Gateway:
     """Orders transactions and waits for their receipts."""
 
-    def __init__(self, genesis: Genesis, follower: Follower, consensus: Consensus, senders: Buckets) -> None:
+    def __init__(self, genesis: Genesis, follower: Follower, consensus: Consensus, sender_limit: TokenBuckets) -> None:
         """`sender_limit` is the rate limit on transactions per sender.
 
         A transaction that was already executed does not count, because anyone can read it on the ledger and replay it.
         """
-        self._sender_limit = senders
+        self._sender_limit = sender_limit
         self._domain: Domain = genesis.ledger_domain()
         self._valid_blocks = genesis.consensus.valid_blocks
         self._follower, self.consensus = follower, consensus
@@ -132,7 +132,7 @@ class Gateway:
             fix=f"sign again with a height of {height + 1} to {height + self._valid_blocks}; GET /v1/info has the present one",
         )
 
-    async def order(self, signed: SignedTx, tx_hash: bytes, level: Level, timeout_ms: int) -> Ordered:
+    async def order(self, signed: SignedTx, tx_hash: bytes, level: Level, timeout_ms: int) -> TxProgress:
         """Submit a checked transaction and wait until it reaches `level`.
 
         Raises the matching error if the pool refuses the transaction, and Unknown on timeout.
@@ -148,12 +148,12 @@ class Gateway:
             elif not admission.admitted and admission.reason != "KNOWN":  # KNOWN: it is in the pool already
                 raise self._refusal(admission, signed)
             elif level == "admitted":
-                return Ordered(tx_hash, receipt=None, certified=False)
+                return TxProgress(tx_hash, receipt=None, certified=False)
             else:
                 receipt = await self._follower.wait_receipt(tx_hash, timeout_ms)
         if level == "certified":
             await self._wait_certified(receipt, deadline)
-        return Ordered(tx_hash, receipt, certified=level == "certified")
+        return TxProgress(tx_hash, receipt, certified=level == "certified")
 
     async def _duplicate_receipt(self, signed: SignedTx, tx_hash: bytes, timeout_ms: int) -> Receipt:
         """Handle a transaction whose sequence number is already used.
@@ -175,8 +175,8 @@ class Gateway:
     async def _wait_certified(self, receipt: Receipt, deadline: float) -> None:
         try:
             async with asyncio.timeout_at(deadline):
-                while self._follower.certified < receipt.height:
-                    await self._follower.moved()
+                while self._follower.certified_height < receipt.height:
+                    await self._follower.wait_for_block()
         except TimeoutError:
             raise Unknown(
                 f"executed at height {receipt.height}, but not certified in time",
@@ -210,3 +210,6 @@ class Gateway:
                 return rule_refused(Receipt(tx_hash=bytes(32), height=0, index=0, code=LedgerCode[rule], output=b""))
             case reason:
                 return Unavailable(f"consensus takes no transactions here: {reason}", fix="use another node")
+
+
+Ordered = TxProgress  # backward compatibility

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator, Sequence
 
-from edgora.market.reasons import sentence
+from edgora.market.reasons import reason_sentence
 from edgora.node import resources
 from edgora.node.chain_memory import ChainMemory
 from edgora.node.duties.chain_facts import ChainFacts
@@ -31,12 +31,12 @@ class Health:
         status = await self._consensus.status()
         market, follower = self._member.market, self._member.follower
         chain_seen = follower.chain_seen(self._member.clock.now_ms())
-        unseen_text = sentence(Reason("CHAIN_NOT_SEEN_SINCE", "", (market.chain_seen_ms(),)))
+        unseen_text = reason_sentence(Reason("CHAIN_NOT_SEEN_SINCE", "", (market.chain_seen_ms(),)))
         seen_text = "a quorum of validators sees the chain" if chain_seen else unseen_text
         round_ = market.round_state()
         trouble = self._chain_trouble()
         missing_deposits = self._missing_deposits()
-        return resources.like(
+        return resources.build(
             rest.Status,
             status,
             sentence=consensus_sentence(status),
@@ -50,7 +50,7 @@ class Health:
             running=self._count_running(),
             round=None if round_ is None else round_.instance.round,
             duties={duty.name: duty.says for duty in self._duties},
-            voters=[resources.like(rest.Voter, voter) for voter in status.voters],
+            voters=[resources.build(rest.Voter, voter) for voter in status.voters],
         )
 
     def chain_lag_s(self) -> int:
@@ -65,7 +65,7 @@ class Health:
         return next((f"{memory.trouble}; {memory.fix}" for memory in self._chain_memories() if memory.trouble), "")
 
     def _missing_deposits(self) -> str:
-        return next((memory.log.missing for memory in self._chain_memories()), "")
+        return next((memory.fact_log.lost_deposits_message for memory in self._chain_memories()), "")
 
     def gauges(self) -> dict[str, float]:
         """Return the market and chain gauges for /metrics. Ages are measured with this node's clock."""

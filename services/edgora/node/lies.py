@@ -27,9 +27,9 @@ from edgora.compute.limits import RunResult
 from edgora.crypto.seal import ContentKey, Envelope
 from edgora.crypto.sign import SigningKey
 from edgora.market.rules import Pairs, Table, greedy, instance_digest, plan_value, round_table
-from edgora.node.bounded_map import Latest
+from edgora.node.bounded_map import BoundedMap
 from edgora.node.content_keys import ContentKeys
-from edgora.node.follower import Step
+from edgora.node.follower import AppliedBlock
 from edgora.node.member import Member
 from edgora.node.records import InputRecord
 from edgora.node.task_run import TaskRunner
@@ -50,19 +50,19 @@ from edgora.wire.pbft import PrePrepare, TrafficClass, decode_message, encode_me
 from edgora.wire.units import ModuleDigest
 
 __all__ = [
-    "Chosen",
+    "ActiveLie",
     "EquivocatingLinks",
     "FalseAllocations",
     "FalseSeals",
     "FalsifyingRunner",
     "LieFile",
-    "WrongClock",
-    "chosen_lie",
+    "SkewedClock",
     "false_plans",
-    "set_clock",
+    "parse_lie",
+    "set_clock_offset",
 ]
 
-Chosen = Callable[[], Lie | None]
+ActiveLie = Callable[[], Lie | None]
 """Returns the active lie, or None. It is called at every opportunity to lie."""
 
 _KEPT_HEADERS = 256
@@ -103,7 +103,7 @@ def _write_atomically(path: Path, text: str) -> None:
     temporary.replace(path)
 
 
-def chosen_lie(word: str) -> Lie | None:
+def parse_lie(word: str) -> Lie | None:
     """Return the lie named `word`, or None for "none". Raises Refused for an unknown name."""
     if word == "none":
         return None
@@ -112,7 +112,7 @@ def chosen_lie(word: str) -> Lie | None:
     raise Refused(f"{word!r} is not a known lie", field="lie", fix=f"name one of {', '.join(Lie)}, or none")
 
 
-class WrongClock(SystemClock):
+class SkewedClock(SystemClock):
     """The system clock plus an offset in milliseconds, read from the file `clock` next to the lie file."""
 
     def __init__(self, lie_file: Path) -> None:
@@ -132,7 +132,7 @@ class WrongClock(SystemClock):
         return time.time_ns() + self._offset_ns
 
 
-def set_clock(lie_file: Path, offset_ms: int) -> None:
+def set_clock_offset(lie_file: Path, offset_ms: int) -> None:
     """Set the clock offset of a running node. An offset of 0 restores the correct time."""
     _write_atomically(_clock_file(lie_file), f"{offset_ms}\n")
 
@@ -152,17 +152,17 @@ class EquivocatingLinks:
     primary.
     """
 
-    def __init__(self, links: Transport, key: SigningKey, domain: Domain, chosen: Chosen) -> None:
+    def __init__(self, links: Transport, key: SigningKey, domain: Domain, chosen: ActiveLie) -> None:
         self._links, self._key, self._domain, self._active_lie = links, key, domain, chosen
-        self._forged = Latest[tuple[int, int, int], Header](_KEPT_HEADERS)
+        self._forged = BoundedMap[tuple[int, int, int], Header](_KEPT_HEADERS)
         """The forged header that was sent, by (peer, view, height)."""
 
     @property
     def peers(self) -> Sequence[int]:
         return self._links.peers
 
-    def admit(self, member: Validator) -> None:
-        self._links.admit(member)
+    def add_peer(self, member: Validator) -> None:
+        self._links.add_peer(member)
 
     async def start(self, receiver: Receiver, boot_nonce: int) -> None:
         await self._links.start(receiver, boot_nonce)
@@ -239,13 +239,13 @@ class FalseAllocations:
 
     name = "false allocations"
 
-    def __init__(self, member: Member, chosen: Chosen) -> None:
-        self._member, self._active_lie = member, chosen
+    def __init__(self, member: Member, active_lie: ActiveLie) -> None:
+        self._member, self._active_lie = member, active_lie
         self.says = "honest so far"
         self._open_rounds: asyncio.Queue[RoundInstance] = asyncio.Queue()
         member.follower.listen(self._on_block)
 
-    def _on_block(self, applied: Step) -> None:
+    def _on_block(self, applied: AppliedBlock) -> None:
         if self._active_lie() is not Lie.FALSE_ALLOCATION:
             return
         now = self._member.clock.now_ms()
@@ -262,7 +262,7 @@ class FalseAllocations:
                 self.says = f"round {instance.round}: the false plans did not get out: {error.detail}"
 
     async def _propose(self, plan: Allocation) -> None:
-        receipt = await self._member.file(Kind.ALLOCATION, plan)
+        receipt = await self._member.submit_tx(Kind.ALLOCATION, plan)
         self.says = f"round {plan.round}: the plan {plan.policy} was answered {code_name(receipt.code)}"
 
 
@@ -276,7 +276,7 @@ class FalsifyingRunner:
     output becomes one byte.
     """
 
-    def __init__(self, runner: Runner, chosen: Chosen) -> None:
+    def __init__(self, runner: Runner, chosen: ActiveLie) -> None:
         self._runner, self._active_lie = runner, chosen
 
     @property
@@ -310,10 +310,14 @@ class FalsifyingRunner:
 class FalseSeals(TaskRunner):
     """While the lie is active, appends one byte to each output before sealing it. The result digest stays correct."""
 
-    def __init__(self, chosen: Chosen, genesis: Genesis, keys: ContentKeys, runner: Runner) -> None:
+    def __init__(self, active_lie: ActiveLie, genesis: Genesis, keys: ContentKeys, runner: Runner) -> None:
         super().__init__(genesis, keys, runner)
-        self._active_lie = chosen
+        self._active_lie = active_lie
 
-    def sealed(self, record: InputRecord, key: ContentKey, digest: bytes, output: bytes) -> Envelope:
+    def seal_output(self, record: InputRecord, key: ContentKey, digest: bytes, output: bytes) -> Envelope:
         is_lying = self._active_lie() is Lie.FALSE_SEAL
-        return super().sealed(record, key, digest, output + b"\xff" if is_lying else output)
+        return super().seal_output(record, key, digest, output + b"\xff" if is_lying else output)
+
+
+Chosen = ActiveLie  # backward compatibility
+chosen_lie = parse_lie  # backward compatibility

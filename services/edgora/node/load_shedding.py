@@ -22,7 +22,7 @@ import msgspec
 from edgora.wire.errors import TooMany
 from edgora.wire.market_events import TaskAssigned, TaskEnded, TaskOpened
 
-__all__ = ["Load"]
+__all__ = ["LoadShedder"]
 
 SHED_THRESHOLD = 32
 """The number of requests in progress, or of waiting tasks, at which load shedding can begin."""
@@ -38,7 +38,7 @@ MAX_RETRY_S = 30
 """The maximum retry delay that `LoadShedder.check_capacity` gives a refused client."""
 
 
-class Load:
+class LoadShedder:
     """Tracks the requests in progress and the tasks that wait for a server."""
 
     def __init__(self, clock_s: Callable[[], float], index: int) -> None:
@@ -57,9 +57,9 @@ class Load:
         self._next_accept_s = self._last_retry_s = 0.0
         """The time at which the next task may be accepted, and the time at which the last refused client will retry."""
 
-    def block(self, happened: Iterable[tuple[int, msgspec.Struct]]) -> None:
+    def observe_block(self, timed_events: Iterable[tuple[int, msgspec.Struct]]) -> None:
         """Update the statistics from the events of an applied block, given as (header time in ms, event)."""
-        for time_ms, event in happened:
+        for time_ms, event in timed_events:
             if isinstance(event, TaskOpened):
                 self._unassigned[event.offer_id] = time_ms, event.offer.source == self._index
             elif isinstance(event, TaskAssigned):
@@ -80,7 +80,7 @@ class Load:
         while self._assigned and self._assigned[0][0] < self._clock_s() - RATE_WINDOW_S:
             self._assigned.popleft()
 
-    def check_servers(self) -> None:
+    def check_capacity(self) -> None:
         """Raise TooMany if the servers are too busy for another task."""
         self._drop_old_assignments()
         if self._queue_length < SHED_THRESHOLD or not self._assigned:

@@ -8,7 +8,7 @@ from edgora.ports.transport import Transport
 from edgora.wire.codec import encode
 from edgora.wire.errors import Unavailable
 from edgora.wire.ledger import SignedTx, quorum
-from edgora.wire.reasons import CONSENSUS
+from edgora.wire.reasons import CONSENSUS_WAITS
 
 __all__ = ["LocalConsensus"]
 
@@ -33,11 +33,11 @@ class LocalConsensus:
         quorum_size = quorum(len(servers))
         phase_votes = replica.votes.committed if replica.waiting.code == "commit" else replica.votes.prepared
         voted = {servers[index] for index in phase_votes}
-        waiting = CONSENSUS[replica.waiting.code].status  # what the replica waits for, as /v1/status names it
+        waiting = CONSENSUS_WAITS[replica.waiting.code].status  # what the replica waits for, as /v1/status names it
         reachable = 1 + sum(link.connected for link in links.values())  # 1 for this node
         if waiting not in {"ALARM", "SYNCING"} and reachable < quorum_size:
             waiting = "NO_QUORUM"
-        quiet_ms = driver.quiet_ms()
+        quiet_ms = driver.ms_since_block()
 
         def voter_view(server: int, address: bytes) -> VoterView:
             if server == self._index:

@@ -19,13 +19,13 @@ from edgora.wire.codec import encode
 from edgora.wire.genesis import Genesis
 from edgora.wire.ledger import Kind, OrderedTx, Receipt, Tx
 
-__all__ = ["Member", "within"]
+__all__ = ["Member", "wait_at_most"]
 
 _NO_TX_HASH = bytes(32)
 """Stands in for the hash of a transaction that is only predicted, and never signed."""
 
 
-async def within(seconds: float, awaitable: Awaitable[object]) -> None:
+async def wait_at_most(seconds: float, awaitable: Awaitable[object]) -> None:
     """Wait for `awaitable` for at most `seconds`. On timeout, cancel it and return without an error."""
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(seconds):  # not wait_for: Python 3.11's may swallow a cancellation
@@ -42,7 +42,7 @@ class Member:
     follower: Follower
     outbox: Outbox
     tracing: Tracing = NO_TRACING
-    work: Callable[[str, int], None] = lambda _stage, _elapsed_ms: None
+    record_stage_ms: Callable[[str, int], None] = lambda _stage, _elapsed_ms: None
     """Called with a stage of a task (`transfer`, `run` or `hold`) and the milliseconds that this server spent on it."""
 
     @property
@@ -56,7 +56,7 @@ class Member:
         return self.outbox.key
 
     @property
-    def own(self) -> Server | None:
+    def own_record(self) -> Server | None:
         """The ledger's record of this server, or None before the server is registered."""
         return self.market.server(self.index)
 
@@ -64,18 +64,18 @@ class Member:
         """Return the local time, or the ledger time if that is later."""
         return max(self.clock.now_ms(), self.follower.header_time_ms)
 
-    async def file(self, kind: Kind, payload: msgspec.Struct, *, offer_id: bytes = b"") -> Receipt:
+    async def submit_tx(self, kind: Kind, payload: msgspec.Struct, *, offer_id: bytes = b"") -> Receipt:
         """Submit a transaction signed by this server, and wait for its receipt without a timeout."""
         return await self.outbox.send(kind, encode(payload), offer_id=offer_id)
 
     def predict(self, kind: Kind, payload: msgspec.Struct) -> Outcome:
         """Predict the outcome of a transaction from this server if it were executed now."""
         draft = Tx(int(kind), self.signer.address, lane=int(kind), seq=0, valid_until=0, payload=encode(payload))
-        return self.follower.advise(OrderedTx(_NO_TX_HASH, draft), self.clock.now_ms())
+        return self.follower.predict(OrderedTx(_NO_TX_HASH, draft), self.clock.now_ms())
 
     async def wait_for_block(self, seconds: float) -> None:
         """Wait for the next block, but at most `seconds`."""
-        await within(seconds, self.follower.moved())
+        await wait_at_most(seconds, self.follower.wait_for_block())
 
     def record_span(
         self,

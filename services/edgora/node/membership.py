@@ -14,15 +14,15 @@ __all__ = ["membership"]
 def membership(executor: Executor, genesis: Genesis) -> rest.Membership:
     """Return the membership as of the last executed block."""
     members = executor.members
-    upcoming = members.upcoming
+    upcoming = members.next_term
     founders = [Member(founder.address, i, founder.link_key) for i, founder in enumerate(genesis.validators)]
-    server_of = dict(zip(members.addresses, members.servers, strict=True))
+    server_of = dict(zip(members.addresses, members.server_ids, strict=True))
     proposed: dict[NextMembers, list[int]] = {}  # the servers that approved each change
     for validator, change in members.approvals.items():
         proposed.setdefault(change, []).append(server_of[validator])
     current = founders if members.term is None else members.term.members  # no term until the validators first change
     return rest.Membership(
-        can_change=members.can_change(executor.upgrades.version(executor.height + 1)),
+        can_change=members.can_change(executor.upgrades.version_at(executor.height + 1)),
         validators=_validators(current),
         upcoming=_next_validators(upcoming.number, upcoming.members, upcoming.first_height) if upcoming else None,
         proposed=[
@@ -42,4 +42,4 @@ def _next_validators(
 
 
 def _validators(members: Sequence[Member]) -> list[rest.Validator]:
-    return [resources.like(rest.Validator, member, link_key=resources.hex_of(member.link_key)) for member in members]
+    return [resources.build(rest.Validator, member, link_key=resources.hex_of(member.link_key)) for member in members]

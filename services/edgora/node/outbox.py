@@ -26,9 +26,9 @@ from edgora.wire.eip712 import Domain
 from edgora.wire.errors import Unavailable
 from edgora.wire.ledger import Kind, LedgerCode, Receipt, SignedTx, Tx
 
-__all__ = ["RESULT_LANES", "Lanes", "Outbox", "Sequences", "lane_of"]
+__all__ = ["FIRST_RESULT_LANE", "Lanes", "Outbox", "Sequences", "lane_of"]
 
-RESULT_LANES = 100
+FIRST_RESULT_LANE = 100
 """The first of the lanes for RESULT_HASH."""
 _RESULT_LANE_COUNT = 8
 VALID_BLOCKS = 1_000
@@ -39,7 +39,7 @@ RESEND_S = 1.0
 def lane_of(kind: Kind, offer_id: bytes = b"") -> int:
     """Return the lane on which a validator sends a transaction of this kind."""
     if kind is Kind.RESULT_HASH:
-        return RESULT_LANES + int.from_bytes(offer_id, "big") % _RESULT_LANE_COUNT
+        return FIRST_RESULT_LANE + int.from_bytes(offer_id, "big") % _RESULT_LANE_COUNT
     return int(kind)
 
 
@@ -119,7 +119,7 @@ class Outbox:
         with contextlib.suppress(Unavailable):  # `run` retries if the consensus half is unreachable
             await self._consensus.submit(signed, digest)
 
-    def executed(self, height: int, receipts: Sequence[Receipt]) -> None:
+    def process_receipts(self, height: int, receipts: Sequence[Receipt]) -> None:
         """Process the receipts of a block. Call this for every block, in order."""
         order_by_hash = {digest: order for order in self.orders for digest in order.txs}
         for receipt in receipts:
@@ -137,6 +137,8 @@ class Outbox:
                 self._assign_seq(order)  # our pool refuses a used number, so there may never be a receipt
             elif signed.tx.valid_until < height:
                 self._sign(order)
+
+    executed = process_receipts  # backward compatibility
 
     async def run(self) -> None:
         """Resend pending orders: immediately after they are signed again, and otherwise every second."""
@@ -157,3 +159,4 @@ class Outbox:
 
 
 Lanes = Outbox  # backward compatibility
+RESULT_LANES = FIRST_RESULT_LANE  # backward compatibility

@@ -13,16 +13,16 @@ from typing import TypeVar
 
 import msgspec
 
-from edgora.crypto.seal import Envelope, SealError, SharedKey, reseal_with
+from edgora.crypto.seal import Envelope, SealError, SharedKey, reseal_with_key
 from edgora.market import duties
-from edgora.node.bounded_map import Latest
+from edgora.node.bounded_map import BoundedMap
 from edgora.node.bulk import Bulk
 from edgora.node.content_keys import ContentKeys
 from edgora.node.directory import Directory
 from edgora.node.member import Member
 from edgora.node.peers import MAX_SEALED_RESULT, decode_request
 from edgora.node.records import InputRecord, ResultRecord
-from edgora.ports.blobs import Room
+from edgora.ports.blobs import StorageArea
 from edgora.wire import peer
 from edgora.wire.codec import decode, encode
 from edgora.wire.errors import EdgoraError, NotFound, Refused, TooLarge, Unavailable
@@ -46,13 +46,13 @@ class PeerAnswers:
 
     def __init__(self, member: Member, directory: Directory, bulk: Bulk, keys: ContentKeys) -> None:
         self._member, self._directory, self._bulk, self._keys = member, directory, bulk, keys
-        self._shared_keys = Latest[bytes, SharedKey](CACHED_KEYS)
+        self._shared_keys = BoundedMap[bytes, SharedKey](CACHED_KEYS)
         """The keys shared with other servers, by the digest of the other server's RSA key."""
-        self._incoming_results = Latest[tuple[bytes, int], bytearray](MAX_INCOMING)
+        self._incoming_results = BoundedMap[tuple[bytes, int], bytearray](MAX_INCOMING)
         """Partly received results, by (offer id, executor)."""
-        self._outgoing_inputs = Latest[tuple[bytes, int], InputRecord](MAX_OUTGOING)
+        self._outgoing_inputs = BoundedMap[tuple[bytes, int], InputRecord](MAX_OUTGOING)
         """Inputs that are being sent, by (offer id, caller)."""
-        self._outgoing_results = Latest[tuple[bytes, int], tuple[bytes, int, bytes]](MAX_OUTGOING)
+        self._outgoing_results = BoundedMap[tuple[bytes, int], tuple[bytes, int, bytes]](MAX_OUTGOING)
         """Results that are being sent, by (offer id, caller): (sealed result, result code, result digest)."""
 
     async def answer(self, caller: int, data: bytes) -> bytes:
@@ -65,7 +65,9 @@ class PeerAnswers:
     async def _answer(self, caller: int, request: peer.Request) -> peer.Answer:
         match request:
             case peer.Describe():
-                return peer.Description(encode(self._directory.own()), self._directory.position_mm(self._member.index))
+                return peer.Description(
+                    encode(self._directory.own_document()), self._directory.position_mm(self._member.index)
+                )
             case peer.GetModule():
                 return await self._serve_module(request)
             case peer.GetInput() | peer.GetInputShared():
@@ -85,14 +87,14 @@ class PeerAnswers:
                 raise Refused(refusal)
             await self._member.wait_for_block(remaining_s)
 
-    async def _load_record(self, area: Room, offer_id: bytes, kind: type[T], label: str) -> T:
-        record = await self._bulk.record(area, offer_id, kind)
+    async def _load_record(self, area: StorageArea, offer_id: bytes, kind: type[T], label: str) -> T:
+        record = await self._bulk.read_record(area, offer_id, kind)
         if record is None:
             raise NotFound(f"the {label} of task 0x{offer_id.hex()} is not here")
         return record
 
     async def _serve_module(self, request: peer.GetModule) -> peer.Chunk:
-        data = await self._bulk.get(Room.MODULES, request.digest)
+        data = await self._bulk.get(StorageArea.MODULES, request.digest)
         if data is None:
             raise NotFound(f"module 0x{request.digest.hex()} is not here")
         return peer.Chunk(len(data), data[request.offset : request.offset + peer.CHUNK])
@@ -103,7 +105,7 @@ class PeerAnswers:
         await self._wait_until(lambda: duties.may_fetch_input(member.market, offer_id, caller), reason)
         record = self._outgoing_inputs.pop((offer_id, caller), None)
         if record is None or request.offset == 0:
-            record = await self._load_record(Room.INPUTS, offer_id, InputRecord, "input")
+            record = await self._load_record(StorageArea.INPUTS, offer_id, InputRecord, "input")
         ciphertext = record.envelope.ciphertext
         if request.offset + peer.CHUNK < len(ciphertext):  # more chunks follow
             self._outgoing_inputs[offer_id, caller] = record
@@ -125,7 +127,7 @@ class PeerAnswers:
         except SealError as error:
             raise Unavailable(error.detail) from None
         if not shared:
-            return reseal_with(metadata, key, caller_key)
+            return reseal_with_key(metadata, key, caller_key)
         if caller_key.digest not in self._shared_keys:
             self._shared_keys[caller_key.digest] = SharedKey(caller_key, secrets.token_bytes)
         return self._shared_keys[caller_key.digest].reseal(metadata, key, secrets.token_bytes)
@@ -141,7 +143,7 @@ class PeerAnswers:
         if envelope.cipher_digest != request.cipher_digest:
             raise Refused("the sealed result is not the announced one")
         record = encode(ResultRecord(offer_id, request.code, request.result_digest, envelope))
-        await self._bulk.put(Room.RESULTS, offer_id, record)
+        await self._bulk.put(StorageArea.RESULTS, offer_id, record)
         seen_ms = member.clock.now_ms()
         held = Held(offer_id, request.result_digest, request.cipher_digest, seen_ms)
         return peer.Kept(member.index, seen_ms, member.signer.sign(held.digest(member.genesis.ledger_domain())))
@@ -179,7 +181,7 @@ class PeerAnswers:
         await self._wait_until(lambda: self._may_serve(offer_id), "this task's result is not served")
         transfer = self._outgoing_results.pop((offer_id, caller), None)
         if transfer is None or request.offset == 0:
-            record = await self._load_record(Room.RESULTS, offer_id, ResultRecord, "result")
+            record = await self._load_record(StorageArea.RESULTS, offer_id, ResultRecord, "result")
             transfer = encode(record.envelope), record.code, record.result_digest
         sealed, code, digest = transfer
         if request.offset + peer.CHUNK < len(sealed):  # more chunks follow

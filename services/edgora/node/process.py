@@ -15,14 +15,14 @@ from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.genesis import Genesis
 
 __all__ = [
-    "end_signal",
-    "exit_status",
     "read_file",
     "read_genesis",
     "read_sealing_key",
     "read_secret",
     "read_signing_key",
-    "retired_keys",
+    "retired_key_files",
+    "run_main",
+    "stop_on_signal",
     "wait_until_stopped",
 ]
 
@@ -35,7 +35,7 @@ def read_file(path: Path, setting: str) -> bytes:
         raise Refused(f"{setting}: {path} cannot be read: {error.strerror}", field=setting) from None
 
 
-def retired_keys(sealing_key_file: Path) -> Sequence[Path]:
+def retired_key_files(sealing_key_file: Path) -> Sequence[Path]:
     """Return the files of the retired sealing keys, newest first.
 
     They are next to `sealing_key_file` and numbered: sealing.1.pem, sealing.2.pem and so on. The highest number is the
@@ -47,7 +47,7 @@ def retired_keys(sealing_key_file: Path) -> Sequence[Path]:
 
 
 def read_genesis(path: Path) -> Genesis:
-    return Genesis.read(read_file(path, "genesis_file"))
+    return Genesis.from_bytes(read_file(path, "genesis_file"))
 
 
 def read_secret(path: Path, setting: str) -> bytes:
@@ -75,7 +75,7 @@ def read_sealing_key(path: Path, setting: str) -> SealingKey:
         raise Refused(f"{setting}: {path}: {error.detail}", field=setting) from None
 
 
-def end_signal() -> asyncio.Event:
+def stop_on_signal() -> asyncio.Event:
     """Return an event that is set on SIGTERM or SIGINT."""
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()
@@ -104,7 +104,7 @@ def _new_loop() -> asyncio.AbstractEventLoop:
     return uvloop.new_event_loop()
 
 
-def exit_status(work: Callable[[], Coroutine[object, object, None]]) -> int:
+def run_main(work: Callable[[], Coroutine[object, object, None]]) -> int:
     """Run `work` as the main coroutine of a process, and return the exit status.
 
     The status is 0 after a normal stop, 2 if the node refused to start, and 1 if an error stopped the node.

@@ -27,7 +27,7 @@ class Proofs:
     follower: Follower
 
     def _locate(self, tx_hash: bytes) -> tuple[StoredBlock, int]:
-        location = self.follower.executed(tx_hash)
+        location = self.follower.locate_tx(tx_hash)
         if location is None:
             raise NotFound(
                 f"transaction 0x{tx_hash.hex()} is in no block that is stored here",
@@ -36,22 +36,22 @@ class Proofs:
             )
         return location
 
-    def tx(self, tx_hash: str, name: ProofName = "TX") -> rest.Proof:
+    def of_tx(self, tx_hash: str, name: ProofName = "TX") -> rest.Proof:
         """Prove that a certified block contains the transaction."""
         digest = resources.unhex(tx_hash, "hash")
         stored, index = self._locate(digest)
-        signed = self.follower.signed_from(stored.block.header.height)
+        signed = self.follower.signed_headers_from(stored.block.header.height)
         if signed is None:
             raise _not_certified(digest)
         proof = prove_tx(stored.block, [r.tx_hash for r in stored.receipts], index, *signed)
         return _proof_body(name, "tx", proof, stored.receipts[index])
 
-    def receipt(self, tx_hash: str, name: ProofName = "RECEIPT") -> rest.Proof:
+    def of_receipt(self, tx_hash: str, name: ProofName = "RECEIPT") -> rest.Proof:
         """Prove that a certified header commits to the transaction's receipt."""
-        proof = self.receipt_proof(resources.unhex(tx_hash, "hash"))
+        proof = self.for_contract(resources.unhex(tx_hash, "hash"))
         return _proof_body(name, "receipt", proof, proof.receipt)
 
-    def receipt_proof(self, tx_hash: bytes) -> ReceiptProof:
+    def for_contract(self, tx_hash: bytes) -> ReceiptProof:
         """Return the same proof as `of_receipt`, in the form that the contract accepts."""
         stored, index = self._locate(tx_hash)
         receipt = stored.receipts[index]
@@ -63,7 +63,7 @@ class Proofs:
         return prove_receipt(receipts, position, headers, certificate)
 
     def _committed_receipts(self, header: Header, receipt: Receipt) -> tuple[list[Receipt], int]:
-        """Return all receipts that `header` commits to, and the index of `receipt` among them.
+        """Return all receipts that `header` commits to, and the index of `of_receipt` among them.
 
         A header commits to the receipts of the blocks after its parent's `exec_height`, up to its own `exec_height`.
         """
@@ -98,16 +98,16 @@ class Proofs:
             if digest is not None:
                 tx_hash = resources.hex_of(digest)
                 try:
-                    items += [self.receipt(tx_hash, name), self.tx(tx_hash, name)]
+                    items += [self.of_receipt(tx_hash, name), self.of_tx(tx_hash, name)]
                 except (NotFound, Unavailable):
                     continue  # not certified yet, or its block is older than this node's store
         members = self.follower.executor.members
         validators = members.addresses_in(items[-1].epoch if items else members.epoch)
-        return resources.like(rest.TaskProofs, task=task_id, validators=validators, items=items)
+        return resources.build(rest.TaskProofs, task=task_id, validators=validators, items=items)
 
 
 def _proof_body(name: ProofName, kind: str, proof: ReceiptProof | TxProof, receipt: Receipt) -> rest.Proof:
-    return resources.like(
+    return resources.build(
         rest.Proof,
         receipt,
         name=name,

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from itertools import islice
 from typing import TypeVar
 
-from edgora.market.reasons import sentence, why
+from edgora.market.reasons import explain_task, reason_sentence
 from edgora.market.records import FINISHED
 from edgora.node import resources
 from edgora.node.archive import TaskRecord
@@ -16,7 +16,7 @@ from edgora.node.member import Member
 from edgora.ports.consensus import ConsensusStatus
 from edgora.wire import rest
 from edgora.wire.market import Reason, ResultCode, TaskState
-from edgora.wire.reasons import CONSENSUS
+from edgora.wire.reasons import CONSENSUS_WAITS
 
 __all__ = ["PAGE", "Explainer", "Queries", "account_of", "consensus_sentence", "page"]
 
@@ -51,7 +51,7 @@ class Queries:
     def task(self, record: TaskRecord) -> rest.Task:
         task = self._member.market.task(record.offer_id)
         filed = record.result
-        return resources.like(
+        return resources.build(
             rest.Task,
             record,
             id=record.offer_id,
@@ -60,7 +60,7 @@ class Queries:
             maximum=str(record.maximum),
             amount=str(record.amount if record.cause is None else 0),  # only an unpaid task has a cause
             settling=str(record.settling),
-            result=filed and resources.like(rest.Result, filed, code=ResultCode(filed.code)),
+            result=filed and resources.build(rest.Result, filed, code=ResultCode(filed.code)),
             batch=task.batch if task is not None and task.batch else record.batch,
             why=self._sentence(record),
             trace_id=record.offer_id[:16].hex(),  # an OpenTelemetry trace id has 16 bytes
@@ -90,12 +90,12 @@ class Queries:
             if record.state == TaskState.SETTLED:
                 return [Reason("SETTLED", record.offer_id.hex(), (record.batch or 0,))]
             return [] if record.reason is None else [record.reason]
-        reasons = why(self._member.market, record.offer_id, self._member.ledger_ms())
+        reasons = explain_task(self._member.market, record.offer_id, self._member.ledger_ms())
         progress = self._progress.get(record.offer_id)
         return [progress, *reasons] if progress is not None and task.state == TaskState.ASSIGNED else reasons
 
     def _sentence(self, record: TaskRecord) -> str:
-        return "; ".join(map(sentence, self._reasons(record))) or f"the task is {record.state.name}"
+        return "; ".join(map(reason_sentence, self._reasons(record))) or f"the task is {record.state.name}"
 
 
 Explainer = Queries  # backward compatibility
@@ -113,7 +113,7 @@ def account_of(member: Member, ue: bytes) -> rest.Account:
         spent=str(spent),
         reserved=str(reserved),
         free=str(max(0, balance - reserved)),
-        voucher=resources.like(rest.Voucher, account.voucher) if account and account.voucher else None,
+        voucher=resources.build(rest.Voucher, account.voucher) if account and account.voucher else None,
         exit_at_ms=account.exit_at_s * 1000 if account and account.exit_at_s else None,
         unfinished=account.unfinished if account else 0,
         lanes=[rest.Lane(lane=lane, next_seq=seq) for lane, seq in follower.lanes_of(ue)],
@@ -122,7 +122,7 @@ def account_of(member: Member, ue: bytes) -> rest.Account:
     )
 
 
-_STATUS_SENTENCES = {wait.status: wait.sentence for wait in reversed(CONSENSUS.values())}
+_STATUS_SENTENCES = {wait.status: wait.sentence for wait in reversed(CONSENSUS_WAITS.values())}
 """The sentence template for each `waiting` value of /v1/status, taken from the first reason with that value."""
 
 

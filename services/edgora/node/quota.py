@@ -12,26 +12,26 @@ from heapq import heapify, heappop, heapreplace
 
 from edgora.wire.errors import TooMany
 
-__all__ = ["BLOCK", "Holdings", "Owner"]
+__all__ = ["DISK_BLOCK_OCTETS", "Owner", "Quota"]
 
 Owner = str | bytes
 """An authenticated account (bytes), or the network address of a stranger (str)."""
-BLOCK = 4_096
+DISK_BLOCK_OCTETS = 4_096
 """The minimum size in bytes that is charged for a blob, because even the smallest file occupies one disk block."""
 RETRY_AFTER_S = 5
 
 
-class Holdings:
+class Quota:
     """An index of the blobs within one quota. It chooses which blobs to evict, and the caller deletes them."""
 
-    def __init__(self, quota: int, is_needed: Callable[[bytes], bool]) -> None:
+    def __init__(self, limit_octets: int, is_needed: Callable[[bytes], bool]) -> None:
         """`is_needed` returns whether the blob with a given key must be kept."""
-        self._limit_octets, self._is_needed = quota, is_needed
+        self._limit_octets, self._is_needed = limit_octets, is_needed
         self._blobs: dict[Owner, OrderedDict[bytes, int]] = {}
         """For each owner, blob sizes by key, least recently used first."""
         self._owner_by_key: dict[bytes, Owner] = {}
         self._octets_by_owner = Counter[Owner]()
-        self.octets = 0
+        self.used_octets = 0
 
     def __contains__(self, key: bytes) -> bool:
         return key in self._owner_by_key
@@ -42,20 +42,20 @@ class Holdings:
 
     def add(self, owner: Owner, key: bytes, octets: int) -> list[bytes]:
         """Add a key and return the keys evicted for it. Raises TooMany, without any change, if it does not fit."""
-        evicted = [] if key in self else self._choose_victims(owner, max(octets, BLOCK))
+        evicted = [] if key in self else self._choose_victims(owner, max(octets, DISK_BLOCK_OCTETS))
         for victim in evicted:
             self.drop(victim)
-        self.enter(owner, key, octets)
+        self.add_existing(owner, key, octets)
         return evicted
 
-    def enter(self, owner: Owner, key: bytes, octets: int) -> None:
+    def add_existing(self, owner: Owner, key: bytes, octets: int) -> None:
         """Add a blob that is already on disk, without checking the quota."""
         self.drop(key)
-        octets = max(octets, BLOCK)
+        octets = max(octets, DISK_BLOCK_OCTETS)
         self._blobs.setdefault(owner, OrderedDict())[key] = octets
         self._owner_by_key[key] = owner
         self._octets_by_owner[owner] += octets
-        self.octets += octets
+        self.used_octets += octets
 
     def drop(self, key: bytes) -> None:
         """Remove a key from the index."""
@@ -64,7 +64,7 @@ class Holdings:
             return
         octets = self._blobs[owner].pop(key)
         self._octets_by_owner[owner] -= octets
-        self.octets -= octets
+        self.used_octets -= octets
         if not self._blobs[owner]:
             del self._blobs[owner], self._octets_by_owner[owner]
 
@@ -74,9 +74,9 @@ class Holdings:
             self._blobs[self._owner_by_key[key]].move_to_end(key)
 
     def _choose_victims(self, owner: Owner, octets: int) -> list[bytes]:
-        """Return the keys to evict so that `owner` can store `octets` more bytes. Raises TooMany."""
+        """Return the keys to evict so that `owner` can store `used_octets` more bytes. Raises TooMany."""
         owner_total = self._octets_by_owner[owner] + octets
-        free = self._limit_octets - self.octets
+        free = self._limit_octets - self.used_octets
         victims: list[bytes] = []
         if owner_total <= free:
             return victims
@@ -89,7 +89,7 @@ class Holdings:
         while owner_total > free:
             if not largest or -largest[0][0] < owner_total:  # nobody who stores as much as `owner` has more to evict
                 raise TooMany(
-                    f"{self.octets} of {self._limit_octets} octets are taken here, {self._octets_by_owner[owner]} of them by you",
+                    f"{self.used_octets} of {self._limit_octets} octets are taken here, {self._octets_by_owner[owner]} of them by you",
                     retry_after_s=RETRY_AFTER_S,
                     fix="use another node, or wait until tasks have ended",
                 )

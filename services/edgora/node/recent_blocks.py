@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from edgora.ledger.effects import SnapshotImage
-from edgora.node.bounded_map import Latest
+from edgora.node.bounded_map import BoundedMap
 from edgora.ports.store import BlockReader, Changes, StoredBlock, StoredEvent
 from edgora.wire.codes import NOT_EXECUTED
 from edgora.wire.ledger import Certificate, Header
@@ -21,8 +21,8 @@ class RecentBlocks:
 
     def __init__(self, store: BlockReader) -> None:
         self._store = store
-        self._blocks = Latest[int, StoredBlock](CACHED_BLOCKS)
-        self._tx_positions = Latest[bytes, tuple[int, int]](CACHED_TXS)
+        self._blocks = BoundedMap[int, StoredBlock](CACHED_BLOCKS)
+        self._tx_positions = BoundedMap[bytes, tuple[int, int]](CACHED_TXS)
 
     def remember(self, stored: StoredBlock) -> None:
         height = stored.block.header.height

@@ -6,7 +6,7 @@ from typing import Generic, TypeVar
 
 import msgspec
 
-from edgora.ports.archive_store import Room, Shelf, ShelfRecord
+from edgora.ports.archive_store import ArchiveRecord, ArchiveStore, RecordKind
 
 __all__ = ["RecordsByKey"]
 
@@ -25,21 +25,21 @@ class RecordsByKey(Generic[K, V]):
 
     def __init__(
         self,
-        shelf: Shelf,
-        room: Room,
-        kind: type[V],
-        number: Callable[[V], int],
-        limit: int,
-        labels: Callable[[V], Mapping[str, int | bytes | None]] = lambda _: {},
+        store: ArchiveStore,
+        record_kind: RecordKind,
+        record_type: type[V],
+        number_of: Callable[[V], int],
+        cache_size: int,
+        labels_of: Callable[[V], Mapping[str, int | bytes | None]] = lambda _: {},
     ) -> None:
         """`number_of` returns a record's sort key in listings. `cache_size` is the number of records cached after a save.
 
         `labels_of` returns the values of a record by which listings can be filtered.
         """
-        self._store, self._kind = shelf, room
-        self._number_of, self._labels_of = number, labels
-        self._cache_size = limit
-        self._decoder = msgspec.msgpack.Decoder(kind)
+        self._store, self._kind = store, record_kind
+        self._number_of, self._labels_of = number_of, labels_of
+        self._cache_size = cache_size
+        self._decoder = msgspec.msgpack.Decoder(record_type)
         self._cache: OrderedDict[K, V] = OrderedDict()
         self._dirty: set[K] = set()
 
@@ -75,17 +75,17 @@ class RecordsByKey(Generic[K, V]):
 
     def newest(self, below: int | None = None, labels: Mapping[str, int | bytes] = {}) -> Iterator[tuple[int, V]]:
         """Yield (number, record) for the saved records numbered under `below` that match `labels`, highest first."""
-        while page := self._store.newest(self._kind, below, RECORDS_PER_READ, labels):
+        while page := self._store.list_newest(self._kind, below, RECORDS_PER_READ, labels):
             for number, data in page:
                 yield number, self._decoder.decode(data)
             below, _ = page[-1]
 
-    def changed(self) -> Iterator[tuple[Room, ShelfRecord]]:
+    def changed(self) -> Iterator[tuple[RecordKind, ArchiveRecord]]:
         """Yield the records that need saving."""
         for key in self._dirty:
             record = self._cache[key]
             number = self._number_of(record)
-            yield self._kind, ShelfRecord(_encode_key(key), number, _encoder.encode(record), self._labels_of(record))
+            yield self._kind, ArchiveRecord(_encode_key(key), number, _encoder.encode(record), self._labels_of(record))
 
     def mark_saved(self) -> None:
         """Mark the records from `changed` as saved, and trim the cache to its limit."""

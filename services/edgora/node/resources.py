@@ -11,7 +11,7 @@ from typing import Any, TypeVar, cast
 
 import msgspec
 
-from edgora.market.reasons import sentence
+from edgora.market.reasons import reason_sentence
 from edgora.node.archive import ArchivedEvent
 from edgora.ports.store import StoredBlock
 from edgora.wire import rest
@@ -24,16 +24,16 @@ from edgora.wire.market_events import Choice
 
 __all__ = [
     "block",
+    "build",
     "choice",
     "event",
     "header",
     "hex_of",
     "instance",
+    "jsonable",
     "kind_name",
-    "like",
     "offer_body",
     "offer_of",
-    "plain",
     "reason",
     "receipt",
     "state_name",
@@ -64,7 +64,7 @@ def unhex(text: str, field: str) -> bytes:
     return octets
 
 
-def plain(value: object) -> Any:
+def jsonable(value: object) -> Any:
     """Convert a wire value for JSON: bytes to hex, wide integers to decimal strings, and structs to dictionaries.
 
     Every byte string of length 12 or 16 is treated as an integer. Use `hex_of` for byte strings of variable length.
@@ -74,19 +74,19 @@ def plain(value: object) -> Any:
     if isinstance(value, bytes):
         return str(from_u96(value)) if len(value) in _WIDE_INT_LENGTHS else hex_of(value)
     if isinstance(value, Reason):
-        return plain_fields(value) | {"sentence": sentence(value)}
+        return jsonable_fields(value) | {"sentence": reason_sentence(value)}
     if isinstance(value, msgspec.Struct):
-        return plain_fields(value)
+        return jsonable_fields(value)
     if isinstance(value, Enum):
         return value.name
     if isinstance(value, (tuple, list)):
-        return [plain(item) for item in value]
+        return [jsonable(item) for item in value]
     return value
 
 
-def plain_fields(value: msgspec.Struct) -> dict[str, Any]:
+def jsonable_fields(value: msgspec.Struct) -> dict[str, Any]:
     """Convert a struct's fields with `jsonable`. A member of a tagged union also gets its class name as "type"."""
-    fields = {name: plain(getattr(value, name)) for name in value.__struct_fields__}
+    fields = {name: jsonable(getattr(value, name)) for name in value.__struct_fields__}
     tag = value.__struct_config__.tag
     return {"type": type(value).__name__, **fields} if tag is not None else fields
 
@@ -96,15 +96,18 @@ def _field_names(kind: type[Any]) -> tuple[str, ...]:
     return tuple(field.name for field in fields(kind))
 
 
-def like(kind: type[T], value: object = None, /, **overrides: object) -> T:
-    """Build the resource `kind` from the same-named attributes of `value`, converted with `jsonable`.
+def build(resource_type: type[T], source: object = None, /, **overrides: object) -> T:
+    """Build the resource `resource_type` from the same-named attributes of `source`, converted with `jsonable`.
 
-    `overrides` replaces fields, or supplies those that `value` lacks.
+    `overrides` replaces fields, or supplies those that `source` lacks.
     """
     values = {
-        name: overrides[name] if name in overrides else getattr(value, name) for name in _field_names(cast(Any, kind))
+        name: overrides[name] if name in overrides else getattr(source, name)
+        for name in _field_names(cast(Any, resource_type))
     }
-    return kind(**{name: reason(item) if isinstance(item, Reason) else plain(item) for name, item in values.items()})
+    return resource_type(
+        **{name: reason(item) if isinstance(item, Reason) else jsonable(item) for name, item in values.items()}
+    )
 
 
 # ---- offers, vouchers, transactions --------------------------------------------------------------------------------------
@@ -115,7 +118,7 @@ def state_name(state: TaskState) -> rest.TaskStateName:
 
 
 def offer_body(offer: Offer) -> rest.OfferBody:
-    return like(rest.OfferBody, offer)
+    return build(rest.OfferBody, offer)
 
 
 def offer_of(body: rest.OfferBody) -> Offer:
@@ -142,7 +145,7 @@ def kind_name(kind: int) -> str:
 
 
 def tx(signed: SignedTx, digest: bytes) -> rest.Tx:
-    return like(
+    return build(
         rest.Tx,
         signed.tx,
         hash=digest,
@@ -155,7 +158,7 @@ def tx(signed: SignedTx, digest: bytes) -> rest.Tx:
 
 def receipt(found: Receipt) -> rest.Receipt:
     numbers = refusal_numbers(found.output[2:]) if found.code else ()  # the output starts with the 2-byte kind
-    return like(
+    return build(
         rest.Receipt,
         found,
         code=int(found.code),
@@ -169,12 +172,12 @@ def receipt(found: Receipt) -> rest.Receipt:
 
 
 def header(found: Header) -> rest.Header:
-    return like(rest.Header, found)
+    return build(rest.Header, found)
 
 
 def block(stored: StoredBlock, *, certified: bool) -> rest.Block:
     certificate = stored.certificate
-    return like(
+    return build(
         rest.Block,
         stored,
         header=header(stored.block.header),
@@ -189,22 +192,27 @@ def block(stored: StoredBlock, *, certified: bool) -> rest.Block:
 
 def reason(found: Reason, words: str | None = None) -> rest.ReasonBody:
     """Convert a reason. `words` replaces the market's sentence, for reasons that the market does not know."""
-    return like(rest.ReasonBody, found, sentence=words or sentence(found))
+    return build(rest.ReasonBody, found, sentence=words or reason_sentence(found))
 
 
 def choice(record: Choice) -> rest.Choice:
-    alternatives = [like(rest.Alternative, option) for option in record.alternatives]
-    return like(rest.Choice, record, task=record.offer_id, alternatives=alternatives)
+    alternatives = [build(rest.Alternative, option) for option in record.alternatives]
+    return build(rest.Choice, record, task=record.offer_id, alternatives=alternatives)
 
 
 def event(found: ArchivedEvent) -> rest.Event:
     """Convert an event. Its `server` is the server that the event names, in whichever role."""
-    data = plain_fields(found.event)
+    data = jsonable_fields(found.event)
     data.pop("type", None)
     candidates = (getattr(found.event, name, None) for name in ("executor", "server", "auditor", "witness", "winner"))
     server = next((number for number in candidates if isinstance(number, int)), None)
-    return like(rest.Event, found, type=type(found.event).__name__, task=data.get("offer_id"), server=server, data=data)
+    return build(
+        rest.Event, found, type=type(found.event).__name__, task=data.get("offer_id"), server=server, data=data
+    )
 
 
 def instance(found: RoundInstance) -> dict[str, Any]:
-    return plain_fields(found)
+    return jsonable_fields(found)
+
+
+plain = jsonable  # backward compatibility

@@ -19,7 +19,7 @@ from pydantic_settings import (
 )
 
 from edgora.wire.errors import Refused
-from edgora.wire.text import toml_of
+from edgora.wire.text import parse_toml
 
 __all__ = ["AdvertSettings", "LimitSettings", "NodeSettings", "read_settings"]
 
@@ -78,10 +78,10 @@ class LimitSettings(BaseModel):
 
 
 class _TomlFile(TomlConfigSettingsSource):
-    """Reads the settings file with `toml_of`, like every other TOML file in the project."""
+    """Reads the settings file with `parse_toml`, like every other TOML file in the project."""
 
     def _read_file(self, file_path: Any) -> dict[str, Any]:
-        return toml_of(file_path.read_bytes(), str(file_path), "file")
+        return parse_toml(file_path.read_bytes(), str(file_path), "file")
 
 
 class NodeSettings(BaseSettings):

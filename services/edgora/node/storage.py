@@ -10,11 +10,11 @@ import asyncio
 from collections.abc import Mapping
 
 from edgora.market.records import FINISHED, UNFINISHED
-from edgora.node.follower import Step
+from edgora.node.follower import AppliedBlock
 from edgora.node.member import Member
-from edgora.node.quota import Holdings, Owner
-from edgora.node.threads import run_by_size
-from edgora.ports.blobs import Blobs, Room
+from edgora.node.quota import Owner, Quota
+from edgora.node.threads import to_thread_if_large
+from edgora.ports.blobs import Blobs, StorageArea
 from edgora.wire.errors import TooMany
 from edgora.wire.market_events import TaskOpened
 
@@ -31,15 +31,15 @@ STARTUP_OWNER = ""
 class Storage:
     """Writes and deletes blobs within the quotas. To read, use `blobs`."""
 
-    def __init__(self, member: Member, blobs: Blobs, quota: Mapping[Room, int]) -> None:
+    def __init__(self, member: Member, blobs: Blobs, quota: Mapping[StorageArea, int]) -> None:
         """`quota` is the size of each storage area in bytes."""
         self._member, self.blobs = member, blobs
-        is_needed = dict.fromkeys(Room, self._is_task_unfinished) | {Room.MODULES: self._is_module_in_use}
+        is_needed = dict.fromkeys(StorageArea, self._is_task_unfinished) | {StorageArea.MODULES: self._is_module_in_use}
         self._account_quotas = {
-            area: Holdings(quota[area] - quota[area] // STRANGER_DIVISOR, is_needed[area]) for area in Room
+            area: Quota(quota[area] - quota[area] // STRANGER_DIVISOR, is_needed[area]) for area in StorageArea
         }
-        self._stranger_quotas = {area: Holdings(quota[area] // STRANGER_DIVISOR, is_needed[area]) for area in Room}
-        self._evicted: set[tuple[Room, bytes]] = set()
+        self._stranger_quotas = {area: Quota(quota[area] // STRANGER_DIVISOR, is_needed[area]) for area in StorageArea}
+        self._evicted: set[tuple[StorageArea, bytes]] = set()
         """Evicted blobs. Their files are deleted before the next write."""
         self._write_lock = asyncio.Lock()
         self._needed_modules = frozenset[bytes]()
@@ -50,16 +50,16 @@ class Storage:
 
     def _index_stored_blobs(self) -> None:
         """Charge the blobs that are already on disk to their owners, oldest first."""
-        for area in Room:
+        for area in StorageArea:
             for stored in sorted(self.blobs.all(area), key=lambda stored: stored.stored_ms):
                 payer = self._payer(stored.key)
-                if payer != NOBODY or area is not Room.INPUTS:
-                    self._account_quotas[area].enter(payer, stored.key, stored.octets)
+                if payer != NOBODY or area is not StorageArea.INPUTS:
+                    self._account_quotas[area].add_existing(payer, stored.key, stored.octets)
                 else:  # an uploaded input may never become a task
-                    self._stranger_quotas[area].enter(STARTUP_OWNER, stored.key, stored.octets)
+                    self._stranger_quotas[area].add_existing(STARTUP_OWNER, stored.key, stored.octets)
 
     async def put(
-        self, area: Room, key: bytes, data: bytes, owner: Owner | None = None, *, durable: bool = True
+        self, area: StorageArea, key: bytes, data: bytes, owner: Owner | None = None, *, durable: bool = True
     ) -> None:
         """Store a blob. Raises TooMany if it does not fit the quota.
 
@@ -75,12 +75,12 @@ class Storage:
             self._evicted |= {(area, victim) for victim in strangers.add(owner, key, len(data))}
         await asyncio.shield(self._write_serialized(area, key, data, durable))
 
-    async def _write_serialized(self, area: Room, key: bytes, data: bytes, durable: bool) -> None:
+    async def _write_serialized(self, area: StorageArea, key: bytes, data: bytes, durable: bool) -> None:
         async with self._write_lock:
             self._evicted.discard((area, key))
             evicted = self._evicted.copy()
             try:
-                await run_by_size(len(data), self._write, evicted, area, key, data, durable)
+                await to_thread_if_large(len(data), self._write, evicted, area, key, data, durable)
             except BaseException:
                 self._drop(area, key)
                 raise
@@ -90,28 +90,30 @@ class Storage:
             ):  # evicted during the write
                 self._evicted.add((area, key))
 
-    def _write(self, evicted: set[tuple[Room, bytes]], area: Room, key: bytes, data: bytes, durable: bool) -> None:
+    def _write(
+        self, evicted: set[tuple[StorageArea, bytes]], area: StorageArea, key: bytes, data: bytes, durable: bool
+    ) -> None:
         for victim_area, victim in evicted:
             self.blobs.delete(victim_area, victim)
         self.blobs.put(area, key, data, durable=durable)
 
-    def _drop(self, area: Room, key: bytes) -> None:
+    def _drop(self, area: StorageArea, key: bytes) -> None:
         self._account_quotas[area].drop(key)
         self._stranger_quotas[area].drop(key)
 
-    async def delete(self, area: Room, key: bytes) -> None:
+    async def delete(self, area: StorageArea, key: bytes) -> None:
         self._drop(area, key)
         await asyncio.to_thread(self.blobs.delete, area, key)
 
-    def has(self, area: Room, key: bytes) -> bool:
+    def has(self, area: StorageArea, key: bytes) -> bool:
         return (area, key) not in self._evicted and self.blobs.has(area, key)
 
-    def touch(self, area: Room, key: bytes) -> None:
+    def touch(self, area: StorageArea, key: bytes) -> None:
         """Mark a blob as recently used, so that it is evicted later than others."""
         self._account_quotas[area].touch(key)
         self._stranger_quotas[area].touch(key)
 
-    def claim(self, area: Room, key: bytes, owner: bytes) -> None:
+    def claim(self, area: StorageArea, key: bytes, owner: bytes) -> None:
         """Move a stranger's upload to the account `owner`, if it fits the quota for accounts."""
         octets = self._stranger_quotas[area].size_of(key)
         if octets:
@@ -122,12 +124,12 @@ class Storage:
             self._evicted |= {(area, victim) for victim in evicted}
             self._stranger_quotas[area].drop(key)
 
-    def _on_block(self, applied: Step) -> None:
+    def _on_block(self, applied: AppliedBlock) -> None:
         for item in applied.events:
             if isinstance(item.event, TaskOpened):
                 offer = item.event.offer
-                self.claim(Room.INPUTS, item.event.offer_id, offer.ue)
-                self.claim(Room.MODULES, offer.module_digest, offer.ue)
+                self.claim(StorageArea.INPUTS, item.event.offer_id, offer.ue)
+                self.claim(StorageArea.MODULES, offer.module_digest, offer.ue)
 
     def _payer(self, key: bytes) -> bytes:
         """Return the UE of the task whose offer id is `key`, or NOBODY if there is no such task."""

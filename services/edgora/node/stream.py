@@ -12,8 +12,8 @@ import msgspec
 from edgora.market.records import FINISHED
 from edgora.node import resources
 from edgora.node.archive import ArchivedEvent, decode_event
-from edgora.node.bounded_map import Latest
-from edgora.node.fair_share import Shares
+from edgora.node.bounded_map import BoundedMap
+from edgora.node.fair_share import FairShare
 from edgora.node.follower import Follower
 from edgora.ports.store import StoredEvent
 
@@ -34,14 +34,14 @@ class EventStreams:
     def __init__(self, follower: Follower, most: int) -> None:
         """`most` is the maximum number of open streams."""
         self._follower = follower
-        self.readers = Shares(most, "event streams")
-        self._encoded = Latest[int, bytes](CACHED_FRAMES)
+        self.stream_limit = FairShare(most, "event streams")
+        self._encoded = BoundedMap[int, bytes](CACHED_FRAMES)
         self._closed = asyncio.Event()
 
     @property
     def open(self) -> int:
         """How many streams are open."""
-        return self.readers.held
+        return self.stream_limit.in_use
 
     def close(self) -> None:
         """End every stream. Clients resume at any node."""
@@ -81,7 +81,7 @@ class EventStreams:
 
     async def _wait_for_block(self) -> bool:
         """Wait for a new block or for `close`. Return False if KEEP_ALIVE_S passes first."""
-        futures = [asyncio.ensure_future(self._follower.moved()), asyncio.ensure_future(self._closed.wait())]
+        futures = [asyncio.ensure_future(self._follower.wait_for_block()), asyncio.ensure_future(self._closed.wait())]
         try:
             done, _ = await asyncio.wait(futures, timeout=KEEP_ALIVE_S, return_when=asyncio.FIRST_COMPLETED)
         finally:

@@ -10,14 +10,14 @@ from typing import Protocol
 import msgspec
 
 from edgora.crypto.sign import recover
-from edgora.market.reasons import sentence
+from edgora.market.reasons import reason_sentence
 from edgora.node import resources
-from edgora.node.bounded_map import Latest
-from edgora.node.gateway import Gateway, Ordered, rule_refused
-from edgora.node.load_shedding import Load
+from edgora.node.bounded_map import BoundedMap
+from edgora.node.gateway import Gateway, TxProgress, rule_refused
+from edgora.node.load_shedding import LoadShedder
 from edgora.node.member import Member
 from edgora.node.queries import Queries, consensus_sentence
-from edgora.node.uploads import result_key
+from edgora.node.uploads import parse_result_key
 from edgora.ports.tracing import Stage
 from edgora.wire import rest
 from edgora.wire.codec import encode
@@ -44,10 +44,12 @@ class ChainWatch(Protocol):
 class Submissions:
     """Submits the transactions of UEs to the ledger."""
 
-    def __init__(self, member: Member, gateway: Gateway, watch: ChainWatch, queries: Queries, load: Load) -> None:
-        self._member, self._gateway, self._chain_watch = member, gateway, watch
-        self._queries, self._shedder = queries, load
-        self._idempotency_keys = Latest[tuple[str, str], bytes](IDEMPOTENCY_KEYS)
+    def __init__(
+        self, member: Member, gateway: Gateway, chain_watch: ChainWatch, queries: Queries, shedder: LoadShedder
+    ) -> None:
+        self._member, self._gateway, self._chain_watch = member, gateway, chain_watch
+        self._queries, self._shedder = queries, shedder
+        self._idempotency_keys = BoundedMap[tuple[str, str], bytes](IDEMPOTENCY_KEYS)
         self._unordered: dict[bytes, int] = {}
         """The arrival time in ms of each task that is not ordered yet, by offer id."""
 
@@ -73,7 +75,7 @@ class Submissions:
         return rest.Why(
             task=task_id,
             state="UNORDERED",
-            sentence=f"{sentence(reason)}; {consensus_sentence(status)}",
+            sentence=f"{reason_sentence(reason)}; {consensus_sentence(status)}",
             reasons=[resources.reason(reason)],
             choice=None,
             since_ms=arrived_ms,
@@ -83,15 +85,19 @@ class Submissions:
 
     # ---- opening a task
 
-    async def open_task(self, body: rest.TaskSubmission, timeout_ms: int, key: str | None = None) -> rest.TaskAccepted:
+    async def open_task(
+        self, body: rest.TaskSubmission, timeout_ms: int, idempotency_key: str | None = None
+    ) -> rest.TaskAccepted:
         """Order a TASK and return once its receipt has code 0."""
         with self._shedder.track_request():
-            return await self._open_task(body, timeout_ms, key)
+            return await self._open_task(body, timeout_ms, idempotency_key)
 
-    async def _open_task(self, body: rest.TaskSubmission, timeout_ms: int, key: str | None) -> rest.TaskAccepted:
+    async def _open_task(
+        self, body: rest.TaskSubmission, timeout_ms: int, idempotency_key: str | None
+    ) -> rest.TaskAccepted:
         member = self._member
         offer = resources.offer_of(body.offer)
-        result_key(body.result_key, offer)  # only to validate it
+        parse_result_key(body.result_key, offer)  # only to validate it
         stored = resources.unhex(body.stored, "stored")
         voucher = None if body.voucher is None else resources.voucher_of(body.voucher)
         signed = _signed_tx(Kind.TASK, offer.ue, body, encode(TaskPayload(offer, stored, voucher)))
@@ -101,8 +107,8 @@ class Submissions:
         failure: str | None = "given up by the client"  # the span's error, unless it is replaced below
         try:
             if member.follower.receipt(tx_hash) is None:  # an executed transaction skips these checks (rule 2)
-                if key is not None:
-                    self._bind_key(key, body)
+                if idempotency_key is not None:
+                    self._bind_key(idempotency_key, body)
                 self._check_stored(offer, stored)
                 self._gateway.check_window(signed)
                 timeout_ms = await self._precheck(offer, signed.tx, tx_hash, timeout_ms)
@@ -114,7 +120,7 @@ class Submissions:
         finally:
             self._unordered.pop(offer_id, None)
             self._member.record_span(offer_id, Stage.ORDER, start_ms, member.index, error=failure, node=member.index)
-        return resources.like(
+        return resources.build(
             rest.TaskAccepted,
             height=_require_accepted(ordered).height,
             task=self._queries.task(member.follower.archive.task(offer_id)),
@@ -151,7 +157,7 @@ class Submissions:
             async with asyncio.timeout(timeout_ms / 1000) as timer:
                 while self._check_prediction(tx, tx_hash, may_wait=by_voucher) != LedgerCode.OK:
                     await self._chain_watch.look()
-                    await self._member.follower.moved()
+                    await self._member.follower.wait_for_block()
         except TimeoutError:
             raise Unknown(
                 "the validators have not seen the chain in time; the task was not ordered",
@@ -162,7 +168,7 @@ class Submissions:
 
     def _check_prediction(self, tx: Tx, tx_hash: bytes, *, may_wait: bool = False) -> int:
         """Predict the ledger's code for `tx`. Return 0, or CHAIN_NOT_SEEN if `may_wait`; else raise RuleRefused."""
-        outcome = self._member.follower.advise(OrderedTx(tx_hash, tx), self._member.clock.now_ms())
+        outcome = self._member.follower.predict(OrderedTx(tx_hash, tx), self._member.clock.now_ms())
         if outcome.code != LedgerCode.OK and not (may_wait and outcome.code == Code.CHAIN_NOT_SEEN):
             # `rule_refused` reads only the code and the output, which in a receipt starts with the 2-byte kind.
             raise rule_refused(Receipt(tx_hash, height=0, index=0, code=outcome.code, output=bytes(2) + outcome.output))
@@ -196,7 +202,7 @@ def _signed_tx(kind: Kind, ue: bytes, order: rest.TaskSubmission | rest.CancelOr
     return SignedTx(tx, resources.unhex(order.signature, "signature"))
 
 
-def _require_accepted(ordered: Ordered) -> Receipt:
+def _require_accepted(ordered: TxProgress) -> Receipt:
     """Return the receipt of an accepted transaction. Raises RuleRefused if its code is not 0."""
     assert ordered.receipt is not None
     if ordered.receipt.code != LedgerCode.OK:

@@ -8,13 +8,13 @@ Rule 2: if a task cannot be run, its result code says why (market.md 5). UNAVAIL
 from dataclasses import dataclass, field
 
 from edgora.compute.limits import MAX_WALL_MS, Limits
-from edgora.crypto.keys import public_key
+from edgora.crypto.keys import parse_public_key
 from edgora.crypto.results import result_secret, run_key, seal_result
-from edgora.crypto.seal import ContentKey, Envelope, KeyMismatch, NotRecipient, SealError, open_with, result_digest
+from edgora.crypto.seal import ContentKey, Envelope, KeyMismatch, NotRecipient, SealError, open_with_key, result_digest
 from edgora.crypto.sign import SigningKey
 from edgora.node.content_keys import ContentKeys
 from edgora.node.records import InputRecord, context_of
-from edgora.node.threads import run_by_size
+from edgora.node.threads import to_thread_if_large
 from edgora.ports.runner import Job, Runner
 from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.genesis import Genesis
@@ -35,11 +35,11 @@ class RunOutcome:
     code: ResultCode
     digest: bytes = NO_DIGEST
     fuel_used: int = 0
-    sealed: Envelope | None = None
+    sealed_output: Envelope | None = None
     """The output, sealed to the task's owner. The output is empty unless `code` is OK. None for an unpaid run."""
     detail: str = ""
     log: RunLog = field(default=RunLog())
-    key: SigningKey | None = None
+    proof_key: SigningKey | None = None
     """The key with which this server proves that it ran the task. None for an unpaid run."""
 
 
@@ -49,7 +49,7 @@ class TaskRunner:
     def __init__(self, genesis: Genesis, keys: ContentKeys, runner: Runner) -> None:
         self._genesis, self._keys, self._runner = genesis, keys, runner
 
-    def knows(self, module: bytes) -> bool:
+    def has_module(self, module: bytes) -> bool:
         """Return whether the runner already has the module with this digest, so that `run` accepts `wasm=None`."""
         return self._runner.knows(ModuleDigest(module))
 
@@ -62,7 +62,9 @@ class TaskRunner:
         context = context_of(self._genesis, offer)
         try:
             key = await self._keys.unwrap(record)
-            decrypted = await run_by_size(len(record.envelope.ciphertext), open_with, record.envelope, key, context)
+            decrypted = await to_thread_if_large(
+                len(record.envelope.ciphertext), open_with_key, record.envelope, key, context
+            )
         except (NotRecipient, KeyMismatch) as error:
             return RunOutcome(ResultCode.UNAVAILABLE, detail=error.detail)
         except (SealError, Refused) as error:
@@ -76,16 +78,16 @@ class TaskRunner:
         except Unavailable as error:
             return RunOutcome(ResultCode.UNAVAILABLE, detail=error.detail)
         output = outcome.output if outcome.code is ResultCode.OK else b""
-        digest = await run_by_size(len(output), result_digest, key, int(outcome.code), output)
+        digest = await to_thread_if_large(len(output), result_digest, key, int(outcome.code), output)
         if outcome.code not in PAID_CODES:
             return RunOutcome(outcome.code, digest, detail=outcome.reason, log=outcome.log)
-        sealed = await run_by_size(len(output), self.sealed, record, key, digest, output)
+        sealed = await to_thread_if_large(len(output), self.seal_output, record, key, digest, output)
         proof_key = run_key(key, outcome.trace)
         return RunOutcome(outcome.code, digest, outcome.fuel_used, sealed, outcome.reason, outcome.log, proof_key)
 
-    def sealed(self, record: InputRecord, key: ContentKey, digest: bytes, output: bytes) -> Envelope:
+    def seal_output(self, record: InputRecord, key: ContentKey, digest: bytes, output: bytes) -> Envelope:
         """Seal the output to the task's owner. Every server that runs the task produces identical bytes."""
-        owner_key = public_key(record.result_key)
+        owner_key = parse_public_key(record.result_key)
         offer_id = record.offer.digest(self._genesis.market_domain())
         context = context_of(self._genesis, record.offer)
         return seal_result(output, digest, result_secret(key), offer_id, owner_key, context)

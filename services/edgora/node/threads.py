@@ -8,14 +8,14 @@ import asyncio
 from collections.abc import Callable
 from typing import ParamSpec, TypeVar
 
-__all__ = ["SMALL", "run_by_size"]
+__all__ = ["MAX_INLINE_OCTETS", "to_thread_if_large"]
 
 P = ParamSpec("P")
 R = TypeVar("R")
-SMALL = 64 * 1024
+MAX_INLINE_OCTETS = 64 * 1024
 """Up to this many bytes, hashing, encrypting, reading or writing takes less time than the handoff to a thread."""
 
 
-async def run_by_size(octets: int, work: Callable[P, R], *args: P.args, **kwargs: P.kwargs) -> R:
+async def to_thread_if_large(octets: int, work: Callable[P, R], *args: P.args, **kwargs: P.kwargs) -> R:
     """Call `work`, which processes `octets` bytes: directly if that is at most MAX_INLINE_OCTETS, else in a thread."""
-    return work(*args, **kwargs) if octets <= SMALL else await asyncio.to_thread(work, *args, **kwargs)
+    return work(*args, **kwargs) if octets <= MAX_INLINE_OCTETS else await asyncio.to_thread(work, *args, **kwargs)

@@ -7,31 +7,31 @@ case the source does not forward it. An upload is never decrypted: the node rece
 
 from collections.abc import Callable
 
-from edgora.crypto.keys import SealingPublicKey, public_key
+from edgora.crypto.keys import SealingPublicKey, parse_public_key
 from edgora.crypto.seal import Envelope, SealError
 from edgora.market.duties import may_fetch_input
 from edgora.node import resources
 from edgora.node.bulk import Bulk
 from edgora.node.content_keys import ContentKeys
-from edgora.node.load_shedding import Load
+from edgora.node.load_shedding import LoadShedder
 from edgora.node.member import Member
 from edgora.node.queries import account_of
 from edgora.node.quota import Owner
 from edgora.node.records import InputRecord, context_of
-from edgora.ports.blobs import Room
+from edgora.ports.blobs import StorageArea
 from edgora.ports.tracing import Stage
 from edgora.wire import rest
 from edgora.wire.codec import encode
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused, TooLarge
 from edgora.wire.market import MAX_DEADLINE_MS, MAX_INPUT, Offer, Stored
 
-__all__ = ["Uploads", "checked_input", "result_key"]
+__all__ = ["Uploads", "parse_result_key", "validate_input"]
 
 
-def result_key(spki: str, offer: Offer) -> SealingPublicKey:
+def parse_result_key(spki: str, offer: Offer) -> SealingPublicKey:
     """Parse the public key that a task's result is sealed to. Raises Refused unless the offer names this key."""
     try:
-        key = public_key(resources.unhex(spki, "result_key"))
+        key = parse_public_key(resources.unhex(spki, "result_key"))
     except EdgoraError as error:
         raise Refused(error.detail, field="result_key", fix="send the SPKI DER of an RSA-3072 key") from None
     if key.digest != offer.result_key:
@@ -43,7 +43,7 @@ def result_key(spki: str, offer: Offer) -> SealingPublicKey:
     return key
 
 
-def checked_input(member: Member, digest: str, upload: rest.InputUpload) -> InputRecord:
+def validate_input(member: Member, digest: str, upload: rest.InputUpload) -> InputRecord:
     """Validate an upload to /v1/inputs/{digest} and return the record to store. Raises Refused."""
     offer = resources.offer_of(upload.offer)
     _check_offer(member, digest, offer)
@@ -53,7 +53,7 @@ def checked_input(member: Member, digest: str, upload: rest.InputUpload) -> Inpu
         error.field = f"envelope.{error.field}" if error.field else "envelope"
         raise
     _check_envelope(member, offer, envelope)
-    return InputRecord(offer, envelope, result_key(upload.result_key, offer).spki)
+    return InputRecord(offer, envelope, parse_result_key(upload.result_key, offer).spki)
 
 
 def _check_offer(member: Member, digest: str, offer: Offer) -> None:
@@ -112,8 +112,8 @@ def _check_envelope(member: Member, offer: Offer, envelope: Envelope) -> None:
 class Uploads:
     """Accepts input uploads from clients."""
 
-    def __init__(self, member: Member, bulk: Bulk, keys: ContentKeys, load: Load) -> None:
-        self._member, self._bulk, self._keys, self._shedder = member, bulk, keys, load
+    def __init__(self, member: Member, bulk: Bulk, keys: ContentKeys, shedder: LoadShedder) -> None:
+        self._member, self._bulk, self._keys, self._shedder = member, bulk, keys, shedder
 
     async def put(
         self, digest: str, upload: rest.InputUpload, owner_of: Callable[[bytes], Owner]
@@ -122,7 +122,7 @@ class Uploads:
 
         `owner_of` maps the offer id to the uploader whose quota is charged.
         """
-        self._shedder.check_servers()
+        self._shedder.check_capacity()
         with self._shedder.track_request():
             return await self._put(digest, upload, owner_of)
 
@@ -131,9 +131,9 @@ class Uploads:
     ) -> tuple[rest.StoredInput, bool]:
         member, genesis = self._member, self._member.genesis
         start_ms = member.clock.now_ms()
-        record = checked_input(member, digest, upload)
+        record = validate_input(member, digest, upload)
         offer, module = record.offer, record.offer.module_digest
-        if offer.source == member.index and not self._bulk.has(Room.MODULES, module):
+        if offer.source == member.index and not self._bulk.has(StorageArea.MODULES, module):
             raise RuleRefused(
                 f"this source does not have module 0x{module.hex()}",
                 rule="MODULE_UNKNOWN",
@@ -142,11 +142,11 @@ class Uploads:
             )
         await self._check_key(record)
         offer_id = offer.digest(genesis.market_domain())
-        is_new = await self._bulk.keep(Room.INPUTS, offer_id, encode(record), owner_of(offer_id))
+        is_new = await self._bulk.store_upload(StorageArea.INPUTS, offer_id, encode(record), owner_of(offer_id))
         member.record_span(
             offer_id, Stage.STORE, start_ms, source=member.index, input_octets=offer.input_octets, fresh=is_new
         )
-        stored = resources.like(
+        stored = resources.build(
             rest.StoredInput,
             task=offer_id,
             server=member.index,
@@ -164,5 +164,5 @@ class Uploads:
             raise Refused(
                 error.detail,
                 field="envelope.recipients",
-                fix=f"seal the content key to {self._keys.own.public.kid} and commit to it in key_commit",
+                fix=f"seal the content key to {self._keys.current.public.kid} and commit to it in key_commit",
             ) from None

@@ -4,10 +4,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum
 from typing import NamedTuple, Protocol
 
-__all__ = ["Room", "Shelf", "ShelfRecord"]
+__all__ = ["ArchiveRecord", "ArchiveStore", "RecordKind"]
 
 
-class Room(StrEnum):
+class RecordKind(StrEnum):
     """A kind of record. Each kind has its own key space."""
 
     TASKS = "tasks"
@@ -16,7 +16,7 @@ class Room(StrEnum):
     WORK = "work_rounds"
 
 
-class ShelfRecord(NamedTuple):
+class ArchiveRecord(NamedTuple):
     """A stored record. Lookups use `key`, and listings are sorted by `number`."""
 
     key: bytes
@@ -26,13 +26,13 @@ class ShelfRecord(NamedTuple):
     """The fields by which listings can be filtered. A task has ue, kernel, source, executor and state."""
 
 
-class Shelf(Protocol):
+class ArchiveStore(Protocol):
     """One table for each kind of record, and one summary of them all. Records and summary are opaque bytes."""
 
-    def get(self, room: Room, key: bytes) -> bytes | None: ...
+    def get(self, kind: RecordKind, key: bytes) -> bytes | None: ...
 
-    def newest(
-        self, room: Room, below: int | None, limit: int, labels: Mapping[str, int | bytes] = {}
+    def list_newest(
+        self, kind: RecordKind, below: int | None, limit: int, labels: Mapping[str, int | bytes] = {}
     ) -> Sequence[tuple[int, bytes]]:
         """Return (number, data) of up to `limit` records with a number less than `below`, highest number first.
 
@@ -40,11 +40,11 @@ class Shelf(Protocol):
         """
         ...
 
-    def save(self, records: Iterable[tuple[Room, ShelfRecord]], summary: bytes) -> None:
+    def save(self, records: Iterable[tuple[RecordKind, ArchiveRecord]], summary: bytes) -> None:
         """Insert or replace records and store `summary`, in one atomic write. The summary describes all saved data."""
         ...
 
-    def forget(self, room: Room, below: int) -> None:
+    def delete_below(self, kind: RecordKind, below: int) -> None:
         """Delete the records with a number less than `below`."""
         ...
 

@@ -4,10 +4,10 @@ from collections.abc import Iterable
 from enum import StrEnum
 from typing import NamedTuple, Protocol
 
-__all__ = ["Blobs", "Room", "Stored"]
+__all__ = ["Blobs", "StorageArea", "Stored"]
 
 
-class Room(StrEnum):
+class StorageArea(StrEnum):
     """A kind of blob. Each kind has its own key space."""
 
     MODULES = "modules"
@@ -27,23 +27,26 @@ class Stored(NamedTuple):
 
 
 class Blobs(Protocol):
-    def put(self, room: Room, key: bytes, data: bytes, *, durable: bool = True) -> None:
+    def put(self, room: StorageArea, key: bytes, data: bytes, *, durable: bool = True) -> None:
         """Store `data` under a 32-byte key, replacing any old value. The blob is durable when the call returns.
 
         Pass `durable=False` for a copy of data that other nodes have too. A power failure may lose or damage that copy.
         """
         ...
 
-    def get(self, room: Room, key: bytes) -> bytes | None: ...
+    def get(self, room: StorageArea, key: bytes) -> bytes | None: ...
 
-    def has(self, room: Room, key: bytes) -> bool: ...
+    def has(self, room: StorageArea, key: bytes) -> bool: ...
 
-    def octets(self, room: Room, key: bytes) -> int | None:
+    def size_of(self, room: StorageArea, key: bytes) -> int | None:
         """The blob's size in bytes; None if it does not exist."""
         ...
 
-    def delete(self, room: Room, key: bytes) -> None:
+    def delete(self, room: StorageArea, key: bytes) -> None:
         """Delete the blob if it exists."""
         ...
 
-    def all(self, room: Room) -> Iterable[Stored]: ...
+    def all(self, room: StorageArea) -> Iterable[Stored]: ...
+
+
+Room = StorageArea  # backward compatibility

@@ -92,7 +92,7 @@ class Skipped(msgspec.Struct, frozen=True, array_like=True, tag=2, forbid_unknow
     policy: str
     round: U64
     reason: Reason
-    """One of `wire.reasons.SKIPPED`."""
+    """One of `wire.reasons.SKIPPED_SENTENCES`."""
 
 
 Answer = Proposed | Skipped

@@ -18,7 +18,7 @@ from edgora.wire.ledger import ReceiptProof
 from edgora.wire.market import ChainFact
 from edgora.wire.members import Handover
 from edgora.wire.pbft import SignedVote
-from edgora.wire.region import Parameters
+from edgora.wire.region import ContractParameters
 
 __all__ = [
     "AccountView",
@@ -127,7 +127,7 @@ class Chain(Protocol):
         """The canonical block of that number; None if there is none yet."""
         ...
 
-    async def final(self) -> int | None:
+    async def finalised_block(self) -> int | None:
         """The number of the newest finalised block; None if the chain does not report finality."""
         ...
 
@@ -158,11 +158,11 @@ class Chain(Protocol):
 
     async def deploy(self, key: SigningKey, initcode: bytes) -> Mined: ...
 
-    async def begin(self, key: SigningKey, shared: bytes, parameters: Parameters) -> Mined:
+    async def create_region(self, key: SigningKey, shared: bytes, parameters: ContractParameters) -> Mined:
         """Create a region in the shared contract at the address `shared`."""
         ...
 
-    async def quiet(self, sender: bytes) -> None:
+    async def wait_for_pending(self, sender: bytes) -> None:
         """Wait until the sender has no pending transaction. Raises Unknown on timeout."""
         ...
 
@@ -230,11 +230,11 @@ class Chain(Protocol):
         """Id of the server with this signer; None if it never registered."""
         ...
 
-    async def id_for(self, signer: bytes, stake: int) -> int:
+    async def offered_id(self, signer: bytes, stake: int) -> int:
         """The id that this signer would get if it registered now. Raises RuleRefused if it cannot."""
         ...
 
-    async def burnt(self) -> int:
+    async def burnt_wei(self) -> int:
         """The total of burnt fines in wei. This money stays in the contract."""
         ...
 

@@ -107,7 +107,7 @@ class ConsensusStatus(msgspec.Struct, frozen=True):
     stable_checkpoint: int
     pool_txs: int
     waiting: str
-    """The `status` of one of `wire.reasons.CONSENSUS`, such as IDLE or ORDERING."""
+    """The `status` of one of `wire.reasons.CONSENSUS_WAITS`, such as IDLE or ORDERING."""
     waiting_since_ms: int
     """The duration of the wait so far, in milliseconds."""
     next_height: int

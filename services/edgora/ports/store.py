@@ -84,7 +84,7 @@ class BlockStore(BlockReader, Protocol):
         """Store the next block, unless its height is already stored. Without `writes`, readers must execute it."""
         ...
 
-    def write_out(self) -> None:
+    def sync_to_disk(self) -> None:
         """Sync the stored blocks to disk, so that `save_snapshot` has less to wait for. Any thread may call this."""
         ...
 

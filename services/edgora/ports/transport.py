@@ -51,7 +51,7 @@ class Transport(Protocol):
         """The server ids of all other validators, of the current epoch or any other."""
         ...
 
-    def admit(self, member: Member) -> None:
+    def add_peer(self, member: Member) -> None:
         """Add a validator of a later epoch to the peers. Idempotent."""
         ...
 

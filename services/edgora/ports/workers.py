@@ -5,7 +5,7 @@ from typing import Protocol, TypeVar
 
 from edgora.wire.errors import Unavailable
 
-__all__ = ["HERE", "MAX_ATTEMPTS", "Lost", "Workers"]
+__all__ = ["IN_PROCESS", "MAX_ATTEMPTS", "PieceLost", "Workers"]
 
 Item = TypeVar("Item")
 Result = TypeVar("Result")
@@ -15,7 +15,7 @@ MAX_ATTEMPTS = 3
 """The maximum number of attempts at a piece whose worker process keeps dying."""
 
 
-class Lost(Unavailable):
+class PieceLost(Unavailable):
     """Every worker process that was given this piece died before it returned a result."""
 
 
@@ -23,7 +23,7 @@ class Workers(Protocol):
     count: int
     """The number of pieces that are computed concurrently."""
 
-    def run(self, task: Callable[[Item], Result], items: Sequence[Item]) -> Iterator[tuple[Item, Result | Lost]]:
+    def run(self, task: Callable[[Item], Result], items: Sequence[Item]) -> Iterator[tuple[Item, Result | PieceLost]]:
         """Call `task` on each item, and yield (item, result) in order of completion.
 
         If a worker process dies, its piece is retried; after `MAX_ATTEMPTS` attempts the result is a `PieceLost`.
@@ -36,10 +36,10 @@ class Workers(Protocol):
 class _InProcess:
     count = 1
 
-    def run(self, task: Callable[[Item], Result], items: Sequence[Item]) -> Iterator[tuple[Item, Result | Lost]]:
+    def run(self, task: Callable[[Item], Result], items: Sequence[Item]) -> Iterator[tuple[Item, Result | PieceLost]]:
         for item in items:
             yield item, task(item)
 
 
-HERE: Workers = _InProcess()
+IN_PROCESS: Workers = _InProcess()
 """Workers that compute the pieces in this process, one after the other, in order."""

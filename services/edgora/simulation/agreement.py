@@ -29,7 +29,7 @@ class Agreement:
         self.bodies: dict[int, Executed] = {}
         """Each block as it was first published, by height."""
 
-    def published(self, host: Host, executed: Executed) -> bool:
+    def check_block(self, host: Host, executed: Executed) -> bool:
         """Check a block that a correct machine publishes. Return True if no machine published this height before."""
         reference = self._reference
         header = executed.block.header
@@ -60,23 +60,27 @@ class Agreement:
         host.height = max(host.height, height)
         return is_new
 
+    published = check_block  # backward compatibility
+
     def _check_certificate(self, height: int, block_hash: bytes, certificate: Certificate) -> None:
         vote = certificate.vote
         if (vote.phase, vote.height, vote.block_hash) != (Phase.COMMIT, height, block_hash):
             raise Violation("P7", f"the certificate beside block {height} signs {vote}")
-        validators = self._reference.epochs[vote.epoch]
+        validators = self._reference.validator_sets[vote.epoch]
         fault = check_certificate(certificate, validators, self._reference.domain, self._reference.recover)
         if fault is not None:
             raise Violation("P7", f"the certificate beside block {height}: {fault}")
         self.certificates[height] = certificate
 
-    def installed(self, host: Host, image: SnapshotImage) -> None:
+    def check_snapshot(self, host: Host, image: SnapshotImage) -> None:
         """Check a snapshot that a correct machine installed from its peers."""
         if image.height > self._reference.height or self._hashes[image.height] != image.block_hash:
             raise Violation("P1", f"replica {host.name} takes the state of an unknown block at height {image.height}")
         if image.state_root != self._reference.roots[image.height]:
             raise Violation("P2", f"replica {host.name} takes another state at height {image.height}")
         host.height = max(host.height, image.height)
+
+    installed = check_snapshot  # backward compatibility
 
     def results_certified(self) -> bool:
         """Whether every receipt so far is covered by a header that has a commit certificate."""

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from edgora.ledger.effects import ALL, Send
 from edgora.simulation.host import Host
-from edgora.simulation.schedules import Options
+from edgora.simulation.schedules import Schedule
 from edgora.simulation.signatures import Signer
 from edgora.wire import pbft
 from edgora.wire.eip712 import Domain
@@ -75,7 +75,7 @@ def _suspecting_status(epoch: int, view: int, height: int, head: bytes) -> pbft.
 
 
 class Byzantine:
-    def __init__(self, options: Options, index: int, signer: Signer, domain: Domain, genesis_hash: bytes) -> None:
+    def __init__(self, options: Schedule, index: int, signer: Signer, domain: Domain, genesis_hash: bytes) -> None:
         self._rng = random.Random(f"byzantine:{options.seed}")
         self._signer, self._domain, self._genesis_hash = signer, domain, genesis_hash
         self._n, self._index, self._timeout_ms = options.n, index, options.timeout_ms

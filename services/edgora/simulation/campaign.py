@@ -10,11 +10,11 @@ from typing import Literal, NamedTuple
 
 import msgspec
 
-from edgora.adapters.process_workers import Processes
-from edgora.ports.workers import HERE, Lost
-from edgora.simulation.scenarios import Scenario, ScenarioWorld, draw
-from edgora.simulation.schedules import App, Options, expand, expand_members
-from edgora.simulation.signatures import Registry, StubRegistry
+from edgora.adapters.process_workers import ProcessWorkers
+from edgora.ports.workers import IN_PROCESS, PieceLost
+from edgora.simulation.scenarios import Scenario, ScenarioWorld, draw_scenario
+from edgora.simulation.schedules import App, Schedule, draw_members_schedule, draw_schedule
+from edgora.simulation.signatures import KeyRegistry, StubRegistry
 from edgora.simulation.world import Figures, World
 
 __all__ = [
@@ -35,14 +35,14 @@ _AGREEMENT = "P1"
 _DURABILITY = "P3"
 _LIVENESS = "P5"
 
-Generator = Literal["seed", "scenario", "members"]
+ScheduleKind = Literal["seed", "scenario", "members"]
 """The method that turns a number into a schedule. In `members` schedules, the validator set changes."""
 
 
 class Job(NamedTuple):
     """One schedule to run."""
 
-    generator: Generator
+    generator: ScheduleKind
     number: int
     app: App = "counter"
     real_crypto: bool = False
@@ -54,9 +54,11 @@ class Job(NamedTuple):
         crypto = " --real-crypto" if self.real_crypto else ""
         return f"edgora sim {flag} {self.number}..{self.number}{app}{crypto}"
 
-    def options(self) -> Options:
+    def schedule(self) -> Schedule:
         """Return the schedule that the number seeds. It does not apply to a `scenario` job."""
-        return expand_members(self.number) if self.generator == "members" else expand(self.number, self.app)
+        return (
+            draw_members_schedule(self.number) if self.generator == "members" else draw_schedule(self.number, self.app)
+        )
 
 
 class SeedResult(Figures, frozen=True, kw_only=True):
@@ -89,17 +91,17 @@ class Summary(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def jobs_of(
-    generator: Generator, numbers: Sequence[int], app: App = "counter", *, real_crypto: bool = False
+    generator: ScheduleKind, numbers: Sequence[int], app: App = "counter", *, real_crypto: bool = False
 ) -> list[Job]:
     return [Job(generator, number, app, real_crypto) for number in numbers]
 
 
-def world_of(job: Job, options: Options | None = None) -> World:
+def build_world(job: Job, options: Schedule | None = None) -> World:
     """Build the world for a job. `options`, if given, replaces the schedule of the job's seed."""
-    registry = Registry() if job.real_crypto else StubRegistry()
+    registry = KeyRegistry() if job.real_crypto else StubRegistry()
     if job.generator == "scenario":
-        return ScenarioWorld(draw(job.number), registry)
-    options = options or job.options()
+        return ScenarioWorld(draw_scenario(job.number), registry)
+    options = options or job.schedule()
     if options.app == "market":
         from edgora.simulation.market import MarketWorldLoad
 
@@ -107,14 +109,14 @@ def world_of(job: Job, options: Options | None = None) -> World:
     return World(options, registry)
 
 
-def to_json(options: Options | Scenario) -> str:
+def to_json(options: Schedule | Scenario) -> str:
     """Return the schedule or the scenario as one line of JSON."""
     return msgspec.json.encode(options).decode()
 
 
-def run_job(job: Job, options: Options | None = None, tell: Callable[[str], None] | None = None) -> SeedResult:
+def run_job(job: Job, options: Schedule | None = None, tell: Callable[[str], None] | None = None) -> SeedResult:
     """Run a schedule to its end or to the first violation. `tell` is called with each line of the run's log."""
-    world = world_of(job, options)
+    world = build_world(job, options)
     world.log = tell
     report = world.run()
     schedule = world.scenario if isinstance(world, ScenarioWorld) else world.options
@@ -124,9 +126,9 @@ def run_job(job: Job, options: Options | None = None, tell: Callable[[str], None
 
 def campaign(jobs: Sequence[Job], workers: int) -> Iterator[SeedResult]:
     """Run the jobs and yield each result as it completes. With one worker, the results are in job order."""
-    pool = HERE if workers <= 1 else Processes(workers)
+    pool = IN_PROCESS if workers <= 1 else ProcessWorkers(workers)
     for _, result in pool.run(run_job, jobs):
-        if isinstance(result, Lost):
+        if isinstance(result, PieceLost):
             raise result
         yield result
 
@@ -157,11 +159,11 @@ def summarise(outcomes: Sequence[SeedResult], seconds: float) -> Summary:
 # ---- shrinking -------------------------------------------------------------------------------------------------------
 
 
-def shrink(job: Job, rule: str, progress: Callable[[str], None] = lambda _: None) -> Options:
+def shrink(job: Job, rule: str, progress: Callable[[str], None] = lambda _: None) -> Schedule:
     """Greedily simplify the job's schedule for as long as the run still violates `rule`. Return the result."""
-    best = job.options()
+    best = job.schedule()
 
-    def still_fails(options: Options) -> bool:
+    def still_fails(options: Schedule) -> bool:
         return run_job(job, options).rule == rule
 
     changed = True
@@ -177,7 +179,7 @@ def shrink(job: Job, rule: str, progress: Callable[[str], None] = lambda _: None
     return best
 
 
-def _simplifications(options: Options) -> Iterator[Options]:
+def _simplifications(options: Schedule) -> Iterator[Schedule]:
     """Yield variants of `options` with one simplification each, the largest simplifications first."""
     replace = msgspec.structs.replace
     faults = options.faults
@@ -195,7 +197,7 @@ def _simplifications(options: Options) -> Iterator[Options]:
         yield replace(options, dead=())
     for i in range(len(options.changes)):
         yield replace(options, changes=options.changes[:i] + options.changes[i + 1 :])
-    defaults = Options(seed=0)
+    defaults = Schedule(seed=0)
     # Reset one setting to its default.
     for name in ("drop", "duplicate", "burst", "skew_ms", "drift_ppm", "sync_ms", "verify_ms", "stranger", "delay_ms"):
         variant = replace(options, **{name: getattr(defaults, name)})

@@ -16,7 +16,7 @@ from edgora.wire.errors import WireError
 from edgora.wire.ledger import BlockContext, Kind, LedgerCode, OrderedTx
 from edgora.wire.units import Millis
 
-__all__ = ["LIMIT", "OVER_LIMIT", "AlarmRang", "CounterApp", "CounterOp", "Do"]
+__all__ = ["LIMIT", "OVER_LIMIT", "AlarmRang", "CounterAction", "CounterApp", "CounterOp"]
 
 LIMIT = 1_000_000
 """The maximum value of a counter. An addition that would exceed it is refused."""
@@ -31,7 +31,7 @@ _FIRED_KEY = b"n/rung"
 """The state key of the number of alarms that have fired."""
 
 
-class Do(IntEnum):
+class CounterAction(IntEnum):
     ADD = 0
     PUT = 1
     READ = 2
@@ -115,21 +115,21 @@ class CounterApp:
             return Outcome(LedgerCode.BAD_PAYLOAD)
         key = b"n/" + op.key
         value = self._read_counter(key)
-        if op.do == Do.ADD:
+        if op.do == CounterAction.ADD:
             if value + op.amount > LIMIT:
                 return Outcome(OVER_LIMIT, _encode_u64(value))
             value += op.amount
-        elif op.do == Do.PUT:
+        elif op.do == CounterAction.PUT:
             value = op.amount
-        elif op.do == Do.READ:
+        elif op.do == CounterAction.READ:
             return Outcome(_OK, _encode_u64(value))
-        elif op.do == Do.ALARM:
+        elif op.do == CounterAction.ALARM:
             due = block.time_ms + op.amount
             alarm_key = b"a/" + _encode_u64(due) + _encode_u64(block.height) + index.to_bytes(4, "big")
             self._put(alarm_key, b"\x01", writes)
             self._alarms = sorted([*self._alarms, due])
             return Outcome(_OK, _encode_u64(due))
-        elif op.do == Do.ENROL and len(op.key) == 20:  # the length of an address
+        elif op.do == CounterAction.ENROL and len(op.key) == 20:  # the length of an address
             self._put(b"s/" + op.key, b"\x01", writes)
             return Outcome(_OK, _encode_u64(1))
         else:
@@ -144,3 +144,6 @@ class CounterApp:
         writes[key] = None
         self._put(_FIRED_KEY, _encode_u64(self._read_counter(_FIRED_KEY) + 1), writes)
         events.append(AlarmRang(due, block.height))
+
+
+Do = CounterAction  # backward compatibility

@@ -39,13 +39,18 @@ class Disk:
     """The log segments and snapshots of one replica."""
 
     def __init__(
-        self, rng: random.Random, segment_octets: int = SEGMENT_OCTETS, *, begun: bool = True, lies: bool = False
+        self,
+        rng: random.Random,
+        segment_octets: int = SEGMENT_OCTETS,
+        *,
+        has_complete_log: bool = True,
+        loses_synced: bool = False,
     ) -> None:
         """If `loses_synced` is true, a crash may also lose synced records."""
         self._rng = rng
-        self._loses_synced = lies
-        self.begun = begun
-        """Whether the log is known to hold everything that this validator signed (see `DurableState.begun`)."""
+        self._loses_synced = loses_synced
+        self.has_complete_log = has_complete_log
+        """Whether the log is known to hold everything that this validator signed (see `DurableState.log_is_complete`)."""
         self._segment_octets = segment_octets
         self._segments = [_Segment(0, [])]
         self._next_index = 0
@@ -55,7 +60,7 @@ class Disk:
         """The snapshots, oldest first."""
         self._compactions: list[tuple[int, int]] = []
         """The pending compactions, as (log index that must be durable first, first log index to keep)."""
-        self.merging = False
+        self.is_merging = False
         """Whether the store is busy merging blocks. Meanwhile snapshots stay unwritten and the log is not compacted."""
         self._delayed_snapshots: list[_Snapshot] = []
 
@@ -76,7 +81,7 @@ class Disk:
         """
         if snapshot is not None:
             image = snapshot._replace(state=dict(snapshot.state))
-            snapshots = self._delayed_snapshots if self.merging else self._snapshots
+            snapshots = self._delayed_snapshots if self.is_merging else self._snapshots
             snapshots.append(_Snapshot(self._next_index + len(records), image))
         if compacted:
             self._segments.append(_Segment(self._next_index, []))
@@ -90,7 +95,7 @@ class Disk:
         count = max(0, position - self._synced_index)
         synced_records, self._unsynced = self._unsynced[:count], self._unsynced[count:]
         self._synced_index += count
-        due = [] if self.merging else [(index, first) for index, first in self._compactions if index <= position]
+        due = [] if self.is_merging else [(index, first) for index, first in self._compactions if index <= position]
         for required_index, first in due:
             self._compactions.remove((required_index, first))
             self._segments = [s for s in self._segments if s.first_index >= first]
@@ -98,9 +103,9 @@ class Disk:
             self._snapshots = durable[-1:] + [s for s in self._snapshots if s.log_index > position]
         return synced_records
 
-    def merged(self) -> None:
+    def finish_merge(self) -> None:
         """End the store's busy period and write the snapshots that waited."""
-        self.merging = False
+        self.is_merging = False
         self._snapshots += self._delayed_snapshots
         self._delayed_snapshots.clear()
 
@@ -132,7 +137,7 @@ class Disk:
         self._compactions.clear()
         self._unsynced.clear()
         self._delayed_snapshots.clear()
-        self.merging = False
+        self.is_merging = False
         self._segments = [_Segment(first, []) for first, _ in survivors] or [_Segment(next_index, [])]
         for index, record in zip(scanned.indices, scanned.records, strict=True):
             segment = max((s for s in self._segments if s.first_index <= index), key=lambda s: s.first_index)

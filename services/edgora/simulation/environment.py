@@ -10,8 +10,8 @@ from edgora.simulation.agreement import Agreement
 from edgora.simulation.host import Host
 from edgora.simulation.network import Network
 from edgora.simulation.reference import Reference
-from edgora.simulation.schedules import Options
-from edgora.simulation.signatures import Registry
+from edgora.simulation.schedules import Schedule
+from edgora.simulation.signatures import KeyRegistry
 from edgora.wire import pbft
 from edgora.wire.eip712 import Domain
 
@@ -36,7 +36,7 @@ class Environment:
     correct: list[Host]
     """The machines that are not Byzantine."""
 
-    def __init__(self, options: Options, registry: Registry) -> None:
+    def __init__(self, options: Schedule, registry: KeyRegistry) -> None:
         self.options = options
         """The schedule: the settings and faults of this run."""
         self.registry = registry
@@ -82,7 +82,7 @@ class Environment:
         """Whether a message is handed to the network. `ScenarioWorld` overrides this to withhold messages."""
         return True
 
-    def sides(self) -> int:
+    def twin_sides(self) -> int:
         """Return the mask of the peers that each twin talks to (see `twin_talks_to`). It changes every two seconds."""
         return random.Random(f"twins:{self.options.seed}:{self.now // 2_000}").getrandbits(2 * self.options.n)
 
@@ -98,7 +98,8 @@ class Environment:
         return [
             host
             for host in self.correct
-            if host.up and (host.index < self.options.n or any(host.address in epoch for epoch in reference.epochs))
+            if host.up
+            and (host.index < self.options.n or any(host.address in epoch for epoch in reference.validator_sets))
         ]
 
     @property

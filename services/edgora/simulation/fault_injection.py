@@ -11,22 +11,26 @@ from edgora.simulation.schedules import Fault
 from edgora.wire import pbft
 from edgora.wire.ledger import quorum
 
-__all__ = ["Misfortunes"]
+__all__ = ["FaultInjector"]
 
 
-class Misfortunes:
+class FaultInjector:
     def __init__(self, world: Environment) -> None:
         self._world = world
         self._waiting_nemeses: list[Fault] = []
 
-    def plan(self) -> None:
+    def schedule_faults(self) -> None:
         """Arrange for each fault of the schedule to start at its time."""
         for fault in self._world.options.faults:
             self._world.at(fault.at_ms, self._inject, fault)
 
-    def end(self) -> None:
+    plan = schedule_faults  # backward compatibility
+
+    def cancel_nemeses(self) -> None:
         """Cancel the nemeses that have not struck yet."""
         self._waiting_nemeses.clear()
+
+    end = cancel_nemeses  # backward compatibility
 
     def crash(self, host: Host, down_ms: int) -> None:
         """Crash a machine and restart it after `down_ms`."""
@@ -91,7 +95,7 @@ class Misfortunes:
                     host.slow_until = until
             case "half_merged":  # the store stays busy, so snapshots are still unwritten when the machine crashes
                 for host in hosts:
-                    host.disk.merging = host.up
+                    host.disk.is_merging = host.up
                     world.at(until, self._crash_if_merging, host)
             case "few_commits":
                 receivers = world.rng.sample(range(world.options.n), quorum(world.options.n) - 1)
@@ -100,5 +104,8 @@ class Misfortunes:
                 self._waiting_nemeses.append(fault)
 
     def _crash_if_merging(self, host: Host) -> None:
-        if host.disk.merging:
+        if host.disk.is_merging:
             self.crash(host, down_ms=50)
+
+
+Misfortunes = FaultInjector  # backward compatibility

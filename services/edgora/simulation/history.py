@@ -38,7 +38,7 @@ class Operation:
     """The time of the last attempt to send the transaction, or -1 before the first."""
     answered_ms: int | None = None
     receipt: Receipt | None = None
-    asked: set[str] = field(default_factory=set)
+    sent_to: set[str] = field(default_factory=set)
     """The names of the machines that the transaction was sent to."""
 
 
@@ -133,7 +133,7 @@ def _check_answer(world: Environment, rng: random.Random, receipt: Receipt) -> N
                 "P7", f"no certificate covers the {kind} of the answered {short_hash}, block {receipt.height}"
             )
         epoch = proof.headers[-1].epoch
-        verifier_args = world.reference.epochs[epoch], world.domain, epoch, world.registry.recover
+        verifier_args = world.reference.validator_sets[epoch], world.domain, epoch, world.registry.recover
         fault = check(proof, *verifier_args)
         if fault is not None:
             raise Violation("P7", f"the proof of the {kind} {short_hash} is refused: {fault}")

@@ -27,9 +27,9 @@ from edgora.ledger.effects import (
 from edgora.ledger.replica import Replica
 from edgora.ledger.status import ReplicaStatus
 from edgora.simulation.disk import Disk
-from edgora.simulation.message_checks import Conduct
-from edgora.simulation.schedules import Options
-from edgora.simulation.signatures import Registry, Signer
+from edgora.simulation.message_checks import MessageChecker
+from edgora.simulation.schedules import Schedule
+from edgora.simulation.signatures import KeyRegistry, Signer
 from edgora.wire import pbft
 from edgora.wire.application import Application
 from edgora.wire.ledger import SignedTx
@@ -70,7 +70,7 @@ class Surroundings(Protocol):
 
     now: int
     epoch_ms: int
-    options: Options
+    options: Schedule
 
     def at(self, when_ms: int, act: Callable[..., None], *args: object) -> None: ...
     def transmit(self, host: "Host", send: Send) -> None: ...
@@ -95,15 +95,15 @@ class Host:
         name: str,
         config: LedgerConfig,
         signer: Signer,
-        registry: Registry,
-        application: Callable[[], Application],
-        conduct: Conduct | None,
+        registry: KeyRegistry,
+        make_application: Callable[[], Application],
+        checker: MessageChecker | None,
         index: int,
     ) -> None:
         self.world, self.name, self.config = world, name, config
         self.address, self.signer = bytes(signer.address), signer
         self.index = index
-        self.conduct = conduct
+        self.conduct = checker
         """The checker of this replica's messages, or None if the replica is Byzantine."""
         self.replica: Replica | None = None
         self.height = 0
@@ -114,7 +114,7 @@ class Host:
         self.slow_until = 0
         """The virtual time until which the disk is slow."""
         self._registry = registry
-        self._make_application = application
+        self._make_application = make_application
         self._options = options = world.options
         skew, drift = options.skew_ms, options.drift_ppm
         has_skew = self.index < len(skew)
@@ -123,7 +123,7 @@ class Host:
         lying_disk = self.index == options.byzantine and "lying_disk" in options.behaviours
         segment_octets = 4_096 if options.seed % 2 == 0 else 64 * 2**20  # tiny segments make the log roll over
         is_genesis_validator = config.index >= 0
-        self.disk = Disk(self._rng, segment_octets, begun=is_genesis_validator, lies=lying_disk)
+        self.disk = Disk(self._rng, segment_octets, has_complete_log=is_genesis_validator, loses_synced=lying_disk)
         self._outbox: deque[tuple[int, Effects]] = deque()
         """The effects that wait for an fsync, each with the log position that must be durable first."""
         self._awaiting_store: list[Effects] = []
@@ -168,12 +168,12 @@ class Host:
         self._sync_target = self.disk.written
         self._report_durable(records)
         nonce = self._rng.getrandbits(63)
-        self.step(Boot(DurableState(snapshot, records, nonce, self.disk.begun)))
+        self.step(Boot(DurableState(snapshot, records, nonce, self.disk.has_complete_log)))
 
     def lose_disk(self) -> None:
         """Crash and wipe the disk. Only the keys remain."""
         self.crash()
-        self.disk = Disk(self._rng, begun=False)
+        self.disk = Disk(self._rng, has_complete_log=False)
         self.height = 0
 
     def crash(self) -> None:
@@ -237,7 +237,7 @@ class Host:
         if effects.persist or effects.snapshot is not None:
             self.disk.append(effects.persist, effects.snapshot, compacted=effects.compacted)
         if effects.voting_status is VotingStatus.VOTES:
-            self.disk.begun = True
+            self.disk.has_complete_log = True
         if effects.sync:
             self._sync_target = self.disk.written
         for timer in effects.timers:
@@ -315,23 +315,23 @@ class Host:
     def _report_durable(self, records: Iterable[pbft.WalRecord]) -> None:
         if self.conduct is not None:
             for record in records:
-                self.conduct.durable(record)
+                self.conduct.note_durable(record)
 
     def _release(self, effects: Effects) -> None:
         """Send a step's messages and publish its blocks.
 
         While the store is busy, the blocks wait. So do the messages of a step that has a snapshot.
         """
-        if effects.snapshot is None or not self.disk.merging:
+        if effects.snapshot is None or not self.disk.is_merging:
             self._send(effects)
-        if self.disk.merging:
+        if self.disk.is_merging:
             self._awaiting_store.append(effects)
         else:
             self._publish(effects)
 
     def finish_merge(self) -> None:
         """End the store's busy period and release the effects that waited for it."""
-        self.disk.merged()
+        self.disk.finish_merge()
         waiting, self._awaiting_store = self._awaiting_store, []
         for effects in waiting:
             if effects.snapshot is not None:
@@ -341,7 +341,7 @@ class Host:
     def _send(self, effects: Effects) -> None:
         for send in effects.send:
             if self.conduct is not None:
-                self.conduct.sends(send.message)
+                self.conduct.check_outgoing(send.message)
             self.world.transmit(self, send)
 
     def _publish(self, effects: Effects) -> None:

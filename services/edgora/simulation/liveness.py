@@ -9,7 +9,7 @@ The properties: P5 is liveness, P8 that evidence accuses only the guilty, and P1
 from edgora.simulation.environment import Environment
 from edgora.simulation.load import Load
 from edgora.simulation.violation import Violation
-from edgora.wire.ledger import faulty
+from edgora.wire.ledger import max_faulty
 from edgora.wire.pbft import Evidence
 
 __all__ = ["check_caps", "check_drained", "check_message_count", "check_progress", "check_same_view", "check_takeover"]
@@ -58,7 +58,7 @@ def _live_views(world: Environment) -> set[tuple[int, bool]]:
 def check_takeover(world: Environment) -> None:
     """Crash the primary and check that the others soon commit again. Skipped if another replica is faulty."""
     options = world.options
-    if options.byzantine is not None or options.dead or faulty(options.n) == 0:
+    if options.byzantine is not None or options.dead or max_faulty(options.n) == 0:
         return
     primary = next(host for host in world.live if host.status().index == host.status().primary)
     primary.crash()
@@ -99,7 +99,7 @@ def check_caps(world: Environment) -> None:
 
 def _accused_index(world: Environment, evidence: Evidence) -> int:
     """Return the index of the machine that the evidence accuses."""
-    address = world.reference.epochs[evidence.epoch][evidence.accused]
+    address = world.reference.validator_sets[evidence.epoch][evidence.accused]
     return next(number for number, hosts in enumerate(world.machines) if hosts[0].address == address)
 
 

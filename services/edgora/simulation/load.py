@@ -9,7 +9,7 @@ import random
 from collections import Counter
 from collections.abc import Sequence
 
-from edgora.simulation.counter import CounterApp, CounterOp, Do
+from edgora.simulation.counter import CounterAction, CounterApp, CounterOp
 from edgora.simulation.environment import Environment
 from edgora.simulation.history import Operation
 from edgora.simulation.host import Host
@@ -73,10 +73,10 @@ class Load:
         """Answer the pending operations in `receipts` that were sent to `host`, a correct machine."""
         for receipt in receipts:
             operation = self._waiting.get(receipt.tx_hash)
-            if operation is not None and host.name in operation.asked:
+            if operation is not None and host.name in operation.sent_to:
                 self._answer(operation, self._world.reference.first_receipt[receipt.tx_hash])
 
-    def approve(self, signer: Signer, change: Upgrade | NextMembers, lane: int = UPGRADE_LANE) -> None:
+    def send_approval(self, signer: Signer, change: Upgrade | NextMembers, lane: int = UPGRADE_LANE) -> None:
         """Send a validator's approval of an upgrade or a validator set to every machine.
 
         The approval may be lost: no check requires an answer to it.
@@ -106,7 +106,7 @@ class Load:
         operation.sent_ms = world.now
         if not host.up or operation.hash not in self._waiting:  # another machine may have answered it
             return
-        operation.asked.add(host.name)
+        operation.sent_to.add(host.name)
         receipt = world.reference.first_receipt.get(operation.hash)
         if receipt is not None and receipt.height <= host.height:
             self._answer(operation, receipt)  # this machine has already executed it
@@ -174,10 +174,13 @@ class CounterLoad(Load):
 
     def _draw_payload(self) -> bytes:
         rng = self._rng
-        action = rng.choices((Do.ADD, Do.PUT, Do.READ, Do.ALARM, Do.ENROL), weights=(60, 10, 20, 5, 5))[0]
-        if action == Do.ENROL:
+        action = rng.choices(
+            (CounterAction.ADD, CounterAction.PUT, CounterAction.READ, CounterAction.ALARM, CounterAction.ENROL),
+            weights=(60, 10, 20, 5, 5),
+        )[0]
+        if action == CounterAction.ENROL:
             return encode(CounterOp(action, key=rng.randbytes(20), amount=0))  # the key is an address
-        amount = rng.choice((10, 400, 2_500)) if action == Do.ALARM else rng.randint(0, 400_000)
+        amount = rng.choice((10, 400, 2_500)) if action == CounterAction.ALARM else rng.randint(0, 400_000)
         return encode(CounterOp(action, rng.choice((b"x", b"y", b"zebra")), amount))
 
     def _open_random_kind(
@@ -217,7 +220,7 @@ class CounterLoad(Load):
                 continue
             tx = operation.tx.tx
             on_chain = operation.hash in world.reference.first_receipt
-            if not on_chain and tx.seq < world.reference.due(tx):
+            if not on_chain and tx.seq < world.reference.expected_seq(tx):
                 # An earlier transaction with the same sequence number was executed after all.
                 self._forget(operation)
             elif not on_chain and world.height > tx.valid_until:

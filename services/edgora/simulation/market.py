@@ -14,12 +14,12 @@ from edgora.simulation.history import Operation
 from edgora.simulation.load import RETRY_MS, Load
 from edgora.simulation.market_actors import Consortium
 from edgora.simulation.market_load import MarketLoad, Order
-from edgora.simulation.schedules import Options
-from edgora.simulation.signatures import Registry
+from edgora.simulation.schedules import Schedule
+from edgora.simulation.signatures import KeyRegistry
 from edgora.simulation.violation import Violation
 from edgora.wire.application import Application, Applied
 from edgora.wire.codes import NOT_EXECUTED
-from edgora.wire.ledger import Kind, LedgerCode, OrderedTx, Receipt, Tx, faulty
+from edgora.wire.ledger import Kind, LedgerCode, OrderedTx, Receipt, Tx, max_faulty
 from edgora.wire.market import MarketParams
 
 __all__ = ["MarketWorldLoad"]
@@ -32,7 +32,7 @@ TASKS_PER_S = 4.0
 
 def _market_params(n: int) -> MarketParams:
     """Return market parameters with short periods and many audits, so that timed events occur within one run."""
-    f = faulty(n)  # the number of faulty servers that n servers tolerate
+    f = max_faulty(n)  # the number of faulty servers that n servers tolerate
     return MarketParams(
         batch_ms=2_000,
         audit_bps=3_000,
@@ -47,7 +47,7 @@ def _market_params(n: int) -> MarketParams:
 class MarketWorldLoad(Load):
     """The load that drives all market participants of a consortium on a simulated ledger."""
 
-    def __init__(self, options: Options, registry: Registry) -> None:
+    def __init__(self, options: Schedule, registry: KeyRegistry) -> None:
         super().__init__(random.Random(f"market world:{options.seed}"))
         self._registry = registry
         self._consortium = Consortium(

@@ -11,7 +11,7 @@ from edgora.market.draws import AuditChain
 from edgora.market.machine import Market
 from edgora.wire.codec import encode, to_u96, to_u128
 from edgora.wire.eip712 import Domain
-from edgora.wire.genesis import ConsensusParams, Genesis, GenesisServer, GenesisValidator, with_work
+from edgora.wire.genesis import ConsensusParams, Genesis, GenesisServer, GenesisValidator, with_work_rounds
 from edgora.wire.hashing import keccak
 from edgora.wire.ledger import Kind, OrderedTx, Tx, tx_hash
 from edgora.wire.market import (
@@ -43,16 +43,18 @@ from edgora.wire.market import (
     audit_digest,
 )
 from edgora.wire.settlement import Payload, Voucher, decode_payload, line_amount, lock_key
-from edgora.wire.versions import NEWEST
+from edgora.wire.versions import NEWEST_VERSION
 from edgora.wire.work import WorkParams
 
-__all__ = ["Consortium", "DevChain", "Seller", "Ue", "ordered"]
+__all__ = ["Consortium", "DevChain", "Seller", "Ue", "make_ordered_tx"]
 
 _CHAIN_LENGTH = 1024
 """The length of a seller's audit hash chain. It is shorter than in production, to save time."""
 
 
-def ordered(domain: Domain, key: SigningKey, kind: Kind, payload: object, *, lane: int = 0, seq: int = 0) -> OrderedTx:
+def make_ordered_tx(
+    domain: Domain, key: SigningKey, kind: Kind, payload: object, *, lane: int = 0, seq: int = 0
+) -> OrderedTx:
     """Build a transaction in the form in which the ledger passes it to the market."""
     data = payload if isinstance(payload, bytes) else encode(payload)
     valid_until = 2**32  # a height that no run reaches
@@ -73,7 +75,7 @@ class Consortium:
         time_ms: int = 0,
         keys: Sequence[SigningKey] | None = None,
         ledger_domain: Domain | None = None,
-        version: int = NEWEST,
+        version: int = NEWEST_VERSION,
         min_stake_gwei: int = 10**9,
         work: WorkParams | None = None,
     ) -> None:
@@ -93,7 +95,7 @@ class Consortium:
             time_ms=time_ms,
             min_stake_gwei=min_stake_gwei,
         )
-        self.genesis = genesis if work is None else with_work(genesis, work)
+        self.genesis = genesis if work is None else with_work_rounds(genesis, work)
         self.ledger_domain = ledger_domain or self.genesis.ledger_domain()
         self.market_domain = self.genesis.market_domain()
         self.sellers = [Seller(self, i, key) for i, key in enumerate(self.keys)]
@@ -167,7 +169,7 @@ class Ue:
         until_s = (market.now_ms + params.exit_delay_s * 1000 - params.margin_ms) // 1000
         if account and account.voucher and account.unfinished:
             until_s = max(until_s, account.voucher.valid_until_s)
-        return self.voucher(spent + reserved + market.reserve(offer), until_s)
+        return self.voucher(spent + reserved + market.max_task_cost(offer), until_s)
 
 
 class Seller:
@@ -221,11 +223,11 @@ class Seller:
         Pass `sealed` to simulate an executor that seals something other than `output`.
         """
         digest = keccak(offer_id + output)
-        cipher = self.cipher(offer_id, output if sealed is None else sealed)
+        cipher = self.cipher_digest(offer_id, output if sealed is None else sealed)
         sellers = self.consortium.sellers
         held = [sellers[i].held(offer_id, digest, cipher, seen_ms) for i in holders]
         if code in PAID_CODES:
-            held.append(self.proof(offer_id, output))
+            held.append(self.run_proof(offer_id, output))
         return ResultHash(offer_id, code, digest, fuel_used, cipher, tuple(held))
 
     def audit(
@@ -244,16 +246,16 @@ class Seller:
         filing = ResultHash(offer_id, code, keccak(offer_id + output), fuel_used)
         if not proven or code not in PAID_CODES:
             return filing
-        digest = audit_digest(filing.result_digest, self.cipher(offer_id, output))
-        return replace(filing, result_digest=digest, held=(self.proof(offer_id, output),))
+        digest = audit_digest(filing.result_digest, self.cipher_digest(offer_id, output))
+        return replace(filing, result_digest=digest, held=(self.run_proof(offer_id, output),))
 
-    def proof(self, offer_id: bytes, output: bytes) -> HeldPart:
+    def run_proof(self, offer_id: bytes, output: bytes) -> HeldPart:
         """Return this server's proof that it computed `output`."""
         key = SigningKey.derived(f"run {(offer_id + output).hex()}")
         return proof_of_run(key, offer_id, self.id, self.consortium.ledger_domain)
 
     @staticmethod
-    def cipher(offer_id: bytes, output: bytes) -> bytes:
+    def cipher_digest(offer_id: bytes, output: bytes) -> bytes:
         """Return a stand-in for the digest of a sealed output."""
         return keccak(b"cipher" + offer_id + output)
 
@@ -388,3 +390,6 @@ class DevChain:
                 account.balance -= total
                 paid += total
         return skipped, paid
+
+
+ordered = make_ordered_tx  # backward compatibility

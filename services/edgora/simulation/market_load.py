@@ -4,7 +4,7 @@ Duties are derived from the state, so a lost or refused transaction is generated
 way they can. UEs cancel, dispute, run out of money and make invalid offers.
 
 The caller signs each `Order` with the next sequence number of its lane, and keeps at most one transaction per lane
-pending. Of n servers, the ledger tolerates f = `faulty(n)` faulty ones.
+pending. Of n servers, the ledger tolerates f = `max_faulty(n)` faulty ones.
 """
 
 import random
@@ -16,13 +16,13 @@ from msgspec.structs import replace
 
 from edgora.crypto.sign import SigningKey
 from edgora.market import duties
-from edgora.market.costs import auditable, by_lock, maximum
+from edgora.market.costs import auditable, is_paid_by_lock, max_fuel_cost
 from edgora.market.machine import Market
 from edgora.market.rules import Refusal, check_plan, plan_value
 from edgora.simulation.market_actors import Consortium, DevChain, Seller, Ue
 from edgora.wire.codec import encode, to_u96
 from edgora.wire.hashing import keccak
-from edgora.wire.ledger import Kind, faulty
+from edgora.wire.ledger import Kind, max_faulty
 from edgora.wire.market import (
     Cancel,
     ChainFact,
@@ -77,7 +77,7 @@ class MarketLoad:
         self._ues = [consortium.ue(i) for i in range(ues)]
         self._tasks_per_s = tasks_per_s
         n = len(consortium.sellers)
-        self.liars = liars if liars is not None else frozenset(self._rng.sample(range(n), faulty(n)))
+        self.liars = liars if liars is not None else frozenset(self._rng.sample(range(n), max_faulty(n)))
         self._last_ms: int | None = None
         self._pending_locks: list[tuple[Ue, Offer]] = []
         """The offers whose lock is on the chain but not yet in the market state."""
@@ -146,9 +146,9 @@ class MarketLoad:
         for _ in range(min(count, 50)):
             ue = rng.choice(self._ues)
             offer = self._draw_offer(ue, market, now_ms)
-            if by_lock(offer):
-                ends_s = (market.core.end_ms(offer.deadline_ms) + market.params.margin_ms) // 1000
-                self.chain.open(ue.address, ue.offer_id(offer), maximum(offer), ends_s + rng.choice((0, 1, 60)))
+            if is_paid_by_lock(offer):
+                ends_s = (market.core.payable_by_ms(offer.deadline_ms) + market.params.margin_ms) // 1000
+                self.chain.open(ue.address, ue.offer_id(offer), max_fuel_cost(offer), ends_s + rng.choice((0, 1, 60)))
                 self._pending_locks.append((ue, offer))
             else:
                 payload = ue.task(offer, ue.voucher_for(market, offer))
@@ -207,7 +207,7 @@ class MarketLoad:
         if server is None:
             return
         if duties.advert_due(market, seller.id, now_ms, lead_ms=60_000) and rng.random() < 0.3:
-            chain_used_up = server.tip is not None and not seller.chain.left(server.tip)
+            chain_used_up = server.tip is not None and not seller.chain.draws_left(server.tip)
             if chain_used_up:
                 seller.renew_chain()
             advert = seller.advert(
@@ -239,18 +239,20 @@ class MarketLoad:
                 yield _order(seller, Kind.RESULT_HASH, filing, result_lane(audit.offer_id))
 
     @staticmethod
-    def truth(offer_id: bytes, offer: Offer) -> tuple[ResultCode, int]:
+    def honest_outcome(offer_id: bytes, offer: Offer) -> tuple[ResultCode, int]:
         """Return the result code and the fuel used by an honest run of this offer."""
         number = int.from_bytes(keccak(b"truth" + offer_id)[:8], "big")
         code = (ResultCode.OK, ResultCode.OK, ResultCode.OK, ResultCode.TRAP, ResultCode.OUT_OF_FUEL)[number % 5]
         fuel = offer.fuel_limit if code == ResultCode.OUT_OF_FUEL else 1 + number % offer.fuel_limit
         return code, fuel
 
+    truth = honest_outcome  # backward compatibility
+
     def _build_result(self, seller: Seller, offer_id: bytes, offer: Offer, now_ms: int) -> ResultHash:
         rng = self._rng
-        code, fuel = self.truth(offer_id, offer)
+        code, fuel = self.honest_outcome(offer_id, offer)
         others = [s.id for s in self.consortium.sellers if s.id != seller.id]
-        holder_count = faulty(len(self.consortium.sellers)) + 1
+        holder_count = max_faulty(len(self.consortium.sellers)) + 1
         if rng.random() < 0.05:
             failure_code = rng.choice(
                 (ResultCode.WALL, ResultCode.BAD_INPUT, ResultCode.BAD_MODULE, ResultCode.UNAVAILABLE)
@@ -285,11 +287,11 @@ class MarketLoad:
 
     def _build_audit(self, seller: Seller, audit: duties.AuditDuty) -> ResultHash:
         offer_id = audit.offer_id
-        code, fuel = self.truth(offer_id, audit.offer)
+        code, fuel = self.honest_outcome(offer_id, audit.offer)
         if seller.id in self.liars and self._rng.random() < 0.6:
             lie = self._rng.choice((ResultCode.NO_KEY, ResultCode.OK, ResultCode.UNAVAILABLE))
-            return seller.audit(offer_id, code=lie, fuel_used=min(1, fuel), output=b"lie", proven=audit.proven)
-        return seller.audit(offer_id, code=code, fuel_used=fuel, proven=audit.proven)
+            return seller.audit(offer_id, code=lie, fuel_used=min(1, fuel), output=b"lie", proven=audit.needs_proof)
+        return seller.audit(offer_id, code=code, fuel_used=fuel, proven=audit.needs_proof)
 
     # ---- allocation ------------------------------------------------------------------------------------------------------
 

@@ -25,15 +25,15 @@ class Membership:
         self._world, self._load = world, load
         self._change_count = 0
 
-    def plan(self) -> None:
+    def schedule_changes(self) -> None:
         """Arrange for each validator change of the schedule to be proposed at its time."""
         for at_ms in self._world.options.changes:
-            self._world.at(at_ms, self.change)
+            self._world.at(at_ms, self.propose_change)
 
-    def change(self) -> None:
+    def propose_change(self) -> None:
         """Propose a random change: add, remove or replace a validator, or rotate a validator's link key."""
         world, reference = self._world, self._world.reference
-        if reference.upcoming is not None:
+        if reference.upcoming_epoch is not None:
             return
         validators = list(reference.validators)
         candidates = [host for host in world.hosts if host.is_correct and host.address not in validators]
@@ -65,12 +65,12 @@ class Membership:
 
     def _approve(self, next_set: NextMembers) -> None:
         self._change_count += 1
-        for host in self.hosts():
-            if not host.disk.begun:
+        for host in self.validator_hosts():
+            if not host.disk.has_complete_log:
                 continue  # such a node sends no transactions until it knows that its key has not been used before
-            self._load.approve(host.signer, next_set, _BASE_LANE + self._change_count)
+            self._load.send_approval(host.signer, next_set, _BASE_LANE + self._change_count)
 
-    def hosts(self) -> list[Host]:
+    def validator_hosts(self) -> list[Host]:
         """Return the machines of the current validators, in the order of the validator set."""
         machines = {hosts[0].address: hosts[0] for hosts in self._world.machines}
         return [machines[address] for address in self._world.reference.validators]
@@ -79,10 +79,10 @@ class Membership:
         """Check P12: after healing, a validator change succeeds and every live machine enters the new epoch."""
         world = self._world
         deadline = world.now + CHANGE_TIMEOUTS * world.options.timeout_ms
-        if not world.run_until(deadline, lambda: world.reference.upcoming is None):
-            raise Violation("P12", f"the change decided for block {world.reference.upcoming} never comes")
+        if not world.run_until(deadline, lambda: world.reference.upcoming_epoch is None):
+            raise Violation("P12", f"the change decided for block {world.reference.upcoming_epoch} never comes")
         epoch = world.reference.epoch + 1
-        self.change()
+        self.propose_change()
 
         def has_begun() -> bool:
             """Whether all live machines are in the new epoch, including any that has just become a validator."""

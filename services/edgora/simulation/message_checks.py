@@ -17,7 +17,7 @@ from edgora.simulation.violation import Violation
 from edgora.wire import pbft
 from edgora.wire.ledger import Phase
 
-__all__ = ["Conduct", "Frontier"]
+__all__ = ["MessageChecker", "SharedObservations"]
 
 _DurableKey = tuple[object, ...]
 """What a log record makes durable: a label, then the values that identify it. See `_durable_keys`."""
@@ -40,25 +40,25 @@ def _durable_keys(record: pbft.WalRecord) -> list[_DurableKey]:
             return []
 
 
-class Frontier:
+class SharedObservations:
     """What was seen of all correct replicas together. All `MessageChecker` instances of a run share one."""
 
     def __init__(self) -> None:
-        self.views: Counter[int] = Counter()
+        self.highest_view: Counter[int] = Counter()
         """The highest view that any correct replica has requested, by epoch."""
-        self.split = False
+        self.saw_equivocation = False
         """Whether correct replicas prepared different blocks at one (epoch, view, height): the primary equivocated."""
         self._prepared: dict[tuple[int, int, int], bytes] = {}
 
-    def prepared(self, position: tuple[int, int, int], block_hash: bytes) -> None:
+    def note_prepared(self, position: tuple[int, int, int], block_hash: bytes) -> None:
         """Note that a correct replica prepared a block at `position`, which is (epoch, view, height)."""
-        if not self.split:
+        if not self.saw_equivocation:
             first_hash = self._prepared.setdefault(position, block_hash)
-            self.split = first_hash != block_hash
+            self.saw_equivocation = first_hash != block_hash
 
 
-class Conduct:
-    def __init__(self, index: int, frontier: Frontier) -> None:
+class MessageChecker:
+    def __init__(self, index: int, frontier: SharedObservations) -> None:
         self.index = index
         self._frontier = frontier
         self._durable: set[_DurableKey] = set()
@@ -69,11 +69,13 @@ class Conduct:
         self._checkpoints: dict[int, bytes] = {}
         """The state root that this replica signed, by height."""
 
-    def durable(self, record: pbft.WalRecord) -> None:
+    def note_durable(self, record: pbft.WalRecord) -> None:
         """Note that `record` has become durable."""
         self._durable.update(_durable_keys(record))
 
-    def sends(self, message: pbft.Message) -> None:
+    durable = note_durable  # backward compatibility
+
+    def check_outgoing(self, message: pbft.Message) -> None:
         """Record an outgoing message. Raises Violation if a correct replica must not send it now."""
         match message:
             case pbft.PrePrepare():
@@ -92,6 +94,8 @@ class Conduct:
             case _:
                 pass
 
+    sends = check_outgoing  # backward compatibility
+
     def _has_joined(self, message: pbft.NewView) -> bool:
         """Whether the replica has durably requested or entered this view. If not, it only relays the NEW_VIEW."""
         position = message.epoch, message.view
@@ -107,7 +111,7 @@ class Conduct:
         if earlier_hash is None:
             self._votes[phase, epoch, view, height] = block_hash
             if phase == Phase.PREPARE:
-                self._frontier.prepared((epoch, view, height), block_hash)
+                self._frontier.note_prepared((epoch, view, height), block_hash)
         elif earlier_hash != block_hash:
             raise Violation("P3", f"replica {self.index} signs two hashes: {description}")
         if earlier_hash is None and view < self._requested_view[epoch]:  # resending an identical old vote is allowed
@@ -121,7 +125,7 @@ class Conduct:
 
     def _check_view_change(self, message: pbft.ViewChange) -> None:
         body, epoch = message.body, message.epoch
-        requested_by_any = self._frontier.views
+        requested_by_any = self._frontier.highest_view
         self._require_durable(("requested", epoch, body.new_view), f"VIEW_CHANGE to {body.new_view}")
         self._requested_view[epoch] = max(self._requested_view[epoch], body.new_view)
         if body.new_view > requested_by_any[epoch] + 1:
@@ -150,3 +154,7 @@ class Conduct:
         if self._checkpoints.setdefault(body.height, body.state_root) != body.state_root:
             raise Violation("P3", f"replica {self.index} signs two checkpoints at height {body.height}")
         self._require_durable(("checkpoint", body.height, body.state_root), f"CHECKPOINT {body.height}")
+
+
+Conduct = MessageChecker  # backward compatibility
+Frontier = SharedObservations  # backward compatibility

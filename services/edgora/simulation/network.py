@@ -7,7 +7,7 @@ deadline. `Network.heal` ends them all at once.
 import random
 from collections.abc import Callable
 
-from edgora.simulation.schedules import Options
+from edgora.simulation.schedules import Schedule
 from edgora.wire import pbft
 
 __all__ = ["Filter", "Network"]
@@ -22,7 +22,7 @@ Filter = Callable[[int, int, int, pbft.Message], bool]
 class Network:
     """Decides whether and when each message arrives. Masks are bit sets of validator indices."""
 
-    def __init__(self, options: Options) -> None:
+    def __init__(self, options: Schedule) -> None:
         self._options = options
         self._rng = random.Random(f"network:{options.seed}")
         self._filters: list[tuple[int, Filter]] = []

@@ -8,15 +8,15 @@ import msgspec
 
 from edgora.ledger.config import LedgerConfig, Params, Signer, params_of
 from edgora.simulation.host import Host
-from edgora.simulation.message_checks import Conduct
-from edgora.simulation.performance_load import Life, Plan
-from edgora.simulation.processors import Cores, Meter, Program
-from edgora.simulation.schedules import Options
+from edgora.simulation.message_checks import MessageChecker
+from edgora.simulation.performance_load import PerformanceLoad, PerformanceSettings
+from edgora.simulation.processors import CorePool, CpuMeter, MeteredProcess
+from edgora.simulation.schedules import Schedule
 from edgora.simulation.signatures import StubRegistry
-from edgora.simulation.timed_host import Station
+from edgora.simulation.timed_host import TimedHost
 from edgora.simulation.world import World
 
-__all__ = ["Measurement", "Plan", "Town"]
+__all__ = ["Measurement", "PerformanceSettings", "PerformanceSimulation"]
 
 _BACKGROUND_MS = 100
 """The interval at which a server is charged its share of the background work, `CpuCosts.second`."""
@@ -35,38 +35,40 @@ class Measurement(msgspec.Struct, kw_only=True):
     octets: int
     busy_us: int
     """The total CPU time of the servers' cores."""
-    done: dict[str, float]
+    operation_counts: dict[str, float]
     """The number of operations of each kind, keyed by the field name in `CpuCosts`."""
     views: int
     """The number of NEW_VIEW messages sent (see `Transport.views`). It is 0 unless a primary was replaced."""
 
 
-class Town(World):
+class PerformanceSimulation(World):
     """Call `start`, then `measure` once for each span of virtual time."""
 
-    def __init__(self, plan: Plan) -> None:
-        self._settings = plan
+    def __init__(self, settings: PerformanceSettings) -> None:
+        self._settings = settings
         registry = StubRegistry()
-        self._performance_load = load = Life(plan, registry)
-        self._meter = Meter(plan.prices)
-        self._cores = [Cores(self, count=1)] if plan.shared else []
+        self._performance_load = load = PerformanceLoad(settings, registry)
+        self._meter = CpuMeter(settings.cpu_costs)
+        self._cores = [CorePool(self, count=1)] if settings.one_core else []
         """The cores of all servers."""
-        phone_cores = self._cores[0] if plan.shared else Cores(self, count=plan.phones or 1)
-        load.phone_program = Program(phone_cores, self._meter)
-        load.stations = self.stations = list[Station]()  # `World.__init__` fills it, by calling `create_host`
-        delay = (plan.delay_ms, plan.delay_ms)  # minimum and maximum are equal: no jitter
-        sync = (plan.sync_ms, plan.sync_ms)
-        super().__init__(Options(seed=plan.seed, n=plan.servers, delay_ms=delay, sync_ms=sync), registry, load)
+        phone_cores = self._cores[0] if settings.one_core else CorePool(self, count=settings.phones or 1)
+        load.phone_process = MeteredProcess(phone_cores, self._meter)
+        load.timed_hosts = self.timed_hosts = list[TimedHost]()  # `World.__init__` fills it, by calling `create_host`
+        delay = (settings.delay_ms, settings.delay_ms)  # minimum and maximum are equal: no jitter
+        sync = (settings.sync_ms, settings.sync_ms)
+        super().__init__(Schedule(seed=settings.seed, n=settings.servers, delay_ms=delay, sync_ms=sync), registry, load)
 
-    def machine(self, name: str, config: LedgerConfig, signer: Signer, conduct: Conduct | None, index: int) -> Host:
-        if self._settings.shared:
+    def create_host(
+        self, name: str, config: LedgerConfig, signer: Signer, checker: MessageChecker | None, index: int
+    ) -> Host:
+        if self._settings.one_core:
             consensus_cores = api_cores = self._cores[0]
         else:
-            consensus_cores, api_cores = Cores(self, count=1), Cores(self, count=1)
+            consensus_cores, api_cores = CorePool(self, count=1), CorePool(self, count=1)
             self._cores += [consensus_cores, api_cores]
-        host_args = (self, name, config, signer, self.registry, self._performance_load.application, conduct, index)
-        host = Station(consensus_cores, api_cores, self._meter, *host_args)
-        self.stations.append(host)
+        host_args = (self, name, config, signer, self.registry, self._performance_load.application, checker, index)
+        host = TimedHost(consensus_cores, api_cores, self._meter, *host_args)
+        self.timed_hosts.append(host)
         return host
 
     def parameters(self) -> Params:
@@ -74,16 +76,16 @@ class Town(World):
 
     def start(self) -> None:
         """Boot all servers and start the phones."""
-        for host in self.stations:
+        for host in self.timed_hosts:
             self.at(0, host.boot)
             self.at(host.index % _BACKGROUND_MS, self._charge_background, host)
         self.load.start(self)
 
-    def _charge_background(self, host: Station) -> None:
-        host.api.do("second", count=_BACKGROUND_MS / 1_000)
+    def _charge_background(self, host: TimedHost) -> None:
+        host.api_half.queue_work("second", count=_BACKGROUND_MS / 1_000)
         self.at(self.now + _BACKGROUND_MS, self._charge_background, host)
 
-    def watch(self, span_ms: int, tasks: int | None = None) -> Measurement:
+    def measure(self, span_ms: int, tasks: int | None = None) -> Measurement:
         """Run for `span_ms`, or until `tasks` more results are delivered, and return the measurements."""
         start_ms, start_height, start_views = self.now, self.height, self.views
         start_sent, start_octets = self.post.sent, self.post.octets
@@ -102,6 +104,6 @@ class Town(World):
             messages=self.post.sent - start_sent,
             octets=self.post.octets - start_octets,
             busy_us=sum(cores.busy_us for cores in self._cores) - start_busy_us,
-            done=dict(self._meter.counts - start_counts),
+            operation_counts=dict(self._meter.counts - start_counts),
             views=self.views - start_views,
         )

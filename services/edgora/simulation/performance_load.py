@@ -19,21 +19,21 @@ from edgora.market.machine import Market
 from edgora.simulation.environment import EPOCH_MS, LEDGER_DOMAIN, Environment
 from edgora.simulation.host import Host
 from edgora.simulation.load import RETRY_MS, Load
-from edgora.simulation.market_actors import Consortium, DevChain, Seller, Ue, ordered
+from edgora.simulation.market_actors import Consortium, DevChain, Seller, Ue, make_ordered_tx
 from edgora.simulation.market_load import head_fact, result_lane
-from edgora.simulation.processors import Prices, Program
+from edgora.simulation.processors import CpuCosts, MeteredProcess
 from edgora.simulation.signatures import StubRegistry
-from edgora.simulation.timed_host import Station
+from edgora.simulation.timed_host import TimedHost
 from edgora.wire.application import Application, Applied, Outcome
 from edgora.wire.codec import encode
 from edgora.wire.genesis import ConsensusParams
-from edgora.wire.ledger import BlockContext, Kind, OrderedTx, Receipt, Tx, faulty, quorum
+from edgora.wire.ledger import BlockContext, Kind, OrderedTx, Receipt, Tx, max_faulty, quorum
 from edgora.wire.market import MarketParams
 from edgora.wire.market_events import ResultFiled, TaskEnded
 from edgora.wire.units import Millis
-from edgora.wire.versions import NEWEST
+from edgora.wire.versions import NEWEST_VERSION
 
-__all__ = ["Life", "Plan"]
+__all__ = ["PerformanceLoad", "PerformanceSettings"]
 
 _DEPOSIT_WEI = 10**18
 """The initial deposit of each phone, in wei."""
@@ -45,20 +45,20 @@ _ADVERT_VALID_MS = 3_500_000
 """How long the opening adverts stay valid. They are never renewed, so a run must be shorter."""
 
 
-class Plan(msgspec.Struct, frozen=True, kw_only=True):
+class PerformanceSettings(msgspec.Struct, frozen=True, kw_only=True):
     """The settings of a performance simulation."""
 
     servers: int
     phones: int
-    prices: Prices
+    cpu_costs: CpuCosts
     seed: int = 1
-    shared: bool = False
+    one_core: bool = False
     """Whether all servers and phones share one core, as in one process. Otherwise each node half has its own core."""
     delay_ms: int = 0
     """The one-way network latency between two servers."""
     sync_ms: int = 0
     """The latency of an fsync. It uses no CPU time."""
-    once: bool = False
+    one_task_each: bool = False
     """Whether each phone sends only one task."""
     slots: int = 16
     """The number of tasks that each server advertises to run in parallel."""
@@ -66,7 +66,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     consensus: ConsensusParams = ConsensusParams()
 
 
-class Shared:
+class SharedMarket:
     """One market for all replicas. The first replica to reach a block executes it, and the result is cached."""
 
     def __init__(self, market: Market) -> None:
@@ -75,7 +75,7 @@ class Shared:
         self.blocks: dict[int, tuple[Applied, Millis | None]] = {0: (Applied((), {}, ()), market.wake_at())}
         """By height: the result of the block, and the market's `wake_at` after it."""
 
-    def replica(self) -> Application:
+    def replica_view(self) -> Application:
         """Return the application for one replica."""
         return _ReplicaView(self)
 
@@ -83,7 +83,7 @@ class Shared:
 class _ReplicaView:
     """One replica's view of the shared market. It tracks only the height that the replica has executed."""
 
-    def __init__(self, shared: Shared) -> None:
+    def __init__(self, shared: SharedMarket) -> None:
         self._shared = shared
         self._height = 0
 
@@ -122,24 +122,24 @@ class _Phone:
         self.task_started_ms = 0
 
 
-class Life(Load):
+class PerformanceLoad(Load):
     """All phones and servers of a performance simulation."""
 
-    stations: Sequence[Station]
+    timed_hosts: Sequence[TimedHost]
     """The servers' machines."""
-    phone_program: Program
+    phone_process: MeteredProcess
     """The process that the phones' own work is charged to."""
 
-    def __init__(self, plan: Plan, registry: StubRegistry) -> None:
-        super().__init__(Random(f"town:{plan.seed}"))
-        self._settings = plan
-        n = plan.servers
+    def __init__(self, settings: PerformanceSettings, registry: StubRegistry) -> None:
+        super().__init__(Random(f"town:{settings.seed}"))
+        self._settings = settings
+        n = settings.servers
         self._consortium = Consortium(
-            f"town {n}", servers=n, params=plan.market, consensus=plan.consensus, ledger_domain=LEDGER_DOMAIN
+            f"town {n}", servers=n, params=settings.market, consensus=settings.consensus, ledger_domain=LEDGER_DOMAIN
         )
         self._chain = DevChain(self._consortium)
-        self._phones = [_Phone(self._consortium.ue(i), number=i, source=i % n) for i in range(plan.phones)]
-        self._shared = Shared(self._open_market())
+        self._phones = [_Phone(self._consortium.ue(i), number=i, source=i % n) for i in range(settings.phones)]
+        self._shared = SharedMarket(self._open_market())
         self._started_duties: set[object] = set()
         """The duties that a server has already started."""
         self._awaited: list[dict[bytes, _Phone]] = [{} for _ in range(n)]
@@ -152,7 +152,7 @@ class Life(Load):
         self.validators = [registry.wrap(key) for key in self._consortium.keys]
 
     def application(self) -> Application:
-        return self._shared.replica()
+        return self._shared.replica_view()
 
     def _open_market(self) -> Market:
         """Return a market in which all servers have advertised and all phones have a deposit."""
@@ -166,13 +166,13 @@ class Life(Load):
 
         def apply_block(txs: Iterator[OrderedTx]) -> None:
             proposer = consortium.keys[0].address
-            block = BlockContext(height=0, time_ms=now_ms, hash=bytes(32), proposer=proposer, version=NEWEST)
+            block = BlockContext(height=0, time_ms=now_ms, hash=bytes(32), proposer=proposer, version=NEWEST_VERSION)
             applied = market.apply(block, list(txs))
             error_code = next((outcome.code for outcome in applied.outcomes if outcome.code), 0)
             assert not error_code, f"the market refuses to open: {error_code}"
 
         def make_tx(seller: Seller, kind: Kind, payload: object) -> OrderedTx:
-            return ordered(LEDGER_DOMAIN, seller.key, kind, payload)
+            return make_ordered_tx(LEDGER_DOMAIN, seller.key, kind, payload)
 
         attesters = sellers[: quorum(len(sellers))]
         apply_block(make_tx(s, Kind.CHAIN_FACT, fact) for fact in chain.facts for s in attesters)
@@ -198,8 +198,10 @@ class Life(Load):
     def _start_task(self, phone: _Phone) -> None:
         """Charge the phone's own work, then the source's work for the upload, and then submit the offer."""
         phone.task_started_ms = self._world.now
-        upload = partial(self.stations[phone.source].api.do, "request", partial(self._submit_offer, phone))
-        self.phone_program.do("phone", upload)
+        upload = partial(
+            self.timed_hosts[phone.source].api_half.queue_work, "request", partial(self._submit_offer, phone)
+        )
+        self.phone_process.queue_work("phone", upload)
 
     def _submit_offer(self, phone: _Phone) -> None:
         """Sign and submit the phone's offer, after its input has reached the source."""
@@ -207,13 +209,13 @@ class Life(Load):
         offer = ue.offer(deadline_ms=EPOCH_MS + world.now + 60_000, source=phone.source, input_octets=4_096)
         payload = encode(ue.task(offer, ue.voucher_for(market, offer)))
         self._awaited[phone.source][ue.offer_id(offer)] = phone
-        api = self.stations[phone.source].api
-        api.do("request")  # the phone posts its offer
-        api.do("check", partial(self._submit, phone.source, ue.key, Kind.TASK, payload))
+        api = self.timed_hosts[phone.source].api_half
+        api.queue_work("request")  # the phone posts its offer
+        api.queue_work("check", partial(self._submit, phone.source, ue.key, Kind.TASK, payload))
 
     def _on_delivered(self, phone: _Phone) -> None:
         self.latencies_ms.append(self._world.now - phone.task_started_ms)
-        if not self._settings.once and not self._stopped:
+        if not self._settings.one_task_each and not self._stopped:
             self._start_task(phone)
 
     # ---- transactions
@@ -225,7 +227,7 @@ class Life(Load):
         self._next_seq[key.address, lane] += 1
         tx = Tx(kind, key.address, lane, seq, self._world.height + _VALID_BLOCKS, payload)
         operation = self._open_operation(self._registry.wrap(key), tx, honest=True)
-        self._send(operation, self.stations[server])
+        self._send(operation, self.timed_hosts[server])
 
     def _retry(self) -> None:
         """Resend the unanswered transactions, which a full pool may have refused."""
@@ -233,7 +235,7 @@ class Life(Load):
         world.at(world.now + RETRY_MS, self._retry)
         for operation in list(self._waiting.values()):
             if world.now - operation.sent_ms >= RETRY_MS:
-                first_target = next(host for host in self.stations if host.name in operation.asked)
+                first_target = next(host for host in self.timed_hosts if host.name in operation.sent_to)
                 self._send(operation, first_target)
 
     # ---- servers
@@ -247,17 +249,17 @@ class Life(Load):
 
     def published(self, host: Host, receipts: Sequence[Receipt]) -> None:
         super().published(host, receipts)
-        assert isinstance(host, Station)
-        host.api.do("follow", partial(self._on_block_applied, host, host.height), count=len(receipts))
+        assert isinstance(host, TimedHost)
+        host.api_half.queue_work("follow", partial(self._on_block_applied, host, host.height), count=len(receipts))
 
-    def _on_block_applied(self, host: Station, height: int) -> None:
+    def _on_block_applied(self, host: TimedHost, height: int) -> None:
         """Deliver certified results and start new duties, after a server's API half has applied a block."""
         certified_height = self._world.reference.headers[height].exec_height
         awaited = self._awaited[host.index]
         # A result that is not filed yet counts as filed in the next block, which cannot be certified.
         ready = [offer_id for offer_id in awaited if self._filed_height.get(offer_id, height + 1) <= certified_height]
         for offer_id in ready:
-            host.api.do("request", partial(self._on_delivered, awaited.pop(offer_id)))
+            host.api_half.queue_work("request", partial(self._on_delivered, awaited.pop(offer_id)))
         self._start_duties(host, self._consortium.sellers[host.index])
 
     def _claim(self, *duty: object) -> bool:
@@ -266,19 +268,19 @@ class Life(Load):
         self._started_duties.add(duty)
         return is_new
 
-    def _start_duties(self, host: Station, seller: Seller) -> None:
+    def _start_duties(self, host: TimedHost, seller: Seller) -> None:
         market, server = self._shared.market, seller.id
         for run in duties.runs_owed(market, server):
             if self._claim("run", run.offer_id, run.assigned_ms):
-                start_run = partial(host.api.do, "run", partial(self._store_result, seller, run.offer_id))
+                start_run = partial(host.api_half.queue_work, "run", partial(self._store_result, seller, run.offer_id))
                 if run.offer.source == server:
                     start_run()
                 else:  # the executor first fetches the input from the source
-                    self.stations[run.offer.source].api.do("ask", start_run)
+                    self.timed_hosts[run.offer.source].api_half.queue_work("ask", start_run)
         for audit in duties.audits_owed(market, server):
             if self._claim("audit", audit.offer_id, server):
-                filing = encode(seller.audit(audit.offer_id, proven=audit.proven))
-                host.api.do("run", partial(self._file_result, seller, audit.offer_id, filing))
+                filing = encode(seller.audit(audit.offer_id, proven=audit.needs_proof))
+                host.api_half.queue_work("run", partial(self._file_result, seller, audit.offer_id, filing))
         draw_due = duties.draw_due(market, server)
         if draw_due and self._claim("draw", server, market.server(server).tip):  # type: ignore[union-attr]
             draw = seller.draw(market, market.height)
@@ -293,7 +295,7 @@ class Life(Load):
     def _store_result(self, seller: Seller, offer_id: bytes) -> None:
         """Store a sealed result on f + 1 other servers, then file it."""
         n = self._settings.servers
-        holders = [(seller.id + 1 + i) % n for i in range(faulty(n) + 1)]
+        holders = [(seller.id + 1 + i) % n for i in range(max_faulty(n) + 1)]
         missing = set(holders)
 
         def on_stored(holder: int) -> None:
@@ -303,7 +305,7 @@ class Life(Load):
                 self._file_result(seller, offer_id, encode(filing))
 
         for holder in holders:
-            self.stations[holder].api.do("ask", partial(on_stored, holder))
+            self.timed_hosts[holder].api_half.queue_work("ask", partial(on_stored, holder))
 
     def _file_result(self, seller: Seller, offer_id: bytes, filing: bytes) -> None:
         self._submit(seller.id, seller.key, Kind.RESULT_HASH, filing, result_lane(offer_id))

@@ -10,13 +10,13 @@ from typing import Protocol
 
 import msgspec
 
-__all__ = ["Cores", "Meter", "Prices", "Program"]
+__all__ = ["CorePool", "CpuCosts", "CpuMeter", "MeteredProcess"]
 
 Job = Callable[[], int]
 """A function that performs some work and returns its simulated CPU time in microseconds."""
 
 
-class Prices(msgspec.Struct, frozen=True, kw_only=True):
+class CpuCosts(msgspec.Struct, frozen=True, kw_only=True):
     """The CPU microseconds that each kind of operation takes. `edgora bench growth` measures them.
 
     The field names are the kinds of work that callers name as strings, and keys of that command's output.
@@ -48,15 +48,15 @@ class Prices(msgspec.Struct, frozen=True, kw_only=True):
     """One second of a server's background work: polling the chain and the other servers."""
 
 
-class Meter:
+class CpuMeter:
     """Counts operations and converts them to CPU time."""
 
-    def __init__(self, prices: Prices) -> None:
-        self._cost_us: dict[str, int] = msgspec.structs.asdict(prices)
+    def __init__(self, cpu_costs: CpuCosts) -> None:
+        self._cost_us: dict[str, int] = msgspec.structs.asdict(cpu_costs)
         self.counts = Counter[str]()
         """The number of operations of each kind, keyed by the field name in `CpuCosts`."""
 
-    def cost(self, work: str, count: float = 1) -> int:
+    def charge(self, work: str, count: float = 1) -> int:
         """Record `count` operations of the kind `work` and return their CPU microseconds."""
         self.counts[work] += count  # type: ignore[assignment]
         return round(count * self._cost_us[work])
@@ -68,7 +68,7 @@ class _Clock(Protocol):
     def at(self, when_ms: int, act: Callable[..., None], *args: object) -> None: ...
 
 
-class Cores:
+class CorePool:
     """A pool of identical cores that serves jobs first come, first served."""
 
     def __init__(self, clock: _Clock, count: int) -> None:
@@ -78,7 +78,7 @@ class Cores:
         self._carry_us = 0
         self.busy_us = 0
 
-    def take(self, job: Job, then: Callable[[], None]) -> None:
+    def queue_job(self, job: Job, then: Callable[[], None]) -> None:
         """Queue a job. `then` is called once the job has run and its CPU time has elapsed."""
         self._waiting.append((job, then))
         self._start_jobs()
@@ -98,12 +98,12 @@ class Cores:
         self._start_jobs()
 
 
-class Program:
+class MeteredProcess:
     """A process that runs on a pool of cores and is charged for its operations by a `CpuMeter`."""
 
-    def __init__(self, cores: Cores, meter: Meter) -> None:
+    def __init__(self, cores: CorePool, meter: CpuMeter) -> None:
         self._cores, self._meter = cores, meter
 
-    def do(self, work: str, then: Callable[[], None] = lambda: None, *, count: float = 1) -> None:
+    def queue_work(self, work: str, then: Callable[[], None] = lambda: None, *, count: float = 1) -> None:
         """Queue `count` operations of the kind `work`, and call `then` when they are done."""
-        self._cores.take(lambda: self._meter.cost(work, count), then)
+        self._cores.queue_job(lambda: self._meter.charge(work, count), then)

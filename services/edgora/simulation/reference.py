@@ -92,9 +92,9 @@ class Reference:
         self.ran: tuple[list[OrderedTx], Applied] = [], Applied((), {}, ())
         """The transactions of the last block that the application executed, and their result."""
         self.application = application
-        self.epochs = [tuple(validators)]
+        self.validator_sets = [tuple(validators)]
         """The validators of each epoch, by index."""
-        self.upcoming: tuple[int, NextMembers] | None = None
+        self.upcoming_epoch: tuple[int, NextMembers] | None = None
         """The approved change that is not yet in effect, as (first height of the new epoch, validator set)."""
         self._set_approvals: dict[bytes, NextMembers] = {}
         self.domain = domain
@@ -116,11 +116,11 @@ class Reference:
     @property
     def epoch(self) -> int:
         """The epoch of the next block."""
-        return len(self.epochs) - 1
+        return len(self.validator_sets) - 1
 
     @property
     def validators(self) -> tuple[bytes, ...]:
-        return self.epochs[-1]
+        return self.validator_sets[-1]
 
     def commit(self, block: Block, reported_root: bytes) -> None:
         """Validate and execute the next block. Raises Violation. `reported_root` is only stored, for `check_root`."""
@@ -132,9 +132,11 @@ class Reference:
         for receipt in receipts:
             self.first_receipt.setdefault(receipt.tx_hash, receipt)
 
-    def due(self, tx: Tx) -> int:
+    def expected_seq(self, tx: Tx) -> int:
         """Return the next expected sequence number in the transaction's lane."""
         return self._next_seq.get(tx.sender, {}).get(tx.lane, 0)
+
+    due = expected_seq  # backward compatibility
 
     def check_root(self) -> None:
         if state_root_of(self._state) != self.roots[-1]:
@@ -264,9 +266,9 @@ class Reference:
 
     def _expected_next_epoch(self, height: int) -> bytes:
         """Return the expected `next_epoch` field of the header at this height."""
-        if self.upcoming is None:
+        if self.upcoming_epoch is None:
             return bytes(32)
-        first_height, next_set = self.upcoming
+        first_height, next_set = self.upcoming_epoch
         if first_height != height + 1:  # only the last block of an epoch names the next one
             return bytes(32)
         members = next_set.members
@@ -281,8 +283,8 @@ class Reference:
             return None
         if tx.sender not in self.validators or version < 2:
             return None
-        if self.upcoming is not None:
-            first_height, _ = self.upcoming
+        if self.upcoming_epoch is not None:
+            first_height, _ = self.upcoming_epoch
             return Outcome(LedgerCode.EPOCH_DECIDED, encode((first_height,)))
         if next_set.epoch != self.epoch + 1:
             return Outcome(LedgerCode.EPOCH_OTHER, encode((next_set.epoch, self.epoch + 1)))
@@ -293,21 +295,21 @@ class Reference:
     def _change_epoch(self, header: Header) -> None:
         """Enter the upcoming epoch if it is due. If there is none, schedule the set that a quorum has approved."""
         height = header.height
-        if self.upcoming is not None:
-            first_height, next_set = self.upcoming
+        if self.upcoming_epoch is not None:
+            first_height, next_set = self.upcoming_epoch
             if first_height == height + 1:
-                self.epochs.append(tuple(member.address for member in next_set.members))
+                self.validator_sets.append(tuple(member.address for member in next_set.members))
                 epoch_record = [self.epoch, first_height, next_set.members, bytes(header.struct_hash())]
                 self._write(
                     {b"\x00ledger/upcoming": None, _EPOCH_PREFIX + self.epoch.to_bytes(8, "big"): encode(epoch_record)}
                 )
-                self.upcoming = None
+                self.upcoming_epoch = None
             return
         for next_set in set(self._set_approvals.values()):
             if sum(other == next_set for other in self._set_approvals.values()) >= _min_quorum(len(self.validators)):
                 first_height = height + self._params.window + 2
                 first_height += -first_height % self._params.checkpoint_interval  # round up to a multiple
-                self.upcoming = first_height, next_set
+                self.upcoming_epoch = first_height, next_set
                 self._write({_SET_APPROVAL_PREFIX + validator: None for validator in self._set_approvals})
                 epoch_record = [next_set.epoch, first_height, next_set.members, bytes(32)]
                 self._write({b"\x00ledger/upcoming": encode(epoch_record)})

@@ -13,7 +13,7 @@ from edgora.market import grants, reputation
 from edgora.market.work_records import Miner
 from edgora.wire.work import PPM, WorkParams
 
-__all__ = ["CONDUCTS", "Conduct", "Standing", "simulate_conducts"]
+__all__ = ["CONDUCTS", "Conduct", "ConductResult", "simulate_conducts"]
 
 SERVERS = 4
 DESIRED_MS = 5_000
@@ -27,23 +27,23 @@ class Conduct(NamedTuple):
     """The behaviour of server 0."""
 
     name: str
-    slower: float = 1.0
+    slowdown: float = 1.0
     """The factor by which the server is slower than it advertises."""
-    wrong: float = 0.0
+    fabricated_share: float = 0.0
     """The share of results that the server fabricates. Audits detect the share `_AUDITED_SHARE` of those."""
-    away: tuple[float, float] = (0.0, 0.0)
+    outage: tuple[float, float] = (0.0, 0.0)
     """The start and end of an outage in which all its tasks are late, as fractions of the run."""
-    own: bool = False
+    orders_from_itself: bool = False
     """Whether the server orders one task from itself per real task, with a long desired time and little work."""
 
 
 CONDUCTS = (
     Conduct("honest"),
-    Conduct("broken for a tenth of the time", away=(0.3, 0.4)),
-    Conduct("says that it is twice as fast", slower=2.0),
-    Conduct("makes up every result", wrong=1.0),
-    Conduct("is its own customer", own=True),
-    Conduct("is twice as slow and its own customer", slower=2.0, own=True),
+    Conduct("broken for a tenth of the time", outage=(0.3, 0.4)),
+    Conduct("says that it is twice as fast", slowdown=2.0),
+    Conduct("makes up every result", fabricated_share=1.0),
+    Conduct("is its own customer", orders_from_itself=True),
+    Conduct("is twice as slow and its own customer", slowdown=2.0, orders_from_itself=True),
 )
 _AUDITED_SHARE = 0.05
 """The share of results that are audited."""
@@ -53,7 +53,7 @@ _OWN_DESIRED_MS = 3_600_000
 """The desired time that the server states for such a task."""
 
 
-class Standing(msgspec.Struct, frozen=True):
+class ConductResult(msgspec.Struct, frozen=True):
     """The results of server 0, compared with an honest server that got the same tasks."""
 
     conduct: str
@@ -70,42 +70,42 @@ class Standing(msgspec.Struct, frozen=True):
     """The server's working time, as a multiple of an honest server's."""
 
 
-def simulate_conducts(tasks: int = 10_000, seed: int = 1) -> list[Standing]:
+def simulate_conducts(tasks: int = 10_000, seed: int = 1) -> list[ConductResult]:
     """Simulate each of `CONDUCTS` on the same tasks and return the results."""
     baseline = _simulate(CONDUCTS[0], tasks, seed, honest_reward=0.0)
     return [_simulate(conduct, tasks, seed, baseline.reward) for conduct in CONDUCTS]
 
 
-def _simulate(conduct: Conduct, tasks: int, seed: int, honest_reward: float) -> Standing:
+def _simulate(conduct: Conduct, tasks: int, seed: int, honest_reward: float) -> ConductResult:
     """Simulate one conduct. `honest_reward` is the reward share of the honest run, or 0 if this is the honest run."""
     params = WorkParams()
     rng = random.Random(f"reputation {seed}")
     miners = [Miner() for _ in range(SERVERS)]
     scores: list[float] = []  # server 0's reputation after each task
     shares: list[float] = []  # its share of the hash power in each batch
-    outage_start, outage_end = conduct.away
+    outage_start, outage_end = conduct.outage
     for task in range(tasks):
         server = task % SERVERS
         time_factor = rng.uniform(0.3, 1.1)
         audit_draw = rng.random()
         latency_ms = time_factor * DESIRED_MS
         if server == 0:
-            latency_ms *= conduct.slower
+            latency_ms *= conduct.slowdown
             in_outage = outage_start * tasks <= task < outage_end * tasks
-            is_caught = audit_draw < conduct.wrong * _AUDITED_SHARE
+            is_caught = audit_draw < conduct.fabricated_share * _AUDITED_SHARE
             if in_outage or is_caught:
                 latency_ms = _LATE_FACTOR * DESIRED_MS
         miners[server] = reputation.add_latency(params, miners[server], DESIRED_MS, int(latency_ms))
-        if conduct.own and server == 0:
+        if conduct.orders_from_itself and server == 0:
             miners[0] = reputation.add_latency(params, miners[0], _OWN_DESIRED_MS, _OWN_TASK_MS)
-        scores.append(reputation.trust_ppm(miners[0]) / PPM)
+        scores.append(reputation.reputation_ppm(miners[0]) / PPM)
         if task % TASKS_PER_BATCH == 0:
-            reputations = [(i, reputation.trust_ppm(miner)) for i, miner in enumerate(miners)]
-            powers = [power for _, power in grants.built_in(params, reputations)]
+            reputations = [(i, reputation.reputation_ppm(miner)) for i, miner in enumerate(miners)]
+            powers = [power for _, power in grants.built_in_grants(params, reputations)]
             shares.append(powers[0] / sum(powers))
     # An honest task takes 0.7 of the desired time on average.
-    own_work = _OWN_TASK_MS / (0.7 * DESIRED_MS) if conduct.own else 0.0
-    busy = conduct.slower * (1 - conduct.wrong) + own_work
+    own_work = _OWN_TASK_MS / (0.7 * DESIRED_MS) if conduct.orders_from_itself else 0.0
+    busy = conduct.slowdown * (1 - conduct.fabricated_share) + own_work
     tail = scores[-max(tasks // 10, 1) :]
     reward = 100.0 * sum(shares) / len(shares)
-    return Standing(conduct.name, tasks, min(scores), sum(tail) / len(tail), reward, honest_reward or reward, busy)
+    return ConductResult(conduct.name, tasks, min(scores), sum(tail) / len(tail), reward, honest_reward or reward, busy)

@@ -15,14 +15,14 @@ import msgspec
 from edgora.ledger.config import Params
 from edgora.simulation.host import Host
 from edgora.simulation.load import CounterLoad
-from edgora.simulation.schedules import Options
-from edgora.simulation.signatures import Registry, StubRegistry
+from edgora.simulation.schedules import Schedule
+from edgora.simulation.signatures import KeyRegistry, StubRegistry
 from edgora.simulation.transport import Envelope
 from edgora.simulation.violation import Violation
 from edgora.simulation.world import Report, World
 from edgora.wire import pbft
 
-__all__ = ["Scenario", "ScenarioWorld", "Stage", "draw", "play"]
+__all__ = ["Scenario", "ScenarioWorld", "Stage", "draw_scenario", "play"]
 
 HEIGHTS = 4
 """The number of relative heights that a stage distinguishes. Votes for higher ones use the mask of the last."""
@@ -182,7 +182,7 @@ def _draw_stages(rng: random.Random, n: int) -> tuple[Stage, ...]:
     return tuple(stages)
 
 
-def draw(number: int) -> Scenario:
+def draw_scenario(number: int) -> Scenario:
     """Return the scenario that `number` seeds."""
     rng = random.Random(f"scenario:{number}")
     n = rng.choices((4, 5, 7), weights=(8, 1, 1))[0]
@@ -207,7 +207,7 @@ def draw(number: int) -> Scenario:
 
 
 class ScenarioWorld(World):
-    def __init__(self, scenario: Scenario, registry: Registry | None = None) -> None:
+    def __init__(self, scenario: Scenario, registry: KeyRegistry | None = None) -> None:
         self.scenario = scenario
         self._delivers_all = False
         """Whether the stages' rules are off: while the first blocks are committed, and after healing."""
@@ -217,7 +217,7 @@ class ScenarioWorld(World):
         """By view: the height of the shortest correct chain when its stage started."""
         self._withheld: list[tuple[Host, int, pbft.Message]] = []
         """The blocked messages, as (receiver, sender's index, message)."""
-        options = Options(
+        options = Schedule(
             seed=scenario.number,
             n=scenario.n,
             window=scenario.window,
@@ -316,7 +316,7 @@ class ScenarioWorld(World):
         masks = stage.prepare_to if isinstance(message, pbft.Prepare) else stage.commit_to
         return bool(masks[min(relative, HEIGHTS - 1)] >> receiver.index & 1)
 
-    def sides(self) -> int:
+    def twin_sides(self) -> int:
         return -1 if self._delivers_all else self._stage(self._view).twin_sides  # -1 has all bits set: every peer
 
     # ---- the run ---------------------------------------------------------------------------------------------------------
@@ -364,6 +364,9 @@ class ScenarioWorld(World):
             raise Violation("P5", detail)
 
 
-def play(number: int, registry: Registry | None = None) -> Report:
+def play(number: int, registry: KeyRegistry | None = None) -> Report:
     """Run one scenario."""
-    return ScenarioWorld(draw(number), registry).run()
+    return ScenarioWorld(draw_scenario(number), registry).run()
+
+
+draw = draw_scenario  # backward compatibility

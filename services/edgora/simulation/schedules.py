@@ -1,7 +1,7 @@
 """Turns a seed into a schedule: all the settings and faults of one simulated run (ledger.md 19).
 
 At most one replica is Byzantine. Any number of replicas may crash, pause or be partitioned for a while. After the
-safety phase, at most f = `faulty(n)` of the n replicas are Byzantine or dead.
+safety phase, at most f = `max_faulty(n)` of the n replicas are Byzantine or dead.
 """
 
 import random
@@ -9,10 +9,10 @@ from typing import Literal
 
 import msgspec
 
-from edgora.wire.ledger import faulty
-from edgora.wire.versions import NEWEST
+from edgora.wire.ledger import max_faulty
+from edgora.wire.versions import NEWEST_VERSION
 
-__all__ = ["BEHAVIOURS", "FAULT_KINDS", "NEMESES", "Fault", "Options", "expand", "expand_members"]
+__all__ = ["BEHAVIOURS", "FAULT_KINDS", "NEMESES", "Fault", "Schedule", "draw_members_schedule", "draw_schedule"]
 
 App = Literal["counter", "market"]
 
@@ -75,7 +75,7 @@ class Fault(msgspec.Struct, frozen=True, array_like=True):
     """What a nemesis does to its victim: "crash" or "cut". Empty for other faults."""
 
 
-class Options(msgspec.Struct, frozen=True, kw_only=True):
+class Schedule(msgspec.Struct, frozen=True, kw_only=True):
     """A schedule. Times are in ms of virtual time. `drop`, `duplicate` and `burst` are per mille of all messages."""
 
     seed: int
@@ -113,7 +113,7 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
     dead: tuple[int, ...] = ()
     """The validators that crash at the end of the safety phase and never restart."""
     faults: tuple[Fault, ...] = ()
-    version: int = NEWEST
+    version: int = NEWEST_VERSION
     """The version of the rules that the consortium starts with."""
     upgrade_ms: int = 0
     """The time at which the validators approve the newest version."""
@@ -159,7 +159,7 @@ def _draw_fault(rng: random.Random, n: int, until_ms: int) -> Fault:
             )
 
 
-def expand(seed: int, app: App = "counter") -> Options:
+def draw_schedule(seed: int, app: App = "counter") -> Schedule:
     """Return the schedule of a seed."""
     rng = random.Random(f"options:{seed}")
     extra_rng = random.Random(f"later:{seed}")  # a separate stream: its draws do not shift those of `rng`
@@ -168,13 +168,13 @@ def expand(seed: int, app: App = "counter") -> Options:
         n = 10
     safety_ms = rng.choice((4_000, 7_000, 10_000))
     if rng.random() < 0.05:  # a calm schedule
-        return Options(seed=seed, app=app, n=n, safety_ms=safety_ms, ops_per_s=10)
+        return Schedule(seed=seed, app=app, n=n, safety_ms=safety_ms, ops_per_s=10)
     harsh_network = rng.random() < 0.3
     min_delay_ms = rng.choice((1, 1, 5, 20))
     byzantine = rng.randrange(n) if rng.random() < 0.5 else None
     # The last behaviour, `lying_disk`, is drawn separately below.
     behaviours = tuple(sorted(rng.sample(BEHAVIOURS[:-1], rng.randint(1, 3)))) if byzantine is not None else ()
-    max_dead = faulty(n) if byzantine is None else faulty(n) - 1
+    max_dead = max_faulty(n) if byzantine is None else max_faulty(n) - 1
     correct = [i for i in range(n) if i != byzantine]
     dead = tuple(sorted(rng.sample(correct, max_dead))) if max_dead and rng.random() < 0.4 else ()
     faults = [_draw_fault(rng, n, safety_ms) for _ in range(rng.choice((0, 2, 4, 6, 10)))]
@@ -185,7 +185,7 @@ def expand(seed: int, app: App = "counter") -> Options:
         at_ms = extra_rng.randrange(200, safety_ms)
         victim_mask = 1 << extra_rng.randrange(n)
         faults.append(Fault(at_ms, "half_merged", victim_mask, extra_rng.choice((500, 2_000, 4_000))))
-    return Options(
+    return Schedule(
         seed=seed,
         app=app,
         n=n,
@@ -208,21 +208,25 @@ def expand(seed: int, app: App = "counter") -> Options:
         behaviours=behaviours,
         dead=dead,
         faults=tuple(sorted(faults, key=lambda f: f.at_ms)),
-        version=rng.randint(1, NEWEST),
+        version=rng.randint(1, NEWEST_VERSION),
         upgrade_ms=rng.randrange(safety_ms),
     )
 
 
-def expand_members(seed: int) -> Options:
+def draw_members_schedule(seed: int) -> Schedule:
     """Return a variant of the seed's schedule in which the validator set changes."""
     rng = random.Random(f"members:{seed}")
-    options = expand(seed)
+    options = draw_schedule(seed)
     until_ms = options.safety_ms
     return msgspec.structs.replace(
         options,
         checkpoint_every=rng.choice((4, 8, 16)),
         dead=(),
-        version=NEWEST,
+        version=NEWEST_VERSION,
         spares=rng.randint(1, 3),
         changes=tuple(sorted(rng.randrange(100, until_ms) for _ in range(rng.randint(2, 8)))),
     )
+
+
+Options = Schedule  # backward compatibility
+expand = draw_schedule  # backward compatibility

@@ -9,9 +9,9 @@ from typing import Protocol
 
 from edgora.crypto.sign import SigningKey, recover
 from edgora.wire.hashing import keccak
-from edgora.wire.units import NOBODY, Address
+from edgora.wire.units import ZERO_ADDRESS, Address
 
-__all__ = ["RealRegistry", "Registry", "Signer", "StubRegistry"]
+__all__ = ["KeyRegistry", "RealRegistry", "Signer", "StubRegistry"]
 
 _PADDING = bytes(12) + b"\x1b"
 """The padding that extends address and digest to 65 bytes. Its last byte is a valid recovery id (v)."""
@@ -25,7 +25,7 @@ class Signer(Protocol):
     def sign(self, digest: bytes) -> bytes: ...
 
 
-class Registry:
+class KeyRegistry:
     """Derives keys from labels and recovers signers, with real cryptography."""
 
     def key(self, label: str) -> Signer:
@@ -39,7 +39,7 @@ class Registry:
         return recover(digest, signature)
 
 
-RealRegistry = Registry  # backward compatibility
+RealRegistry = KeyRegistry  # backward compatibility
 
 
 @dataclass(frozen=True)
@@ -54,7 +54,7 @@ class _StubKey:
         return body + _PADDING
 
 
-class StubRegistry(Registry):
+class StubRegistry(KeyRegistry):
     def __init__(self) -> None:
         self._signed: set[bytes] = set()
 
@@ -67,5 +67,8 @@ class StubRegistry(Registry):
     def recover(self, digest: bytes, signature: bytes) -> Address:
         body = signature[:52]  # 20 bytes of address, then 32 of digest
         if signature[52:] != _PADDING or body[20:] != digest or body not in self._signed:
-            return NOBODY
+            return ZERO_ADDRESS
         return Address(body[:20])
+
+
+Registry = KeyRegistry  # backward compatibility

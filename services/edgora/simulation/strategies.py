@@ -14,18 +14,18 @@ from msgspec.structs import replace
 
 from edgora.market import duties
 from edgora.market.machine import Market
-from edgora.market.stakes import least_stake
-from edgora.simulation.market_actors import Consortium, DevChain, Seller, ordered
+from edgora.market.stakes import required_stake
+from edgora.simulation.market_actors import Consortium, DevChain, Seller, make_ordered_tx
 from edgora.simulation.market_load import head_fact
 from edgora.wire.hashing import keccak
-from edgora.wire.ledger import BlockContext, Kind, OrderedTx, faulty
+from edgora.wire.ledger import BlockContext, Kind, OrderedTx, max_faulty
 from edgora.wire.market import MarketParams, Offer, ResultCode, ResultHash, SettlementPayload, audit_digest
 from edgora.wire.market_events import Verdict
 from edgora.wire.settlement import BURN, Payload, decode_payload, line_amount, split
-from edgora.wire.units import amount
-from edgora.wire.versions import NEWEST
+from edgora.wire.units import cost_wei
+from edgora.wire.versions import NEWEST_VERSION
 
-__all__ = ["STRATEGIES", "Earnings", "Strategy", "compare"]
+__all__ = ["STRATEGIES", "Earnings", "Strategy", "compare_strategies"]
 
 SERVERS = 7
 """With seven servers the ledger tolerates f = 2 faulty ones, so a cheater can have an accomplice."""
@@ -46,40 +46,40 @@ class Strategy(NamedTuple):
     """The ways in which server 0 deviates from honest behaviour."""
 
     name: str
-    claims: int = 0
+    overclaim_percent: int = 0
     """The percentage of a task's unused fuel that the server claims as used."""
     computes: bool = True
     """Whether the server computes its tasks. If not, it makes the output up."""
-    files: bool = True
+    files_results: bool = True
     """Whether the server files results for its tasks."""
-    seals: bool = True
+    seals_output: bool = True
     """Whether the server seals the real output, so that the UE can open it."""
-    shows: int = SERVERS
+    informed_auditors: int = SERVERS
     """If the server is also the source, it gives the key and input only to auditors numbered below this value."""
-    copies: bool = False
+    copies_audits: bool = False
     """Whether the server, as an auditor, copies the executor's result instead of computing it."""
-    refuses: ResultCode | None = None
+    audit_refusal: ResultCode | None = None
     """The code that the server files as an auditor instead of computing. None means that it does not refuse."""
-    friend: bool = False
+    has_accomplice: bool = False
     """Whether server 1 is an accomplice: it gets the proof of each run from server 0 and confirms the result."""
-    copiers: bool = False
+    most_auditors_copy: bool = False
     """Whether servers 0 to 3 copy the executor's result when they audit."""
 
 
 STRATEGIES = (
     Strategy("honest"),
-    Strategy("claims all fuel", claims=100),
-    Strategy("claims a little more fuel", claims=5),
-    Strategy("claims all fuel, shows auditors nothing", claims=100, shows=0),
-    Strategy("claims all fuel, shows it to some auditors", claims=100, shows=3),
-    Strategy("makes results up", claims=100, computes=False),
-    Strategy("files no result", files=False),
-    Strategy("seals rubbish", seals=False),
-    Strategy("claims all fuel, an auditor confirms", claims=100, friend=True),
-    Strategy("copies when it audits", copies=True),
-    Strategy("says that it cannot audit", refuses=ResultCode.UNAVAILABLE),
-    Strategy("says that it got no key", refuses=ResultCode.NO_KEY),
-    Strategy("claims all fuel, most auditors copy", claims=100, copiers=True),
+    Strategy("claims all fuel", overclaim_percent=100),
+    Strategy("claims a little more fuel", overclaim_percent=5),
+    Strategy("claims all fuel, shows auditors nothing", overclaim_percent=100, informed_auditors=0),
+    Strategy("claims all fuel, shows it to some auditors", overclaim_percent=100, informed_auditors=3),
+    Strategy("makes results up", overclaim_percent=100, computes=False),
+    Strategy("files no result", files_results=False),
+    Strategy("seals rubbish", seals_output=False),
+    Strategy("claims all fuel, an auditor confirms", overclaim_percent=100, has_accomplice=True),
+    Strategy("copies when it audits", copies_audits=True),
+    Strategy("says that it cannot audit", audit_refusal=ResultCode.UNAVAILABLE),
+    Strategy("says that it got no key", audit_refusal=ResultCode.NO_KEY),
+    Strategy("claims all fuel, most auditors copy", overclaim_percent=100, most_auditors_copy=True),
 )
 
 
@@ -169,7 +169,7 @@ class _MarketRun:
                         self.verdicts_against[server] += 1
 
     def _tx(self, seller: Seller, kind: Kind, payload: object) -> OrderedTx:
-        return ordered(self.consortium.ledger_domain, seller.key, kind, payload, seq=self._height)
+        return make_ordered_tx(self.consortium.ledger_domain, seller.key, kind, payload, seq=self._height)
 
     def _next_txs(self) -> Iterator[OrderedTx]:
         """Yield the transactions of all servers and the UE for the next block."""
@@ -204,13 +204,13 @@ class _MarketRun:
                 fuel_limit=self._rng.randrange(50, 500) * 10**6,
             )
             payload = self._ue.task(offer, self._ue.voucher_for(market, offer))
-            yield ordered(self.consortium.ledger_domain, self._ue.key, Kind.TASK, payload, seq=self._height)
+            yield make_ordered_tx(self.consortium.ledger_domain, self._ue.key, Kind.TASK, payload, seq=self._height)
 
     def _file_results(self, market: Market, seller: Seller) -> Iterator[OrderedTx]:
         """Yield the server's results for the tasks and audits that it owes."""
         strategy = self.strategy if seller.id == 0 else STRATEGIES[0]
         for run in duties.runs_owed(market, seller.id):
-            if strategy.files and self._now_ms >= run.assigned_ms + run.expected_ms:
+            if strategy.files_results and self._now_ms >= run.assigned_ms + run.expected_ms:
                 yield self._tx(seller, Kind.RESULT_HASH, self._build_result(seller, strategy, run.offer_id, run.offer))
         for audit in duties.audits_owed(market, seller.id):
             yield self._tx(seller, Kind.RESULT_HASH, self._build_audit(market, seller, strategy, audit))
@@ -224,14 +224,14 @@ class _MarketRun:
         fuel = self._true_fuel(offer_id, offer)
         self.spent_fuel[seller.id] += fuel if strategy.computes else 0
         # The last f + 1 servers hold the result. If the executor is one of them, server 1 takes its place.
-        holders = range(SERVERS - faulty(SERVERS) - 1, SERVERS)
+        holders = range(SERVERS - max_faulty(SERVERS) - 1, SERVERS)
         return seller.result(
             offer_id,
             seen_ms=self._now_ms,
             holders=[i if i != seller.id else 1 for i in holders],
-            fuel_used=fuel + (offer.fuel_limit - fuel) * strategy.claims // 100,
+            fuel_used=fuel + (offer.fuel_limit - fuel) * strategy.overclaim_percent // 100,
             output=b"output" if strategy.computes else b"made up",
-            sealed=None if strategy.seals else b"rubbish",
+            sealed=None if strategy.seals_output else b"rubbish",
         )
 
     def _build_audit(
@@ -242,22 +242,22 @@ class _MarketRun:
         assert task is not None
         assert task.result is not None
         filing = task.result.filing
-        if self.strategy.friend and seller.id == 1 and audit.executor == 0:
-            return seller.audit(audit.offer_id, fuel_used=filing.fuel_used, proven=audit.proven)
-        if own_strategy.refuses is not None:
-            return seller.audit(audit.offer_id, code=own_strategy.refuses, fuel_used=0)
-        if own_strategy.copies or (self.strategy.copiers and seller.id < _FIRST_HONEST):
+        if self.strategy.has_accomplice and seller.id == 1 and audit.executor == 0:
+            return seller.audit(audit.offer_id, fuel_used=filing.fuel_used, proven=audit.needs_proof)
+        if own_strategy.audit_refusal is not None:
+            return seller.audit(audit.offer_id, code=own_strategy.audit_refusal, fuel_used=0)
+        if own_strategy.copies_audits or (self.strategy.most_auditors_copy and seller.id < _FIRST_HONEST):
             copied = ResultHash(audit.offer_id, filing.code, filing.result_digest, filing.fuel_used)
-            if not audit.proven:
+            if not audit.needs_proof:
                 return copied
             digest = audit_digest(filing.result_digest, task.result.cipher_digest or b"")
-            return replace(copied, result_digest=digest, held=(seller.proof(audit.offer_id, b"not computed"),))
+            return replace(copied, result_digest=digest, held=(seller.run_proof(audit.offer_id, b"not computed"),))
         cheater_controls_key = audit.executor == audit.offer.source == 0
-        if cheater_controls_key and seller.id >= self.strategy.shows:
+        if cheater_controls_key and seller.id >= self.strategy.informed_auditors:
             return seller.audit(audit.offer_id, code=ResultCode.NO_KEY, fuel_used=0)
         fuel = self._true_fuel(audit.offer_id, audit.offer)
         self.spent_fuel[seller.id] += fuel
-        return seller.audit(audit.offer_id, fuel_used=fuel, proven=audit.proven)
+        return seller.audit(audit.offer_id, fuel_used=fuel, proven=audit.needs_proof)
 
     def earnings(self, servers: Sequence[int], honest: int | None = None) -> Earnings:
         """Return the combined earnings of `servers`. `honest` is their gain in the honest run; None means this run."""
@@ -265,7 +265,7 @@ class _MarketRun:
         gwei = 10**9
         paid = sum(contract.earned[i] for i in servers) // gwei
         fined = sum(self.stake - contract.stakes[i] for i in servers) // gwei
-        cost = sum(amount(self.spent_fuel[i], COST) for i in servers) // gwei
+        cost = sum(cost_wei(self.spent_fuel[i], COST) for i in servers) // gwei
         gain = paid - fined - cost
         tasks = sum(contract.tasks[i] for i in servers)
         caught = sum(self.verdicts_against[i] for i in servers)
@@ -282,24 +282,24 @@ class _MarketRun:
         )
 
 
-def compare(
+def compare_strategies(
     seed: int = 1,
     *,
     tasks: int = 200,
-    version: int = NEWEST,
+    version: int = NEWEST_VERSION,
     stake: int | None = None,
     strategies: Sequence[Strategy] = STRATEGIES,
 ) -> list[Earnings]:
     """Return the earnings of each strategy. `stake` is in wei per server; None uses a new consortium's minimum."""
-    params = MarketParams(file_ms=10_000 * (faulty(SERVERS) + 1), auditors=2 * faulty(SERVERS))
+    params = MarketParams(file_ms=10_000 * (max_faulty(SERVERS) + 1), auditors=2 * max_faulty(SERVERS))
     runs = {}
     honest = STRATEGIES[0]
     for strategy in dict.fromkeys((honest, *strategies)):  # each strategy once
-        runs[strategy] = _MarketRun(strategy, seed, tasks, params, version, stake or least_stake(params, ASK))
+        runs[strategy] = _MarketRun(strategy, seed, tasks, params, version, stake or required_stake(params, ASK))
         runs[strategy].run()
     earnings = []
     for strategy in strategies:
-        servers = (0, 1) if strategy.friend else (0,)
+        servers = (0, 1) if strategy.has_accomplice else (0,)
         honest_gain = runs[honest].earnings(servers).gain
         earnings.append(runs[strategy].earnings(servers, honest_gain))
     return earnings

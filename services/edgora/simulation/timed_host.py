@@ -9,13 +9,13 @@ from typing import Any
 
 from edgora.ledger.effects import ALL, Effects, Executed, Input, Recv
 from edgora.simulation.host import MAX_BACKLOG, Host
-from edgora.simulation.processors import Cores, Meter, Program
+from edgora.simulation.processors import CorePool, CpuMeter, MeteredProcess
 from edgora.wire import pbft
 from edgora.wire.codec import decode
 from edgora.wire.ledger import Kind
 from edgora.wire.market import ResultHash
 
-__all__ = ["Station"]
+__all__ = ["TimedHost"]
 
 _MAX_TURN_INPUTS = 64
 """The maximum number of inputs in one turn."""
@@ -26,12 +26,12 @@ _INCLUDED_SIGNATURES = 3
 """The number of signatures in a result when there are four servers. `CpuCosts.execute` already includes them."""
 
 
-class Station(Host):
-    def __init__(self, consensus_cores: Cores, api_cores: Cores, meter: Meter, *host_args: Any) -> None:
+class TimedHost(Host):
+    def __init__(self, consensus_cores: CorePool, api_cores: CorePool, meter: CpuMeter, *host_args: Any) -> None:
         """`host_args` are passed on to `Host`."""
         super().__init__(*host_args)
         self._consensus_cores, self._meter = consensus_cores, meter
-        self.api = Program(api_cores, meter)
+        self.api_half = MeteredProcess(api_cores, meter)
         """The API half of the node."""
         # A turn has three phases: it waits for a core, it steps the replica, and it waits for its fsync.
         self._in_turn = False
@@ -51,7 +51,7 @@ class Station(Host):
     def _queue_turn(self) -> None:
         if self._backlog and not self._in_turn:
             self._in_turn = True
-            self._consensus_cores.take(self._run_turn, self._end_turn)
+            self._consensus_cores.queue_job(self._run_turn, self._end_turn)
 
     def _run_turn(self) -> int:
         """Process the next batch of inputs. Return its CPU microseconds."""
@@ -87,7 +87,7 @@ class Station(Host):
 
     def _charge(self, work: str, count: float = 1) -> None:
         """Add `count` operations to the turn's CPU time. `work` names a field of `CpuCosts`."""
-        self._spent_us += self._meter.cost(work, count)
+        self._spent_us += self._meter.charge(work, count)
 
     def _perform(self, effects: Effects, next_inputs: Any) -> None:
         peers = self.world.options.n - 1

@@ -14,12 +14,12 @@ from typing import NamedTuple
 from edgora.ledger.effects import ALL, Recv, Send
 from edgora.simulation.byzantine import TICK_MS, Byzantine, Letter
 from edgora.simulation.environment import Environment
-from edgora.simulation.fault_injection import Misfortunes
+from edgora.simulation.fault_injection import FaultInjector
 from edgora.simulation.host import Host
 from edgora.wire import pbft
 from edgora.wire.errors import WireError
 
-__all__ = ["Envelope", "Gate", "Post", "on_side"]
+__all__ = ["Envelope", "Gate", "Transport", "twin_talks_to"]
 
 
 class Envelope(NamedTuple):
@@ -39,17 +39,17 @@ class Envelope(NamedTuple):
 Gate = Environment  # backward compatibility
 
 
-def on_side(sides: int, twin: Host, other: Host) -> bool:
+def twin_talks_to(sides: int, twin: Host, other: Host) -> bool:
     """Whether `twin` talks to `other`. `sides` has two bits per machine index, one for each twin."""
     twin_number = 1 if twin.name[-1] == "'" else 0  # the twins of validator 2 are named 2 and 2'
     return bool(sides >> (2 * other.index + twin_number) & 1)
 
 
-class Post:
-    def __init__(self, world: Environment, byzantine: Byzantine | None, misfortunes: Misfortunes) -> None:
+class Transport:
+    def __init__(self, world: Environment, byzantine: Byzantine | None, fault_injector: FaultInjector) -> None:
         self._world = world
         self._byzantine = byzantine
-        self._fault_injector = misfortunes
+        self._fault_injector = fault_injector
         self._counted_views: set[tuple[str, int, int]] = set()
         self.sent = 0
         """The number of messages that correct machines sent, once per receiver, excluding gossip and STATUS."""
@@ -103,7 +103,7 @@ class Post:
         for twin, other in ((host, receiver), (receiver, host)):
             is_twin = len(self._world.machines[twin.index]) > 1
             if is_twin:
-                return on_side(self._world.sides(), twin, other)
+                return twin_talks_to(self._world.twin_sides(), twin, other)
         return True
 
     def deliver(self, receiver: Host, source: int, envelope: Envelope) -> None:
@@ -147,3 +147,7 @@ def _describe(message: pbft.Message | None) -> str:
             return f"Status view {message.view}{'' if message.active else ' (leaving)'} height {message.height}"
         case _:
             return type(message).__name__
+
+
+Post = Transport  # backward compatibility
+on_side = twin_talks_to  # backward compatibility

@@ -19,7 +19,7 @@ from edgora.ledger.effects import Effects, Executed, Send, SnapshotImage
 from edgora.simulation.agreement import Agreement
 from edgora.simulation.byzantine import Byzantine
 from edgora.simulation.environment import EPOCH_MS, GENESIS_ID, LEDGER_DOMAIN, Environment
-from edgora.simulation.fault_injection import Misfortunes
+from edgora.simulation.fault_injection import FaultInjector
 from edgora.simulation.history import check_history, check_proofs
 from edgora.simulation.host import Host
 from edgora.simulation.liveness import (
@@ -32,14 +32,14 @@ from edgora.simulation.liveness import (
 )
 from edgora.simulation.load import VALID_BLOCKS, CounterLoad, Load
 from edgora.simulation.membership import Membership
-from edgora.simulation.message_checks import Conduct, Frontier
+from edgora.simulation.message_checks import MessageChecker, SharedObservations
 from edgora.simulation.reference import Reference
-from edgora.simulation.schedules import Options
-from edgora.simulation.signatures import Registry, Signer, StubRegistry
-from edgora.simulation.transport import Post
+from edgora.simulation.schedules import Schedule
+from edgora.simulation.signatures import KeyRegistry, Signer, StubRegistry
+from edgora.simulation.transport import Transport
 from edgora.simulation.violation import Violation
 from edgora.wire.ledger import Upgrade
-from edgora.wire.versions import NEWEST
+from edgora.wire.versions import NEWEST_VERSION
 
 __all__ = ["EPOCH_MS", "LEDGER_DOMAIN", "Figures", "Report", "World"]
 
@@ -79,7 +79,7 @@ class Figures(msgspec.Struct, frozen=True, kw_only=True):
 class Report(Figures, frozen=True, kw_only=True):
     """The result of one run."""
 
-    options: Options
+    options: Schedule
     virtual_ms: int
 
     @property
@@ -88,7 +88,7 @@ class Report(Figures, frozen=True, kw_only=True):
 
 
 class World(Environment):
-    def __init__(self, options: Options, registry: Registry | None = None, load: Load | None = None) -> None:
+    def __init__(self, options: Schedule, registry: KeyRegistry | None = None, load: Load | None = None) -> None:
         super().__init__(options, registry or StubRegistry())
         self.load = load or self._counter_load()
         signers = self.load.validators or [self.registry.key(f"validator {i}") for i in range(options.n)]
@@ -102,7 +102,7 @@ class World(Environment):
             genesis, self.validators, self.domain, self.registry.recover, application, self.params, options.version
         )
         self.agreement = Agreement(self.reference)
-        self.frontier = Frontier()
+        self.observations = SharedObservations()
         byzantine = None
         self.machines = []
         for index, signer in enumerate(machine_keys):
@@ -115,22 +115,24 @@ class World(Environment):
                 version=options.version,
             )
             names = [str(index)]
-            checker = None if index == options.byzantine else Conduct(index, self.frontier)
+            checker = None if index == options.byzantine else MessageChecker(index, self.observations)
             if index == options.byzantine:
                 byzantine = Byzantine(options, index, signer, self.domain, genesis.hash)
                 if "twin" in options.behaviours:
                     names.append(f"{index}'")  # a second machine with the same key
-            self.machines.append([self.machine(name, config, signer, checker, index) for name in names])
+            self.machines.append([self.create_host(name, config, signer, checker, index) for name in names])
         self.correct = [hosts[0] for i, hosts in enumerate(self.machines) if i != options.byzantine]
         self.hosts = [host for hosts in self.machines for host in hosts]
-        self.misfortunes = Misfortunes(self)
+        self.misfortunes = FaultInjector(self)
         self.membership = Membership(self, self.load)
-        self.post = Post(self, byzantine, self.misfortunes)
+        self.post = Transport(self, byzantine, self.misfortunes)
         self._calm = options.calm
         """Whether the safety phase has neither faults nor view changes. Only then is the message count checked."""
 
-    def machine(self, name: str, config: LedgerConfig, signer: Signer, conduct: Conduct | None, index: int) -> Host:
-        return Host(self, name, config, signer, self.registry, self.load.application, conduct, index)
+    def create_host(
+        self, name: str, config: LedgerConfig, signer: Signer, checker: MessageChecker | None, index: int
+    ) -> Host:
+        return Host(self, name, config, signer, self.registry, self.load.application, checker, index)
 
     def parameters(self) -> Params:
         """The consensus parameters of this consortium."""
@@ -166,7 +168,7 @@ class World(Environment):
             return
         header = executed.block.header
         self.note("committed", host.name, header.height, bytes(header.struct_hash()).hex())
-        is_new = self.agreement.published(host, executed)
+        is_new = self.agreement.check_block(host, executed)
         if is_new:
             txs, applied = self.reference.ran
             self.load.check(txs, applied)
@@ -179,7 +181,7 @@ class World(Environment):
         if not host.is_correct:
             return
         self.note("installed", host.name, image.height)
-        self.agreement.installed(host, image)
+        self.agreement.check_snapshot(host, image)
 
     def alarmed(self, host: Host, text: str) -> None:
         """Fail the run if the replica that has halted is a correct one."""
@@ -244,15 +246,15 @@ class World(Environment):
         check_drained(self, self.load)
         self.check_end()
         # `ScenarioWorld` skips this check: a scenario may drop all messages of a view, and with them the evidence.
-        if self.frontier.split and not any(host.status().evidence for host in self.live):
+        if self.observations.saw_equivocation and not any(host.status().evidence for host in self.live):
             raise Violation("P8", "a primary proposed two blocks for one height, but no replica holds evidence")
 
     def start(self) -> None:
         """Schedule the boots, faults, validator changes, client load and the upgrade."""
         for host in self.hosts:
             self.at(self.rng.randint(0, 20), host.boot)
-        self.misfortunes.plan()
-        self.membership.plan()
+        self.misfortunes.schedule_faults()
+        self.membership.schedule_changes()
         self.post.start()
         self.at(_CAPS_CHECK_MS, self._check_caps_periodically)
         self.load.start(self)
@@ -264,14 +266,14 @@ class World(Environment):
         The Byzantine validator approves a version that does not exist.
         """
         for index, signer in enumerate(self._signers):
-            version = NEWEST + 1 if index == self.options.byzantine else NEWEST
+            version = NEWEST_VERSION + 1 if index == self.options.byzantine else NEWEST_VERSION
             from_height = (index * self.options.seed) % 50  # arbitrary, but takes no random draw
-            self.load.approve(signer, Upgrade(version, from_height))
+            self.load.send_approval(signer, Upgrade(version, from_height))
 
     def heal(self) -> None:
         """End the safety phase: stop all faults, crash the machines in `options.dead` and restart the others."""
         self._calm = self._calm and self.views == 0
-        self.misfortunes.end()
+        self.misfortunes.cancel_nemeses()
         self.network.heal()
         for host in self.hosts:
             host.paused_until = min(host.paused_until, self.now)

@@ -16,14 +16,14 @@ from edgora.ports.store import StoredBlock
 from edgora.wire import market_events
 from edgora.wire.ledger import Kind
 from edgora.wire.market import ResultCode, TaskState, code_name
-from edgora.wire.reasons import CONSENSUS
+from edgora.wire.reasons import CONSENSUS_WAITS
 
 __all__ = ["NodeMetrics"]
 
 _STAGE_BUCKETS_S = (0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 1800)
 _WORK_BUCKETS_S = tuple(round(0.001 * 1.25**i, 6) for i in range(45))
 """Histogram buckets from 1 ms to 18 s, each 25% above the previous one. Percentiles are accurate to about 10%."""
-_WAIT_REASONS = sorted({wait.status for wait in CONSENSUS.values()})
+_WAIT_REASONS = sorted({wait.status for wait in CONSENSUS_WAITS.values()})
 _STAGES = {
     market_events.TaskAssigned: "assigned",
     market_events.ResultFiled: "done",
@@ -107,14 +107,16 @@ class NodeMetrics:
         self._labelled_policies: set[str] = set()
         self._height = 0
 
-    def work(self, stage: str, elapsed_ms: int) -> None:
+    def observe_work(self, stage: str, elapsed_ms: int) -> None:
         """Record how long a stage of executing a task took.
 
         `stage` is "transfer" (fetch module and input), "run", or "hold" (get the result stored by f + 1 servers).
         """
         self._work_seconds.labels(stage).observe(elapsed_ms / 1000)
 
-    def block(self, stored: StoredBlock, events: Sequence[tuple[int, msgspec.Struct]]) -> None:
+    work = observe_work  # backward compatibility
+
+    def observe_block(self, stored: StoredBlock, events: Sequence[tuple[int, msgspec.Struct]]) -> None:
         """Count an applied block with its receipts and events. `events` holds (header time in ms, event) pairs."""
         self._count(self._blocks)
         self._height = stored.block.header.height
@@ -125,6 +127,8 @@ class NodeMetrics:
             self._count(self._events, type(event).__name__)
             self._observe_stage(time_ms, event)
             self._count_event(time_ms, event)
+
+    block = observe_block  # backward compatibility
 
     def _count(self, counter: Counter, *labels: str, by: int = 1) -> None:
         self._pending_counts[counter, labels] += by
@@ -175,7 +179,7 @@ class NodeMetrics:
 
     standing = set_gauges  # backward compatibility
 
-    def status(self, status: ConsensusStatus, *, running: int, streams: int) -> None:
+    def set_status(self, status: ConsensusStatus, *, running: int, streams: int) -> None:
         """Set the gauges of the consensus half. Call it before each scrape.
 
         `running` is the number of tasks that this node is running, and `streams` that of its open event streams.
@@ -194,6 +198,8 @@ class NodeMetrics:
                 "event_streams": streams,
             }
         )
+
+    status = set_status  # backward compatibility
 
     def exposition(self) -> bytes:
         """Return all metrics in the Prometheus text format 0.0.4."""

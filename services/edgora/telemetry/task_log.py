@@ -25,9 +25,9 @@ class TaskLog:
         self._own_tasks: OrderedDict[bytes, None] = OrderedDict()
         """The offer ids of this source's unfinished tasks, as an ordered set."""
 
-    def block(self, happened: Iterable[tuple[int, msgspec.Struct]]) -> None:
+    def observe_block(self, timed_events: Iterable[tuple[int, msgspec.Struct]]) -> None:
         """Log the events of an applied block. `timed_events` holds (header time in ms, event) pairs."""
-        for time_ms, event in happened:
+        for time_ms, event in timed_events:
             if isinstance(event, events.TaskOpened) and event.offer.source == self._server:
                 self._own_tasks[event.offer_id] = None
                 if len(self._own_tasks) > _MAX_TRACKED:

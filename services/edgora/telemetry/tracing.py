@@ -88,7 +88,7 @@ def open_tracing(service: str, instance: str, settings: TraceSettings) -> Closab
         raise Refused(
             f"trace {settings.kind} needs OpenTelemetry, {error.name} is missing",
             field="trace",
-            fix=f"{extras.install('trace')}, or set EDGORA_TRACE=off",
+            fix=f"{extras.install_command('trace')}, or set EDGORA_TRACE=off",
         ) from None
 
 
@@ -215,11 +215,13 @@ class LedgerSpans:
             self._track(span.task, span.begin_ms)
         self._sink.span(span)
 
-    def block(self, events: Iterable[tuple[int, msgspec.Struct]]) -> None:
+    def observe_block(self, events: Iterable[tuple[int, msgspec.Struct]]) -> None:
         """Derive spans from the events of an applied block. `events` holds (header time in ms, event) pairs."""
         if self.on:
             for time_ms, event in events:
                 self._on_event(time_ms, event)
+
+    block = observe_block  # backward compatibility
 
     def _on_event(self, time_ms: int, event: msgspec.Struct) -> None:
         match event:

@@ -11,9 +11,9 @@ import msgspec
 from edgora.wire.ledger import BlockContext, OrderedTx
 from edgora.wire.units import Millis
 
-__all__ = ["LEDGER_KEYS", "Application", "Applied", "Outcome", "Writes"]
+__all__ = ["LEDGER_KEY_PREFIX", "Application", "Applied", "Outcome", "Writes"]
 
-LEDGER_KEYS = b"\x00ledger/"
+LEDGER_KEY_PREFIX = b"\x00ledger/"
 """State keys with this prefix belong to the ledger. An application must not write them."""
 
 Writes = Mapping[bytes, bytes | None]

@@ -5,15 +5,15 @@ from typing import Final
 
 from edgora.wire.errors import Refused
 from edgora.wire.hashing import keccak
-from edgora.wire.units import NOBODY, Address, Wei
+from edgora.wire.units import ZERO_ADDRESS, Address, Wei
 
-__all__ = ["ether", "parse_address", "wei_of"]
+__all__ = ["format_ether", "parse_address", "parse_wei"]
 
 _DECIMALS: Final = {"wei": 0, "gwei": 9, "ether": 18}
 _WEI_LIMIT: Final = 2**96
 
 
-def wei_of(text: str, field: str) -> Wei:
+def parse_wei(text: str, field: str) -> Wei:
     """Parse an amount with a unit into wei. Raises Refused, naming `field`."""
     match = re.fullmatch(r"(\d{1,30})(?:\.(\d{1,18}))?\s*(wei|gwei|ether)", text.strip(), re.ASCII)
     if match is None:
@@ -30,7 +30,7 @@ def wei_of(text: str, field: str) -> Wei:
     return Wei(wei)
 
 
-def ether(wei: int) -> str:
+def format_ether(wei: int) -> str:
     """Format an amount in ether, without rounding."""
     whole, fraction = divmod(abs(wei), 10**18)
     sign = "-" if wei < 0 else ""
@@ -52,6 +52,6 @@ def parse_address(text: str, field: str) -> Address:
     if digits not in {lower, lower.upper(), checksummed}:
         raise Refused(f"{text} has a wrong check sum", field=field, fix="copy the address again")
     address = Address(bytes.fromhex(lower))
-    if address == NOBODY:
+    if address == ZERO_ADDRESS:
         raise Refused(f"{text} belongs to nobody", field=field, fix="give an address of yours")
     return address

@@ -8,11 +8,11 @@ import msgspec
 from edgora.wire.codec import B65, U8
 from edgora.wire.eip712 import Domain
 from edgora.wire.ledger import CheckpointBody, Phase, Vote
-from edgora.wire.transfer import OfEpoch
-from edgora.wire.units import NOBODY
+from edgora.wire.transfer import EpochStruct
+from edgora.wire.units import ZERO_ADDRESS
 from edgora.wire.view_change import ViewChangeBody
 
-__all__ = ["Evidence", "Offence", "SignedCheckpoint", "SignedItem", "SignedViewChange", "SignedVote", "guilty"]
+__all__ = ["Evidence", "Offence", "SignedCheckpoint", "SignedItem", "SignedViewChange", "SignedVote", "find_offender"]
 
 
 class Offence(IntEnum):
@@ -44,7 +44,7 @@ class SignedCheckpoint(msgspec.Struct, frozen=True, array_like=True, forbid_unkn
 SignedItem = SignedVote | SignedViewChange | SignedCheckpoint
 
 
-class Evidence(OfEpoch, frozen=True, tag=9):
+class Evidence(EpochStruct, frozen=True, tag=9):
     """Two signed items that contradict each other. The epoch's validator list is enough to check them."""
 
     offence: U8
@@ -71,15 +71,16 @@ def _is_contradictory(offence: int, first: SignedItem, second: SignedItem) -> bo
     return False
 
 
-def guilty(item: Evidence, domain: Domain, recover: Callable[[bytes, bytes], bytes]) -> bytes | None:
+def find_offender(evidence: Evidence, domain: Domain, recover: Callable[[bytes, bytes], bytes]) -> bytes | None:
     """Return the address of the validator that the evidence convicts, or None if it proves nothing.
 
     `recover(digest, signature)` returns the signer's address, like `crypto.sign.recover`.
     """
-    if not _is_contradictory(item.offence, item.first, item.second):
+    if not _is_contradictory(evidence.offence, evidence.first, evidence.second):
         return None
     signed = [
-        (part.vote if isinstance(part, SignedVote) else part.body, part.signature) for part in (item.first, item.second)
+        (part.vote if isinstance(part, SignedVote) else part.body, part.signature)
+        for part in (evidence.first, evidence.second)
     ]
     signers = {recover(struct.digest(domain), signature) for struct, signature in signed}
-    return signers.pop() if len(signers) == 1 and NOBODY not in signers else None
+    return signers.pop() if len(signers) == 1 and ZERO_ADDRESS not in signers else None

@@ -4,10 +4,10 @@ import importlib.util
 import shlex
 import sys
 
-__all__ = ["install"]
+__all__ = ["install_command"]
 
 
-def install(extra: str) -> str:
+def install_command(extra: str) -> str:
     """Return the shell command that installs `extra` into the running Python environment."""
     python = shlex.quote(sys.executable)
     requirement = shlex.quote(f"edgora[{extra}]")

@@ -5,11 +5,11 @@ Gas is priced like fuel, in gwei per million units. So 1 gwei per unit is a pric
 
 from edgora.wire.market_params import MarketParams
 from edgora.wire.settlement import GAS_BASE, GAS_LINE, GAS_SECTION, GAS_SERVER, GAS_VALIDATOR, MIN_VALIDATORS
-from edgora.wire.units import Wei, amount
+from edgora.wire.units import Wei, cost_wei
 
-__all__ = ["FULL_BATCH", "GAS_PRICE_UNIT", "PricedParams", "max_settlement_fee", "min_task_pay", "task_gas"]
+__all__ = ["FULL_BATCH_TASKS", "GAS_PRICE_UNIT", "PricedParams", "max_settlement_fee", "min_task_pay", "task_gas"]
 
-FULL_BATCH = 100
+FULL_BATCH_TASKS = 100
 """A batch is frozen as soon as this many ended tasks are waiting."""
 GAS_PRICE_UNIT = 10**6
 """The price at which a unit of gas costs 1 gwei."""
@@ -44,9 +44,9 @@ def task_gas(tasks: int, validators: int) -> int:
 
 def max_settlement_fee(params: MarketParams, validators: int) -> Wei:
     """Return the largest settlement fee of a task, which applies when the task is alone in its batch."""
-    return amount(task_gas(1, validators), params.gas_price)
+    return cost_wei(task_gas(1, validators), params.gas_price)
 
 
 def min_task_pay(params: MarketParams, validators: int) -> Wei:
     """Return the least that a task must offer its servers: the task's settlement fee in a full batch."""
-    return amount(task_gas(FULL_BATCH, validators), params.gas_price)
+    return cost_wei(task_gas(FULL_BATCH_TASKS, validators), params.gas_price)

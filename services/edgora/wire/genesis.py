@@ -15,7 +15,7 @@ from edgora.wire.gas import PricedParams
 from edgora.wire.hashing import keccak
 from edgora.wire.ledger import Epoch, validators_hash
 from edgora.wire.market_params import MarketParams
-from edgora.wire.region import Parameters, region_address
+from edgora.wire.region import ContractParameters, region_address
 from edgora.wire.settlement import market_address
 from edgora.wire.units import Address, Digest
 from edgora.wire.work import WorkParams
@@ -28,8 +28,8 @@ __all__ = [
     "LinkEndpoint",
     "RegionGenesis",
     "WorkGenesis",
-    "in_region",
-    "with_work",
+    "as_region",
+    "with_work_rounds",
     "work_params",
 ]
 
@@ -88,7 +88,7 @@ class LinkEndpoint(msgspec.Struct, frozen=True, array_like=True):
     port: U16
 
     @classmethod
-    def of(cls, text: str, field: str) -> Self:
+    def parse(cls, text: str, field: str) -> Self:
         """Read `host:port`. Raises Refused."""
         host, _, port = text.rpartition(":")
         if not host or not port.isdecimal() or int(port) >= 2**16:
@@ -115,7 +115,7 @@ class Genesis(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
     unbond_delay_s: U32 = 14_400
 
     @classmethod
-    def read(cls, document: bytes) -> "Genesis":
+    def from_bytes(cls, document: bytes) -> "Genesis":
         """Decode a genesis document, with or without a gas price, work rounds or a shared contract.
 
         Raises WireError.
@@ -151,9 +151,9 @@ class Genesis(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
         return keccak(encode([rules, self.engine, [v.link_key for v in self.validators]]))
 
     @property
-    def parameters(self) -> Parameters:
+    def contract_parameters(self) -> ContractParameters:
         """The parameters with which the contract is deployed."""
-        return Parameters(
+        return ContractParameters(
             validators=self.addresses,
             consortium_id=self.consortium_id,
             genesis_id=self.id,
@@ -206,7 +206,7 @@ class RegionGenesis(Genesis, frozen=True, forbid_unknown_fields=True):
 
     @property
     def market_address(self) -> Address:
-        return region_address(self.regions, self.parameters)
+        return region_address(self.regions, self.contract_parameters)
 
 
 class _PricedRegionGenesis(RegionGenesis, frozen=True):
@@ -220,15 +220,15 @@ _BY_FIELD_COUNT = {
 """The (unpriced, priced) classes of the longer documents, by their number of fields."""
 
 
-def with_work(genesis: Genesis, work: WorkParams) -> WorkGenesis:
+def with_work_rounds(genesis: Genesis, work: WorkParams) -> WorkGenesis:
     """Return a copy of `genesis` with work rounds enabled."""
     return WorkGenesis(**{name: getattr(genesis, name) for name in Genesis.__struct_fields__}, work=work)
 
 
-def in_region(genesis: Genesis, regions: Address) -> RegionGenesis:
-    """Return a copy of `genesis` as a region of the shared contract at address `regions`."""
+def as_region(genesis: Genesis, shared_contract: Address) -> RegionGenesis:
+    """Return a copy of `genesis` as a region of the shared contract at address `shared_contract`."""
     base = {name: getattr(genesis, name) for name in Genesis.__struct_fields__}
-    return RegionGenesis(**base, work=work_params(genesis), regions=regions)
+    return RegionGenesis(**base, work=work_params(genesis), regions=shared_contract)
 
 
 def work_params(genesis: Genesis) -> WorkParams | None:

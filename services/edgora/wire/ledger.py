@@ -33,8 +33,8 @@ __all__ = [
     "TxProof",
     "Upgrade",
     "Vote",
-    "faulty",
-    "follow",
+    "chain_end_hash",
+    "max_faulty",
     "quorum",
     "tx_hash",
     "tx_leaves",
@@ -73,14 +73,14 @@ class Phase(IntEnum):
     COMMIT = 2
 
 
-def faulty(n: int) -> int:
+def max_faulty(n: int) -> int:
     """Return f, the number of Byzantine replicas that `n` replicas tolerate."""
     return (n - 1) // 3
 
 
 def quorum(n: int) -> int:
     """Return the quorum size q, at which any two quorums share a correct replica. It can exceed 2f+1: n=5 needs 4."""
-    return (n + faulty(n)) // 2 + 1
+    return (n + max_faulty(n)) // 2 + 1
 
 
 class Tx(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -290,14 +290,17 @@ def tx_leaves(txs: Iterable[SignedTx], hashes: Iterable[bytes]) -> list[bytes]:
     return [digest + signed.signature for digest, signed in zip(hashes, txs, strict=True)]
 
 
-def follow(headers: Iterable[Header], parent: bytes, height: int) -> bytes | None:
+def chain_end_hash(headers: Iterable[Header], parent_hash: bytes, height: int) -> bytes | None:
     """Return the hash of the last header if `headers` form an unbroken chain, else None.
 
-    The chain must start right after the block that has the hash `parent` and the height `height`.
+    The chain must start right after the block that has the hash `parent_hash` and the height `height`.
     """
     for header in headers:
         height += 1
-        if header.parent != parent or header.height != height:
+        if header.parent != parent_hash or header.height != height:
             return None
-        parent = header.hash
-    return parent
+        parent_hash = header.hash
+    return parent_hash
+
+
+faulty = max_faulty  # backward compatibility

@@ -10,7 +10,7 @@ from edgora.wire.genesis import Genesis, GenesisServer, GenesisValidator
 from edgora.wire.key_document import ServerMetadata
 from edgora.wire.units import Digest
 
-__all__ = ["Agreement", "MemberDocument"]
+__all__ = ["GenesisAgreement", "MemberDocument"]
 
 _DOMAIN = Domain("EdgoraMember", chain_id=0, salt=bytes(32))
 """This domain belongs to no consortium, because member documents are signed before the genesis document exists."""
@@ -33,23 +33,23 @@ class MemberDocument(Typed, frozen=True):
     """REST address for everybody else."""
 
     @property
-    def to_sign(self) -> Digest:
+    def signing_digest(self) -> Digest:
         return self.digest(_DOMAIN)
 
     @property
-    def metadata(self) -> ServerMetadata:
+    def key_document(self) -> ServerMetadata:
         return ServerMetadata(self.network_url, self.public_url, self.sealing_key, self.link_key)
 
     @property
-    def validator(self) -> GenesisValidator:
+    def genesis_validator(self) -> GenesisValidator:
         return GenesisValidator(self.signer, self.link_key)
 
-    def server(self, index: int) -> GenesisServer:
+    def genesis_server(self, index: int) -> GenesisServer:
         """Return the member's server entry for the genesis document."""
-        return GenesisServer(index, self.signer, self.metadata.hash)
+        return GenesisServer(index, self.signer, self.key_document.hash)
 
 
-class Agreement(Typed, frozen=True):
+class GenesisAgreement(Typed, frozen=True):
     """The statement that a member signs to take part in a new consortium."""
 
     TYPE = "Agreement(bytes32 genesis)"
@@ -57,5 +57,5 @@ class Agreement(Typed, frozen=True):
     genesis: B32
 
     @classmethod
-    def to_sign(cls, genesis: Genesis) -> Digest:
+    def signing_digest(cls, genesis: Genesis) -> Digest:
         return cls(genesis.id).digest(genesis.ledger_domain())

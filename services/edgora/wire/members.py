@@ -14,7 +14,7 @@ from edgora.wire.hashing import keccak
 from edgora.wire.ledger import Certificate, Epoch, Header, validators_hash
 from edgora.wire.units import Digest
 
-__all__ = ["MIN_MEMBERS", "Handover", "Member", "Members", "NextMembers", "Term", "epoch_hash", "members_hash"]
+__all__ = ["MIN_MEMBERS", "EpochRecord", "Handover", "Member", "Members", "NextMembers", "epoch_hash", "members_hash"]
 
 MIN_MEMBERS = 4
 """The minimum size of a validator set. The contract refuses smaller sets."""
@@ -55,7 +55,7 @@ class NextMembers(msgspec.Struct, frozen=True, array_like=True, tag=True, forbid
     members: Members
 
 
-class Term(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+class EpochRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
     """An epoch after the first, as the ledger's state keeps it."""
 
     number: U64
@@ -88,7 +88,7 @@ class Handover(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fiel
         """The addresses of the next epoch's validators, by index."""
         return tuple(member.address for member in self.members)
 
-    def consistent(self) -> bool:
+    def is_consistent(self) -> bool:
         """Return whether the header commits to `members`, and the certificate to the header.
 
         The signatures are not checked.

@@ -19,10 +19,10 @@ from edgora.wire.errors import Refused
 from edgora.wire.hashing import keccak
 from edgora.wire.market import MAX_MODULE, MAX_PAGES
 from edgora.wire.units import ModuleDigest
-from edgora.wire.wasi import FUNCTIONS, NAMESPACE
+from edgora.wire.wasi import WASI_FUNCTIONS, WASI_NAMESPACE
 
 __all__ = [
-    "ABORT",
+    "ABORT_IMPORT",
     "MAX_TABLES",
     "MAX_TABLE_ELEMENTS",
     "BadModule",
@@ -30,10 +30,10 @@ __all__ = [
     "ModuleInfo",
     "inspect",
     "module_digest",
-    "stripped",
+    "strip_custom_sections",
 ]
 
-ABORT: Final = ("env", "abort")
+ABORT_IMPORT: Final = ("env", "abort")
 """The function that AssemblyScript modules import in order to abort."""
 MAX_TABLES: Final = 8
 MAX_TABLE_ELEMENTS: Final = 100_000
@@ -217,7 +217,7 @@ class _Declarations:
             self.types.append((parameters, results))
         elif kind == _IMPORT:
             module, name, external_kind = reader.name(), reader.name(), reader.octet()
-            allowed = (module == NAMESPACE and name in FUNCTIONS) or (module, name) == ABORT
+            allowed = (module == WASI_NAMESPACE and name in WASI_FUNCTIONS) or (module, name) == ABORT_IMPORT
             is_function = external_kind == 0
             if not (is_function and allowed):
                 raise BadModule(
@@ -248,7 +248,7 @@ class _Declarations:
         return self.types[self.functions[index]]
 
 
-def stripped(wasm: bytes) -> bytes:
+def strip_custom_sections(wasm: bytes) -> bytes:
     """Return the module without its custom sections, which hold debug data that no run needs. Raises BadModule."""
     output = bytearray(_MAGIC)
     reader = _Reader(wasm, len(_MAGIC), len(wasm))
@@ -291,7 +291,7 @@ def _detect_form(declarations: _Declarations) -> Form:
         if declarations.signature("_start") != ((), ()):
             raise BadModule("_start must be a function without parameters and results")
         return Form.WASI
-    forbidden = [name for name in declarations.imports if name != ".".join(ABORT)]
+    forbidden = [name for name in declarations.imports if name != ".".join(ABORT_IMPORT)]
     if forbidden:
         raise BadModule(
             f"a module without _start imports nothing but env.abort; this one imports {forbidden[0]}",

@@ -22,10 +22,10 @@ from edgora.wire.transfer import (
     MAX_ANSWER,
     MAX_HANDOVERS,
     CheckpointCertificate,
+    EpochStruct,
     GetBlocks,
     GetBody,
     GetChunk,
-    OfEpoch,
     PutBlocks,
     PutBody,
     PutCertificate,
@@ -126,13 +126,13 @@ class TrafficClass(IntEnum):
 # ---- messages of agreement -------------------------------------------------------------------------------------------
 
 
-class TxGossip(OfEpoch, frozen=True, tag=1):
+class TxGossip(EpochStruct, frozen=True, tag=1):
     """New transactions from clients."""
 
     txs: Txs
 
 
-class PrePrepare(OfEpoch, frozen=True, tag=2):
+class PrePrepare(EpochStruct, frozen=True, tag=2):
     """The primary's proposal. It counts as the primary's PREPARE."""
 
     view: U64
@@ -149,7 +149,7 @@ class PrePrepare(OfEpoch, frozen=True, tag=2):
         return Vote(Phase.PREPARE, self.epoch, self.view, self.header.height, block_hash)
 
 
-class _VoteMessage(OfEpoch, frozen=True):
+class _VoteMessage(EpochStruct, frozen=True):
     PHASE: ClassVar[Phase]
     view: U64
     height: U64
@@ -181,12 +181,12 @@ class PrimaryVote(_VoteMessage, frozen=True, tag=19):
     PHASE = Phase.PREPARE
 
 
-class CheckpointVote(OfEpoch, frozen=True, tag=7):
+class CheckpointVote(EpochStruct, frozen=True, tag=7):
     body: CheckpointBody
     signature: B65
 
 
-class Status(OfEpoch, frozen=True, tag=8):
+class Status(EpochStruct, frozen=True, tag=8):
     """The sender's view and progress. The STATUS of an active view's primary is also its heartbeat."""
 
     view: U64

@@ -20,15 +20,15 @@ from edgora.wire.errors import (
 )
 from edgora.wire.rest import Problem
 
-__all__ = ["error_in", "error_of", "problem_of"]
+__all__ = ["error_from_problem", "error_from_response", "problem_from_error"]
 
 _ERROR_CLASSES: dict[str, type[EdgoraError]] = {
     kind.code: kind for kind in (WireError, BadSignature, Forbidden, TooLarge, NotFound, Conflict, Unknown)
 }
-"""Error classes by code. `error_of` handles the remaining codes itself."""
+"""Error classes by code. `error_from_problem` handles the remaining codes itself."""
 
 
-def problem_of(error: EdgoraError) -> Problem:
+def problem_from_error(error: EdgoraError) -> Problem:
     return Problem(
         type=f"urn:edgora:problem:{error.code}",
         title=HTTPStatus(error.status).phrase,
@@ -42,7 +42,7 @@ def problem_of(error: EdgoraError) -> Problem:
     )
 
 
-def error_of(problem: Problem) -> EdgoraError:
+def error_from_problem(problem: Problem) -> EdgoraError:
     """Rebuild the error that a server reported. For an unknown code, the HTTP status decides the error class."""
     detail, field, fix = problem.detail, problem.field, problem.fix
     if problem.rule is not None:
@@ -53,13 +53,13 @@ def error_of(problem: Problem) -> EdgoraError:
     return kind(detail, field=field, fix=fix)
 
 
-def error_in(status: int, body: bytes, what: str) -> EdgoraError:
+def error_from_response(status: int, body: bytes, what: str) -> EdgoraError:
     """Return the error in an HTTP response. `what` names the request in a message that is built here.
 
     If the body is not a problem document, as for HEAD requests and proxy errors, the status decides the error class.
     """
     try:
-        return error_of(msgspec.json.decode(body, type=Problem))
+        return error_from_problem(msgspec.json.decode(body, type=Problem))
     except (msgspec.DecodeError, UnicodeDecodeError):
         detail = f"{what}: HTTP {status}"
         if status == NotFound.status:

@@ -10,45 +10,56 @@ from typing import NamedTuple
 from edgora.wire.codes import Code, LedgerCode, refusal_sentence
 from edgora.wire.market import Reason
 
-__all__ = ["CONSENSUS", "NODE_CODES", "SENTENCES", "SKIPPED", "STANDING", "Wait", "sentence", "skipped_sentence"]
+__all__ = [
+    "CONSENSUS_WAITS",
+    "NODE_REASON_CODES",
+    "SENTENCES",
+    "SKIPPED_SENTENCES",
+    "STANDING_SENTENCES",
+    "ConsensusWait",
+    "reason_sentence",
+    "skipped_sentence",
+]
 
 
-class Wait(NamedTuple):
+class ConsensusWait(NamedTuple):
     """A reason why consensus is waiting: its keyword in /v1/status, and a sentence template with named fields."""
 
     status: str
     sentence: str
 
 
-CONSENSUS = {
-    "idle": Wait("IDLE", "nothing to order; height {height} is certified"),
-    "proposal": Wait("ORDERING", "waiting for primary {primary} to propose height {height}"),
-    "batch": Wait("ORDERING", "{waiting} transactions wait for the batch delay"),
-    "seal": Wait("ORDERING", "the results of height {height} wait for a header that certifies them"),
-    "window": Wait("ORDERING", "{in_flight} blocks in flight, the window is {window}"),
-    "signatures": Wait("ORDERING", "height {height}: checking transaction signatures"),
-    "execution": Wait("ORDERING", "height {height} names results of {exec_height}, {executed} is executed here"),
-    "checkpoint": Wait("ORDERING", "height {height} is too far above the stable checkpoint {stable}"),
-    "prepare": Wait("PREPARING", "height {height} is being prepared: {have} of {need} votes"),
-    "base": Wait("PREPARING", "view {view} starts by re-proposing height {height}: {have} of {need} votes"),
-    "commit": Wait("COMMITTING", "height {height} is being committed: {have} of {need} votes"),
-    "view_change": Wait("VIEW_CHANGE", "leaving for view {view}: {have} of {need} validators ask for it"),
-    "new_view": Wait(
+CONSENSUS_WAITS = {
+    "idle": ConsensusWait("IDLE", "nothing to order; height {height} is certified"),
+    "proposal": ConsensusWait("ORDERING", "waiting for primary {primary} to propose height {height}"),
+    "batch": ConsensusWait("ORDERING", "{waiting} transactions wait for the batch delay"),
+    "seal": ConsensusWait("ORDERING", "the results of height {height} wait for a header that certifies them"),
+    "window": ConsensusWait("ORDERING", "{in_flight} blocks in flight, the window is {window}"),
+    "signatures": ConsensusWait("ORDERING", "height {height}: checking transaction signatures"),
+    "execution": ConsensusWait(
+        "ORDERING", "height {height} names results of {exec_height}, {executed} is executed here"
+    ),
+    "checkpoint": ConsensusWait("ORDERING", "height {height} is too far above the stable checkpoint {stable}"),
+    "prepare": ConsensusWait("PREPARING", "height {height} is being prepared: {have} of {need} votes"),
+    "base": ConsensusWait("PREPARING", "view {view} starts by re-proposing height {height}: {have} of {need} votes"),
+    "commit": ConsensusWait("COMMITTING", "height {height} is being committed: {have} of {need} votes"),
+    "view_change": ConsensusWait("VIEW_CHANGE", "leaving for view {view}: {have} of {need} validators ask for it"),
+    "new_view": ConsensusWait(
         "VIEW_CHANGE", "waiting for the new primary {primary} of view {view}, {have} of {need} view changes are here"
     ),
-    "syncing": Wait("SYNCING", "{behind} blocks behind height {target}"),
-    "snapshot": Wait("SYNCING", "fetching the state of height {height}: {have} of {need} buckets"),
-    "booting": Wait("SYNCING", "the log is not read yet"),
-    "no_quorum": Wait("NO_QUORUM", "{connected} of {validators} validators are connected, {need} are needed"),
-    "observing": Wait("OBSERVING", "this replica observes only; height {height}"),
-    "first_start": Wait(
+    "syncing": ConsensusWait("SYNCING", "{behind} blocks behind height {target}"),
+    "snapshot": ConsensusWait("SYNCING", "fetching the state of height {height}: {have} of {need} buckets"),
+    "booting": ConsensusWait("SYNCING", "the log is not read yet"),
+    "no_quorum": ConsensusWait("NO_QUORUM", "{connected} of {validators} validators are connected, {need} are needed"),
+    "observing": ConsensusWait("OBSERVING", "this replica observes only; height {height}"),
+    "first_start": ConsensusWait(
         "FIRST_START", "this validator has no log, and asks the others whether it voted before; height {height}"
     ),
-    "lost_log": Wait(
+    "lost_log": ConsensusWait(
         "LOST_LOG",
         "this validator has voted before and its log is gone, so it only observes until it gets a new key; height {height}",
     ),
-    "halted": Wait("ALARM", "results diverge at height {height}: voting has stopped for good"),
+    "halted": ConsensusWait("ALARM", "results diverge at height {height}: voting has stopped for good"),
 }
 """What a replica can be waiting for, by the code that it reports."""
 
@@ -124,7 +135,7 @@ SENTENCES = {
     "IDLE": "nothing else was under way, {0:,} ended tasks waited",
     "WORTH": "settling {0:,} ended tasks costs at most a tenth of what they pay",
 }
-STANDING = {
+STANDING_SENTENCES = {
     "LATE": "one of its tasks was late",
     "REOPENED": "one of its tasks went back to OPEN",
     "DRAW_MISSED": "it missed a draw",
@@ -137,7 +148,7 @@ STANDING = {
     "CHAIN_NOT_SEEN_SINCE": "the validators have not seen the chain yet",
 }
 """The sentences for changes of a server's credit or standing. These reasons have no numbers."""
-SKIPPED = {
+SKIPPED_SENTENCES = {
     "SUPERSEDED": "round {1} was open already when it came to round {0}",
     "LATE_ARRIVAL": "it heard of the round {1:,} ms after it was sent, {2:,} ms were allowed for everything",
     "BUSY": "it had been busy with an earlier round for {1:,} ms",
@@ -156,15 +167,15 @@ The last three reasons come from the node, the others from the allocator.
 """
 
 
-NODE_CODES = ("NOT_ORDERED", "INPUT_NOT_FETCHED", "RESULT_HELD", "PACED", "PACED_FULL", "PACED_UP")
+NODE_REASON_CODES = ("NOT_ORDERED", "INPUT_NOT_FETCHED", "RESULT_HELD", "PACED", "PACED_FULL", "PACED_UP")
 """The codes in SENTENCES that come from a node, not from the market. They describe what only one server can see."""
 
 
-def sentence(reason: Reason) -> str:
+def reason_sentence(reason: Reason) -> str:
     """Return the reason as a sentence."""
     code, numbers = reason.code, reason.numbers
-    # Some codes are in both tables. For those, STANDING applies if the reason has no numbers.
-    template = SENTENCES.get(code) if numbers else (STANDING.get(code) or SENTENCES.get(code))
+    # Some codes are in both tables. For those, STANDING_SENTENCES applies if the reason has no numbers.
+    template = SENTENCES.get(code) if numbers else (STANDING_SENTENCES.get(code) or SENTENCES.get(code))
     if template is not None:
         return _fill(template, reason)
     refusal = Code.__members__.get(code) or LedgerCode.__members__.get(code)
@@ -173,9 +184,9 @@ def sentence(reason: Reason) -> str:
 
 def skipped_sentence(reason: Reason) -> str:
     """Return the sentence for why an allocator made no proposal. The subject names the policy or the failure."""
-    template = SKIPPED.get(reason.code)
+    template = SKIPPED_SENTENCES.get(reason.code)
     if template is None:
-        return sentence(reason)
+        return reason_sentence(reason)
     text = _fill(template, reason)
     return f"{text}: {reason.subject}" if reason.code in {"FAILED", "NOT_SENT"} else text
 

@@ -12,7 +12,7 @@ from edgora.wire.eip712 import Domain, Typed
 from edgora.wire.hashing import keccak
 from edgora.wire.units import Address
 
-__all__ = ["Move", "Parameters", "region_address", "region_code", "shared_code"]
+__all__ = ["ContractParameters", "Move", "region_address", "region_code", "shared_contract_of"]
 
 # An ERC-1167 proxy is this prefix, the address of the shared contract, and this suffix.
 _PROXY_PREFIX = bytes.fromhex("363d3d373d3d3d363d73")
@@ -29,7 +29,7 @@ class Move(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
     region: B20
 
 
-class Parameters(NamedTuple):
+class ContractParameters(NamedTuple):
     """The immutable parameters of a consortium's contract (contracts.md 3)."""
 
     validators: tuple[bytes, ...]
@@ -45,24 +45,24 @@ class Parameters(NamedTuple):
     """How long a leaving server waits for its stake."""
 
 
-def region_code(shared: bytes, parameters: Parameters) -> bytes:
+def region_code(shared_contract: bytes, parameters: ContractParameters) -> bytes:
     """Runtime code of a region of the shared contract."""
     validators, consortium_id, genesis_id, *numbers = parameters
     ledger_separator = Domain.ledger(consortium_id, genesis_id).separator
     words = consortium_id.to_bytes(32, "big") + genesis_id + b"".join(number.to_bytes(32, "big") for number in numbers)
-    return _PROXY_PREFIX + shared + _PROXY_SUFFIX + words + ledger_separator + keccak(b"".join(validators))
+    return _PROXY_PREFIX + shared_contract + _PROXY_SUFFIX + words + ledger_separator + keccak(b"".join(validators))
 
 
-def region_address(shared: bytes, parameters: Parameters) -> Address:
+def region_address(shared_contract: bytes, parameters: ContractParameters) -> Address:
     """Return the address at which the shared contract creates the region, using CREATE2 with salt 0."""
-    code = region_code(shared, parameters)
+    code = region_code(shared_contract, parameters)
     # PUSH2 with the length, then instructions that return the code that follows them.
     initcode = b"\x61" + len(code).to_bytes(2, "big") + bytes.fromhex("3d81600a3d39f3") + code
     salt = bytes(32)
-    return Address(keccak(b"\xff" + shared + salt + keccak(initcode))[12:])  # EIP-1014
+    return Address(keccak(b"\xff" + shared_contract + salt + keccak(initcode))[12:])  # EIP-1014
 
 
-def shared_code(code: bytes) -> Address | None:
+def shared_contract_of(code: bytes) -> Address | None:
     """Return the address of the shared contract that a clone delegates to, or None if `code` is not a clone."""
     end = len(_PROXY_PREFIX) + 20
     is_clone = code.startswith(_PROXY_PREFIX) and code[end:].startswith(_PROXY_SUFFIX)

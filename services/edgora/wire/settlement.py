@@ -16,7 +16,7 @@ from edgora.wire.eip712 import Typed
 from edgora.wire.errors import WireError
 from edgora.wire.hashing import keccak, merkle_leaf, merkle_root
 from edgora.wire.ledger import Kind
-from edgora.wire.units import Address, Digest, Fuel, GweiPerMfuel, Wei, amount
+from edgora.wire.units import Address, Digest, Fuel, GweiPerMfuel, Wei, cost_wei
 
 __all__ = [
     "BURN",
@@ -348,7 +348,7 @@ def payload_hash(data: bytes) -> Digest:
 
 
 def line_amount(line: Line) -> Wei:
-    return amount(Fuel(line.fuel), GweiPerMfuel(line.price))
+    return cost_wei(Fuel(line.fuel), GweiPerMfuel(line.price))
 
 
 def split(wei: int, lambda_bps: int) -> tuple[Wei, Wei]:

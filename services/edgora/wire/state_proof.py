@@ -75,7 +75,7 @@ class StateProofs(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_f
     headers: tuple[Header, ...]
     certificate: Certificate
 
-    def each(self) -> Iterator[StateProof]:
+    def single_proofs(self) -> Iterator[StateProof]:
         """Yield a separate `StateProof` for each value."""
         for key, pairs, path in self.values:
             yield StateProof(key, self.height, pairs, path, self.headers, self.certificate)

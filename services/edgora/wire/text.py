@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from edgora.wire.errors import Refused
 
-__all__ = ["line_of", "text_of", "toml_of"]
+__all__ = ["decode_text", "parse_toml", "with_line_number"]
 
 _BOMS: Final = (
     (codecs.BOM_UTF8, "utf-8"),
@@ -23,7 +23,7 @@ _BOMS: Final = (
 _CURLY_QUOTES: Final = re.compile("[\u2018\u2019\u201c\u201d\u00ab\u00bb]")
 
 
-def text_of(data: bytes, what: str, field: str = "$") -> str:
+def decode_text(data: bytes, what: str, field: str = "$") -> str:
     """Decode UTF-8, UTF-16, UTF-32 or Windows-1252, and convert all line endings to line feeds.
 
     Raises Refused. In the error, `what` names the file and `field` names the argument that supplied it.
@@ -50,9 +50,9 @@ def text_of(data: bytes, what: str, field: str = "$") -> str:
     return text.replace("\r\n", "\n").replace("\r", "\n").rstrip("\0\x1a")  # 0x1a is the end-of-file mark of DOS
 
 
-def toml_of(data: bytes, what: str, field: str = "$") -> dict[str, Any]:
+def parse_toml(data: bytes, what: str, field: str = "$") -> dict[str, Any]:
     """Parse a TOML file. Raises Refused, naming the line."""
-    text = text_of(data, what, field)
+    text = decode_text(data, what, field)
     try:
         return tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
@@ -66,7 +66,7 @@ def toml_of(data: bytes, what: str, field: str = "$") -> dict[str, Any]:
         raise Refused(f"{what}: {error}: {line.strip()[:80]}", field=field, fix=fix) from None
 
 
-def line_of(text: str, error: str) -> str:
+def with_line_number(text: str, error: str) -> str:
     """Return a decoder's error message, with any byte offset replaced by the line number in `text`."""
     match = re.search(r"\s*\(byte (\d+)\)", error)
     if match is None:

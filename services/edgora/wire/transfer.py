@@ -18,11 +18,11 @@ __all__ = [
     "MAX_HANDOVERS",
     "MAX_VALIDATORS",
     "CheckpointCertificate",
+    "EpochStruct",
     "GetBlocks",
     "GetBody",
     "GetChunk",
-    "Links",
-    "OfEpoch",
+    "LinkingHeaders",
     "PutBlocks",
     "PutBody",
     "PutCertificate",
@@ -40,11 +40,11 @@ MAX_HANDOVERS = 64
 MAX_VALIDATORS = 64
 """The most validators, because a certificate's bitmap has 64 bits."""
 
-Links = Annotated[tuple[Header, ...], msgspec.Meta(max_length=MAX_ANSWER)]
+LinkingHeaders = Annotated[tuple[Header, ...], msgspec.Meta(max_length=MAX_ANSWER)]
 """Consecutive headers that link a block to a later, certified one. They have nothing to do with network links."""
 
 
-class OfEpoch(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+class EpochStruct(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
     """The base of messages and log records. Each is encoded as an array of its tag, its epoch and its own fields."""
 
     epoch: U64
@@ -62,65 +62,65 @@ class CheckpointCertificate(msgspec.Struct, frozen=True, array_like=True, forbid
         return [i for i in range(self.bitmap.bit_length()) if self.bitmap >> i & 1]
 
 
-class GetBlocks(OfEpoch, frozen=True, tag=10):
+class GetBlocks(EpochStruct, frozen=True, tag=10):
     """Asks for committed blocks from a height on. The answer is PutBlocks, or SnapshotOffer if the blocks are gone."""
 
     first: U64
     """The height of the first block wanted."""
 
 
-class PutBlocks(OfEpoch, frozen=True, tag=11):
+class PutBlocks(EpochStruct, frozen=True, tag=11):
     """Consecutive committed blocks. `links` holds the headers from the last block up to the certified one."""
 
     blocks: Annotated[tuple[Block, ...], msgspec.Meta(max_length=MAX_ANSWER)]
-    links: Links
+    links: LinkingHeaders
     certificate: Certificate | None
     """None in an empty answer, which means that the sender has no blocks from the requested height on."""
 
 
-class GetBody(OfEpoch, frozen=True, tag=12):
+class GetBody(EpochStruct, frozen=True, tag=12):
     """Asks for a block by its hash, committed or not."""
 
     block_hash: B32
 
 
-class PutBody(OfEpoch, frozen=True, tag=13):
+class PutBody(EpochStruct, frozen=True, tag=13):
     block: Block
 
 
-class PutCertificate(OfEpoch, frozen=True, tag=14):
+class PutCertificate(EpochStruct, frozen=True, tag=14):
     """The sender's highest commit certificate, sent to a peer whose STATUS shows that it is behind."""
 
     certificate: Certificate
 
 
-class SnapshotOffer(OfEpoch, frozen=True, tag=15):
+class SnapshotOffer(EpochStruct, frozen=True, tag=15):
     """A stable checkpoint, with everything that is needed to check its state bucket by bucket."""
 
     checkpoint: CheckpointCertificate
     header: Header
     """The header of the checkpoint's block."""
-    links: Links
+    links: LinkingHeaders
     """The headers after `header`, up to the one that the commit certificate signs."""
     certificate: Certificate
     bucket_hashes: Annotated[bytes, msgspec.Meta(min_length=32 * BUCKETS, max_length=32 * BUCKETS)]
 
 
-class GetChunk(OfEpoch, frozen=True, tag=16):
+class GetChunk(EpochStruct, frozen=True, tag=16):
     """Asks for the buckets of the snapshot at `height`, starting with bucket `first`."""
 
     height: U64
     first: U16
 
 
-class PutChunk(OfEpoch, frozen=True, tag=17):
+class PutChunk(EpochStruct, frozen=True, tag=17):
     height: U64
     first: U16
     buckets: Annotated[tuple[tuple[tuple[bytes, bytes], ...], ...], msgspec.Meta(max_length=BUCKETS)]
     """The (key, value) pairs of each bucket, by ascending key."""
 
 
-class PutHandovers(OfEpoch, frozen=True, tag=18):
+class PutHandovers(EpochStruct, frozen=True, tag=18):
     """The handovers of `epoch` and of later epochs, sent to a peer whose STATUS shows that it is still in `epoch`."""
 
     handovers: Annotated[tuple[Handover, ...], msgspec.Meta(max_length=MAX_HANDOVERS)]

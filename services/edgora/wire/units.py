@@ -35,10 +35,10 @@ OfferId = NewType("OfferId", bytes)
 ModuleDigest = NewType("ModuleDigest", bytes)
 """keccak-256 of a WASM module."""
 
-NOBODY = Address(bytes(20))
+ZERO_ADDRESS = Address(bytes(20))
 """The zero address. Recovering the signer of a malformed signature returns it."""
 
 
-def amount(fuel: int, price: int) -> Wei:
+def cost_wei(fuel: int, price: int) -> Wei:
     """Return the cost of `fuel` units at `price` gwei per Mfuel."""
     return Wei(1000 * fuel * price)

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 
 from edgora.wire.errors import Refused
 
-__all__ = ["NEWEST", "VERSIONS", "check_version"]
+__all__ = ["NEWEST_VERSION", "VERSIONS", "check_version"]
 
 VERSIONS: Mapping[int, str] = {
     1: "The rules of the first release.",
@@ -28,7 +28,7 @@ VERSIONS: Mapping[int, str] = {
 }
 """What each version changed."""
 
-NEWEST = max(VERSIONS)
+NEWEST_VERSION = max(VERSIONS)
 
 
 def check_version(version: int, height: int = 0) -> None:
@@ -36,7 +36,7 @@ def check_version(version: int, height: int = 0) -> None:
     if version not in VERSIONS:
         raise Refused(
             f"from block {height} on, this consortium follows version {version} of the rules; this release knows "
-            f"versions 1 to {NEWEST}",
+            f"versions 1 to {NEWEST_VERSION}",
             field="version",
             fix=f"install the newest release of Edgora; version {version} must be one that it knows",
         )

@@ -12,7 +12,7 @@ from edgora.wire.codec import B32, B65, U8, U64
 from edgora.wire.eip712 import Domain, Typed
 from edgora.wire.hashing import keccak
 from edgora.wire.ledger import Certificate, Header
-from edgora.wire.transfer import MAX_VALIDATORS, OfEpoch
+from edgora.wire.transfer import MAX_VALIDATORS, EpochStruct
 from edgora.wire.units import Digest
 
 __all__ = ["NewView", "NewViewBody", "ViewChange", "ViewChangeBody", "view_changes_hash"]
@@ -48,7 +48,7 @@ class NewViewBody(Typed, frozen=True, array_like=True, forbid_unknown_fields=Tru
     view_changes_hash: B32
 
 
-class ViewChange(OfEpoch, frozen=True, tag=5):
+class ViewChange(EpochStruct, frozen=True, tag=5):
     signer: U8
     """The validator's index."""
     body: ViewChangeBody
@@ -61,7 +61,7 @@ class ViewChange(OfEpoch, frozen=True, tag=5):
     signature: B65
 
 
-class NewView(OfEpoch, frozen=True, tag=6):
+class NewView(EpochStruct, frozen=True, tag=6):
     view: U64
     view_changes: Annotated[tuple[ViewChange, ...], msgspec.Meta(max_length=MAX_VALIDATORS)]
     """The view changes of exactly a quorum, sorted by signer."""

@@ -10,7 +10,7 @@ from edgora.wire.codec import B32, B65, U64, decode_with, encode
 from edgora.wire.evidence import Evidence
 from edgora.wire.ledger import Block, Certificate, CheckpointBody
 from edgora.wire.members import Handover
-from edgora.wire.transfer import CheckpointCertificate, Links, OfEpoch
+from edgora.wire.transfer import CheckpointCertificate, EpochStruct, LinkingHeaders
 from edgora.wire.view_change import NewView, ViewChange
 
 __all__ = [
@@ -31,13 +31,13 @@ __all__ = [
 ]
 
 
-class WalBlock(OfEpoch, frozen=True, tag=1):
+class WalBlock(EpochStruct, frozen=True, tag=1):
     """A block that a later record refers to by its hash."""
 
     block: Block
 
 
-class WalAccepted(OfEpoch, frozen=True, tag=2):
+class WalAccepted(EpochStruct, frozen=True, tag=2):
     """We signed a PREPARE for this block, so we never sign one for another block at this view and height."""
 
     view: U64
@@ -46,55 +46,55 @@ class WalAccepted(OfEpoch, frozen=True, tag=2):
     signature: B65
 
 
-class WalTip(OfEpoch, frozen=True, tag=3):
+class WalTip(EpochStruct, frozen=True, tag=3):
     """Our new tip, which is a prepare certificate. `signature` is our COMMIT for it, or None if its view is over."""
 
     certificate: Certificate
     signature: B65 | None
 
 
-class WalView(OfEpoch, frozen=True, tag=4):
+class WalView(EpochStruct, frozen=True, tag=4):
     """We left our view with this VIEW_CHANGE."""
 
     view_change: ViewChange
 
 
-class WalNewView(OfEpoch, frozen=True, tag=5):
+class WalNewView(EpochStruct, frozen=True, tag=5):
     """We entered this view."""
 
     new_view: NewView
 
 
-class WalCommit(OfEpoch, frozen=True, tag=6):
+class WalCommit(EpochStruct, frozen=True, tag=6):
     """This block and all its ancestors are committed."""
 
     certificate: Certificate
 
 
-class WalCheckpoint(OfEpoch, frozen=True, tag=7):
+class WalCheckpoint(EpochStruct, frozen=True, tag=7):
     """We signed this checkpoint; its snapshot is durable."""
 
     body: CheckpointBody
     signature: B65
 
 
-class WalStable(OfEpoch, frozen=True, tag=8):
+class WalStable(EpochStruct, frozen=True, tag=8):
     """This checkpoint is stable."""
 
     certificate: CheckpointCertificate
 
 
-class WalEvidence(OfEpoch, frozen=True, tag=9):
+class WalEvidence(EpochStruct, frozen=True, tag=9):
     evidence: Evidence
 
 
-class WalLinks(OfEpoch, frozen=True, tag=10):
+class WalLinks(EpochStruct, frozen=True, tag=10):
     """Headers without bodies that link a block that we hold to a later block that a WalCommit certifies."""
 
-    headers: Links
+    headers: LinkingHeaders
 
 
-class WalHandover(OfEpoch, frozen=True, tag=11):
+class WalHandover(EpochStruct, frozen=True, tag=11):
     """The handover that ended an epoch. The handover's header says which epoch that was."""
 
     handover: Handover

@@ -2,9 +2,9 @@
 
 from typing import Final
 
-__all__ = ["CONSTANT", "FUNCTIONS", "NAMESPACE", "SERVED"]
+__all__ = ["IMPLEMENTED_FUNCTIONS", "STUB_FUNCTIONS", "WASI_FUNCTIONS", "WASI_NAMESPACE"]
 
-NAMESPACE: Final = "wasi_snapshot_preview1"
+WASI_NAMESPACE: Final = "wasi_snapshot_preview1"
 
 # WASI errno values.
 _OK = 0
@@ -15,7 +15,7 @@ _NOTCAPABLE = 76
 
 # Parameter types are written as letters: i is i32, l is i64. Every function returns an errno, except proc_exit, which
 # does not return.
-SERVED: Final = {
+IMPLEMENTED_FUNCTIONS: Final = {
     "args_get": "ii",
     "args_sizes_get": "ii",
     "environ_get": "ii",
@@ -28,7 +28,7 @@ SERVED: Final = {
     "random_get": "ii",
 }
 """The functions that the host implements, with their parameter types."""
-CONSTANT: Final = {
+STUB_FUNCTIONS: Final = {
     "fd_advise": ("illi", _NOTCAPABLE),
     "fd_allocate": ("ill", _NOTCAPABLE),
     "fd_close": ("i", _OK),
@@ -66,5 +66,5 @@ CONSTANT: Final = {
     "sock_shutdown": ("ii", _NOTCAPABLE),
 }
 """The stubs that only return a fixed errno, as (parameter types, errno)."""
-FUNCTIONS: Final = frozenset((*SERVED, *CONSTANT, "proc_exit"))
+WASI_FUNCTIONS: Final = frozenset((*IMPLEMENTED_FUNCTIONS, *STUB_FUNCTIONS, "proc_exit"))
 """The names of all WASI preview 1 functions."""

@@ -20,7 +20,7 @@ __all__ = [
     "GrantsPayload",
     "GrantsProposed",
     "RewardPaid",
-    "Trust",
+    "ServerReputation",
     "TrustChanged",
     "WorkOrphaned",
     "WorkParams",
@@ -28,14 +28,14 @@ __all__ = [
     "WorkRoundOpened",
     "WorkWon",
     "work_digest",
-    "work_stem",
+    "work_prefix",
 ]
 
 PPM = 1_000_000
 
 Grant = tuple[U16, U32]
 """(server id, hash power)."""
-Trust = tuple[U16, U32]
+ServerReputation = tuple[U16, U32]
 """(server id, reputation in millionths)."""
 
 
@@ -81,17 +81,17 @@ class WorkPayload(WireStruct, frozen=True):
 
     @property
     def digest(self) -> Digest:
-        return work_digest(work_stem(self), self.nonce)
+        return work_digest(work_prefix(self), self.nonce)
 
 
-def work_stem(proof: WorkPayload) -> bytes:
+def work_prefix(proof: WorkPayload) -> bytes:
     """Return the prefix that all hash inputs of one server in one round share."""
     return proof.round.to_bytes(8, "big") + proof.previous + proof.batch + proof.server.to_bytes(2, "big")
 
 
-def work_digest(stem: bytes, nonce: int) -> Digest:
+def work_digest(prefix: bytes, nonce: int) -> Digest:
     """Return the hash for `nonce`. The proof is valid if this hash is below the server's target."""
-    return keccak(stem + nonce.to_bytes(8, "big"))
+    return keccak(prefix + nonce.to_bytes(8, "big"))
 
 
 class GrantsPayload(WireStruct, frozen=True):
@@ -109,7 +109,7 @@ class GrantsInstance(WireStruct, frozen=True):
 
     round: U64
     params: WorkParams
-    trusted: tuple[Trust, ...]
+    trusted: tuple[ServerReputation, ...]
     """The reputation of each miner."""
 
 
@@ -129,7 +129,7 @@ class WorkRoundOpened(WireEvent, frozen=True):
     """The server that proposed the grants, or None if the built-in grants apply."""
     policy: str
     score: U128
-    trusted: tuple[Trust, ...]
+    trusted: tuple[ServerReputation, ...]
     """The reputations against which grants for the next round are checked."""
 
 

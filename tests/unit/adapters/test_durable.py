@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from edgora.adapters.blob_files import BlobFiles
-from edgora.adapters.durable import durability
+from edgora.adapters.durable import describe_durability
 from edgora.adapters.wal_files import WalFiles
-from edgora.ports.blobs import Room
+from edgora.ports.blobs import StorageArea
 from edgora.wire.errors import Broken
 from edgora.wire.pbft import WalAccepted
 
@@ -37,10 +37,10 @@ def test_log_and_blobs_are_kept_without_the_calls_of_linux(tmp_path: Path, mac: 
     [segment] = (tmp_path / "log").glob("*.wal")
     assert segment.stat().st_size == SEGMENT
     assert WalFiles(tmp_path / "log", SEGMENT).records == (RECORD,)
-    BlobFiles(tmp_path / "blobs").put(Room.INPUTS, bytes(32), b"kept")
-    assert BlobFiles(tmp_path / "blobs").get(Room.INPUTS, bytes(32)) == b"kept"
+    BlobFiles(tmp_path / "blobs").put(StorageArea.INPUTS, bytes(32), b"kept")
+    assert BlobFiles(tmp_path / "blobs").get(StorageArea.INPUTS, bytes(32)) == b"kept"
     assert mac
-    assert "F_FULLFSYNC" in durability()
+    assert "F_FULLFSYNC" in describe_durability()
 
 
 @pytest.mark.parametrize(("number", "kept"), [(errno.ENOTSUP, True), (errno.EIO, False)])
@@ -64,6 +64,6 @@ def test_a_drive_that_cannot_is_synced_otherwise_and_one_that_fails_is_not(
 
 def test_what_a_sync_outlasts_is_said(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr(fcntl, "F_FULLFSYNC", raising=False)
-    assert durability() == "by fdatasync, which outlasts a power cut"
+    assert describe_durability() == "by fdatasync, which outlasts a power cut"
     monkeypatch.delattr(os, "fdatasync")
-    assert "may be lost" in durability()
+    assert "may be lost" in describe_durability()

@@ -7,12 +7,12 @@ from pathlib import Path
 import pytest
 
 from edgora.adapters import anvil_chain
-from edgora.adapters.anvil_chain import GET_ANVIL, find_anvil
+from edgora.adapters.anvil_chain import ANVIL_INSTALL_COMMAND, find_anvil
 
 
 def test_the_command_names_the_version_that_a_checkout_has(request: pytest.FixtureRequest) -> None:
     tools = json.loads((request.config.rootpath / "package.json").read_text())["devDependencies"]
-    assert GET_ANVIL.endswith(f"@foundry-rs/anvil@{tools['@foundry-rs/anvil']}")
+    assert ANVIL_INSTALL_COMMAND.endswith(f"@foundry-rs/anvil@{tools['@foundry-rs/anvil']}")
 
 
 def test_the_binary_behind_npms_launcher_is_taken(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -9,7 +9,7 @@ from uvicorn import Config
 from uvicorn.server import ServerState
 
 from edgora.adapters import http_connections
-from edgora.adapters.http_connections import HEAD_OCTETS, HttpConnection
+from edgora.adapters.http_connections import MAX_HEADER_OCTETS, HttpConnection
 from edgora.adapters.loopback import free_port
 from edgora.deploy.web_server import WebServer
 
@@ -50,14 +50,14 @@ async def answered(port: int, *parts: bytes) -> bytes:
 
 
 async def test_a_head_has_an_end_and_a_body_may_be_large(port: int) -> None:
-    large = b"x" * 20 * HEAD_OCTETS
+    large = b"x" * 20 * MAX_HEADER_OCTETS
     whole = await answered(port, HEAD + b"Connection: close\r\nContent-Length: %d\r\n\r\n" % len(large), large)
     assert whole.endswith(b"\r\n\r\n%d" % len(large))
     chunked = HEAD + b"Connection: close\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n"
     assert (await answered(port, chunked + b"\r\n")).endswith(b"\r\n\r\n3")
     for endless in (HEAD + b"X: ", HEAD, b"GET /", chunked + b"X: "):
-        assert await answered(port, endless, *([b"x" * HEAD_OCTETS] * 30)) == b""
-    assert not HttpConnection.held
+        assert await answered(port, endless, *([b"x" * MAX_HEADER_OCTETS] * 30)) == b""
+    assert not HttpConnection.open_per_client
 
 
 async def test_a_connection_that_asks_nothing_is_closed(port: int, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -133,4 +133,4 @@ async def test_an_address_gets_half_of_all_connections_and_this_machine_any(monk
     assert [aborted for _, aborted in opening] == [False, False, True, *[False] * 4, False, False, True, False]
     for connection, _ in opening:
         connection.connection_lost(ConnectionResetError())
-    assert not HttpConnection.held
+    assert not HttpConnection.open_per_client

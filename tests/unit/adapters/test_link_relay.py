@@ -31,7 +31,7 @@ async def link() -> AsyncIterator[Link]:
 
 
 async def test_a_cut_way_holds_back_and_the_other_one_does_not(link: Link) -> None:
-    link.relay.there.set(cut=True)
+    link.relay.to_target.set_faults(cut=True)
     link.near[1].write(b"up")
     link.far[1].write(b"down")
     assert await link.near[0].readexactly(4) == b"down"
@@ -41,12 +41,12 @@ async def test_a_cut_way_holds_back_and_the_other_one_does_not(link: Link) -> No
         assert await link.near[0].readexactly(4) == b"more"
     assert not waiting.done()
     link.near[1].write(b"per")
-    link.relay.there.set(cut=False)
+    link.relay.to_target.set_faults(cut=False)
     assert await waiting == b"upper"
 
 
 async def test_a_slow_way_delays_all_and_keeps_the_order(link: Link) -> None:
-    link.relay.there.set(cut=False, delay_s=0.2)
+    link.relay.to_target.set_faults(cut=False, delay_s=0.2)
     began = asyncio.get_running_loop().time()
     pieces = [bytes((number,)) * 1_000 for number in range(200)]
     for piece in pieces:

@@ -146,8 +146,8 @@ async def test_a_validator_that_moved_is_found_and_one_without_an_address_harms_
     try:
         await moved.start(ear, 1)
         founder = consortium.genesis.validators[0]
-        b.admit(Member(founder.address, 0, founder.link_key, f"{there.host}:{there.port}"))
-        b.admit(Member(bytes(20), 9, b"no key", ""))
+        b.add_peer(Member(founder.address, 0, founder.link_key, f"{there.host}:{there.port}"))
+        b.add_peer(Member(bytes(20), 9, b"no key", ""))
         for peer in (9, 0):
             b.send(peer, TrafficClass.CONSENSUS, b"a vote")
         await ear.until(lambda: bool(ear.heard))
@@ -244,7 +244,7 @@ async def test_the_accepting_side_may_restart_too(world: World) -> None:
     await a.stop()
     await until(lambda: not b.links()[0].connected)
     _, ear = await world.start(0, nonce=2)
-    await until(lambda: up(b, 0) and b._peers[0].nonce == 2)
+    await until(lambda: up(b, 0) and b._peers[0].boot_nonce == 2)
     b.send(0, TrafficClass.GOSSIP, b"news")
     await ear.until(lambda: (1, TrafficClass.GOSSIP, b"news") in ear.heard)
 

@@ -7,7 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from edgora.adapters.loopback import free_port, is_free, listener
+from edgora.adapters.loopback import describe_listener, free_port, is_port_free
 
 
 def test_a_port_is_given_once_and_can_be_listened_on() -> None:
@@ -37,6 +37,6 @@ def test_no_outgoing_connection_takes_it() -> None:
 def test_a_taken_port_names_its_process() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
-        assert not is_free(port)
-        assert listener(port).startswith(f"process {os.getpid()} (")
-    assert is_free(port)
+        assert not is_port_free(port)
+        assert describe_listener(port).startswith(f"process {os.getpid()} (")
+    assert is_port_free(port)

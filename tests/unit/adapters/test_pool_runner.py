@@ -130,7 +130,7 @@ async def test_a_slot_is_busy_until_its_result_is_released(runner, time):
 
 async def test_a_cancelled_run_stops_and_frees_its_slot(runner, time):
     jobs = [asyncio.create_task(runner.run(endless())) for _ in range(2)]
-    while len(runner._running) < 2:
+    while len(runner._stop_handles) < 2:
         await asyncio.sleep(0)
     for job in jobs:
         job.cancel()
@@ -144,7 +144,7 @@ async def test_a_run_that_is_cancelled_twice_ends_in_silence(runner):
     complaints, loop = [], asyncio.get_running_loop()
     loop.set_exception_handler(lambda _, context: complaints.append(context["message"]))
     job = asyncio.create_task(runner.run(endless()))
-    while not runner._running:
+    while not runner._stop_handles:
         await asyncio.sleep(0)
     for _ in range(2):
         job.cancel()
@@ -182,7 +182,7 @@ async def test_closing_stops_what_runs_and_takes_nothing_more(time):
     runner = PoolRunner(Sandbox(compiler=compile_module), 1)
     running = asyncio.create_task(runner.run(endless()))
     waiting = asyncio.create_task(runner.run(spin()))
-    while not runner._running:
+    while not runner._stop_handles:
         await asyncio.sleep(0)
     await runner.close()
     for job in (running, waiting):

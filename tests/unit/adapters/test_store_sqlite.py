@@ -73,7 +73,7 @@ def test_a_store_that_is_opened_again_writes_out_what_it_takes(tmp_path: Path) -
     for height in (1, 2):
         with SqliteStore(tmp_path / "blocks.sqlite", GENESIS) as store:
             store.append(stored(height), [])
-            store.write_out()
+            store.sync_to_disk()
             assert store.height() == height
 
 
@@ -127,7 +127,7 @@ def test_the_newest_two_snapshots_are_kept(store: SqliteStore) -> None:
         True,
         {bytes((i,)): bytes((133, i)) for i in (1, 2, 3)},
     )
-    assert [row[0] for row in store._all("SELECT height FROM snapshots ORDER BY height")] == [256, 384]
+    assert [row[0] for row in store._fetch_all("SELECT height FROM snapshots ORDER BY height")] == [256, 384]
 
 
 def test_what_a_block_changed_is_there_until_a_snapshot_replaces_it(store: SqliteStore, tmp_path: Path) -> None:
@@ -139,7 +139,7 @@ def test_what_a_block_changed_is_there_until_a_snapshot_replaces_it(store: Sqlit
     store.save_snapshot(SnapshotImage(header(1), keccak(b"r"), {}))
     assert store.changes(1) is None
     assert store.changes(3) == ([b"e3", b"f"], writes)
-    store._write.execute("DROP TABLE writes")  # as the first release made it
+    store._writer.execute("DROP TABLE writes")  # as the first release made it
     with SqliteReader(tmp_path / "blocks.sqlite", GENESIS) as reader:
         assert reader.changes(3) is None
     with SqliteStore(tmp_path / "blocks.sqlite", GENESIS) as later:
@@ -182,7 +182,7 @@ def test_a_reader_cannot_write(store: SqliteStore, tmp_path: Path) -> None:
     with SqliteReader(tmp_path / "blocks.sqlite", GENESIS) as reader:
         assert not hasattr(reader, "append")
         with pytest.raises(Exception, match="readonly"):
-            reader._all("DELETE FROM blocks")
+            reader._fetch_all("DELETE FROM blocks")
 
 
 def test_a_file_of_another_genesis_schema_or_kind_is_refused(tmp_path: Path) -> None:
@@ -191,7 +191,7 @@ def test_a_file_of_another_genesis_schema_or_kind_is_refused(tmp_path: Path) -> 
     with pytest.raises(Broken, match="another genesis"):
         SqliteStore(path, keccak(b"other"))
     with SqliteStore(path, GENESIS) as store:
-        store._write.execute("PRAGMA user_version = 2")
+        store._writer.execute("PRAGMA user_version = 2")
     with pytest.raises(Broken, match="schema version 2"):
         SqliteStore(path, GENESIS)
     (tmp_path / "text").write_text("this is no database, whatever its name says" * 100)
@@ -203,7 +203,7 @@ def test_a_file_of_another_genesis_schema_or_kind_is_refused(tmp_path: Path) -> 
 
 def test_a_failed_write_is_broken_and_leaves_nothing_half_done(store: SqliteStore) -> None:
     store.append(stored(1), [])
-    store._write.execute("DROP TABLE events")
+    store._writer.execute("DROP TABLE events")
     with pytest.raises(Broken, match="block 2"):
         store.append(stored(2, [(keccak(b"tx"), 0)]), [b"event"])
     assert store.height() == 1
@@ -212,7 +212,7 @@ def test_a_failed_write_is_broken_and_leaves_nothing_half_done(store: SqliteStor
 
 def test_a_damaged_snapshot_is_refused(store: SqliteStore) -> None:
     store.save_snapshot(SnapshotImage(header(1), keccak(b"r"), {b"k": b"v"}))
-    (image,) = store._one("SELECT image FROM snapshots")
-    store._write.execute("UPDATE snapshots SET image = ?", (image[:-40] + b"\0" + image[-39:],))
+    (image,) = store._fetch_one("SELECT image FROM snapshots")
+    store._writer.execute("UPDATE snapshots SET image = ?", (image[:-40] + b"\0" + image[-39:],))
     with pytest.raises(Broken, match="damaged"):
         store.newest_snapshot()

@@ -1,4 +1,4 @@
-"""One conformance suite for the port `workers`: this process, processes of this machine, and a real Ray."""
+"""One conformance suite for the port `open_workers`: this process, processes of this machine, and a real Ray."""
 
 import os
 import signal
@@ -13,8 +13,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from edgora.adapters.workers import workers
-from edgora.ports.workers import HERE, Lost, Workers
+from edgora.adapters.workers import open_workers
+from edgora.ports.workers import IN_PROCESS, PieceLost, Workers
 from edgora.wire.errors import Refused
 from worker_tasks import doubled, told
 
@@ -22,11 +22,11 @@ from worker_tasks import doubled, told
 @pytest.fixture(scope="module")
 def ray() -> Iterator[Workers]:
     """A cluster of our own on 127.0.0.1."""
-    if find_spec("ray") is None:  # to import it is up to `workers`, which first tells it where to listen
+    if find_spec("ray") is None:  # to import it is up to `open_workers`, which first tells it where to listen
         pytest.skip("make test-ray installs Ray")
     with pytest.MonkeyPatch.context() as patch, tempfile.TemporaryDirectory(prefix="ray", dir="/tmp") as folder:
         patch.setenv("RAY_TMPDIR", folder)  # paths of sockets must be short
-        with workers("ray") as found:
+        with open_workers("ray") as found:
             yield found
 
 
@@ -36,12 +36,12 @@ def others(request: pytest.FixtureRequest) -> Iterator[Workers]:
     if request.param == "ray":
         yield request.getfixturevalue("ray")
     else:
-        with workers(request.param) as found:
+        with open_workers(request.param) as found:
             yield found
 
 
 def test_each_item_comes_back_with_its_result_and_what_is_raised_ends_the_run(others: Workers) -> None:
-    for some in (HERE, others):
+    for some in (IN_PROCESS, others):
         assert sorted(some.run(doubled, range(50))) == [(number, 2 * number) for number in range(50)]
         assert list(some.run(doubled, [])) == []
         with pytest.raises(ValueError, match="-1 is below 0"):
@@ -61,7 +61,7 @@ def test_a_lost_worker_costs_its_piece_only(others: Workers, tmp_path: Path) -> 
         killed = beside.submit(kill)
         found = dict(others.run(told, places))
         killed.result()
-    assert isinstance(found.pop(tmp_path / "ends"), Lost)
+    assert isinstance(found.pop(tmp_path / "ends"), PieceLost)
     assert found == {place: place.name for place in places if place.name != "ends"}
     ran = {place.name: len(place.with_suffix(".ran").read_text().splitlines()) for place in places}
     assert ran == {"a": 1, "waits": 2, "b": 1, "ends": 3, "c": 1}
@@ -89,6 +89,6 @@ def test_a_ray_with_another_release_is_refused(ray: Workers, monkeypatch: pytest
 
 @pytest.mark.parametrize("on", ["", "there", "local:0", "local:x", "here:2", "ray:1", "http://127.0.0.1:1"])
 def test_a_name_that_means_no_workers_is_refused(on: str) -> None:
-    with pytest.raises(Refused, match="names no workers") as refused, workers(on):
+    with pytest.raises(Refused, match="names no workers") as refused, open_workers(on):
         pass
     assert refused.value.field == "--on"

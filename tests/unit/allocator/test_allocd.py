@@ -23,7 +23,7 @@ from edgora.adapters.redis_bus import RedisBus
 from edgora.allocator.allocd import AllocatorWorker, Planner, ProcessEngine, ThreadEngine, WorkerStatus, solve_in_thread
 from edgora.allocator.allocd.__main__ import main as service_main
 from edgora.allocator.allocd.app import Metrics, create_app
-from edgora.allocator.allocd.child import Child
+from edgora.allocator.allocd.child import ChildProcess
 from edgora.allocator.live import LiveRound
 from edgora.allocator.registry import policy
 from edgora.allocator.solvers import Found
@@ -332,9 +332,9 @@ async def test_a_child_that_hangs_is_killed_and_replaced(bus: MemoryBus, workpla
 async def test_a_child_that_dies_is_a_reason_and_is_replaced(
     bus: MemoryBus, workplace: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    start, refusals = Child.start, iter([BlockingIOError("no process can be started now")])
+    start, refusals = ChildProcess.start, iter([BlockingIOError("no process can be started now")])
 
-    async def starting(name: str) -> Child:
+    async def starting(name: str) -> ChildProcess:
         for refusal in refusals:
             raise refusal
         return await start(name)
@@ -343,7 +343,7 @@ async def test_a_child_that_dies_is_a_reason_and_is_replaced(
     async with serving(AllocatorWorker(bus, 3, engine, now_ms=lambda: 1_000)):
         while engine.busy_ms() is not None:
             await asyncio.sleep(0.01)
-        monkeypatch.setattr(Child, "start", starting)
+        monkeypatch.setattr(ChildProcess, "start", starting)
         await ask(bus, 4)
         (answer,) = await answers(bus, 1)
         assert isinstance(answer, Skipped)
@@ -511,8 +511,8 @@ def test_a_port_in_use_exits_with_1(capsys: pytest.CaptureFixture[str]) -> None:
 
 
 def test_warm_up_makes_even_exact_search() -> None:
-    from edgora.allocator.allocd.engine import WARM_UP
+    from edgora.allocator.allocd.engine import WARM_UP_ROUND
 
-    live = LiveRound(WARM_UP)
+    live = LiveRound(WARM_UP_ROUND)
     table = live.table
     assert table.priced_bound(np.zeros(table.n)) > table.worth(table.fill(table.rejected()))

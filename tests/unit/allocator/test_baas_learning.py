@@ -15,7 +15,7 @@ from edgora.allocator import registry, solve
 from edgora.allocator.baas import Instance, Params, Slots, draw
 from edgora.allocator.baas.ddqn import network
 from edgora.allocator.baas.instance import Batch, Stream
-from edgora.allocator.baas.learning import LEARNERS, LEARNING, play, scale
+from edgora.allocator.baas.learning import LEARNERS, LEARNING, play, score_scale
 from edgora.allocator.baas.policies import (
     FlatPolicy,
     PairPolicy,
@@ -30,7 +30,7 @@ from edgora.allocator.baas.policies import (
 from edgora.allocator.baas.solvers import best_choice
 from edgora.allocator.learn import weights
 from edgora.allocator.learn.network import Perceptron
-from edgora.allocator.learn.problem import Progress, Trained, never, silent
+from edgora.allocator.learn.problem import Progress, Trained, ignore_progress, never_stop
 from edgora.wire.errors import NotFound, Refused
 
 UNSEEN = range(2000, 2006)
@@ -48,15 +48,15 @@ def train(
     algo: str,
     out: Path,
     seed: int = 0,
-    stopped: Callable[[], bool] = never,
-    note: Callable[[Progress], None] = silent,
+    stopped: Callable[[], bool] = never_stop,
+    note: Callable[[Progress], None] = ignore_progress,
     **settings: object,
 ) -> Trained:
     return LEARNING.train(algo, out, seed, settings, note, stopped)
 
 
 def score(policy: Policy, params: Params, slots: int = 50) -> float:
-    return scale(params, UNSEEN, slots).score(play(params, policy, UNSEEN, slots)).mean
+    return score_scale(params, UNSEEN, slots).score(play(params, policy, UNSEEN, slots)).mean
 
 
 @pytest.fixture(scope="module")
@@ -265,15 +265,15 @@ def test_names_that_nobody_has(tmp_path: Path) -> None:
     with pytest.raises(NotFound, match="ppo"):
         train("ppo", tmp_path)
     with pytest.raises(NotFound, match="best"):
-        LEARNING.evaluate("best", range(1), {}, None, silent)
+        LEARNING.evaluate("best", range(1), {}, None, ignore_progress)
     with pytest.raises(Refused, match="cannot be read"):
-        LEARNING.evaluate(str(tmp_path / "none.npz"), range(1), {}, None, silent)
+        LEARNING.evaluate(str(tmp_path / "none.npz"), range(1), {}, None, ignore_progress)
 
 
 def test_an_evaluation_says_what_was_played(tmp_path: Path) -> None:
     trace = tmp_path / "trace.npz"
     settings = {**SMALL, "slots": 30}
-    found = LEARNING.evaluate("exact", range(4, 7), settings, trace, silent)
+    found = LEARNING.evaluate("exact", range(4, 7), settings, trace, ignore_progress)
     assert (found.seeds, found.slots, found.policy) == ((4, 6), 30, "exact")
     assert found.score is not None
     assert 0.8 < found.score.mean < 1.0
@@ -304,7 +304,7 @@ class Idle:
 
 
 def test_a_users_policy_is_evaluated(tmp_path: Path) -> None:
-    found = LEARNING.evaluate(Idle(), range(2), SMALL, None, silent)
+    found = LEARNING.evaluate(Idle(), range(2), SMALL, None, ignore_progress)
     assert found.metrics["served"].mean == 0
     assert found.metrics["ecl"].mean == 0
     assert found.metrics["utility"].mean == pytest.approx(found.metrics["mining"].mean)

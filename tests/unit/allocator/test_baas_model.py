@@ -7,9 +7,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edgora.allocator.baas import Choice, Params, Slots, settle
+from edgora.allocator.baas import Choice, Params, Slots, play_slot
 from edgora.allocator.baas.instance import Batch, Stream, Streams
-from edgora.allocator.baas.model import caps, execute, grant, latency, mining_value, worth
+from edgora.allocator.baas.model import caps, drop_duplicates, grant, latency, mining_value, worth
 from edgora.allocator.baas.solvers import best_choice, optimum
 
 
@@ -48,7 +48,7 @@ def test_the_arithmetic_of_a_hetero_slot() -> None:
 
 
 def test_the_outcome_of_a_choice() -> None:
-    outcome = settle(SLOT, choice([1, 2], [100, 100]))
+    outcome = play_slot(SLOT, choice([1, 2], [100, 100]))
     assert near(outcome.hash, 67.441860, 52.558140)
     assert near([outcome.revenue, outcome.mining, outcome.ecl, outcome.reward], 10.2, 34.908311, 16.3, 36.958311)
     assert near(outcome.A, 18.8, 37)
@@ -59,7 +59,7 @@ def test_the_outcome_of_a_choice() -> None:
 
 
 def test_a_ue_named_twice_stays_with_the_first_server() -> None:
-    outcome = settle(SLOT, choice([2, 2], [40, 60]))
+    outcome = play_slot(SLOT, choice([2, 2], [40, 60]))
     assert outcome.assign.tolist() == [[2, -1]]
     assert near(outcome.reward, 28.803201)
 
@@ -68,7 +68,7 @@ def test_the_best_choice_of_the_slot() -> None:
     found = best_choice(SLOT)
     assert found.assign.tolist() == [[1, 2]]
     assert near(found.request, 58.518519, 61.481481)
-    assert near(settle(SLOT, found).reward, 37.461133)
+    assert near(play_slot(SLOT, found).reward, 37.461133)
     assert near(optimum(SLOT), 37.461133)
 
 
@@ -186,7 +186,7 @@ def test_any_choice_is_settled_by_the_rules(data: st.DataObject) -> None:
 def test_duplicates_over_many_copies() -> None:
     rng = np.random.default_rng(3)
     assign = rng.integers(-1, 4, (200, 6))
-    executed = execute(assign)
+    executed = drop_duplicates(assign)
     for before, after in zip(assign.tolist(), executed.tolist(), strict=True):
         assert after == [u if u not in before[:m] else -1 for m, u in enumerate(before)]
 

@@ -11,11 +11,11 @@ from hypothesis import strategies as st
 from scipy.optimize import linprog
 
 from edgora.allocator import registry, solve
-from edgora.allocator.baas import Choice, Instance, Params, draw, settle
+from edgora.allocator.baas import Choice, Instance, Params, draw, play_slot
 from edgora.allocator.baas.instance import Batch, Stream
-from edgora.allocator.baas.learning import play, scale
+from edgora.allocator.baas.learning import play, score_scale
 from edgora.allocator.baas.policies import SOLVERS
-from edgora.allocator.baas.solvers import best_choice, bound, fill, matching, optimum, random_matching
+from edgora.allocator.baas.solvers import best_choice, matching, optimum, random_matching, reward_bound, split_power
 from edgora.wire.errors import Refused
 
 FEW = range(2000, 2008)
@@ -28,23 +28,23 @@ def test_exact_is_the_best_of_all_choices(seed: int, users: int, servers: int, p
     batch = Batch(Stream(params, np.random.default_rng(seed), 1))
     batch.step(best_choice(batch.slots))
     slots = batch.slots
-    found = settle(slots, best_choice(slots)).reward[0]
+    found = play_slot(slots, best_choice(slots)).reward[0]
     power = best_choice(slots).request
     everything = [
-        settle(slots, Choice(np.array([assign]), power)).reward[0]
+        play_slot(slots, Choice(np.array([assign]), power)).reward[0]
         for assign in itertools.product(range(-1, users), repeat=servers)
     ]
     assert found == pytest.approx(max(everything))
     assert found == pytest.approx(optimum(slots)[0])
-    assert found <= bound(slots)[0] + 1e-9
-    assert best_choice(slots).assign.tolist() == settle(slots, best_choice(slots)).assign.tolist()
+    assert found <= reward_bound(slots)[0] + 1e-9
+    assert best_choice(slots).assign.tolist() == play_slot(slots, best_choice(slots)).assign.tolist()
 
 
 @given(st.integers(0, 10_000), st.integers(1, 6))
 def test_the_split_of_hash_power_is_the_linear_programs(seed: int, servers: int) -> None:
     rng = np.random.default_rng(seed)
     value, cap, total = rng.uniform(30, 40, servers), rng.uniform(20, 100, servers), rng.uniform(20, 100) * servers
-    power = fill(value, cap, total)
+    power = split_power(value, cap, total)
     program = linprog(-value, A_ub=np.ones((1, servers)), b_ub=[total], bounds=[(20, c) for c in cap])
     assert value @ power == pytest.approx(-program.fun)
     assert power.sum() <= total + 1e-9
@@ -97,7 +97,7 @@ def test_random_matchings_are_matchings_of_full_size() -> None:
 
 def test_the_order_of_schemes_and_what_reputation_is_worth() -> None:
     params = Params()
-    measure = scale(params, FEW, 60)
+    measure = score_scale(params, FEW, 60)
     score = {
         name: measure.score(play(params, SOLVERS[name]().policy(0), FEW, 60)).mean
         for name in ("random", "greedy", "exact", "priced")
@@ -106,7 +106,7 @@ def test_the_order_of_schemes_and_what_reputation_is_worth() -> None:
     assert 0.5 < score["greedy"] < score["exact"] < score["priced"] < 1.0
     assert score["exact"] > 0.94
     genetic = play(params, SOLVERS["ga"](generations=20).policy(0), range(2000, 2002), 10)
-    assert scale(params, range(2000, 2002), 10).score(genetic).mean > 0.2
+    assert score_scale(params, range(2000, 2002), 10).score(genetic).mean > 0.2
 
 
 def test_exact_earns_the_optimum_of_every_slot() -> None:

@@ -12,7 +12,7 @@ from typer.testing import CliRunner
 from edgora.allocator.baas import draw
 from edgora.allocator.baas.policies import load_policy
 from edgora.allocator.learn import weights
-from edgora.allocator.learn.card import card_of
+from edgora.allocator.learn.card import read_card
 from edgora.allocator.registry import shipped_policies
 from edgora.cli import app
 
@@ -25,7 +25,7 @@ def edgora(*words: object) -> click.testing.Result:
 
 @pytest.mark.parametrize("name", shipped_policies())
 def test_a_shipped_policy_is_the_one_that_its_card_speaks_of(name: str) -> None:
-    card = card_of(shipped_policies()[name])  # compares the digest
+    card = read_card(shipped_policies()[name])  # compares the digest
     run = weights.read(shipped_policies()[name], "policy")[1]["run"]
     assert run == {"problem": card.problem, "algo": card.algo, "seed": card.seed, "settings": card.settings}
     own, baseline = card.results

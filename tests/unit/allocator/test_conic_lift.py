@@ -5,7 +5,7 @@ import numpy as np
 import pytest
 
 from edgora.allocator.conic.lift import Lift
-from edgora.allocator.conic.program import Program
+from edgora.allocator.conic.program import ConvexProgram
 
 
 def relaxed(n, m, kind, tight, weight, cost, room, low=0.3, high=0.9):
@@ -13,7 +13,7 @@ def relaxed(n, m, kind, tight, weight, cost, room, low=0.3, high=0.9):
     lift = Lift(n, m, low, high, kind, tight)
     goal = cp.sum(cp.multiply(weight, lift.product)) - cp.sum(cp.multiply(cost, lift.x))
     rows = [*lift.constraints, cp.sum(lift.x, axis=0) <= room]
-    solved = Program(cp.Problem(cp.Maximize(goal), rows)).solve()
+    solved = ConvexProgram(cp.Problem(cp.Maximize(goal), rows)).solve()
     return solved, lift.read(solved.values)
 
 
@@ -53,7 +53,7 @@ def test_a_true_point_is_a_point_of_the_lift():
     for kind in ("blocks", "full"):
         lift = Lift(n, m, 0.3, 0.9, kind, 2)
         rows = [*lift.constraints, lift.x == x, lift.phi == phi]
-        found = lift.read(Program(cp.Problem(cp.Minimize(0), rows)).solve().values)
+        found = lift.read(ConvexProgram(cp.Problem(cp.Minimize(0), rows)).solve().values)
         assert found.product == pytest.approx(phi[:, None] * x, abs=1e-4)
 
 

@@ -3,24 +3,24 @@ import numpy as np
 import pytest
 
 from edgora.allocator.conic import program
-from edgora.allocator.conic.program import Program, ProgramFailed, ProgramInfeasible, ProgramUnbounded
+from edgora.allocator.conic.program import ConvexProgram, ProgramFailed, ProgramInfeasible, ProgramUnbounded
 from edgora.wire.errors import EdgoraError, Refused
 
 
-def entropy() -> Program:
+def entropy() -> ConvexProgram:
     """Exponential cones, a linear row and a PSD block; two parameters; a maximum with a constant offset."""
     x = cp.Variable(3, name="x")
     s = cp.Variable((2, 2), name="s")
     c = cp.Parameter(3, name="c")
     room = cp.Parameter(name="room", nonneg=True)
     rows = [cp.sum(x) <= room, s >> 0, s[0, 1] == s[1, 0], s[0, 0] == 1, s[1, 1] == 2, s[0, 1] >= x[0]]
-    return Program(cp.Problem(cp.Maximize(c @ x + cp.sum(cp.log(x)) + 7), rows))
+    return ConvexProgram(cp.Problem(cp.Maximize(c @ x + cp.sum(cp.log(x)) + 7), rows))
 
 
-def quadratic() -> Program:
+def quadratic() -> ConvexProgram:
     x = cp.Variable(2, name="x")
     at = cp.Parameter(2, name="at")
-    return Program(cp.Problem(cp.Minimize(cp.sum_squares(x - at)), [x >= 0, cp.sum(x) == 1]))
+    return ConvexProgram(cp.Problem(cp.Minimize(cp.sum_squares(x - at)), [x >= 0, cp.sum(x) == 1]))
 
 
 @pytest.mark.parametrize("solver", ["clarabel", "scs"])
@@ -63,7 +63,7 @@ def test_what_a_solve_tells():
     assert solved.iterations > 0
     assert solved.primal_residual < 1e-6
     assert solved.dual_residual < 1e-6
-    steps = program_.steps()
+    steps = program_.trace_iterations()
     assert len(steps) == solved.iterations + 1
     assert steps[-1].primal == pytest.approx(solved.value)
     assert set(solved.record()) == {
@@ -87,12 +87,12 @@ def test_no_answer_is_a_typed_error(solver):
     low = cp.Parameter(name="low")
     high = cp.Parameter(name="high")
     slope = cp.Parameter(name="slope")
-    bounded = Program(cp.Problem(cp.Minimize(slope * x), [x >= low, x <= high]))
+    bounded = ConvexProgram(cp.Problem(cp.Minimize(slope * x), [x >= low, x <= high]))
     with pytest.raises(ProgramInfeasible) as infeasible:
         bounded.solve(solver, low=1.0, high=0.0, slope=1.0)
     assert infeasible.value.solver_status == "infeasible"
     assert infeasible.value.solver == solver
-    half = Program(cp.Problem(cp.Minimize(slope * x), [x >= low]))
+    half = ConvexProgram(cp.Problem(cp.Minimize(slope * x), [x >= low]))
     with pytest.raises(ProgramUnbounded) as unbounded:
         half.solve(solver, low=0.0, slope=-1.0)
     assert unbounded.value.solver_status == "unbounded"
@@ -123,4 +123,4 @@ def test_programs_that_would_be_compiled_each_time_are_refused():
     x = cp.Variable(2, name="x")
     p = cp.Parameter(2, name="p", nonneg=True)
     with pytest.raises(AssertionError, match="disciplined"):
-        Program(cp.Problem(cp.Minimize(cp.sum(cp.multiply(cp.square(p), cp.square(x))))))
+        ConvexProgram(cp.Problem(cp.Minimize(cp.sum(cp.multiply(cp.square(p), cp.square(x))))))

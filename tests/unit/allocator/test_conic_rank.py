@@ -7,9 +7,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from hypothesis.extra.numpy import arrays
 
-from edgora.allocator.conic.lift import Lift, Lifted
-from edgora.allocator.conic.program import Program, Solved
-from edgora.allocator.conic.rank import alternate, leading, penalty, rank_gap
+from edgora.allocator.conic.lift import Lift, LiftSolution
+from edgora.allocator.conic.program import ConvexProgram, SolveResult
+from edgora.allocator.conic.rank import alternate, leading, rank_gap, rank_penalty
 
 factors = arrays(np.float64, (3, 4, 4), elements=st.floats(-2, 2, width=32))
 
@@ -21,7 +21,7 @@ def psd(factor):
 @given(factors, factors)
 def test_the_penalty_bounds_the_gap_everywhere_and_touches_it_where_it_was_made(one, other):
     here, there = psd(one), psd(other)
-    weights = penalty(here)
+    weights = rank_penalty(here)
     assert rank_gap(here) >= -1e-9
     assert np.sum(weights * here) == pytest.approx(rank_gap(here), abs=1e-8)
     assert np.sum(weights * there) >= rank_gap(there) - 1e-8
@@ -53,7 +53,7 @@ class Crowded:
         self.weights = cp.Parameter(self.lift.matrices.shape, name="weights")
         worth = cp.sum(cp.multiply(self.k, self.lift.product)) - cp.sum(cp.multiply(self.k0, self.lift.x))
         objective = cp.Maximize(worth - cp.sum(cp.multiply(self.weights, self.lift.matrices)))
-        self.program = Program(cp.Problem(objective, [*self.lift.constraints, cp.sum(self.lift.x, axis=0) <= 3]))
+        self.program = ConvexProgram(cp.Problem(objective, [*self.lift.constraints, cp.sum(self.lift.x, axis=0) <= 3]))
 
     def __call__(self, weights):
         given_weights = np.zeros(self.lift.matrices.shape) if weights is None else weights
@@ -88,8 +88,8 @@ def scripted(gaps):
         seen.append(weights)
         gap = next(left)
         matrices = np.diag([2.0, gap])[None]
-        lifted = Lifted(np.zeros(1), np.zeros((1, 1)), np.zeros((1, 1)), matrices)
-        return Solved("clarabel", "solved", 0.0, {}, 1, 0.0, 0.0, 0.0), lifted, 1.0 - gap
+        lifted = LiftSolution(np.zeros(1), np.zeros((1, 1)), np.zeros((1, 1)), matrices)
+        return SolveResult("clarabel", "solved", 0.0, {}, 1, 0.0, 0.0, 0.0), lifted, 1.0 - gap
 
     return relax, seen
 

@@ -22,7 +22,7 @@ def weight(x, assoc):
 
 def even(x, assoc):
     n, m = x.shape
-    return np.bincount(assoc, minlength=m).max() <= rounding.crowd(n, m)
+    return np.bincount(assoc, minlength=m).max() <= rounding.users_per_server(n, m)
 
 
 @given(SHAPES)

@@ -9,10 +9,10 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 from scipy import optimize
 
-from edgora.allocator.dpe import Decision, draw, made
-from edgora.allocator.dpe.continuous import Groups, continuous, solve_groups
-from edgora.allocator.dpe.dual import Market, descend
-from edgora.allocator.dpe.pairs import FREE_B, L_CAP, Pairs, air, log_snr_at
+from edgora.allocator.dpe import Decision, draw, make_instance
+from edgora.allocator.dpe.continuous import Groups, optimise_resources, solve_groups
+from edgora.allocator.dpe.dual import LagrangianDual, minimise_dual
+from edgora.allocator.dpe.pairs import FREE_B, L_CAP, Pairs, log_snr_at, transmission_cost
 
 VARIATIONS = [
     {},
@@ -41,7 +41,7 @@ def test_every_kkt_point_is_certified_and_within_the_budgets(changes):
     instance = draw(0, {"N": 30, "M": 4, **changes})
     model = instance.model
     for assoc in associations(instance):
-        solved = continuous(model, assoc)
+        solved = optimise_resources(model, assoc)
         assert solved.residual <= 1e-8
         assert 0.0 <= solved.bound - solved.worth <= 1e-9 * solved.worth
         assert model.audit(solved.decision).feasible
@@ -52,7 +52,7 @@ def test_every_kkt_point_is_certified_and_within_the_budgets(changes):
 def best_of_two(model, assoc):
     """The optimum of a fixed association by a general solver: SLSQP over shares, powers and splits."""
     e = model.instance
-    base = model.average(assoc, e.phi_max, model.gamma0)
+    base = model.equal_shares(assoc, e.phi_max, model.gamma0)
 
     def decision(x):
         b, fs, p, gamma = x.reshape(4, e.N)
@@ -81,7 +81,7 @@ def best_of_two(model, assoc):
 def test_a_general_solver_finds_the_same_optimum(changes):
     model = draw(2, {"N": 4, "M": 2, **changes}).model
     assoc = np.array([0, 1, 0, 1])
-    assert continuous(model, assoc).worth == pytest.approx(best_of_two(model, assoc), rel=1e-6)
+    assert optimise_resources(model, assoc).worth == pytest.approx(best_of_two(model, assoc), rel=1e-6)
 
 
 @given(st.integers(0, 10_000))
@@ -91,7 +91,7 @@ def test_no_allowed_decision_of_the_association_is_better(seed):
     instance = draw(seed % 7, {"N": 8, "M": 3, "c_mixed": bool(seed % 2), "w_t": (0.1, 0.5, 0.9)[seed % 3]})
     model, e = instance.model, instance
     assoc = rng.integers(0, 3, 8)
-    solved = continuous(model, assoc)
+    solved = optimise_resources(model, assoc)
     b, fs = rng.exponential(size=8) + 1e-6, rng.exponential(size=8) + 1e-6
     crowd_b, crowd_f = np.bincount(assoc, b, 3)[assoc], np.bincount(assoc, fs, 3)[assoc]
     other = Decision(
@@ -122,7 +122,7 @@ def test_starving_users_and_odd_units_do_not_stop_newton(seed):
     def spread(low, high, shape=None):
         return 10 ** rng.uniform(low, high, shape)
 
-    instance = made(
+    instance = make_instance(
         spread(-12 - wide, -12 + wide, (N, M)),
         spread(6 - wide / 4, 7 + wide / 4, N),
         p_max=spread(-1 - wide / 4, wide / 4 - 0.5, N),
@@ -137,7 +137,7 @@ def test_starving_users_and_odd_units_do_not_stop_newton(seed):
         w_e=spread(-2, 0) * (rng.random() < 0.8),
         phi_max=rng.uniform(0.1, 1.0),
     )
-    solved = continuous(instance.model, rng.integers(0, M, N))
+    solved = optimise_resources(instance.model, rng.integers(0, M, N))
     assert instance.model.audit(solved.decision).feasible
     assert solved.bound - solved.worth <= 1e-8 * solved.worth
     assert instance.model.server_part(solved.decision) == pytest.approx(solved.worth, rel=1e-8, abs=1e-20)
@@ -146,7 +146,7 @@ def test_starving_users_and_odd_units_do_not_stop_newton(seed):
 def test_clocks_stand_at_g_star_where_the_server_has_enough():
     """F6: with 2 g* for everyone C8 is slack, its price 0, and the clock is split in halves."""
     model = draw(0, {"N": 4, "M": 2, "fs_max": 100e9}).model
-    solved = continuous(model, np.array([0, 1, 0, 1]))
+    solved = optimise_resources(model, np.array([0, 1, 0, 1]))
     assert solved.mu.tolist() == [0.0, 0.0]
     assert solved.decision.gamma == pytest.approx(0.5, abs=1e-12)
     assert solved.decision.fs == pytest.approx(2 * model.g_star[[0, 1, 0, 1]], rel=1e-12)
@@ -156,7 +156,7 @@ def test_clocks_stand_at_g_star_where_the_server_has_enough():
 @pytest.mark.parametrize("seed", range(4))
 def test_the_split_of_a_scarce_clock_lies_between_a_half_and_gamma0(seed):
     model = draw(seed, {"N": 20, "M": 2}).model
-    gamma = continuous(model, model.gucaa()).decision.gamma
+    gamma = optimise_resources(model, model.gucaa()).decision.gamma
     assert (gamma < 0.5).all()
     assert (gamma > model.gamma0[0]).all()
     assert model.gamma0[0] == pytest.approx(0.381092, abs=1e-6)
@@ -166,13 +166,13 @@ def test_prices_are_what_a_little_more_of_a_resource_is_worth():
     plain = {"N": 12, "M": 3, "B": 2e6, "fs_max": 5e9}
     model = draw(1, plain).model
     assoc = model.gucaa()
-    solved = continuous(model, assoc)
+    solved = optimise_resources(model, assoc)
     for name, price in (("B", solved.lam), ("fs_max", solved.mu)):
         step = 1e-4 * plain[name]
-        up = continuous(draw(1, {**plain, name: plain[name] + step, "block_bits": 64e6}).model, assoc)
+        up = optimise_resources(draw(1, {**plain, name: plain[name] + step, "block_bits": 64e6}).model, assoc)
         chain = draw(1, {**plain, name: plain[name] + step})
-        same = made(chain.gain, chain.d, **{**fields(model.instance), name: plain[name] + step})
-        assert continuous(same.model, assoc).worth - solved.worth == pytest.approx(step * price.sum(), rel=1e-3)
+        same = make_instance(chain.gain, chain.d, **{**fields(model.instance), name: plain[name] + step})
+        assert optimise_resources(same.model, assoc).worth - solved.worth == pytest.approx(step * price.sum(), rel=1e-3)
         assert up.worth > solved.worth
 
 
@@ -190,7 +190,7 @@ def test_the_air_curve_is_the_least_cost_over_the_power(changes):
     for share in (1e-4, 0.1, 0.5, 1.0):
         b = np.tile(instance.B * share, 6)
         log_snr = log_snr_at(b, pairs.rows)
-        curve = air(log_snr, pairs.rows, slice(None))
+        curve = transmission_cost(log_snr, pairs.rows, slice(None))
         np.testing.assert_allclose(curve.b, b, rtol=1e-9)
         capped += int((log_snr <= pairs.rows[L_CAP]).sum())
         for column in range(12):
@@ -203,7 +203,9 @@ def test_the_air_curve_is_the_least_cost_over_the_power(changes):
                 cost, bounds=(1e-9, instance.p_max[n]), method="bounded", options={"xatol": 1e-12}
             )
             assert curve.cost[column] == pytest.approx(min(least.fun, cost(instance.p_max[n])), rel=1e-8)
-        up, down = (air(log_snr_at(b * math.exp(h), pairs.rows), pairs.rows, slice(None)) for h in (1e-5, -1e-5))
+        up, down = (
+            transmission_cost(log_snr_at(b * math.exp(h), pairs.rows), pairs.rows, slice(None)) for h in (1e-5, -1e-5)
+        )
         np.testing.assert_allclose(-(up.cost - down.cost) / 2e-5, curve.slope, rtol=1e-6)
         np.testing.assert_allclose(-(up.slope - down.slope) / 2e-5, curve.bend, rtol=1e-5)
     assert capped if changes != {"w_e": 5.0, "p_max": 2.0} else capped < 48
@@ -228,15 +230,15 @@ def test_many_groups_at_once_are_what_each_is_alone():
 def test_the_bound_of_prices_holds_for_every_association(seed):
     """F7 and F9: D, and D less an association's loss, at good prices and at bad ones."""
     instance = draw(seed, {"N": 7, "M": 3, "c_mixed": seed > 2})
-    market = Market(Pairs.of(instance.model))
+    market = LagrangianDual(Pairs.of(instance.model))
     rng = np.random.default_rng(seed)
     for prices in ("first", "least", "bad"):
         if prices == "least":
-            descend(market)
+            minimise_dual(market)
         elif prices == "bad":
             market.prices = market.prices * rng.uniform(0.2, 3, (2, 3))
         upper, total = market.certify(np.inf)
         for _ in range(30):
             assoc = rng.integers(0, 3, 7)
             lost = (upper.max(axis=1) - upper[np.arange(7), assoc]).sum()
-            assert continuous(instance.model, assoc).worth <= (total - lost) * (1 + 1e-12)
+            assert optimise_resources(instance.model, assoc).worth <= (total - lost) * (1 + 1e-12)

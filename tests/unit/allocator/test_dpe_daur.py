@@ -8,10 +8,10 @@ import pytest
 
 from edgora.allocator import solve
 from edgora.allocator.conic.lift import Lift
-from edgora.allocator.conic.program import Program, ProgramFailed
-from edgora.allocator.dpe import association, draw, fractional, made
-from edgora.allocator.dpe.association import gains, nominal, share_range
-from edgora.allocator.dpe.daur import Aauco, Daur, split
+from edgora.allocator.conic.program import ConvexProgram, ProgramFailed
+from edgora.allocator.dpe import association, draw, fractional, make_instance
+from edgora.allocator.dpe.association import clip_shares, gains, nominal_shares
+from edgora.allocator.dpe.daur import Aauco, Daur, cpu_split
 from edgora.allocator.dpe.model import Decision
 from edgora.allocator.dpe.solvers import Gucaa
 from edgora.allocator.solvers import Search
@@ -70,7 +70,7 @@ def test_both_lifts_are_the_same_relaxation():
 def test_the_relaxation_bounds_every_association_and_share():
     model = draw(5, {"N": 4}).model
     e, start = model.instance, Daur().start(model)
-    shares = nominal(model, start.p, split(model, "gamma0"))
+    shares = nominal_shares(model, start.p, cpu_split(model, "gamma0"))
     value = gains(model, start.assoc, start.phi, shares, "user")
     corners = np.array(list(itertools.product((0.0, 1.0), repeat=e.N)))
     reached = []
@@ -89,7 +89,7 @@ def test_alpha_and_beta_by_user_by_pair_and_as_printed():
     """A7: `user` takes the present pair's multipliers; `whatif` makes the present share worth nothing on every pair."""
     model = draw(1, {"N": 5, "M": 3}).model
     e, start = model.instance, Daur().start(model)
-    shares = nominal(model, start.p, split(model, "gamma0"))
+    shares = nominal_shares(model, start.p, cpu_split(model, "gamma0"))
     by = {how: gains(model, start.assoc, start.phi, shares, how) for how in ("user", "whatif", "literal")}
     here = np.arange(e.N), start.assoc
     for value in by.values():
@@ -100,7 +100,7 @@ def test_alpha_and_beta_by_user_by_pair_and_as_printed():
     assert (by["literal"].k0[others] == 0.0).all()
     assert (by["literal"].k[others] > by["whatif"].k[others]).all()
     for n, m in zip(*np.nonzero(others), strict=True):
-        at = model.average(np.where(np.arange(e.N) == n, m, start.assoc), 0.5, model.gamma0)
+        at = model.equal_shares(np.where(np.arange(e.N) == n, m, start.assoc), 0.5, model.gamma0)
         moved = Decision(at.assoc, at.phi, at.gamma, shares.b[0, at.assoc], at.p, at.fu, shares.fs[0, at.assoc])
         stayed = Decision(
             start.assoc, start.phi, start.gamma, shares.b[0, start.assoc], start.p, start.fu, shares.fs[0, start.assoc]
@@ -169,7 +169,7 @@ def test_after_the_penalty_the_rounding_does_not_matter_without_it_rank1_is_wors
             )
             for how in ROUNDINGS:
                 assoc = association.rounded(step.lifted, how, np.random.default_rng(seed))
-                worth[rank, how] += model.server_part(model.average(assoc, 1.0, 0.5)) / 10
+                worth[rank, how] += model.server_part(model.equal_shares(assoc, 1.0, 0.5)) / 10
     for how in ("hungarian", "secondary", "greedy"):
         assert worth["drop", how] == pytest.approx(16.017, abs=6e-4)
     assert worth["drop", "rank1"] == pytest.approx(15.748, abs=6e-4)
@@ -200,7 +200,7 @@ def test_the_record_of_every_solve_is_in_the_solution():
 def test_the_order_of_servers_permutes_the_answer():
     e = draw(6, {"N": 8, "M": 3})
     order = np.array([2, 0, 1])
-    other = made(e.gain[:, order], e.d, B=e.B[order], fs_max=e.fs_max[order], t_chain=e.t_chain[order])
+    other = make_instance(e.gain[:, order], e.d, B=e.B[order], fs_max=e.fs_max[order], t_chain=e.t_chain[order])
     found, permuted = Daur().solve(e.model, Search()).plan, Daur().solve(other.model, Search()).plan
     assert order[permuted.assoc].tolist() == found.assoc.tolist()
     assert other.model.dpe(permuted) == pytest.approx(e.model.dpe(found), rel=1e-5)
@@ -208,7 +208,7 @@ def test_the_order_of_servers_permutes_the_answer():
 
 def test_units_of_data_and_frequency_scale_out():
     e = draw(6, {"N": 8, "M": 3})
-    kilo = made(
+    kilo = make_instance(
         e.gain,
         e.d / 1e3,
         N0=e.N0 * 1e3,
@@ -233,9 +233,11 @@ def test_without_the_row_on_the_squares_of_phi_the_relaxation_is_unbounded():
     lift = Lift(3, 2, 0.0, 1.0)
     constraints = [row for i, row in enumerate(lift.constraints) if i != 4]
     worth = cp.sum(cp.multiply(np.array([[1.0, 2.0]] * 3), lift.product))
-    runaway = Program(cp.Problem(cp.Maximize(worth), constraints)).solve()  # it ends where 1e-8 of the value is enough
+    runaway = ConvexProgram(
+        cp.Problem(cp.Maximize(worth), constraints)
+    ).solve()  # it ends where 1e-8 of the value is enough
     assert runaway.value > 1e6
-    bounded = Program(cp.Problem(cp.Maximize(worth), lift.constraints)).solve()
+    bounded = ConvexProgram(cp.Problem(cp.Maximize(worth), lift.constraints)).solve()
     assert 6.0 - 1e-6 <= bounded.value <= 6.1
 
 
@@ -257,7 +259,7 @@ def test_the_penalty_stops_at_a_critical_point_of_higher_rank_in_the_full_lift()
 
 
 def test_shares_keep_away_from_zero_and_reach_their_maximum():
-    assert share_range(np.array([-1e-9, 5e-4, 0.3, 0.9989, 0.9991, 1.0]), 0.0, 1.0).tolist() == [
+    assert clip_shares(np.array([-1e-9, 5e-4, 0.3, 0.9989, 0.9991, 1.0]), 0.0, 1.0).tolist() == [
         1e-3,
         1e-3,
         0.3,
@@ -265,14 +267,14 @@ def test_shares_keep_away_from_zero_and_reach_their_maximum():
         1.0,
         1.0,
     ]
-    assert share_range(np.array([0.1, 0.7999]), 0.2, 0.8).tolist() == [0.2, 0.8]
-    assert share_range(np.array([0.0]), 0.0, 1e-4).tolist() == [1e-4]
+    assert clip_shares(np.array([0.1, 0.7999]), 0.2, 0.8).tolist() == [0.2, 0.8]
+    assert clip_shares(np.array([0.0]), 0.0, 1e-4).tolist() == [1e-4]
 
 
 def test_a_point_beyond_the_budgets_is_scaled_into_them():
     model = draw(0, {"N": 4}).model
     e = model.instance
-    at = model.average(np.array([0, 0, 0, 1]), 1.0, 0.5)
+    at = model.equal_shares(np.array([0, 0, 0, 1]), 1.0, 0.5)
     beyond = Decision(at.assoc, at.phi, at.gamma, at.b * 1.5, at.p * 1.1, at.fu, at.fs * [2, 1, 1, 0])
     assert not model.audit(beyond).feasible
     inside = fractional.fit_budgets(model, beyond)
@@ -304,7 +306,7 @@ def test_instances_at_the_edge(settings):
 
 def test_users_that_are_worth_nothing_still_get_an_allowed_share():
     c_s = np.array([[0.0, 0.0], [1e-6, 0.0], [1e-6, 1e-6], [0.0, 1e-6]])
-    e = made(np.full((4, 2), 1e-12), np.full(4, 8e6), c_s=c_s)
+    e = make_instance(np.full((4, 2), 1e-12), np.full(4, 8e6), c_s=c_s)
     value, _ = run(Daur(), e.model)
     assert value > e.model.user_part
 

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from edgora.allocator import registry
-from edgora.allocator.dpe import draw, made
+from edgora.allocator.dpe import draw, make_instance
 from edgora.allocator.dpe.instance import dump, load
 from edgora.wire.errors import Refused
 
@@ -72,12 +72,12 @@ def test_files_give_back_the_same_doubles(settings):
 
 def test_params_hold_what_differs_from_the_defaults():
     assert json.loads(dump(draw(1, {"M": 3, "N": 10, "w_t": 0.25})))["params"] == {"M": 3, "w_t": 0.25}
-    assert json.loads(dump(made([[1e-12]], 1e6)))["params"] == {}
+    assert json.loads(dump(make_instance([[1e-12]], 1e6)))["params"] == {}
 
 
 def test_arrays_are_private_and_read_only():
     gain = np.full((2, 2), 1e-12)
-    instance = made(gain, [1e6, 2e6])
+    instance = make_instance(gain, [1e6, 2e6])
     gain[0, 0] = 5.0
     assert instance.gain[0, 0] == 1e-12
     with pytest.raises(ValueError, match="read-only"):
@@ -130,5 +130,5 @@ def test_settings_are_refused_by_name(settings, field):
 )
 def test_hand_made_instances_are_checked(arguments, field):
     with pytest.raises(Refused) as refused:
-        made(**arguments)
+        make_instance(**arguments)
     assert refused.value.field == field

@@ -8,14 +8,14 @@ import numpy as np
 import pytest
 
 from edgora.allocator import registry, solve
-from edgora.allocator.dpe import Decision, draw, made
+from edgora.allocator.dpe import Decision, draw, make_instance
 from edgora.allocator.dpe.solution import Solution
 from edgora.allocator.solvers import Found
 from edgora.wire.errors import Refused
 
 ROOM = registry.problem("dpe")
 
-HAND = made(
+HAND = make_instance(
     [[1.5e-12, 1e-13], [3.1e-12, 2e-13], [1e-13, 1.4e-12]],
     [4e6, 8e6, 12e6],
     N0=4e-21,
@@ -127,7 +127,7 @@ def test_slacks_say_how_far_each_limit_is():
 
 
 def found(instance, bound=None):
-    return Found(instance.model.average(np.zeros(instance.N, dtype=np.int64), 0.5, 0.5), bound)
+    return Found(instance.model.equal_shares(np.zeros(instance.N, dtype=np.int64), 0.5, 0.5), bound)
 
 
 def test_scores_recompute_everything():

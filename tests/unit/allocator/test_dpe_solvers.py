@@ -10,9 +10,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from edgora.allocator import registry, solve
-from edgora.allocator.dpe import draw, made
-from edgora.allocator.dpe.continuous import continuous
-from edgora.allocator.dpe.priced import Listing
+from edgora.allocator.dpe import draw, make_instance
+from edgora.allocator.dpe.continuous import optimise_resources
+from edgora.allocator.dpe.priced import AssociationEnumerator
 from edgora.wire.errors import NotFound, Refused
 
 ROOM = registry.problem("dpe")
@@ -78,7 +78,7 @@ def test_both_equal_an_exhaustive_search(changes):
     instance = draw(1, {"N": 4, "M": 3, **changes})
     model = instance.model
     every = itertools.product(range(instance.M), repeat=instance.N)
-    best = max(continuous(model, np.array(assoc)).worth for assoc in every)
+    best = max(optimise_resources(model, np.array(assoc)).worth for assoc in every)
     for solver in ("exact", "priced"):
         solution = solve("dpe", solver, instance)
         assert solution.objective == pytest.approx(model.user_part + best, rel=1e-10)
@@ -100,7 +100,7 @@ def test_other_settings_are_proven_too(changes):
 def test_any_instance_has_an_answer_that_holds(seed):
     rng = np.random.default_rng(seed)
     N, M = int(rng.integers(1, 8)), int(rng.integers(1, 5))
-    instance = made(
+    instance = make_instance(
         10 ** rng.uniform(-22, -6, (N, M)),
         10 ** rng.uniform(3, 8, N),
         c_s=10 ** rng.uniform(-9, -5, (N, M)) * rng.integers(0, 2, (N, M)),
@@ -115,22 +115,25 @@ def test_any_instance_has_an_answer_that_holds(seed):
     assert solution.objective is not None
     assert solution.bound >= solution.objective
     assert ROOM.score(instance, solution).holds
-    assert solution.objective >= instance.model.dpe(continuous(instance.model, instance.model.gucaa()).decision) - 1e-12
+    assert (
+        solution.objective
+        >= instance.model.dpe(optimise_resources(instance.model, instance.model.gucaa()).decision) - 1e-12
+    )
 
 
 @pytest.mark.parametrize(
     "instance",
     [
-        made([[1e-12]], 1e6),
-        made([[1e-40]], 1e6),
-        made([[1e-40, 1e-40]], 1e6, B=[1.0, 1e15]),
-        made([[1e-12, 1e-12]] * 3, 1e6, t_chain=4.0),  # users and servers alike
-        made([[1e-12] * 4] * 8, 1e7, t_chain=4.0),
-        made([[1e-12] * 3] * 14, 1e7, t_chain=4.0),  # too many for a subset table
-        made([[1e-12, 1e-20]] * 5, 1e6, c_s=0.0),
-        made([[1.0, 1e-30], [1e-30, 1.0]], [1e-3, 1e18]),
-        made([[1e15, 1e-40]] * 2, 1e6, w_e=0.0, kappa_s=0.0, kappa_u=0.0),
-        made([[1e-12] * 40], 1e7, t_chain=4.3),
+        make_instance([[1e-12]], 1e6),
+        make_instance([[1e-40]], 1e6),
+        make_instance([[1e-40, 1e-40]], 1e6, B=[1.0, 1e15]),
+        make_instance([[1e-12, 1e-12]] * 3, 1e6, t_chain=4.0),  # users and servers alike
+        make_instance([[1e-12] * 4] * 8, 1e7, t_chain=4.0),
+        make_instance([[1e-12] * 3] * 14, 1e7, t_chain=4.0),  # too many for a subset table
+        make_instance([[1e-12, 1e-20]] * 5, 1e6, c_s=0.0),
+        make_instance([[1.0, 1e-30], [1e-30, 1.0]], [1e-3, 1e18]),
+        make_instance([[1e15, 1e-40]] * 2, 1e6, w_e=0.0, kappa_s=0.0, kappa_u=0.0),
+        make_instance([[1e-12] * 40], 1e7, t_chain=4.3),
     ],
     ids=range(10),
 )
@@ -151,7 +154,7 @@ def test_the_corners_of_what_a_file_may_hold(seed):
     def spread(low, high, shape=None):
         return 10 ** (rng.uniform(low, high, shape) * w)
 
-    instance = made(
+    instance = make_instance(
         spread(-39, 14, (users, servers)),
         spread(-2, 17, users),
         p_max=spread(-14, 8, users),
@@ -187,7 +190,7 @@ def permuted(instance, users, servers):
         changed[name] = getattr(instance, name)[servers]
     for name in ("N0", "omega_b", "w_t", "w_e", "phi_min", "phi_max"):
         changed[name] = getattr(instance, name)
-    return made(changed.pop("gain"), changed.pop("d"), **changed)
+    return make_instance(changed.pop("gain"), changed.pop("d"), **changed)
 
 
 @pytest.mark.parametrize("seed", range(2))
@@ -206,7 +209,7 @@ def test_units_scale_out():
     """Hertz to megahertz, cycles to megacycles, bits to megabits: shares, associations and DPE stay, as c is per bit."""
     e = draw(0, {"N": 12, "M": 3})
     k = 1e-6
-    scaled = made(
+    scaled = make_instance(
         e.gain,
         e.d * k,
         B=e.B * k,
@@ -339,7 +342,7 @@ def test_options_are_strict(settings, field):
 def test_a_listing_holds_every_association_once_by_rising_loss():
     rng = np.random.default_rng(3)
     upper = rng.uniform(0, 1, (5, 3))
-    listing = Listing(upper)
+    listing = AssociationEnumerator(upper)
     listed = []
     while batch := listing.next(7, np.inf):
         listed += batch
@@ -353,6 +356,6 @@ def test_a_listing_holds_every_association_once_by_rising_loss():
 
 def test_a_listing_ends_below_the_threshold():
     upper = np.random.default_rng(4).uniform(0, 1, (7, 4))
-    everything, some = Listing(upper), Listing(upper)
+    everything, some = AssociationEnumerator(upper), AssociationEnumerator(upper)
     expected = [loss for loss, _ in everything.next(4**7, np.inf) if loss < 0.7]
     assert [loss for loss, _ in some.next(4**7, 0.7)] == expected

@@ -11,8 +11,8 @@ import pytest
 from gymnasium.utils.env_checker import check_env
 
 from edgora.allocator import registry
-from edgora.allocator.allocd.engine import WARM_UP
-from edgora.allocator.envs import IDS
+from edgora.allocator.allocd.engine import WARM_UP_ROUND
+from edgora.allocator.envs import ENV_CLASSES
 from edgora.allocator.live import propose
 from edgora.allocator.policies import live_policy
 from edgora.wire.errors import Refused
@@ -28,9 +28,7 @@ flat = pytest.mark.parametrize(("name", "problem", "settings"), FLAT, ids=[probl
 
 
 def test_a_fresh_process_needs_no_import_but_the_names() -> None:
-    program = (
-        f"import gymnasium\nfor name in {list(IDS)}: gymnasium.make('edgora.allocator.envs:' + name).reset(seed=1)"
-    )
+    program = f"import gymnasium\nfor name in {list(ENV_CLASSES)}: gymnasium.make('edgora.allocator.envs:' + name).reset(seed=1)"
     done = subprocess.run([sys.executable, "-W", "error", "-c", program], check=False, capture_output=True, text=True)
     assert (done.returncode, done.stderr) == (0, "")
 
@@ -106,7 +104,7 @@ def test_an_agent_plays_live_rounds(tmp_path: Path, monkeypatch: pytest.MonkeyPa
         "        return env.plan(instance, lambda seen, mask: mask.argmax())\n"
     )
     monkeypatch.syspath_prepend(tmp_path)
-    proposal = propose(WARM_UP, live_policy("first_allowed:Agent"), 30.0, floor_bps=0)
+    proposal = propose(WARM_UP_ROUND, live_policy("first_allowed:Agent"), 30.0, floor_bps=0)
     assert isinstance(proposal, Allocation)
     assert sorted(server for _, server in proposal.pairs) == [0, 1]
 

@@ -12,8 +12,8 @@ import pytest
 from pyarrow import parquet
 from typer.testing import CliRunner
 
-from edgora.adapters.workers import workers
-from edgora.allocator.experiment import Piece, Plan, ProblemWork, Results, SweepProgress, run
+from edgora.adapters.workers import open_workers
+from edgora.allocator.experiment import Piece, ProblemWork, Results, SweepGrid, SweepProgress, run_pieces
 from edgora.cli import app
 from edgora.wire.errors import Unavailable
 
@@ -27,13 +27,13 @@ def edgora(*arguments: object) -> click.testing.Result:
 class Sums:
     """Work whose figure is known, and that can be cut off."""
 
-    name, shown = "sums", ("sum",)
+    name, default_figures = "sums", ("sum",)
 
     def __init__(self, *, cut_at: int = 10**9) -> None:
         self.ran: list[tuple[object, int]] = []
         self._cut_at = cut_at
 
-    def given(self, settings: Mapping[str, object]) -> object:
+    def checked_inputs(self, settings: Mapping[str, object]) -> object:
         return dict(settings)
 
     def run(self, settings: Mapping[str, Any], seed: int) -> dict[str, Any]:
@@ -45,7 +45,7 @@ class Sums:
         return {"sum": settings["x"] + seed, "none": None}
 
 
-PLAN = Plan({"y": 1}, {"x": [10, 20]}, range(3))
+PLAN = SweepGrid({"y": 1}, {"x": [10, 20]}, range(3))
 
 
 def test_the_time_left_is_that_of_as_many_mean_pieces(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -59,58 +59,60 @@ def test_the_time_left_is_that_of_as_many_mean_pieces(tmp_path: Path, monkeypatc
 
     monkeypatch.setattr(time, "perf_counter", lambda: clock)
     moments: list[SweepProgress] = []
-    run(Slow(), PLAN, tmp_path, moments.append)
+    run_pieces(Slow(), PLAN, tmp_path, moments.append)
     assert [moment.left_s for moment in moments] == [50, 60, 40, 30, 14, 0]
 
 
 def test_a_run_that_was_cut_off_goes_on_and_ends_as_if_it_had_not_been(tmp_path: Path) -> None:
     moments: list[SweepProgress] = []
     first, second, whole = Sums(cut_at=3), Sums(), Sums()
-    begun = run(first, PLAN, tmp_path / "a", moments.append)
-    assert (begun.finished, begun.new) == (False, 3)
+    begun = run_pieces(first, PLAN, tmp_path / "a", moments.append)
+    assert (begun.finished, begun.added_count) == (False, 3)
     assert first.ran == [(10, 0), (20, 0), (10, 1)], "something of every setting comes first"
     assert [(moment.done, moment.total) for moment in moments] == [(1, 6), (2, 6), (3, 6)]
-    ended = run(second, PLAN, tmp_path / "a", moments.append)
-    assert (ended.finished, ended.new, len(ended.pieces)) == (True, 3, 6)
+    ended = run_pieces(second, PLAN, tmp_path / "a", moments.append)
+    assert (ended.finished, ended.added_count, len(ended.pieces)) == (True, 3, 6)
     assert not set(first.ran) & set(second.ran)
     told = [(piece.settings, piece.seed, piece.figures) for piece in ended.pieces]
-    assert told == [(p.settings, p.seed, p.figures) for p in run(whole, PLAN, tmp_path / "b", moments.append).pieces]
+    assert told == [
+        (p.settings, p.seed, p.figures) for p in run_pieces(whole, PLAN, tmp_path / "b", moments.append).pieces
+    ]
     more = Sums()
-    run(more, Plan({"y": 1}, {"x": [20, 30]}, range(3)), tmp_path / "a", moments.append)
+    run_pieces(more, SweepGrid({"y": 1}, {"x": [20, 30]}, range(3)), tmp_path / "a", moments.append)
     assert {x for x, _ in more.ran} == {30}, "another plan uses what is there"
 
 
 def test_pieces_of_an_earlier_sweep_count_in_another_order_of_settings(tmp_path: Path) -> None:
-    run(Sums(), Plan({}, {"x": [10, 20], "y": [1, 2]}, range(2)), tmp_path)
-    again, plan = Sums(), Plan({"y": 1}, {"x": [10, 20]}, range(3))
-    results = Results(plan, run(again, plan, tmp_path).pieces)
+    run_pieces(Sums(), SweepGrid({}, {"x": [10, 20], "y": [1, 2]}, range(2)), tmp_path)
+    again, plan = Sums(), SweepGrid({"y": 1}, {"x": [10, 20]}, range(3))
+    results = Results(plan, run_pieces(again, plan, tmp_path).pieces)
     assert again.ran == [(10, 2), (20, 2)]
     assert [(line.settings, line.value.mean, line.seeds) for line in results.lines(["sum"])] == [
         ({"x": 10}, 11, 3),
         ({"x": 20}, 21, 3),
     ]
-    turned = Plan({}, {"y": [1], "x": [10]}, range(4))
-    [line] = Results(turned, run(Sums(), turned, tmp_path).pieces).lines(["sum"])
+    turned = SweepGrid({}, {"y": [1], "x": [10]}, range(4))
+    [line] = Results(turned, run_pieces(Sums(), turned, tmp_path).pieces).lines(["sum"])
     assert (line.value.mean, line.seeds) == (11.5, 4)
 
 
 def test_a_piece_that_was_cut_off_while_it_was_written_is_run_again(tmp_path: Path) -> None:
-    run(Sums(), PLAN, tmp_path, lambda _: None)
+    run_pieces(Sums(), PLAN, tmp_path, lambda _: None)
     kept = tmp_path / "pieces.jsonl"
     kept.write_bytes(kept.read_bytes()[:-20])
     again = Sums()
-    assert len(run(again, PLAN, tmp_path, lambda _: None).pieces) == 6
+    assert len(run_pieces(again, PLAN, tmp_path, lambda _: None).pieces) == 6
     assert len(again.ran) == 1
-    assert run(Sums(cut_at=0), PLAN, tmp_path, lambda _: None).finished, "now all are whole"
+    assert run_pieces(Sums(cut_at=0), PLAN, tmp_path, lambda _: None).finished, "now all are whole"
 
 
 def test_a_piece_that_fails_costs_itself_alone_and_is_tried_again(tmp_path: Path) -> None:
-    plan = Plan({}, {"x": [13, 14]}, range(2))
-    outcome = run(Sums(), plan, tmp_path, lambda _: None)
+    plan = SweepGrid({}, {"x": [13, 14]}, range(2))
+    outcome = run_pieces(Sums(), plan, tmp_path, lambda _: None)
     assert outcome.failed == [({"x": 13}, 0, "no luck today"), ({"x": 13}, 1, "no luck today")]
     assert [piece.settings["x"] for piece in outcome.pieces] == [14, 14]
     again = Sums()
-    run(again, plan, tmp_path, lambda _: None)
+    run_pieces(again, plan, tmp_path, lambda _: None)
     assert again.ran == [(13, 0), (13, 1)]
 
 
@@ -122,9 +124,9 @@ def test_text_of_users_stays_text_in_a_drawing(tmp_path: Path) -> None:
         def run(self, settings: Mapping[str, Any], seed: int) -> dict[str, Any]:
             return {"$s^2$": seed + len(str(settings["_$n$"]))}
 
-    plan = Plan({}, {"_$n$": texts, "x": [1, 2]}, range(2))
-    results = Results(plan, run(Named(), plan, tmp_path, lambda _: None).pieces)
-    results.draw(tmp_path, "$n", results.lines(["$s^2$"]))
+    plan = SweepGrid({}, {"_$n$": texts, "x": [1, 2]}, range(2))
+    results = Results(plan, run_pieces(Named(), plan, tmp_path, lambda _: None).pieces)
+    results.save_plot(tmp_path, "$n", results.lines(["$s^2$"]))
     drawn = (tmp_path / "results.svg").read_text()
     for text in (r"$\frac$", "_hidden", "a\ufffd[2Jb", "$x^2$", "$s^2$"):
         assert f"<!-- {text} -->" in drawn or f"<!--  {text} -->" in drawn, text
@@ -149,7 +151,7 @@ def told(pieces: Sequence[Piece]) -> list[object]:
 def test_other_processes_find_the_same_also_after_they_were_cut_off(on: str, tmp_path: Path) -> None:
     if on == "ray" and find_spec("ray") is None:
         pytest.skip("make test-ray installs Ray")
-    plan = Plan({"n": 4}, {"m": [5, 9], "solver": ["greedy", "qlearning"]}, range(4))
+    plan = SweepGrid({"n": 4}, {"m": [5, 9], "solver": ["greedy", "qlearning"]}, range(4))
     work, moments = ProblemWork("mta"), []
 
     def note(moment: SweepProgress) -> None:
@@ -157,12 +159,12 @@ def test_other_processes_find_the_same_also_after_they_were_cut_off(on: str, tmp
         if len(moments) == 3:
             raise KeyboardInterrupt
 
-    with workers(on) as others:
-        begun = run(work, plan, tmp_path / "a", note, others)
-        ended = run(work, plan, tmp_path / "a", note, others)
-    assert (begun.finished, begun.new, ended.finished, ended.new) == (False, 3, True, 13)
+    with open_workers(on) as others:
+        begun = run_pieces(work, plan, tmp_path / "a", note, others)
+        ended = run_pieces(work, plan, tmp_path / "a", note, others)
+    assert (begun.finished, begun.added_count, ended.finished, ended.added_count) == (False, 3, True, 13)
     assert moments == [(done, 16) for done in range(1, 17)]
-    assert told(ended.pieces) == told(run(work, plan, tmp_path / "b").pieces)
+    assert told(ended.pieces) == told(run_pieces(work, plan, tmp_path / "b").pieces)
 
 
 SWEEP = ("mta", "--set", "n=3", "--sweep", "m=4,6", "--sweep", "solver=greedy,greedy-global", "--seeds", "3..5")

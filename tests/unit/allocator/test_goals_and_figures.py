@@ -15,8 +15,8 @@ from typer.testing import CliRunner
 from edgora.allocator import growth, papers
 from edgora.allocator.goals import Measured, run_goals
 from edgora.allocator.growth import Point, _exponent, measure_growth
-from edgora.allocator.papers import Growth
-from edgora.allocator.reproduce import Printed, Reproduction, Setting, items, reproduce
+from edgora.allocator.papers import GrowthBenchmark
+from edgora.allocator.reproduce import Comparison, Reproduction, Setting, items, reproduce
 from edgora.allocator.reproduce.item import Document
 from edgora.allocator.reproduce.page import page
 from edgora.cli import app
@@ -69,7 +69,7 @@ def made(setting: Setting, note) -> Reproduction:
         rows=[(1, "a,b", 0.1), (2, "c", None)],
         paragraph="It holds.",
         figure=drawn,
-        printed=[Printed("at x = 1", "0.1", "0.1")],
+        printed=[Comparison("at x = 1", "0.1", "0.1")],
     )
 
 
@@ -116,7 +116,7 @@ def test_a_growth_exponent_is_the_slope_of_the_logarithms() -> None:
 
 
 def test_growth_times_every_solver_and_says_why_a_curve_ends(monkeypatch: pytest.MonkeyPatch) -> None:
-    small = Growth("m", "n", ((5, 2), (8, 3)), {"priced": 0.05, "exact": 1.0})
+    small = GrowthBenchmark("m", "n", ((5, 2), (8, 3)), {"priced": 0.05, "exact": 1.0})
     mta = dataclasses.replace(papers.paper("mta"), growth=small)
     monkeypatch.setattr(papers, "paper", lambda name, field="": mta)
     curves = {curve.solver: curve for curve in measure_growth(["mta"], lambda _: None)}

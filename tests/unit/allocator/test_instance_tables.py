@@ -9,7 +9,7 @@ from pyarrow import csv, parquet
 from typer.testing import CliRunner
 
 from edgora.allocator import papers, registry
-from edgora.allocator.spreadsheets import read_table, write_table
+from edgora.allocator.spreadsheets import read_csv, to_csv
 from edgora.cli import app
 from edgora.wire.errors import Refused
 
@@ -25,7 +25,7 @@ def excel(table: str) -> str:
 def test_a_table_is_the_same_instance(problem: str) -> None:
     room = registry.problem(problem)
     stored = room.dump_instance(room.draw(2**62 + 1, {}))  # a seed with more digits than a float has
-    table = write_table(msgspec.json.decode(stored))
+    table = to_csv(msgspec.json.decode(stored))
     for data in (
         stored.decode().encode("utf-16"),
         table.encode(),
@@ -41,7 +41,7 @@ def test_a_table_is_the_same_instance(problem: str) -> None:
 def test_a_table_as_excel_saves_it() -> None:
     room = registry.problem("mta")
     stored = room.dump_instance(room.draw(3, {"draw": "real"}))
-    table = write_table(msgspec.json.decode(stored))
+    table = to_csv(msgspec.json.decode(stored))
     assert room.dump_instance(room.load_instance(excel(table).encode("cp1252"))) == stored
 
 
@@ -87,7 +87,7 @@ def test_a_longer_column_of_a_matrix_is_not_cut_off() -> None:
         gain: list[list[int]]
 
     with pytest.raises(Refused, match=r"line 1: gain\[1\] has 2 values"):
-        read_table("gain[0],gain[1]\n1,2\n,3\n", Grid, "grid")
+        read_csv("gain[0],gain[1]\n1,2\n,3\n", Grid, "grid")
 
 
 def test_the_command_line_draws_and_solves_tables(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -24,7 +24,7 @@ from edgora.allocator import registry
 from edgora.allocator.allocd.__main__ import main as service_main
 from edgora.allocator.allocd.jobs import Jobs, Limits
 from edgora.allocator.allocd.jobs.folder import Folder
-from edgora.allocator.allocd.jobs.process import verify
+from edgora.allocator.allocd.jobs.process import validate_request
 from edgora.allocator.allocd.jobs.requests import MAX_REQUEST_OCTETS, Job, JobEvent, read_job
 from edgora.allocator.allocd.jobs.routes import create_jobs_app
 from edgora.deploy.scenario import Scenario
@@ -258,7 +258,7 @@ def test_a_request_of_the_wrong_form_names_its_field(change: dict[str, Any], fie
 )
 def test_what_a_run_would_refuse_is_refused_before(tmp_path: Path, request_: dict[str, Any], field: str) -> None:
     with pytest.raises(Refused) as refused:
-        verify(asked(request_), tmp_path)
+        validate_request(asked(request_), tmp_path)
     assert refused.value.field == field
     assert list(tmp_path.iterdir()) == []
 

@@ -8,9 +8,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edgora.allocator.learn import intervals, weights
-from edgora.allocator.learn.network import Perceptron, Trainable, initial_weights
+from edgora.allocator.learn.network import Perceptron, TrainableNetwork, initial_weights
 from edgora.allocator.learn.replay import Replay
-from edgora.allocator.learn.training import Linear
+from edgora.allocator.learn.training import LinearSchedule
 from edgora.wire.errors import Refused
 
 
@@ -30,7 +30,7 @@ def test_a_ring_keeps_the_newest(sizes: list[int], capacity: int) -> None:
 
 
 def test_epsilon_falls_linearly_and_stays() -> None:
-    falls = Linear(1.0, 0.2, 10.0)
+    falls = LinearSchedule(1.0, 0.2, 10.0)
     assert [falls.at(slot) for slot in (0, 5, 10, 99)] == pytest.approx([1.0, 0.6, 0.2, 0.2])
 
 
@@ -75,11 +75,11 @@ def test_gradients_are_finite_differences(skip: bool) -> None:
 
 def test_a_network_learns_a_kink_and_its_target_follows() -> None:
     rng = np.random.default_rng(2)
-    network = Trainable(initial_weights(rng, 2, 8, 1, skip=True), polyak=0.05)
+    network = TrainableNetwork(initial_weights(rng, 2, 8, 1, skip=True), polyak=0.05)
     for _ in range(1500):
         x = rng.uniform(-1, 1, (64, 2))
         wanted = np.abs(x[:, :1]) + 0.5 * x[:, 1:]
-        network.descend(x, 2 * (network(x) - wanted) / 64, 0.01)
+        network.adam_step(x, 2 * (network(x) - wanted) / 64, 0.01)
     x = rng.uniform(-1, 1, (500, 2))
     for learned in (network, network.target):
         assert np.abs(learned(x) - np.abs(x[:, :1]) - 0.5 * x[:, 1:]).mean() < 0.05

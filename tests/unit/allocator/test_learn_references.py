@@ -18,7 +18,7 @@ from tensorboard.summary.writer.event_file_writer import EventFileWriter
 from edgora.allocator import registry
 from edgora.allocator.learn.network import initial_weights, read
 from edgora.allocator.learn.replay import Replay
-from edgora.allocator.privacy.evaluation import decisions, exact_averages
+from edgora.allocator.privacy.evaluation import exact_averages, offload_probabilities
 from edgora.allocator.privacy.model import draw
 from edgora.wire.errors import Refused
 
@@ -89,7 +89,7 @@ def test_drlo_reaches_what_the_reference_reaches(reference: Any, tmp_path: Path)
         best = found.scale["best"]
         model = reference.dqn(instance, hidden, seed, exploration_fraction=0.5, exploration_final_eps=0.02)
         model.learn(slots)
-        reward = exact_averages(decisions(reference.Greedy(model, instance), instance), instance).reward
+        reward = exact_averages(offload_probabilities(reference.Greedy(model, instance), instance), instance).reward
         scores["reference"].append((reward - low) / (best - low))
     assert np.mean(scores["ours"]) >= np.mean(scores["reference"]) - 0.05, scores
     assert min(scores["ours"]) > 0.5, scores

@@ -15,7 +15,7 @@ INSTANCE = GrantsInstance(5, WorkParams(best_ppm=1_500_000), TRUSTED)
 
 def score(name: str, instance: GrantsInstance = INSTANCE) -> int:
     proposal = propose_grants(instance, live_policy(name), 5.0)
-    return grants.check(instance.params, instance.trusted, proposal)
+    return grants.check_proposal(instance.params, instance.trusted, proposal)
 
 
 def test_exact_finds_the_best_grants_and_no_policy_better_ones():
@@ -23,7 +23,7 @@ def test_exact_finds_the_best_grants_and_no_policy_better_ones():
     best = 94 * 1_400_000 + 78 * 1_100_000 + 48 * 900_000 + 20 * 400_000
     found = score("baas:exact")
     assert best - 4 * 1_400_000 <= found <= best
-    built_in = grants.score(grants.built_in(INSTANCE.params, TRUSTED), TRUSTED)
+    built_in = grants.score(grants.built_in_grants(INSTANCE.params, TRUSTED), TRUSTED)
     assert found > built_in
     for name in ("baas:priced", "baas:pair-q", "baas:struct-ddqn", "baas:greedy", "baas:random", "baas:ga"):
         assert 0 < score(name) <= best

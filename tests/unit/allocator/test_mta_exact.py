@@ -22,7 +22,7 @@ def test_a_failure_of_the_library_is_told_and_costs_the_proof_alone(
 
     instance = draw(1, {"n": 12, "m": 30})
     proven = solve("mta", "exact", instance, seed=1)
-    monkeypatch.setattr(exact.Exact, "_prepare", staticmethod(Anytime.first))
+    monkeypatch.setattr(exact.Exact, "_prepare", staticmethod(Anytime.build_first_plan))
     monkeypatch.setattr(exact._Program, "model", fails)
     found = solve("mta", "exact", instance, seed=1)
     assert found.info["status"] == "numerical"
@@ -33,15 +33,15 @@ def test_a_failure_of_the_library_is_told_and_costs_the_proof_alone(
 
 def tightened(anytime: Anytime) -> None:
     """So that HiGHS gets few pairs."""
-    anytime.first()
-    anytime.tighten(0.1)
+    anytime.build_first_plan()
+    anytime.tighten_bound(0.1)
 
 
 @pytest.mark.parametrize("kind", ["integer", "real"])
 def test_programs_of_all_pairs_and_of_few_prove_the_same(kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
     instance = draw(2, {"n": 8, "m": 20, "draw": kind})
     found = [solve("mta", "exact", instance, seed=2)]
-    for prepare in (Anytime.first, tightened):
+    for prepare in (Anytime.build_first_plan, tightened):
         monkeypatch.setattr(exact.Exact, "_prepare", staticmethod(prepare))
         found.append(solve("mta", "exact", instance, seed=2))
     for one in found:
@@ -52,7 +52,7 @@ def test_programs_of_all_pairs_and_of_few_prove_the_same(kind: str, monkeypatch:
 def test_a_plan_is_a_point_of_the_program_and_worth_as_much() -> None:
     anytime = Anytime(draw(3, {"n": 6, "m": 12}).table, Search(3), 5_000)
     tightened(anytime)
-    table = anytime.reduced()
+    table = anytime.reduced_table()
     useful = table.feasible & (table.value > 0.0)
     program = exact._Program(table)
     lp = program.model(highspy)

@@ -11,7 +11,7 @@ from scipy.optimize import linprog
 from edgora.allocator.mta import Table, draw
 from edgora.allocator.mta.core_problem import core_of
 from edgora.allocator.mta.exchange import apply_exchanges, exchanges_help
-from edgora.allocator.mta.prices import priced
+from edgora.allocator.mta.prices import compute_prices
 from edgora.allocator.table import REJECTED
 
 
@@ -46,7 +46,7 @@ def _optimum(table: Table) -> float:
 def test_with_one_weight_nothing_is_better(seed, n, m):
     table = _table(seed, n, m, [7])
     core = core_of(table, np.arange(m))
-    prices = priced(table)
+    prices = compute_prices(table)
     for nu in (prices.nu, np.zeros(n)):  # wherever the search begins
         for start in (_greedy(table), table.rejected()):
             plan = apply_exchanges(core, nu, start)
@@ -69,7 +69,7 @@ def test_with_more_weights_no_two_of_one_weight_should_change_places(seed, n, m)
     table = _table(seed, n, m, [5, 6, 9])
     core = core_of(table, np.arange(m))
     start = _greedy(table)
-    plan = apply_exchanges(core, priced(table).nu, start)
+    plan = apply_exchanges(core, compute_prices(table).nu, start)
     assert table.allows(plan)
     assert table.worth(plan) >= table.worth(start)
     heaviest = int(table.weight.max())
@@ -84,7 +84,7 @@ def test_with_more_weights_no_two_of_one_weight_should_change_places(seed, n, m)
 
 def test_a_plan_of_a_wide_table_gains_and_keeps_to_its_rooms():
     table = draw(3, {"n": 20, "m": 800, "cap_scale": 20.0}).table
-    found = priced(table)
+    found = compute_prices(table)
     assert exchanges_help(found.core)
     start = np.full(len(found.core.tasks), REJECTED)
     for j in range(len(start)):  # each task somewhere it fits, in turn
@@ -103,5 +103,5 @@ def test_a_plan_of_a_wide_table_gains_and_keeps_to_its_rooms():
 
 
 def test_few_tasks_of_each_weight_are_left_alone():
-    assert not exchanges_help(priced(draw(0).table).core)
-    assert not exchanges_help(priced(draw(0, {"draw": "real"}).table).core)
+    assert not exchanges_help(compute_prices(draw(0).table).core)
+    assert not exchanges_help(compute_prices(draw(0, {"draw": "real"}).table).core)

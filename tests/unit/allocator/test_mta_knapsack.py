@@ -5,14 +5,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edgora.allocator.mta.knapsack import pack, workspace
+from edgora.allocator.mta.knapsack import solve_knapsack, workspace
 
 
 def packed(profit, weight, room: float, *, whole: bool = False, quick: bool = False) -> tuple[float, float]:
-    """Value and bound of `pack`, after its solution has been checked."""
+    """Value and bound of `solve_knapsack`, after its solution has been checked."""
     count, work = len(profit), workspace(len(profit), room if whole else 0.0)
     work.profit[:count], work.weight[:count] = profit, weight
-    value, bound = pack(count, float(room), whole, quick, work)
+    value, bound = solve_knapsack(count, float(room), whole, quick, work)
     take = work.take[:count]
     assert np.array(weight)[take].sum() <= room * (1 + 1e-12)
     assert np.array(profit)[take].sum() == pytest.approx(value, rel=1e-12, abs=1e-12)

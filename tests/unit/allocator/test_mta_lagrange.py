@@ -64,9 +64,9 @@ def test_where_servers_hold_few_tasks_a_dive_leaves_less_than_half_of_the_gap() 
         value, weight, feasible = rng.uniform(1, 30, (n, m)), rng.uniform(10, 30, (n, m)), rng.random((n, m)) < 0.7
         anytime = Anytime(Table(value, weight, rng.uniform(30, 70, n), feasible), Search(), 100_000)
         assert anytime.scarce
-        anytime.first()
+        anytime.build_first_plan()
         worth = anytime.worth
-        anytime.tighten(1.0)
+        anytime.tighten_bound(1.0)
         anytime.dive()
         assert anytime.table.allows(anytime.plan)
         first, dived = first + anytime.bound - worth, dived + anytime.bound - anytime.worth

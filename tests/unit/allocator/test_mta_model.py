@@ -57,7 +57,7 @@ def test_worked_example_plans(
     digits(example.literal_utility(a), literal)
     digits(example.reward_sum(a), rewards)
     digits(example.server_utility(a), servers)
-    assert example.settle(a).tolist() == list(plan)
+    assert example.admissible_part(a).tolist() == list(plan)
 
 
 def test_worked_example_late_plan(example: Model) -> None:
@@ -66,8 +66,8 @@ def test_worked_example_late_plan(example: Model) -> None:
     assert not audit.feasible
     assert [text.partition(" take ")[0] for text in audit.violations] == ["C2: task 1 would"]
     assert audit.deadline_slack[1] == pytest.approx(-0.083842124, abs=5e-10)
-    assert example.settle(plan).tolist() == [0, -1, -1]
-    digits(example.settled_utility(example.settle(plan)), 59.9992)
+    assert example.admissible_part(plan).tolist() == [0, -1, -1]
+    digits(example.settled_utility(example.admissible_part(plan)), 59.9992)
     digits(example.reward_sum(plan), 59.9992)
 
 
@@ -145,7 +145,7 @@ def test_utilities_are_the_sums_of_section_5(case: tuple[Instance, np.ndarray]) 
 @given(planned())
 def test_a_settlement_is_allowed_and_maximal_in_order(case: tuple[Instance, np.ndarray]) -> None:
     instance, plan = case
-    settled = instance.model.settle(plan)
+    settled = instance.model.admissible_part(plan)
     assert instance.model.audit(settled).feasible
     assert all(s in {-1, p} for s, p in zip(settled.tolist(), plan.tolist(), strict=True))
     for j in np.flatnonzero((settled == -1) & (plan != -1)):

@@ -1,4 +1,4 @@
-"""`priced` and the search that it shares with `exact`: bounds hold and plans are allowed at every moment (mta.md 4)."""
+"""`compute_prices` and the search that it shares with `exact`: bounds hold and plans are allowed at every moment (mta.md 4)."""
 
 import itertools
 import sys
@@ -13,8 +13,8 @@ from edgora.allocator import solve
 from edgora.allocator.compiled import COMPILED
 from edgora.allocator.mta import Table, draw, learner
 from edgora.allocator.mta.anytime import Anytime
-from edgora.allocator.mta.prices import priced
-from edgora.allocator.mta.ruin_recreate import build
+from edgora.allocator.mta.prices import compute_prices
+from edgora.allocator.mta.ruin_recreate import construct_plan
 from edgora.allocator.mta.solvers.priced import Priced
 from edgora.allocator.solvers import Search
 from edgora.wire.errors import Refused
@@ -40,10 +40,10 @@ def tables(choose: st.DrawFn) -> Table:
 def test_bounds_hold_and_plans_are_allowed_at_every_step(table: Table) -> None:
     best, anytime = optimum(table), Anytime(table, Search(3), 400)
     steps = [
-        anytime.first,
+        anytime.build_first_plan,
         lambda: anytime.improve(0.3),
-        lambda: anytime.tighten(0.6),
-        lambda: anytime.can_select and anytime.select(0.8),
+        lambda: anytime.tighten_bound(0.6),
+        lambda: anytime.can_branch and anytime.branch_and_bound(0.8),
         lambda: anytime.improve(1.0),
     ]
     for step in steps:
@@ -66,10 +66,10 @@ def test_the_lagrangian_bound_is_tighter_than_the_lps() -> None:
     """mta.md 4: column generation's bound is 0.02-0.25 % above the optimum, the LP's 0.1-2 %."""
     for seed, best in ((2, 27_027.565961), (19, 27_755.789636)):  # proven by HiGHS on the printed model
         anytime = Anytime(draw(seed).table, Search(seed), 60_000)
-        anytime.first()
+        anytime.build_first_plan()
         linear = anytime.bound
         anytime.improve(0.2)
-        anytime.tighten(0.9)
+        anytime.tighten_bound(0.9)
         assert best * (1 - 1e-9) <= anytime.bound < best * 1.0016
         assert anytime.bound - best < 0.3 * (linear - best)
 
@@ -116,9 +116,9 @@ def test_more_time_is_never_worse_and_the_first_plan_is_near() -> None:
 def test_where_rooms_are_wide_plans_from_colder_prices_leave_less_of_the_gap(seed: int) -> None:
     table = draw(seed, {"n": 20, "m": 2_000, "cap_scale": 40.0}).table
     search = Anytime(table, Search(), 10)
-    search.first()
+    search.build_first_plan()
     worth, bound = search.worth, search.bound
-    search.cool(1.0)
+    search.refine_and_rebuild(1.0)
     assert bound >= search.bound >= search.worth >= worth
     assert search.bound - search.worth < 0.5 * (bound - worth)
     assert table.allows(search.plan)
@@ -127,11 +127,11 @@ def test_where_rooms_are_wide_plans_from_colder_prices_leave_less_of_the_gap(see
 
 def test_a_plan_that_is_cut_short_leaves_the_other_servers_empty() -> None:
     table = draw(2, {"n": 8, "m": 60}).table
-    found = priced(table)
+    found = compute_prices(table)
     order = np.argsort(-found.nu, kind="stable")
-    whole = build(found.core, found.nu, order)
+    whole = construct_plan(found.core, found.nu, order)
     for servers in range(9):
-        plan = build(found.core, found.nu, order, iter([False] * servers + [True]).__next__)
+        plan = construct_plan(found.core, found.nu, order, iter([False] * servers + [True]).__next__)
         assert np.array_equal(plan, np.where(np.isin(whole, order[:servers]), whole, -1))
 
 
@@ -181,11 +181,11 @@ def test_kernels_compute_the_same_uncompiled(monkeypatch: pytest.MonkeyPatch) ->
                 learned = solve("mta", name, instance, seed=7, settings=chosen)
                 found.append((learned.plan, learned.reward_sum))
             search = Anytime(instance.table, Search(7), 10_000)
-            search.first()
+            search.build_first_plan()
             search.improve(0.01)
-            search.tighten(0.1)
+            search.tighten_bound(0.1)
             search.dive()
-            search.select(0.2)
+            search.branch_and_bound(0.2)
             found.append((search.plan.tolist(), search.worth, pytest.approx(search.bound, rel=1e-12)))
         return found
 

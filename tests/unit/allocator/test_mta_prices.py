@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 
 from edgora.allocator.mta import Table, draw
 from edgora.allocator.mta.anytime import Anytime
-from edgora.allocator.mta.core_problem import core_of, reachable
-from edgora.allocator.mta.prices import priced
+from edgora.allocator.mta.core_problem import core_of, tightened_capacities
+from edgora.allocator.mta.prices import compute_prices
 from edgora.allocator.mta.smoothed_dual import dual
 from edgora.allocator.mta.solvers.priced import Priced
 from edgora.allocator.solvers import Search
@@ -37,8 +37,8 @@ def linear_bound(table: Table) -> float:
 )
 def test_prices_find_the_lp_bound(options: dict[str, object]) -> None:
     drawn = draw(5, options).table
-    found = priced(drawn)
-    table = Table(drawn.value, drawn.weight, reachable(drawn), drawn.feasible)
+    found = compute_prices(drawn)
+    table = Table(drawn.value, drawn.weight, tightened_capacities(drawn), drawn.feasible)
     least = linear_bound(table)
     assert least * (1 - 1e-9) <= found.bound <= least * 1.0008
     assert found.bound == pytest.approx(table.priced_bound(found.nu), rel=1e-9)
@@ -52,16 +52,19 @@ def test_reachable_rooms_are_what_some_set_of_tasks_fills(weights: list[int], ro
     table = Table(np.ones((1, len(weights))), weight, np.array([room]), feasible[None, :])
     fillable = {sum(c) for k in range(len(weights) + 1) for c in itertools.combinations(weight[feasible].tolist(), k)}
     expected = max(total for total in fillable if total <= room)
-    assert reachable(table)[0] == (expected if room <= 8 * weight.mean() else room)
+    assert tightened_capacities(table)[0] == (expected if room <= 8 * weight.mean() else room)
     assert (
-        reachable(Table(np.ones((1, len(weights))), weight * 1.0, np.array([room * 1.0]), feasible[None, :]))[0] == room
+        tightened_capacities(
+            Table(np.ones((1, len(weights))), weight * 1.0, np.array([room * 1.0]), feasible[None, :])
+        )[0]
+        == room
     )
 
 
 def test_a_price_bound_sees_room_that_no_tasks_can_fill() -> None:
     """Three tasks of 10 at 9 a unit on a server of 27: two fit, and the bound from prices says so."""
     table = Table(np.full((1, 3), 90.0), np.array([10, 10, 10]), np.array([27]), np.ones((1, 3), dtype=bool))
-    assert priced(table).bound == pytest.approx(180.0, rel=1e-3)
+    assert compute_prices(table).bound == pytest.approx(180.0, rel=1e-3)
 
 
 def test_a_server_that_few_tasks_suit_is_priced_well_in_a_large_table() -> None:
@@ -69,16 +72,16 @@ def test_a_server_that_few_tasks_suit_is_priced_well_in_a_large_table() -> None:
     for seed in (2, 4):
         table = draw(seed, {"n": 200, "m": 20_000}).table
         anytime = Anytime(table, Search(seed), 10)
-        anytime.first()
+        anytime.build_first_plan()
         assert table.allows(anytime.plan)
         assert anytime.worth >= 0.998 * anytime.bound
 
 
 def test_a_large_table_keeps_a_core_and_its_bound_is_of_the_whole_table() -> None:
     table = draw(2, {"n": 60, "m": 12_000}).table
-    found = priced(table)
+    found = compute_prices(table)
     assert len(found.core.tasks) < 2_500
-    filled = Table(table.value, table.weight, reachable(table), table.feasible)
+    filled = Table(table.value, table.weight, tightened_capacities(table), table.feasible)
     assert found.bound == pytest.approx(filled.priced_bound(found.nu), rel=1e-9)
     outside = np.setdiff1d(np.arange(table.m), found.core.tasks)
     best = np.where(table.feasible, table.value - found.nu[:, None] * table.weights(), -np.inf).max(axis=0)

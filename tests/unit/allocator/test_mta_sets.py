@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edgora.allocator.mta.branch_and_bound import Selection
+from edgora.allocator.mta.branch_and_bound import BranchAndBound
 from edgora.allocator.mta.core_problem import core_of
 from edgora.allocator.mta.lagrange import Lagrangian
 from unit.allocator.mta_tables import optimum, sets_of, small
@@ -36,10 +36,10 @@ def test_the_plan_that_loses_least_is_the_best_one(n: int, m: int, real: bool, r
     best, top = optimum(table), lagrangian.at(lagrangian.best_u)[0]
     for most, found in ((1.01 * (top - best) + 1e-6, True), (0.99 * (top - best) - 1e-6, False)):
         sets = list(lagrangian.sets(max(most, 0.0), 1_000))
-        search = Selection(sets, lagrangian.best_u, most)
+        search = BranchAndBound(sets, lagrangian.best_u, most)
         while not search.run(rounds):  # in pieces of any size
             pass
-        plan = search.plan()
+        plan = search.best_plan()
         assert (plan is not None) == found
         if plan is not None:
             assert table.allows(plan)

@@ -276,7 +276,7 @@ def test_repairs_leave_an_allowed_plan() -> None:
 
 def test_a_search_remembers_the_best_offer() -> None:
     search = Search(deadline=1.0, clock=lambda: 2.0)
-    assert search.over()
+    assert search.should_stop()
     table = draw(0).table
     found = GreedyGlobal().on_table(table, search)
     search.keep(Found(found.plan), table.worth(found.plan))

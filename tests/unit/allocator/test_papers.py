@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from edgora.allocator import papers, registry
-from edgora.allocator.allocd.engine import WARM_UP
+from edgora.allocator.allocd.engine import WARM_UP_ROUND
 from edgora.allocator.live import propose
 from edgora.allocator.policies import live_policy
 from edgora.wire.errors import NotFound, Refused
@@ -48,7 +48,7 @@ def test_a_users_package_registers_as_ours_do(install) -> None:
     """)
     assert {"auction", "mta"} <= set(papers.names())
     assert registry.problem("auction").name == "auction"
-    made = propose(WARM_UP, live_policy("auction:greedy-global"), 1.0)
+    made = propose(WARM_UP_ROUND, live_policy("auction:greedy-global"), 1.0)
     assert isinstance(made, Allocation)
     assert made.policy == "auction:greedy-global"
     with pytest.raises(Refused, match=r"auction has no learners: use baas or privacy"):
@@ -68,8 +68,8 @@ def test_a_paper_that_cannot_be_used_costs_only_itself(install, source: str, why
     with pytest.raises(Refused, match=why):
         registry.problem("auction")
     assert registry.problem("mta").name == "mta"
-    assert "auction" not in papers.offering("rounds")
-    silent = propose(WARM_UP, live_policy("auction:greedy"), 1.0)
+    assert "auction" not in papers.names_offering("rounds")
+    silent = propose(WARM_UP_ROUND, live_policy("auction:greedy"), 1.0)
     assert isinstance(silent, Reason)
     assert why in silent.subject
 
@@ -83,8 +83,8 @@ def test_an_unknown_name_is_refused_with_the_known_ones() -> None:
 def test_every_part_that_a_paper_names_is_there(name: str) -> None:
     paper = papers.paper(name)
     for kind in ("problem", "rounds", "plans", "mining", "learners", "goals"):
-        assert not getattr(paper, kind) or papers.part(name, kind) is not None
-    assert all(callable(getattr(papers.part(name, "reproduction"), item)) for item in paper.items)
+        assert not getattr(paper, kind) or papers.load_part(name, kind) is not None
+    assert all(callable(getattr(papers.load_part(name, "reproduction"), item)) for item in paper.items)
 
 
 def test_names_are_listed_without_importing_a_paper() -> None:

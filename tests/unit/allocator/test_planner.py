@@ -11,7 +11,7 @@ from edgora.adapters.memory_bus import MemoryBus
 from edgora.allocator.allocd import Planner, WorkerStatus, planner, solve_in_child, solve_in_thread
 from edgora.allocator.allocd.app import MAX_REQUEST_OCTETS, Metrics, create_app
 from edgora.allocator.plan_messages import PlanRequest, RadioPlan
-from edgora.allocator.radio_plan import nearest_equal, solve_plan
+from edgora.allocator.radio_plan import fallback_plan, solve_plan
 from edgora.ports.bus import Shares, shares_topic
 from edgora.wire.codec import decode
 from edgora.wire.errors import NotFound, Refused, TooMany
@@ -54,7 +54,7 @@ async def test_one_plan_at_a_time() -> None:
     async def slow(asked: PlanRequest) -> RadioPlan:
         entered.set()
         await go.wait()
-        return nearest_equal(asked, "slow")
+        return fallback_plan(asked, "slow")
 
     made = Planner(MemoryBus(), slow)
     first = asyncio.create_task(made.plan(request("tcr:gucaa")))
@@ -71,7 +71,7 @@ async def test_a_service_runs_no_module_that_its_operator_did_not_name(workplace
 
     async def solve(asked: PlanRequest) -> RadioPlan:
         entered.append(asked.policy)
-        return nearest_equal(asked, "not solved here")
+        return fallback_plan(asked, "not solved here")
 
     service = Planner(MemoryBus(), solve, own="dpe:priced, tcr:own_plans:Sleeps")
     with pytest.raises(Refused, match="not started for") as refused:

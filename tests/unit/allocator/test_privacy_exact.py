@@ -8,28 +8,28 @@ import pytest
 
 from edgora.allocator import solve
 from edgora.allocator.privacy import exact as room
-from edgora.allocator.privacy.evaluation import decisions, exact_averages, play, score
-from edgora.allocator.privacy.exact import best_average, miner, relative_values
+from edgora.allocator.privacy.evaluation import exact_averages, offload_probabilities, play, reference_rewards
+from edgora.allocator.privacy.exact import best_average, miner_tables, relative_values
 from edgora.allocator.privacy.model import Instance, Params, State, make
 from edgora.allocator.privacy.policies import (
     Constant,
     Inverse,
     Myopic,
-    Planned,
     Uniform,
+    ValuePolicy,
     best_response,
     lookahead,
     own_rewards,
-    stakes,
+    reward_terms,
 )
-from edgora.allocator.privacy.qlearning import cheapest, default_floor
+from edgora.allocator.privacy.qlearning import default_floor, min_cost_policy
 from edgora.wire.errors import Refused
 
 SMALL = Params(C=20.0, B=40.0, D1_lo=10.0, D1_hi=30.0, grid=10.0)
 
 
 def test_the_exact_values_of_the_spec() -> None:
-    tables = miner(make())
+    tables = miner_tables(make())
     V = tables.discounted(0.85)[0].reshape(tables.shape)
     assert V[5, 0, 1, 0] == pytest.approx(82.316356, abs=1e-6)
     assert V[5, 0, 0, 0] == pytest.approx(-15.405069, abs=1e-6)
@@ -69,9 +69,9 @@ def test_the_table_of_one_miner(name: str) -> None:
 def test_exact_averages_are_those_of_a_long_run() -> None:
     instance = make(5)
     for policy in (Inverse(), Uniform(1), Myopic(instance)):
-        found = exact_averages(decisions(policy, instance), instance)
+        found = exact_averages(offload_probabilities(policy, instance), instance)
         played = play(policy, instance, 5, copies=400, slots=400, settling=60)
-        assert played.averages.reward == pytest.approx(found.reward, abs=5 * played.error())
+        assert played.averages.reward == pytest.approx(found.reward, abs=5 * played.standard_error())
         assert played.averages.energy == pytest.approx(found.energy, rel=0.02)
         assert played.averages.latency == pytest.approx(found.latency, rel=0.02)
 
@@ -79,7 +79,7 @@ def test_exact_averages_are_those_of_a_long_run() -> None:
 def test_no_policy_of_a_small_system_beats_relative_values() -> None:
     """Sixty random policies, and every one-state change of the best one, by the exact average."""
     instance = make(params=SMALL)
-    tables = miner(instance)
+    tables = miner_tables(instance)
     average, U = tables.relative()
     best = tables.greedy(U, 1.0)
     assert tables.averages(tables.table(best)).reward == pytest.approx(average, abs=1e-8)
@@ -93,7 +93,7 @@ def test_no_policy_of_a_small_system_beats_relative_values() -> None:
 
 
 def test_discounted_values_solve_bellmans_equation_state_by_state() -> None:
-    tables = miner(make(params=SMALL))
+    tables = miner_tables(make(params=SMALL))
     V = tables.discounted(0.9)[0]
     chain = np.zeros((V.size, 2, V.size))  # written out in full, by the shape of the tables
     for s, (i1, i0, g, q) in enumerate(np.ndindex(*tables.shape)):
@@ -109,8 +109,8 @@ def test_discounted_values_solve_bellmans_equation_state_by_state() -> None:
 def test_several_closed_classes_are_weighted_by_the_start() -> None:
     """A channel that never changes: half of the systems are good for ever, half bad."""
     frozen = make(params=Params(sigma=1.0))
-    tables = miner(frozen)
-    found = tables.averages(tables.table(decisions(Constant(offload=True), frozen)))
+    tables = miner_tables(frozen)
+    found = tables.averages(tables.table(offload_probabilities(Constant(offload=True), frozen)))
     assert found.privacy == pytest.approx(0.5 * 0.35)
     with pytest.raises(Refused) as refused:
         tables.relative()
@@ -121,15 +121,15 @@ def test_the_least_cost_keeps_the_floor_with_one_coin() -> None:
     instance = make()
     floor = default_floor(instance)
     assert floor == pytest.approx(0.88 * 0.6428662, abs=1e-6)
-    chances, cost, price = cheapest(miner(instance), floor)
+    chances, cost, price = min_cost_policy(miner_tables(instance), floor)
     found = exact_averages(chances, instance)
     assert found.privacy == pytest.approx(floor, abs=1e-7)
     assert found.cost == pytest.approx(cost, abs=1e-6)
     assert ((chances > 0) & (chances < 1)).sum() <= 1
     # The multiplier is the cost's slope, and no policy keeps more privacy than the most there is.
-    assert cheapest(miner(instance), floor + 0.001)[1] - cost == pytest.approx(0.001 * price, rel=0.1)
+    assert min_cost_policy(miner_tables(instance), floor + 0.001)[1] - cost == pytest.approx(0.001 * price, rel=0.1)
     with pytest.raises(Refused) as refused:
-        cheapest(miner(instance), 2.0)
+        min_cost_policy(miner_tables(instance), 2.0)
     assert refused.value.field == "floor"
 
 
@@ -148,7 +148,7 @@ def slots_of(instance: Instance, count: int, seed: int) -> State:
 def test_a_miner_alone_takes_the_best_of_all_decisions(M: int) -> None:
     instance = make(M=M, beta=0.7)
     state = slots_of(instance, 40, 3)
-    slot = stakes(instance.model, state)
+    slot = reward_terms(instance.model, state)
     rewards = np.stack(
         [instance.model.slot(state, np.tile(x[::-1], (40, 1, 1))).reward[:, 0] for x in product((0, 1), repeat=M)]
     )  # bit m of a decision's number is x of stream m
@@ -160,7 +160,7 @@ def test_miners_take_turns_and_each_decides_best() -> None:
     """The same search, one system at a time, by the formulas alone."""
     instance = make(N=3, M=2)
     state = slots_of(instance, 12, 4)
-    found = best_response(stakes(instance.model, state))
+    found = best_response(reward_terms(instance.model, state))
     for b in range(12):
         one = State(*(getattr(state, name)[b : b + 1] for name in ("D1", "D0", "g", "level", "backlog")))
 
@@ -179,8 +179,8 @@ def test_miners_take_turns_and_each_decides_best() -> None:
 
 def test_lookahead_of_one_miner_is_optimal_and_of_many_beats_myopic() -> None:
     one = make(M=1)
-    assert isinstance(lookahead(one), Planned)
-    assert exact_averages(decisions(lookahead(one), one), one).reward == pytest.approx(
+    assert isinstance(lookahead(one), ValuePolicy)
+    assert exact_averages(offload_probabilities(lookahead(one), one), one).reward == pytest.approx(
         relative_values(one)[0], abs=1e-9
     )
     many = make(N=3, M=1)
@@ -191,7 +191,7 @@ def test_lookahead_of_one_miner_is_optimal_and_of_many_beats_myopic() -> None:
 
 
 def test_scores_are_zero_for_random_and_one_for_the_best() -> None:
-    low, high = score(make(), 0)
+    low, high = reference_rewards(make(), 0)
     assert (low, high) == (pytest.approx(-6.03, abs=0.005), pytest.approx(4.246352, abs=1e-6))
 
 

@@ -12,7 +12,7 @@ import pytest
 
 from edgora.allocator import registry, solve
 from edgora.allocator.learn.network import read
-from edgora.allocator.learn.problem import never, silent
+from edgora.allocator.learn.problem import ignore_progress, never_stop
 from edgora.allocator.privacy import Instance, State, draw, evaluation
 from edgora.allocator.privacy.afterstate import Afterstate
 from edgora.allocator.privacy.evaluation import Simulation, play, trace, verify_trace
@@ -37,7 +37,7 @@ TINY: dict[str, dict[str, object]] = {
 
 @pytest.mark.parametrize("algo", ["RLO", "ddqn-vec"])
 def test_a_run_that_is_stopped_and_goes_on_ends_the_same(algo: str, tmp_path: Path) -> None:
-    whole = LEARNING.train(algo, tmp_path / "whole", 3, TINY[algo], silent, never)
+    whole = LEARNING.train(algo, tmp_path / "whole", 3, TINY[algo], ignore_progress, never_stop)
     assert whole.finished
     assert whole.policy == str(tmp_path / "whole" / "policy.npz")
     out, asked, resumed = tmp_path / "pieces", 0, 0
@@ -49,7 +49,7 @@ def test_a_run_that_is_stopped_and_goes_on_ends_the_same(algo: str, tmp_path: Pa
         asked += 1
         return asked % every == every - 1 and resumed < 6
 
-    while not (trained := LEARNING.train(algo, out, 3, TINY[algo], silent, stop)).finished:
+    while not (trained := LEARNING.train(algo, out, 3, TINY[algo], ignore_progress, stop)).finished:
         assert trained.policy is None
         resumed += 1
     assert resumed >= 2
@@ -64,12 +64,12 @@ def test_a_run_that_is_stopped_and_goes_on_ends_the_same(algo: str, tmp_path: Pa
     assert lines[0] == lines[1]
     assert lines[0]
     # Another seed learns something else, and a finished run is handed back as it is.
-    again = LEARNING.train(algo, out, 3, TINY[algo], silent, never)
+    again = LEARNING.train(algo, out, 3, TINY[algo], ignore_progress, never_stop)
     assert msgspec.structs.replace(again, cpu_s=0.0, policy=None) == msgspec.structs.replace(
         whole, cpu_s=0.0, policy=None
     )
     with pytest.raises(Refused) as refused:
-        LEARNING.train(algo, out, 4, TINY[algo], silent, never)
+        LEARNING.train(algo, out, 4, TINY[algo], ignore_progress, never_stop)
     assert refused.value.field == "--out"
 
 
@@ -103,13 +103,13 @@ def test_tables_learn(tmp_path: Path) -> None:
             tmp_path / algo,
             0,
             {"slots": 2000, "past_slots": 500} if algo != "RLO" else {"slots": 2000},
-            silent,
-            never,
+            ignore_progress,
+            never_stop,
         )
         curve = [json.loads(line) for line in (tmp_path / algo / "log.jsonl").open()]
         assert [line["slot"] for line in curve if "greedy" in line] == list(range(500, 2001, 500))
         assert trained.figures["greedy"] > -3.0  # random has -6.03
-        found = LEARNING.evaluate(str(tmp_path / algo / "policy.npz"), range(1), {}, None, silent)
+        found = LEARNING.evaluate(str(tmp_path / algo / "policy.npz"), range(1), {}, None, ignore_progress)
         assert found.metrics["reward"].mean == pytest.approx(trained.figures["greedy"], abs=1e-9)
         assert found.score is not None
         assert 0.2 < found.score.mean < 1.0
@@ -119,7 +119,9 @@ def test_a_floor_that_is_missed_raises_the_price_of_privacy(tmp_path: Path) -> N
     kept: dict[float, tuple[float, float]] = {}
     for floor in (0.0, 0.62):
         out = tmp_path / str(floor)
-        LEARNING.train("CMDP", out, 0, {"slots": 2000, "floor": floor, "multiplier_step": 0.3}, silent, never)
+        LEARNING.train(
+            "CMDP", out, 0, {"slots": 2000, "floor": floor, "multiplier_step": 0.3}, ignore_progress, never_stop
+        )
         lines = [json.loads(line) for line in (out / "log.jsonl").open()]
         kept[floor] = (lines[-1]["multiplier"], float(np.mean([line["privacy"] for line in lines[len(lines) // 2 :]])))
     assert kept[0.0][0] == 0.0
@@ -135,7 +137,7 @@ def test_a_floor_is_asked_for_where_there_is_no_default() -> None:
 
 
 def test_a_learner_by_its_name_plays_the_weights_that_ship() -> None:
-    found = LEARNING.evaluate("ddqn-vec", range(1), {}, None, silent)
+    found = LEARNING.evaluate("ddqn-vec", range(1), {}, None, ignore_progress)
     assert found.score is not None
     assert found.score.mean > 0.98
     assert all(path.stat().st_size < 1_000_000 for path in SHIPPED.glob("*.npz"))
@@ -343,11 +345,11 @@ def test_what_a_users_policy_raises_is_told_as_its_own(settings: dict[str, objec
 
 def test_evaluations_play_common_draws(tmp_path: Path) -> None:
     settings = {"N": 2, "M": 1, "copies": 6, "slots": 40, "settling": 10}
-    best = LEARNING.evaluate("lookahead", range(4), settings, tmp_path / "t.npz", silent)
+    best = LEARNING.evaluate("lookahead", range(4), settings, tmp_path / "t.npz", ignore_progress)
     assert best.score is not None
     assert best.score.mean == pytest.approx(1.0)
     assert best.score.low == pytest.approx(1.0)
-    floor = LEARNING.evaluate("random", range(4), settings, None, silent)
+    floor = LEARNING.evaluate("random", range(4), settings, None, ignore_progress)
     assert floor.scale == best.scale
     assert best.metrics["reward"].low is not None
     assert best.metrics["reward"].low < best.metrics["reward"].mean < (best.metrics["reward"].high or 0)
@@ -356,7 +358,7 @@ def test_evaluations_play_common_draws(tmp_path: Path) -> None:
 
 def test_what_cannot_be_done_is_refused_by_name(tmp_path: Path) -> None:
     with pytest.raises(NotFound):
-        LEARNING.train("SARSA", tmp_path, 0, {}, silent, never)
+        LEARNING.train("SARSA", tmp_path, 0, {}, ignore_progress, never_stop)
     for settings, field in (
         ({"colour": 1}, "colour"),
         ({"alpha": 2}, "alpha"),
@@ -364,18 +366,18 @@ def test_what_cannot_be_done_is_refused_by_name(tmp_path: Path) -> None:
         ({"tensorboard": 1}, "tensorboard"),
     ):
         with pytest.raises(Refused) as refused:
-            LEARNING.train("RLO", tmp_path, 0, settings, silent, never)
+            LEARNING.train("RLO", tmp_path, 0, settings, ignore_progress, never_stop)
         assert refused.value.field == field
     with pytest.raises(NotFound) as absent:
-        LEARNING.evaluate("nowhere.npz", range(1), {}, None, silent)
+        LEARNING.evaluate("nowhere.npz", range(1), {}, None, ignore_progress)
     assert absent.value.field == "policy"
-    LEARNING.train("afterstate", tmp_path / "a", 0, {"slots": 40}, silent, never)
+    LEARNING.train("afterstate", tmp_path / "a", 0, {"slots": 40}, ignore_progress, never_stop)
     with pytest.raises(Refused) as other_grid:
-        LEARNING.evaluate(str(tmp_path / "a" / "policy.npz"), range(1), {"M": 2}, None, silent)
+        LEARNING.evaluate(str(tmp_path / "a" / "policy.npz"), range(1), {"M": 2}, None, ignore_progress)
     assert other_grid.value.field == "policy"
     (tmp_path / "b.npz").write_bytes(b"PK no")
     with pytest.raises(Refused):
-        LEARNING.evaluate(str(tmp_path / "b.npz"), range(1), {}, None, silent)
+        LEARNING.evaluate(str(tmp_path / "b.npz"), range(1), {}, None, ignore_progress)
 
 
 def test_a_search_that_is_stopped_keeps_what_was_learned() -> None:

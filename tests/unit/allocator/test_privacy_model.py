@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from edgora.allocator.privacy import State, draw
 from edgora.allocator.privacy.evaluation import Simulation, TableSimulation
-from edgora.allocator.privacy.exact import miner
+from edgora.allocator.privacy.exact import miner_tables
 from edgora.allocator.privacy.model import Params, dump, load, make
 from edgora.wire.errors import Refused
 
@@ -108,7 +108,7 @@ def test_the_normative_stream() -> None:
 
 def test_tables_play_the_same_slots_as_formulas() -> None:
     instance = make(beta=0.8)
-    tables = miner(instance)
+    tables = miner_tables(instance)
     fast, slow = TableSimulation(tables, 33, 5), Simulation(instance, 33, 5)
     rng = np.random.default_rng(0)
     for _ in range(60):

@@ -9,9 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edgora.allocator import registry
-from edgora.allocator.measured_objective import TaskMeans, reached
+from edgora.allocator.measured_objective import TaskMeans, achieved_objective
 from edgora.allocator.plan_messages import PlanRequest, RadioPlan, read_request
-from edgora.allocator.radio_plan import instance_of, nearest_equal, solve_plan
+from edgora.allocator.radio_plan import fallback_plan, instance_of, solve_plan
 from edgora.wire.errors import NotFound, Refused
 from unit.allocator.plan_world import address, request, server, user
 
@@ -142,7 +142,7 @@ def test_shares_never_exceed_what_is_shared(policy, users, servers, seed, offloa
     )
     asked = msgspec.structs.replace(asked, users=who)
     check_shares(asked, solve_plan(asked))
-    check_shares(asked, nearest_equal(asked, "because"))
+    check_shares(asked, fallback_plan(asked, "because"))
 
 
 @pytest.mark.parametrize("policy", CHEAP)
@@ -159,10 +159,10 @@ def test_an_objective_is_reached_again_from_the_planned_delays(policy: str) -> N
             TaskMeans(u, servers[s.server], s, s.phi, ms) for u, s, ms in zip(asked.users, plan.ues, times, strict=True)
         ]
 
-    found = reached(asked, ran(1.0))
+    found = achieved_objective(asked, ran(1.0))
     assert found == pytest.approx(plan.objective, rel=0.02)
-    assert reached(asked, ran(2.0)) < found
-    assert reached(asked, []) is None
+    assert achieved_objective(asked, ran(2.0)) < found
+    assert achieved_objective(asked, []) is None
 
 
 def test_what_cannot_be_split_goes_to_the_server_and_says_so() -> None:

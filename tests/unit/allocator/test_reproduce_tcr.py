@@ -5,7 +5,7 @@ import pytest
 
 from edgora.allocator.reproduce.item import Setting, convergence_index
 from edgora.allocator.tcr.reproduction import comparison, methods
-from edgora.allocator.tcr.reproduction.convergence import stops
+from edgora.allocator.tcr.reproduction.convergence import solves_to_converge
 
 
 def said(_line: str) -> None:
@@ -26,17 +26,17 @@ def test_a_run_is_valued_by_the_model():
     terms = e.model.terms(made.plan)
     assert (made.tcr, made.T, made.E, made.cost) == (terms.tcr, terms.T, terms.E, terms.C)
     assert made.tcr == pytest.approx(0.5449099471532, rel=1e-12)
-    assert comparison.repriced(made) == pytest.approx(made.tcr)  # its weights are (0.5, 0.5) already
+    assert comparison.repriced_tcr(made) == pytest.approx(made.tcr)  # its weights are (0.5, 0.5) already
 
 
 def test_runs_of_shared_points_are_made_once():
-    methods.warm()
+    methods.warm_up()
     first = methods.compare(0, (("N", 3), ("M", 2)))
     assert methods.compare(0, (("N", 3), ("M", 2))) is first
     assert set(first) == set(methods.METHODS)
     best_baseline = max(first[name].tcr for name in methods.METHODS if name != "priced")
     assert first["priced"].tcr >= best_baseline * (1 - 1e-6)
-    proven = {**first, "priced": methods.bound(0, (("N", 3), ("M", 2), ("profile", "delegate")))}
+    proven = {**first, "priced": methods.run_with_bound(0, (("N", 3), ("M", 2), ("profile", "delegate")))}
     lines = list(methods.rows("fig6", "delegate", "3x2", 0, proven))
     assert all(len(line) == len(methods.COLUMNS) for line in lines)
     assert {line[3] for line in lines if line[10] is not None} == {"priced"}
@@ -44,8 +44,8 @@ def test_runs_of_shared_points_are_made_once():
 
 def test_convergence_is_read_off_the_steps():
     assert convergence_index([50.0, 20.0, 10.2, 10.05, 10.0]) == 3
-    assert stops([1.0, 2.0, 2.5, 2.5001, 2.5001]) == "4"
-    assert stops([1.0, 2.0, 3.0]) == "not within 40"
+    assert solves_to_converge([1.0, 2.0, 2.5, 2.5001, 2.5001]) == "4"
+    assert solves_to_converge([1.0, 2.0, 3.0]) == "not within 40"
 
 
 @pytest.mark.slow

@@ -9,8 +9,8 @@ import pytest
 
 from edgora.allocator.conic import program
 from edgora.allocator.registry import problem, solve
-from edgora.allocator.tcr.association import Association, Coefficients, Pairs, offload
-from edgora.allocator.tcr.instance import draw, make
+from edgora.allocator.tcr.association import Association, Coefficients, PairResources, optimal_phi
+from edgora.allocator.tcr.instance import draw, make_instance
 from edgora.allocator.tcr.powers import Powers
 from edgora.wire.errors import Refused
 
@@ -85,7 +85,7 @@ def test_part_2_of_gucaas_association_as_measured():
     e = instance(10, 2, 0)
     shared = e.model.even(e.model.spread())
     y = e.model.terms(shared).tcr
-    climb = Powers(e).climb(Pairs.nominal(e).chosen(shared.assoc, shared.phi), y, 25, 1e-9)
+    climb = Powers(e).optimise(PairResources.nominal(e).to_decision(shared.assoc, shared.phi), y, 25, 1e-9)
     assert climb.surrogate[8] == pytest.approx(6.720, abs=5e-4)
     assert climb.surrogate[24] == pytest.approx(6.822, abs=5e-4)
 
@@ -99,7 +99,7 @@ def test_part_2_is_stationary_where_it_ends(profile):
     model, y = e.model, 1.0
     assoc = model.spread()
     phi = np.full(5, 0.6)
-    end = Powers(e).climb(Pairs.nominal(e).chosen(assoc, phi), y, 400, 1e-12).decision
+    end = Powers(e).optimise(PairResources.nominal(e).to_decision(assoc, phi), y, 400, 1e-12).decision
 
     def worth(d):
         terms = model.terms(d)
@@ -121,7 +121,7 @@ def test_part_2_is_stationary_where_it_ends(profile):
 @pytest.mark.parametrize("tight", [0, 1, 2])
 def test_full_and_blocks_are_the_same_relaxation(n, m, tight):
     e = instance(n, m, 0)
-    pairs = Pairs.nominal(e)
+    pairs = PairResources.nominal(e)
     k = Coefficients.of(e, pairs)
     values = [Association(e, lift, tight).relax(1.0, k, pairs).value for lift in ("full", "blocks")]
     assert values[0] == pytest.approx(values[1], abs=1e-5, rel=1e-5)
@@ -141,24 +141,24 @@ def test_the_coefficients_are_the_models(profile):
     """Part 1's QCQP at any point is V - yC of the model there."""
     e = instance(7, 3, 5, profile=profile)
     rng = np.random.default_rng(1)
-    pairs = Pairs.nominal(e)
+    pairs = PairResources.nominal(e)
     k = Coefficients.of(e, pairs)
     for _ in range(20):
         assoc, phi, y = rng.integers(0, 3, 7), rng.uniform(0.1, 1.0, 7), rng.uniform(0.1, 5.0)
-        terms = e.model.terms(pairs.chosen(assoc, phi))
+        terms = e.model.terms(pairs.to_decision(assoc, phi))
         assert part1_worth(e, y, k, assoc, phi) == pytest.approx(terms.trust - y * terms.C, rel=1e-12)
 
 
 def test_the_relaxation_bounds_every_association_of_part_1():
     """By enumeration at 6x2, with phi from the linear program; and lower with each level of `tight` (tcr.md 3)."""
     e, y = instance(6, 2, 1), 1.1
-    pairs = Pairs.nominal(e)
+    pairs = PairResources.nominal(e)
     k = Coefficients.of(e, pairs)
     constant = y * e.params.w_e * k.e0.sum()
     best = -np.inf
     for assoc in map(np.array, itertools.product(range(2), repeat=6)):
         if np.bincount(assoc, minlength=2).max() <= 3:
-            best = max(best, part1_worth(e, y, k, assoc, offload(e, y, k, assoc, 0.5)))
+            best = max(best, part1_worth(e, y, k, assoc, optimal_phi(e, y, k, assoc, 0.5)))
     bounds = [Association(e, "blocks", tight).relax(y, k, pairs).value - constant for tight in (0, 1, 2)]
     assert bounds[0] >= bounds[1] - 1e-6
     assert bounds[1] >= bounds[2] - 1e-6
@@ -168,9 +168,9 @@ def test_the_relaxation_bounds_every_association_of_part_1():
 @pytest.mark.parametrize("profile", ["delegate", "chain", "paper"])
 def test_the_linear_program_finds_the_best_offloading(profile):
     e, y = instance(3, 2, 4, profile=profile), 0.8
-    k = Coefficients.of(e, Pairs.nominal(e))
+    k = Coefficients.of(e, PairResources.nominal(e))
     assoc, low = np.array([0, 1, 1]), max(e.params.phi_min, 1e-3)
-    phi = offload(e, y, k, assoc, low)
+    phi = optimal_phi(e, y, k, assoc, low)
     reached = part1_worth(e, y, k, assoc, phi)
     grid = np.linspace(low, 1.0, 23)
     for a in grid:
@@ -183,7 +183,7 @@ def test_the_linear_program_finds_the_best_offloading(profile):
 def test_sdr_leaves_users_fractional_and_tight_2_does_not():
     """tcr.md 3 at 30x4 seed 0: -22.5 with everybody fractional, -12.8 with nobody."""
     e = instance(30, 4, 0)
-    pairs = Pairs.nominal(e)
+    pairs = PairResources.nominal(e)
     y = e.model.terms(e.model.even(e.model.spread())).tcr
     loose, tight = (Association(e, tight=level).place(y, pairs) for level in (1, 2))
     assert loose.fractional == 30
@@ -272,7 +272,9 @@ def test_a_solve_that_breaks_what_theory_promises_has_failed(monkeypatch, by, wr
 
     monkeypatch.setattr(powers.program, "solve", off)
     with pytest.raises(program.ProgramFailed, match=wrong) as failed:
-        powers.climb(Pairs.nominal(e).chosen(shared.assoc, shared.phi), e.model.terms(shared).tcr, 9, 1e-12)
+        powers.optimise(
+            PairResources.nominal(e).to_decision(shared.assoc, shared.phi), e.model.terms(shared).tcr, 9, 1e-12
+        )
     assert failed.value.solver_status == "solved"
 
 
@@ -296,7 +298,7 @@ def test_permuting_users_and_servers_permutes_the_answer():
     for name in ("score", "B", "ps_max", "fs_max", "eta_s", "eta_b", "kappa_s", "verify", "pos_s"):
         arrays[name] = getattr(e, name)[servers]
     arrays["gain"], arrays["wire"] = e.gain[users][:, servers], e.wire[servers][:, servers]
-    moved = make(e.seed, e.params, arrays)
+    moved = make_instance(e.seed, e.params, arrays)
     # GUCAA's start takes users in index order, so only its y may differ; two rounds forget it at this size.
     first, second = (solve("tcr", "dashf", x, settings={"tight": 2}) for x in (e, moved))
     assert second.objective == pytest.approx(first.objective, rel=1e-3)

@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from edgora.allocator.tcr import Instance, draw
-from edgora.allocator.tcr.instance import dump, load, make
+from edgora.allocator.tcr.instance import dump, load, make_instance
 from edgora.wire.errors import Refused
 
 
@@ -247,6 +247,6 @@ def test_numbers_that_are_not_finite_are_refused(number: str) -> None:
 def test_instances_are_made_by_hand_with_the_same_checks() -> None:
     e = draw(0, {"N": 3, "M": 2})
     arrays = {name: getattr(e, name) for name in columns(e) if isinstance(getattr(e, name, None), np.ndarray)}
-    assert make(None, e.params, arrays).seed is None
+    assert make_instance(None, e.params, arrays).seed is None
     with pytest.raises(Refused, match="gain"):
-        make(None, e.params, {**arrays, "gain": np.zeros((3, 2))})
+        make_instance(None, e.params, {**arrays, "gain": np.zeros((3, 2))})

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from edgora.allocator import registry
 from edgora.allocator.solvers import Found
 from edgora.allocator.tcr import Decision, Instance, draw
-from edgora.allocator.tcr.instance import make
+from edgora.allocator.tcr.instance import make_instance
 from edgora.wire.errors import Refused
 
 TCR = registry.problem("tcr")
@@ -37,7 +37,7 @@ def worked() -> tuple[Instance, Decision]:
         fu=np.array([1e9, 8e8, 1e9]),
         fs=np.array([6e9, 8e9, 5e9]),
     )
-    return make(None, base.params, arrays), chosen
+    return make_instance(None, base.params, arrays), chosen
 
 
 def test_the_worked_example_digit_for_digit() -> None:
@@ -82,7 +82,7 @@ def test_a_lone_server_waits_for_nobody_and_others_for_the_slowest() -> None:
     e = draw(0, {"M": 3})
     arrays = {f.name: getattr(e, f.name) for f in dataclasses.fields(e) if f.name not in {"seed", "params"}}
     wire = [[0, 8e6, 4e6], [8e6, 0, 16e6], [1e6, 2e6, 0]]
-    uneven = make(None, e.params, {**arrays, "wire": wire, "verify": [2e9, 4e9, 8e9]})
+    uneven = make_instance(None, e.params, {**arrays, "wire": wire, "verify": [2e9, 4e9, 8e9]})
     assert uneven.model.t_chain.tolist() == pytest.approx([16 + 0.4, 8 + 0.4, 64 + 0.2])
 
 

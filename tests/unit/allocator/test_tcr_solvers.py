@@ -16,9 +16,9 @@ from edgora.allocator.solvers import Search
 from edgora.allocator.tcr import Instance, draw
 from edgora.allocator.tcr.bound import upper_bound
 from edgora.allocator.tcr.closed_form import local_only
-from edgora.allocator.tcr.instance import make
-from edgora.allocator.tcr.pairs import Pairs
-from edgora.allocator.tcr.resources import decision, settle, solve_subproblems, variables
+from edgora.allocator.tcr.instance import make_instance
+from edgora.allocator.tcr.pairs import Subproblems
+from edgora.allocator.tcr.resources import optimise_resources, solve_subproblems, to_decision, warm_start
 from edgora.allocator.tcr.solution import decision as of_solution
 from edgora.allocator.tcr.terms import PHI
 from edgora.wire.errors import Refused
@@ -30,7 +30,7 @@ def made(instance: Instance, **changes: object) -> Instance:
     arrays = {
         f.name: getattr(instance, f.name) for f in dataclasses.fields(instance) if f.name not in {"seed", "params"}
     }
-    return make(None, instance.params, {**arrays, **changes})
+    return make_instance(None, instance.params, {**arrays, **changes})
 
 
 def objective(solver: str, instance: Instance, **options: object) -> float:
@@ -48,7 +48,7 @@ def test_facts_of_an_optimum() -> None:
     """F1: T_u = T for all; F2: bandwidth is used up; F4: phi at its least; section 10: gamma near one half."""
     e = draw(0, {"N": 6, "M": 2})
     found = of_solution(registry.solve("tcr", "exact", e), e)
-    best = decision(e, settle(e, found.assoc[None], variables(e, found), mu=1e-4, final=1e-9), 0)
+    best = to_decision(e, optimise_resources(e, found.assoc[None], warm_start(e, found), mu=1e-4, final_mu=1e-9), 0)
     t = e.model.terms(best)
     assert t.T_u.tolist() == pytest.approx([t.T] * 6, rel=1e-6)
     assert np.bincount(best.assoc, best.b, 2).tolist() == pytest.approx(e.B.tolist(), rel=1e-7)
@@ -62,8 +62,8 @@ def test_facts_of_an_optimum() -> None:
 def test_a_batch_gives_what_single_solves_give() -> None:
     e = draw(2, {"N": 7, "M": 3})
     every = np.random.default_rng(1).integers(0, 3, (9, 7))
-    together = settle(e, every)
-    alone_ = [settle(e, assoc[None]).value[0] for assoc in every]
+    together = optimise_resources(e, every)
+    alone_ = [optimise_resources(e, assoc[None]).value[0] for assoc in every]
     assert together.value.tolist() == pytest.approx(alone_, rel=1e-7)
 
 
@@ -72,8 +72,8 @@ def test_values_are_those_of_the_model_and_rise_with_precision() -> None:
     assoc = e.gain.argmax(axis=1)[None]
     values = []
     for final in (1e-2, 1e-4, 1e-7):
-        points = settle(e, assoc, final=final)
-        audit = e.model.audit(decision(e, points, 0))
+        points = optimise_resources(e, assoc, final_mu=final)
+        audit = e.model.audit(to_decision(e, points, 0))
         assert audit.feasible
         assert audit.terms.tcr == pytest.approx(points.value[0], rel=1e-12)
         values.append(points.value[0])
@@ -84,10 +84,10 @@ def test_a_warm_solve_ends_where_a_cold_one_does() -> None:
     """Section 14.9: all gains change by 5 %."""
     e = draw(0)
     assoc = e.gain.argmax(axis=1)
-    before = decision(e, settle(e, assoc[None]), 0)
+    before = to_decision(e, optimise_resources(e, assoc[None]), 0)
     changed = made(e, gain=e.gain * np.where(np.random.default_rng(0).random(e.gain.shape) < 0.5, 0.95, 1.05))
-    cold = settle(changed, assoc[None]).value[0]
-    warm = settle(changed, assoc[None], variables(changed, before), mu=1e-3, final=1e-6)
+    cold = optimise_resources(changed, assoc[None]).value[0]
+    warm = optimise_resources(changed, assoc[None], warm_start(changed, before), mu=1e-3, final_mu=1e-6)
     assert warm.value[0] == pytest.approx(cold, rel=1e-5)
 
 
@@ -95,7 +95,7 @@ def test_offloading_rises_where_it_pays() -> None:
     """Slow users on fast servers: phi leaves its least value, and no fixed phi does better."""
     e = draw(1, {"N": 4, "M": 2, "fu_max": 3e7, "fs_max": 2e11, "phi_min": 0.2, "kappa_s": 1e-31, "omega_r": 0.1})
     assoc = e.gain.argmax(axis=1)[None]
-    free = settle(e, assoc)
+    free = optimise_resources(e, assoc)
     assert np.exp(free.x[0, PHI].max()) > 0.3
     for phi_min in (0.2, 0.5, 0.8):
         fixed = dataclasses.replace(
@@ -108,15 +108,15 @@ def test_offloading_rises_where_it_pays() -> None:
                 }
             ),
         )
-        assert settle(fixed, assoc).value[0] <= free.value[0] * (1 + 1e-5)
+        assert optimise_resources(fixed, assoc).value[0] <= free.value[0] * (1 + 1e-5)
 
 
 def test_a_stopped_solve_has_a_feasible_point() -> None:
     e = draw(0)
     assoc = e.gain.argmax(axis=1)[None]
-    points = settle(e, assoc, over=lambda: True)
-    assert points.value[0] < 0.9 * settle(e, assoc).value[0]
-    assert e.model.audit(decision(e, points, 0)).feasible
+    points = optimise_resources(e, assoc, should_stop=lambda: True)
+    assert points.value[0] < 0.9 * optimise_resources(e, assoc).value[0]
+    assert e.model.audit(to_decision(e, points, 0)).feasible
 
 
 @settings(max_examples=8)
@@ -125,8 +125,8 @@ def test_no_random_decision_of_an_association_is_better(seed: int) -> None:
     rng = np.random.default_rng(seed)
     e = draw(seed % 11, {"N": 4, "M": 2, "profile": ("delegate", "chain")[seed % 2]})
     assoc = rng.integers(0, 2, 4)
-    best = settle(e, assoc[None]).value[0]
-    near = decision(e, settle(e, assoc[None], final=1e-6), 0)
+    best = optimise_resources(e, assoc[None]).value[0]
+    near = to_decision(e, optimise_resources(e, assoc[None], final_mu=1e-6), 0)
     for _ in range(20):
         factors = {f: rng.uniform(0.9, 1.0, 4) for f in ("b", "pu", "ps", "fu", "fs")}
         moved = {f: getattr(near, f) * factor for f, factor in factors.items()}
@@ -170,7 +170,7 @@ def test_exact_refuses_what_is_too_many_by_name() -> None:
 
 def test_exact_is_what_single_solves_of_every_association_give() -> None:
     e = draw(5, {"N": 3, "M": 2})
-    every = [settle(e, np.array([a])).value[0] for a in itertools.product(range(2), repeat=3)]
+    every = [optimise_resources(e, np.array([a])).value[0] for a in itertools.product(range(2), repeat=3)]
     assert objective("exact", e) >= max(every) * (1 - 1e-9)
 
 
@@ -277,11 +277,11 @@ def test_no_bound_is_claimed_when_the_time_is_over() -> None:
 
 def test_a_pair_search_that_is_cut_off_bounds_all_the_same() -> None:
     e = draw(1, {"N": 3, "M": 2})
-    pairs = Pairs(e, np.repeat(np.arange(3), 2), np.tile(np.arange(2), 3))
+    pairs = Subproblems(e, np.repeat(np.arange(3), 2), np.tile(np.arange(2), 3))
     asked = {"tolerance": 1e-3, "upto": 9.0}
     prices = np.full((3, 2), 1.0)
-    close = pairs.bounds(9.0, 1.0, prices, **asked)[0].most(3)
-    rough = pairs.bounds(9.0, 1.0, prices, **asked, over=lambda: True)[0].most(3)
+    close = pairs.bounds(9.0, 1.0, prices, **asked)[0].user_bounds(3)
+    rough = pairs.bounds(9.0, 1.0, prices, **asked, over=lambda: True)[0].user_bounds(3)
     assert (rough >= close - 1e-9).all()
     assert (rough > close + 1e-3).any()
 
@@ -365,19 +365,19 @@ def test_the_closed_form_at_any_size() -> None:
 def test_pair_bounds_hold_for_every_point_and_are_close() -> None:
     """Against local solves from many starts and against random points, at the incumbent's prices and at others."""
     e = draw(0, {"N": 5, "M": 2})
-    points = settle(e, np.array([[0, 1, 1, 0, 1]]))
+    points = optimise_resources(e, np.array([[0, 1, 1, 0, 1]]))
     users, servers = np.repeat(np.arange(5), 2), np.tile(np.arange(2), 5)
     rng = np.random.default_rng(0)
     own = points.prices[0]
     for prices in (own, own * 0.5 + 0.2, np.zeros((3, 2))):
         T, y = float(np.exp(points.tau[0])) * 1.1, float(points.value[0])
-        leaves, places = Pairs(e, users, servers).bounds(T, y, prices, tolerance=1e-4, upto=1.2 * T)
-        bound = leaves.most(5)
+        leaves, places = Subproblems(e, users, servers).bounds(T, y, prices, tolerance=1e-4, upto=1.2 * T)
+        bound = leaves.user_bounds(5)
         best = np.full(10, -np.inf)
         for level in (-0.02, -1.0, -2.5, -5.0):
             x = np.tile([[np.log(0.51)], [-0.05], [-0.05], [-1.3], [-1.3], [-0.5], [level]], 10)
             worth = solve_subproblems(
-                e, users, servers, x, tau=float(np.log(T)), y=y, rent=prices[:, servers], final=1e-7
+                e, users, servers, x, tau=float(np.log(T)), y=y, prices=prices[:, servers], final_mu=1e-7
             )
             best = np.maximum(best, worth)
         reached = best.reshape(5, 2).max(axis=1)

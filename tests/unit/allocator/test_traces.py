@@ -12,7 +12,7 @@ from pyarrow import parquet
 from typer.testing import CliRunner
 
 from edgora.allocator import registry
-from edgora.allocator.neighbourhoods import places_of
+from edgora.allocator.neighbourhoods import positions_from_traces
 from edgora.allocator.radio import distances
 from edgora.allocator.traces import read_trace
 from edgora.cli import app
@@ -109,16 +109,16 @@ def test_a_line_that_is_wrong_is_named(tmp_path: Path, text: str | bytes, told: 
 
 def test_a_seed_chooses_neighbours_in_metres(tmp_path: Path) -> None:
     sites, users = written(tmp_path, SITES), written(tmp_path, USERS, "users.csv")
-    places = places_of([read_trace(sites), read_trace(users)])
-    chosen = [places.choose(np.random.default_rng(seed), 2, 5, 1000.0) for seed in range(20)]
+    places = positions_from_traces([read_trace(sites), read_trace(users)])
+    chosen = [places.sample_neighbourhood(np.random.default_rng(seed), 2, 5, 1000.0) for seed in range(20)]
     assert {round(float(distances(stations, stations).max())) for stations, _ in chosen} == {156, 222}
     assert all(distances(*both).max() < 1000.0 for both in chosen)
-    again = places.choose(np.random.default_rng(3), 2, 5, 1000.0)
+    again = places.sample_neighbourhood(np.random.default_rng(3), 2, 5, 1000.0)
     assert all((one == other).all() for one, other in zip(again, chosen[3], strict=True))
 
     sites.write_text(SITES + "5,50.0,-100.0,On another continent,X,2,,,,\n")
-    more = places_of([read_trace(sites)])
-    chosen = [more.choose(np.random.default_rng(seed), 2, 5, 1000.0) for seed in range(20)]
+    more = positions_from_traces([read_trace(sites)])
+    chosen = [more.sample_neighbourhood(np.random.default_rng(seed), 2, 5, 1000.0) for seed in range(20)]
     near = [distances(stations, stations).max() < 1000.0 for stations, _ in chosen]
     assert sum(near) > 10, "the far one takes part only where the seed begins with it"
 
@@ -139,7 +139,7 @@ def test_an_experiment_on_real_places_says_which(tmp_path: Path) -> None:
 
 
 def test_real_places_give_the_distances_of_an_instance(tmp_path: Path) -> None:
-    places = places_of([read_trace(written(tmp_path, SITES))])
+    places = positions_from_traces([read_trace(written(tmp_path, SITES))])
     instance = registry.draw(registry.problem("tcr"), 1, {"N": 4, "M": 3, "side": 500}, places)
     assert distances(instance.pos_s, instance.pos_s).max() == pytest.approx(222.4, abs=0.1)
     assert np.abs(instance.pos_u).max() <= 250.0
@@ -151,7 +151,7 @@ def test_farther_stations_are_heard_less(tmp_path: Path) -> None:
     for degrees in ("-10.001", "-10.1"):
         sites = read_trace(written(tmp_path, f"SITE_ID,LATITUDE,LONGITUDE\n1,{degrees},20.001\n"))
         settings = {"N": 20, "M": 1, "radius": 20_000}
-        gains.append(registry.draw(registry.problem("dpe"), 1, settings, places_of([sites, users])).gain)
+        gains.append(registry.draw(registry.problem("dpe"), 1, settings, positions_from_traces([sites, users])).gain)
     assert (gains[0] > 100 * gains[1]).all()  # ten times as far and more, with equal fading
 
 

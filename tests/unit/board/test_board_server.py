@@ -12,8 +12,8 @@ from starlette.applications import Starlette
 
 from edgora.adapters.http_relay import HttpRelay
 from edgora.board import BoardNode, BoardNodes, BoardSettings, board_origins
-from edgora.board.app import STATIC, build_board, listen_at, main
-from edgora.board.nodes import Learned
+from edgora.board.app import STATIC, build_board, main, parse_listen_address
+from edgora.board.nodes import ServerListing
 from edgora.board.relay import relay_route
 from edgora.wire.errors import Refused, Unavailable
 
@@ -26,8 +26,8 @@ def server(number: int, public_url: str | None) -> Any:
 
 
 def said(*servers: Any, development: bool = True) -> Any:
-    async def ask() -> Learned:
-        return Learned(servers=servers, development=development)
+    async def ask() -> ServerListing:
+        return ServerListing(servers=servers, development=development)
 
     return ask
 
@@ -170,11 +170,11 @@ async def test_a_platform_that_comes_up_later_is_learned(monkeypatch: pytest.Mon
     monkeypatch.setattr("edgora.board.nodes.STARTUP_POLL_S", 0)
     tries = []
 
-    async def ask() -> Learned:
+    async def ask() -> ServerListing:
         tries.append(1)
         if len(tries) < 3:
             raise Unavailable("nobody is up yet")
-        return Learned(servers=[server(0, "http://127.0.0.1:8100")], development=False)
+        return ServerListing(servers=[server(0, "http://127.0.0.1:8100")], development=False)
 
     nodes = BoardNodes(BoardSettings(nodes=("http://node0:8000",), inside=True), ask)
     learning = asyncio.create_task(nodes.run())
@@ -196,8 +196,8 @@ def test_origins_are_what_a_browser_sends() -> None:
 @pytest.mark.parametrize("text", ["8080", ":8080", "127.0.0.1:", "127.0.0.1:http", "127.0.0.1:٣", "[::1]:65536"])
 def test_a_listen_address_is_host_and_port(text: str) -> None:
     with pytest.raises(Refused, match="host:port"):
-        listen_at(text)
-    assert listen_at("[::1]:8080") == ("::1", 8080)
+        parse_listen_address(text)
+    assert parse_listen_address("[::1]:8080") == ("::1", 8080)
 
 
 def test_a_refused_start_says_why(capsys: pytest.CaptureFixture[str]) -> None:

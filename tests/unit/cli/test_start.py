@@ -57,7 +57,7 @@ def test_every_verb_is_listed_with_its_module() -> None:
             room = typer.Typer()
             register(room)
             found |= dict.fromkeys(main.get_group(room).commands, module.name)
-    assert found == cli.VERBS
+    assert found == cli.COMMAND_MODULES
 
 
 def leaves(name: str, command: Any) -> Iterator[tuple[str, Any]]:
@@ -72,5 +72,5 @@ def test_every_verb_speaks_json() -> None:
     options = {
         name: {o for p in verb.params for o in p.opts} for name, verb in leaves("edgora", main.get_command(cli.app))
     }
-    assert len(options) > len(cli.VERBS)
+    assert len(options) > len(cli.COMMAND_MODULES)
     assert [name for name, known in options.items() if "--json" not in known] == []

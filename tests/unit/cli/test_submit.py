@@ -20,7 +20,7 @@ def test_a_file_that_cannot_be_written_is_refused_before_a_task_is_paid(
     option: str, place: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("edgora.cli.submit.ue_client", lambda *_, **__: pytest.fail("a platform was asked"))
+    monkeypatch.setattr("edgora.cli.submit.open_client", lambda *_, **__: pytest.fail("a platform was asked"))
     refused = CliRunner().invoke(app, ["submit", "--kernel", "spin", "--yes", option, place])
     assert refused.exit_code == 2
     assert "folder" in refused.stderr

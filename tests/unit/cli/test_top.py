@@ -14,16 +14,16 @@ from edgora.cli import top as verbs
 from edgora.cli.top_model import (
     Panel,
     Picture,
-    document,
     format_duration,
-    plain,
+    json_document,
     round_rows,
+    sanitise,
     server_rows,
     task_rows,
     voter_rows,
 )
 from edgora.cli.top_screen import Screen
-from edgora.cli.top_source import Watch
+from edgora.cli.top_source import NodePoller
 from edgora.wire import rest
 from edgora.wire.errors import Refused, Unavailable
 from unit.cli import top_world as world
@@ -82,8 +82,8 @@ def test_words_of_others_cannot_command_the_terminal() -> None:
     text = "\n".join(drawn(picture, 120))
     assert not any(mark in text for mark in "\x1b\x07\r\u202e")
     assert "word" in text
-    assert plain("a\tb") == "a\ufffdb"
-    assert "\\u001b" not in msgspec.json.encode(document(picture)).decode()
+    assert sanitise("a\tb") == "a\ufffdb"
+    assert "\\u001b" not in msgspec.json.encode(json_document(picture)).decode()
 
 
 def test_rounds_name_winner_greedy_bound_and_every_refusal() -> None:
@@ -197,7 +197,7 @@ def test_an_empty_platform_and_an_absent_consensus_half_are_drawn() -> None:
     assert "no task yet" in text
     away = world.without_consensus(world.picture())
     assert "the consensus half is away" in "\n".join(drawn(away, 100))
-    assert document(away)["ledger"]["view"] is None
+    assert json_document(away)["ledger"]["view"] is None
 
 
 # ---- nodes -------------------------------------------------------------------------------------------------------------
@@ -206,7 +206,7 @@ def test_an_empty_platform_and_an_absent_consensus_half_are_drawn() -> None:
 async def test_one_node_is_enough_to_know_all() -> None:
     nodes = world.Nodes()
     async with nodes.client() as http:
-        watch = Watch(http, ["http://node0.test/"])
+        watch = NodePoller(http, ["http://node0.test/"])
         picture = await watch.poll()
     assert watch.nodes == tuple(f"http://node{i}.test" for i in range(4))
     assert [view.server for view in picture.nodes] == [0, 1, 2, 3]
@@ -217,7 +217,7 @@ async def test_one_node_is_enough_to_know_all() -> None:
 async def test_a_dead_node_is_replaced_by_one_that_was_learnt_and_it_says_so() -> None:
     nodes = world.Nodes()
     async with nodes.client() as http:
-        watch = Watch(http, ["http://node0.test"])
+        watch = NodePoller(http, ["http://node0.test"])
         assert (await watch.poll()).node == "http://node0.test"
         nodes.dead = {0, 1}
         after = await watch.poll()
@@ -239,14 +239,14 @@ async def test_what_answers_nonsense_is_no_node() -> None:
     nodes = world.Nodes()
     nodes.strange = {0}
     async with nodes.client() as http:
-        picture = await Watch(http, ["http://node0.test", "http://node1.test"]).look()
+        picture = await NodePoller(http, ["http://node0.test", "http://node1.test"]).look()
     assert picture.node == "http://node1.test"
 
 
 async def test_a_node_under_another_name_is_not_asked_twice() -> None:
     nodes = world.Nodes()
     async with nodes.client() as http:
-        watch = Watch(http, ["http://alias0.test", "http://alias1.test"])
+        watch = NodePoller(http, ["http://alias0.test", "http://alias1.test"])
         await watch.poll()
     assert watch.nodes == ("http://alias0.test", "http://alias1.test", "http://node2.test", "http://node3.test")
 
@@ -258,13 +258,13 @@ async def test_a_node_says_how_it_is_though_it_cannot_name_the_others() -> None:
         return httpx2.Response(503) if request.url.path == "/v1/servers" else nodes._answer(request)
 
     async with httpx2.AsyncClient(transport=httpx2.MockTransport(answer)) as http:
-        (view,) = await Watch(http, ["http://node0.test"]).views()
+        (view,) = await NodePoller(http, ["http://node0.test"]).probe_nodes()
     assert view.status is not None
 
 
 def test_a_node_must_be_a_url() -> None:
     with pytest.raises(Refused):
-        Watch(httpx2.AsyncClient(), ["localhost:8100"])
+        NodePoller(httpx2.AsyncClient(), ["localhost:8100"])
 
 
 # ---- verbs -------------------------------------------------------------------------------------------------------------

@@ -6,7 +6,7 @@ from typing import Any
 import httpx2
 import msgspec
 
-from edgora.cli.top_model import NodeView, Picture
+from edgora.cli.top_model import Picture, StatusProbe
 from edgora.wire import rest
 
 _Client = httpx2.AsyncClient  # a test may put `client` in its place
@@ -250,7 +250,7 @@ def picture(**changes: Any) -> Picture:
         "batches": [],
         "says": [],
         "nodes": [
-            NodeView(
+            StatusProbe(
                 url=f"http://node{i}.test",
                 server=i,
                 status=status(i) if i != 3 else None,

@@ -22,7 +22,7 @@ from edgora.crypto.seal import ContentKey, Context, result_digest, seal
 from edgora.wire.codec import encode, to_u96
 from edgora.wire.eip712 import Domain
 from edgora.wire.errors import EdgoraError
-from edgora.wire.genesis import Genesis, in_region, with_work
+from edgora.wire.genesis import Genesis, as_region, with_work_rounds
 from edgora.wire.hashing import keccak, merkle_path, merkle_root
 from edgora.wire.ledger import Header, Kind, Receipt, ReceiptProof, SignedTx, Tx, TxProof, tx_leaves
 from edgora.wire.market import Offer, ResultHash, TaskPayload, VoucherPart
@@ -143,7 +143,7 @@ def judged(world: Consortium) -> Iterator[Json]:
             octets[draw.randrange(len(octets))] ^= 1 << draw.randrange(8)
             proofs[place] = msgspec.structs.replace(good[place], proof=hex0x(octets))
         try:
-            found = trust.result(task, cipher, proofs)
+            found = trust.certified_result(task, cipher, proofs)
             said = None if found is None else [found.executor, found.fuel_used, found.height]
         except Untrusted as error:
             said = error.detail.partition(": ")[0]
@@ -324,11 +324,11 @@ def vectors(key_file: str) -> bytes:
     """All of them."""
     world = WORLD
     genesis = world.genesis
-    working, shared = with_work(genesis, WorkParams()), Address(b"\7" * 20)
+    working, shared = with_work_rounds(genesis, WorkParams()), Address(b"\7" * 20)
     longer = {
         "with work rounds": working,
-        "in a region": in_region(genesis, shared),
-        "with work rounds in a region": in_region(working, shared),
+        "in a region": as_region(genesis, shared),
+        "with work rounds in a region": as_region(working, shared),
     }
     return msgspec.json.encode(
         {

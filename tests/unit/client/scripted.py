@@ -12,17 +12,17 @@ from edgora.client.journal import MemoryJournal
 from edgora.client.steps import (
     Entropy,
     Flow,
-    Follow,
     Http,
-    Note,
+    NextEvent,
     Now,
     Pause,
     Race,
-    Recall,
+    ReadJournal,
     Reply,
     Tell,
     UnixTime,
     Unreachable,
+    WriteJournal,
 )
 from edgora.wire import rest
 
@@ -98,16 +98,16 @@ def play(flow: Flow[Any], nodes: Nodes, clock_ms: int = 0, journal: MemoryJourna
                 answer = _race(step, nodes, seen)
             case Entropy(octets):
                 answer = random.Random(f"{seen.clock_ms} {len(seen.asked)}").randbytes(octets)
-            case Follow():
+            case NextEvent():
                 seen.clock_ms += step.wait_ms
             case Pause(ms):
                 seen.pauses.append(ms)
                 seen.clock_ms += ms
             case Now() | UnixTime():
                 answer = seen.clock_ms
-            case Note(task, stage, noted):
+            case WriteJournal(task, stage, noted):
                 seen.journal.note(task, stage, noted)
-            case Recall():
+            case ReadJournal():
                 answer = seen.journal.tasks()
             case Tell():
                 seen.told.append(step.sentence)

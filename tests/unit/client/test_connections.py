@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from edgora.client.connections import Connections
+from edgora.client.connections import ConnectionPool
 from edgora.client.steps import Http, Reply, Unreachable
 
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}"
@@ -39,7 +39,7 @@ class Server:
 
 @asynccontextmanager
 async def connected(*answers, **settings):
-    server, ours = Server(*answers), Connections(**settings)
+    server, ours = Server(*answers), ConnectionPool(**settings)
     async with await asyncio.start_server(server.serve, "127.0.0.1", 0) as listening:
         yield server, ours, f"http://127.0.0.1:{listening.sockets[0].getsockname()[1]}"
         await ours.aclose()
@@ -94,7 +94,7 @@ async def test_the_answer_to_head_tells_a_length_and_has_no_body():
 
 
 async def test_a_connection_that_waited_for_too_long_is_closed():
-    async with connected(OK, OK, kept_s=0) as (server, ours, url):
+    async with connected(OK, OK, keepalive_s=0) as (server, ours, url):
         for _ in range(2):
             assert await ours.send(Http("GET", url)) == Reply(200, b"{}")
     assert server.connections == 2
@@ -116,8 +116,8 @@ async def test_nothing_is_sent_that_would_be_two_requests():
 
 @pytest.mark.parametrize("url", ["https://node", "http://user:word@node"])
 def test_what_it_does_not_know_is_left_to_httpx(url, monkeypatch):
-    assert not Connections().can_send(Http("GET", url))
+    assert not ConnectionPool().can_send(Http("GET", url))
     monkeypatch.setenv("http_proxy", "")
-    assert Connections().can_send(Http("GET", "http://node"))
+    assert ConnectionPool().can_send(Http("GET", "http://node"))
     monkeypatch.setenv("http_proxy", "http://proxy")
-    assert not Connections().can_send(Http("GET", "http://node"))
+    assert not ConnectionPool().can_send(Http("GET", "http://node"))

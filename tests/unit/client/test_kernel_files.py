@@ -396,7 +396,7 @@ def test_tiles_give_what_one_task_gives(compute, monkeypatch, kernel, options, m
     outputs = [compute(order) for order in parts]
     assert parts.merge(outputs) == whole
     strips = [parts.strip(number, output) for number, output in enumerate(outputs)]
-    assert tiles.outputs_of(strips, images.Raster.from_octets(whole)) == outputs
+    assert tiles.rebuild_outputs(strips, images.Raster.from_octets(whole)) == outputs
     with pytest.raises(WireError):
         parts.merge([whole])
 
@@ -408,7 +408,7 @@ def test_a_phones_photo_goes_out_in_few_tiles_that_fit():
     assert len(orders) == 5
     assert all(len(order.plaintext) <= 16 * 1024 * 1024 for order in orders)
     assert all(order.fuel_limit <= 300_000_000 for order in orders), "two other servers can audit each in time"
-    parts.fit(60_000_000)
+    parts.recut(60_000_000)
     assert next(iter(parts)).fuel_limit <= 60_000_000, "where servers are slower"
     with pytest.raises(TooLarge, match="4000 x 3000"):
         order_for_kernel("sobel", file, {})

@@ -8,7 +8,7 @@ import pytest
 from edgora.client.delivery import deliver
 from edgora.client.flow import submit
 from edgora.client.proofs import check_document, document_of, read_document
-from edgora.client.session import Session, connect, state
+from edgora.client.session import Session, connect, fetch_state_proof
 from edgora.client.steps import Http, Reply
 from edgora.client.trust import Trust, Untrusted, hex0x
 from edgora.wire.codec import encode
@@ -78,7 +78,7 @@ def test_a_node_whose_validators_nobody_proves_is_passed_over(answer: Any) -> No
 
     session = Session(list(NODES), WALLET)
     play(connect(session), nodes).value()
-    assert play(state(session, KEY), nodes, 1_000).value().value == b"true"
+    assert play(fetch_state_proof(session, KEY), nodes, 1_000).value().value == b"true"
     assert session.known()[0].epoch == 0
 
 
@@ -92,14 +92,14 @@ def test_a_node_that_lacks_the_proof_is_helped_out_by_another() -> None:
 
     session = Session(list(NODES), WALLET)
     play(connect(session), nodes).value()
-    seen = play(state(session, KEY), nodes, 1_000)
-    assert (seen.value().value, seen.pauses, session.resting) == (b"true", [], {})
+    seen = play(fetch_state_proof(session, KEY), nodes, 1_000)
+    assert (seen.value().value, seen.pauses, session.demoted) == (b"true", [], {})
 
 
 def test_validators_certify_nothing_above_the_end_of_their_epoch() -> None:
     trust = Trust(WORLD.genesis)
     old = value({KEY: b"old"}, KEY).proof or ""
-    assert trust.state(old).value == b"old"
-    trust.learn(hex0x(encode(handover(0))))
+    assert trust.verify_state(old).value == b"old"
+    trust.add_handover(hex0x(encode(handover(0))))
     with pytest.raises(Untrusted, match="epoch 0 ended before height 6"):
-        trust.state(old)
+        trust.verify_state(old)

@@ -135,7 +135,7 @@ def test_one_node_without_a_quorum_is_cut_off_and_all_of_them_are_the_cause() ->
     scripted.play(
         require_quorum(session), lambda step: stopped if step.url.startswith("http://a") else scripted.status()
     ).value()
-    assert session.in_turn()[0] != 0, "another node gets the work"
+    assert session.ask_order()[0] != 0, "another node gets the work"
     seen = scripted.play(retry_unavailable(session, lambda: require_quorum(session), 5_000), lambda _: stopped)
     assert seen.told == [words]
     with pytest.raises(Unavailable, match=words):
@@ -152,8 +152,8 @@ def test_a_node_that_is_slower_than_another_keeps_its_turn() -> None:
     session = Session(NODES, WALLET)
     slow = lambda step: scripted.Late(400 if step.url.startswith("http://a") else 20, Reply(200, b"{}"))
     scripted.play(ask(session, "GET", "/v1/info"), slow).value()
-    assert sorted(session.in_turn()) == [0, 1, 2]
-    assert not session.resting
+    assert sorted(session.ask_order()) == [0, 1, 2]
+    assert not session.demoted
 
 
 def test_what_some_refuse_is_not_held_back_by_a_busy_node() -> None:

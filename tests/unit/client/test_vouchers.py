@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from edgora.client.funding import voucher_for
+from edgora.client.funding import sign_voucher
 from edgora.client.session import Session
 from edgora.client.trust import Trust
 from edgora.client.wallet import Wallet
@@ -13,7 +13,7 @@ from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
 from edgora.wire import rest
 from edgora.wire.codec import from_u96
-from edgora.wire.units import amount
+from edgora.wire.units import cost_wei
 from unit.client.certified import WORLD, account
 from unit.client.js_vectors import offer
 from unit.client.scripted import Played, play
@@ -21,15 +21,15 @@ from unit.client.test_funding import account as told
 from unit.client.test_quote import INFO
 
 PAYER = Wallet(SigningKey.derived("payer"), SealingKey.generate())
-MAXIMUM = amount(offer().fuel_limit, offer().price)
+MAXIMUM = cost_wei(offer().fuel_limit, offer().price)
 NOW_MS = 1_790_000_000_000
 
 
 def signed(funds: rest.Account, spent: int, reserved: int, owed: int = 0) -> tuple[int, int, Played]:
     """(cap, valid until) of the voucher that a client signs; and what it asked."""
-    session = Session(["http://node0"], PAYER, trust=Trust(WORLD.genesis), info=INFO, owed=owed)
+    session = Session(["http://node0"], PAYER, trust=Trust(WORLD.genesis), info=INFO, max_owed_wei=owed)
     proven = account(PAYER.address, spent=spent, reserved=reserved)
-    seen = play(voucher_for(session, offer(), funds, NOW_MS), lambda _: proven)
+    seen = play(sign_voucher(session, offer(), funds, NOW_MS), lambda _: proven)
     voucher = seen.value()
     return from_u96(voucher.cap), voucher.valid_until_s, seen
 

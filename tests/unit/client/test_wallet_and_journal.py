@@ -6,7 +6,7 @@ import resource
 import pytest
 
 from edgora.client import Journal, Wallet
-from edgora.client.keystore import signing_key
+from edgora.client.keystore import load_signing_key
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
 from edgora.wire.errors import Refused
@@ -69,7 +69,7 @@ def test_a_place_where_no_file_can_be_is_told_in_words(tmp_path, wallet) -> None
 
 def test_a_folder_is_no_key_file(tmp_path) -> None:
     with pytest.raises(Refused, match="Is a directory"):
-        signing_key(tmp_path, lambda: "")
+        load_signing_key(tmp_path, lambda: "")
 
 
 @pytest.mark.parametrize(

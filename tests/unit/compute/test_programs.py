@@ -1,6 +1,6 @@
 """Programs as compilers make them by default. docs/own_kernel.md has their sources and the commands.
 
-The binaries are what those commands gave, without debug data (`wire.module.stripped`).
+The binaries are what those commands gave, without debug data (`wire.module.strip_custom_sections`).
 """
 
 from pathlib import Path
@@ -9,7 +9,7 @@ import pytest
 
 from edgora.client.kernels import order_for_module
 from edgora.wire.market import ResultCode
-from edgora.wire.module import inspect, stripped
+from edgora.wire.module import inspect, strip_custom_sections
 
 PROGRAMS = Path(__file__).parent / "programs"
 PAGE = Path(__file__).parents[3] / "docs" / "own_kernel.md"
@@ -31,4 +31,4 @@ def test_debug_data_can_go(run):
     wasm = (PROGRAMS / "shout.ts.wasm").read_bytes()
     debug = wasm + b"\0\x06\x04name\x07"
     assert inspect(debug).octets == len(wasm) + 8
-    assert stripped(debug) == wasm
+    assert strip_custom_sections(debug) == wasm

@@ -311,8 +311,8 @@ def test_all_of_preview_1_links(run):
             )
         ).exports
     )
-    assert served | exported - {"memory", "_start", wasi.EXIT_CODE} == wasi.FUNCTIONS
-    assert len(wasi.FUNCTIONS) == 46
+    assert served | exported - {"memory", "_start", wasi.EXIT_CODE} == wasi.WASI_FUNCTIONS
+    assert len(wasi.WASI_FUNCTIONS) == 46
 
 
 def test_a_command_is_a_command():
@@ -332,5 +332,5 @@ def test_only_the_end_of_a_long_standard_error_is_kept(run):
       (drop (call $fd_write (i32.const 2) (i32.const 0) (i32.const 1) (i32.const 8)))"""
     ended = run(command(say, head='(data (i32.const 99998) "ab")'))
     assert ended.code is R.OK
-    assert len(ended.log.stderr) == wasi.LOG_OCTETS
+    assert len(ended.log.stderr) == wasi.MAX_LOG_OCTETS
     assert ended.log.stderr.endswith(b"ab")

@@ -6,7 +6,7 @@ import pytest
 
 from edgora.adapters.dial import connect
 from edgora.crypto.sign import SigningKey
-from edgora.deploy.addresses import check_links, check_reachable, default_link_address, listens
+from edgora.deploy.addresses import check_link_address, check_reachable, default_link_address, default_listen_addresses
 from edgora.wire.errors import Refused
 from edgora.wire.member_document import MemberDocument
 
@@ -23,8 +23,8 @@ from edgora.wire.member_document import MemberDocument
 )
 def test_a_node_listens_where_its_document_says(url: str, links: str, where: tuple[str, str]) -> None:
     assert default_link_address(url) == links
-    check_links(links)
-    assert listens(url, links) == where
+    check_link_address(links)
+    assert default_listen_addresses(url, links) == where
 
 
 def member(links: str) -> MemberDocument:
@@ -36,7 +36,7 @@ def test_an_address_that_others_cannot_use_is_refused_with_a_fix() -> None:
     for refused, says in (
         (lambda: default_link_address("north.example:8100"), "is not a URL of a host"),
         (lambda: default_link_address("http://north.example:many"), "is not a URL of a host"),
-        (lambda: check_links("fd00::1:7000"), "is ambiguous"),
+        (lambda: check_link_address("fd00::1:7000"), "is ambiguous"),
         (
             lambda: check_reachable([member("north.example:7000"), member("localhost:7000")]),
             "other hosts cannot reach localhost",

@@ -8,7 +8,7 @@ import pytest
 from chain.provider import Reply, error, provider, result
 from edgora.adapters.rpc_chain import RpcChain
 from edgora.deploy.chain import fund, open_chain
-from edgora.deploy.run_folder import Endpoint, draw_setup
+from edgora.deploy.run_folder import Endpoint, generate_setup
 from edgora.deploy.scenario import load
 from edgora.wire.errors import Refused
 
@@ -56,7 +56,7 @@ async def test_a_chain_that_cannot_be_funded_is_closed(monkeypatch: pytest.Monke
 
     monkeypatch.setattr(RpcChain, "close", noted)
     async with provider(answers(defaultdict(int), development=False)) as url:
-        setup = draw_setup(load(None, [f"chain.rpc_url={url}"]), [Endpoint(url, url)] * 4, 1)
+        setup = generate_setup(load(None, [f"chain.rpc_url={url}"]), [Endpoint(url, url)] * 4, 1)
         with pytest.raises(Refused, match="no ether for gas"):
             await open_chain("rpc", setup)
     assert len(closed) == 1

@@ -8,9 +8,9 @@ from rich.console import Console
 
 from edgora.adapters.loopback import free_port
 from edgora.adapters.sqlite_store import SqliteStore
-from edgora.deploy.chaos.checks import contradictions, forks, lost_tasks
+from edgora.deploy.chaos.checks import find_evidence, find_forks, find_lost_tasks
 from edgora.deploy.chaos.run import CHAOS_SETTINGS, run_chaos
-from edgora.deploy.chaos.schedule import plan_faults, replay_toml
+from edgora.deploy.chaos.schedule import replay_toml, with_explicit_faults
 from edgora.deploy.reports.ledger_events import TimedEvent
 from edgora.deploy.scenario import Server, load
 from edgora.ports.store import StoredBlock
@@ -25,22 +25,24 @@ GENESIS = bytes(32)
 
 @pytest.mark.parametrize("seed", range(20))
 def test_the_printed_schedule_repeats_a_run(tmp_path: Path, seed: int) -> None:
-    drawn = plan_faults(load(None, [*CHAOS_SETTINGS, f"seed={seed}", "consortium.nodes=5", "chaos.seconds=600"]))
+    drawn = with_explicit_faults(
+        load(None, [*CHAOS_SETTINGS, f"seed={seed}", "consortium.nodes=5", "chaos.seconds=600"])
+    )
     drawn = replace(drawn, servers=(*(Server(x_m=float(i), forward=0) for i in range(4)), Server(policy='"random"')))
     assert len(drawn.chaos.faults) > 30
     file = tmp_path / "chaos.toml"
     file.write_text(replay_toml(drawn))
-    assert plan_faults(load(file)) == drawn
+    assert with_explicit_faults(load(file)) == drawn
 
 
 @pytest.mark.parametrize("seconds", [1.55, 9.87, 20.04, 60])
 def test_what_is_drawn_can_happen(seconds: float) -> None:
     for seed in range(100):
-        assert plan_faults(load(None, [f"chaos.seconds={seconds}", f"seed={seed}"])).chaos.faults
+        assert with_explicit_faults(load(None, [f"chaos.seconds={seconds}", f"seed={seed}"])).chaos.faults
 
 
 def test_every_kind_of_fault_is_drawn() -> None:
-    drawn = plan_faults(load(None, ["chaos.seconds=3600"])).chaos.faults
+    drawn = with_explicit_faults(load(None, ["chaos.seconds=3600"])).chaos.faults
     assert {fault.kind for fault in drawn} == {"kill", "pause", "cut", "slow", "full_disk", "clock"}
     assert any(len(fault.nodes) == 4 for fault in drawn if fault.kind == "kill")
     assert {fault.one_way for fault in drawn if fault.kind == "cut"} == {True, False}
@@ -57,7 +59,7 @@ def test_every_kind_of_fault_is_drawn() -> None:
 )
 def test_a_fault_that_cannot_happen_is_refused_by_name(fault: str, field: str) -> None:
     with pytest.raises(Refused) as refused:
-        plan_faults(load(None, [f"chaos.faults=[{fault}]"]))
+        with_explicit_faults(load(None, [f"chaos.faults=[{fault}]"]))
     assert refused.value.field == f"chaos.faults[0].{field}"
 
 
@@ -72,7 +74,7 @@ def test_a_run_is_kept_in_a_folder_of_its_own(tmp_path: Path) -> None:
 
 
 async def test_a_node_that_never_returns_is_a_loss() -> None:
-    [loss] = await contradictions({3: f"http://127.0.0.1:{free_port()}"})
+    [loss] = await find_evidence({3: f"http://127.0.0.1:{free_port()}"})
     assert loss.startswith("node 3 does not say")
 
 
@@ -87,11 +89,11 @@ def test_nodes_that_disagree_are_found(tmp_path: Path) -> None:
         if node != 1:  # it was far behind and skipped the first height
             store.append(block(1, 5, bytes(32)), [])
         store.append(block(2, 5, bytes(32)), [])
-    assert list(forks(stores)) == []
+    assert list(find_forks(stores)) == []
     stores[0].append(block(3, 5, bytes(32)), [])
     stores[1].append(block(3, 6, bytes(32)), [])
     stores[2].append(block(3, 5, b"\1" * 32), [])
-    assert len(list(forks(stores))) == 2
+    assert len(list(find_forks(stores))) == 2
     for store in stores.values():
         store.close()
 
@@ -105,7 +107,7 @@ def test_lost_tasks_are_found() -> None:
     opened, refunded, settled = TaskOpened(task, None, wei), TaskRefunded(task, wei), TaskSettled(task, 0, wei, wei)
 
     def losses(record: TaskRecord, *events: object) -> list[str]:
-        return list(lost_tasks([record], [TimedEvent(1, event) for event in events]))
+        return list(find_lost_tasks([record], [TimedEvent(1, event) for event in events]))
 
     assert losses(done, opened, settled) == losses(unheard) == losses(unheard, opened, refunded) == []
     for words, found in {

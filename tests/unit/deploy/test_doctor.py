@@ -9,7 +9,7 @@ from edgora.deploy import doctor
 
 @pytest.mark.parametrize(("advertised", "verdict"), [(0, "ok"), (5_000_000, "ok"), (5_000_001, "warn")])
 def test_an_advert_above_the_measured_speed_is_warned_of(monkeypatch, tmp_path, advertised, verdict):
-    monkeypatch.setattr(doctor, "local_speed", lambda _slots: 5_000_000)
+    monkeypatch.setattr(doctor, "calibrated_speed", lambda _slots: 5_000_000)
     options = {"ports": [], "folder": tmp_path, "nodes": [], "chain_rpc": None, "genesis_engine": None}
     found = asyncio.run(doctor.examine(**options, slots=2, advertised=advertised))
     speed = next(finding for finding in found if finding.name == "speed")

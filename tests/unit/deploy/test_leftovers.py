@@ -20,7 +20,7 @@ import subprocess, sys
 from pathlib import Path
 from edgora.deploy.folder_lock import FolderLock
 lock = FolderLock(Path(sys.argv[1]), print)
-subprocess.Popen(["sleep", "1000"], **lock.group.options, stdout=sys.stdout)
+subprocess.Popen(["sleep", "1000"], **lock.group.popen_options, stdout=sys.stdout)
 print(lock.group.id, flush=True)
 sys.stdin.read()
 """

@@ -11,10 +11,10 @@ import pytest
 from edgora.allocator.experiment import Work
 from edgora.allocator.learn.problem import Statistic
 from edgora.allocator.reproduce import Setting, all_items
-from edgora.allocator.reproduce.live import Live, Row, Trend
+from edgora.allocator.reproduce.live import LiveFigure, LiveRow, Trend
 from edgora.allocator.reproduce.page import page
-from edgora.deploy.live_figures import measure
-from edgora.deploy.live_points import LIVE, Points
+from edgora.deploy.live_figures import measure_figure
+from edgora.deploy.live_points import LIVE, FigureRuns
 from edgora.deploy.scenario import load
 from edgora.wire.errors import Refused, Unavailable
 
@@ -25,7 +25,7 @@ RESULTS = ROOT / "allocator/experiments/results"
 class Sold:
     """A platform on which every task earns 3 gwei of the 4 that are possible."""
 
-    name, shown = "sold", ()
+    name, default_figures = "sold", ()
 
     def __init__(self, broken: int = 0) -> None:
         self.ran: list[int] = []
@@ -35,7 +35,7 @@ class Sold:
         assert scenario == "demo"
         return self
 
-    def given(self, settings: Mapping[str, Any]) -> object:
+    def checked_inputs(self, settings: Mapping[str, Any]) -> object:
         return dict(settings)
 
     def run(self, settings: Mapping[str, Any], seed: int) -> Mapping[str, Any]:
@@ -48,10 +48,10 @@ class Sold:
 
 def test_a_figure_is_what_its_runs_gave_and_an_interrupted_one_goes_on(tmp_path: Path) -> None:
     with pytest.raises(Unavailable, match=r"mta\.fig2: tasks 12 .* no server went live"):
-        measure("mta.fig2", tmp_path, Setting(), lambda _: None, Sold(broken=12).of)
+        measure_figure("mta.fig2", tmp_path, Setting(), lambda _: None, Sold(broken=12).of)
     assert not (tmp_path / "mta.fig2.live.json").exists()
     platform = Sold()
-    found = measure("mta.fig2", tmp_path, Setting(), lambda _: None, platform.of)
+    found = measure_figure("mta.fig2", tmp_path, Setting(), lambda _: None, platform.of)
     assert platform.ran == [12, 24], "the first one was kept"
     assert [(row.at, [value and value.mean for value in row.values]) for row in found.rows] == [
         ("6", [24, 18]),
@@ -59,11 +59,11 @@ def test_a_figure_is_what_its_runs_gave_and_an_interrupted_one_goes_on(tmp_path:
         ("24", [96, 72]),
     ]
     assert found.summary() == "utility, gwei: 18 to 72; rises, as simulated"
-    assert msgspec.json.decode((tmp_path / "mta.fig2.live.json").read_bytes(), type=Live) == found
+    assert msgspec.json.decode((tmp_path / "mta.fig2.live.json").read_bytes(), type=LiveFigure) == found
 
 
 def test_a_quick_figure_has_its_ends_alone(tmp_path: Path) -> None:
-    found = measure("mta.fig2", tmp_path, Setting(quick=True), lambda _: None, Sold().of)
+    found = measure_figure("mta.fig2", tmp_path, Setting(quick=True), lambda _: None, Sold().of)
     assert [row.at for row in found.rows] == ["6", "24"]
 
 
@@ -80,19 +80,19 @@ def test_a_quick_figure_has_its_ends_alone(tmp_path: Path) -> None:
     ],
 )
 def test_a_disagreement_is_said(simulated: Trend, means: tuple[float, ...], told: str) -> None:
-    rows = [Row(str(at), [Statistic(9, None, None), Statistic(mean, None, None)]) for at, mean in enumerate(means)]
-    assert Live(item="a.b", columns=["m", "s"], model="m", rows=rows, simulated=simulated).summary() == told
+    rows = [LiveRow(str(at), [Statistic(9, None, None), Statistic(mean, None, None)]) for at, mean in enumerate(means)]
+    assert LiveFigure(item="a.b", columns=["m", "s"], model="m", rows=rows, simulated=simulated).summary() == told
 
 
 @pytest.mark.parametrize("item", all_items())
 def test_every_committed_figure_was_measured_or_says_why_not(item: str) -> None:
     """And its runs are those that the command would do today."""
-    found = msgspec.json.decode((RESULTS / f"{item}.live.json").read_bytes(), type=Live)
+    found = msgspec.json.decode((RESULTS / f"{item}.live.json").read_bytes(), type=LiveFigure)
     asked = LIVE[item]
-    if isinstance(asked, Points):
+    if isinstance(asked, FigureRuns):
         assert [row.at for row in found.rows] == list(asked.points)
-        assert found.columns == [column.words for column in asked.columns]
-        assert (found.simulated, found.differs) == (asked.simulated, asked.differs)
+        assert found.columns == [column.heading for column in asked.columns]
+        assert (found.simulated, found.differs) == (asked.simulated_trend, asked.caveat)
         assert all(value is not None for row in found.rows for value in row.values)
     else:
         assert found.none == asked
@@ -103,7 +103,7 @@ def test_the_page_has_each_figure_with_its_live_side() -> None:
     rows = re.findall(r"^\| \[([\w.]+)\]\(#.*?\) \| .* \| (.*) \|$", page(RESULTS), re.MULTILINE)
     assert [item for item, _ in rows] == all_items()
     for item, told in rows:
-        assert told == msgspec.json.decode((RESULTS / f"{item}.live.json").read_bytes(), type=Live).summary()
+        assert told == msgspec.json.decode((RESULTS / f"{item}.live.json").read_bytes(), type=LiveFigure).summary()
 
 
 def test_a_setting_can_be_of_one_server() -> None:

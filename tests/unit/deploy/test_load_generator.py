@@ -4,11 +4,11 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from edgora.deploy.benchmarks.load_generator import Expected, drive, post
+from edgora.deploy.benchmarks.load_generator import ExpectedReply, encode_post, generate_load
 
 GOOD = b"HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\ndone"
 BUSY = b"HTTP/1.1 429 Too Many Requests\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n"
-DONE = Expected(b"done", 1)
+DONE = ExpectedReply(b"done", 1)
 
 
 @asynccontextmanager
@@ -37,27 +37,27 @@ async def server(seen: list[bytes], *first: bytes) -> AsyncIterator[str]:
 
 
 def requests(*names: str) -> list[bytes]:
-    return [post("/", name.encode(), "text/plain") for name in names]
+    return [encode_post("/", name.encode(), "text/plain") for name in names]
 
 
 async def test_a_connection_sends_its_requests_in_order_until_none_is_left() -> None:
     seen: list[bytes] = []
     async with server(seen) as url:
-        driven = await drive([url], [requests("a", "b", "c")], DONE, 60)
-    assert (seen, driven.used, driven.repeated, len(driven.answers)) == ([b"a", b"b", b"c"], [3], 0, 3)
+        driven = await generate_load([url], [requests("a", "b", "c")], DONE, 60)
+    assert (seen, driven.answered_counts, driven.retries, len(driven.replies)) == ([b"a", b"b", b"c"], [3], 0, 3)
 
 
 async def test_what_is_refused_or_cut_off_is_sent_again() -> None:
     seen: list[bytes] = []
     wrong = GOOD.replace(b"done", b"fail")
     async with server(seen, BUSY, b"", wrong) as url:
-        driven = await drive([url], [requests("a", "b")], DONE, 60)
-    assert (seen, driven.used, driven.repeated) == ([b"a", b"a", b"a", b"a", b"b"], [2], 3)
+        driven = await generate_load([url], [requests("a", "b")], DONE, 60)
+    assert (seen, driven.answered_counts, driven.retries) == ([b"a", b"a", b"a", b"a", b"b"], [2], 3)
 
 
 async def test_an_open_loop_counts_from_when_a_request_was_due() -> None:
     seen: list[bytes] = []
     async with server(seen, BUSY) as url:  # so the first one takes 50 ms, and the others wait for it
-        driven = await drive([url], [requests(*"abcdef")], DONE, 60, per_s=1_000)
-    assert driven.used == [6]
-    assert [took > 0.04 for _, took in driven.answers[:2]] == [True, True]
+        driven = await generate_load([url], [requests(*"abcdef")], DONE, 60, per_s=1_000)
+    assert driven.answered_counts == [6]
+    assert [took > 0.04 for _, took in driven.replies[:2]] == [True, True]

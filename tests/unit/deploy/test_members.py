@@ -12,8 +12,8 @@ from typer.testing import CliRunner
 from edgora.cli import app
 from edgora.crypto.keys import SealingKey
 from edgora.deploy.run_folder import read_genesis, read_scenario, write_genesis
-from edgora.deploy.supervise import NodePlan, node_children
-from edgora.node.process import retired_keys
+from edgora.deploy.supervise import LaunchConfig, node_children
+from edgora.node.process import retired_key_files
 from edgora.wire.errors import Refused
 
 MEMBERS = range(4)
@@ -34,7 +34,7 @@ def refusal(*arguments: object) -> str:
 
 def start(machine: Path, index: int) -> dict[str, object]:
     """What the node would be started with."""
-    plan = NodePlan(
+    plan = LaunchConfig(
         home=machine / "home",
         genesis=machine / "genesis",
         index=index,
@@ -144,9 +144,9 @@ def test_a_new_sealing_key_takes_the_place_of_the_old_one_which_stays(machines: 
         drawn.append(path.read_bytes())
         assert told["sealing_key"] == SealingKey.from_pem(drawn[-1]).public.kid
         assert path.stat().st_mode & 0o777 == 0o600
-    assert [old.read_bytes() for old in retired_keys(path)] == drawn[-2::-1]
+    assert [old.read_bytes() for old in retired_key_files(path)] == drawn[-2::-1]
     bare = [path.with_name(name) for name in ("sealing key", "sealing key.1", "sealing key.10", "sealing key.old")]
     for file in bare:
         file.touch()
-    assert retired_keys(bare[0]) == [bare[2], bare[1]]
+    assert retired_key_files(bare[0]) == [bare[2], bare[1]]
     assert "not a node's home" in refusal("keys", "rotate", "--home", machines[0])

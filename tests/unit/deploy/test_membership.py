@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from edgora.crypto.sign import SigningKey
-from edgora.deploy.membership import Validators, next_validators, validators
+from edgora.deploy.membership import ValidatorStatus, fetch_validators, next_validators
 from edgora.wire import rest
 from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.member_document import MemberDocument
@@ -21,19 +21,19 @@ def signer(server: int) -> str:
     return "0x" + document(server).signer.hex()
 
 
-def present(count: int) -> Validators:
+def present(count: int) -> ValidatorStatus:
     """The founders, in epoch 2."""
     members = [
         rest.Validator(server=i, address=signer(i), link_key="0x" + document(i).link_key.hex(), endpoint="")
         for i in range(count)
     ]
-    return Validators(2, 3, can_change=True, validators=members, upcoming=None, proposed=[])
+    return ValidatorStatus(2, 3, can_change=True, validators=members, upcoming=None, proposed=[])
 
 
 REGISTERED = {signer(server): server for server in range(12)}
 
 
-def servers(found: Validators, joining: Sequence[int], leaving: Sequence[int]) -> list[int]:
+def servers(found: ValidatorStatus, joining: Sequence[int], leaving: Sequence[int]) -> list[int]:
     wanted = next_validators(found, REGISTERED, [document(server) for server in joining], leaving)
     assert wanted.epoch == found.epoch + 1
     return [member.server for member in wanted.members]
@@ -48,7 +48,7 @@ def test_who_joins_takes_the_place_of_who_leaves_in_whatever_order_they_are_name
 
 def test_a_bad_url_is_told_as_a_node_that_cannot_be_asked() -> None:
     with pytest.raises(Unavailable, match="Invalid port"):
-        validators("http://127.0.0.1:1:2")
+        fetch_validators("http://127.0.0.1:1:2")
 
 
 NEXT = rest.NextValidators(epoch=3, validators=[], first_height=128, approved_by=[])
@@ -69,7 +69,7 @@ NEXT = rest.NextValidators(epoch=3, validators=[], first_height=128, approved_by
     ],
 )
 def test_a_set_that_cannot_be_the_next_one_is_refused_with_a_fix(
-    found: Validators, joining: list[int], leaving: list[int], field: str, says: str
+    found: ValidatorStatus, joining: list[int], leaving: list[int], field: str, says: str
 ) -> None:
     with pytest.raises(Refused) as refused:
         servers(found, joining, leaving)

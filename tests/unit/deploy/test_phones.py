@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from edgora.deploy import phones
-from edgora.deploy.phones import choose_address, ensure_certificate, own_addresses
+from edgora.deploy.phones import choose_address, ensure_certificate, interface_addresses
 from edgora.wire.errors import Refused
 
 
@@ -38,7 +38,7 @@ def test_a_second_address_of_an_interface_has_a_name_of_its_own(monkeypatch: pyt
         "net_if_addrs",
         lambda: {name: [SimpleNamespace(address=each, family=AF_INET)] for name, each in addresses.items()},
     )
-    assert own_addresses() == {"192.168.1.5": "eth0", "192.168.1.6": "eth0:1"}
+    assert interface_addresses() == {"192.168.1.5": "eth0", "192.168.1.6": "eth0:1"}
 
 
 @pytest.mark.parametrize("own", [{}, {"172.17.0.1": "docker0"}, {"198.51.100.7": "eth0"}, {"169.254.3.4": "wlan0"}])

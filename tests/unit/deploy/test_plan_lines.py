@@ -2,11 +2,11 @@
 
 import msgspec
 
-from edgora.allocator.measured_objective import TaskMeans, reached
-from edgora.allocator.radio_plan import nearest_equal, solve_plan
+from edgora.allocator.measured_objective import TaskMeans, achieved_objective
+from edgora.allocator.radio_plan import fallback_plan, solve_plan
 from edgora.deploy.reports.plans import plan_lines, wave_lines
 from edgora.node.duties.pacing import Pace
-from edgora.ue.records import FleetRun, Followed, TaskRecord
+from edgora.ue.records import FleetRun, FollowedPlan, TaskRecord
 from edgora.ue.replanning import Wave
 from unit.allocator.plan_world import address, request
 
@@ -20,7 +20,7 @@ def record(number: int, ue: int, wave: int, server: int, executor: int, phi_met:
         at_ms=0,
         task=f"0x{number:064x}",
         executor=executor,
-        followed=Followed(
+        followed=FollowedPlan(
             wave=wave,
             server=server,
             speed=5,
@@ -38,7 +38,7 @@ def a_run() -> FleetRun:
     asked = request("tcr:gucaa", users=2)
     first = solve_plan(asked)
     second = msgspec.structs.replace(
-        nearest_equal(msgspec.structs.replace(asked, users=asked.users[:1]), "nobody answered"),
+        fallback_plan(msgspec.structs.replace(asked, users=asked.users[:1]), "nobody answered"),
         untold="the bus is away",
     )
     home = first.ues[0].server
@@ -75,7 +75,7 @@ def test_a_waves_objective_is_told_of_its_tasks_as_planned_and_as_met() -> None:
     assert asked is not None
     server = next(s for s in asked.servers if s.id == share.server)
     planned, met = (
-        reached(asked, [TaskMeans(asked.users[0], server, share, 0.4, ms)])
+        achieved_objective(asked, [TaskMeans(asked.users[0], server, share, 0.4, ms)])
         for ms in ({"run": 10.0, "local": 1.0, "total": 11.0}, {"run": 20.0, "local": 2.0, "total": 90.0})
     )
     assert (first.planned, first.met) == (planned, met), "of the one task whose result came"

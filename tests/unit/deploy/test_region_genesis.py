@@ -2,7 +2,7 @@
 
 import pytest
 
-from edgora.deploy.run_folder import Endpoint, draw_setup
+from edgora.deploy.run_folder import Endpoint, generate_setup
 from edgora.deploy.scenario import load
 from edgora.wire.codec import encode
 from edgora.wire.errors import Refused
@@ -15,7 +15,7 @@ PLACE = "0x5FbDB2315678afecb367f032d93F642f64180aa3"
 
 
 def genesis(*settings: str) -> Genesis:
-    return draw_setup(load(None, settings), [HERE] * 4, 1).genesis
+    return generate_setup(load(None, settings), [HERE] * 4, 1).genesis
 
 
 @pytest.mark.parametrize("more", [(), ("work.least=21",), ("market.gas_price=2000000",)])
@@ -23,8 +23,8 @@ def test_the_document_names_the_shared_contract_and_is_read_again(more: tuple[st
     made = genesis(f"chain.regions={PLACE}", *more)
     assert isinstance(made, RegionGenesis)
     assert made.regions.hex() == PLACE[2:].lower()
-    assert made.market_address == region_address(made.regions, made.parameters)
-    read = Genesis.read(encode(made))
+    assert made.market_address == region_address(made.regions, made.contract_parameters)
+    read = Genesis.from_bytes(encode(made))
     assert (read, read.id, read.market_address) == (made, made.id, made.market_address)
     assert work_params(read) == work_params(genesis(*more))
 

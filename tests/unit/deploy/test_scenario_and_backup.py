@@ -16,17 +16,17 @@ from typer.testing import CliRunner
 
 from edgora.adapters.wal_files import DataDirectory
 from edgora.cli import app
-from edgora.deploy.processes import lay_out_local
+from edgora.deploy.processes import ensure_local_setup
 from edgora.deploy.run_folder import (
     Endpoint,
     describe_differences,
-    lay_out,
+    ensure_setup,
     read_deployer_key,
     read_setup,
     write_secret,
 )
 from edgora.deploy.scenario import load, parse
-from edgora.deploy.supervise import NodePlan, node_children
+from edgora.deploy.supervise import LaunchConfig, node_children
 from edgora.node.backup import export_node, import_node
 from edgora.wire.errors import Conflict, Refused
 
@@ -82,12 +82,12 @@ def laid_out(tmp_path_factory):
     folder = tmp_path_factory.mktemp("run")
     scenario = load(None)
     endpoints = [Endpoint(f"http://node{i}:8000", f"http://127.0.0.1:81{i}0") for i in range(4)]
-    return folder, scenario, endpoints, lay_out(scenario, endpoints, folder, 1_700_000_000_000)
+    return folder, scenario, endpoints, ensure_setup(scenario, endpoints, folder, 1_700_000_000_000)
 
 
 def test_laying_out_again_changes_nothing(laid_out) -> None:
     folder, scenario, endpoints, setup = laid_out
-    again = lay_out(scenario, endpoints, folder, 1_800_000_000_000)
+    again = ensure_setup(scenario, endpoints, folder, 1_800_000_000_000)
     assert again.genesis == setup.genesis
     assert read_setup(folder).genesis.id == setup.genesis.id
 
@@ -95,7 +95,7 @@ def test_laying_out_again_changes_nothing(laid_out) -> None:
 def test_a_folder_keeps_its_scenario_though_a_later_release_ships_other_values(laid_out) -> None:
     folder, scenario, endpoints, setup = laid_out
     later = load(None, ["market.audit_max_ms=77000", "fleet.tasks=5"])
-    again = lay_out(later, endpoints, folder, 0)
+    again = ensure_setup(later, endpoints, folder, 0)
     assert (again.scenario, again.genesis) == (scenario, setup.genesis)
     assert describe_differences(again, scenario) == ""
     assert set(describe_differences(again, later).split(", ")) == {"fleet.tasks = 24", "no market.audit_max_ms"}
@@ -104,14 +104,14 @@ def test_a_folder_keeps_its_scenario_though_a_later_release_ships_other_values(l
 def test_a_folder_of_another_scenario_is_refused(laid_out) -> None:
     folder, _, endpoints, _ = laid_out
     with pytest.raises(Refused, match="another scenario"):
-        lay_out(load(None, ["seed=8"]), endpoints, folder, 0)
+        ensure_setup(load(None, ["seed=8"]), endpoints, folder, 0)
 
 
 def test_nodes_at_other_urls_are_refused_with_those_that_the_folder_has(laid_out) -> None:
     folder, scenario, endpoints, _ = laid_out
     moved = [*endpoints[:3], Endpoint("http://node3:8000", "http://127.0.0.1:9000")]
     with pytest.raises(Refused, match=r"other URLs: .*http://127\.0\.0\.1:8130") as refused:
-        lay_out(scenario, moved, folder, 0)
+        ensure_setup(scenario, moved, folder, 0)
     assert "laid out with" in refused.value.fix
 
 
@@ -121,7 +121,7 @@ def test_homes_of_another_consortium_keep_their_keys(tmp_path, kept) -> None:
     write_secret(key, b"it holds money")
     endpoints = [Endpoint(f"http://node{i}:8000", f"http://127.0.0.1:81{i}0") for i in range(4)]
     with pytest.raises(Refused) as refused:
-        lay_out(load(None), endpoints, tmp_path / "run", 0, tmp_path / "homes")
+        ensure_setup(load(None), endpoints, tmp_path / "run", 0, tmp_path / "homes")
     assert refused.value.field == "homes"
     assert key.read_bytes() == b"it holds money"
     assert not (tmp_path / "run").exists()
@@ -240,7 +240,7 @@ def test_an_archive_writes_nothing_outside_the_home(tmp_path) -> None:
 def told(home, folder) -> dict[str, object]:
     """What the consensus half of this home would be started with."""
     node_children(
-        NodePlan(
+        LaunchConfig(
             home=home,
             genesis=folder,
             index=0,
@@ -290,9 +290,9 @@ def test_a_key_that_genesis_does_not_name_deploys_nothing(laid_out, tmp_path) ->
 
 def test_free_ports_are_chosen_once(tmp_path) -> None:
     scenario = load(None, ["ports.api=0"])
-    first = lay_out_local(scenario, tmp_path)
+    first = ensure_local_setup(scenario, tmp_path)
     assert len({e.public_url for e in first.endpoints}) == 4
-    assert lay_out_local(scenario, tmp_path).endpoints == first.endpoints
+    assert ensure_local_setup(scenario, tmp_path).endpoints == first.endpoints
 
 
 def test_genesis_takes_a_pattern_or_a_url_for_each_node(tmp_path) -> None:
@@ -317,6 +317,6 @@ def test_a_taken_port_is_refused_before_anything_is_laid_out(tmp_path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
         with pytest.raises(Refused, match=rf"127\.0\.0\.1:{port} is taken by process {os.getpid()}") as refused:
-            lay_out_local(load(None, [f"ports.api={port}"]), tmp_path)
+            ensure_local_setup(load(None, [f"ports.api={port}"]), tmp_path)
     assert refused.value.field == "ports.api"
     assert not list(tmp_path.iterdir())

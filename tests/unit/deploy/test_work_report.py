@@ -4,7 +4,7 @@ import pytest
 
 from edgora.deploy.reports.ledger_events import TimedEvent
 from edgora.deploy.reports.work_rounds import compare_predictions, miner_lines
-from edgora.market.work_rounds import first_base
+from edgora.market.work_rounds import initial_base_target
 from edgora.wire.codec import to_u96, to_u128
 from edgora.wire.market_events import TaskAssigned
 from edgora.wire.work import (
@@ -24,7 +24,7 @@ TRUSTED = ((0, 300_000), (1, 1_000_000))
 
 def run(rounds: int) -> list[TimedEvent]:
     """Server 1 wins every round after a second, and is paid for all batches but the last one."""
-    base = first_base(PARAMS, 2).to_bytes(32, "big")
+    base = initial_base_target(PARAMS, 2).to_bytes(32, "big")
     events: list[object] = [TaskAssigned(TASK, 0, 1, 70, 0, 1), TrustChanged(0, TASK, 100, 80, True, 400_000)]
     for number in range(1, rounds + 1):
         events += [

@@ -12,7 +12,7 @@ from edgora.crypto.sign import recover
 from edgora.ledger.config import LedgerConfig, Params, genesis_header
 from edgora.ledger.effects import ALL, Answer, Boot, ClientTx, Effects, Executed, Recv, TimerFired, Verified
 from edgora.ledger.replica import Replica
-from edgora.wire.ledger import Kind, SignedTx, Tx, faulty
+from edgora.wire.ledger import Kind, SignedTx, Tx, max_faulty
 from edgora.wire.pbft import Message, Status, decode_message, encode_message
 from unit.ledger.forge import Forge
 from unit.ledger.machine import CLIENTS, DOMAIN, GENESIS_ID, KEYS, START, Disk, Registers
@@ -234,7 +234,7 @@ class Solo:
             self.fire("status")  # a longer silence would be taken for a pause of the replica
         now = self.status
         others = [i for i in range(self.world.n) if i not in (self.index, now.primary)]
-        for peer in others[: faulty(self.world.n)]:
+        for peer in others[: max_faulty(self.world.n)]:
             self.recv(peer, peer_status(now.view, now.height, suspects=True))
         effects = self.fire(name)
         assert self.status.view == now.view + 1

@@ -207,13 +207,13 @@ def test_the_memory_of_good_certificates_is_bounded():
     check = CertificateCheck(DOMAIN, {0: tuple(k.address for k in KEYS[:4])}, recover)
     solo = Solo(1)
     good = solo.forge.certificate(Phase.COMMIT, 0, solo.forge.header())
-    assert check.good(good, Phase.COMMIT)
-    assert not check.good(good, Phase.PREPARE)
+    assert check.is_valid(good, Phase.COMMIT)
+    assert not check.is_valid(good, Phase.PREPARE)
     for height in range(1_500):
         vote = msgspec.structs.replace(good.vote, height=height + 2)
         check.trust(msgspec.structs.replace(good, vote=vote))
     assert len(check._good) == 1_024
-    assert check.good(good, Phase.COMMIT)  # forgotten, so checked again
+    assert check.is_valid(good, Phase.COMMIT)  # forgotten, so checked again
 
 
 def test_why_a_proposal_waits_for_execution_is_told():

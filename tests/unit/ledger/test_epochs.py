@@ -31,7 +31,7 @@ def test_a_set_that_a_quorum_approved_takes_over_at_the_next_checkpoint():
     ledger = bench()
     assert ledger.codes(approval(0), approval(1), approval(3, members(0, 1, 2, 5))) == [0, 0, 0]
     ledger.run()
-    assert ledger.executor.members.upcoming is None
+    assert ledger.executor.members.next_term is None
     assert ledger.codes(approval(2)) == [0]
     decided, named = ledger.executor.members, epoch_hash(1, 8, REPLACED)
     assert [decided.next_epoch_hash(height) for height in (4, 6, 7, 8)] == [bytes(32), bytes(32), named, bytes(32)]

@@ -8,8 +8,8 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 from edgora.crypto.sign import SigningKey
 from edgora.ledger.config import Params
 from edgora.ledger.executor import Executor
-from edgora.ledger.mirror import FollowingExecutor
-from edgora.wire.application import LEDGER_KEYS, Applied, Outcome
+from edgora.ledger.mirror import MirrorExecutor
+from edgora.wire.application import LEDGER_KEY_PREFIX, Applied, Outcome
 from edgora.wire.codec import encode
 from edgora.wire.errors import Broken, Refused
 from edgora.wire.hashing import merkle_root
@@ -206,11 +206,13 @@ def test_an_executor_from_a_snapshot_continues_exactly_as_the_original():
 
 def test_an_executor_that_follows_continues_exactly_as_the_one_that_executes():
     """It takes over lanes, results that headers name later, and the versions that validators have approved."""
-    bench, other = Bench(), Bench(kind=FollowingExecutor)
+    bench, other = Bench(), Bench(kind=MirrorExecutor)
     blocks = [(bench.tx(0, 0), approval(0)), (bench.tx(0, 1), approval(1), approval(3)), (), (bench.tx(1, 0),)]
     for height, txs in enumerate(blocks, 1):
         result = bench.run(*txs, exec_height=max(0, height - 2))
-        context = other.executor.follow(bench.headers[-1], bench.headers[-1].hash, result.writes, result.state_root)
+        context = other.executor.adopt_block(
+            bench.headers[-1], bench.headers[-1].hash, result.writes, result.state_root
+        )
         assert (context.height, context.version) == (height, 1)
         assert [other.executor.value(key) for key in result.writes] == list(result.writes.values())
         if height == 3:
@@ -228,7 +230,7 @@ def test_an_executor_that_follows_continues_exactly_as_the_one_that_executes():
     ("applied", "text"),
     [
         (Applied([], {}, []), "answered 0 of 1"),
-        (Applied([Outcome(0)], {LEDGER_KEYS + b"lane/": b""}, []), "which is the ledger's"),
+        (Applied([Outcome(0)], {LEDGER_KEY_PREFIX + b"lane/": b""}, []), "which is the ledger's"),
     ],
 )
 def test_an_application_that_breaks_its_contract_stops_the_process(applied, text):
@@ -264,9 +266,9 @@ class ExactlyOnce(RuleBasedStateMachine):
     @invariant()
     def lanes_match(self):
         state = self.bench.executor.freeze().merged()
-        stored = {k: int.from_bytes(v, "big") for k, v in state.items() if k.startswith(LEDGER_KEYS + b"lane/")}
+        stored = {k: int.from_bytes(v, "big") for k, v in state.items() if k.startswith(LEDGER_KEY_PREFIX + b"lane/")}
         for (client, lane), done in self.ran.items():
-            key = LEDGER_KEYS + b"lane/" + CLIENTS[client].address + lane.to_bytes(4, "big")
+            key = LEDGER_KEY_PREFIX + b"lane/" + CLIENTS[client].address + lane.to_bytes(4, "big")
             assert stored.get(key, 0) == done == self.bench.executor.next_seq((CLIENTS[client].address, lane))
 
 

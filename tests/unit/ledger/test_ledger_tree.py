@@ -3,7 +3,7 @@
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from edgora.ledger.state_tree import StateTree, bucket_hash, bucket_of, fold
+from edgora.ledger.state_tree import StateTree, bucket_hash, bucket_of, root_of_buckets
 from edgora.wire.hashing import keccak
 
 KEYS = st.binary(max_size=6)
@@ -46,7 +46,7 @@ def test_a_frozen_state_does_not_see_later_writes(before, after):
     tree.write(after)
     assert tree.root == defined_root({k: v for k, v in (kept | after).items() if v is not None})
     assert frozen.merged() == kept
-    assert frozen.root == root == fold(frozen.hashes)
+    assert frozen.root == root == root_of_buckets(frozen.hashes)
     for number in {bucket_of(key) for key in kept}:
         assert bucket_hash(frozen.pairs(number)) == frozen.hashes[number]
 

@@ -9,7 +9,7 @@ import pytest
 from edgora.crypto.proof import check_certificate, check_receipt_proof
 from edgora.ledger.effects import ALL
 from edgora.ledger.proofs import prove_receipt
-from edgora.wire.ledger import Phase, faulty, quorum
+from edgora.wire.ledger import Phase, max_faulty, quorum
 from edgora.wire.pbft import (
     Commit,
     NewView,
@@ -33,7 +33,7 @@ SIZES = pytest.mark.parametrize("n", [4, 5, 7])
 
 @pytest.mark.parametrize("n", range(1, 65))
 def test_section_3_any_two_quorums_share_a_correct_replica_and_one_is_always_available(n):
-    f, q = faulty(n), quorum(n)
+    f, q = max_faulty(n), quorum(n)
     assert 3 * f < n
     assert 2 * q - n >= f + 1
     assert q <= n - f
@@ -51,7 +51,7 @@ def test_section_3_safety_all_correct_replicas_execute_the_same_blocks(n):
 @SIZES
 def test_section_3_liveness_with_f_replicas_dead(n):
     cluster = Cluster(n)
-    for index in range(n - faulty(n), n):
+    for index in range(n - max_faulty(n), n):
         cluster.crash(index)
     cluster.order_all(5, at=0)
 
@@ -341,7 +341,7 @@ def test_section_4_5_1_the_timer_waits_for_a_quorum_of_view_changes():
 @SIZES
 def test_section_4_5_1_f_plus_1_view_changes_make_a_replica_join_the_smallest(n):
     solo = Solo(n - 1, n)
-    views = [9, 3, 5][: faulty(n) + 1]
+    views = [9, 3, 5][: max_faulty(n) + 1]
     effects = None
     for signer, view in enumerate(views):
         assert solo.status.active

@@ -34,7 +34,7 @@ class Bench:
         hashes = [t.tx.digest(DOMAIN) for t in txs]
         self.header = Forge(self.world).header(self.header, txs=txs)
         result = self.executor.execute(self.header, self.header.hash, list(txs), hashes)
-        return result, self.pool.executed(txs, hashes, self.now, self.header.height)
+        return result, self.pool.remove_executed(txs, hashes, self.now, self.header.height)
 
     def names(self, selection):
         return [(e.signed.tx.sender == CLIENTS[0].address, e.signed.tx.lane, e.signed.tx.seq) for e in selection.batch]
@@ -133,7 +133,7 @@ def test_a_selection_leaves_out_what_is_in_flight_and_goes_on_after_it():
     _, late = bench.add(0, 4)
     selection.fill(1)
     assert [seq for _, _, seq in bench.names(selection)] == [2, 3, 4]
-    assert selection.close(1)[-1].signed == late
+    assert selection.take_batch(1)[-1].signed == late
     selection.fill(1)
     assert not selection.batch
 
@@ -143,10 +143,10 @@ def test_a_selection_looks_again_at_a_lane_that_consumed_nothing():
     _, head = bench.add(0, 0)
     selection = Selection(bench.pool, bench.executor, bench.params, [])
     selection.fill(1)
-    selection.close(1)
+    selection.take_batch(1)
     gap = bench.world.tx(1, b"a=1", seq=3)
     result, _ = bench.order(gap)
-    selection.committed([gap.tx.digest(DOMAIN)], result.unconsumed)
+    selection.forget_committed([gap.tx.digest(DOMAIN)], result.unconsumed)
     bench.add(1, 0)
     selection.fill(2)
     assert [(e.signed.tx.sender == CLIENTS[1].address, e.signed.tx.seq) for e in selection.batch] == [(True, 0)]
@@ -160,7 +160,7 @@ def test_what_expired_between_choice_and_proposal_is_left_out():
     selection = Selection(bench.pool, bench.executor, bench.params, [])
     selection.fill(3)
     assert len(selection.batch) == 2
-    assert [e.signed.tx.sender for e in selection.close(4)] == [CLIENTS[1].address]
+    assert [e.signed.tx.sender for e in selection.take_batch(4)] == [CLIENTS[1].address]
 
 
 @given(st.lists(st.tuples(st.integers(0, 2), st.integers(0, 1), st.integers(0, 6), st.booleans()), max_size=40))
@@ -172,11 +172,11 @@ def test_accounts_always_add_up_and_batches_are_executable(actions):
         bench.add(client, seq, lane)
         if order:
             selection.fill(bench.header.height + 1)
-            batch = selection.close(bench.header.height + 1)
+            batch = selection.take_batch(bench.header.height + 1)
             assert len(batch) <= 4
             result, _ = bench.order(*[e.signed for e in batch])
             assert all(receipt.code in (0, 16) for receipt in result.receipts)
-            selection.committed([e.hash for e in batch], result.unconsumed)
+            selection.forget_committed([e.hash for e in batch], result.unconsumed)
         entries = list(bench.pool.entries())
         assert bench.pool.octets == sum(e.octets for e in entries)
         heads = {e.lane for e in entries if e.signed.tx.seq == bench.executor.next_seq(e.lane)}
@@ -189,12 +189,12 @@ def test_what_stands_behind_an_expired_number_is_not_proposed_into_a_gap():
     bench.add(0, 1)
     selection = Selection(bench.pool, bench.executor, bench.params, [])
     selection.fill(3)
-    assert not selection.close(4)
+    assert not selection.take_batch(4)
     for _ in range(3):
         bench.order()  # now it has left the pool
     bench.add(0, 0, payload=b"b=1", valid_until=90)
     selection.fill(5)
-    assert [(e.signed.tx.seq, e.signed.tx.valid_until) for e in selection.close(5)] == [(0, 90), (1, 4_000)]
+    assert [(e.signed.tx.seq, e.signed.tx.valid_until) for e in selection.take_batch(5)] == [(0, 90), (1, 4_000)]
 
 
 # ---- through the replica ---------------------------------------------------------------------------------------------

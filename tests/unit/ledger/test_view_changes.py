@@ -6,7 +6,7 @@ import pytest
 from edgora.ledger.effects import Recv
 from edgora.ledger.pool import Admission
 from edgora.ledger.views import base_of
-from edgora.wire.ledger import Block, Kind, Phase, faulty
+from edgora.wire.ledger import Block, Kind, Phase, max_faulty
 from edgora.wire.pbft import (
     Commit,
     Evidence,
@@ -292,7 +292,9 @@ def test_a_replica_that_left_alone_is_followed_also_when_nothing_is_to_be_ordere
     last = n - 1
     cluster.lose = lambda src, dest, _message: last in (src, dest)
     cluster.run(3_000)
-    for peer in range(1, 1 + faulty(n)):  # they said so while it was cut off, and the others heard the primary again
+    for peer in range(
+        1, 1 + max_faulty(n)
+    ):  # they said so while it was cut off, and the others heard the primary again
         cluster.step(last, Recv(peer, peer_status(suspects=True)))
     assert (cluster.nodes[last].status().view, cluster.nodes[last].status().active) == (1, False)
     cluster.lose = lambda *_: False
@@ -317,7 +319,7 @@ def test_a_validator_that_only_pretends_to_wait_moves_the_others_ever_more_seldo
 @pytest.mark.parametrize("n", [4, 7])
 def test_f_plus_1_that_suspect_the_primary_leave_and_one_fewer_does_not(n):
     solo = Solo(2, n)
-    others = [i for i in range(n) if i not in (0, 2)][: faulty(n)]
+    others = [i for i in range(n) if i not in (0, 2)][: max_faulty(n)]
     for peer in others[:-1]:
         solo.recv(peer, peer_status(suspects=True))
     effects = solo.fire("heartbeat")

@@ -31,7 +31,9 @@ MUTANTS = {
     "late paid": Edit("edgora.market.audit", "in_time = result.done_ms <= task.offer.deadline_ms", "in_time = True"),
     "audit minority paid": Edit("edgora.market.verdicts", "if len(agreeing) > core.f:", "if len(agreeing) >= 1:"),
     "reserved not freed": Edit(
-        "edgora.market.lifecycle", "reserved=account.reserved - gas.reserve(core, offer)", "reserved=account.reserved"
+        "edgora.market.lifecycle",
+        "reserved=account.reserved - gas.max_task_cost(core, offer)",
+        "reserved=account.reserved",
     ),
     "lambda dust lost": Edit(
         "edgora.wire.settlement",

@@ -4,10 +4,10 @@ import pytest
 from msgspec.structs import replace
 
 from edgora.crypto.sign import SigningKey
-from edgora.market.costs import maximum
+from edgora.market.costs import max_fuel_cost
 from edgora.market.records import Server, Task
 from edgora.market.state import account_key, lock_record_key, server_key, task_key
-from edgora.simulation.market_actors import ordered
+from edgora.simulation.market_actors import make_ordered_tx
 from edgora.wire.codec import decode, encode, to_u96
 from edgora.wire.errors import Broken
 from edgora.wire.hashing import keccak
@@ -265,7 +265,7 @@ def with_voucher(world, ue, *, cap=None, until_s=None, offer=None, see=True):
 
 def test_the_deposit_must_cover_what_is_reserved_and_this(world):
     ue = world.new_ue()
-    cost = maximum(world.offer(ue))
+    cost = max_fuel_cost(world.offer(ue))
     world.attest(world.chain.deposit(ue.address, 2 * cost - 1))
     assert with_voucher(world, ue).code == 0
     assert world.market.account(ue.address).reserved == cost
@@ -278,7 +278,7 @@ def test_the_deposit_must_cover_what_is_reserved_and_this(world):
 
 def test_the_voucher_must_cover_spent_reserved_and_this(world):
     ue = world.funded_ue()
-    cost = maximum(world.offer(ue))
+    cost = max_fuel_cost(world.offer(ue))
     refused(with_voucher(world, ue, cap=cost - 1), Code.VOUCHER_SHORT)
     assert with_voucher(world, ue, cap=cost).code == 0
     refused(with_voucher(world, ue, cap=2 * cost - 1), Code.VOUCHER_SHORT)
@@ -346,7 +346,7 @@ def locked(world, ue, *, wei=None, deadline_s=None, flags=LOCK):
     offer = world.offer(ue, flags=flags)
     p = world.market.params
     end = offer.deadline_ms + p.file_ms + 2 * (p.draw_ms + p.audit_max_ms) + p.batch_ms + p.margin_ms
-    fact = world.chain.open(ue.address, ue.offer_id(offer), wei or maximum(offer), deadline_s or -(-end // 1000))
+    fact = world.chain.open(ue.address, ue.offer_id(offer), wei or max_fuel_cost(offer), deadline_s or -(-end // 1000))
     world.attest(fact)
     return offer, -(-end // 1000)
 
@@ -356,7 +356,7 @@ def test_a_lock_covers_the_maximum_for_long_enough(world):
     offer, needed = locked(world, ue)
     world.run(60_000)  # payment by lock does not ask when the chain was seen last
     assert world.send(ue.key, Kind.TASK, ue.task(world.offer(ue, flags=LOCK), None)).code == Code.LOCK_UNKNOWN
-    offer, _ = locked(world, ue, wei=maximum(offer) - 1)
+    offer, _ = locked(world, ue, wei=max_fuel_cost(offer) - 1)
     refused(world.send(ue.key, Kind.TASK, ue.task(offer, None)), Code.LOCK_SHORT)
     offer, needed = locked(world, ue, deadline_s=1)
     refused(world.send(ue.key, Kind.TASK, ue.task(offer, None)), Code.LOCK_DEADLINE, 1, needed)
@@ -446,7 +446,7 @@ def test_a_noop_does_nothing_and_the_ledgers_kinds_are_not_ours(world):
 def test_a_longer_form_of_the_same_payload_is_not_accepted(world):
     ue = world.funded_ue()
     offer = world.offer(ue)
-    good = ordered(
+    good = make_ordered_tx(
         world.consortium.ledger_domain, ue.key, Kind.TASK, ue.task(offer, ue.voucher_for(world.market, offer))
     )
     assert world.block(world.tx(ue.key, Kind.TASK, good.tx.payload + b"\xc0"))[0].code == LedgerCode.BAD_PAYLOAD

@@ -98,11 +98,11 @@ def test_auditors_that_began_under_the_first_version_are_compared_by_it():
     w.file(w.id, output=b"lie")
     w.draw(w.id)
     one, two = w.auditors(w.id)
-    on_its_way = w.seller(one).audit(w.id, proven=audits_owed(w.market, one)[0].proven)
+    on_its_way = w.seller(one).audit(w.id, proven=audits_owed(w.market, one)[0].needs_proof)
     w.version = 2
     w.accepted(w.seller(one).key, Kind.RESULT_HASH, on_its_way)
     w.accepted(
-        w.seller(two).key, Kind.RESULT_HASH, w.seller(two).audit(w.id, proven=audits_owed(w.market, two)[0].proven)
+        w.seller(two).key, Kind.RESULT_HASH, w.seller(two).audit(w.id, proven=audits_owed(w.market, two)[0].needs_proof)
     )
     assert last(w, Verdict).against == (w.executor,)
 
@@ -113,10 +113,10 @@ def test_an_auditor_that_copies_the_executors_filing_is_fined():
     result, executor = w.task(w.id).result, w.seller(w.executor)
     copying, honest = w.auditors(w.id)
     seller, copied = w.seller(copying), audit_digest(result.filing.result_digest, result.cipher_digest)
-    for proof in (executor.proof(w.id, b"output"), HeldPart(copying, 0, bytes(65))):  # another's, and none
+    for proof in (executor.run_proof(w.id, b"output"), HeldPart(copying, 0, bytes(65))):  # another's, and none
         filing = ResultHash(w.id, ResultCode.OK, copied, result.filing.fuel_used, held=(proof,))
         assert code(w.send(seller.key, Kind.RESULT_HASH, filing)) == "AUDIT_FORM"
-    own = replace(executor.proof(w.id, b"output"), server=copying)  # signed for another server
+    own = replace(executor.run_proof(w.id, b"output"), server=copying)  # signed for another server
     w.accepted(seller.key, Kind.RESULT_HASH, replace(filing, held=(own,)))
     assert w.task(w.id).state == TaskState.DONE
     w.file_audit(w.id, honest)
@@ -131,7 +131,7 @@ def test_a_liar_is_found_though_an_auditor_copies():
     result = w.task(w.id).result
     copying, honest = w.auditors(w.id)
     copied = audit_digest(result.filing.result_digest, result.cipher_digest)
-    proof = w.seller(copying).proof(w.id, b"whatever")
+    proof = w.seller(copying).run_proof(w.id, b"whatever")
     w.accepted(
         w.seller(copying).key, Kind.RESULT_HASH, ResultHash(w.id, ResultCode.OK, copied, 10_000_000, held=(proof,))
     )

@@ -1,6 +1,6 @@
 """A UE disputes a result: when it may, who looks again, and who pays for it (market.md 5)."""
 
-from edgora.market.reasons import why
+from edgora.market.reasons import explain_task
 from edgora.wire.codec import from_u96
 from edgora.wire.ledger import Kind
 from edgora.wire.market import Dispute, Reason, TaskState
@@ -67,7 +67,7 @@ def test_a_result_can_be_disputed_for_as_long_as_its_ue_may_need_to_open_it():
     until = w.task(w.id).result.filed_ms + 2_000 + 512
     w.run(until - w.now_ms)
     assert w.task(w.id).state == TaskState.DONE
-    assert why(w.market, w.id, w.now_ms) == [Reason("DISPUTABLE", w.id.hex(), (until,))]
+    assert explain_task(w.market, w.id, w.now_ms) == [Reason("DISPUTABLE", w.id.hex(), (until,))]
     w.run(1)
     assert w.task(w.id).state == TaskState.FINAL
     assert code(w.send(w.ue.key, Kind.DISPUTE, Dispute(w.id))) == "NOT_DISPUTABLE"

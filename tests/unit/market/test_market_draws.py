@@ -155,4 +155,4 @@ def test_an_audit_chain_finds_its_place_from_the_tip_alone():
     assert chain.preimage(tips[2]) == tips[3]  # going back is no matter
     assert chain.preimage(b"x" * 32) is None
     assert chain.preimage(tips[0]) == tips[1]
-    assert [chain.left(tip) for tip in tips] == [5, 4, 3, 2, 1, 0]
+    assert [chain.draws_left(tip) for tip in tips] == [5, 4, 3, 2, 1, 0]

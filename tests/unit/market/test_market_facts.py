@@ -299,4 +299,4 @@ def test_after_a_change_the_new_validators_decide_alone(world):
     assert world.market.account(ue.address).balance == 100
     restored = world.consortium.market()
     restored.restore(world.market.snapshot())
-    assert [restored.core.place_of(server) for server in range(5)] == [1, 2, 3, None, 0]
+    assert [restored.core.validator_index(server) for server in range(5)] == [1, 2, 3, None, 0]

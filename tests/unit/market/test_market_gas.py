@@ -50,13 +50,13 @@ def last(w: World, kind: type):
 def test_a_consortium_without_a_gas_price_keeps_its_document(world):
     free, priced = World(params=TEST_PARAMS).genesis, world.genesis
     for genesis in (free, priced):
-        assert Genesis.read(encode(genesis)) == genesis
-        assert Genesis.read(encode(genesis)).id == genesis.id
+        assert Genesis.from_bytes(encode(genesis)) == genesis
+        assert Genesis.from_bytes(encode(genesis)).id == genesis.id
     assert len(encode(priced.market)) > len(encode(free.market))
     assert encode(free.market)[0] == 0xDC, "an array of more than 15"
     assert int.from_bytes(encode(free.market)[1:3], "big") == 19, "as in the first release"
     with pytest.raises(WireError, match="Genesis"):
-        Genesis.read(encode(free) + b"\0")
+        Genesis.from_bytes(encode(free) + b"\0")
 
 
 def test_a_task_must_offer_what_settling_takes_in_a_full_batch(world):
@@ -149,7 +149,7 @@ def test_later_validators_take_their_turns_by_their_places(world):
     final(world)
     world.validators = (keys[3].address, stranger, keys[0].address, keys[2].address)
     world.run(60_000)
-    assert world.market.core.state.settling.server == 0, "at place 1 is nobody that the contract could pay"
+    assert world.market.core.state.settler.server == 0, "at place 1 is nobody that the contract could pay"
     assert settlement_duty(world.market).first == 2
 
 

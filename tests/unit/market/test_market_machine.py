@@ -11,14 +11,14 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 from msgspec.structs import replace
 
 from edgora.market.duties import audits_owed, draw_due, runs_owed
-from edgora.market.reasons import sentence, why
+from edgora.market.reasons import explain_task, reason_sentence
 from edgora.simulation.market_load import MarketLoad
 from edgora.wire.codec import encode, to_u96
 from edgora.wire.hashing import keccak
 from edgora.wire.ledger import BlockContext, Kind
 from edgora.wire.market import Cancel, ChainFact, Deposited, Dispute, OfferFlag, ResultCode, TaskState
 from edgora.wire.market_events import TaskSettled
-from edgora.wire.versions import NEWEST
+from edgora.wire.versions import NEWEST_VERSION
 from unit.market.model import Model
 from unit.market.world import TEST_PARAMS, World
 
@@ -61,7 +61,7 @@ def run(seed, blocks, with_model=True):
     for number in range(blocks):
         load.stopped = number > 0.7 * blocks
         if number == blocks // 2:
-            world.version = NEWEST
+            world.version = NEWEST_VERSION
         txs = step(world, load, rng)
         if model is not None:
             found = model.observe(txs, world.applied)
@@ -99,9 +99,9 @@ def test_every_admitted_task_ends_settled_or_refunded_and_says_why():
                 assert event.offer_id not in ended
                 ended.add(event.offer_id)
         for task in list(world.market.tasks())[-5:]:
-            reasons = why(world.market, task.offer_id, world.now_ms)
+            reasons = explain_task(world.market, task.offer_id, world.now_ms)
             assert reasons
-            assert all("(" not in sentence(reason) for reason in reasons)
+            assert all("(" not in reason_sentence(reason) for reason in reasons)
         if number > 250 and opened == ended:
             break
     assert opened == ended
@@ -242,7 +242,7 @@ class MarketMachine(RuleBasedStateMachine):
             ue, source=source, price=price, fuel_limit=fuel, flags=flags, deadline_ms=w.now_ms + ahead, input_octets=100
         )
         if flags & OfferFlag.BY_LOCK:
-            until = (w.market.core.end_ms(offer.deadline_ms) + w.market.params.margin_ms) // 1000 + 1
+            until = (w.market.core.payable_by_ms(offer.deadline_ms) + w.market.params.margin_ms) // 1000 + 1
             w.attest(w.chain.open(ue.address, ue.offer_id(offer), fuel * price * 1000, until))
             w.send(ue.key, Kind.TASK, ue.task(offer, None))
         else:

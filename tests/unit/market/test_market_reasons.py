@@ -6,7 +6,7 @@ import time
 import pytest
 from msgspec.structs import replace
 
-from edgora.market.reasons import NODE_CODES, sentence, server_reason, why
+from edgora.market.reasons import NODE_REASON_CODES, explain_task, reason_sentence, server_reason
 from edgora.wire.codec import encode
 from edgora.wire.ledger import Kind, LedgerCode
 from edgora.wire.market import Cancel, Code, Reason, ResultCode, TaskState, refusal_numbers, refusal_sentence
@@ -14,11 +14,11 @@ from unit.market.world import TEST_PARAMS, WAITING, World
 
 
 def reasons(world, offer_id):
-    return [reason.code for reason in why(world.market, offer_id, world.now_ms)]
+    return [reason.code for reason in explain_task(world.market, offer_id, world.now_ms)]
 
 
 def words(world, offer_id):
-    return "; ".join(sentence(reason) for reason in why(world.market, offer_id, world.now_ms))
+    return "; ".join(reason_sentence(reason) for reason in explain_task(world.market, offer_id, world.now_ms))
 
 
 def utc(unix_ms):
@@ -26,7 +26,7 @@ def utc(unix_ms):
 
 
 def test_a_deadline_beyond_every_calendar_is_still_said():
-    assert sentence(Reason("TOO_SLOW", "", (0, 2**62))) == (
+    assert reason_sentence(Reason("TOO_SLOW", "", (0, 2**62))) == (
         f"it would be done at 1970-01-01 00:00:00 UTC, after the deadline of {2**62}"
     )
 
@@ -71,10 +71,10 @@ def test_a_running_task_says_how_far_it_should_be():
     w.advertise()
     offer_id = w.assigned(w.funded_ue(), flags=0, fuel_limit=100_000_000)
     executor = w.task(offer_id).executor
-    assert sentence(why(w.market, offer_id, w.now_ms + 250)[0]) == (
+    assert reason_sentence(explain_task(w.market, offer_id, w.now_ms + 250)[0]) == (
         f"server {executor} runs it, about 25,000,000 of 100,000,000 fuel"
     )
-    assert why(w.market, offer_id, w.now_ms + 10**6)[0].numbers[1] == 100_000_000
+    assert explain_task(w.market, offer_id, w.now_ms + 10**6)[0].numbers[1] == 100_000_000
 
 
 def test_a_result_waits_for_draw_audit_batch_and_chain():
@@ -123,7 +123,7 @@ def test_an_end_without_pay_says_why():
     failed = w.assigned(w.funded_ue(), flags=0)
     w.file(failed, code=ResultCode.WALL, fuel_used=0)
     assert words(w, failed) == "failed: server 0 ran out of wall time"
-    assert why(w.market, b"x" * 32, w.now_ms) == []
+    assert explain_task(w.market, b"x" * 32, w.now_ms) == []
 
 
 def test_a_server_says_why_it_gets_no_work():
@@ -148,19 +148,19 @@ def test_a_server_says_why_it_gets_no_work():
 def test_every_code_has_one_sentence_with_its_values(code):
     numbers = (1_234_567, 2, 3, 4)
     text = refusal_sentence(code, numbers)
-    assert text == sentence(Reason(code.name, "", numbers))
+    assert text == reason_sentence(Reason(code.name, "", numbers))
     assert "refused with code" not in text
     assert not re.search(r"[{}]", text)
     assert refusal_numbers(encode(numbers)) == numbers
 
 
 def test_what_nobody_knows_is_shown_as_it_is():
-    assert sentence(Reason("SOMETHING_NEW", "", (1,))) == "SOMETHING_NEW (1,)"
+    assert reason_sentence(Reason("SOMETHING_NEW", "", (1,))) == "SOMETHING_NEW (1,)"
     assert refusal_sentence(999) == "refused with code 999"
     assert refusal_sentence(Code.OFFER_SEEN, (1, 2, 3)).startswith("this very offer")
     assert refusal_sentence(Code.FUEL_LIMIT) == f"refused with code {int(Code.FUEL_LIMIT)}"
     assert refusal_numbers(b"\xc1") == refusal_numbers(b"") == ()
-    for code in NODE_CODES:
-        assert sentence(Reason(code, "", (1, 3))).endswith(
+    for code in NODE_REASON_CODES:
+        assert reason_sentence(Reason(code, "", (1, 3))).endswith(
             ("votes", "octets", "servers", "a slot", "a slot gives", "in time")
         )

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from edgora.market.reasons import sentence, verdict
+from edgora.market.reasons import explain_winner, reason_sentence
 from edgora.wire.codec import decode, encode, from_u128, to_u128
 from edgora.wire.ledger import Kind
 from edgora.wire.market import Allocation, Cancel, Code, TaskState, code_name
@@ -72,7 +72,7 @@ def test_a_round_that_no_plan_could_win_closes_in_the_block_that_opens_it():
     assert [w.task(x).state for x in (first, second)] == [TaskState.ASSIGNED] * 2
     assert [w.task(x).round for x in (first, second)] == [1, 2]  # round_ms does not keep them apart
     assert (closed(w).policy, closed(w).accepted) == ("greedy", ())
-    assert verdict(closed(w), 0, "").code == "UNBEATABLE"
+    assert explain_winner(closed(w), 0, "").code == "UNBEATABLE"
     assert w.market.round_state() is None
 
 
@@ -176,7 +176,7 @@ def test_without_proposals_greedy_wins_and_the_event_says_so(world):
     assert [a.server for a in choice.alternatives] == [0, 2, 3]
     assert [a.reason.code for a in choice.alternatives] == ["LESS_VALUE", "ASK_ABOVE_PRICE", "ASK_ABOVE_PRICE"]
     assert from_u128(choice.alternatives[0].value) == 500 * 10**9
-    assert sentence(choice.alternatives[0].reason) == "worth 500 gwei there, 590 gwei where it went"
+    assert reason_sentence(choice.alternatives[0].reason) == "worth 500 gwei there, 590 gwei where it went"
 
 
 def contested(w: World) -> World:

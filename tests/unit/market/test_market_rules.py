@@ -13,10 +13,10 @@ from edgora.market.rules import (
     check_proposal,
     greedy,
     instance_digest,
+    is_unbeatable,
     plan_value,
     room_of,
     round_table,
-    unbeatable,
 )
 from edgora.wire.codec import to_u128
 from edgora.wire.market import Allocation, Code, LiveServer, OpenTask, RoundInstance
@@ -136,7 +136,7 @@ def test_greedy_is_feasible_honest_and_never_above_the_optimum(found):
 def test_no_plan_is_worth_a_thousandth_more_than_an_unbeatable_one(found):
     table = round_table(found)
     plan = greedy(table)
-    if unbeatable(table, plan):
+    if is_unbeatable(table, plan):
         assert 1_000 * brute_force(table) <= 1_001 * plan.value
 
 
@@ -145,7 +145,7 @@ def test_among_tasks_of_one_slot_each_every_best_plan_is_unbeatable(found):
     light = replace(found, tasks=tuple(replace(t, fuel_limit=t.fuel_limit // 10**3) for t in found.tasks))
     table = round_table(light)
     plan = greedy(table)
-    assert unbeatable(table, plan) or plan.value < brute_force(table)
+    assert is_unbeatable(table, plan) or plan.value < brute_force(table)
 
 
 @given(small, st.data())

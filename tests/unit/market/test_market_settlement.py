@@ -101,7 +101,7 @@ def test_a_batch_freezes_half_a_margin_before_the_first_money_expires():
     w.see_chain()
     offer = w.offer(ue, source=3, flags=0, deadline_ms=w.now_ms + 2_000)
     half = w.market.params.margin_ms // 2
-    until_s = -(-(w.market.core.end_ms(offer.deadline_ms) + 2 * half) // 1000)
+    until_s = -(-(w.market.core.payable_by_ms(offer.deadline_ms) + 2 * half) // 1000)
     offer_id = w.accepted(ue.key, Kind.TASK, ue.task(offer, ue.voucher(10**18, until_s)))
     w.until_state(offer_id, TaskState.ASSIGNED)
     assert w.file(offer_id).code == 0
@@ -365,7 +365,7 @@ def skip(world, *ues, locks=()):
     record = world.market.batch().record
     assert world.certify().code == 0
     fact = BatchSettled(record.id, record.task_root, bytes(12), tuple(u.address for u in ues), tuple(locks))
-    return world.attest(world.chain._fact(fact))
+    return world.attest(world.chain._emit(fact))
 
 
 def test_a_skipped_section_queues_again_and_is_paid_by_the_next_batch(world):
@@ -389,7 +389,7 @@ def test_a_skipped_section_whose_money_is_gone_is_unpayable(world):
     ue = world.funded_ue()
     offer_id = final(world, ue)
     world.run(60_000)
-    world.attest(world.chain._fact(_exited(ue)))
+    world.attest(world.chain._emit(_exited(ue)))
     assert world.market.account(ue.address).balance == 0
     assert skip(world, ue)[-1].code == 0
     task = world.task(offer_id)
@@ -469,9 +469,9 @@ def test_a_settlement_of_another_batch_is_no_fact(world):
     world.run(60_000)
     record = world.market.batch().record
     for wrong in (BatchSettled(2, record.task_root, bytes(12), (), ()), BatchSettled(1, bytes(32), bytes(12), (), ())):
-        assert world.attest(world.chain._fact(wrong))[-1].code == Code.FACT_UNFIT
+        assert world.attest(world.chain._emit(wrong))[-1].code == Code.FACT_UNFIT
     good = BatchSettled(1, record.task_root, bytes(12), (), ())
-    assert world.attest(world.chain._fact(good))[-1].code == Code.FACT_UNFIT  # not certified yet
+    assert world.attest(world.chain._emit(good))[-1].code == Code.FACT_UNFIT  # not certified yet
     assert world.market.batch() is not None
     assert not [e for e in world.events if isinstance(e, BatchClosed)]
 

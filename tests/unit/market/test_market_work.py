@@ -10,7 +10,7 @@ from edgora.market.machine import Market
 from edgora.market.work_records import WorkRound
 from edgora.wire.codec import encode
 from edgora.wire.gas import PricedParams
-from edgora.wire.genesis import Genesis, with_work, work_params
+from edgora.wire.genesis import Genesis, with_work_rounds, work_params
 from edgora.wire.ledger import Kind
 from edgora.wire.market import Code, code_name, refusal_numbers
 from edgora.wire.market_events import SettlerPaid, TaskSettled
@@ -125,7 +125,7 @@ def test_more_hardware_wins_nothing_because_tries_are_equally_fast(world):
 def test_a_servers_target_is_the_base_times_its_grant(world):
     batch(world)
     round_ = opened(world)
-    base = int.from_bytes(round_.base, "big")
+    base = int.from_bytes(round_.base_target, "big")
     assert dict(round_.grants).keys() == {0, 1, 2, 3}
     assert [work_rounds.target(round_, server) for server in range(5)] == [
         base * power for _, power in round_.grants
@@ -155,13 +155,15 @@ def test_a_winner_that_does_not_publish_delays_a_batch_no_more_than_any_other():
 @pytest.mark.parametrize(("took", "factor"), [(10_000, 1.0), (5_000, 0.5), (20_000, 2.0), (1, 0.25), (10**9, 4.0)])
 def test_the_base_target_follows_the_stated_pace(took, factor):
     params = WorkParams()
-    base = work_rounds.first_base(params, 4)
-    assert work_rounds.retargeted(params, base, work_rounds.RETARGET_ROUNDS * took) / base == pytest.approx(factor)
+    base = work_rounds.initial_base_target(params, 4)
+    assert work_rounds.adjusted_base_target(params, base, work_rounds.RETARGET_ROUNDS * took) / base == pytest.approx(
+        factor
+    )
 
 
 def test_the_base_target_is_set_anew_after_64_rounds(world):
     batch(world)
-    before = opened(world).base
+    before = opened(world).base_target
     state = world.market.core.state
     state.work_round = replace(
         opened(world), number=work_rounds.RETARGET_ROUNDS, spent_ms=work_rounds.RETARGET_ROUNDS * 500
@@ -172,7 +174,7 @@ def test_the_base_target_is_set_anew_after_64_rounds(world):
     after = opened(world)
     assert after.number == work_rounds.RETARGET_ROUNDS + 1
     assert after.spent_ms == 0
-    assert int.from_bytes(after.base, "big") < int.from_bytes(before, "big"), "they were faster than the pace"
+    assert int.from_bytes(after.base_target, "big") < int.from_bytes(before, "big"), "they were faster than the pace"
 
 
 # ---- grants ------------------------------------------------------------------------------------------------------------
@@ -189,7 +191,7 @@ def with_trust(w: World, **fields) -> None:
     batch(w)
     state = w.market.core.state
     state.work_round = replace(
-        opened(w), trusted=((0, 1_500_000), (1, 1_000_000), (2, 1_000_000), (3, 500_000)), **fields
+        opened(w), next_miners=((0, 1_500_000), (1, 1_000_000), (2, 1_000_000), (3, 500_000)), **fields
     )
     state.drain()
 
@@ -212,7 +214,7 @@ def test_without_proposals_grants_are_in_proportion_to_reputation(world):
     send(world, 0, tries(world, 0))
     batch(world)
     found = of(world, WorkRoundOpened)[-1]
-    assert (found.proposer, found.policy) == (None, grants.BUILT_IN)
+    assert (found.proposer, found.policy) == (None, grants.BUILT_IN_POLICY)
     assert found.grants == ((0, 80), (1, 60), (2, 60), (3, 40))
 
 
@@ -283,11 +285,11 @@ def test_they_are_off_by_default_and_under_version_1():
 
 def test_genesis_documents_without_work_rounds_stay_as_they_are():
     plain = World().genesis
-    assert type(Genesis.read(encode(plain))) is Genesis
-    assert Genesis.read(encode(plain)) == plain
+    assert type(Genesis.from_bytes(encode(plain))) is Genesis
+    assert Genesis.from_bytes(encode(plain)) == plain
     assert work_params(plain) is None
-    racing = with_work(plain, QUICK)
-    assert Genesis.read(encode(racing)) == racing
+    racing = with_work_rounds(plain, QUICK)
+    assert Genesis.from_bytes(encode(racing)) == racing
     assert work_params(racing) == QUICK
     assert racing.id != plain.id
     assert racing.params_hash != plain.params_hash
@@ -389,7 +391,7 @@ def test_where_gas_costs_money_the_winner_gets_the_users_gas_and_the_reward():
     w.pool.key = SigningKey.derived("market deployer")
     w.pool.address = w.pool.key.address
     w.advertise(capacity=10**12)
-    assert Genesis.read(encode(w.genesis)) == w.genesis
+    assert Genesis.from_bytes(encode(w.genesis)) == w.genesis
     assert fund(w, 10**18) == "OK"
 
     def paid_batch() -> None:

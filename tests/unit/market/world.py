@@ -13,11 +13,11 @@ from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace
 
-from edgora.market.costs import maximum
+from edgora.market.costs import max_fuel_cost
 from edgora.market.invariants import Watch
 from edgora.market.machine import Market
 from edgora.market.records import Server, Task
-from edgora.simulation.market_actors import Consortium, DevChain, Seller, Ue, ordered
+from edgora.simulation.market_actors import Consortium, DevChain, Seller, Ue, make_ordered_tx
 from edgora.wire.application import Applied, Outcome
 from edgora.wire.hashing import keccak
 from edgora.wire.ledger import BlockContext, Kind, OrderedTx
@@ -33,7 +33,7 @@ from edgora.wire.market import (
     refusal_numbers,
     refusal_sentence,
 )
-from edgora.wire.versions import NEWEST
+from edgora.wire.versions import NEWEST_VERSION
 from edgora.wire.work import WorkParams
 
 START_MS = 1_700_000_000_000
@@ -51,7 +51,7 @@ class World:
         ready: bool = True,
         watched: bool = True,
         market: Callable[[Consortium], Market] | None = None,
-        version: int = NEWEST,
+        version: int = NEWEST_VERSION,
         work: WorkParams | None = None,
     ):
         self.consortium = Consortium(servers=servers, params=params, version=version, work=work)
@@ -76,7 +76,7 @@ class World:
     # ---- blocks
 
     def tx(self, key, kind: Kind, payload: object) -> OrderedTx:
-        return ordered(self.consortium.ledger_domain, key, kind, payload, seq=self.height)
+        return make_ordered_tx(self.consortium.ledger_domain, key, kind, payload, seq=self.height)
 
     def block(self, *txs: OrderedTx, after_ms: int = 50) -> list[Outcome]:
         """One block, that much later; its outcomes. Checks the invariants."""
@@ -187,8 +187,8 @@ class World:
         """An admitted task that is paid by lock, with its lock opened and attested."""
         fields.setdefault("flags", OfferFlag.AUDITABLE | OfferFlag.BY_LOCK)
         offer = self.offer(ue, **fields)
-        deadline_s = (self.market.core.end_ms(offer.deadline_ms) + self.market.params.margin_ms) // 1000 + 1
-        self.attest(self.chain.open(ue.address, ue.offer_id(offer), wei or maximum(offer), deadline_s))
+        deadline_s = (self.market.core.payable_by_ms(offer.deadline_ms) + self.market.params.margin_ms) // 1000 + 1
+        self.attest(self.chain.open(ue.address, ue.offer_id(offer), wei or max_fuel_cost(offer), deadline_s))
         return self.accepted(ue.key, Kind.TASK, ue.task(offer, None))
 
     def until_state(self, offer_id: bytes, state: TaskState) -> Task:
@@ -215,7 +215,7 @@ class World:
 
     def file_audit(self, offer_id: bytes, auditor: int, **fields: object) -> Outcome:
         seller = self.seller(auditor)
-        fields.setdefault("proven", offer_id in self.market.core.state.proofs)
+        fields.setdefault("proven", offer_id in self.market.core.state.run_proofs)
         return self.send(seller.key, Kind.RESULT_HASH, seller.audit(offer_id, **fields))
 
     def draw(self, offer_id: bytes) -> Outcome:

@@ -140,7 +140,7 @@ class NotedStore:
             raise self.error
         self.moves.append(("block", stored.block.header.height))
 
-    def write_out(self) -> None:
+    def sync_to_disk(self) -> None:
         self.moves.append("written out")
         if self.disk_error is not None:
             raise self.disk_error

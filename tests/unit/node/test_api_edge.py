@@ -12,15 +12,15 @@ from hypothesis import strategies as st
 from edgora.adapters.loopback import free_port
 from edgora.deploy.web_server import WebServer
 from edgora.node.api import ingress, traffic
-from edgora.node.api.fast_path import FastPath, Shortcuts
-from edgora.node.api.ingress import BodyRule, Edge
-from edgora.node.api.traffic import Traffic
-from edgora.node.api.uploaders import Uploaders
-from edgora.node.rate_limits import MAX_KEYS, Buckets
-from edgora.node.threads import SMALL
+from edgora.node.api.fast_path import FastPath, FastPathMiddleware
+from edgora.node.api.ingress import BodyRule, IngressMiddleware
+from edgora.node.api.traffic import TrafficLimits
+from edgora.node.api.uploaders import UploadAuthenticator
+from edgora.node.rate_limits import MAX_KEYS, TokenBuckets
+from edgora.node.threads import MAX_INLINE_OCTETS
 from edgora.wire.errors import TooMany
 
-NOBODY = Uploaders(None, None)  # type: ignore[arg-type]
+NOBODY = UploadAuthenticator(None, None)  # type: ignore[arg-type]
 """Nothing here is signed, so it asks nobody."""
 
 
@@ -34,7 +34,7 @@ class Clock:
 
 def test_a_bucket_gives_its_burst_and_then_its_rate() -> None:
     clock = Clock()
-    buckets = Buckets(10, 20, clock, "things")
+    buckets = TokenBuckets(10, 20, clock, "things")
     buckets.take("a", 20)
     with pytest.raises(TooMany) as refused:
         buckets.take("a", 15)
@@ -49,7 +49,7 @@ def test_a_bucket_gives_its_burst_and_then_its_rate() -> None:
 @given(st.lists(st.tuples(st.floats(0, 3), st.integers(1, 5)), max_size=60))
 def test_a_bucket_never_gives_more_than_burst_and_rate_allow(calls: Sequence[tuple[float, int]]) -> None:
     clock = Clock()
-    buckets = Buckets(2, 6, clock, "things")
+    buckets = TokenBuckets(2, 6, clock, "things")
     given_ = 0
     for wait, count in calls:
         clock.now += wait
@@ -62,7 +62,7 @@ def test_a_bucket_never_gives_more_than_burst_and_rate_allow(calls: Sequence[tup
 
 
 def test_the_key_that_was_used_longest_ago_is_forgotten_first() -> None:
-    buckets = Buckets(1, 1, Clock(), "things")
+    buckets = TokenBuckets(1, 1, Clock(), "things")
     for number in range(MAX_KEYS + 1):
         buckets.take(str(number))
     buckets.take("0")  # forgotten, so it may ask again
@@ -83,15 +83,18 @@ class Echo:
         await send({"type": "http.response.body", "body": b"ok"})
 
 
-def behind_edge(app: Any, *rules: BodyRule, octets: int = 10**6) -> Edge:
+def behind_edge(app: Any, *rules: BodyRule, octets: int = 10**6) -> IngressMiddleware:
     """octets: on their way at a time."""
-    return Edge(
-        app, traffic=Traffic(rules, 10, octets), requests=Buckets(1000, 1000, Clock(), "requests"), uploaders=NOBODY
+    return IngressMiddleware(
+        app,
+        traffic=TrafficLimits(rules, 10, octets),
+        request_limit=TokenBuckets(1000, 1000, Clock(), "requests"),
+        uploaders=NOBODY,
     )
 
 
 async def call(
-    app: Edge,
+    app: IngressMiddleware,
     *,
     method: str = "POST",
     path: str = "/small",
@@ -136,7 +139,7 @@ async def call(
 )
 def test_a_client_is_the_address_that_the_proxy_added_without_its_port(value: str, client: str | None) -> None:
     header = b"x-forwarded-for"
-    assert ingress._named_client({"headers": [(header, b"forged"), (header, value.encode())]}, header) == client
+    assert ingress._forwarded_address({"headers": [(header, b"forged"), (header, value.encode())]}, header) == client
 
 
 async def test_bodies_are_bounded_by_what_is_declared_and_by_what_arrives() -> None:
@@ -169,7 +172,7 @@ async def test_nothing_more_is_done_for_a_delivery_whose_client_has_left() -> No
     asked, given_up = asyncio.Event(), asyncio.Event()
 
     class Deliveries:
-        async def of_task(self, _task: bytes, _timeout_ms: int) -> None:
+        async def wait_for_delivery(self, _task: bytes, _timeout_ms: int) -> None:
             asked.set()
             try:
                 await asyncio.Event().wait()
@@ -197,7 +200,7 @@ async def test_nothing_more_is_done_for_a_delivery_whose_client_has_left() -> No
         "query_string": b"",
         "headers": [],
     }
-    await Shortcuts(Echo(), usual=usual)(scope, receive, send)
+    await FastPathMiddleware(Echo(), fast_path=usual)(scope, receive, send)
     await given_up.wait()
 
 
@@ -224,7 +227,7 @@ async def test_a_body_that_drips_is_given_up(monkeypatch: pytest.MonkeyPatch) ->
 class Client:
     """Sends a body or takes an answer when it is told to."""
 
-    def __init__(self, app: Edge, address: str, path: str, body: bytes = b"") -> None:
+    def __init__(self, app: IngressMiddleware, address: str, path: str, body: bytes = b"") -> None:
         self.status, self.octets, self.going_on = 0, 0, asyncio.Event()
         self.taking = asyncio.Event()
         self.taking.set()
@@ -261,17 +264,17 @@ class Client:
 
 
 async def test_uploads_that_are_not_complete_leave_room_for_others() -> None:
-    rule = BodyRule(re.compile("/up"), 3 * SMALL, at_once=1)
-    app = behind_edge(Echo(), rule, octets=8 * 5 * SMALL)
-    slow = [Client(app, "192.0.2.1", "/up", b"x" * 2 * SMALL) for _ in range(2)]
+    rule = BodyRule(re.compile("/up"), 3 * MAX_INLINE_OCTETS, max_in_memory=1)
+    app = behind_edge(Echo(), rule, octets=8 * 5 * MAX_INLINE_OCTETS)
+    slow = [Client(app, "192.0.2.1", "/up", b"x" * 2 * MAX_INLINE_OCTETS) for _ in range(2)]
     assert [await client.halfway() for client in slow] == [0, 429], "it has 2 of 5 parts, and 3 are left"
-    other = Client(app, "192.0.2.2", "/up", b"y" * 2 * SMALL)
+    other = Client(app, "192.0.2.2", "/up", b"y" * 2 * MAX_INLINE_OCTETS)
     assert await other.halfway() == 0
     for client in (slow[0], other):
         client.going_on.set()
         await client.done
         assert client.status == 200
-    again = Client(app, "192.0.2.1", "/up", b"x" * 2 * SMALL)
+    again = Client(app, "192.0.2.1", "/up", b"x" * 2 * MAX_INLINE_OCTETS)
     again.going_on.set()
     await again.done
     assert again.status == 200
@@ -279,8 +282,10 @@ async def test_uploads_that_are_not_complete_leave_room_for_others() -> None:
 
 async def test_who_does_not_read_its_answer_holds_up_no_other_upload() -> None:
     """Its connection may be full of an earlier answer, so that not even the first octet of this one goes out."""
-    app = behind_edge(Echo(), BodyRule(re.compile("/up"), 3 * SMALL, at_once=1), octets=8 * 5 * SMALL)
-    idle, other = (Client(app, address, "/up", b"x" * 2 * SMALL) for address in ("192.0.2.1", "192.0.2.2"))
+    app = behind_edge(
+        Echo(), BodyRule(re.compile("/up"), 3 * MAX_INLINE_OCTETS, max_in_memory=1), octets=8 * 5 * MAX_INLINE_OCTETS
+    )
+    idle, other = (Client(app, address, "/up", b"x" * 2 * MAX_INLINE_OCTETS) for address in ("192.0.2.1", "192.0.2.2"))
     idle.taking.clear()
     for client in (idle, other):
         client.going_on.set()
@@ -294,14 +299,14 @@ async def test_who_does_not_read_its_answer_holds_up_no_other_upload() -> None:
 
 async def test_large_answers_count_until_they_are_taken() -> None:
     async def large(scope: Any, receive: Any, send: Any) -> None:
-        headers = [(b"content-length", str(2 * SMALL).encode())]
+        headers = [(b"content-length", str(2 * MAX_INLINE_OCTETS).encode())]
         await send({"type": "http.response.start", "status": 200, "headers": headers})
-        await send({"type": "http.response.body", "body": bytes(2 * SMALL)})
+        await send({"type": "http.response.body", "body": bytes(2 * MAX_INLINE_OCTETS)})
 
-    app = behind_edge(large, octets=4 * 5 * SMALL)
+    app = behind_edge(large, octets=4 * 5 * MAX_INLINE_OCTETS)
     idle = [Client(app, "192.0.2.1", "/") for _ in range(2)]
     assert [await client.halfway() for client in idle] == [200, 429]
-    assert idle[0].octets == SMALL, "no more than a piece is handed over before it is taken"
+    assert idle[0].octets == MAX_INLINE_OCTETS, "no more than a piece is handed over before it is taken"
     idle[0].going_on.set()
     await idle[0].done
-    assert idle[0].octets == 2 * SMALL
+    assert idle[0].octets == 2 * MAX_INLINE_OCTETS

@@ -12,8 +12,8 @@ from typing import Any, get_args
 import pytest
 
 from edgora.adapters.blob_files import BlobFiles
-from edgora.adapters.journal_db import NodeDb
-from edgora.market.reasons import sentence
+from edgora.adapters.journal_db import JournalDb
+from edgora.market.reasons import reason_sentence
 from edgora.node import resources
 from edgora.node.app import main
 from edgora.node.audit_chain import AuditChains
@@ -23,7 +23,7 @@ from edgora.node.process import read_sealing_key
 from edgora.node.queries import consensus_sentence
 from edgora.node.settings import AdvertSettings, read_settings
 from edgora.node.storage import Storage
-from edgora.ports.blobs import Room
+from edgora.ports.blobs import StorageArea
 from edgora.ports.consensus import ConsensusStatus, VoterView
 from edgora.ports.store import StoredBlock
 from edgora.telemetry.logs import JsonFormatter
@@ -44,36 +44,36 @@ KEY_A, KEY_B = bytes(32), b"\1" * 32
 
 def test_bulk_survives_reopening_and_torn_writes_leave_nothing(tmp_path: Path) -> None:
     blobs = BlobFiles(tmp_path)
-    blobs.put(Room.INPUTS, KEY_A, b"sealed")
-    blobs.put(Room.INPUTS, KEY_A, b"sealed again")
+    blobs.put(StorageArea.INPUTS, KEY_A, b"sealed")
+    blobs.put(StorageArea.INPUTS, KEY_A, b"sealed again")
     (tmp_path / "inputs" / "half.part").write_bytes(b"torn")
     again = BlobFiles(tmp_path)
     assert {file.stat().st_mode & 0o077 for file in tmp_path.glob("small.sqlite*")} == {0}
-    assert again.get(Room.INPUTS, KEY_A) == b"sealed again"
-    assert [(s.key, s.octets) for s in again.all(Room.INPUTS)] == [(KEY_A, 12)]
-    assert again.get(Room.RESULTS, KEY_A) is None
-    again.delete(Room.INPUTS, KEY_A)
-    again.delete(Room.INPUTS, KEY_A)
-    assert not again.has(Room.INPUTS, KEY_A)
+    assert again.get(StorageArea.INPUTS, KEY_A) == b"sealed again"
+    assert [(s.key, s.octets) for s in again.all(StorageArea.INPUTS)] == [(KEY_A, 12)]
+    assert again.get(StorageArea.RESULTS, KEY_A) is None
+    again.delete(StorageArea.INPUTS, KEY_A)
+    again.delete(StorageArea.INPUTS, KEY_A)
+    assert not again.has(StorageArea.INPUTS, KEY_A)
 
 
 @pytest.mark.parametrize("sizes", [(10, 10**5), (10**5, 10)])
 def test_a_thing_that_changes_its_size_is_there_once(tmp_path: Path, sizes: tuple[int, int]) -> None:
     blobs = BlobFiles(tmp_path)
     for size in sizes:
-        blobs.put(Room.INPUTS, KEY_A, bytes(size))
-    assert [(s.key, s.octets) for s in blobs.all(Room.INPUTS)] == [(KEY_A, sizes[1])]
-    assert blobs.get(Room.INPUTS, KEY_A) == bytes(sizes[1])
-    blobs.delete(Room.INPUTS, KEY_A)
-    assert blobs.get(Room.INPUTS, KEY_A) is None
+        blobs.put(StorageArea.INPUTS, KEY_A, bytes(size))
+    assert [(s.key, s.octets) for s in blobs.all(StorageArea.INPUTS)] == [(KEY_A, sizes[1])]
+    assert blobs.get(StorageArea.INPUTS, KEY_A) == bytes(sizes[1])
+    blobs.delete(StorageArea.INPUTS, KEY_A)
+    assert blobs.get(StorageArea.INPUTS, KEY_A) is None
 
 
 def test_small_files_of_earlier_releases_are_still_there(tmp_path: Path) -> None:
     (tmp_path / "results").mkdir()
     (tmp_path / "results" / KEY_B.hex()).write_bytes(b"old")
     blobs = BlobFiles(tmp_path)
-    assert blobs.get(Room.RESULTS, KEY_B) == b"old"
-    assert [(s.key, s.octets) for s in blobs.all(Room.RESULTS)] == [(KEY_B, 3)]
+    assert blobs.get(StorageArea.RESULTS, KEY_B) == b"old"
+    assert [(s.key, s.octets) for s in blobs.all(StorageArea.RESULTS)] == [(KEY_B, 3)]
 
 
 class SlowDisk(BlobFiles):
@@ -83,7 +83,7 @@ class SlowDisk(BlobFiles):
         super().__init__(folder)
         self.goes_on = threading.Event()
 
-    def put(self, room: Room, key: bytes, data: bytes, *, durable: bool = True) -> None:
+    def put(self, room: StorageArea, key: bytes, data: bytes, *, durable: bool = True) -> None:
         assert self.goes_on.wait(200)
         super().put(room, key, data, durable=durable)
 
@@ -92,31 +92,31 @@ async def test_an_upload_that_is_given_up_takes_no_room_of_a_file_that_is_not_th
     disk = SlowDisk(tmp_path)
     tasks = SimpleNamespace(peek=lambda _: None)
     follower = SimpleNamespace(archive=SimpleNamespace(tasks=tasks), listen=lambda _: None)
-    storage = Storage(SimpleNamespace(follower=follower), disk, dict.fromkeys(Room, 10**6))
+    storage = Storage(SimpleNamespace(follower=follower), disk, dict.fromkeys(StorageArea, 10**6))
     keys = [bytes((number,)) * 32 for number in range(3)]
-    puts = [asyncio.ensure_future(storage.put(Room.LOGS, key, bytes(10**5), b"owner")) for key in keys]
+    puts = [asyncio.ensure_future(storage.put(StorageArea.LOGS, key, bytes(10**5), b"owner")) for key in keys]
     await asyncio.sleep(0)
     for given_up in puts[:2]:  # one is being written, one waits for it
         given_up.cancel()
     disk.goes_on.set()
     await asyncio.gather(*puts, return_exceptions=True)
-    assert all(storage.has(Room.LOGS, key) for key in keys)
+    assert all(storage.has(StorageArea.LOGS, key) for key in keys)
 
 
 def test_the_journal_keeps_what_was_put(tmp_path: Path) -> None:
-    journal = NodeDb(tmp_path / "journal.sqlite")
+    journal = JournalDb(tmp_path / "journal.sqlite")
     journal.put("a", b"1")
     journal.put("a", b"2")
     journal.close()
-    assert NodeDb(tmp_path / "journal.sqlite").get("a") == b"2"
-    assert NodeDb(None).get("a") is None
+    assert JournalDb(tmp_path / "journal.sqlite").get("a") == b"2"
+    assert JournalDb(None).get("a") is None
 
 
 # ---- audit chains --------------------------------------------------------------------------------------------------------
 
 
 def test_audit_chains_come_back_from_the_journal_and_outlive_a_renewal() -> None:
-    journal = NodeDb(None)
+    journal = JournalDb(None)
     chains = AuditChains(journal, length=8)
     tip = chains.tip
     first = chains.preimage(tip)
@@ -128,12 +128,12 @@ def test_audit_chains_come_back_from_the_journal_and_outlive_a_renewal() -> None
     again.renew()
     assert again.tip != tip
     assert again.preimage(tip) == first, "the old chain serves until the ledger has the new tip"
-    assert again.left(tip) == 8
+    assert again.draws_left(tip) == 8
     assert not again.newest_has(tip)
     assert again.newest_has(again.tip)
     assert AuditChains(journal, length=8).tip == again.tip
     assert again.preimage(bytes(32)) is None
-    assert again.left(bytes(32)) == 0
+    assert again.draws_left(bytes(32)) == 0
 
 
 # ---- settings, logs ------------------------------------------------------------------------------------------------------
@@ -232,12 +232,12 @@ def test_rest_names_every_task_state() -> None:
 
 def test_wide_integers_are_decimal_and_octets_are_hex() -> None:
     changed = AccountChanged(b"\1" * 20, to_u96(10**20), to_u96(0), to_u96(0), to_u96(5), 9, 0)
-    found = resources.plain(changed)
+    found = resources.jsonable(changed)
     assert (found["type"], found["balance"], found["ue"]) == ("AccountChanged", str(10**20), "0x" + "01" * 20)
     reason = Reason("ASK_ABOVE_PRICE", "", (60, 50))
-    assert resources.plain(reason)["sentence"] == sentence(reason)
+    assert resources.jsonable(reason)["sentence"] == reason_sentence(reason)
     closed = RoundClosed(1, None, "greedy", to_u128(2**100), to_u128(1), None, 0, (), (), ())
-    assert resources.plain(closed)["value"] == str(2**100)
+    assert resources.jsonable(closed)["value"] == str(2**100)
 
 
 @pytest.mark.parametrize("text", ["", "0x1", "0xAB", "ab", "0x zz", "0x ab"])
@@ -267,13 +267,13 @@ def test_why_consensus_waits_names_numbers_and_the_silent() -> None:
 
 
 def test_a_used_chain_is_never_committed_twice() -> None:
-    chains = AuditChains(NodeDb(None), length=70)
+    chains = AuditChains(JournalDb(None), length=70)
     tip = chains.tip
     for _ in range(8):
         tip = chains.preimage(tip) or b""
     own = SimpleNamespace(id=0, tip=tip)
-    state = SimpleNamespace(undrawn={})
-    follower = SimpleNamespace(alarm=lambda *_, **__: None)
+    state = SimpleNamespace(awaiting_draw={})
+    follower = SimpleNamespace(wakeup_on=lambda *_, **__: None)
     member = SimpleNamespace(market=SimpleNamespace(core=SimpleNamespace(state=state)), follower=follower)
     adverts = Adverts(member, chains, AdvertSettings(), lambda: 1)
     first = chains.tip
@@ -290,13 +290,13 @@ def adverts_of(file: Any, settings: AdvertSettings, measured: int) -> Adverts:
     own = SimpleNamespace(id=0, tip=None, registered=True, leaving=False, advert=None)
     member: Any = SimpleNamespace(
         index=0,
-        own=own,
+        own_record=own,
         market=SimpleNamespace(server=lambda _: own),
-        follower=SimpleNamespace(alarm=lambda *_, **__: asyncio.Event()),
+        follower=SimpleNamespace(wakeup_on=lambda *_, **__: asyncio.Event()),
         ledger_ms=lambda: 1,
-        file=file,
+        submit_tx=file,
     )
-    return Adverts(member, AuditChains(NodeDb(None), length=2), settings, lambda: measured)
+    return Adverts(member, AuditChains(JournalDb(None), length=2), settings, lambda: measured)
 
 
 @pytest.mark.parametrize(("measured", "sold"), [(2_000_000, 2_000_000), (90_000_000, 40_000_000)])
@@ -345,7 +345,7 @@ def test_metrics_are_a_nodes_own_and_their_labels_bounded() -> None:
     stored = StoredBlock(Block(header, ()), None, (), bytes(32))
     rounds = [RoundClosed(n, None, f"policy {n}", to_u128(0), to_u128(0), None, 0, (), (), ()) for n in range(40)]
     settled = TaskSettled(bytes(32), 1, to_u96(5), to_u96(0))
-    metrics.block(stored, [(6_000, event) for event in (*rounds, settled)])
+    metrics.observe_block(stored, [(6_000, event) for event in (*rounds, settled)])
     text = metrics.exposition().decode()
     assert "edgora_height 9.0" in text
     assert 'edgora_tasks_ended_total{state="SETTLED"} 1.0' in text

@@ -6,14 +6,14 @@ from typing import Any, NamedTuple, cast
 
 import pytest
 
-from edgora.adapters.journal_db import NodeDb
+from edgora.adapters.journal_db import JournalDb
 from edgora.crypto.sign import SigningKey
 from edgora.market.duties import AuditDuty
 from edgora.node.bulk import Bulk
 from edgora.node.duties.audits import Audits
 from edgora.node.duties.chain_facts import ChainFacts
 from edgora.node.duties.registration import Registration
-from edgora.node.duties.turns import MAX_STEP_MS, Turns
+from edgora.node.duties.turns import MAX_TURN_MS, Turns
 from edgora.node.task_run import TaskRunner
 from edgora.ports.chain import ChainBlock
 from edgora.wire.errors import Broken, RuleRefused, Unavailable
@@ -36,9 +36,9 @@ def member(index: int = 0, *, chain_id: int = 31_337, registered: bool = False) 
         min_stake_gwei=3,
         market=SimpleNamespace(margin_ms=20_000),
     )
-    follower = SimpleNamespace(alarm=lambda *_, **__: asyncio.Event())
+    follower = SimpleNamespace(wakeup_on=lambda *_, **__: asyncio.Event())
     signer = SigningKey.derived("duty")
-    core = SimpleNamespace(place_of=lambda server: server, validators=4)
+    core = SimpleNamespace(validator_index=lambda server: server, validators=4)
     market = SimpleNamespace(core=core, server=lambda _: SimpleNamespace(registered=registered))
     return SimpleNamespace(index=index, genesis=genesis, clock=Clock(), signer=signer, follower=follower, market=market)
 
@@ -57,12 +57,12 @@ def test_turns_come_one_after_the_other() -> None:
 
     assert [whose(ms) for ms in (0, 100, 200, 300)] == [{2}, {2, 3}, {2, 3, 0}, {0, 1, 2, 3}]
     assert whose(300, "batch 7") == {2}, "each thing has turns of its own"
-    turns[2].pause("batch 6")
+    turns[2].postpone("batch 6")
     assert whose(699) == {0, 1, 3}
     assert whose(700) == {0, 1, 2, 3}
 
 
-@pytest.mark.parametrize(("block_ms", "step"), [(20, 100), (12_000, 24_000), (10**6, MAX_STEP_MS)])
+@pytest.mark.parametrize(("block_ms", "step"), [(20, 100), (12_000, 24_000), (10**6, MAX_TURN_MS)])
 def test_turns_are_as_fast_as_the_chain_makes_blocks(block_ms: int, step: int) -> None:
     second = member(1)
     turns = Turns(second, 100)
@@ -83,7 +83,7 @@ class Blocks:
         self.hashes: dict[int, bytes] = {}
         self._final = final
 
-    async def final(self) -> int | None:
+    async def finalised_block(self) -> int | None:
         return self._final
 
     def at(self, number: int, fork: str = "a") -> ChainBlock:
@@ -97,7 +97,7 @@ class Blocks:
 
 async def test_on_a_dev_chain_a_block_must_be_two_seconds_old_and_still_there() -> None:
     chain = Blocks()
-    facts = ChainFacts(member(), chain, NodeDb(None), None)
+    facts = ChainFacts(member(), chain, JournalDb(None), None)
     clock: Any = facts._member.clock
     assert await facts._deep_enough(chain.at(5)) == 0
     clock.ms += 1_999
@@ -120,7 +120,7 @@ async def test_elsewhere_a_block_must_be_final_or_deep_and_a_setting_counts_more
     chain_id: int, confirmations: int | None, final: int | None, deep: int
 ) -> None:
     chain = Blocks(final)
-    facts = ChainFacts(member(chain_id=chain_id), chain, NodeDb(None), confirmations)
+    facts = ChainFacts(member(chain_id=chain_id), chain, JournalDb(None), confirmations)
     assert await facts._deep_enough(chain.at(100)) == deep
 
 
@@ -133,20 +133,20 @@ async def test_an_audit_whose_module_nobody_has_is_not_begun_without_a_pause(mon
         module_digest: bytes = bytes(32)
 
     offer: Any = Wanted()
-    duty = AuditDuty(bytes(32), offer, executor=2, by_ms=10**9, proven=False)
+    duty = AuditDuty(bytes(32), offer, executor=2, by_ms=10**9, needs_proof=False)
     begun = 0
 
     class Gone:
         async def sealed_input(self, *_: object) -> object:
             return None
 
-        async def module(self, *_: object) -> bytes:
+        async def fetch_module(self, *_: object) -> bytes:
             nonlocal begun
             begun += 1
             raise Unavailable("no server holds it")
 
     monkeypatch.setattr("edgora.node.duties.audits.audits_owed", lambda *_: [duty])
-    auditor, bulk, runner = member(), Gone(), SimpleNamespace(knows=lambda _: False)
+    auditor, bulk, runner = member(), Gone(), SimpleNamespace(has_module=lambda _: False)
     auditor.market.servers = list
     audits = Audits(auditor, cast(Bulk, bulk), cast(TaskRunner, runner))
     running = asyncio.ensure_future(audits.run())
@@ -188,12 +188,12 @@ class Contract:
     async def set_meta(self, key: SigningKey, server: int, meta_hash: bytes) -> None:
         raise RuleRefused("the contract refused: ConsortiumUnknownServer()", rule="ConsortiumUnknownServer")
 
-    async def id_for(self, signer: bytes, stake: int) -> int:
+    async def offered_id(self, signer: bytes, stake: int) -> int:
         return len(self.servers) if self.given is None else self.given
 
     async def register(self, key: SigningKey, owner: bytes, meta_hash: bytes, stake: int) -> None:
         assert owner == key.address
-        self.servers[key.address] = await self.id_for(key.address, stake)
+        self.servers[key.address] = await self.offered_id(key.address, stake)
         self.stakes.append(stake)
 
 

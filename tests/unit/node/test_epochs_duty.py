@@ -2,7 +2,7 @@
 
 from types import SimpleNamespace
 
-from edgora.node.duties.epochs import STEP_MS, Epochs
+from edgora.node.duties.epochs import TURN_MS, EpochDuty
 from edgora.wire.errors import Unavailable
 
 
@@ -32,7 +32,7 @@ def member(place: int | None) -> SimpleNamespace:
         signer="key",
         clock=SimpleNamespace(now_ms=lambda: 0),
         market=SimpleNamespace(
-            meta=SimpleNamespace(chain_epoch=0), core=SimpleNamespace(place_of=lambda _: place, validators=4)
+            meta=SimpleNamespace(chain_epoch=0), core=SimpleNamespace(validator_index=lambda _: place, validators=4)
         ),
         follower=SimpleNamespace(executor=SimpleNamespace(members=SimpleNamespace(epoch=2)), handover=ended.get),
     )
@@ -44,7 +44,7 @@ def at(own: SimpleNamespace, now_ms: int) -> None:
 
 async def test_epochs_are_proven_one_after_the_other_until_the_contract_is_level() -> None:
     own, contract = member(0), Contract()
-    duty = Epochs(own, contract)
+    duty = EpochDuty(own, contract)
     await duty.advance_if_due()
     at(own, 10)
     await duty.advance_if_due()  # the ledger has not seen yet what we sent
@@ -58,12 +58,12 @@ async def test_epochs_are_proven_one_after_the_other_until_the_contract_is_level
 
 async def test_validators_take_turns_and_others_send_nothing() -> None:
     own, contract = member(2), Contract()
-    duty = Epochs(own, contract)
-    for now_ms, sent in ((0, 0), (2 * STEP_MS - 1, 0), (2 * STEP_MS, 1)):
+    duty = EpochDuty(own, contract)
+    for now_ms, sent in ((0, 0), (2 * TURN_MS - 1, 0), (2 * TURN_MS, 1)):
         at(own, now_ms)
         await duty.advance_if_due()
         assert len(contract.sent) == sent
-    stranger = Epochs(member(None), contract)
+    stranger = EpochDuty(member(None), contract)
     await stranger.advance_if_due()
     assert len(contract.sent) == 1
 
@@ -71,7 +71,7 @@ async def test_validators_take_turns_and_others_send_nothing() -> None:
 async def test_a_chain_that_is_away_is_told_of_and_asked_again() -> None:
     own, contract = member(0), Contract()
     contract.up = False
-    duty = Epochs(own, contract)
+    duty = EpochDuty(own, contract)
     await duty.advance_if_due()
     assert "no chain" in duty.says
     contract.up = True

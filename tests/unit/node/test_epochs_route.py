@@ -9,13 +9,13 @@ from fastapi.testclient import TestClient
 from edgora.client.trust import Trust
 from edgora.node.api.ledger import router
 from edgora.node.api.problems import install
-from edgora.wire.members import Term, members_hash
+from edgora.wire.members import EpochRecord, members_hash
 from unit.client.certified import WORLD, handover
 
 
 def test_clients_learn_the_validators_of_an_epoch_from_the_answer() -> None:
     proof = handover(0)
-    members = SimpleNamespace(epoch=2, terms={1: Term(1, 2, proof.members), 2: Term(2, 3, proof.members)})
+    members = SimpleNamespace(epoch=2, terms={1: EpochRecord(1, 2, proof.members), 2: EpochRecord(2, 3, proof.members)})
     follower: Any = SimpleNamespace(store=None, executor=SimpleNamespace(members=members), handover={0: proof}.get)
     nothing: Any = None
     app = FastAPI()
@@ -25,7 +25,7 @@ def test_clients_learn_the_validators_of_an_epoch_from_the_answer() -> None:
     first, second = (node.get(f"/v1/epochs/{epoch}").json() for epoch in (0, 1))
     assert (first["epoch"], first["first_height"], first["handover"]) == (0, 1, None)
     assert first["validators"] == ["0x" + address.hex() for address in trust.validators]
-    trust.learn(second["handover"])
+    trust.add_handover(second["handover"])
     assert second["validators"] == ["0x" + address.hex() for address in trust.validators]
     assert (second["epoch"], second["first_height"], second["quorum"]) == (1, 2, 3)
     assert second["params_hash"] == "0x" + members_hash(proof.members).hex()

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from edgora.compute.limits import Limits, RunResult
 from edgora.crypto.sign import SigningKey, recover
 from edgora.market.rules import Refusal, check_proposal, greedy, instance_digest, round_table
-from edgora.node.lies import EquivocatingLinks, FalsifyingRunner, LieFile, chosen_lie, false_plans
+from edgora.node.lies import EquivocatingLinks, FalsifyingRunner, LieFile, false_plans, parse_lie
 from edgora.ports.faults import Lie
 from edgora.ports.runner import Job
 from edgora.ports.transport import LinkView
@@ -201,8 +201,8 @@ def test_the_file_names_the_lie_and_outlives_a_restart(tmp_path: Path) -> None:
 
 
 def test_lies_by_name() -> None:
-    assert chosen_lie("none") is None
-    assert chosen_lie("equivocate") is Lie.EQUIVOCATE
+    assert parse_lie("none") is None
+    assert parse_lie("equivocate") is Lie.EQUIVOCATE
     with pytest.raises(Refused) as refused:
-        chosen_lie("flattery")
+        parse_lie("flattery")
     assert refused.value.field == "lie"

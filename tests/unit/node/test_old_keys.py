@@ -9,11 +9,11 @@ from types import SimpleNamespace
 import pytest
 
 from api.devices import sealing_key
-from edgora.adapters.blob_files import SMALL, BlobFiles
+from edgora.adapters.blob_files import MAX_ROW_OCTETS, BlobFiles
 from edgora.crypto.seal import Context, seal
 from edgora.node.content_keys import ContentKeys
-from edgora.node.duties.old_keys import OldKeys
-from edgora.ports.blobs import Room
+from edgora.node.duties.old_keys import OldKeyCleanup
+from edgora.ports.blobs import StorageArea
 
 NEW, OLD = b"new" * 11, b"old" * 11
 HOUR_MS = 3_600_000
@@ -30,9 +30,9 @@ async def test_an_old_key_goes_when_no_input_needs_it(tmp_path: Path, monkeypatc
     file.write_bytes(own.to_pem())
     kept.write_bytes(old.to_pem())
     clock = SimpleNamespace(now=0, now_ms=lambda: clock.now)
-    member = SimpleNamespace(clock=clock, own=SimpleNamespace(meta_hash=OLD))
+    member = SimpleNamespace(clock=clock, own_record=SimpleNamespace(meta_hash=OLD))
     keys, blobs = ContentKeys(own, [old]), BlobFiles(tmp_path)
-    duty = OldKeys(member, keys, blobs, file, NEW)
+    duty = OldKeyCleanup(member, keys, blobs, file, NEW)
 
     async def stays_after(hours: int) -> bool:
         clock.now = hours * HOUR_MS
@@ -41,16 +41,16 @@ async def test_an_old_key_goes_when_no_input_needs_it(tmp_path: Path, monkeypatc
         return kept.exists()
 
     assert await stays_after(9), "the ledger has certified no other"
-    member.own.meta_hash = NEW
+    member.own_record.meta_hash = NEW
     envelope, content = seal(
         b"input", [old.public], Context(1, bytes(32), bytes(20), 1, bytes(32)), secrets.token_bytes
     )
     await keys.unwrap(SimpleNamespace(envelope=envelope, offer=SimpleNamespace(key_commit=content.commit)))
     assert await stays_after(10), "an input was sealed to it just now"
-    blobs.put(Room.INPUTS, INPUT, bytes(SMALL + 1))  # a file, whose time can be set
-    os.utime(tmp_path / Room.INPUTS / INPUT.hex(), (9 * 3600, 9 * 3600))
+    blobs.put(StorageArea.INPUTS, INPUT, bytes(MAX_ROW_OCTETS + 1))  # a file, whose time can be set
+    os.utime(tmp_path / StorageArea.INPUTS / INPUT.hex(), (9 * 3600, 9 * 3600))
     assert await stays_after(12), "an input from that time is stored"
-    blobs.delete(Room.INPUTS, INPUT)
+    blobs.delete(StorageArea.INPUTS, INPUT)
     with monkeypatch.context() as disk:
         disk.setattr(Path, "unlink", read_only)
         assert await stays_after(13)

@@ -68,7 +68,7 @@ async def test_several_are_in_flight_in_order_and_end_with_their_own_receipt() -
     first, second, third = await started(outbox, b"a", b"b", b"c")
     await ledger.until(3)
     assert [(tx.tx.lane, tx.tx.seq, tx.tx.payload) for tx in ledger.given] == [(6, 0, b"a"), (6, 1, b"b"), (6, 2, b"c")]
-    outbox.executed(11, [receipt(ledger.given[1], 11, code=136), receipt(ledger.given[0], 11)])
+    outbox.process_receipts(11, [receipt(ledger.given[1], 11, code=136), receipt(ledger.given[0], 11)])
     assert (await first).code == 0
     assert (await second).code == 136, "a rule's refusal is an answer, not a reason to try again"
     assert len(outbox.orders) == 1
@@ -84,15 +84,15 @@ async def test_what_expired_is_signed_anew_with_the_same_number() -> None:
     old = await ledger.until(1)
     assert old.tx.valid_until == 15
     ledger.height = 16
-    outbox.executed(16, [])
+    outbox.process_receipts(16, [])
     while ledger.given[-1].tx.valid_until == 15:
         ledger.arrived.clear()
         await ledger.arrived.wait()
     new = ledger.given[-1]
     assert (new.tx.seq, new.tx.payload, new.tx.valid_until) == (0, b"a", 21)
-    outbox.executed(17, [receipt(old, 17)])  # the old one made it after all: it is the same order
+    outbox.process_receipts(17, [receipt(old, 17)])  # the old one made it after all: it is the same order
     assert (await task).code == 0
-    outbox.executed(18, [receipt(new, 18, LedgerCode.DUPLICATE)])
+    outbox.process_receipts(18, [receipt(new, 18, LedgerCode.DUPLICATE)])
     assert len(outbox.orders) == 0
     running.cancel()
 
@@ -111,7 +111,7 @@ async def test_a_consensus_half_that_is_away_is_asked_again(monkeypatch: pytest.
     outbox = outbox_over(ledger)
     running = asyncio.ensure_future(outbox.run())
     (task,) = await started(outbox, b"a")
-    outbox.executed(11, [receipt(await ledger.until(1), 11)])
+    outbox.process_receipts(11, [receipt(await ledger.until(1), 11)])
     assert (await task).code == 0
     running.cancel()
 
@@ -123,12 +123,12 @@ async def test_a_used_number_is_replaced_by_the_next_free_one() -> None:
     tasks = await started(outbox, b"a", b"b")
     await ledger.until(2)
     ledger.next[6] = 1  # something from before a restart took 0
-    outbox.executed(11, [receipt(ledger.given[0], 11, LedgerCode.DUPLICATE)])
+    outbox.process_receipts(11, [receipt(ledger.given[0], 11, LedgerCode.DUPLICATE)])
     while not any(tx.tx.payload == b"a" and tx.tx.seq == 2 for tx in ledger.given):
         ledger.arrived.clear()
         await ledger.arrived.wait()
     moved = next(tx for tx in ledger.given if tx.tx.payload == b"a" and tx.tx.seq == 2)
-    outbox.executed(12, [receipt(ledger.given[1], 12), receipt(moved, 12)])
+    outbox.process_receipts(12, [receipt(ledger.given[1], 12), receipt(moved, 12)])
     assert [r.code for r in await asyncio.gather(*tasks)] == [0, 0]
     running.cancel()
 
@@ -139,7 +139,7 @@ async def test_a_gap_is_signed_anew_and_lost_bytes_are_offered_again() -> None:
     running = asyncio.ensure_future(outbox.run())
     (task,) = await started(outbox, b"a")
     first = await ledger.until(1)
-    outbox.executed(11, [receipt(first, 11, LedgerCode.SEQ_GAP)])
+    outbox.process_receipts(11, [receipt(first, 11, LedgerCode.SEQ_GAP)])
     while ledger.given[-1].tx.valid_until == first.tx.valid_until:
         ledger.arrived.clear()
         await ledger.arrived.wait()
@@ -148,7 +148,7 @@ async def test_a_gap_is_signed_anew_and_lost_bytes_are_offered_again() -> None:
     count = len(ledger.given)
     repeated = await ledger.until(count + 1)  # nothing happens for a second: the identical bytes go out again
     assert repeated == again
-    outbox.executed(12, [receipt(again, 12)])
+    outbox.process_receipts(12, [receipt(again, 12)])
     assert (await task).height == 12
     running.cancel()
 
@@ -172,8 +172,8 @@ async def test_a_number_that_was_used_without_a_receipt_for_us_is_replaced() -> 
     outbox = outbox_over(ledger)
     (task,) = await started(outbox, b"a")
     ledger.next[6] = 3  # by transactions from before a restart, or in blocks that a state transfer skipped
-    outbox.executed(11, [])
+    outbox.process_receipts(11, [])
     _, new = outbox.orders[0].newest
     assert new.tx.seq == 3
-    outbox.executed(12, [receipt(new, 12)])
+    outbox.process_receipts(12, [receipt(new, 12)])
     assert (await task).code == 0

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edgora.adapters.memory_bus import MemoryBus
-from edgora.market.reasons import sentence
+from edgora.market.reasons import reason_sentence
 from edgora.node.duties.pacing import Pace, Pacing, pace
 from edgora.ports.bus import Share, Shares, shares_topic
 from edgora.wire.codec import encode
@@ -52,7 +52,7 @@ def test_why_it_is_paced_to_this_speed(share: int, left_ms: int, speed: int, wor
     chosen = pace(TASK, share, 100, 1_000, left_ms)
     assert chosen.speed == speed
     assert chosen.reason is not None
-    assert sentence(chosen.reason) == words
+    assert reason_sentence(chosen.reason) == words
     assert chosen.reason.subject == TASK.hex()
 
 
@@ -78,7 +78,7 @@ async def heard(*messages: bytes) -> tuple[Pacing, Clock]:
     await bus.publish(shares_topic(3), shares(9, 0, 0))
     listening = asyncio.create_task(pacing.run())
     topic = bus._topics[shares_topic(3)]
-    while not topic.groups or topic.groups["node"].seen < len(messages) + 1 or topic.groups["node"].pending:
+    while not topic.groups or topic.groups["node"].last_delivered < len(messages) + 1 or topic.groups["node"].pending:
         await asyncio.sleep(0)
     listening.cancel()
     await asyncio.gather(listening, return_exceptions=True)

@@ -45,7 +45,7 @@ async def test_an_older_server_is_asked_as_it_understands() -> None:
 
 async def test_a_damaged_input_is_missing_and_does_not_make_a_server_look_old(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("edgora.market.duties.may_fetch_input", lambda *_: True)
-    blobs = SimpleNamespace(octets=lambda *_: 3, get=lambda *_: b"cut")
+    blobs = SimpleNamespace(size_of=lambda *_: 3, get=lambda *_: b"cut")
     member, storage = (
         cast(Any, SimpleNamespace(market=None)),
         cast(Any, SimpleNamespace(blobs=blobs, touch=lambda *_: None)),
@@ -60,7 +60,7 @@ async def test_a_large_result_is_read_once_for_all_its_chunks(monkeypatch: pytes
     monkeypatch.setattr("edgora.market.duties.may_serve_result", lambda *_: True)
     context, offer_id = Context(1, bytes(32), bytes(20), 1, bytes(32)), bytes(32)
     own, stored, reads = SealingKey.generate(), {}, []
-    blobs = SimpleNamespace(octets=lambda *_: 3, get=lambda _, key: reads.append(key) or stored[key])
+    blobs = SimpleNamespace(size_of=lambda *_: 3, get=lambda _, key: reads.append(key) or stored[key])
     follower = SimpleNamespace(archive=SimpleNamespace(tasks={}))
     member: Any = SimpleNamespace(market=SimpleNamespace(task=lambda _: None), follower=follower)
     storage: Any = SimpleNamespace(blobs=blobs, touch=lambda *_: None)

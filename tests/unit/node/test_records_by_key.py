@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from edgora.adapters.archive_db import ShelfDb
+from edgora.adapters.archive_db import ArchiveDb
 from edgora.node.records_by_key import RecordsByKey
-from edgora.ports.archive_store import Room
+from edgora.ports.archive_store import RecordKind
 from edgora.wire.errors import Broken
 
 
@@ -17,19 +17,19 @@ class Task:
     state: int = 0
 
 
-def records(shelf: ShelfDb) -> RecordsByKey[bytes, Task]:
+def records(shelf: ArchiveDb) -> RecordsByKey[bytes, Task]:
     return RecordsByKey(
-        shelf, Room.TASKS, Task, lambda task: task.number, 2, lambda task: {"state": task.state, "source": 7}
+        shelf, RecordKind.TASKS, Task, lambda task: task.number, 2, lambda task: {"state": task.state, "source": 7}
     )
 
 
-def save(found: RecordsByKey[bytes, Task], shelf: ShelfDb) -> None:
+def save(found: RecordsByKey[bytes, Task], shelf: ArchiveDb) -> None:
     shelf.save(found.changed(), b"here")
     found.mark_saved()
 
 
 def test_what_left_the_memory_is_read_changed_and_listed(tmp_path: Path) -> None:
-    shelf = ShelfDb(tmp_path / "shelf")
+    shelf = ArchiveDb(tmp_path / "shelf")
     found = records(shelf)
     for number in range(200):
         found[b"%d" % number] = Task(number)
@@ -41,20 +41,20 @@ def test_what_left_the_memory_is_read_changed_and_listed(tmp_path: Path) -> None
     assert found.get(b"200") is None
     shelf.close()
 
-    again = ShelfDb(tmp_path / "shelf")
+    again = ArchiveDb(tmp_path / "shelf")
     assert again.summary() == b"here"
     assert records(again).peek(b"0") == Task(0, 5)
     assert [number for number, _ in records(again).newest()] == list(range(199, -1, -1))
     assert [number for number, _ in records(again).newest(100, {"state": 5})] == [0]
     assert next(records(again).newest(labels={"server": 8}), None) is None
-    again.forget(Room.TASKS, 150)
+    again.delete_below(RecordKind.TASKS, 150)
     assert records(again).peek(b"149") is None
     assert records(again).peek(b"150") == Task(150)
     again.close()
 
 
 def test_a_record_replaces_the_one_with_its_key_or_its_number(tmp_path: Path) -> None:
-    shelf = ShelfDb(tmp_path / "shelf")
+    shelf = ArchiveDb(tmp_path / "shelf")
     for key, number in ((b"a", 1), (b"b", 2), (b"a", 3), (b"c", 2)):
         found = records(shelf)
         found[key] = Task(number)
@@ -65,7 +65,7 @@ def test_a_record_replaces_the_one_with_its_key_or_its_number(tmp_path: Path) ->
 
 
 def test_a_full_disk_is_told_and_loses_nothing(tmp_path: Path) -> None:
-    shelf = ShelfDb(tmp_path / "shelf")
+    shelf = ArchiveDb(tmp_path / "shelf")
     found = records(shelf)
     found[b"0"] = Task(0)
     save(found, shelf)
@@ -77,11 +77,11 @@ def test_a_full_disk_is_told_and_loses_nothing(tmp_path: Path) -> None:
         save(found, shelf)
     assert "make room" in (full.value.fix or "")
     shelf.close()
-    assert records(ShelfDb(tmp_path / "shelf")).peek(b"0") == Task(0)
+    assert records(ArchiveDb(tmp_path / "shelf")).peek(b"0") == Task(0)
 
 
 def test_a_damaged_file_is_made_anew(tmp_path: Path) -> None:
-    shelf = ShelfDb(tmp_path / "shelf")
+    shelf = ArchiveDb(tmp_path / "shelf")
     found = records(shelf)
     found[b"0"] = Task(0)
     save(found, shelf)
@@ -89,7 +89,7 @@ def test_a_damaged_file_is_made_anew(tmp_path: Path) -> None:
     path = tmp_path / "shelf"
     path.write_bytes(b"x" * 100 + path.read_bytes()[100:])
 
-    again = ShelfDb(path)
+    again = ArchiveDb(path)
     assert again.summary() is None
     fresh = records(again)
     fresh[b"1"] = Task(1)

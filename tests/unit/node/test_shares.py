@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edgora.node.fair_share import Shares
+from edgora.node.fair_share import FairShare
 from edgora.wire.errors import TooMany
 
 
@@ -14,17 +14,17 @@ from edgora.wire.errors import TooMany
 def test_nobody_holds_more_than_half_and_all_together_no_more_than_there_is(
     room: int, calls: Sequence[tuple[str, int, bool]]
 ) -> None:
-    shares, held = Shares(room, "things"), Counter[str]()
+    shares, held = FairShare(room, "things"), Counter[str]()
     for who, count, back in calls:
         if back and held[who] >= count:
-            shares.give_back(who, count)
+            shares.release(who, count)
             held[who] -= count
         else:
             try:
-                shares.take(who, count)
+                shares.acquire(who, count)
             except TooMany:
                 assert held[who] + count > room - held.total(), "refused though as much is left"
                 continue
             held[who] += count
-        assert shares.held == held.total() <= room
+        assert shares.in_use == held.total() <= room
         assert all(2 * own <= room + 9 for own in held.values()), "half, but for the last 9 at most"

@@ -44,7 +44,7 @@ def lines(metrics: NodeMetrics) -> dict[str, float]:
 
 def test_waiting_is_one_of_a_closed_set() -> None:
     metrics = NodeMetrics()
-    metrics.status(STATUS, running=0, streams=0)
+    metrics.set_status(STATUS, running=0, streams=0)
     seen = lines(metrics)
     waiting = {name: value for name, value in seen.items() if name.startswith("edgora_waiting{")}
     assert waiting['edgora_waiting{what="NO_QUORUM"}'] == 1
@@ -53,7 +53,7 @@ def test_waiting_is_one_of_a_closed_set() -> None:
     assert sorted(waiting) == [f'edgora_waiting{{what="{what}"}}' for what in known.split()]
     assert (seen["edgora_quorum"], seen["edgora_validators"], seen["edgora_waiting_seconds"]) == (3, 4, 2.5)
     assert seen["edgora_consensus_reached"] == 1
-    metrics.status(msgspec.structs.replace(STATUS, waiting="IDLE"), running=0, streams=0)
+    metrics.set_status(msgspec.structs.replace(STATUS, waiting="IDLE"), running=0, streams=0)
     assert lines(metrics)['edgora_waiting{what="NO_QUORUM"}'] == 0
 
 

@@ -92,11 +92,11 @@ def test_the_source_tells_a_task_from_its_first_word_to_its_payment() -> None:
     task = OpenTask(**open_task())
     instance = RoundInstance(**{**instance_fields(), "round": 7, "tasks": (task,)})
     spans.span(Span(TASK, Stage.STORE, NOW - 900, NOW - 880))
-    spans.block([(NOW - 800, opened(2)), (NOW - 700, RoundOpened(instance, bytes(32), NOW))])
+    spans.observe_block([(NOW - 800, opened(2)), (NOW - 700, RoundOpened(instance, bytes(32), NOW))])
     choice = Choice(TASK, 3, ())
     closed = RoundClosed(7, 1, "priced", to_u128(5 * 10**9), to_u128(4 * 10**9), None, 0, (), (), (choice,))
-    spans.block([(NOW - 500, closed)])
-    spans.block(
+    spans.observe_block([(NOW - 500, closed)])
+    spans.observe_block(
         [
             (NOW - 300, TaskFinal(TASK, to_u96(1), to_u96(0), to_u96(1))),
             (NOW, TaskSettled(TASK, 4, to_u96(1), to_u96(0))),
@@ -127,12 +127,12 @@ def test_others_and_old_news_are_not_told() -> None:
     sink = Sink()
     spans = LedgerSpans(sink, 1, lambda: NOW)
     settled = TaskSettled(TASK, 4, to_u96(1), to_u96(0))
-    spans.block([(NOW - 9, opened(2)), (NOW, settled)])
+    spans.observe_block([(NOW - 9, opened(2)), (NOW, settled)])
     assert not sink.spans, "its source is server 2"
     late = NOW - STALE_MS - 1
-    spans.block([(late - 9, opened(1)), (late, settled)])
+    spans.observe_block([(late - 9, opened(1)), (late, settled)])
     assert not sink.spans, "caught up with after a restart"
-    spans.block([(NOW - 9, opened(1)), (NOW, settled)])
+    spans.observe_block([(NOW - 9, opened(1)), (NOW, settled)])
     assert [span.stage for span in sink.spans] == [Stage.TASK]
 
 
@@ -140,7 +140,7 @@ def test_an_unpaid_end_closes_the_trace() -> None:
     sink = Sink()
     spans = LedgerSpans(sink, 1, lambda: NOW)
     ended = TaskEnded(TASK, int(TaskState.EXPIRED), Reason("EXPIRED", "", (1, 2)))
-    spans.block([(NOW - 9, opened(1)), (NOW - 5, ended), (NOW, TaskRefunded(TASK, to_u96(9)))])
+    spans.observe_block([(NOW - 9, opened(1)), (NOW - 5, ended), (NOW, TaskRefunded(TASK, to_u96(9)))])
     (root,) = sink.spans
     assert (root.stage, root.attributes["state"]) == (Stage.TASK, "REFUNDED")
 
@@ -149,7 +149,7 @@ def test_nothing_is_followed_while_nobody_listens() -> None:
     sink = Sink(on=False)
     spans = LedgerSpans(sink, 1, lambda: NOW)
     spans.span(Span(TASK, Stage.STORE, NOW, NOW))
-    spans.block([(NOW, opened(1)), (NOW, TaskSettled(TASK, 4, to_u96(1), to_u96(0)))])
+    spans.observe_block([(NOW, opened(1)), (NOW, TaskSettled(TASK, 4, to_u96(1), to_u96(0)))])
     assert not spans.on
     assert not sink.spans
 

@@ -11,7 +11,7 @@ from edgora.allocator.privacy.evaluation import Simulation
 from edgora.allocator.privacy.model import draw
 from edgora.compute.sandbox import Sandbox
 from edgora.ue.device import Device
-from edgora.ue.miner import BESIDE, KERNEL, Puzzle, Sent, compare_policies, load_miner, mine, puzzle
+from edgora.ue.miner import BESIDE, PUZZLE_KERNEL, Puzzle, SolvedPuzzle, compare_policies, draw_puzzle, load_miner, mine
 from edgora.ue.plan import Mining
 from edgora.wire.errors import NotFound, Unavailable
 from edgora.wire.inputs import TaskInput
@@ -38,16 +38,16 @@ class Site:
         self.asked += 1
         return self.loads[(self.asked - 1) % len(self.loads)]
 
-    async def send(self, work: Puzzle) -> Sent:
+    async def send(self, work: Puzzle) -> SolvedPuzzle:
         if self.away:
             raise Unavailable("no server is live", field="servers")
         self.sent.append(work)
-        run = await self.device.run(KERNEL, work.plaintext, 10**9)
-        return Sent(f"0x{len(self.sent):064x}", 17, run.output)
+        run = await self.device.run(PUZZLE_KERNEL, work.plaintext, 10**9)
+        return SolvedPuzzle(f"0x{len(self.sent):064x}", 17, run.output)
 
     async def compute(self, work: Puzzle) -> bytes:
         self.kept.append(work)
-        return (await self.device.run(KERNEL, work.plaintext, 10**9)).output
+        return (await self.device.run(PUZZLE_KERNEL, work.plaintext, 10**9)).output
 
 
 def kb(work: Puzzle) -> float:
@@ -142,7 +142,7 @@ async def test_a_failure_is_its_slots_error_and_ones_own_policy_decides(
 
 
 def test_a_puzzle_has_its_data_and_repeats() -> None:
-    work = puzzle(150.0, 4, 9)
+    work = draw_puzzle(150.0, 4, 9)
     assert kb(work) == 150.0
-    assert work == puzzle(150.0, 4, 9)
-    assert work.plaintext != puzzle(150.0, 4, 10).plaintext
+    assert work == draw_puzzle(150.0, 4, 9)
+    assert work.plaintext != draw_puzzle(150.0, 4, 10).plaintext

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edgora.ue.plan import Fleet, Refunds, draw_arrivals, draw_positions, nearest, with_duration
+from edgora.ue.plan import Fleet, Refunds, draw_arrivals, draw_positions, servers_by_distance, with_duration
 from edgora.wire.errors import Refused
 
 
@@ -38,7 +38,7 @@ def test_more_refunds_than_tasks_are_refused() -> None:
 
 
 def test_servers_are_near_in_order_of_distance_then_id() -> None:
-    assert nearest((0, 0), {0: (3, 0), 1: (0, 2), 2: (0, 3), 3: (1, 0)}) == [3, 1, 0, 2]
+    assert servers_by_distance((0, 0), {0: (3, 0), 1: (0, 2), 2: (0, 3), 3: (1, 0)}) == [3, 1, 0, 2]
 
 
 def test_a_lasting_fleet_asks_at_its_rate_for_its_time() -> None:

@@ -10,7 +10,7 @@ from edgora.client.kernels import demo_input
 from edgora.compute.sandbox import Sandbox
 from edgora.ue.device import Device
 from edgora.ue.plan import Fleet
-from edgora.ue.radio import RadioTransport, draw_fading, rates
+from edgora.ue.radio import RadioTransport, draw_fading, link_rates
 from edgora.wire.errors import Unavailable
 from edgora.wire.inputs import TaskInput
 from edgora.wire.kernels import load
@@ -64,7 +64,7 @@ def test_fading_is_drawn_once_for_each_link_and_changes_its_rate() -> None:
     assert drawn == draw_fading(fleet, 3, reversed(places))
     assert sum(link[5] for link in drawn) / len(drawn) == pytest.approx(1.0, abs=0.2), "power is the same on average"
     ues = [(10.0, 0.0), (90.0, 0.0)]
-    plain, strong = (rates(Channel(), 0.2, ues, places, links) for links in ([], [{0: 1.0}, {5: 4.0}]))
+    plain, strong = (link_rates(Channel(), 0.2, ues, places, links) for links in ([], [{0: 1.0}, {5: 4.0}]))
     assert plain[0] == plain[1] == strong[0] < strong[1]
     assert draw_fading(Fleet(), 3, places) == []
 

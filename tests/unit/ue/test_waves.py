@@ -8,12 +8,12 @@ import msgspec
 import pytest
 
 from edgora.allocator.plan_messages import PlanRequest, RadioPlan
-from edgora.allocator.radio_plan import nearest_equal, solve_plan
+from edgora.allocator.radio_plan import fallback_plan, solve_plan
 from edgora.client.kernels import order_for_input
 from edgora.ue.plan import Arrival, Fleet, Planning
 from edgora.ue.radio import draw_fading
 from edgora.ue.replanning import PlanService, TaskCache, Waves
-from edgora.ue.workload import air_bits, draw_work
+from edgora.ue.workload import air_bits, draw_task
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, NotFound, Refused, TooMany, Unavailable
 
@@ -103,16 +103,16 @@ async def test_a_request_holds_each_ues_next_tasks_and_the_live_servers() -> Non
         Planning(tasks=2, offload=(0.25, 0.75), clock=77, compute_w=0.5, w_e=2.0, budget_s=1.5, every_s=10.0),
         patience_ms=20_000,
     )
-    asked = await stage.waves.request(0)
+    asked = await stage.waves.build_request(0)
     assert asked is not None
     assert [u.ue for u in asked.users] == ADDRESSES[:2], "the third one's task is never served"
     first, second = asked.users
-    orders = [draw_work("matmul", 0).order, draw_work("sobel", 1).order]
+    orders = [draw_task("matmul", 0).order, draw_task("sobel", 1).order]
     assert first.fuel == sum(o.fuel_limit for o in orders) / 2, "the mean of those within the horizon"
     assert first.bits == sum(air_bits(len(o.plaintext)) for o in orders) / 2, "as they travel, sealed and in base64"
     assert first.output_bits == sum(air_bits(o.output_octets) for o in orders) / 2
     assert (first.splittable, second.splittable) == (True, False)
-    assert second.fuel == draw_work("nftcheck", 12).order.fuel_limit, "beyond the horizon, and still its next"
+    assert second.fuel == draw_task("nftcheck", 12).order.fuel_limit, "beyond the horizon, and still its next"
     assert (first.clock, first.compute_w, first.power_w) == (77, 0.5, stage.fleet.power_w)
     assert [(s.id, s.position_m, s.speed, s.slots) for s in asked.servers] == [
         (0, PLACES[0], 10_000_000, 2),
@@ -121,13 +121,13 @@ async def test_a_request_holds_each_ues_next_tasks_and_the_live_servers() -> Non
     assert [s.score for s in asked.servers] == [0.25, 0.4]
     assert (asked.phi_min, asked.phi_max, asked.budget_s, asked.valid_s) == (0.25, 0.75, 1.5, 30.0)
     assert (asked.policy, asked.seed, asked.costs.w_e) == ("tcr:gucaa", 9, 2.0)
-    assert await stage.waves.request(4) is None, "nothing is left that is served"
+    assert await stage.waves.build_request(4) is None, "nothing is left that is served"
 
 
 async def test_a_request_has_the_fading_of_links_to_live_servers() -> None:
     stage = Stage([arrival(0), arrival(1, at_ms=1)])
     stage.waves.fading = draw_fading(Fleet(ues=3, fading="rayleigh"), 9, PLACES)
-    asked = await stage.waves.request(0)
+    asked = await stage.waves.build_request(0)
     assert asked is not None
     drawn = stage.waves.fading
     assert [user.fading for user in asked.users] == [(drawn[ue][0], drawn[ue][2]) for ue in (0, 1)]
@@ -137,13 +137,13 @@ async def test_the_first_wave_tells_everybody_and_the_next_one_comes_after_enoug
     stage = Stage([arrival(i % 3, at_ms=i) for i in range(6)])
     await stage.waves.begin()
     assert sorted(stage.tuned) == [0, 1, 2]
-    number, share = stage.waves.share(2) or (None, None)
+    number, share = stage.waves.latest_share(2) or (None, None)
     assert (number, share) == (0, stage.waves.made[0].plan.ues[2])
     for i in range(6):
-        stage.waves.arrived(i)
+        stage.waves.replan_if_due(i)
         await stage.settled()
     assert [wave.first for wave in stage.waves.made] == [0, 2, 4]
-    number, share = stage.waves.share(0) or (None, None)
+    number, share = stage.waves.latest_share(0) or (None, None)
     assert number == 1, "the third wave knows nothing of UE 0, whose tasks are over: its last plan stands"
     assert share == stage.waves.made[1].plan.of(ADDRESSES[0])
 
@@ -153,7 +153,7 @@ async def test_policies_take_turns_and_one_that_is_refused_holds_up_no_other() -
     await stage.waves.begin()
     for i in range(8):
         stage.planner.fails = Refused("numbers that dpe cannot take") if i == 2 else None
-        stage.waves.arrived(i)
+        stage.waves.replan_if_due(i)
         await stage.settled()
     assert [asked.policy for asked in stage.planner.requests] == ["tcr:gucaa", "dpe:gucro", "tcr:gucaa", "dpe:gucro"]
     assert [wave.plan.policy for wave in stage.waves.made] == ["tcr:gucaa", "tcr:gucaa", "dpe:gucro"]
@@ -162,10 +162,10 @@ async def test_policies_take_turns_and_one_that_is_refused_holds_up_no_other() -
 async def test_an_old_plan_is_made_anew_at_the_next_arrival() -> None:
     stage = Stage([arrival(0, at_ms=i) for i in range(9)], Planning(tasks=9, every_s=0.001))
     await stage.waves.begin()
-    stage.waves.arrived(0)
+    stage.waves.replan_if_due(0)
     assert stage.waves._making is None, "it looked at this arrival already"
     while len(stage.waves.made) < 2:
-        stage.waves.arrived(1)
+        stage.waves.replan_if_due(1)
         await stage.settled()
         await asyncio.sleep(0.001)
     assert stage.waves.made[1].first == 1
@@ -179,7 +179,7 @@ async def test_a_planner_that_is_away_costs_the_policy_and_not_the_run(error: Ed
     await stage.waves.begin()
     [wave] = stage.waves.made
     assert wave.plan.fallback == error.detail
-    assert wave.plan.ues == nearest_equal(stage.planner.requests[0], error.detail).ues
+    assert wave.plan.ues == fallback_plan(stage.planner.requests[0], error.detail).ues
     assert sorted(stage.tuned) == [0, 1]
 
 
@@ -191,7 +191,7 @@ async def test_a_request_that_is_wrong_in_itself_ends_the_run_at_its_start_and_n
     stage.planner.fails = None
     await stage.waves.begin()
     stage.planner.fails = Refused("a server's numbers", field="servers")
-    stage.waves.arrived(3)
+    stage.waves.replan_if_due(3)
     await stage.settled()
     assert len(stage.waves.made) == 1
 
@@ -226,7 +226,7 @@ def service(status: int, body: bytes) -> tuple[PlanService, list[httpx2.Request]
 
 
 async def a_request() -> PlanRequest:
-    asked = await Stage([arrival(0)]).waves.request(0)
+    asked = await Stage([arrival(0)]).waves.build_request(0)
     assert asked is not None
     return asked
 

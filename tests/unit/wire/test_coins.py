@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edgora.wire.coins import ether, parse_address, wei_of
+from edgora.wire.coins import format_ether, parse_address, parse_wei
 from edgora.wire.errors import Refused
 
 EIP_55 = ("0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed", "0xfB6916095ca1df60bB79Ce92cE3Ea74c37c5d359")
@@ -13,8 +13,8 @@ EIP_55 = ("0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed", "0xfB6916095ca1df60bB79C
 
 @given(st.integers(1, 2**96 - 1))
 def test_an_amount_is_read_as_it_is_shown(wei: int) -> None:
-    assert wei_of(ether(wei).replace(",", ""), "amount") == wei
-    assert wei_of(f"{wei}wei", "amount") == wei
+    assert parse_wei(format_ether(wei).replace(",", ""), "amount") == wei
+    assert parse_wei(f"{wei}wei", "amount") == wei
 
 
 @pytest.mark.parametrize(
@@ -23,7 +23,7 @@ def test_an_amount_is_read_as_it_is_shown(wei: int) -> None:
 )
 def test_what_is_no_amount_is_refused(text: str) -> None:
     with pytest.raises(Refused) as refused:
-        wei_of(text, "amount")
+        parse_wei(text, "amount")
     assert refused.value.field == "amount"
 
 

@@ -5,7 +5,7 @@ import codecs
 import pytest
 
 from edgora.wire.errors import Refused
-from edgora.wire.text import text_of, toml_of
+from edgora.wire.text import decode_text, parse_toml
 
 TEXT = "name = 'Zoë'  # Ångström\nseed = 3\n"
 
@@ -27,8 +27,8 @@ TEXT = "name = 'Zoë'  # Ångström\nseed = 3\n"
     ids=["utf-8", "mark", "utf-16", "no mark", "big endian", "utf-32", "code page", "crlf", "cr", "ctrl-z"],
 )
 def test_every_way_to_save_a_file_gives_the_same_text(data: bytes) -> None:
-    assert text_of(data, "x") == TEXT
-    assert toml_of(data, "x") == {"name": "Zoë", "seed": 3}
+    assert decode_text(data, "x") == TEXT
+    assert parse_toml(data, "x") == {"name": "Zoë", "seed": 3}
 
 
 @pytest.mark.parametrize(
@@ -40,7 +40,7 @@ def test_every_way_to_save_a_file_gives_the_same_text(data: bytes) -> None:
 )
 def test_a_mistake_names_line_and_fix(text: str, line: str, fix: str) -> None:
     with pytest.raises(Refused) as refused:
-        toml_of(text.encode(), "city.toml")
+        parse_toml(text.encode(), "city.toml")
     assert "city.toml" in refused.value.detail
     assert line in refused.value.detail
     assert fix in (refused.value.fix or "")
@@ -48,4 +48,4 @@ def test_a_mistake_names_line_and_fix(text: str, line: str, fix: str) -> None:
 
 def test_what_is_no_text_is_refused_by_line() -> None:
     with pytest.raises(Refused, match="line 2: byte 0x81"):
-        text_of(b"ab\nc\x81\xff", "x")
+        decode_text(b"ab\nc\x81\xff", "x")

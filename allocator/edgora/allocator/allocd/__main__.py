@@ -25,7 +25,7 @@ from edgora.allocator.allocd.jobs import Jobs, Limits
 from edgora.allocator.allocd.jobs.routes import create_jobs_app
 from edgora.allocator.allocd.planner import Planner, solve_in_child
 from edgora.allocator.allocd.worker import AllocatorWorker
-from edgora.node.process import end_signal
+from edgora.node.process import stop_on_signal
 from edgora.telemetry import logs
 from edgora.telemetry.tracing import from_environment, open_tracing
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
@@ -113,7 +113,7 @@ async def _serve_until_signal(
     """Serve `app` and run the `work` coroutines until a signal arrives or one of them ends. Re-raises its exception."""
     server = uvicorn.Server(uvicorn.Config(app, host=settings.host, port=settings.port, log_level="warning"))
     serving = asyncio.create_task(_listen(server))
-    others = [asyncio.create_task(coroutine) for coroutine in (end_signal().wait(), *work)]
+    others = [asyncio.create_task(coroutine) for coroutine in (stop_on_signal().wait(), *work)]
     done, _ = await asyncio.wait((serving, *others), return_when=asyncio.FIRST_COMPLETED)
     for task in others:
         task.cancel()

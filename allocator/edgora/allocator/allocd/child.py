@@ -21,17 +21,17 @@ from typing import Any, BinaryIO, Self, TypeVar
 
 from edgora.wire.errors import EdgoraError, Unavailable
 
-__all__ = ["Child", "Lost", "send_to_parent", "serve"]
+__all__ = ["ChildDied", "ChildProcess", "send_to_parent", "serve"]
 
 T = TypeVar("T")
 _LENGTH = struct.Struct(">Q")
 
 
-class Lost(Unavailable):
+class ChildDied(Unavailable):
     """The child process ended before it replied. The detail is its exit status or signal."""
 
 
-class Child:
+class ChildProcess:
     """A handle on a running child process. The caller of `start` must call `kill`."""
 
     def __init__(self, process: Process) -> None:
@@ -50,7 +50,7 @@ class Child:
         )
 
     async def call(
-        self, function: Callable[..., T], *arguments: object, hear: Callable[[Any], Awaitable[None]] | None = None
+        self, function: Callable[..., T], *arguments: object, on_message: Callable[[Any], Awaitable[None]] | None = None
     ) -> T:
         """Call the function in the child and return its result.
 
@@ -64,20 +64,20 @@ class Child:
                 kind, value = pickle.loads(await self._replies.readexactly(length))  # noqa: S301 - our own process
             except asyncio.IncompleteReadError:
                 status = await self._process.wait()
-                raise Lost(f"signal {-status}" if status < 0 else f"status {status}") from None
+                raise ChildDied(f"signal {-status}" if status < 0 else f"status {status}") from None
             if kind == "raised":
                 raise value
             if kind == "returned":
                 result: T = value
                 return result
-            if hear is not None:
-                await hear(value)
+            if on_message is not None:
+                await on_message(value)
 
-    def stop(self) -> None:
+    def close_stdin(self) -> None:
         """Close the child's stdin, so that it exits after the current call. A call can watch stdin to end early."""
         self._calls.close()
 
-    async def end(self) -> None:
+    async def kill(self) -> None:
         """Kill the child if it is still running, and wait for it to exit."""
         if self._process.returncode is None:
             with contextlib.suppress(ProcessLookupError):

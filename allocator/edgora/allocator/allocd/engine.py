@@ -15,22 +15,22 @@ import warnings
 from functools import cache
 from typing import Protocol
 
-from edgora.allocator.allocd.child import Child, Lost
+from edgora.allocator.allocd.child import ChildDied, ChildProcess
 from edgora.allocator.live import LivePolicy, propose, propose_grants
 from edgora.allocator.policies import live_policy
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
 from edgora.wire.market import Allocation, LiveServer, OpenTask, Reason, RoundInstance
 from edgora.wire.work import GrantsInstance, GrantsPayload
 
-__all__ = ["WARM_UP", "Engine", "ProcessEngine", "ThreadEngine"]
+__all__ = ["WARM_UP_ROUND", "Engine", "ProcessEngine", "ThreadEngine"]
 
 Round = RoundInstance | GrantsInstance
-Proposed = Allocation | GrantsPayload | Reason
+PolicyAnswer = Allocation | GrantsPayload | Reason
 
 _RETRY_S = 1.0
 """Seconds to wait before retrying when a child process fails to start."""
 
-WARM_UP = RoundInstance(
+WARM_UP_ROUND = RoundInstance(
     round=0,
     now_ms=0,
     slack_ms=0,
@@ -54,7 +54,7 @@ class Engine(Protocol):
         """Return how long the engine has been busy, or None if it is free. Call `solve` only when it is free."""
         ...
 
-    async def solve(self, instance: Round, budget_ms: int) -> Proposed:
+    async def solve(self, instance: Round, budget_ms: int) -> PolicyAnswer:
         """Return the policy's plan for a round, its grants for a work round, or the reason why there is no result.
 
         The call may be cancelled. Raises Unavailable if the computation was lost.
@@ -64,7 +64,7 @@ class Engine(Protocol):
     async def close(self) -> None: ...
 
 
-def _answer(policy: LivePolicy, instance: Round, budget_ms: int, floor_bps: int) -> Proposed:
+def _answer(policy: LivePolicy, instance: Round, budget_ms: int, floor_bps: int) -> PolicyAnswer:
     """Run the policy on a round. An exception from the policy becomes a FAILED reason."""
     try:
         if isinstance(instance, GrantsInstance):
@@ -97,11 +97,11 @@ class ThreadEngine:
     def busy_ms(self) -> int | None:
         return _ms_since(self._busy_since)
 
-    async def solve(self, instance: Round, budget_ms: int) -> Proposed:
+    async def solve(self, instance: Round, budget_ms: int) -> PolicyAnswer:
         loop = asyncio.get_running_loop()
-        answer: asyncio.Future[Proposed] = loop.create_future()
+        answer: asyncio.Future[PolicyAnswer] = loop.create_future()
 
-        def deliver(outcome: Proposed) -> None:
+        def deliver(outcome: PolicyAnswer) -> None:
             if not answer.done():
                 answer.set_result(outcome)
 
@@ -128,8 +128,8 @@ class ProcessEngine:
         self._seed = seed
         self._floor_bps = floor_bps
         self._grace_ms = grace_ms
-        self._child: Child | None = None
-        self._solve_task: asyncio.Task[Proposed | None] | None = None
+        self._child: ChildProcess | None = None
+        self._solve_task: asyncio.Task[PolicyAnswer | None] | None = None
         self._restart_task: asyncio.Task[None] | None = None
         self._busy_since: float | None = time.monotonic()
         """None while the engine is free. It also counts as busy until `start` has succeeded."""
@@ -137,19 +137,19 @@ class ProcessEngine:
         """Number of child processes that died or timed out while the engine was open."""
 
     async def start(self) -> None:
-        self._child = await Child.start(f"policy {self.policy}")
+        self._child = await ChildProcess.start(f"policy {self.policy}")
         try:
             await self._child.call(_warm_up, self.policy, self._seed, self._floor_bps)
         except EdgoraError as error:
-            await self._child.end()
-            cause = f"its process ended with {error.detail}" if isinstance(error, Lost) else error.detail
+            await self._child.kill()
+            cause = f"its process ended with {error.detail}" if isinstance(error, ChildDied) else error.detail
             raise Refused(f"policy {self.policy} cannot be served: {cause}", field="policy") from None
         self._busy_since = None
 
     def busy_ms(self) -> int | None:
         return _ms_since(self._busy_since)
 
-    async def solve(self, instance: Round, budget_ms: int) -> Proposed:
+    async def solve(self, instance: Round, budget_ms: int) -> PolicyAnswer:
         if self._child is None or self._busy_since is not None:
             raise Unavailable(f"the process of policy {self.policy} is not free")
         self._busy_since = time.monotonic()
@@ -166,14 +166,14 @@ class ProcessEngine:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
         if self._child is not None:
-            await self._child.end()
+            await self._child.kill()
 
-    async def _solve_in_child(self, child: Child, instance: Round, budget_ms: int) -> Proposed | None:
+    async def _solve_in_child(self, child: ChildProcess, instance: Round, budget_ms: int) -> PolicyAnswer | None:
         """Return the policy's answer. If the child dies or times out, start replacing it and return None."""
         try:
             async with asyncio.timeout((budget_ms + self._grace_ms) / 1000.0):
                 outcome = await child.call(_propose, self.policy, self._seed, self._floor_bps, instance, budget_ms)
-        except (TimeoutError, Lost):
+        except (TimeoutError, ChildDied):
             self.lost += 1
             self._restart_task = asyncio.create_task(self._restart(child))
             return None
@@ -183,9 +183,9 @@ class ProcessEngine:
         self._busy_since = None
         return outcome
 
-    async def _restart(self, child: Child) -> None:
+    async def _restart(self, child: ChildProcess) -> None:
         """Kill the child and start a new one, retrying until that succeeds. The engine stays busy meanwhile."""
-        await child.end()
+        await child.kill()
         while self._busy_since is not None:  # a successful `start` clears it
             try:
                 await self.start()
@@ -203,8 +203,8 @@ def _policy(name: str, seed: int) -> LivePolicy:
 
 def _warm_up(name: str, seed: int, floor_bps: int) -> None:
     """Solve a small round, so that imports do not use up the budget of the first real round."""
-    propose(WARM_UP, _policy(name, seed), budget_s=1.0, floor_bps=floor_bps)
+    propose(WARM_UP_ROUND, _policy(name, seed), budget_s=1.0, floor_bps=floor_bps)
 
 
-def _propose(name: str, seed: int, floor_bps: int, instance: Round, budget_ms: int) -> Proposed:
+def _propose(name: str, seed: int, floor_bps: int, instance: Round, budget_ms: int) -> PolicyAnswer:
     return _answer(_policy(name, seed), instance, budget_ms, floor_bps)

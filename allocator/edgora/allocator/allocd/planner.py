@@ -11,9 +11,9 @@ from collections.abc import Awaitable, Callable
 
 import msgspec
 
-from edgora.allocator.allocd.child import Child, Lost
-from edgora.allocator.plan_messages import PlanRequest, RadioPlan, policies_of
-from edgora.allocator.radio_plan import nearest_equal, solve_plan
+from edgora.allocator.allocd.child import ChildDied, ChildProcess
+from edgora.allocator.plan_messages import PlanRequest, RadioPlan, split_policies
+from edgora.allocator.radio_plan import fallback_plan, solve_plan
 from edgora.ports.bus import Bus, Share, Shares, shares_topic
 from edgora.wire.codec import encode
 from edgora.wire.errors import Refused, TooMany, Unavailable
@@ -34,17 +34,17 @@ async def solve_in_thread(request: PlanRequest) -> RadioPlan:
 async def solve_in_child(request: PlanRequest) -> RadioPlan:
     """Compute the plan in a child process. Return the fallback plan if the child dies or times out. Raises Refused."""
     started = time.monotonic()
-    child = await Child.start("plan")
+    child = await ChildProcess.start("plan")
     try:
         async with asyncio.timeout(request.budget_s + GRACE_S):
             return await child.call(solve_plan, request)
     except TimeoutError:
         reason = f"{request.policy} had no answer after {request.budget_s + GRACE_S:.0f} s and was ended"
-    except Lost as error:
+    except ChildDied as error:
         reason = f"{request.policy} ended with {error.detail} and no plan"
     finally:
-        await child.end()
-    return nearest_equal(request, reason, time.monotonic() - started)
+        await child.kill()
+    return fallback_plan(request, reason, time.monotonic() - started)
 
 
 class Planner:
@@ -74,7 +74,7 @@ class Planner:
         unavailable, the servers not yet reached keep their old shares, and the plan's `untold` field gives the error.
         """
         user_defined = request.policy.count(":") > 1  # PAPER:module:object
-        if user_defined and self._allowed is not None and request.policy not in policies_of(self._allowed):
+        if user_defined and self._allowed is not None and request.policy not in split_policies(self._allowed):
             raise Refused(
                 f"{request.policy} is a user's policy that this allocator was not started for",
                 field="policy",

@@ -32,7 +32,7 @@ reproduction  the paper's figures and tables
 """
 
 from edgora.allocator.baas.instance import Instance, draw
-from edgora.allocator.baas.model import Choice, Outcome, Params, SlotResult, Slots, settle
+from edgora.allocator.baas.model import Choice, Outcome, Params, SlotResult, Slots, play_slot
 from edgora.allocator.baas.solution import Plan, Score, Solution
 
 __all__ = [
@@ -46,5 +46,8 @@ __all__ = [
     "Slots",
     "Solution",
     "draw",
-    "settle",
+    "play_slot",
 ]
+
+
+settle = play_slot  # backward compatibility

@@ -32,17 +32,17 @@ import numpy as np
 from edgora.allocator.arrays import Count, Discount, Positive, Share
 from edgora.allocator.baas import training
 from edgora.allocator.baas.model import LEVELS, Choice, Floats, Ints, Params, Slots
-from edgora.allocator.baas.policies import FlatPolicy, Floats32, flat_features, flat_size, greedy_heads
+from edgora.allocator.baas.policies import FlatPolicy, Floats32, flat_features, flat_input_size, greedy_heads
 from edgora.allocator.baas.solvers import epsilon_greedy
-from edgora.allocator.baas.training import Learner, Memory, Options, Step
-from edgora.allocator.learn.network import Arrays, Trainable, Weights, initial_weights, with_prefix
+from edgora.allocator.baas.training import Learner, Memory, Step, TrainingOptions
+from edgora.allocator.learn.network import Arrays, TrainableNetwork, Weights, initial_weights, with_prefix
 
 __all__ = ["ARGUMENTS", "Arguments", "DeepQ", "network", "train"]
 
 Width = Annotated[int, msgspec.Meta(ge=1, le=4096)]
 
 
-class Arguments(Options, frozen=True):
+class Arguments(TrainingOptions, frozen=True):
     hidden: Annotated[tuple[Width, ...], msgspec.Meta(min_length=1, max_length=8)] = (64, 32, 32)
     """Widths of the hidden layers."""
     output: Literal["linear", "sigmoid"] = "linear"
@@ -69,7 +69,7 @@ ARGUMENTS = Arguments  # backward compatibility
 def network(params: Params, hidden: Sequence[int], rng: np.random.Generator) -> Weights:
     """Return random initial weights. The network's outputs are V, then q (U,M), then h (M, levels)."""
     outputs = 1 + params.U * params.M + params.M * len(LEVELS)
-    return initial_weights(rng, flat_size(params), *hidden, outputs)
+    return initial_weights(rng, flat_input_size(params), *hidden, outputs)
 
 
 class DeepQ(Learner):
@@ -80,27 +80,27 @@ class DeepQ(Learner):
         self._ablation = self.algo.partition("dqn-")[2]  # "no-alloc", "no-select" or ""
         trained_for = {name: getattr(params, name) for name in ("U", "M", "profile", "obs")}
         self.header = {"form": "flat", "algo": self.algo, "ablation": self._ablation, **trained_for}
-        self._network = Trainable(network(params, options.hidden, self.rng), options.polyak)
+        self._network = TrainableNetwork(network(params, options.hidden, self.rng), options.polyak)
         self._memory = Memory(params, min(options.memory, options.slots + options.copies))
         self.parts |= {"network": self._network, "memory": self._memory}
         self._warmup_stats = self.tables["warm"] = np.array([0.0, 0.0, np.inf, -np.inf])
         """The count, sum, minimum and maximum of the rewards during warm-up."""
 
-    def learned(self) -> Arrays:
+    def policy_arrays(self) -> Arrays:
         return with_prefix("net", self._network.weights)
 
     def decide(self, slots: Slots, epsilon: float, rng: np.random.Generator) -> Choice:
-        policy = FlatPolicy(self.learned(), self.header, int(rng.integers(2**63)))
+        policy = FlatPolicy(self.policy_arrays(), self.header, int(rng.integers(2**63)))
         return epsilon_greedy(slots, policy.decide(slots), rng, epsilon)
 
     def learn(self, step: Step) -> None:
         options = self.options
-        self._memory.remember(step.slots, step.outcome, step.choice.request, step.after)
-        if step.before < options.warm_slots:
-            reward = step.outcome.reward
+        self._memory.remember(step.slots, step.result, step.choice.request, step.next_slots)
+        if step.played_before < options.warm_slots:
+            reward = step.result.reward
             count, total, low, high = self._warmup_stats
             self._warmup_stats[:] = count + len(reward), total + reward.sum(), min(low, *reward), max(high, *reward)
-        if step.done < options.warm_slots:
+        if step.played_after < options.warm_slots:
             return
         for _ in range(step.updates_due(options.updates_per_slot or (1.0 if options.copies == 1 else 0.1))):
             batch = self._memory.transitions(self.rng, options.batch)
@@ -117,8 +117,8 @@ class DeepQ(Learner):
             loss_gradient = 2.0 * error / options.batch  # of the mean squared error, with respect to Q
             if options.output == "sigmoid":
                 loss_gradient *= predicted * (1.0 - predicted)  # the derivative of the sigmoid
-            self._network.descend(features, loss_gradient[:, None] * mask, options.rate)
-            self.note(loss=np.square(error))
+            self._network.adam_step(features, loss_gradient[:, None] * mask, options.rate)
+            self.log_values(loss=np.square(error))
             self.updates += 1
 
     def _head_mask(self, assign: Ints, level: Ints) -> Floats32:

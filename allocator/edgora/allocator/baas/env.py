@@ -36,7 +36,7 @@ from numpy.typing import NDArray
 import edgora.allocator.envs  # noqa: F401  # registers the id
 from edgora.allocator.arrays import Floats, Ints
 from edgora.allocator.baas.instance import Batch, Source, Stream, Streams
-from edgora.allocator.baas.model import IDLE, LEVELS, P_MAX, P_MIN, Choice, Params, Slots, read
+from edgora.allocator.baas.model import IDLE, LEVELS, P_MAX, P_MIN, Choice, Params, Slots, read_params
 from edgora.wire.errors import Refused
 
 __all__ = ["ID", "BaaSEnv", "BaaSVectorEnv"]
@@ -45,7 +45,7 @@ ID = "edgora/BaaS-v0"
 
 Observation = dict[str, Floats]
 Action = dict[str, NDArray[Any]] | Ints
-Form = Literal["dict", "levels"]
+ActionForm = Literal["dict", "levels"]
 """The two forms of an action that the module docstring describes."""
 
 
@@ -54,9 +54,9 @@ class BaaSVectorEnv(VectorEnv[Observation, Action, NDArray[Any]]):
 
     metadata = {"render_modes": [], "autoreset_mode": AutoresetMode.SAME_STEP}
 
-    def __init__(self, num_envs: int = 1, action: Form = "dict", **settings: object) -> None:
+    def __init__(self, num_envs: int = 1, action: ActionForm = "dict", **settings: object) -> None:
         """`settings` are fields of `Params`. Raises Refused for an invalid setting."""
-        self.params = read(settings, ID)
+        self.params = read_params(settings, ID)
         self.num_envs = num_envs
         space = _observation_space(self.params)
         self.single_observation_space = space
@@ -124,7 +124,7 @@ class BaaSEnv(gymnasium.Env[Observation, Action]):
 
     metadata = {"render_modes": []}
 
-    def __init__(self, action: Form = "dict", render_mode: str | None = None, **settings: object) -> None:
+    def __init__(self, action: ActionForm = "dict", render_mode: str | None = None, **settings: object) -> None:
         """`settings` are fields of `Params`. Raises Refused for an invalid setting.
 
         `render_mode` has no effect. It is accepted because some libraries pass it to every environment.
@@ -169,7 +169,7 @@ def _observation_space(params: Params) -> spaces.Dict:
     return spaces.Dict({name: spaces.Box(*boxes[name], np.float64) for name in names})
 
 
-def _action_space(params: Params, form: Form) -> spaces.Space[Any]:
+def _action_space(params: Params, form: ActionForm) -> spaces.Space[Any]:
     U, M = params.U, params.M
     if form == "levels":
         return spaces.MultiDiscrete([U + 1] * M + [len(LEVELS)] * M)

@@ -4,7 +4,7 @@ An episode is one instance, which has one or more time slots. A slot takes one s
 user to a free server or leaves the user unserved.
 
 The agent does not choose hash power. Hash power has no effect on later slots, so the environment computes the optimal
-split for each slot (`solvers.fill`).
+split for each slot (`solvers.split_power`).
 
 The reward of a step is the worth of the assignment (revenue minus latency penalty) plus an equal share of the slot's
 mining income. That sum is divided by the number of slots.
@@ -20,9 +20,9 @@ import numpy as np
 
 from edgora.allocator.arrays import Bools, Floats
 from edgora.allocator.baas.instance import Instance, draw
-from edgora.allocator.baas.model import IDLE, Choice, latency, mining_value, settle, worth
+from edgora.allocator.baas.model import IDLE, Choice, latency, mining_value, play_slot, worth
 from edgora.allocator.baas.solution import Plan
-from edgora.allocator.baas.solvers import fill
+from edgora.allocator.baas.solvers import split_power
 from edgora.allocator.envs.allocation import AllocationEnv, Episode
 
 __all__ = ["BaaSFlatEnv"]
@@ -56,15 +56,15 @@ class _BaaSEpisode(Episode):
         self._position = 0
         params = self._state.params
         block_value = mining_value(params, self._state.b)
-        power = fill(block_value, self._state.cap, params.H)
+        power = split_power(block_value, self._state.cap, params.H)
         self._plan.request[self._slot_index] = power[0]
         self._mining_per_step = float((block_value * power).sum()) / params.H / params.U
 
     @property
-    def over(self) -> bool:
+    def is_over(self) -> bool:
         return self._slot_index >= self._instance.T
 
-    def figures(self) -> tuple[Floats, Floats]:
+    def features(self) -> tuple[Floats, Floats]:
         """Return the observation for the current user as two arrays.
 
         The first array has one row per server, with four columns:
@@ -77,18 +77,18 @@ class _BaaSEpisode(Episode):
         The second array has the fraction of users already decided and the fraction of servers still free.
         """
         user = self._order[self._position]
-        free = self.allowed()
+        free = self.allowed_servers()
         desired = self._state.tau[0, user]
         slack = (desired - self._seconds[user]) / (desired + self._seconds[user])
         relative_worth = self._worth[user] / max(self._worth.max(), _MIN_WORTH_SCALE)
         per_server = np.stack((relative_worth * free, slack * free, self._state.Y[0] / 2.0, free), axis=1)
         return per_server, np.array((self._position / len(self._order), free.mean()))
 
-    def allowed(self) -> Bools:
+    def allowed_servers(self) -> Bools:
         free: Bools = self._plan.assign[self._slot_index] == IDLE
         return free
 
-    def give(self, server: int | None) -> float:
+    def assign_task(self, server: int | None) -> float:
         """Assign the current user to `server`, or to no server if it is None, and return the reward.
 
         After the last user of a slot, update the reputation history and start the next slot.
@@ -101,10 +101,10 @@ class _BaaSEpisode(Episode):
             reward += float(self._worth[user, server])
         self._position += 1
         if self._position == len(self._order):
-            result = settle(self._state, Choice(self._plan.assign[t : t + 1], self._plan.request[t : t + 1]))
+            result = play_slot(self._state, Choice(self._plan.assign[t : t + 1], self._plan.request[t : t + 1]))
             self._history = (result.A[0], result.B[0])
             self._slot_index = t + 1
-            if not self.over:
+            if not self.is_over:
                 self._start_slot()
         return reward / self._instance.T
 
@@ -115,9 +115,9 @@ class _BaaSEpisode(Episode):
 class BaaSFlatEnv(AllocationEnv):
     """Assigns one user per step. The rewards of an episode add up to the mean utility per slot."""
 
-    optional = True
+    can_reject = True
 
     draw = staticmethod(draw)
 
-    def begin(self, instance: Instance) -> _BaaSEpisode:
+    def new_episode(self, instance: Instance) -> _BaaSEpisode:
         return _BaaSEpisode(instance)

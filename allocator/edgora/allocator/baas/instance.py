@@ -17,7 +17,7 @@ from typing import Any, Literal, NamedTuple
 import msgspec
 import numpy as np
 
-from edgora.allocator.arrays import Count, Field, Seed, Settings, Strict, checked
+from edgora.allocator.arrays import Count, FieldRule, Seed, Settings, StrictStruct, checked_array
 from edgora.allocator.baas.model import (
     MAX_PAIRS,
     NEAREST_M,
@@ -33,8 +33,8 @@ from edgora.allocator.baas.model import (
     SlotResult,
     Slots,
     check,
-    read,
-    settle,
+    play_slot,
+    read_params,
 )
 from edgora.allocator.files import LARGEST, SMALLEST, check_seed, read_instance, read_settings, write_json
 from edgora.allocator.radio import PowerLaw, shannon
@@ -145,7 +145,7 @@ class Batch:
         self.reset()
 
     @property
-    def after(self) -> Slots:
+    def next_slots(self) -> Slots:
         """The next state of the last transition. At the end of an episode it is the state before the reset."""
         return self.slots if self.final is None else self.final
 
@@ -159,7 +159,7 @@ class Batch:
 
     def step(self, choice: Choice) -> SlotResult:
         """Play one slot. If that ends the episode, reset: `slots` is then the first slot of the next episode."""
-        result = settle(self.slots, choice)
+        result = play_slot(self.slots, choice)
         self.clock = np.asarray(self.clock + 1)
         self.final = None
         self.slots = self._draw_slots(Layout(self.slots.f, self.slots.rate), result.A, result.B)
@@ -181,15 +181,15 @@ class Batch:
 MAX_NUMBERS = 20_000_000
 """Upper limit on U * M * T for an instance with several slots."""
 
-_ARRAYS: Mapping[str, Field] = {
-    "d": Field("U", SMALLEST, LARGEST),
-    "xi": Field("U", SMALLEST, LARGEST),
-    "tau": Field("U", SMALLEST, LARGEST),
-    "b": Field("M", SMALLEST, LARGEST),
-    "f": Field("M", SMALLEST, LARGEST),
-    "A": Field("M", 0.0, LARGEST),
-    "B": Field("M", 0.0, LARGEST),
-    "rate": Field("UM", SMALLEST, LARGEST),
+_ARRAYS: Mapping[str, FieldRule] = {
+    "d": FieldRule("U", SMALLEST, LARGEST),
+    "xi": FieldRule("U", SMALLEST, LARGEST),
+    "tau": FieldRule("U", SMALLEST, LARGEST),
+    "b": FieldRule("M", SMALLEST, LARGEST),
+    "f": FieldRule("M", SMALLEST, LARGEST),
+    "A": FieldRule("M", 0.0, LARGEST),
+    "B": FieldRule("M", 0.0, LARGEST),
+    "rate": FieldRule("UM", SMALLEST, LARGEST),
 }
 """The arrays of a slot, in the order of the JSON document (baas.md 2)."""
 
@@ -211,7 +211,7 @@ _InstanceFile: Any = msgspec.defstruct(
 """The JSON document. It holds either the arrays of one slot or a list `slots`."""
 
 
-class DrawSettings(Strict, frozen=True):
+class DrawSettings(StrictStruct, frozen=True):
     """The settings of `edgora draw baas --set`, in addition to the model's params."""
 
     slots: Count | None = None
@@ -265,7 +265,7 @@ class Instance:
         A, B = self.A, self.B
         for t in range(self.T):
             slots = self.slot(t, A, B)
-            result = settle(slots, decide(t, slots))
+            result = play_slot(slots, decide(t, slots))
             A, B = result.A[0], result.B[0]
             yield result
 
@@ -297,7 +297,7 @@ def draw(seed: int, settings: Settings | None = None) -> Instance:
     check_seed(seed)
     remaining = dict(settings or {})
     draw_settings = {"slots": remaining.pop("slots", None)}
-    params = read(remaining, "baas draw")
+    params = read_params(remaining, "baas draw")
     slot_count = read_settings(draw_settings, DrawSettings, "baas draw").slots
     T = slot_count or 1
     if params.horizon < T:
@@ -353,7 +353,7 @@ def _read_arrays(entry: Any, params: Params, t: int, prefix: str) -> dict[str, F
             continue
         if values is None:
             raise Refused(f"baas instance: {path} is missing", field=path)
-        arrays[name] = checked(path, values, rule, sizes)
+        arrays[name] = checked_array(path, values, rule, sizes)
     return arrays
 
 

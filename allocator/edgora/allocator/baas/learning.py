@@ -17,12 +17,12 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from edgora.allocator.arrays import Count, Seed, Settings, Strict
+from edgora.allocator.arrays import Count, Seed, Settings, StrictStruct
 from edgora.allocator.baas.instance import Batch, Streams
-from edgora.allocator.baas.model import SLOT_ARRAYS, Choice, Floats, Params, read, settle, split
+from edgora.allocator.baas.model import SLOT_ARRAYS, Choice, Floats, Params, play_slot, read_params, split
 from edgora.allocator.baas.policies import LEARNERS, SOLVERS, WEIGHTS, Policy, load_policy
 from edgora.allocator.baas.problem import UserPolicy, write_trace
-from edgora.allocator.baas.solvers import Random, bound
+from edgora.allocator.baas.solvers import Random, reward_bound
 from edgora.allocator.files import check_seed, read_settings
 from edgora.allocator.learn import intervals
 from edgora.allocator.learn.problem import Evaluation, Note, Progress, Proposer, Statistic, Stopped, Trained, Trial
@@ -38,7 +38,7 @@ __all__ = [
     "Rollout",
     "Scale",
     "play",
-    "scale",
+    "score_scale",
 ]
 
 SCORE_SEEDS = range(2000, 2064)
@@ -132,7 +132,7 @@ def play(
 
 
 @cache
-def scale(params: Params, seeds: range, slots: int) -> Scale:
+def score_scale(params: Params, seeds: range, slots: int) -> Scale:
     """Compute the rewards for score 0 and score 1, on the same slots that `play` uses."""
     policy = Random(seed=1)
     floors = []
@@ -144,9 +144,9 @@ def scale(params: Params, seeds: range, slots: int) -> Scale:
         for _ in range(slots):
             if batch.clock == 0:  # each replay has its own reputation history, which a new episode clears
                 A = B = np.zeros((len(copy_index), params.M))
-            ceiling += bound(batch.slots)
+            ceiling += reward_bound(batch.slots)
             replays = replace(batch.slots.select(copy_index), A=A, B=B)
-            result = settle(replays, policy.decide(replays))
+            result = play_slot(replays, policy.decide(replays))
             A, B = result.A, result.B
             floor += result.reward.reshape(REPLAYS, -1).mean(axis=0)
             # Any choice advances the draws; take that of the first replay.
@@ -164,7 +164,7 @@ def _seed_groups(params: Params, seeds: range) -> list[range]:
 ALGORITHMS = LEARNERS  # backward compatibility
 
 
-class EvaluateSettings(Strict, frozen=True):
+class EvaluateSettings(StrictStruct, frozen=True):
     """The settings of `edgora evaluate baas --set`, in addition to the model's params."""
 
     slots: Count | None = None
@@ -184,7 +184,7 @@ class BaasLearning:
             raise NotFound(f"baas trains no {algo!r}: use one of {', '.join(self.algorithms)}", field="--algo")
         check_seed(seed)
         model_settings, algo_settings = split(settings)
-        params = read(model_settings, f"baas train {algo}")
+        params = read_params(model_settings, f"baas train {algo}")
         module: Any = importlib.import_module(f"edgora.allocator.baas.{LEARNERS[algo]}")
         arguments = read_settings(algo_settings, module.Arguments, f"baas algorithm {algo}")
         trained: Trained = module.train(algo, params, arguments, seed, out, note, stopped)
@@ -208,7 +208,7 @@ class BaasLearning:
             raise Refused(f"policy {name} raised {type(error).__name__}: {error}", field="--policy") from error
         if trace is not None and rollout.trace is not None:
             write_trace(trace, params, rollout.trace)
-        reward_range = scale(params, seeds, slots)
+        reward_range = score_scale(params, seeds, slots)
         return Evaluation(
             problem="baas",
             policy=name,
@@ -228,7 +228,7 @@ class BaasLearning:
 
     def trial(self, settings: Settings) -> Trial:
         model_settings, _ = split(settings)
-        params = read(model_settings, "baas trial")
+        params = read_params(model_settings, "baas trial")
         data = f"{params.U} users and {params.M} servers, drawn as {params.profile}"
         return Trial(data, baseline="greedy", seeds=SCORE_SEEDS[:16], settings=model_settings)
 
@@ -236,7 +236,7 @@ class BaasLearning:
 def _prepare_evaluation(policy: str | Proposer, seeds: range, settings: Settings) -> tuple[Params, int, str, Policy]:
     """Validate an evaluation request. Return the params, the slots per seed, the policy's name and the policy."""
     model_settings, other_settings = split(settings)
-    params = read(model_settings, "baas evaluate")
+    params = read_params(model_settings, "baas evaluate")
     options = read_settings(other_settings, EvaluateSettings, "baas evaluate")
     if not len(seeds) or seeds.start < 0:
         raise Refused(f"seeds are {seeds.start}..{seeds.stop - 1}: must be a range of integers >= 0", field="--seeds")
@@ -255,3 +255,6 @@ def _prepare_evaluation(policy: str | Proposer, seeds: range, settings: Settings
 
 
 LEARNING = BaasLearning()
+
+
+scale = score_scale  # backward compatibility

@@ -1,12 +1,12 @@
 """The exact model of one BaaS time slot (baas.md 1), vectorised over independent copies of the environment.
 
 In each slot a controller observes `Slots` and makes a `Choice`: the UE (user equipment) that each server serves, and
-the hash power that each server requests. `settle` computes the result.
+the hash power that each server requests. `play_slot` computes the result.
 
 Array shapes use B for the number of copies, U for UEs and M for servers. As in the paper, u = 0..U-1 is a UE and m =
 0..M-1 is a server; -1 means that a server is idle. A pair is one UE and one server.
 
-`settle` computes only the pairs that are served. `latency` and `worth` compute all pairs, for use by policies.
+`play_slot` computes only the pairs that are served. `latency` and `worth` compute all pairs, for use by policies.
 
 The other one-letter names are the paper's symbols. They are explained where `Params` and `Slots` define them.
 """
@@ -18,8 +18,8 @@ from typing import Annotated, Literal
 import msgspec
 import numpy as np
 
-from edgora.allocator.arrays import Bools, Count, Floats, Ints, NotNegative, Positive, Settings, Share, Strict
-from edgora.allocator.files import LARGEST, number, read_settings
+from edgora.allocator.arrays import Bools, Count, Floats, Ints, NotNegative, Positive, Settings, Share, StrictStruct
+from edgora.allocator.files import LARGEST, checked_number, read_settings
 from edgora.wire.errors import Refused
 
 __all__ = [
@@ -43,13 +43,13 @@ __all__ = [
     "Slots",
     "caps",
     "check",
-    "execute",
+    "drop_duplicates",
     "grant",
     "latency",
     "mining_value",
-    "read",
+    "play_slot",
+    "read_params",
     "reputation",
-    "settle",
     "split",
     "worth",
 ]
@@ -77,7 +77,7 @@ MAX_PAIRS = 5_000_000
 """Upper limit on U * M. Larger sizes are refused so that they cannot exhaust memory."""
 
 
-class Params(Strict, frozen=True, omit_defaults=True):
+class Params(StrictStruct, frozen=True, omit_defaults=True):
     """The scalar parameters of the model. Each `x_lo`, `x_hi` pair is the range from which x is drawn uniformly."""
 
     profile: Profile = "hetero"
@@ -146,11 +146,11 @@ def check(params: Params, prefix: str = "") -> Params:
         detail = f"{prefix}U x {prefix}M is {params.U} x {params.M}: at most {MAX_PAIRS} pairs"
         raise Refused(detail, field=f"{prefix}U")
     for name in ("d", "xi", "tau", "f", "b"):
-        number(f"{prefix}{name}_hi", getattr(params, f"{name}_hi"), getattr(params, f"{name}_lo"), LARGEST)
+        checked_number(f"{prefix}{name}_hi", getattr(params, f"{name}_hi"), getattr(params, f"{name}_lo"), LARGEST)
     return params
 
 
-def read(settings: Settings, what: str) -> Params:
+def read_params(settings: Settings, what: str) -> Params:
     """Parse `--set` pairs into checked params. `what` names the caller in error messages."""
     return check(read_settings(settings, Params, what))
 
@@ -227,7 +227,7 @@ class SlotResult:
     """The result of a choice."""
 
     assign: Ints
-    """The assignment after `execute` has removed duplicate UEs (B,M)."""
+    """The assignment after `drop_duplicates` has removed duplicate UEs (B,M)."""
     rep: Floats
     """Reputation before the slot (B,M)."""
     hash: Floats
@@ -307,7 +307,7 @@ def grant(params: Params, request: Floats, cap: Floats) -> Floats:
     return P_MIN + extra
 
 
-def execute(assign: Ints) -> Ints:
+def drop_duplicates(assign: Ints) -> Ints:
     """Return the assignment without duplicates.
 
     If several servers choose the same UE, the first of them serves it and the others stay idle.
@@ -322,10 +322,10 @@ def execute(assign: Ints) -> Ints:
     return np.where((first_server[cell] == server_ids).reshape(copies, M), assign, IDLE)
 
 
-def settle(slots: Slots, choice: Choice) -> SlotResult:
+def play_slot(slots: Slots, choice: Choice) -> SlotResult:
     """Apply a choice and return the result. The hash power caps use the reputation from before the slot."""
     params = slots.params
-    assign = execute(choice.assign)
+    assign = drop_duplicates(choice.assign)
     served = assign != IDLE
     # Indices into the flattened (B,U) arrays. An idle server reads UE 0, and `served` then zeroes the values.
     task_index = np.maximum(assign, 0) + params.U * np.arange(slots.copies)[:, None]
@@ -358,3 +358,8 @@ def settle(slots: Slots, choice: Choice) -> SlotResult:
 def _sum(rows: Floats) -> Floats:
     """Sum over the last axis. This is twice as fast as `sum` on short rows."""
     return rows @ np.ones(rows.shape[-1])
+
+
+settle = play_slot  # backward compatibility
+execute = drop_duplicates  # backward compatibility
+read = read_params  # backward compatibility

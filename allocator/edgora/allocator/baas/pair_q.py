@@ -25,12 +25,12 @@ from edgora.allocator.baas.policies import (
     PAIR_FEATURES,
     PairPolicy,
     block_features,
-    expect_full,
     pair_features,
+    require_full_obs,
 )
 from edgora.allocator.baas.solvers import epsilon_greedy
-from edgora.allocator.baas.training import Learner, Options, Step, Units
-from edgora.allocator.learn.network import Arrays, Trainable, initial_weights, with_prefix
+from edgora.allocator.baas.training import HiddenUnits, Learner, Step, TrainingOptions
+from edgora.allocator.learn.network import Arrays, TrainableNetwork, initial_weights, with_prefix
 from edgora.allocator.learn.replay import Replay
 
 __all__ = ["ARGUMENTS", "Arguments", "PairQ", "train"]
@@ -39,11 +39,11 @@ LABEL_SCALES = np.array([1.0, 5.0], np.float32)
 """Divisors for the labels worth and latency, so that both have a similar weight in the loss."""
 
 
-class Arguments(Options, frozen=True):
+class Arguments(TrainingOptions, frozen=True):
     slots: Count = 1_000
     copies: Count = 50
     log_slots: Count = 100
-    units: Units = 16
+    units: HiddenUnits = 16
     """Number of hidden ReLU units in each network. Each network also has a linear skip connection."""
     rate: Positive = 0.02
     """Initial learning rate of Adam. It decays linearly to a tenth over the run."""
@@ -59,40 +59,42 @@ ARGUMENTS = Arguments  # backward compatibility
 
 class PairQ(Learner):
     def start(self) -> None:
-        expect_full(self.algo, self.params)
+        require_full_obs(self.algo, self.params)
         self.header = {"form": "pair", "algo": self.algo, "theta": self.params.theta}
         options = self.options
-        self._networks: dict[str, Trainable] = {}
+        self._networks: dict[str, TrainableNetwork] = {}
         self._examples: dict[str, Replay] = {}
         for name, inputs, outputs in (("pair", PAIR_FEATURES, 2), ("block", BLOCK_FEATURES, 1)):
-            self._networks[name] = Trainable(initial_weights(self.rng, inputs, options.units, outputs, skip=True))
+            self._networks[name] = TrainableNetwork(
+                initial_weights(self.rng, inputs, options.units, outputs, skip=True)
+            )
             fields = {"x": ((inputs,), np.float32), "y": ((outputs,), np.float32)}  # features and labels
             self._examples[name] = Replay(min(options.memory, options.slots * self.params.M), fields)
             self.parts |= {name: self._networks[name], f"{name}.outcomes": self._examples[name]}
         self._block_stats = self.tables["unit"] = np.zeros(2)
         """Mean and standard deviation of the block values in the first step, used to standardise the labels."""
 
-    def learned(self) -> Arrays:
+    def policy_arrays(self) -> Arrays:
         pair, block = (network.weights for network in self._networks.values())
         # Undo LABEL_SCALES, so that the saved network predicts token and seconds.
         output_layer = {name: (pair[name].T * LABEL_SCALES).T for name in ("1.weight", "1.bias", "skip")}
         return with_prefix("pair", {**pair, **output_layer}) | with_prefix("block", block)
 
     def decide(self, slots: Slots, epsilon: float, rng: np.random.Generator) -> Choice:
-        return epsilon_greedy(slots, PairPolicy(self.learned(), self.header).decide(slots), rng, epsilon)
+        return epsilon_greedy(slots, PairPolicy(self.policy_arrays(), self.header).decide(slots), rng, epsilon)
 
     def learn(self, step: Step) -> None:
-        self._add_examples(step.slots, step.outcome)
+        self._add_examples(step.slots, step.result)
         options = self.options
-        rate = options.rate * (1.0 - 0.9 * (step.before / options.slots))  # decays to a tenth
+        rate = options.rate * (1.0 - 0.9 * (step.played_before / options.slots))  # decays to a tenth
         for _ in range(step.updates_due(options.updates_per_slot)):
             for name, network in self._networks.items():
                 if len(self._examples[name]):  # nobody may have been served yet
                     sample = self._examples[name].sample(self.rng, options.batch)
                     error = network(sample["x"]) - sample["y"]
-                    network.descend(sample["x"], 2.0 * error / options.batch, rate)
+                    network.adam_step(sample["x"], 2.0 * error / options.batch, rate)
                     if name == "pair":
-                        self.note(loss=np.square(error).sum(axis=1))
+                        self.log_values(loss=np.square(error).sum(axis=1))
             self.updates += 1
 
     def _add_examples(self, slots: Slots, result: SlotResult) -> None:

@@ -1,6 +1,6 @@
 """The entry points through which the platform uses the BaaS paper."""
 
-from edgora.allocator.papers import Environment, Paper
+from edgora.allocator.papers import EnvBenchmark, Paper
 
 __all__ = ["PAPER"]
 
@@ -15,7 +15,7 @@ PAPER = Paper(
     reproduction="edgora.allocator.baas.reproduction",
     items=("fig4", "fig5", "fig6", "fig7", "table2", "table3"),
     environments=(  # U users and M servers; `goal` is the target speed in slots per second
-        Environment(_ENV, _MODULE, {"U": 20, "M": 10}, batch=512, goal=600_000.0),
-        Environment(_ENV, _MODULE, {"U": 1000, "M": 100}, batch=16, goal=30_000.0),
+        EnvBenchmark(_ENV, _MODULE, {"U": 20, "M": 10}, batch=512, goal=600_000.0),
+        EnvBenchmark(_ENV, _MODULE, {"U": 1000, "M": 100}, batch=16, goal=30_000.0),
     ),
 )

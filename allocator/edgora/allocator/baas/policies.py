@@ -19,11 +19,11 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from edgora.allocator.arrays import CountOrNone, Floats32, NotNegative, Share
+from edgora.allocator.arrays import CountOrZero, Floats32, NotNegative, Share
 from edgora.allocator.baas.model import IDLE, LEVELS, P_MEAN, Choice, Floats, Ints, Params, Slots
-from edgora.allocator.baas.solvers import Exact, Genetic, Greedy, Random, fill, match, random_matching
+from edgora.allocator.baas.solvers import Exact, Genetic, Greedy, Random, match_pairs, random_matching, split_power
 from edgora.allocator.learn.network import Arrays, Perceptron, read
-from edgora.allocator.solvers import Options
+from edgora.allocator.solvers import SolverOptions
 from edgora.wire.errors import Refused
 
 __all__ = [
@@ -48,12 +48,12 @@ __all__ = [
     "Solver",
     "TablePolicy",
     "block_features",
-    "expect_full",
     "flat_features",
-    "flat_size",
+    "flat_input_size",
     "greedy_heads",
     "load_policy",
     "pair_features",
+    "require_full_obs",
     "table_choice",
     "table_states",
 ]
@@ -88,7 +88,7 @@ def block_features(slots: Slots) -> Floats32:
     return np.stack((slots.b / 10.0, slots.Y), axis=-1, dtype=np.float32)
 
 
-def flat_size(params: Params) -> int:
+def flat_input_size(params: Params) -> int:
     """Length of `flat_features`. In full: d, xi and tau per UE, Y, b and f per server, and a rate per pair."""
     if params.obs == "paper":
         return params.U + params.M
@@ -137,7 +137,7 @@ def load_policy(path: Path, seed: int = 0) -> LearnedPolicy:
         raise Refused(detail[:400], field="policy") from None
 
 
-def expect_full(algo: str, params: Params) -> None:
+def require_full_obs(algo: str, params: Params) -> None:
     """Raise Refused for `obs=paper`. Only the flat networks can work with that reduced observation."""
     if params.obs != "full":
         raise Refused(f"{algo} needs obs=full: it looks at demands", field="obs")
@@ -164,13 +164,13 @@ class PairPolicy:
             raise ValueError("its networks read or answer something else")
 
     def decide(self, slots: Slots) -> Choice:
-        expect_full(self.name, slots.params)
+        require_full_obs(self.name, slots.params)
         scores = self.pairs(pair_features(slots))
         worth = scores[..., 0]
         if scores.shape[-1] == 2 and self.theta:  # the second output is the latency
             worth = worth + self.theta * (slots.tau[:, :, None] - scores[..., 1])
         value = self.blocks(block_features(slots))[..., 0]
-        return Choice(match(worth), fill(value.astype(np.float64), slots.cap, slots.params.H))
+        return Choice(match_pairs(worth), split_power(value.astype(np.float64), slots.cap, slots.params.H))
 
 
 def _from_old_format(arrays: Arrays) -> Arrays:
@@ -223,7 +223,7 @@ def greedy_heads(heads: Floats32, slots: Slots, ablation: str, rng: np.random.Ge
     if ablation == "no-select":
         assign = random_matching(rng, slots.copies, U, M)
     else:
-        assign = match(heads[:, 1 : 1 + U * M].reshape(-1, U, M))
+        assign = match_pairs(heads[:, 1 : 1 + U * M].reshape(-1, U, M))
     if ablation == "no-alloc":
         return assign, np.full_like(assign, LEVELS.index(P_MEAN))
     return assign, heads[:, 1 + U * M :].reshape(-1, M, len(LEVELS)).argmax(axis=2)
@@ -231,9 +231,9 @@ def greedy_heads(heads: Floats32, slots: Slots, ablation: str, rng: np.random.Ge
 
 # ---- table -----------------------------------------------------------------------------------------------------------
 
-FIFTHS = 5
+DEMAND_GROUPS = 5
 """Number of groups into which the free UEs are divided by demand."""
-ACTIONS = FIFTHS * len(LEVELS)
+ACTIONS = DEMAND_GROUPS * len(LEVELS)
 """Number of actions in the Q-table: one for each combination of a group of UEs and a hash power level."""
 STATES = 3 * 4 * 3
 """Number of states in the Q-table: 3 reputation bins x 4 block size bins x 3 speed bins."""
@@ -266,7 +266,7 @@ def table_choice(slots: Slots, actions: Ints) -> Choice:
     for m in range(min(slots.params.M, slots.params.U)):  # every server takes one, so U - m are free in every copy
         lightest_first = np.argsort(demand, axis=1, kind="stable")
         free_count = slots.params.U - m
-        rank = np.ceil(free_count * (fifth[:, m] + 1) / FIFTHS).astype(np.int64) - 1
+        rank = np.ceil(free_count * (fifth[:, m] + 1) / DEMAND_GROUPS).astype(np.int64) - 1
         assign[:, m] = lightest_first[rows, rank]
         demand[rows, assign[:, m]] = np.inf  # a taken UE sorts after all free ones
     return Choice(assign, np.asarray(LEVELS)[level])
@@ -282,7 +282,7 @@ class TablePolicy:
             raise ValueError(f"table must be {STATES} x {ACTIONS} finite numbers")
 
     def decide(self, slots: Slots) -> Choice:
-        expect_full(self.name, slots.params)
+        require_full_obs(self.name, slots.params)
         return table_choice(slots, self._table[table_states(slots)].argmax(axis=2))
 
 
@@ -304,7 +304,7 @@ class Policy(Protocol):
     def decide(self, slots: Slots) -> Choice: ...
 
 
-class Solver(Options, frozen=True):
+class Solver(SolverOptions, frozen=True):
     def policy(self, seed: int) -> Policy:
         """Create a new policy with this seed."""
         raise NotImplementedError
@@ -322,7 +322,7 @@ class GreedySolver(Solver, frozen=True):
 
 class GaSolver(Solver, frozen=True):
     population: Annotated[int, msgspec.Meta(ge=2, le=10_000)] = 50
-    generations: CountOrNone = 60
+    generations: CountOrZero = 60
     mutation: Share = 0.05
     """Mutation probability per gene."""
 

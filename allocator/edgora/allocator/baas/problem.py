@@ -16,9 +16,9 @@ from edgora.allocator.baas import solution as solutions
 from edgora.allocator.baas.instance import Instance, of_slots
 from edgora.allocator.baas.model import IDLE, P_MEAN, SLOT_ARRAYS, Choice, Params, SlotResult, Slots
 from edgora.allocator.baas.policies import SOLVERS, ExactSolver
-from edgora.allocator.baas.solution import Plan, plan, play
-from edgora.allocator.baas.solvers import bound, optimum
-from edgora.allocator.files import write_arrays
+from edgora.allocator.baas.solution import Plan, play, read_plan
+from edgora.allocator.baas.solvers import optimum, reward_bound
+from edgora.allocator.files import write_trace_arrays
 from edgora.allocator.learn.problem import Proposer
 from edgora.allocator.solvers import Found, Search, Status, Traced, TracedProblem, plan_and_bound
 
@@ -45,29 +45,29 @@ class UserPolicy:
         for copy in range(slots.copies):
             instance = of_slots(slots.select(copy), self.seed)
             raw_plan, _ = plan_and_bound(self.policy.propose(instance, self.budget_s()))
-            plans.append(plan(raw_plan, instance))
+            plans.append(read_plan(raw_plan, instance))
         return Choice(np.concatenate([p.assign for p in plans]), np.concatenate([p.request for p in plans]))
 
 
 class BaasProblem(TracedProblem):
     name = "baas"
-    places = SOLVERS
+    solver_classes = SOLVERS
     instances = instances
     solutions = solutions
 
     def search(self, solver: Traced, instance: object, search: Search) -> Found:
         """Decide the slots in order, carrying reputation over. If time runs out, the remaining slots stay idle."""
-        baas: Instance = self.own(instance)
+        baas: Instance = self.require_instance(instance)
         policy = solver.solver.policy(search.seed)
         plan = _idle_plan(baas)
         status: Status = "done"
         for played, _ in enumerate(_play_and_record(baas, plan, policy.decide), start=1):
-            if played < baas.T and search.over():
+            if played < baas.T and search.should_stop():
                 status = search.status()
                 break
         upper_bound = None
         if isinstance(solver.solver, ExactSolver) and status == "done":
-            max_reward = optimum if baas.T == 1 else bound  # with several slots, the bound holds for any history
+            max_reward = optimum if baas.T == 1 else reward_bound  # with several slots, the bound holds for any history
             upper_bound = sum(float(max_reward(baas.slot(t, baas.A, baas.B))[0]) for t in range(baas.T)) / baas.T
             if baas.T == 1:
                 status = "optimal"
@@ -79,11 +79,11 @@ class BaasProblem(TracedProblem):
 
     def nothing(self, instance: object) -> Found:
         """Return the fallback plan, in which all servers are idle and request 60 MHash/s."""
-        return Found(_idle_plan(self.own(instance)), status="interrupted")
+        return Found(_idle_plan(self.require_instance(instance)), status="interrupted")
 
     def ask(self, policy: Proposer, instance: object, budget_s: float) -> object:
         """Run a user's policy one slot at a time. Each slot has the reputation history of its earlier decisions."""
-        baas: Instance = self.own(instance)
+        baas: Instance = self.require_instance(instance)
         if not baas.listed:
             return policy.propose(baas, budget_s)
 
@@ -96,11 +96,11 @@ class BaasProblem(TracedProblem):
         """Validate the answer of a user's policy.
 
         The answer has `assign` and `request` as attributes or keys, either directly or inside a `plan`. It may also
-        have a `bound`.
+        have a `reward_bound`.
         """
-        baas: Instance = self.own(instance)
+        baas: Instance = self.require_instance(instance)
         raw_plan, claimed_bound = plan_and_bound(answer)
-        return Found(plan(raw_plan, baas), claimed_bound)
+        return Found(read_plan(raw_plan, baas), claimed_bound)
 
 
 def _idle_plan(instance: Instance) -> Plan:
@@ -132,7 +132,7 @@ def _trace_plan(instance: Instance, plan: Plan, path: Path) -> None:
 
 def write_trace(path: Path, params: Params, trace: Mapping[str, NDArray[Any]]) -> None:
     """Write the trace of baas.md 2 as an .npz file. Raises Refused if the file cannot be written."""
-    write_arrays(path, profile=params.profile, **trace)
+    write_trace_arrays(path, profile=params.profile, **trace)
 
 
 BAAS = BaasProblem()

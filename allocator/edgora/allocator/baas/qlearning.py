@@ -21,14 +21,14 @@ import numpy as np
 from edgora.allocator.arrays import Discount, Share
 from edgora.allocator.baas import training
 from edgora.allocator.baas.model import Choice, Slots
-from edgora.allocator.baas.policies import ACTIONS, STATES, expect_full, table_choice, table_states
-from edgora.allocator.baas.training import Learner, Options, Step
+from edgora.allocator.baas.policies import ACTIONS, STATES, require_full_obs, table_choice, table_states
+from edgora.allocator.baas.training import Learner, Step, TrainingOptions
 from edgora.allocator.learn.network import Arrays
 
 __all__ = ["ARGUMENTS", "Arguments", "TableQ", "train"]
 
 
-class Arguments(Options, frozen=True):
+class Arguments(TrainingOptions, frozen=True):
     alpha: Share = 0.1
     """Learning rate."""
     gamma: Discount = 0.85
@@ -42,11 +42,11 @@ class TableQ(Learner):
     """Q-learning on the shared table. `decide` keeps its actions for the `learn` that follows."""
 
     def start(self) -> None:
-        expect_full(self.algo, self.params)
+        require_full_obs(self.algo, self.params)
         self.header = {"form": "table", "algo": self.algo}
         self._table = self.tables["cells"] = np.zeros((STATES, ACTIONS))
 
-    def learned(self) -> Arrays:
+    def policy_arrays(self) -> Arrays:
         return {"table": self._table.astype(np.float32)}
 
     def decide(self, slots: Slots, epsilon: float, rng: np.random.Generator) -> Choice:
@@ -58,13 +58,13 @@ class TableQ(Learner):
 
     def learn(self, step: Step) -> None:
         """Move every visited cell towards the mean of its TD targets."""
-        next_value = self._table[table_states(step.after)].max(axis=2)
-        targets = step.outcome.worth + step.outcome.income + self.options.gamma * next_value
+        next_value = self._table[table_states(step.next_slots)].max(axis=2)
+        targets = step.result.worth + step.result.income + self.options.gamma * next_value
         cells, cell_index = np.unique(table_states(step.slots) * ACTIONS + self._actions, return_inverse=True)
         mean_target = np.bincount(cell_index.ravel(), weights=targets.ravel()) / np.bincount(cell_index.ravel())
         error = mean_target - self._table.flat[cells]
         self._table.flat[cells] += self.options.alpha * error
-        self.note(loss=np.square(error))
+        self.log_values(loss=np.square(error))
         self.updates += 1
 
 

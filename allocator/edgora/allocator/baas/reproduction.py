@@ -21,8 +21,8 @@ from matplotlib.figure import Figure
 from edgora.allocator.baas.learning import LEARNING, SCORE_SEEDS, play
 from edgora.allocator.baas.model import Params
 from edgora.allocator.baas.policies import LEARNERS, SOLVERS, Policy, load_policy
-from edgora.allocator.learn.problem import never, silent
-from edgora.allocator.reproduce.item import Note, Printed, Reproduction, Setting, learning_curve, lines
+from edgora.allocator.learn.problem import ignore_progress, never_stop
+from edgora.allocator.reproduce.item import Comparison, Note, Reproduction, Setting, learning_curve, plot_lines
 from edgora.contracts import gas_table
 from edgora.gas.paper_trading import measure_paper_trading
 
@@ -35,7 +35,7 @@ _WINDOW_SLOTS = 50
 """Number of slots averaged into one point of Fig. 4."""
 
 
-class Row(NamedTuple):
+class SchemeResult(NamedTuple):
     """The results of one scheme at one point of a sweep, as means per slot."""
 
     profile: str
@@ -74,11 +74,11 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
         "there is no over-estimation for the double target to cure. The paper's curve is flat after 250 slots. A flat "
         "network cannot learn that fast from one slot at a time; the paper trains on 100,000 prepared samples. pair-q, "
         "a scorer that all pairs share, gets there from what the ledger records of each served pair.",
-        figure=lines(points, "slots of training", "utility, token"),
+        figure=plot_lines(points, "slots of training", "utility, token"),
         printed=[
-            Printed("ddqn is flat after", "about 250 slots", ends["ddqn"]),
-            Printed("dqn is flat after", "about 400 slots, lower", ends["dqn"]),
-            Printed("Q-learning", "slowest and lowest", ends["qlearning"]),
+            Comparison("ddqn is flat after", "about 250 slots", ends["ddqn"]),
+            Comparison("dqn is flat after", "about 400 slots, lower", ends["dqn"]),
+            Comparison("Q-learning", "slowest and lowest", ends["qlearning"]),
         ],
     )
 
@@ -99,8 +99,8 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
         "above every flat network. Those read one long vector, so they learn the same thing U M times. The shared "
         "table of Q-learning is above them too: it looks at demand alone, and soon sees that heavy tasks pay.",
         [
-            Printed("utility over U = 5..30", "rises for all", _describe_endpoints(rows)),
-            Printed(
+            Comparison("utility over U = 5..30", "rises for all", _describe_endpoints(rows)),
+            Comparison(
                 "from lowest to highest", "GA, ..., double DQN", ", ".join(PAPER_NAMES[scheme] for scheme in order)
             ),
         ],
@@ -120,7 +120,7 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
         "Utility rises with demand for every scheme, because a served task is worth mu - k_T / f = 0.05 token for each "
         "Gcycle. Equation 11 adds tokens and seconds with weight 1. With that weight a task would be worth 0.15 - 0.2 "
         "token, the best policy would serve nobody, and the figure could not rise (`k_T=1` shows it).",
-        [Printed("utility over xi = 0.6..1.6", "rises", _describe_endpoints(rows))],
+        [Comparison("utility over xi = 0.6..1.6", "rises", _describe_endpoints(rows))],
     )
 
 
@@ -140,9 +140,9 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
         "must be part of a block's reward. The full scheme gains little over its halves. What hash power can gain "
         "depends on how much blocks differ: with equal blocks and all of H spent, income would not depend on the split "
         "at all. Double and plain DQN lie within the noise of training.",
-        [Printed("utility over b = 1..10", "rises", _describe_endpoints(rows))]
+        [Comparison("utility over b = 1..10", "rises", _describe_endpoints(rows))]
         + [
-            Printed(f"joint against {ablation}", "higher", f"{means['ddqn'] - means[f'ddqn-{ablation}']:+.2f} token")
+            Comparison(f"joint against {ablation}", "higher", f"{means['ddqn'] - means[f'ddqn-{ablation}']:+.2f} token")
             for ablation in ("no-alloc", "no-select")
         ],
     )
@@ -153,7 +153,7 @@ def table2(setting: Setting, note: Note) -> Reproduction:
     points = [(u, Params(profile=profile, U=u)) for profile in ("paper", "hetero") for u in (10, 20, 30)]
     rows = _evaluate_schemes("table2", points, _ALL_SCHEMES, setting, note)
     printed = [
-        Printed(
+        Comparison(
             f"{PAPER_NAMES[scheme]}, {profile}: {quantity} at N = 10 / 20 / 30",
             paper_values,
             " / ".join(f"{getattr(row, column):.2f}" for row in rows if (row.profile, row.scheme) == (profile, scheme)),
@@ -200,7 +200,7 @@ _PAPER_TIMES = {
 
 def _evaluate_schemes(
     item: str, points: Sequence[tuple[float, Params]], schemes: Sequence[str], setting: Setting, note: Note
-) -> list[Row]:
+) -> list[SchemeResult]:
     """Evaluate every scheme at every point on the same held-out layouts. Learners are trained first."""
     train_slots, layouts, slots = (640, 4, 20) if setting.quick else (8_000, 16, 60)
     rows = []
@@ -217,24 +217,24 @@ def _evaluate_schemes(
             utility = statistics["utility"]
             half_width = utility.mean - (utility.low or utility.mean)
             ecl, served = statistics["ecl"].mean, statistics["served"].mean
-            rows.append(Row(params.profile, point, scheme, utility.mean, half_width, ecl, served, cpu_s))
+            rows.append(SchemeResult(params.profile, point, scheme, utility.mean, half_width, ecl, served, cpu_s))
     return rows
 
 
 def _train_policy(scheme: str, params: Params, slots: int) -> Policy:
     settings = {**msgspec.to_builtins(params), "slots": slots}
     with tempfile.TemporaryDirectory() as folder:
-        trained = LEARNING.train(scheme, Path(folder), 0, settings, silent, never)
+        trained = LEARNING.train(scheme, Path(folder), 0, settings, ignore_progress, never_stop)
         return load_policy(Path(str(trained.policy)))
 
 
 def _sweep_reproduction(
     title: str,
     xlabel: str,
-    rows: Sequence[Row],
+    rows: Sequence[SchemeResult],
     setting: Setting,
     paragraph: str,
-    printed: Sequence[Printed],
+    printed: Sequence[Comparison],
     metric: str = "utility",
 ) -> Reproduction:
     """Build a reproduction that plots the rows, with one curve per scheme and one panel per profile."""
@@ -247,15 +247,15 @@ def _sweep_reproduction(
         title=title,
         how=f"Learners: one training seed, {train_slots} slots of 32 environments; {layouts} slots that no training "
         "saw, the same for all. Intervals of 95 % over layouts.",
-        columns=Row._fields,
+        columns=SchemeResult._fields,
         rows=rows,
         paragraph=paragraph,
-        figure=lines(points, xlabel, {"utility": "utility, token/slot", "ecl": "latency, s/slot"}[metric]),
+        figure=plot_lines(points, xlabel, {"utility": "utility, token/slot", "ecl": "latency, s/slot"}[metric]),
         printed=printed,
     )
 
 
-def _describe_endpoints(rows: Sequence[Row]) -> str:
+def _describe_endpoints(rows: Sequence[SchemeResult]) -> str:
     """Describe each scheme's utility at the first and the last point of the sweep, for the last profile."""
     curves: dict[str, list[float]] = {}
     for row in rows:
@@ -308,9 +308,9 @@ def table3(setting: Setting, note: Note) -> Reproduction:
     printed = []
     for name, (gas, usd) in _PAPER_COSTS.items():
         ours = f"{plain_gas[name]:,.0f} gas, {_usd(plain_gas[name]):.4f} USD, written plainly"
-        printed.append(Printed(name, f"{gas:,} gas, {usd:.4f} USD", ours))
+        printed.append(Comparison(name, f"{gas:,} gas, {usd:.4f} USD", ours))
     total = f"{paper_total:,} gas, 15.8955 USD, 3.1791 USD a user for five users"
-    printed.append(Printed("total", total, f"{lock:,.0f} gas in our contract, paid by lock"))
+    printed.append(Comparison("total", total, f"{lock:,.0f} gas in our contract, paid by lock"))
     return Reproduction(
         title="Gas of a trade (Table III)",
         how="Receipts of transactions on anvil; 20 gwei for a gas, 195 USD for an ether."

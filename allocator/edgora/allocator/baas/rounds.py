@@ -36,7 +36,7 @@ from edgora.allocator.table import REJECTED
 from edgora.wire.errors import Refused
 from edgora.wire.work import PPM, GrantsInstance
 
-__all__ = ["BAAS_ROUNDS", "PREFIX", "BaasRounds", "powers", "slot_of", "work_slot"]
+__all__ = ["BAAS_ROUNDS", "PREFIX", "BaasRounds", "powers", "slot_of", "work_round_slot"]
 
 
 PREFIX = "baas:"
@@ -92,7 +92,7 @@ def _build_plan(live: object, policy: Policy, search: Search) -> Found:
         tasks = np.flatnonzero((plan == REJECTED) & fits.any(axis=0))
         if not len(tasks):
             return Found(plan)
-        if search.over():
+        if search.should_stop():
             return Found(plan, status=search.status())
         added = 0
         for server, ue in enumerate(policy.decide(slot_of(live, tasks, fits)).assign[0].tolist()):
@@ -137,7 +137,7 @@ def slot_of(live: LiveRound, tasks: Ints, fits: Bools) -> Slots:
     )
 
 
-def work_slot(instance: GrantsInstance) -> Slots:
+def work_round_slot(instance: GrantsInstance) -> Slots:
     """Convert a work round to a slot. The slot has one dummy UE, which no server would profit from serving."""
     limits = instance.params  # the ledger's hash power per server: `least`, `mean` and `greatest`
     Y = np.array([[trust / PPM for _, trust in instance.trusted]])
@@ -163,7 +163,7 @@ def work_slot(instance: GrantsInstance) -> Slots:
 def powers(instance: GrantsInstance, policy: Policy) -> tuple[int, ...]:
     """Return the hash power that the policy grants each server, as integers within the ledger's limits."""
     limits = instance.params
-    slots = work_slot(instance)
+    slots = work_round_slot(instance)
     granted = grant(slots.params, policy.decide(slots).request, slots.cap)[0]
     grant_in_range = (granted - P_MIN) / (P_MAX - P_MIN)  # 0..1
     # 1e-6 keeps a rounding error from costing a whole unit.

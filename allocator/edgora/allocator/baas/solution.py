@@ -12,15 +12,15 @@ import msgspec
 import numpy as np
 
 from edgora.allocator import claims
-from edgora.allocator.arrays import Field, Strict, checked, part
+from edgora.allocator.arrays import FieldRule, StrictStruct, checked_array, get_field
 from edgora.allocator.baas.instance import Instance
 from edgora.allocator.baas.model import IDLE, P_MAX, P_MIN, Choice, Floats, Ints, SlotResult, caps
-from edgora.allocator.claims import checked_bound, differences, dump
+from edgora.allocator.claims import check_claims, checked_bound, dump
 from edgora.allocator.files import LARGEST, read_json
 from edgora.allocator.solvers import Found
 from edgora.wire.errors import Refused
 
-__all__ = ["Plan", "Score", "Solution", "build", "dump", "load", "plan", "play", "score"]
+__all__ = ["Plan", "Score", "Solution", "build", "dump", "load", "play", "read_plan", "score"]
 
 _TOLERANCE = 1e-6
 """Relative and absolute tolerance between a number that a solution claims and the recomputed number."""
@@ -39,7 +39,7 @@ class Plan:
 _RESULT_FIELDS = ("assign", "hash", "reward", "revenue", "mining", "ecl")
 
 
-class SlotSolution(Strict, frozen=True):
+class SlotSolution(StrictStruct, frozen=True):
     """One entry of a solution's list `slots`. `hash` is the granted hash power, and `ecl` the sum of latencies."""
 
     assign: Sequence[int]
@@ -95,7 +95,7 @@ def play(instance: Instance, plan: Plan) -> list[SlotResult]:
     return list(instance.play(lambda t, _: Choice(plan.assign[t : t + 1], plan.request[t : t + 1])))
 
 
-def plan(source: object, instance: Instance) -> Plan:
+def read_plan(source: object, instance: Instance) -> Plan:
     """Read and validate a plan from an object or mapping with `assign` and `request`. Raises Refused.
 
     Each array must be (T,M) if the instance has a list of slots or `source` is a `Plan`, and (M,) otherwise.
@@ -103,11 +103,12 @@ def plan(source: object, instance: Instance) -> Plan:
     T, M = instance.T, instance.params.M
     shape = "TM" if instance.listed or isinstance(source, Plan) else "M"
     rules = {
-        "assign": Field(shape, IDLE, instance.params.U - 1, whole=True),
-        "request": Field(shape, -LARGEST, LARGEST),
+        "assign": FieldRule(shape, IDLE, instance.params.U - 1, is_integer=True),
+        "request": FieldRule(shape, -LARGEST, LARGEST),
     }
     assign, request = (
-        checked(name, part(source, name), rule, {"T": T, "M": M}).reshape(T, M) for name, rule in rules.items()
+        checked_array(name, get_field(source, name), rule, {"T": T, "M": M}).reshape(T, M)
+        for name, rule in rules.items()
     )
     return Plan(assign.astype(np.int64), request)
 
@@ -157,7 +158,7 @@ def score(instance: Instance, solution: Solution) -> Score:
     problems = [f"{name}: least slack is {s.min():.6g}" for name, s in slack.items() if s.min() < -tolerance[name]]
     objective = None if problems else float(columns["reward"].mean())
     recomputed = {"objective": objective, **_slot_fields(instance, stored_plan, slot_results)}
-    problems += differences(msgspec.to_builtins(solution), recomputed, _TOLERANCE)
+    problems += check_claims(msgspec.to_builtins(solution), recomputed, _TOLERANCE)
     bound = solution.bound
     if bound is not None and objective is not None and bound < objective - _TOLERANCE * max(1.0, abs(objective)):
         problems.append(f"bound is claimed {bound:.12g}, but the plan reaches {objective:.12g}")
@@ -186,5 +187,8 @@ def _slot_fields(instance: Instance, plan: Plan, slot_results: Sequence[SlotResu
 
 def _extract_plan(solution: Solution, instance: Instance) -> Plan:
     if solution.slots is None:
-        return plan(solution, instance)
-    return plan({name: [getattr(row, name) for row in solution.slots] for name in ("assign", "request")}, instance)
+        return read_plan(solution, instance)
+    return read_plan({name: [getattr(row, name) for row in solution.slots] for name in ("assign", "request")}, instance)
+
+
+plan = read_plan  # backward compatibility

@@ -2,8 +2,8 @@
 
 The worth w of a pair (a UE and a server) is its revenue minus its latency penalty. Worths are additive, and within a
 slot hash power does not depend on who is served. So the optimal choice is a maximum-weight matching plus the best split
-of hash power. Any policy that scores pairs, learned or not, turns its scores into a choice with `match` and
-`fill`.
+of hash power. Any policy that scores pairs, learned or not, turns its scores into a choice with `match_pairs` and
+`split_power`.
 
 exact     the optimal choice for the slot
 priced    the same, with a bonus for tasks that finish early
@@ -33,7 +33,7 @@ from edgora.allocator.baas.model import (
     Ints,
     Slots,
     mining_value,
-    settle,
+    play_slot,
     worth,
 )
 
@@ -43,13 +43,13 @@ __all__ = [
     "Greedy",
     "Random",
     "best_choice",
-    "bound",
     "epsilon_greedy",
-    "fill",
-    "match",
+    "match_pairs",
     "matching",
     "optimum",
     "random_matching",
+    "reward_bound",
+    "split_power",
 ]
 
 
@@ -65,12 +65,12 @@ def matching(worth: NDArray[np.floating]) -> Ints:
     return assign
 
 
-def match(worth: NDArray[np.floating]) -> Ints:
+def match_pairs(worth: NDArray[np.floating]) -> Ints:
     """Apply `matching` to each copy: (B,U,M) -> (B,M)."""
     return np.stack([matching(matrix) for matrix in worth])
 
 
-def fill(value: Floats, cap: Floats, total: float) -> Floats:
+def split_power(value: Floats, cap: Floats, total: float) -> Floats:
     """Return the hash power (...,M) that maximises the sum of value * power. This is a fractional knapsack.
 
     Every server gets P_MIN. Then the servers are filled to their caps in descending order of value until `total` is
@@ -89,15 +89,17 @@ def best_choice(slots: Slots, theta: float = 0.0) -> Choice:
 
     Pairs are weighted by w + theta (tau - T), where tau is the desired time and T the latency.
     """
-    return Choice(match(worth(slots, theta)), fill(mining_value(slots.params, slots.b), slots.cap, slots.params.H))
+    return Choice(
+        match_pairs(worth(slots, theta)), split_power(mining_value(slots.params, slots.b), slots.cap, slots.params.H)
+    )
 
 
 def optimum(slots: Slots) -> Floats:
     """Return the maximum reward of the slot under the current caps (B,)."""
-    return settle(slots, best_choice(slots)).reward
+    return play_slot(slots, best_choice(slots)).reward
 
 
-def bound(slots: Slots) -> Floats:
+def reward_bound(slots: Slots) -> Floats:
     """Return the maximum reward of the slot if every cap were 100 MHash/s (B,)."""
     # Reputation is (A + c_r) / (B + c_r). This A and B = 0 put it above Y_star, which lifts every cap to P_MAX.
     ample_history = np.full_like(slots.A, slots.params.Y_star * slots.params.c_r)
@@ -191,7 +193,7 @@ class Genetic:
         genes = rng.integers(low, high, shape)
         for generation in range(self._generations + 1):
             ue, level = np.moveaxis(genes.reshape(-1, M, 2), 2, 0)
-            fitness = settle(repeated_slots, Choice(ue, np.asarray(LEVELS)[level])).reward.reshape(shape[:2])
+            fitness = play_slot(repeated_slots, Choice(ue, np.asarray(LEVELS)[level])).reward.reshape(shape[:2])
             fittest = genes[copy_index, fitness.argmax(axis=1)[:, None]]
             if generation < self._generations:  # the last generation is only evaluated
                 mother, father = (genes[copy_index, self._tournament(fitness)] for _ in range(2))
@@ -211,3 +213,6 @@ class Genetic:
 
 explored = epsilon_greedy  # backward compatibility
 best = best_choice  # backward compatibility
+fill = split_power  # backward compatibility
+match = match_pairs  # backward compatibility
+bound = reward_bound  # backward compatibility

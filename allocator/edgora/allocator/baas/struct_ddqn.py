@@ -36,21 +36,21 @@ from edgora.allocator.baas.policies import (
     Floats32,
     PairPolicy,
     block_features,
-    expect_full,
     pair_features,
+    require_full_obs,
 )
-from edgora.allocator.baas.solvers import epsilon_greedy, fill
-from edgora.allocator.baas.training import Learner, Memory, Options, Step, Units
-from edgora.allocator.learn.network import Arrays, Perceptron, Trainable, initial_weights, with_prefix
+from edgora.allocator.baas.solvers import epsilon_greedy, split_power
+from edgora.allocator.baas.training import HiddenUnits, Learner, Memory, Step, TrainingOptions
+from edgora.allocator.learn.network import Arrays, Perceptron, TrainableNetwork, initial_weights, with_prefix
 
 __all__ = ["ARGUMENTS", "Arguments", "StructQ", "train"]
 
 
-class Arguments(Options, frozen=True):
+class Arguments(TrainingOptions, frozen=True):
     slots: Count = 5_000
     copies: Count = 25
     log_slots: Count = 500
-    units: Units = 16
+    units: HiddenUnits = 16
     """Number of hidden ReLU units in each of the three networks. Each network also has a linear skip connection."""
     gamma: Share = 0.85
     """Discount factor."""
@@ -73,12 +73,12 @@ ARGUMENTS = Arguments  # backward compatibility
 
 class StructQ(Learner):
     def start(self) -> None:
-        expect_full(self.algo, self.params)
+        require_full_obs(self.algo, self.params)
         self.header = {"form": "pair", "algo": self.algo, "theta": 0.0}  # no bonus for finishing early: Q includes it
         options = self.options
         # The state network reads the mean and the standard deviation of each pair feature.
         self._online = {
-            name: Trainable(initial_weights(self.rng, inputs, options.units, 1, skip=True), options.polyak)
+            name: TrainableNetwork(initial_weights(self.rng, inputs, options.units, 1, skip=True), options.polyak)
             for name, inputs in {"pair": PAIR_FEATURES, "block": BLOCK_FEATURES, "state": 2 * PAIR_FEATURES}.items()
         }
         """The online networks: `pair` is q, `block` is v, and `state` is V."""
@@ -88,7 +88,7 @@ class StructQ(Learner):
         self._centre = self.tables["centre"] = np.zeros(())
         """The mean reward of the first step. It is subtracted from every reward."""
 
-    def learned(self) -> Arrays:
+    def policy_arrays(self) -> Arrays:
         return with_prefix("pair", self._target["pair"].weights) | with_prefix("block", self._target["block"].weights)
 
     def decide(self, slots: Slots, epsilon: float, rng: np.random.Generator) -> Choice:
@@ -100,10 +100,10 @@ class StructQ(Learner):
 
     def learn(self, step: Step) -> None:
         options = self.options
-        self._memory.remember(step.slots, step.outcome, step.outcome.hash, step.after)
+        self._memory.remember(step.slots, step.result, step.result.hash, step.next_slots)
         if not self._centre:  # the first step
-            self._centre[...] = step.outcome.reward.mean()
-        if step.done < options.warm_slots:
+            self._centre[...] = step.result.reward.mean()
+        if step.played_after < options.warm_slots:
             return
         for _ in range(step.updates_due(options.updates_per_slot)):
             batch = self._memory.transitions(self.rng, options.batch)
@@ -120,10 +120,10 @@ class StructQ(Learner):
                 "block": loss_gradient * _relative_power(batch.power),
                 "state": loss_gradient,
             }
-            rate = options.rate * (1.0 - 0.9 * (step.before / options.slots))  # decays to a tenth
+            rate = options.rate * (1.0 - 0.9 * (step.played_before / options.slots))  # decays to a tenth
             for name, x in _network_inputs(batch.slots, batch.assign).items():
-                self._online[name].descend(x.reshape(-1, x.shape[-1]), gradients[name].reshape(-1, 1), rate)
-            self.note(loss=np.square(error))
+                self._online[name].adam_step(x.reshape(-1, x.shape[-1]), gradients[name].reshape(-1, 1), rate)
+            self.log_values(loss=np.square(error))
             self.updates += 1
 
 
@@ -153,7 +153,7 @@ def _q_without_history(networks: Mapping[str, Perceptron], slots: Slots, assign:
     # A and B are the two sums from which the reputation is computed.
     cleared = replace(slots, A=np.zeros_like(slots.A), B=np.zeros_like(slots.B))
     v = networks["block"](block_features(cleared))[..., 0].astype(np.float64)
-    return _q_value(networks, cleared, assign, fill(v, cleared.cap, slots.params.H))
+    return _q_value(networks, cleared, assign, split_power(v, cleared.cap, slots.params.H))
 
 
 def _relative_power(power: Floats) -> Floats:

@@ -13,21 +13,21 @@ import msgspec
 import numpy as np
 from numpy.typing import DTypeLike
 
-from edgora.allocator.arrays import Count, Share, Strict
+from edgora.allocator.arrays import Count, Share, StrictStruct
 from edgora.allocator.baas.instance import Batch, Stream
 from edgora.allocator.baas.model import Choice, Floats, Ints, Params, SlotResult, Slots
 from edgora.allocator.learn.problem import Note, Stopped, Trained
 from edgora.allocator.learn.replay import Replay
-from edgora.allocator.learn.training import Agent, Linear, Run, Tables, play
+from edgora.allocator.learn.training import Agent, CheckpointArrays, LinearSchedule, Run, train_agent
 from edgora.released import ReleasedFields
 
-__all__ = ["Learner", "Memory", "Options", "Step", "Transitions", "Units", "train"]
+__all__ = ["HiddenUnits", "Learner", "Memory", "Step", "TrainingOptions", "Transitions", "train"]
 
-Units = Annotated[int, msgspec.Meta(ge=0, le=256)]
+HiddenUnits = Annotated[int, msgspec.Meta(ge=0, le=256)]
 """The width of a hidden layer, as an option."""
 
 
-class Options(Strict, metaclass=ReleasedFields, frozen=True):
+class TrainingOptions(StrictStruct, metaclass=ReleasedFields, frozen=True):
     """The `--set` options that all algorithms share, in addition to the environment's params."""
 
     slots: Count = 40_000
@@ -51,17 +51,17 @@ class Step(NamedTuple):
 
     slots: Slots
     choice: Choice
-    outcome: SlotResult
-    after: Slots
+    result: SlotResult
+    next_slots: Slots
     """The next state. At the end of an episode it is the state before the reset."""
-    before: int
+    played_before: int
     """Slots played before this step, summed over all copies."""
-    done: int
+    played_after: int
     """Slots played including this step, summed over all copies."""
 
     def updates_due(self, updates_per_slot: float) -> int:
         """Return the number of gradient updates to make in this step."""
-        return int(self.done * updates_per_slot) - int(self.before * updates_per_slot)
+        return int(self.played_after * updates_per_slot) - int(self.played_before * updates_per_slot)
 
 
 class Learner(Agent):
@@ -73,10 +73,10 @@ class Learner(Agent):
         stream = Stream(params, np.random.default_rng(seed), min(options.copies, options.slots))
         self._explore_rng, self.rng = (np.random.default_rng(part) for part in np.random.SeedSequence(seed).spawn(2))
         self._batch = Batch(stream)
-        self.tables = Tables()
+        self.tables = CheckpointArrays()
         generators = (stream.rng, self._explore_rng, self.rng)
         super().__init__(stream.copies, *generators, environment=self._batch, tables=self.tables)
-        self._epsilon = Linear(options.epsilon, options.epsilon_last, options.epsilon_share * options.slots)
+        self._epsilon = LinearSchedule(options.epsilon, options.epsilon_last, options.epsilon_share * options.slots)
         self.header: dict[str, object] = {}
         """The header of the policy file."""
         self.start()
@@ -86,8 +86,8 @@ class Learner(Agent):
         epsilon = self._epsilon.at(slot)
         choice = self.decide(slots, epsilon, self._explore_rng)
         result = self._batch.step(choice)
-        self.note(reward=result.reward, epsilon=epsilon)
-        self.learn(Step(slots, choice, result, self._batch.after, slot, slot + self.copies))
+        self.log_values(reward=result.reward, epsilon=epsilon)
+        self.learn(Step(slots, choice, result, self._batch.next_slots, slot, slot + self.copies))
 
     @abstractmethod
     def start(self) -> None:
@@ -103,21 +103,21 @@ class Learner(Agent):
 
 
 def train(
-    learner_of: type[Learner],
+    learner_class: type[Learner],
     algo: str,
     params: Params,
-    arguments: Options,
+    arguments: TrainingOptions,
     seed: int,
     out: Path,
     note: Note,
     stopped: Stopped,
 ) -> Trained:
     """Train in the folder `out`. If it holds a checkpoint, resume from there."""
-    learner = learner_of(algo, params, arguments, seed)
+    learner = learner_class(algo, params, arguments, seed)
     settings = {**msgspec.structs.asdict(params), **msgspec.structs.asdict(arguments)}
     run = Run(out, "baas", algo, seed, settings, arguments.slots, note, stopped, tensorboard=arguments.tensorboard)
     if not run.finished:
-        play(learner, run, arguments.log_slots, learner.header)
+        train_agent(learner, run, arguments.log_slots, learner.header)
     return run.trained()
 
 
@@ -158,11 +158,11 @@ class Memory(Replay):
         fields |= {"assign": (per_server, np.int64), "power": (per_server, np.float64), "reward": ((), np.float64)}
         super().__init__(capacity, fields)
 
-    def remember(self, slots: Slots, outcome: SlotResult, power: Floats, after: Slots) -> None:
+    def remember(self, slots: Slots, result: SlotResult, power: Floats, next_slots: Slots) -> None:
         """Add one transition for each copy."""
         state = {name: getattr(slots, name) for name in (*self._layout_shapes, *self._slot_shapes)}
-        next_state = {f"next.{name}": getattr(after, name) for name in self._slot_shapes}
-        self.add(**state, **next_state, assign=outcome.assign, power=power, reward=outcome.reward)
+        next_state = {f"next.{name}": getattr(next_slots, name) for name in self._slot_shapes}
+        self.add(**state, **next_state, assign=result.assign, power=power, reward=result.reward)
 
     def transitions(self, rng: np.random.Generator, size: int) -> Transitions:
         """Sample `size` transitions uniformly, with replacement."""

@@ -22,12 +22,12 @@ import numpy as np
 from numpy.typing import ArrayLike
 
 from edgora.allocator.arrays import Floats, Ints
-from edgora.allocator.conic.lift import Lift, Lifted, Tight
+from edgora.allocator.conic.lift import Lift, LiftSolution, Tight
 
-__all__ = ["Bordered"]
+__all__ = ["BorderedLift"]
 
 
-class Bordered(Lift):
+class BorderedLift(Lift):
     """The users' blocks, each with a border. `coefficients` and `read` use the matrices of the full lift."""
 
     def __init__(self, users: int, servers: int, low: ArrayLike, high: ArrayLike, tight: Tight = 1) -> None:
@@ -56,7 +56,7 @@ class Bordered(Lift):
         objective[-len(u) - 1 :] = np.append(2.0 * tau * u, -tau)  # z and e, the last entries of the variable
         return objective
 
-    def read(self, values: Mapping[str, Floats]) -> Lifted:
+    def read(self, values: Mapping[str, Floats]) -> LiftSolution:
         """Extract the solution, and complete its blocks to the full matrix."""
         point = super().read(values)
         blocks = point.matrices[:, :-1, :-1]
@@ -70,4 +70,7 @@ class Bordered(Lift):
         q = np.clip((z - z[-1] * y) / np.sqrt(max(e - z[-1] ** 2, 1e-300)), -limit, limit)
         matrix = np.outer(y, y) + np.outer(q, q)
         matrix[self._block_rows[:, :, None], self._block_rows[:, None, :]] = blocks
-        return Lifted(point.phi, point.x, point.product, matrix[None])
+        return LiftSolution(point.phi, point.x, point.product, matrix[None])
+
+
+Bordered = BorderedLift  # backward compatibility

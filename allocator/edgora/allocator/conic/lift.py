@@ -36,7 +36,7 @@ from numpy.typing import ArrayLike
 from edgora.allocator.arrays import Floats, Ints
 from edgora.wire.errors import Refused
 
-__all__ = ["CONSTANT", "MAX_FULL_ORDER", "Kind", "Lift", "Lifted", "Tight", "affordable"]
+__all__ = ["CONSTANT", "MAX_FULL_ORDER", "Kind", "Lift", "LiftSolution", "Tight", "check_lift_size"]
 
 cp: Any = cvxpy  # partly typed
 
@@ -52,7 +52,7 @@ _UNNUMBERED = -2
 """In the index matrices of `Lift._layout`, marks an entry that has no variable index yet."""
 
 
-def affordable(users: int, servers: int, kind: Kind, solver: str) -> None:
+def check_lift_size(users: int, servers: int, kind: Kind, solver: str) -> None:
     """Raise Refused, suggesting alternatives, if a full lift is too large for Clarabel."""
     order = users * (servers + 1) + 1
     if kind == "full" and solver == "clarabel" and order > MAX_FULL_ORDER:
@@ -61,7 +61,7 @@ def affordable(users: int, servers: int, kind: Kind, solver: str) -> None:
 
 
 @dataclass(frozen=True, slots=True)
-class Lifted:
+class LiftSolution:
     """The numerical solution of a relaxation."""
 
     phi: Floats
@@ -144,12 +144,12 @@ class Lift:
         objective[self._product_slice] += np.ravel(product)
         return objective
 
-    def read(self, values: Mapping[str, Floats]) -> Lifted:
+    def read(self, values: Mapping[str, Floats]) -> LiftSolution:
         """Extract the relaxation's solution from `SolveResult.values`."""
         entries = values["lifted"]
         shape = (self.users, self.servers)
         extended = np.append(entries, 1.0)  # CONSTANT is index -1
-        return Lifted(
+        return LiftSolution(
             phi=entries[: self.users].copy(),
             x=entries[self._x_slice].reshape(shape),
             product=entries[self._product_slice].reshape(shape),
@@ -184,3 +184,7 @@ class Lift:
             indices.append(index)
             size += len(row)
         return np.array(indices), size
+
+
+Lifted = LiftSolution  # backward compatibility
+affordable = check_lift_size  # backward compatibility

@@ -23,16 +23,16 @@ from edgora.wire.errors import EdgoraError, Refused
 __all__ = [
     "MOST_PAIRS",
     "SOLVERS",
-    "Program",
+    "ConvexProgram",
     "ProgramError",
     "ProgramFailed",
     "ProgramInfeasible",
     "ProgramUnbounded",
-    "Solved",
+    "SolveResult",
     "Solver",
     "Step",
-    "compilable",
-    "require",
+    "check_compilable",
+    "require_solver",
 ]
 
 Solver = Literal["clarabel", "scs", "mosek"]
@@ -82,7 +82,7 @@ class Step:
 
 
 @dataclass(frozen=True, slots=True)
-class Solved:
+class SolveResult:
     """The solution and the statistics of one solve."""
 
     solver: str
@@ -106,7 +106,7 @@ class Solved:
         return {name: getattr(self, name) for name in self.__slots__ if name != "values"}
 
 
-class Program:
+class ConvexProgram:
     """A cvxpy problem with named parameters and variables. It must follow disciplined parametrized programming (DPP).
 
     Set `careful` for a program with many exponential cones whose variables are all near 1. Clarabel then skips
@@ -126,7 +126,7 @@ class Program:
         """Held during a solve, because all threads share one program for instances of the same size."""
 
     def compile(self, solver: Solver = "clarabel") -> None:  # backward compatibility
-        require(solver)  # the first solve compiles
+        require_solver(solver)  # the first solve compiles
 
     def solve(
         self,
@@ -136,13 +136,13 @@ class Program:
         tolerance: float | None = None,
         time_limit_s: float | None = None,
         **values: ArrayLike,
-    ) -> Solved:
+    ) -> SolveResult:
         """Solve with these parameter values. Parameters that are not given keep their previous values.
 
         If `tolerance` or `time_limit_s` is None, the solver's default applies. Raises ProgramInfeasible,
         ProgramUnbounded or ProgramFailed, and Refused for a solver that is unknown or not installed.
         """
-        require(solver)
+        require_solver(solver)
         start_s = time.process_time()
         careful = self._careful and solver == "clarabel"
         with self._lock:
@@ -167,7 +167,7 @@ class Program:
             primal_residual, dual_residual = raw["info"]["res_pri"], raw["info"]["res_dual"]
             if raw["info"]["status_val"] == 2:  # SCS's "solved inaccurate": it hit an iteration or time limit
                 solution.status = cp.USER_LIMIT
-        return Solved(
+        return SolveResult(
             solver=solver,
             status=_checked_status(solver, solution.status),
             value=float(solution.opt_val),
@@ -179,7 +179,7 @@ class Program:
             attempts=attempts,
         )
 
-    def steps(self) -> list[Step]:
+    def trace_iterations(self) -> list[Step]:
         """Solve with Clarabel at the current parameter values, and return one `Step` per iteration."""
         import clarabel  # type: ignore[import-untyped]  # none are published
         from cvxpy.reductions.solvers.conic_solvers.clarabel_conif import dims_to_solver_cones
@@ -246,7 +246,7 @@ def _options(
     return {"mosek_params": options} if solver == "mosek" else options
 
 
-def require(solver: str) -> None:
+def require_solver(solver: str) -> None:
     """Raise Refused if the solver is unknown or not installed."""
     if solver not in SOLVERS:
         raise Refused(f"no convex solver {solver!r}: use one of {', '.join(SOLVERS)}", field="solver")
@@ -255,7 +255,7 @@ def require(solver: str) -> None:
         raise Refused(detail, field="solver", fix=f"pip install {solver}")
 
 
-def compilable(users: int, servers: int) -> None:
+def check_compilable(users: int, servers: int) -> None:
     """Refuse an instance whose program, with a parameter for each pair, is too large to compile."""
     if users * servers > MOST_PAIRS:
         detail = f"N={users} x M={servers} are {users * servers} pairs: convex programs are compiled for {MOST_PAIRS} at most"
@@ -281,3 +281,9 @@ def _checked_status(solver: str, status: str) -> str:
     if error is not None:
         raise error(f"{solver} ended with: {text}", solver=solver, solver_status=text)
     return text
+
+
+Program = ConvexProgram  # backward compatibility
+Solved = SolveResult  # backward compatibility
+compilable = check_compilable  # backward compatibility
+require = require_solver  # backward compatibility

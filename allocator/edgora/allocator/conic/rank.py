@@ -25,21 +25,21 @@ from typing import Literal
 import numpy as np
 
 from edgora.allocator.arrays import Floats
-from edgora.allocator.conic.lift import Lifted
-from edgora.allocator.conic.program import Solved
+from edgora.allocator.conic.lift import LiftSolution
+from edgora.allocator.conic.program import SolveResult
 
-__all__ = ["Alternated", "Ended", "alternate", "leading", "penalty", "rank_gap"]
+__all__ = ["Ended", "RankIterations", "alternate", "leading", "rank_gap", "rank_penalty"]
 
 Ended = Literal["rank one", "still", "rounds", "cut off"]
 """Why the iterations ended: the gap closed, the gap stopped changing, the limit was reached, or the caller stopped."""
 
 
 @dataclass(frozen=True, slots=True)
-class Alternated:
+class RankIterations:
     """The final point and the history of the iterations. Entry 0 of each list is the relaxation without penalty."""
 
-    lifted: Lifted
-    solves: list[Solved]
+    lifted: LiftSolution
+    solves: list[SolveResult]
     objectives: list[float]
     """f(S), without the penalty."""
     gaps: list[float]
@@ -62,7 +62,7 @@ def rank_gap(matrices: Floats) -> float:
     return float(np.trace(matrices, axis1=1, axis2=2).sum() - values.sum())
 
 
-def penalty(matrices: Floats) -> Floats:
+def rank_penalty(matrices: Floats) -> Floats:
     """Return I - u u^T for each block, where u is the block's leading eigenvector.
 
     The inner product of the result with S is the rank gap, linearised at `matrices`.
@@ -72,14 +72,14 @@ def penalty(matrices: Floats) -> Floats:
 
 
 def alternate(
-    relax: Callable[[Floats | None], tuple[Solved, Lifted, float]],
+    relax: Callable[[Floats | None], tuple[SolveResult, LiftSolution, float]],
     tau: float,
     *,
     rounds: int = 10,
     closed: float = 1e-4,
     still: float = 1e-6,
     over: Callable[[], bool] = bool,  # bool() is False: never stop
-) -> Alternated:
+) -> RankIterations:
     """Solve the relaxation, then up to `rounds` penalised versions of it.
 
     `relax(weights)` maximises f(S) - <weights, S>, or just f(S) if `weights` is None. It returns the solve, the point
@@ -100,8 +100,12 @@ def alternate(
         if over():
             ended = "cut off"
             break
-        solved, lifted, objective = relax(tau * penalty(lifted.matrices))
+        solved, lifted, objective = relax(tau * rank_penalty(lifted.matrices))
         solves.append(solved)
         objectives.append(objective)
         gaps.append(rank_gap(lifted.matrices))
-    return Alternated(lifted, solves, objectives, gaps, "rank one" if gaps[-1] < closed else ended)
+    return RankIterations(lifted, solves, objectives, gaps, "rank one" if gaps[-1] < closed else ended)
+
+
+Alternated = RankIterations  # backward compatibility
+penalty = rank_penalty  # backward compatibility

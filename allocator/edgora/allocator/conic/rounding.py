@@ -11,14 +11,14 @@ import scipy.sparse as sp
 from scipy.optimize import Bounds, LinearConstraint, linear_sum_assignment, milp
 
 from edgora.allocator.arrays import Floats, Ints
-from edgora.allocator.table import fill_servers
+from edgora.allocator.table import associate_greedily
 
-__all__ = ["crowd", "greedy", "hungarian", "largest", "nearest", "random", "rank_one"]
+__all__ = ["greedy", "hungarian", "largest", "nearest", "random", "rank_one", "users_per_server"]
 
 Servers = Ints
 
 
-def crowd(users: int, servers: int) -> int:
+def users_per_server(users: int, servers: int) -> int:
     """Return L = ceil(users / servers), the number of users per server in an even split."""
     return -(-users // servers)
 
@@ -30,7 +30,7 @@ def hungarian(fractions: Floats) -> Servers:
     method places every user. Rows whose sum exceeds 1 are normalised first. Ties are broken as in SciPy.
     """
     users, servers = fractions.shape
-    per_server = crowd(users, servers)
+    per_server = users_per_server(users, servers)
     total = fractions.sum(axis=1, keepdims=True)
     weight = fractions / np.maximum(total, 1.0)
     square = np.zeros((servers * per_server, servers * per_server))
@@ -59,7 +59,7 @@ def nearest(fractions: Floats) -> Servers:
     ones_n, ones_m = np.ones((1, users)), np.ones((1, servers))
     constraints = [
         LinearConstraint(sp.kron(sp.eye_array(users), ones_m).tocsr(), 1.0, 1.0),
-        LinearConstraint(sp.kron(ones_n, sp.eye_array(servers)).tocsr(), 0.0, float(crowd(users, servers))),
+        LinearConstraint(sp.kron(ones_n, sp.eye_array(servers)).tocsr(), 0.0, float(users_per_server(users, servers))),
     ]
     integrality = np.ones(users * servers, dtype=np.int64)
     result = milp(
@@ -72,7 +72,7 @@ def nearest(fractions: Floats) -> Servers:
 
 def greedy(fractions: Floats) -> Servers:
     """Assign pairs by decreasing X_nm, skipping assigned users and full servers. Ties go by user, then by server."""
-    return fill_servers(fractions, crowd(*fractions.shape))
+    return associate_greedily(fractions, users_per_server(*fractions.shape))
 
 
 def largest(fractions: Floats) -> Servers:
@@ -95,3 +95,6 @@ def rank_one(matrices: Floats, users: int, servers: int) -> Floats:
     phi_count = users // len(matrices)
     fractions: Floats = scaled[:, phi_count:-1].reshape(users, servers)
     return fractions
+
+
+crowd = users_per_server  # backward compatibility

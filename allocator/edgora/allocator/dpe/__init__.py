@@ -31,7 +31,10 @@ reproduction the paper's table and figures
 No other paper's folder is imported. A new solver gets its own module and a line in `problem.SOLVERS`.
 """
 
-from edgora.allocator.dpe.instance import DrawSettings, Instance, draw, made
+from edgora.allocator.dpe.instance import DrawSettings, Instance, draw, make_instance
 from edgora.allocator.dpe.model import Audit, Decision, Model, Terms
 
-__all__ = ["Audit", "Decision", "DrawSettings", "Instance", "Model", "Terms", "draw", "made"]
+__all__ = ["Audit", "Decision", "DrawSettings", "Instance", "Model", "Terms", "draw", "make_instance"]
+
+
+made = make_instance  # backward compatibility

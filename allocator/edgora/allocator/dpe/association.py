@@ -26,17 +26,17 @@ import cvxpy
 import msgspec
 import numpy as np
 
-from edgora.allocator.arrays import Count, Floats, Ints, Strict
+from edgora.allocator.arrays import Count, Floats, Ints, StrictStruct
 from edgora.allocator.conic import rounding
-from edgora.allocator.conic.bordered import Bordered
-from edgora.allocator.conic.lift import Kind, Lift, Lifted, Tight, affordable
-from edgora.allocator.conic.program import Program, Solved, Solver
-from edgora.allocator.conic.rank import Alternated, alternate
+from edgora.allocator.conic.bordered import BorderedLift
+from edgora.allocator.conic.lift import Kind, Lift, LiftSolution, Tight, check_lift_size
+from edgora.allocator.conic.program import ConvexProgram, Solver, SolveResult
+from edgora.allocator.conic.rank import RankIterations, alternate
 from edgora.allocator.dpe.model import Model
 from edgora.released import released_keywords
 
 __all__ = [
-    "Associated",
+    "AssociationResult",
     "Gains",
     "Rank",
     "Relaxation",
@@ -45,11 +45,11 @@ __all__ = [
     "StepOptions",
     "Weights",
     "associate",
+    "clip_shares",
     "gains",
-    "nominal",
+    "nominal_shares",
     "relaxation",
     "rounded",
-    "share_range",
 ]
 
 cp: Any = cvxpy  # partly typed
@@ -69,7 +69,7 @@ _ROUND_UP_ABOVE = 0.999
 """A phi above this fraction of phi_max is rounded up to phi_max."""
 
 
-class StepOptions(Strict, frozen=True, kw_only=True):
+class StepOptions(StrictStruct, frozen=True, kw_only=True):
     """Options of the step."""
 
     lift: Kind = "blocks"
@@ -126,14 +126,14 @@ class Gains:
 
 
 @dataclass(frozen=True, slots=True)
-class Associated:
+class AssociationResult:
     """The result of the association step."""
 
     assoc: Ints
     phi: Floats
-    lifted: Lifted
+    lifted: LiftSolution
     """The relaxed solution that was rounded."""
-    rounds: Alternated
+    rounds: RankIterations
     """The history of the solves: the plain relaxation, then those with the rank penalty."""
     gains: Gains
 
@@ -143,7 +143,7 @@ class Relaxation:
     """The semidefinite relaxation for one size, compiled once."""
 
     lift: Lift
-    program: Program
+    program: ConvexProgram
     penalised: "Relaxation | None" = None
     """An equivalent but faster relaxation for solves with a rank penalty."""
 
@@ -156,7 +156,7 @@ class Relaxation:
         solver: Solver = "clarabel",
         tolerance: float | None = None,
         time_limit_s: float | None = None,
-    ) -> tuple[Solved, Lifted, float]:
+    ) -> tuple[SolveResult, LiftSolution, float]:
         """Maximise the objective minus the rank penalty <weights, S>, where S is the lifted matrix.
 
         `used` is what each pair would take of its server's budgets. `weights` is None for no penalty. Return the
@@ -183,7 +183,7 @@ class Relaxation:
 def relaxation(users: int, servers: int, low: float, high: float, kind: Kind, rlt: bool) -> Relaxation:
     """Build the relaxation for one size and for phi in `low`..`high`."""
     tight: Tight = 2 if rlt else 1  # level 1 has phi x >= 0 and x >= 0; level 2 adds the cuts of `StepOptions.rlt`
-    penalised = _relax(Bordered(users, servers, low, high, tight)) if kind == "full" else None
+    penalised = _relax(BorderedLift(users, servers, low, high, tight)) if kind == "full" else None
     return _relax(Lift(users, servers, low, high, kind, tight), penalised)
 
 
@@ -195,13 +195,13 @@ def _relax(lift: Lift, penalised: Relaxation | None = None) -> Relaxation:
         cp.sum(cp.multiply(band, lift.x), axis=0) <= 1,  # C6: bandwidth budget
         cp.sum(cp.multiply(clock, lift.x), axis=0) <= 1,  # C8: CPU budget
     ]
-    return Relaxation(lift, Program(cp.Problem(cp.Maximize(worth @ lift.entries), constraints)), penalised)
+    return Relaxation(lift, ConvexProgram(cp.Problem(cp.Maximize(worth @ lift.entries), constraints)), penalised)
 
 
-def nominal(model: Model, p: Floats, gamma: Floats) -> Shares:
+def nominal_shares(model: Model, p: Floats, gamma: Floats) -> Shares:
     """Give every pair 1/L of its server's budgets, with L = ceil(N/M) for N users and M servers."""
     inst = model.instance
-    users_per_server = rounding.crowd(inst.N, inst.M)
+    users_per_server = rounding.users_per_server(inst.N, inst.M)
     shape = (inst.N, inst.M)
     return Shares(
         np.broadcast_to(inst.B / users_per_server, shape),
@@ -258,7 +258,7 @@ def associate(
     over: Callable[[], bool] = bool,  # bool() is False: never stop
     at: Shares | None = None,
     **fields: Any,
-) -> Associated:
+) -> AssociationResult:
     """One association step from the point (assoc, phi).
 
     `shares` and `at` are as in `gains`. Without `options`, the keywords `fields` are the fields of `StepOptions`.
@@ -267,12 +267,12 @@ def associate(
     inst = model.instance
     options = options or StepOptions(**fields)
     low, high = inst.phi_min, inst.phi_max
-    affordable(inst.N, inst.M, options.lift, options.solver)
+    check_lift_size(inst.N, inst.M, options.lift, options.solver)
     coefficients = gains(model, assoc, phi, shares, options.weights, at=at)
     if inst.M == 1:  # x = 1 is forced, so the relaxation is not needed and has no interior point
         lifted = _single_server(coefficients, low, high)
         objective = coefficients.worth(lifted.product, lifted.x)
-        alternated = Alternated(lifted, [], [objective], [0.0], "rank one")  # no solves, and a rank gap of 0
+        alternated = RankIterations(lifted, [], [objective], [0.0], "rank one")  # no solves, and a rank gap of 0
         chosen: Ints = np.zeros(inst.N, dtype=np.int64)
     else:
         program = relaxation(inst.N, inst.M, low, high, options.lift, bool(options.rlt))
@@ -284,18 +284,18 @@ def associate(
         )
         lifted = alternated.lifted
         chosen = rounded(lifted, options.rounding, rng)
-    return Associated(chosen, share_range(lifted.phi, low, high), lifted, alternated, coefficients)
+    return AssociationResult(chosen, clip_shares(lifted.phi, low, high), lifted, alternated, coefficients)
 
 
-def _single_server(gains: Gains, low: float, high: float) -> Lifted:
+def _single_server(gains: Gains, low: float, high: float) -> LiftSolution:
     """Solve the step for a single server, where the objective is linear in phi."""
     phi = np.where(gains.k[:, 0] > 0.0, high, low)
     one = np.ones_like(phi)
     y = np.stack((phi, one, one), axis=1)  # each user's (phi, x, 1); its lifted matrix is y y^T
-    return Lifted(phi, one[:, None], phi[:, None], y[:, :, None] * y[:, None, :])
+    return LiftSolution(phi, one[:, None], phi[:, None], y[:, :, None] * y[:, None, :])
 
 
-def rounded(lifted: Lifted, how: Rounding, rng: np.random.Generator) -> Ints:
+def rounded(lifted: LiftSolution, how: Rounding, rng: np.random.Generator) -> Ints:
     """Round the relaxation's solution to one server per user."""
     users, servers = lifted.x.shape
     match how:
@@ -311,7 +311,12 @@ def rounded(lifted: Lifted, how: Rounding, rng: np.random.Generator) -> Ints:
             return rounding.greedy(lifted.x)
 
 
-def share_range(phi: Floats, low: float, high: float) -> Floats:
+def clip_shares(phi: Floats, low: float, high: float) -> Floats:
     """Clip the relaxed shares to their range and away from 0. Shares close to `high` are rounded up to it."""
     minimum = min(high, max(low, _MIN_SHARE))
     return np.where(phi > _ROUND_UP_ABOVE * high, high, np.clip(phi, minimum, high))
+
+
+Associated = AssociationResult  # backward compatibility
+nominal = nominal_shares  # backward compatibility
+share_range = clip_shares  # backward compatibility

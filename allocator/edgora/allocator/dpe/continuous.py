@@ -25,10 +25,10 @@ import numpy as np
 
 from edgora.allocator.arrays import Bools, Floats, Ints
 from edgora.allocator.dpe.model import Decision, Model
-from edgora.allocator.dpe.newton import GAIN_2, GAIN_B, TAKEN_B, WORTH, kernels
+from edgora.allocator.dpe.newton import GAIN_2, GAIN_B, TAKEN_B, WORTH, newton_routines
 from edgora.allocator.dpe.pairs import ETA, G_STAR, TAU, C, Pairs, log_snr_at
 
-__all__ = ["Continuous", "Groups", "Solved", "continuous", "decision", "solve_groups"]
+__all__ = ["GroupOptima", "Groups", "ResourceOptimum", "decision", "optimise_resources", "solve_groups"]
 
 TOLERANCE = 1e-9
 """The iteration stops after a step that began with every member's relative KKT residual at most this."""
@@ -64,18 +64,18 @@ class Groups(NamedTuple):
         return cls(order * servers + assoc[order], start, server)
 
     @property
-    def members(self) -> Ints:
+    def group_of(self) -> Ints:
         """The group of every member."""
         ends = np.append(self.start[1:], len(self.columns))
         return np.repeat(np.arange(len(self.start)), ends - self.start)
 
-    def only(self, keep: Bools) -> "Groups":
+    def select(self, keep: Bools) -> "Groups":
         """Return the groups that the mask `keep` selects."""
-        size = np.bincount(self.members)[keep]
-        return Groups(self.columns[keep[self.members]], np.cumsum(size) - size, self.server[keep])
+        size = np.bincount(self.group_of)[keep]
+        return Groups(self.columns[keep[self.group_of]], np.cumsum(size) - size, self.server[keep])
 
 
-class Solved(NamedTuple):
+class GroupOptima(NamedTuple):
     """The optimum of each group. `b` and `point` are indexed by member, the other arrays by group."""
 
     b: Floats
@@ -93,7 +93,7 @@ class Solved(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Continuous:
+class ResourceOptimum:
     """The best decision for an association."""
 
     decision: Decision
@@ -109,7 +109,7 @@ class Continuous:
     steps: int
 
 
-def continuous(model: Model, assoc: Ints, pairs: Pairs | None = None) -> Continuous:
+def optimise_resources(model: Model, assoc: Ints, pairs: Pairs | None = None) -> ResourceOptimum:
     """Return the optimal offloaded shares and resources for `assoc` (F1, F2, F5)."""
     inst = model.instance
     pairs = pairs or Pairs.of(model)
@@ -117,7 +117,7 @@ def continuous(model: Model, assoc: Ints, pairs: Pairs | None = None) -> Continu
     solved = solve_groups(pairs, groups)
     prices = np.zeros((2, inst.M))
     prices[:, groups.server] = solved.prices
-    return Continuous(
+    return ResourceOptimum(
         decision(model, groups.columns, solved.b, solved.point),
         float(solved.worth.sum()),
         float(solved.bound.sum()),
@@ -146,9 +146,9 @@ class _Newton:
         """`start` holds the members' initial points; None starts from equal shares."""
         self.pairs = pairs
         self.groups = groups
-        self.routines = kernels(pairs)
+        self.routines = newton_routines(pairs)
         self.rows = pairs.rows.take(groups.columns, axis=1)
-        self.group_of = groups.members
+        self.group_of = groups.group_of
         self.budgets = pairs.budgets[:, groups.server]
         size = np.bincount(self.group_of)
         self.has_spare_cpu = 2.0 * size * pairs.g_star[groups.server] <= self.budgets[1]
@@ -210,7 +210,7 @@ class _Newton:
 
 
 @np.errstate(all="ignore")  # both sides of every `where` are computed
-def solve_groups(pairs: Pairs, groups: Groups, start: Floats | None = None) -> Solved:
+def solve_groups(pairs: Pairs, groups: Groups, start: Floats | None = None) -> GroupOptima:
     """Solve every group. `start` holds the members' initial points; None starts from equal shares.
 
     Groups that undamped Newton steps do not solve get damped steps, and continuation if those fail too.
@@ -222,7 +222,7 @@ def solve_groups(pairs: Pairs, groups: Groups, start: Floats | None = None) -> S
             break
     else:  # continue with only the groups that have not converged
         unsolved = ~done[state.group_of]
-        retry = _Newton(pairs, groups.only(~done), state.point[:, unsolved])
+        retry = _Newton(pairs, groups.select(~done), state.point[:, unsolved])
         for _ in range(MAX_STEPS):
             if (retry.step(damped=True) <= TOLERANCE).all():
                 break
@@ -235,7 +235,7 @@ def solve_groups(pairs: Pairs, groups: Groups, start: Floats | None = None) -> S
     return _finish(state)
 
 
-def _finish(state: _Newton) -> Solved:
+def _finish(state: _Newton) -> GroupOptima:
     """Scale the points to meet both budgets exactly, then compute their values and certificates."""
     group_of = state.group_of
     start = state.groups.start
@@ -267,4 +267,9 @@ def _finish(state: _Newton) -> Solved:
     bound = np.maximum(np.where(max_wanted > 0.0, bound, 0.0), total)
     residual = max_residual / (state.prices * budgets).sum(axis=0)
     point = np.vstack((point[:1], point[1:] * scale_f))
-    return Solved(b * scale_b, point, state.prices, total, bound, residual, state.steps)
+    return GroupOptima(b * scale_b, point, state.prices, total, bound, residual, state.steps)
+
+
+continuous = optimise_resources  # backward compatibility
+Continuous = ResourceOptimum  # backward compatibility
+Solved = GroupOptima  # backward compatibility

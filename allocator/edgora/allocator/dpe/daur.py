@@ -28,17 +28,17 @@ import numpy as np
 from edgora.allocator.arrays import Count, Floats
 from edgora.allocator.conic.program import ProgramError
 from edgora.allocator.dpe import association, fractional
-from edgora.allocator.dpe.association import Associated, StepOptions
+from edgora.allocator.dpe.association import AssociationResult, StepOptions
 from edgora.allocator.dpe.model import Decision, Model
 from edgora.allocator.solvers import Found, Search, Status
 
-__all__ = ["Aauco", "Daur", "split"]
+__all__ = ["Aauco", "Daur", "cpu_split"]
 
 _MIN_IMPROVEMENT = 1e-4
 """The outer loop stops when DPE improves by at most this fraction."""
 
-Part = Annotated[float, msgspec.Meta(gt=0, lt=1)]
-Gamma = Literal["gamma0", "half"] | Part
+OpenFraction = Annotated[float, msgspec.Meta(gt=0, lt=1)]
+Gamma = Literal["gamma0", "half"] | OpenFraction
 
 
 class _Options(StepOptions, frozen=True):
@@ -53,10 +53,12 @@ class _Options(StepOptions, frozen=True):
     def libraries(self) -> tuple[str, ...]:
         return ("numpy", "scipy", "cvxpy", self.solver)
 
-    def associate(self, model: Model, at: Decision, p: Floats, search: Search, rng: np.random.Generator) -> Associated:
+    def associate(
+        self, model: Model, at: Decision, p: Floats, search: Search, rng: np.random.Generator
+    ) -> AssociationResult:
         """Run the association step from `at`, with nominal resource shares and the transmit powers `p`."""
-        shares = association.nominal(model, p, split(model, self.gamma))
-        return association.associate(model, at.assoc, at.phi, shares, self, rng=rng, over=search.over)
+        shares = association.nominal_shares(model, p, cpu_split(model, self.gamma))
+        return association.associate(model, at.assoc, at.phi, shares, self, rng=rng, over=search.should_stop)
 
     def start(self, model: Model) -> Decision:
         """Return the start: the greedy association, equal resource shares, and the users' optimal CPU frequencies.
@@ -65,12 +67,12 @@ class _Options(StepOptions, frozen=True):
         """
         inst = model.instance
         half = float(np.clip(0.5, inst.phi_min, inst.phi_max))
-        decision = model.average(model.gucaa(), half, split(model, self.gamma))
+        decision = model.equal_shares(model.gucaa(), half, cpu_split(model, self.gamma))
         return replace(decision, fu=model.best_fu)
 
-    def placed(self, model: Model, step: Associated, p: Floats) -> Decision:
+    def placed(self, model: Model, step: AssociationResult, p: Floats) -> Decision:
         """Convert the result of an association step into a decision with equal resource shares."""
-        decision = model.average(step.assoc, 0.0, split(model, self.gamma))  # phi is replaced next
+        decision = model.equal_shares(step.assoc, 0.0, cpu_split(model, self.gamma))  # phi is replaced next
         return replace(decision, phi=step.phi, p=p, fu=model.best_fu)
 
 
@@ -95,7 +97,7 @@ class _Log:
             self.search.keep(Found(decision), dpe)
         return dpe
 
-    def record_association(self, step: Associated, outer: int, decision: Decision) -> None:
+    def record_association(self, step: AssociationResult, outer: int, decision: Decision) -> None:
         rounds = step.rounds
         self.record(
             "association",
@@ -171,11 +173,11 @@ class Daur(_Options, frozen=True):
                         solver=self.solver,
                         tolerance=self.accuracy,
                         rounds=self.fp_iters,
-                        over=search.over,
+                        over=search.should_stop,
                     )
                     current = result.decision
                     log.record_resources(result, outer)
-                if search.over():
+                if search.should_stop():
                     return search.status()
             if log.best_dpe - previous_dpe <= _MIN_IMPROVEMENT * abs(log.best_dpe):
                 break
@@ -183,7 +185,7 @@ class Daur(_Options, frozen=True):
         return "done"
 
 
-def split(model: Model, gamma: Gamma) -> Floats:
+def cpu_split(model: Model, gamma: Gamma) -> Floats:
     """Convert the option `gamma` into the CPU split of each server (M,)."""
     match gamma:
         case "gamma0":
@@ -192,3 +194,6 @@ def split(model: Model, gamma: Gamma) -> Floats:
             return np.full(model.instance.M, 0.5)
         case float():
             return np.full(model.instance.M, gamma)
+
+
+split = cpu_split  # backward compatibility

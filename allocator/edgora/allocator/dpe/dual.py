@@ -9,11 +9,11 @@ the block (see `pairs`). The pair's surplus U_nm and the dual function D are
 
 D is an upper bound on the server part of the objective. V is concave, so its tangent at any point bounds U_nm.
 
-`descend` minimises D. D is nonsmooth wherever a user is indifferent between servers, and at the minimum many users are.
+`minimise_dual` minimises D. D is nonsmooth wherever a user is indifferent between servers, and at the minimum many users are.
 The maximum over servers is therefore smoothed to heat * log sum exp(U / heat), and Newton's method minimises the result
 while the temperature `heat` decreases. The gradient is the unused part of each budget when every user is split among
 the servers by its softmax. The Hessian follows from the pairs' own Newton systems. The pairs' points are updated
-together with the multipliers, so each step needs one evaluation of all pairs (`Market.look`). About a dozen evaluations
+together with the multipliers, so each step needs one evaluation of all pairs (`LagrangianDual.evaluate`). About a dozen evaluations
 suffice at any size.
 
 The upper-case indices select rows: of the pairs' constants (`pairs`), and of the result of `probe` (`newton`).
@@ -25,10 +25,10 @@ from typing import NamedTuple
 import numpy as np
 
 from edgora.allocator.arrays import Floats, Ints
-from edgora.allocator.dpe.newton import GAIN_2, GAIN_B, TAKEN_B, TAKEN_F, WORTH, kernels
+from edgora.allocator.dpe.newton import GAIN_2, GAIN_B, TAKEN_B, TAKEN_F, WORTH, newton_routines
 from edgora.allocator.dpe.pairs import ETA, G_STAR, Pairs, log_snr_at
 
-__all__ = ["Evaluation", "Market", "descend"]
+__all__ = ["Evaluation", "LagrangianDual", "minimise_dual"]
 
 _TEMPERATURES = (0.03, 0.0075, 0.002, 0.001, 0.0005)
 """The temperature of each stage, relative to the mean value of a pair."""
@@ -42,7 +42,7 @@ _MAX_STEP = 0.4
 log mu may decrease by up to 3, because the multiplier of a slack CPU budget must approach 0.
 """
 _MAX_CERTIFY_STEPS = 60
-"""The maximum number of Newton steps that `Market.certify` spends on tightening the bounds."""
+"""The maximum number of Newton steps that `LagrangianDual.certify` spends on tightening the bounds."""
 _TANGENT_TOLERANCE = 1e-11
 """A tangent bound is tight enough if it exceeds the surplus by at most this fraction of a pair's mean value."""
 
@@ -57,19 +57,19 @@ class Evaluation(NamedTuple):
 
     @property
     def bound(self) -> float:
-        """An estimate of D that uses `surplus` for U. `Market.certify` gives a proven bound."""
+        """An estimate of D that uses `surplus` for U. `LagrangianDual.certify` gives a proven bound."""
         return self.resources + float(self.surplus.max(axis=1).sum())
 
 
-class Market:
+class LagrangianDual:
     """The multipliers, and every pair's current estimate of its optimal point at these multipliers."""
 
     probed: Floats
-    """The output of `probe` in the last evaluation. `newton` names its rows."""
+    """The output of `probe` in the last evaluation. `routines` names its rows."""
 
     def __init__(self, pairs: Pairs) -> None:
         self.pairs = pairs
-        self.newton = kernels(pairs)
+        self.routines = newton_routines(pairs)
         # Start from equal shares of the budgets, with the frequencies just below g*, where V is strictly concave.
         per_server = max(pairs.N / pairs.M, 1.0)
         self.server = np.tile(np.arange(pairs.M), pairs.N)  # of each pair
@@ -79,26 +79,28 @@ class Market:
         self.points = np.vstack((log_snr_at(budgets[0] / per_server, pairs.rows), clocks))
         # The initial multipliers are the pairs' mean marginal values, which need one evaluation at zero prices.
         self.prices = np.zeros((2, pairs.M))
-        self.look()
+        self.evaluate()
         gain = self.probed[GAIN_B : GAIN_2 + 1].reshape(3, pairs.N, pairs.M).mean(axis=1)
         self.prices = np.maximum(np.array((gain[0], gain[1] + gain[2])) * per_server / pairs.budgets, 1e-300)
         self.scale = float(self.probed[WORTH].mean())
         """The mean value of a pair at the start. Temperatures and tolerances are relative to it."""
 
-    def look(self) -> Evaluation:
+    def evaluate(self) -> Evaluation:
         """Evaluate all pairs at the current multipliers and points."""
         pairs = self.pairs
         lam, mu = self.prices[:, self.server]
-        self.probed = self.newton.probe(pairs.rows, pairs.w_t, self.points, lam, mu)
+        self.probed = self.routines.probe(pairs.rows, pairs.w_t, self.points, lam, mu)
         surplus = self.probed[WORTH] - lam * self.probed[TAKEN_B] - mu * self.probed[TAKEN_F]
         return Evaluation(surplus.reshape(pairs.N, pairs.M), float((self.prices * pairs.budgets).sum()))
 
+    look = evaluate  # backward compatibility
+
     def move(self, step: Floats) -> None:
-        """Add `step` (2, M) to the multipliers, and move every pair's point by one Newton step. Call `look` first."""
+        """Add `step` (2, M) to the multipliers, and move every pair's point by one Newton step. Call `evaluate` first."""
         # The state of the damping (trust radius and previous step) keeps its initial value, because damping is off.
         radius = np.ones(len(self.server))
         trend = np.zeros(len(self.server))
-        self.newton.advance(self.pairs.rows, self.probed, self.points, *step[:, self.server], radius, trend, False)
+        self.routines.advance(self.pairs.rows, self.probed, self.points, *step[:, self.server], radius, trend, False)
         self.prices = self.prices + step
 
     def certify(self, margin: float) -> tuple[Floats, float]:
@@ -108,7 +110,7 @@ class Market:
         multipliers, until the bound is tight up to rounding error. Each pair keeps its smallest bound.
         """
         pairs = self.pairs
-        current = self.look()
+        current = self.evaluate()
         threshold = np.repeat(current.surplus.max(axis=1), pairs.M) - margin
         count = len(threshold)
         columns = np.arange(count)  # the pairs whose bounds are still loose
@@ -130,8 +132,8 @@ class Market:
             columns, radius, trend, lam, mu = columns[loose], radius[loose], trend[loose], lam[loose], mu[loose]
             rows, points, probed = (table.take(loose, axis=1) for table in (rows, points, probed))
             damped = step >= 10  # pairs that are still loose by now may be oscillating
-            self.newton.advance(rows, probed, points, no_step[columns], no_step[columns], radius, trend, damped)
-            probed = self.newton.probe(rows, pairs.w_t, points, lam, mu)
+            self.routines.advance(rows, probed, points, no_step[columns], no_step[columns], radius, trend, damped)
+            probed = self.routines.probe(rows, pairs.w_t, points, lam, mu)
         table = upper.reshape(pairs.N, pairs.M)
         return table, current.resources + float(table.max(axis=1).sum())
 
@@ -149,7 +151,7 @@ class Market:
 
 
 @np.errstate(all="ignore")  # the multiplier of a slack budget tends to 0
-def descend(market: Market, over: Callable[[], bool] = lambda: False) -> list[float]:
+def minimise_dual(market: LagrangianDual, over: Callable[[], bool] = lambda: False) -> list[float]:
     """Minimise D over the multipliers, or stop early if `over` returns True. Return the estimate of D at every step."""
     estimates: list[float] = []
     max_step = _MAX_STEP
@@ -159,7 +161,7 @@ def descend(market: Market, over: Callable[[], bool] = lambda: False) -> list[fl
         for _ in range(_STEPS_PER_STAGE):
             if estimates and over():
                 return estimates
-            current = market.look()
+            current = market.evaluate()
             estimates.append(current.bound)
             value, gradient, step = _smoothed_dual(market, current, heat * market.scale)
             # Halve the limit on the step if the smoothed D has risen, else let it grow back.
@@ -172,7 +174,7 @@ def descend(market: Market, over: Callable[[], bool] = lambda: False) -> list[fl
     return estimates
 
 
-def _smoothed_dual(dual: Market, current: Evaluation, heat: float) -> tuple[float, Floats, Floats]:
+def _smoothed_dual(dual: LagrangianDual, current: Evaluation, heat: float) -> tuple[float, Floats, Floats]:
     """Return the smoothed D, its gradient in the logarithms of the multipliers (2 M,), and the Newton step."""
     best = current.surplus.max(axis=1, keepdims=True)
     weights = np.exp((current.surplus - best) / heat)  # each user's softmax weights over the servers
@@ -201,3 +203,5 @@ def _smoothed_dual(dual: Market, current: Evaluation, heat: float) -> tuple[floa
 
 
 Look = Evaluation  # backward compatibility
+Market = LagrangianDual  # backward compatibility
+descend = minimise_dual  # backward compatibility

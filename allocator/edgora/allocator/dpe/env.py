@@ -8,10 +8,10 @@ CPU frequency of each of the M servers.
 import numpy as np
 
 from edgora.allocator.arrays import Ints
-from edgora.allocator.dpe.continuous import continuous
+from edgora.allocator.dpe.continuous import optimise_resources
 from edgora.allocator.dpe.instance import Instance, draw
 from edgora.allocator.dpe.model import Decision
-from edgora.allocator.envs.association import AssociationEnv, Radio
+from edgora.allocator.envs.association import AssociationEnv, ObservedInputs
 
 __all__ = ["DpeEnv"]
 
@@ -19,10 +19,12 @@ __all__ = ["DpeEnv"]
 class DpeEnv(AssociationEnv):
     draw = staticmethod(draw)
 
-    def radio(self, instance: Instance) -> Radio:
+    def observed_inputs(self, instance: Instance) -> ObservedInputs:
         snr = instance.gain * instance.p_max[:, None] / (instance.N0 * instance.B)
-        return Radio(snr, instance.d, instance.B, instance.fs_max, np.zeros(instance.M))  # the model has no trust
+        return ObservedInputs(
+            snr, instance.d, instance.B, instance.fs_max, np.zeros(instance.M)
+        )  # the model has no trust
 
-    def shared(self, instance: Instance, assoc: Ints) -> tuple[Decision, float]:
-        decision = continuous(instance.model, assoc).decision
+    def optimise_shares(self, instance: Instance, assoc: Ints) -> tuple[Decision, float]:
+        decision = optimise_resources(instance.model, assoc).decision
         return decision, instance.model.dpe(decision)

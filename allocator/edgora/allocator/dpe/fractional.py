@@ -29,8 +29,8 @@ import cvxpy
 import numpy as np
 
 from edgora.allocator.arrays import Floats
-from edgora.allocator.conic.program import Program, Solved, Solver
-from edgora.allocator.decisions import sharers
+from edgora.allocator.conic.program import ConvexProgram, Solver, SolveResult
+from edgora.allocator.decisions import sharer_counts
 from edgora.allocator.dpe.model import Decision, Model
 
 __all__ = ["ResourceResult", "allocate", "fit_budgets", "program"]
@@ -53,11 +53,11 @@ class ResourceResult:
     """The sum of A/B at the start and after every solve. It never decreases."""
     surrogates: list[float]
     """The minimum of each surrogate, relative to its value at the previous iterate. It is never above 1."""
-    solves: list[Solved]
+    solves: list[SolveResult]
 
 
 @functools.lru_cache(maxsize=32)
-def program(users: int, servers: int) -> Program:
+def program(users: int, servers: int) -> ConvexProgram:
     """Build the convex surrogate for one size. It is cached, so it is compiled only once."""
     # The constraints make inv_y and inv_f upper bounds on 1/y and 1/f.
     b, p, f, y, inv_y, inv_f = (cp.Variable(users, name=name) for name in ("b", "p", "f", "y", "slower", "longer"))
@@ -84,7 +84,7 @@ def program(users: int, servers: int) -> Program:
         served @ b <= 1,  # C6: bandwidth budget
         served @ f <= 1,  # C8: CPU budget
     ]
-    return Program(cp.Problem(cp.Minimize(cost), constraints), careful=True)
+    return ConvexProgram(cp.Problem(cp.Minimize(cost), constraints), careful=True)
 
 
 def allocate(
@@ -109,7 +109,7 @@ def allocate(
         return ResourceResult(start, [0.0], [], [])
     surrogate = program(inst.N, inst.M)
     served = (m == np.arange(inst.M)[:, None]).astype(np.float64)
-    users_on_server = sharers(m)
+    users_on_server = sharer_counts(m)
     B, P, F = inst.B[m], inst.p_max, inst.fs_max[m]  # the limits; from here on B is the bandwidth B_m, not the cost
     current = replace(start, b=B / users_on_server, p=_START_POWER * P, fs=F / users_on_server)
     snr = model.snr_hz[users, m] * P / B

@@ -23,9 +23,9 @@ import numpy as np
 from edgora.allocator import registry
 from edgora.allocator.compiled import COMPILED
 from edgora.allocator.dpe import Instance, draw
-from edgora.allocator.dpe.continuous import continuous
+from edgora.allocator.dpe.continuous import optimise_resources
 from edgora.allocator.dpe.pairs import Pairs
-from edgora.allocator.goals.measured import Measured, Note, figure, timed
+from edgora.allocator.goals.measured import Measured, Note, cpu_timed, goal_result
 
 __all__ = ["measure"]
 
@@ -35,8 +35,8 @@ _SIZES: Sequence[Size] = ((10, 2), (20, 3), (30, 4))
 _PROOF_GAP = 1e-9
 """The relative gap between bound and objective at which a solution counts as proven optimal."""
 
-_at_most = partial(figure, "dpe")
-_at_least = partial(figure, "dpe", least=True)
+_at_most = partial(goal_result, "dpe")
+_at_least = partial(goal_result, "dpe", at_least=True)
 _solve = partial(registry.solve, "dpe")
 
 
@@ -138,7 +138,8 @@ def _continuous() -> Iterator[Measured]:
         for seed, inst in enumerate(_instances((30, 4), 5, **changes)):
             random_assoc = np.random.default_rng(seed).integers(0, 4, 30)
             solved += [
-                continuous(inst.model, assoc) for assoc in (inst.model.gucaa(), random_assoc, inst.gain.argmax(axis=1))
+                optimise_resources(inst.model, assoc)
+                for assoc in (inst.model.gucaa(), random_assoc, inst.gain.argmax(axis=1))
             ]
     certificates = [(result.bound - result.worth) / result.worth for result in solved]
     residual = max(result.residual for result in solved)
@@ -152,8 +153,8 @@ def _continuous() -> Iterator[Measured]:
             for inst in _instances(size, 5):
                 pairs = Pairs.of(inst.model, compiled=compiled)
                 assoc = inst.model.gucaa()
-                continuous(inst.model, assoc, pairs)  # compiles
-                times.append(median(timed(continuous, inst.model, assoc, pairs)[1] for _ in range(40)))
+                optimise_resources(inst.model, assoc, pairs)  # compiles
+                times.append(median(cpu_timed(optimise_resources, inst.model, assoc, pairs)[1] for _ in range(40)))
             yield _at_most(goal, f"mean CPU time, {form}, 5 instances", mean(times), "s", limit_s)
 
 

@@ -13,14 +13,14 @@ from typing import Any
 import numpy as np
 from numpy.typing import ArrayLike
 
-from edgora.allocator.arrays import Field, Settings, checked
+from edgora.allocator.arrays import FieldRule, Settings, checked_array
 from edgora.allocator.dpe.model import DrawSettings, Instance
-from edgora.allocator.files import Format, check_seed, read_settings
-from edgora.allocator.neighbourhoods import Places
+from edgora.allocator.files import InstanceFormat, check_seed, read_settings
+from edgora.allocator.neighbourhoods import TracePositions
 from edgora.allocator.radio import LogDistance, RayleighFading, distances, uniform_disc
 from edgora.wire.errors import Refused
 
-__all__ = ["MAX_PAIRS", "DrawSettings", "Instance", "draw", "dump", "load", "made"]
+__all__ = ["MAX_PAIRS", "DrawSettings", "Instance", "draw", "dump", "load", "make_instance"]
 
 MAX_PAIRS = 1_000_000
 """Limit on N * M. A larger instance is refused, so that it cannot exhaust memory."""
@@ -29,34 +29,34 @@ MAX_PAIRS = 1_000_000
 _THERMAL_NOISE = 10.0**-20.4
 """The thermal noise density, -174 dBm/Hz, in W/Hz."""
 
-_FIELDS: Mapping[str, Field] = {
-    "gain": Field("NM", 1e-40, 1e15),
-    "c_s": Field("NM", 1e-30, 1e15, zero=True, default=1e-6),
-    "d": Field("N", 1e-3, 1e18),
-    "p_max": Field("N", 1e-15, 1e9, default=0.2),
-    "fu_max": Field("N", 1e-3, 1e15, default=1e9),
-    "eta_u": Field("N", 1e-9, 1e12, default=279.62),
-    "kappa_u": Field("N", 1e-60, 1e3, zero=True, default=1e-29),
-    "c_u": Field("N", 1e-30, 1e15, zero=True, default=1e-6),
-    "B": Field("M", 1e-3, 1e15, default=10e6),
-    "fs_max": Field("M", 1e-3, 1e15, default=20e9),
-    "eta_s": Field("M", 1e-9, 1e12, default=279.62),
-    "eta_b": Field("M", 1e-9, 1e12, default=737.5),
-    "kappa_s": Field("M", 1e-60, 1e3, zero=True, default=1e-29),
-    "t_chain": Field("M", 1e-12, 1e12, zero=True, default=0.0),
-    "N0": Field("", 1e-40, 1e3, default=_THERMAL_NOISE),
-    "omega_b": Field("", 1e-9, 1e9, default=1.0),
-    "w_t": Field("", 1e-9, 1e9, default=0.5),
-    "w_e": Field("", 1e-12, 1e9, zero=True, default=0.5),
-    "phi_min": Field("", 1e-9, 1.0, zero=True, default=0.0),
-    "phi_max": Field("", 1e-9, 1.0, default=1.0),
+_FIELDS: Mapping[str, FieldRule] = {
+    "gain": FieldRule("NM", 1e-40, 1e15),
+    "c_s": FieldRule("NM", 1e-30, 1e15, allow_zero=True, default=1e-6),
+    "d": FieldRule("N", 1e-3, 1e18),
+    "p_max": FieldRule("N", 1e-15, 1e9, default=0.2),
+    "fu_max": FieldRule("N", 1e-3, 1e15, default=1e9),
+    "eta_u": FieldRule("N", 1e-9, 1e12, default=279.62),
+    "kappa_u": FieldRule("N", 1e-60, 1e3, allow_zero=True, default=1e-29),
+    "c_u": FieldRule("N", 1e-30, 1e15, allow_zero=True, default=1e-6),
+    "B": FieldRule("M", 1e-3, 1e15, default=10e6),
+    "fs_max": FieldRule("M", 1e-3, 1e15, default=20e9),
+    "eta_s": FieldRule("M", 1e-9, 1e12, default=279.62),
+    "eta_b": FieldRule("M", 1e-9, 1e12, default=737.5),
+    "kappa_s": FieldRule("M", 1e-60, 1e3, allow_zero=True, default=1e-29),
+    "t_chain": FieldRule("M", 1e-12, 1e12, allow_zero=True, default=0.0),
+    "N0": FieldRule("", 1e-40, 1e3, default=_THERMAL_NOISE),
+    "omega_b": FieldRule("", 1e-9, 1e9, default=1.0),
+    "w_t": FieldRule("", 1e-9, 1e9, default=0.5),
+    "w_e": FieldRule("", 1e-12, 1e9, allow_zero=True, default=0.5),
+    "phi_min": FieldRule("", 1e-9, 1.0, allow_zero=True, default=0.0),
+    "phi_max": FieldRule("", 1e-9, 1.0, default=1.0),
 }
 """Each field's axes ("" for a scalar), minimum and maximum. `zero` allows 0 too. `Instance` explains the fields."""
 
-_FORMAT = Format("dpe", DrawSettings, _FIELDS)
+_FORMAT = InstanceFormat("dpe", DrawSettings, _FIELDS)
 
 
-def made(
+def make_instance(
     gain: ArrayLike, d: ArrayLike, *, seed: int | None = None, params: DrawSettings | None = None, **others: ArrayLike
 ) -> Instance:
     """Build an instance from gains (N,M), data sizes (N,) and any other fields of `Instance`. Scalars are broadcast.
@@ -79,7 +79,7 @@ def made(
     for name, rule in _FIELDS.items():
         value = {**others, "gain": gain, "d": d}.get(name, rule.default)
         assert value is not None
-        fields[name] = checked(name, value, rule, sizes, fill=True)
+        fields[name] = checked_array(name, value, rule, sizes, broadcast=True)
         if not rule.shape:
             fields[name] = float(fields[name])
     if fields["phi_min"] > fields["phi_max"]:
@@ -91,13 +91,13 @@ def made(
 def load(data: bytes) -> Instance:
     """Parse an instance file. Raises Refused if it is invalid. Arrays need their exact shape: scalars are refused."""
     seed, params, values = _FORMAT.read(data)
-    return made(seed=seed, params=params, **values)
+    return make_instance(seed=seed, params=params, **values)
 
 
 dump = _FORMAT.write
 
 
-def draw(seed: int, settings: Settings | None = None, places: Places | None = None) -> Instance:
+def draw(seed: int, settings: Settings | None = None, places: TracePositions | None = None) -> Instance:
     """Draw a random instance as dpe.md 2 specifies. Raises Refused for a setting that is unknown or out of range.
 
     With `places`, positions come from real stations and users in a square of side 2 `radius`. The square grows if it
@@ -111,7 +111,7 @@ def draw(seed: int, settings: Settings | None = None, places: Places | None = No
     if places is None:
         servers, users = uniform_disc(rng, params.M, params.radius), uniform_disc(rng, params.N, params.radius)
     else:
-        servers, users = places.choose(rng, params.M, params.N, 2.0 * params.radius)
+        servers, users = places.sample_neighbourhood(rng, params.M, params.N, 2.0 * params.radius)
     fading = RayleighFading().factor(rng, (params.N, params.M))
     loss = LogDistance(params.pl0, params.pl1, params.d_min)
     gain = fading * loss.gain(distances(users, servers))
@@ -122,4 +122,7 @@ def draw(seed: int, settings: Settings | None = None, places: Places | None = No
     chain_s = params.block_bits / params.wire + params.verify_cycles / params.fs_max  # all servers are alike
     fields["t_chain"] = 0.0 if params.M == 1 else chain_s  # a single server sends its block to nobody
     fields["N0"] = 10.0 ** ((params.n0_dbm_hz - 30.0) / 10.0)  # dBm/Hz to W/Hz
-    return made(gain, d, seed=seed, params=params, **fields)
+    return make_instance(gain, d, seed=seed, params=params, **fields)
+
+
+made = make_instance  # backward compatibility

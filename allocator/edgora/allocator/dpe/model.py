@@ -19,13 +19,13 @@ from functools import cached_property
 
 import numpy as np
 
-from edgora.allocator.arrays import Count, Decibels, Floats, Ints, NotNegative, Positive, Strict
-from edgora.allocator.decisions import audited, capped, sharers, spread
+from edgora.allocator.arrays import Count, Decibels, Floats, Ints, NotNegative, Positive, StrictStruct
+from edgora.allocator.decisions import audit_constraints, balanced_association, sharer_counts, slack_to_limit
 
 __all__ = ["TOLERANCE", "Audit", "Decision", "DrawSettings", "Instance", "Model", "Terms"]
 
 
-class DrawSettings(Strict, frozen=True, omit_defaults=True):
+class DrawSettings(StrictStruct, frozen=True, omit_defaults=True):
     """The settings of `edgora draw dpe --set`. `Instance` explains those that share a name with its fields.
 
     An instance file records the non-default settings under `params`, for information only.
@@ -298,27 +298,27 @@ class Model:
         """Check C3-C10 within `TOLERANCE`; NaN counts as a violation. C1 and C2 always hold by the form of `assoc`."""
         inst = self.instance
         x = decision
-        slack, violations = audited(
+        slack, violations = audit_constraints(
             ("C3", "phi of user", np.minimum(x.phi - inst.phi_min, inst.phi_max - x.phi), TOLERANCE),
             ("C4", "gamma of user", np.minimum(x.gamma, 1.0 - x.gamma), None),
             ("C5", "b of user", x.b, None),
             ("C6", "bandwidth of server", inst.B - np.bincount(x.assoc, x.b, inst.M), TOLERANCE * inst.B),
             ("C7", "fs of user", x.fs, None),
             ("C8", "clock of server", inst.fs_max - np.bincount(x.assoc, x.fs, inst.M), TOLERANCE * inst.fs_max),
-            ("C9", "p of user", capped(x.p, inst.p_max), TOLERANCE * inst.p_max),
-            ("C10", "fu of user", capped(x.fu, inst.fu_max), TOLERANCE * inst.fu_max),
+            ("C9", "p of user", slack_to_limit(x.p, inst.p_max), TOLERANCE * inst.p_max),
+            ("C10", "fu of user", slack_to_limit(x.fu, inst.fu_max), TOLERANCE * inst.fu_max),
         )
         return Audit(not violations, slack, violations)
 
     # ---- decisions that solvers start from ---------------------------------------------------------------------------
 
-    def average(self, assoc: Ints, phi: float, gamma: Floats | float) -> Decision:
+    def equal_shares(self, assoc: Ints, phi: float, gamma: Floats | float) -> Decision:
         """Return a decision in which each server splits its bandwidth and CPU equally among its users.
 
         The users' powers and CPU frequencies are at their caps. `gamma` is a scalar or has one entry per server.
         """
         inst = self.instance
-        users_on_server = sharers(assoc)
+        users_on_server = sharer_counts(assoc)
         split = np.broadcast_to(np.asarray(gamma, dtype=np.float64), (inst.M,))[assoc]
         return Decision(
             assoc,
@@ -330,9 +330,11 @@ class Model:
             inst.fs_max[assoc] / users_on_server,
         )
 
+    average = equal_shares  # backward compatibility
+
     def gucaa(self) -> Ints:
         """Return the greedy baseline's association: each user in turn takes the least loaded server (dpe.md 3)."""
-        return spread(self.instance.gain)
+        return balanced_association(self.instance.gain)
 
 
 def _best_clock(w_t: float, w_e: float, kappa: Floats) -> Floats:

@@ -41,12 +41,24 @@ from edgora.allocator.dpe.pairs import (
     C,
     Kernels,
     Pairs,
-    air,
     any_true,
     choose,
+    transmission_cost,
 )
 
-__all__ = ["ARRAYS", "GAIN_2", "GAIN_B", "RESIDUAL", "ROWS", "SUMS", "TAKEN_B", "TAKEN_F", "WORTH", "kernels", "loops"]
+__all__ = [
+    "ARRAYS",
+    "GAIN_2",
+    "GAIN_B",
+    "RESIDUAL",
+    "ROWS",
+    "SUMS",
+    "TAKEN_B",
+    "TAKEN_F",
+    "WORTH",
+    "loops",
+    "newton_routines",
+]
 
 # The rows of the output of `probe`.
 TAKEN_B = 0
@@ -84,7 +96,7 @@ def _probe_pair(rows: Any, w_t: float, point: Any, lam: Any, mu: Any, i: Any) ->
     derivative, and inverse the inverse of the Hessian's diagonal part.
     """
     log_snr, g1, g2 = point[0, i], point[1, i], point[2, i]
-    b, air_cost, slope_b, bend_b, sigma = air(log_snr, rows, i)
+    b, air_cost, slope_b, bend_b, sigma = transmission_cost(log_snr, rows, i)
     delay_1, delay_2 = rows[ETA_S, i] * w_t / g1, rows[ETA_B, i] * w_t / g2
     energy_1, energy_2 = rows[ETA_S, i] * rows[KAPPA, i] * g1 * g1, rows[ETA_B, i] * rows[KAPPA, i] * g2 * g2
     slope_1, slope_2 = delay_1 - 2.0 * energy_1, delay_2 - 2.0 * energy_2
@@ -248,12 +260,12 @@ def loops() -> Kernels:
     # Numba calls the outer functions with types, and compiles the inner ones.
     overload(any_true)(lambda condition: lambda condition: condition)  # noqa: ARG005
     overload(choose)(lambda condition, one, other: lambda condition, one, other: one if condition else other)  # noqa: ARG005
-    for formula in (pairs.e_and_k, air, _probe_pair, _balance_group, _advance_pair):
+    for formula in (pairs.e_and_k, transmission_cost, _probe_pair, _balance_group, _advance_pair):
         register_jitable(error_model="numpy")(formula)  # no check for division by zero
     return Kernels(compiled(_probe_each), compiled(_balance_each), compiled(_advance_each))
 
 
-def kernels(all_pairs: Pairs) -> Kernels:
+def newton_routines(all_pairs: Pairs) -> Kernels:
     return loops() if all_pairs.compiled else ARRAYS
 
 

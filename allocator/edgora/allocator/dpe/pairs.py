@@ -52,14 +52,14 @@ __all__ = [
     "L_LEAST",
     "L_MOST",
     "TAU",
-    "Air",
     "C",
     "Kernels",
     "Pairs",
-    "air",
+    "Transmission",
     "any_true",
     "choose",
     "log_snr_at",
+    "transmission_cost",
 ]
 
 _LN2 = math.log(2.0)
@@ -96,7 +96,7 @@ class Kernels(NamedTuple):
     advance: Callable[..., None]
 
 
-class Air(NamedTuple):
+class Transmission(NamedTuple):
     """The transmission cost at one l. The fields are b, A, -dA/d ln b, d2A/d(ln b)2 and sigma."""
 
     b: Any
@@ -163,7 +163,7 @@ def choose(condition: Any, one: Any, other: Any) -> Any:
     return np.where(condition, one, other)
 
 
-def air(log_snr: Any, rows: Any, i: Any) -> Air:
+def transmission_cost(log_snr: Any, rows: Any, i: Any) -> Transmission:
     """Return the transmission cost and its derivatives at l = `log_snr` > 0, for the pairs in columns `i`."""
     exp_l = np.exp(log_snr)
     e, k = e_and_k(log_snr, exp_l)
@@ -177,7 +177,9 @@ def air(log_snr: Any, rows: Any, i: Any) -> Air:
         cost = choose(below_cap, rows[FREE_A, i] * exp_l, cost)
         sigma = choose(below_cap, k_over_l, e)
     slope = cost * k_over_l
-    return Air(b, cost, slope, slope * k_over_l + cost * sigma * (log_snr * e - k) / (log_snr * log_snr), sigma)
+    return Transmission(
+        b, cost, slope, slope * k_over_l + cost * sigma * (log_snr * e - k) / (log_snr * log_snr), sigma
+    )
 
 
 def e_and_k(log_snr: Any, exp_l: Any) -> Any:
@@ -221,3 +223,7 @@ def _log_snr_cap(ratio: Floats) -> Floats:
         if (step <= 1e-15 * log_snr).all():
             break
     return log_snr
+
+
+Air = Transmission  # backward compatibility
+air = transmission_cost  # backward compatibility

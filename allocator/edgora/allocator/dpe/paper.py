@@ -3,7 +3,7 @@
 Sizes are (users, servers). The printed rows are (users, servers, seconds) of DAUR, the paper's algorithm.
 """
 
-from edgora.allocator.papers import Growth, Paper
+from edgora.allocator.papers import GrowthBenchmark, Paper
 
 __all__ = ["PAPER"]
 
@@ -13,10 +13,10 @@ PAPER = Paper(
     goals="edgora.allocator.dpe.goals:measure",
     reproduction="edgora.allocator.dpe.reproduction",
     items=("table2", "fig2", "fig3", "fig4", "fig5", "fig6", "fig7"),
-    growth=Growth(
-        users="N",
-        servers="M",
+    growth=GrowthBenchmark(
+        users_setting="N",
+        servers_setting="M",
         sizes=((8, 2), (10, 2), (20, 3), (30, 4), (100, 5), (300, 10), (1_000, 20)),
-        printed=("DAUR, the paper's Table II", ((10, 2, 0.22), (20, 3, 13.98), (30, 4, 228.86))),
+        published_times=("DAUR, the paper's Table II", ((10, 2, 0.22), (20, 3, 13.98), (30, 4, 228.86))),
     ),
 )

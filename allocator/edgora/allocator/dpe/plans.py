@@ -10,8 +10,8 @@ from typing import Any
 
 import numpy as np
 
-from edgora.allocator.decisions import sharers
-from edgora.allocator.dpe.instance import Instance, made
+from edgora.allocator.decisions import sharer_counts
+from edgora.allocator.dpe.instance import Instance, make_instance
 from edgora.allocator.measured_objective import TaskMeans
 from edgora.allocator.plan_arrays import PlanArrays
 from edgora.allocator.plan_messages import PlanRequest
@@ -21,14 +21,14 @@ __all__ = ["DPE_PLANS", "DpePlans"]
 
 
 class DpePlans:
-    """Implements `radio_plan.Plans`."""
+    """Implements `radio_plan.PlanConverter`."""
 
     def instance(self, request: PlanRequest) -> Instance:
         costs = request.costs
         fleet = PlanArrays(request)
-        return made(
+        return make_instance(
             fleet.gain,
-            fleet.data,
+            fleet.data_bits,
             seed=request.seed,
             c_s=costs.c,
             c_u=costs.c,
@@ -39,8 +39,8 @@ class DpePlans:
             eta_b=costs.eta_b,
             kappa_u=fleet.user_kappa,
             B=fleet.bandwidth,
-            fs_max=fleet.clock,
-            kappa_s=fleet.kappa,
+            fs_max=fleet.server_clock,
+            kappa_s=fleet.server_kappa,
             t_chain=fleet.chain_s,
             N0=request.radio.noise_w_per_hz,
             omega_b=costs.omega_b,
@@ -55,7 +55,7 @@ class DpePlans:
         assoc = np.asarray(solution.assoc, dtype=np.int64)
         power = np.array([server.power_w for server in request.servers])
         arrays = {name: np.asarray(getattr(solution, name)) for name in ("phi", "gamma", "b", "fu", "fs")}
-        return Resources(assoc=assoc, pu=np.asarray(solution.p), ps=power[assoc] / sharers(assoc), **arrays)
+        return Resources(assoc=assoc, pu=np.asarray(solution.p), ps=power[assoc] / sharer_counts(assoc), **arrays)
 
     def reached(self, request: PlanRequest, ran: Sequence[TaskMeans]) -> float:
         """Return the DPE that a run achieved: the sum of the local and the offloaded ratio of every UE.
@@ -70,7 +70,7 @@ class DpePlans:
             bits = means.user.fuel / eta
             delay = means.seconds("upload") + means.seconds("run") + share.chain_us / 1e6
             total += means.phi * bits / (costs.w_t * delay + costs.w_e * means.joules("upload", "run"))
-            if "local" in means.ms and means.phi < 1.0:
+            if "local" in means.delays_ms and means.phi < 1.0:
                 local_cost = costs.w_t * means.seconds("local") + costs.w_e * means.joules("local")
                 total += (1.0 - means.phi) * bits / local_cost
             else:  # nothing ran locally: use the ratio's limit, which depends only on the UE's CPU

@@ -3,10 +3,10 @@
 An association gives each user a server. Its value (`worth`) is the server part of the objective, with optimal
 resources; the user part is a constant. F3 to F9 are facts of dpe.md 4.
 
-1. `dual.descend` finds multipliers that minimise the dual bound D (dpe.md F7), in about a dozen Newton steps.
+1. `dual.minimise_dual` finds multipliers that minimise the dual bound D (dpe.md F7), in about a dozen Newton steps.
 2. Let U_nm be the surplus of user n on server m at these multipliers. The loss of a pair is its reduced cost, max_m'
    U_nm' - U_nm, and the loss of an association is the sum over its pairs. An association's value is at most D minus its
-   loss. Only associations with a loss below D - best can therefore beat the best value so far (F9). `Listing`
+   loss. Only associations with a loss below D - best can therefore beat the best value so far (F9). `AssociationEnumerator`
    enumerates them by increasing loss.
 3. `GroupCache` solves each association to optimality (F5). The problem separates into groups, the users of one server
    (F3). Similar associations share most of their groups, so `GroupCache` caches the optimum of every group.
@@ -26,12 +26,12 @@ import numpy as np
 
 from edgora.allocator.arrays import Count, Floats, Ints, Switch
 from edgora.allocator.dpe.continuous import Groups, decision, solve_groups
-from edgora.allocator.dpe.dual import Market, descend
+from edgora.allocator.dpe.dual import LagrangianDual, minimise_dual
 from edgora.allocator.dpe.model import Decision, Model
 from edgora.allocator.dpe.pairs import Pairs
-from edgora.allocator.solvers import Found, Options, Search, Status
+from edgora.allocator.solvers import Found, Search, SolverOptions, Status
 
-__all__ = ["GroupCache", "Listing", "Priced", "Valued"]
+__all__ = ["AssociationEnumerator", "AssociationValue", "GroupCache", "Priced"]
 
 _FAST_ASSOCIATIONS = 256
 """The number of associations after which the fast mode stops."""
@@ -45,7 +45,7 @@ _ROUNDING = 1e-12
 """The relative rounding error of a sum of surpluses. The threshold on the loss is widened by this much."""
 
 
-class Valued(NamedTuple):
+class AssociationValue(NamedTuple):
     """The optimum of an association."""
 
     assoc: Ints
@@ -55,7 +55,7 @@ class Valued(NamedTuple):
     """A certified upper bound on `worth`."""
 
 
-class Listing:
+class AssociationEnumerator:
     """Enumerates associations by increasing loss.
 
     In `base`, every user has its best server, so the loss is 0. Every other association moves some users from `base` to
@@ -132,14 +132,14 @@ class GroupCache:
         """How many groups were solved so far."""
         return len(self._optima)
 
-    def value(self, asked: Sequence[Ints]) -> list[Valued]:
+    def value(self, asked: Sequence[Ints]) -> list[AssociationValue]:
         """The optimum of each of these associations; new groups are solved together."""
         keys = [self._keys(assoc) for assoc in asked]
         self._solve([key for row in keys for key in row])
         optima = []
         for assoc, row in zip(asked, keys, strict=True):
             groups = [self._optima[key] for key in row]
-            optima.append(Valued(assoc, sum(g.worth for g in groups), sum(g.bound for g in groups)))
+            optima.append(AssociationValue(assoc, sum(g.worth for g in groups), sum(g.bound for g in groups)))
         return optima
 
     def decision(self, model: Model, assoc: Ints) -> tuple[Decision, float]:
@@ -184,7 +184,7 @@ class _Enumeration:
     curve: list[list[float]] = field(default_factory=list)
     """One entry per batch: the number of associations so far, the objective and the bound."""
 
-    def solve_all(self, enumerator: Listing, dual_bound: float, limit: int) -> Status:
+    def solve_all(self, enumerator: AssociationEnumerator, dual_bound: float, limit: int) -> Status:
         """Solve associations by increasing loss until none is left, `limit` are done, or time runs out."""
         certified = -np.inf  # the largest certificate among the solved associations
         batch_size = _FIRST_BATCH
@@ -206,7 +206,7 @@ class _Enumeration:
             self.curve.append([self.solved_count, user_part + self.best_value, user_part + self.bound])
             if self.best_value > previous_best:
                 self.search.keep(self.found("interrupted"), user_part + self.best_value)
-            if self.search.over():
+            if self.search.should_stop():
                 return self.search.status()
             if self.solved_count >= limit:
                 return "done"
@@ -218,7 +218,7 @@ class _Enumeration:
         return Found(plan, bound, status, {**(info or {}), "residual": residual})
 
 
-class Priced(Options, frozen=True):
+class Priced(SolverOptions, frozen=True):
     """The solver `priced`, with its options."""
 
     proof: bool | Switch = True
@@ -231,16 +231,18 @@ class Priced(Options, frozen=True):
 
     def solve(self, model: Model, search: Search) -> Found:
         pairs = Pairs.of(model, compiled=bool(self.compiled))
-        dual = Market(pairs)
-        estimates = descend(dual, search.over)
-        evaluation = dual.look()
+        dual = LagrangianDual(pairs)
+        estimates = minimise_dual(dual, search.should_stop)
+        evaluation = dual.evaluate()
         cache = GroupCache(pairs, dual.points)
         ((assoc, worth, _),) = cache.value([evaluation.surplus.argmax(axis=1)])  # every user on its best server
         run = _Enumeration(model, search, cache, assoc, worth)
         search.keep(run.found("interrupted"), model.user_part + run.best_value)
         upper, dual_bound = dual.certify(evaluation.bound - worth)
         run.bound = dual_bound
-        status = run.solve_all(Listing(upper), dual_bound, self.associations if self.proof else _FAST_ASSOCIATIONS)
+        status = run.solve_all(
+            AssociationEnumerator(upper), dual_bound, self.associations if self.proof else _FAST_ASSOCIATIONS
+        )
         proven = run.bound - run.best_value <= _PROOF_GAP * (model.user_part + run.best_value)
         info: dict[str, object] = {
             "dual_bound": model.user_part + dual_bound,
@@ -253,3 +255,5 @@ class Priced(Options, frozen=True):
 
 
 Book = GroupCache  # backward compatibility
+Listing = AssociationEnumerator  # backward compatibility
+Valued = AssociationValue  # backward compatibility

@@ -24,17 +24,17 @@ SOLVERS: Mapping[str, str] = {
 
 
 class DpeProblem(DecisionProblem):
-    name, places, decision = "dpe", SOLVERS, Decision
+    name, solver_classes, decision_type = "dpe", SOLVERS, Decision
     instances, solutions = instances, solutions
     mapped = True
 
     def search(self, solver: Solver, instance: object, search: Search) -> Found:
-        return solver.solve(self.own(instance).model, search)
+        return solver.solve(self.require_instance(instance).model, search)
 
     def nothing(self, instance: object) -> Found:
         """Return the fallback answer: the greedy association, equal resource shares and maximal offloading."""
-        model = self.own(instance).model
-        return Found(model.average(model.gucaa(), model.instance.phi_max, model.gamma0), status="interrupted")
+        model = self.require_instance(instance).model
+        return Found(model.equal_shares(model.gucaa(), model.instance.phi_max, model.gamma0), status="interrupted")
 
 
 DPE = DpeProblem()

@@ -14,7 +14,7 @@ from typing import Literal
 import numpy as np
 
 from edgora.allocator import claims
-from edgora.allocator.claims import check_claim, checked_bound, dump, format_value, slacks
+from edgora.allocator.claims import check_claim, checked_bound, dump, format_value, slack_lists
 from edgora.allocator.decisions import read_solution
 from edgora.allocator.dpe.instance import Instance
 from edgora.allocator.dpe.model import Decision
@@ -118,7 +118,7 @@ def score(instance: Instance, solution: Solution) -> Score:
         server_part=terms.server_part if audit.feasible else None,
         bound=bound,
         server_gap=gap,
-        slack=slacks(audit.slack),
+        slack=slack_lists(audit.slack),
         problems=problems,
     )
 

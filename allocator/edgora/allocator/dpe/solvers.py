@@ -19,17 +19,17 @@ from typing import ClassVar, Literal
 
 import numpy as np
 
-from edgora.allocator.arrays import Floats, Ints, Strict
-from edgora.allocator.dpe.continuous import Groups, continuous, solve_groups
+from edgora.allocator.arrays import Floats, Ints, StrictStruct
+from edgora.allocator.dpe.continuous import Groups, optimise_resources, solve_groups
 from edgora.allocator.dpe.model import Decision, Model
 from edgora.allocator.dpe.pairs import Pairs
-from edgora.allocator.solvers import Found, Options, Search
+from edgora.allocator.solvers import Found, Search, SolverOptions
 from edgora.wire.errors import Refused
 
 __all__ = ["MAX_USERS", "Exact", "Gucaa", "Gucro", "Rucaa"]
 
 
-class Rucaa(Options, frozen=True):
+class Rucaa(SolverOptions, frozen=True):
     """Assign each user to a uniformly random server.
 
     Users offload half of their data, and servers split their CPU equally between data and block. All other resources
@@ -42,14 +42,14 @@ class Rucaa(Options, frozen=True):
         return Found(_equal_shares(model, assoc))
 
 
-class Gucaa(Options, frozen=True):
+class Gucaa(SolverOptions, frozen=True):
     """Assign each user in turn to the server with the fewest users so far. Resources are as in RUCAA."""
 
     def solve(self, model: Model, search: Search) -> Found:  # noqa: ARG002 - needs no seed and no deadline
         return Found(_equal_shares(model, model.gucaa()))
 
 
-class Gucro(Strict, frozen=True):
+class Gucro(StrictStruct, frozen=True):
     """Keep GUCAA's association, offload as much as allowed, and optimise the resources."""
 
     resources: Literal["exact", "fp"] = "exact"
@@ -71,12 +71,12 @@ class Gucro(Strict, frozen=True):
     def solve(self, model: Model, search: Search) -> Found:
         assoc = model.gucaa()
         if self.resources == "exact":
-            solved = continuous(model, assoc)
+            solved = optimise_resources(model, assoc)
             return Found(solved.decision, info={"kkt_residual": solved.residual, "newton_steps": solved.steps})
         from edgora.allocator.dpe import fractional  # only this needs a convex solver
 
-        start = dataclasses.replace(model.average(assoc, model.instance.phi_max, model.gamma0), fu=model.best_fu)
-        step = fractional.allocate(model, start, solver=self.solver, tolerance=None, over=search.over)
+        start = dataclasses.replace(model.equal_shares(assoc, model.instance.phi_max, model.gamma0), fu=model.best_fu)
+        step = fractional.allocate(model, start, solver=self.solver, tolerance=None, over=search.should_stop)
         info = {"server_parts": step.server_parts, "solves": [solve.record() for solve in step.solves]}
         return Found(step.decision, status=search.status(), info=info)
 
@@ -84,7 +84,7 @@ class Gucro(Strict, frozen=True):
 def _equal_shares(model: Model, assoc: Ints) -> Decision:
     """Return a decision with equal resource shares and an offloaded share of 1/2, clipped to its range."""
     inst = model.instance
-    return model.average(assoc, float(np.clip(0.5, inst.phi_min, inst.phi_max)), gamma=0.5)
+    return model.equal_shares(assoc, float(np.clip(0.5, inst.phi_min, inst.phi_max)), gamma=0.5)
 
 
 MAX_USERS = 12
@@ -93,7 +93,7 @@ _CHUNK_GROUPS = 2048
 """The number of groups that are solved between two checks of the deadline."""
 
 
-class Exact(Options, frozen=True):
+class Exact(SolverOptions, frozen=True):
     """Solve every set of users on every server, then choose the best partition."""
 
     def solve(self, model: Model, search: Search) -> Found:
@@ -101,7 +101,7 @@ class Exact(Options, frozen=True):
         if inst.N > MAX_USERS:
             raise Refused(f"N is {inst.N}: exact takes at most {MAX_USERS} users; use priced", field="N")
         pairs = Pairs.of(model)
-        greedy = continuous(model, model.gucaa(), pairs)
+        greedy = optimise_resources(model, model.gucaa(), pairs)
         search.keep(Found(greedy.decision, status="interrupted"), model.dpe(greedy.decision))
         sets = np.arange(1, 1 << inst.N)  # the non-empty sets of users, as bit masks
         member = ((sets[:, None] >> np.arange(inst.N)) & 1) == 1  # whether each set holds each user
@@ -109,7 +109,7 @@ class Exact(Options, frozen=True):
         max_gap = 0.0  # between a group's value and its certificate, a proven upper bound on that value
         for m in range(inst.M):
             for offset in range(0, len(sets), _CHUNK_GROUPS):
-                if search.over():
+                if search.should_stop():
                     return Found(greedy.decision, status=search.status())
                 chunk = member[offset : offset + _CHUNK_GROUPS]
                 group_of, users = np.nonzero(chunk)
@@ -117,7 +117,7 @@ class Exact(Options, frozen=True):
                 solved = solve_groups(pairs, Groups(users * inst.M + m, starts, np.full(len(starts), m)))
                 values[m, sets[offset : offset + _CHUNK_GROUPS]] = solved.worth
                 max_gap = max(max_gap, float((solved.bound - solved.worth).max()))
-        best = continuous(model, _best_partition(values, inst.N), pairs)
+        best = optimise_resources(model, _best_partition(values, inst.N), pairs)
         # A partition has at most min(M, N) groups, and each is at most `max_gap` below its certificate.
         bound = model.user_part + max(best.bound, best.worth + min(inst.M, inst.N) * max_gap)
         info = {"groups": inst.M * len(sets), "certificate": max_gap, "residual": best.residual}

@@ -14,9 +14,9 @@ library that creates environments through Gymnasium:
 
 import gymnasium
 
-__all__ = ["IDS"]
+__all__ = ["ENV_CLASSES"]
 
-IDS = {
+ENV_CLASSES = {
     "edgora/MTA-v0": "edgora.allocator.mta.env:MtaEnv",
     "edgora/TCR-v0": "edgora.allocator.tcr.env:TcrEnv",
     "edgora/DPE-v0": "edgora.allocator.dpe.env:DpeEnv",
@@ -32,5 +32,5 @@ _VECTOR_ENVS = {
 }
 """The vectorised environment class for each id that has one."""
 
-for _id, _entry_point in IDS.items():
+for _id, _entry_point in ENV_CLASSES.items():
     gymnasium.register(_id, entry_point=_entry_point, vector_entry_point=_VECTOR_ENVS.get(_id))

@@ -40,19 +40,19 @@ class Episode(ABC):
 
     @property
     @abstractmethod
-    def over(self) -> bool:
+    def is_over(self) -> bool:
         """Whether every task has been decided."""
 
     @abstractmethod
-    def figures(self) -> tuple[Floats, Floats]:
+    def features(self) -> tuple[Floats, Floats]:
         """Return the features of each server for the current task (servers, k), and all other features (l,)."""
 
     @abstractmethod
-    def allowed(self) -> Bools:
+    def allowed_servers(self) -> Bools:
         """Return a mask of the servers that may take the current task (servers,)."""
 
     @abstractmethod
-    def give(self, server: int | None) -> float:
+    def assign_task(self, server: int | None) -> float:
         """Assign the current task to `server`, or reject it if None. Advance to the next task and return the reward."""
 
     @abstractmethod
@@ -64,7 +64,7 @@ class AllocationEnv(gymnasium.Env[Floats32, Any], ABC):
     """An environment in which each episode is one instance of a problem."""
 
     metadata: dict[str, Any] = {"render_modes": []}
-    optional: ClassVar[bool]
+    can_reject: ClassVar[bool]
     """Whether tasks may be rejected."""
 
     def __init__(self, render_mode: str | None = None, **settings: object) -> None:
@@ -74,12 +74,12 @@ class AllocationEnv(gymnasium.Env[Floats32, Any], ABC):
         """
         self.render_mode = render_mode
         self._settings = settings
-        self._episode = self.begin(self.draw(0, settings))
-        if self._episode.over:
+        self._episode = self.new_episode(self.draw(0, settings))
+        if self._episode.is_over:
             raise Refused("an instance without tasks leaves nothing to decide", field="settings")
         self.servers = self._episode.servers
-        self._action_count = self.servers + self.optional  # one more action rejects the task
-        per_server, general = self._episode.figures()
+        self._action_count = self.servers + self.can_reject  # one more action rejects the task
+        per_server, general = self._episode.features()
         self.observation_space = spaces.Box(-1.0, 1.0, (per_server.size + general.size,), np.float32)
         self.action_space = spaces.Discrete(self._action_count)
 
@@ -88,7 +88,7 @@ class AllocationEnv(gymnasium.Env[Floats32, Any], ABC):
         """Draw the instance for this seed."""
 
     @abstractmethod
-    def begin(self, instance: Any) -> Episode:
+    def new_episode(self, instance: Any) -> Episode:
         """Return a new episode for the instance."""
 
     def reset(
@@ -104,10 +104,10 @@ class AllocationEnv(gymnasium.Env[Floats32, Any], ABC):
 
     def step(self, action: Any) -> tuple[Floats32, float, bool, bool, dict[str, Any]]:
         episode = self._episode
-        if episode.over:
+        if episode.is_over:
             raise gymnasium.error.ResetNeeded("every task is decided: call reset")
         reward = self._apply_action(episode, action)
-        return self._observation(episode), reward, episode.over, False, {"action_mask": self.action_masks()}
+        return self._observation(episode), reward, episode.is_over, False, {"action_mask": self.action_masks()}
 
     def action_masks(self) -> Bools:
         """Return the mask of allowed actions. Once the episode is over, the mask is all True."""
@@ -119,13 +119,13 @@ class AllocationEnv(gymnasium.Env[Floats32, Any], ABC):
         This does not affect the current episode, and several threads may call it at once.
         """
         episode = self._checked_episode(instance)
-        while not episode.over:
+        while not episode.is_over:
             self._apply_action(episode, agent(self._observation(episode), self._action_mask(episode)))
         return episode.plan()
 
     def _checked_episode(self, instance: Any) -> Episode:
         """Start an episode. Raises Refused if the instance has more servers than the spaces are sized for."""
-        episode = self.begin(instance)
+        episode = self.new_episode(instance)
         if episode.servers > self.servers:
             detail = f"the instance has {episode.servers} servers: this environment was made for {self.servers}"
             raise Refused(detail, field="instance")
@@ -133,9 +133,9 @@ class AllocationEnv(gymnasium.Env[Floats32, Any], ABC):
 
     def _action_mask(self, episode: Episode) -> Bools:
         mask = np.ones(self._action_count, dtype=np.bool_)
-        if not episode.over:
+        if not episode.is_over:
             mask[: self.servers] = False  # including the servers that this instance lacks
-            mask[: episode.servers] = episode.allowed()
+            mask[: episode.servers] = episode.allowed_servers()
         return mask
 
     def _apply_action(self, episode: Episode, action: Any) -> float:
@@ -145,12 +145,12 @@ class AllocationEnv(gymnasium.Env[Floats32, Any], ABC):
             raise Refused(f"action is {chosen}: must be within 0..{self._action_count - 1}", field="action")
         if not mask[chosen]:
             chosen = int(np.flatnonzero(mask)[-1])
-        return float(episode.give(None if chosen == self.servers else chosen))
+        return float(episode.assign_task(None if chosen == self.servers else chosen))
 
     def _observation(self, episode: Episode) -> Floats32:
         observation = np.zeros(self.observation_space.shape or (), dtype=np.float32)
-        if not episode.over:
-            per_server, general = episode.figures()
+        if not episode.is_over:
+            per_server, general = episode.features()
             # Servers that the instance lacks leave zeros between the two parts.
             observation[: per_server.size] = per_server.ravel()
             observation[len(observation) - general.size :] = general

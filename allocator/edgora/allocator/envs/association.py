@@ -14,22 +14,22 @@ import numpy as np
 from edgora.allocator.arrays import Bools, Floats, Ints
 from edgora.allocator.envs.allocation import AllocationEnv, Episode
 
-__all__ = ["AssociationEnv", "Radio"]
+__all__ = ["AssociationEnv", "ObservedInputs"]
 
 _EFFICIENCY_SCALE = 16.0
 """The spectral efficiency in bit/s/Hz that is scaled to 1 in observations. Few links reach it."""
 
 
-class Radio(NamedTuple):
+class ObservedInputs(NamedTuple):
     """The parts of an instance that the agent observes."""
 
     snr: Floats
     """The signal-to-noise ratio of each user at each server, over the server's whole band (N,M)."""
-    data: Floats
+    data_size: Floats
     """The data size of each user (N,)."""
-    band: Floats
+    bandwidth: Floats
     """The bandwidth of each server (M,)."""
-    clock: Floats
+    clock_rate: Floats
     """The clock rate of each server (M,)."""
     trust: Floats
     """The trust score of each server, within 0..1 (M,)."""
@@ -38,21 +38,21 @@ class Radio(NamedTuple):
 class _AssociationEpisode(Episode):
     def __init__(self, env: "AssociationEnv", instance: Any) -> None:
         self._env, self._instance = env, instance
-        inputs = env.radio(instance)
+        inputs = env.observed_inputs(instance)
         N, self.servers = inputs.snr.shape
         self._position = 0
         self._efficiency = np.log2(1.0 + inputs.snr) / _EFFICIENCY_SCALE
-        self._data_share_of = inputs.data / inputs.data.sum()
-        columns = (inputs.band / inputs.band.max(), inputs.clock / inputs.clock.max(), inputs.trust)
+        self._data_share_of = inputs.data_size / inputs.data_size.sum()
+        columns = (inputs.bandwidth / inputs.bandwidth.max(), inputs.clock_rate / inputs.clock_rate.max(), inputs.trust)
         self._server_features = np.stack(columns, axis=1)
-        self._order = np.argsort(-inputs.data, kind="stable")
+        self._order = np.argsort(-inputs.data_size, kind="stable")
         self._server_of = np.full(N, -1)  # -1 until the user is assigned
 
     @property
-    def over(self) -> bool:
+    def is_over(self) -> bool:
         return self._position >= len(self._order)
 
-    def figures(self) -> tuple[Floats, Floats]:
+    def features(self) -> tuple[Floats, Floats]:
         """Return the features of each server and of the current user.
 
         Per server: the link's spectral efficiency, the shares of all users and of all data assigned to it so far, its
@@ -67,15 +67,15 @@ class _AssociationEpisode(Episode):
         relative_size = len(self._order) * self._data_share_of[user]  # 1 for a user with the mean data size
         return per_server, np.array((relative_size / (1.0 + relative_size), self._position / len(self._order)))
 
-    def allowed(self) -> Bools:
+    def allowed_servers(self) -> Bools:
         return np.ones(self.servers, dtype=np.bool_)
 
-    def give(self, server: int | None) -> float:
+    def assign_task(self, server: int | None) -> float:
         self._server_of[self._order[self._position]] = server
         self._position += 1
-        if not self.over:
+        if not self.is_over:
             return 0.0
-        self._plan, objective = self._env.shared(self._instance, self._server_of)
+        self._plan, objective = self._env.optimise_shares(self._instance, self._server_of)
         return objective
 
     def plan(self) -> Any:
@@ -85,15 +85,15 @@ class _AssociationEpisode(Episode):
 class AssociationEnv(AllocationEnv):
     """An environment that assigns users to servers. No server is ever full; more users just get smaller shares."""
 
-    optional = False
+    can_reject = False
 
     @abstractmethod
-    def radio(self, instance: Any) -> Radio:
+    def observed_inputs(self, instance: Any) -> ObservedInputs:
         """Extract what the agent observes from an instance."""
 
     @abstractmethod
-    def shared(self, instance: Any, assoc: Ints) -> tuple[Any, float]:
+    def optimise_shares(self, instance: Any, assoc: Ints) -> tuple[Any, float]:
         """Optimise the resource shares for the association `assoc`. Return the decision and its objective."""
 
-    def begin(self, instance: Any) -> _AssociationEpisode:
+    def new_episode(self, instance: Any) -> _AssociationEpisode:
         return _AssociationEpisode(self, instance)

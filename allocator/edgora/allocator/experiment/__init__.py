@@ -10,8 +10,18 @@ A new kind of piece implements `pieces.Work`. `deploy.experiment` has one that r
 imports no paper; it finds them through the registry.
 """
 
-from edgora.allocator.experiment.pieces import Piece, Plan, SweepProgress, Work, run
+from edgora.allocator.experiment.pieces import Piece, SweepGrid, SweepProgress, Work, run_pieces
 from edgora.allocator.experiment.problem import ProblemWork, TrainingWork, sweep
 from edgora.allocator.experiment.results import Results
 
-__all__ = ["Piece", "Plan", "ProblemWork", "Results", "SweepProgress", "TrainingWork", "Work", "run", "sweep"]
+__all__ = [
+    "Piece",
+    "ProblemWork",
+    "Results",
+    "SweepGrid",
+    "SweepProgress",
+    "TrainingWork",
+    "Work",
+    "run_pieces",
+    "sweep",
+]

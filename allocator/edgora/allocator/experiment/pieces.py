@@ -27,27 +27,27 @@ import msgspec
 
 from edgora.allocator.arrays import Settings
 from edgora.allocator.registry import versions
-from edgora.allocator.reproduce.item import machine
-from edgora.ports.workers import HERE, Lost, Workers
+from edgora.allocator.reproduce.item import describe_machine
+from edgora.ports.workers import IN_PROCESS, PieceLost, Workers
 from edgora.wire.errors import EdgoraError, Refused
 
 __all__ = [
     "MAX_PIECES",
     "Cell",
     "Piece",
-    "Plan",
+    "SettingValue",
     "Settings",
+    "SweepGrid",
     "SweepProgress",
     "SweepResult",
-    "Value",
     "Work",
-    "commit",
-    "key_of",
-    "run",
+    "git_commit",
+    "input_digest",
+    "run_pieces",
 ]
 
 
-Value = object
+SettingValue = object
 """The value of a setting, which may be any JSON value."""
 
 MAX_PIECES = 100_000
@@ -55,11 +55,11 @@ MAX_PIECES = 100_000
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class SweepGrid:
     """The fixed settings, swept settings and seeds of an experiment. Raises Refused if they are inconsistent."""
 
     fixed: Settings
-    swept: Mapping[str, Sequence[Value]]
+    swept: Mapping[str, Sequence[SettingValue]]
     seeds: range
 
     def __post_init__(self) -> None:
@@ -81,7 +81,7 @@ class Plan:
     def __len__(self) -> int:
         return math.prod(map(len, self.swept.values())) * len(self.seeds)
 
-    def points(self) -> list[dict[str, Value]]:
+    def points(self) -> list[dict[str, SettingValue]]:
         """Return every combination of the swept settings, each merged with the fixed settings."""
         return [
             {**dict(zip(self.swept, values, strict=True)), **self.fixed} for values in product(*self.swept.values())
@@ -97,10 +97,10 @@ class Work(Protocol):
     """The computation that each piece performs. It is pickled for workers in other processes."""
 
     name: str
-    shown: tuple[str, ...]
+    default_figures: tuple[str, ...]
     """The names of the result values that are plotted by default."""
 
-    def given(self, settings: Settings) -> object:
+    def checked_inputs(self, settings: Settings) -> object:
         """Return everything except the seed that determines the result, as JSON data. Raises Refused for a setting."""
         ...
 
@@ -113,7 +113,7 @@ class Piece(msgspec.Struct, frozen=True, kw_only=True):
     """One combination of settings with one seed, and its results."""
 
     key: str
-    """The cache key: the digest from `key_of`, followed by the seed."""
+    """The cache key: the digest from `input_digest`, followed by the seed."""
     settings: Settings
     seed: int
     figures: Mapping[str, Cell]
@@ -141,7 +141,7 @@ class SweepResult(NamedTuple):
     """The successful pieces, in the grid's order."""
     failed: Sequence[tuple[Settings, int, str]]
     """The settings, seed and error of each failed piece, ordered by seed. The next run retries these pieces."""
-    new: int
+    added_count: int
     """The number of pieces that this run added."""
     finished: bool
     """False if the run was interrupted."""
@@ -151,15 +151,19 @@ class _PendingPiece(NamedTuple):
     """A piece that is to be run."""
 
     point_index: int
-    """The index of the piece's settings in `Plan.points()`."""
+    """The index of the piece's settings in `SweepGrid.points()`."""
     seed: int
     settings: Settings
     key: str
-    """The digest of the piece's settings, from `key_of`."""
+    """The digest of the piece's settings, from `input_digest`."""
 
 
-def run(
-    work: Work, plan: Plan, out: Path, note: Callable[[SweepProgress], None] = lambda _: None, workers: Workers = HERE
+def run_pieces(
+    work: Work,
+    grid: SweepGrid,
+    out: Path,
+    note: Callable[[SweepProgress], None] = lambda _: None,
+    workers: Workers = IN_PROCESS,
 ) -> SweepResult:
     """Run all pieces that `out` does not hold yet. Ctrl-C ends the run early.
 
@@ -167,19 +171,19 @@ def run(
     evenly. The result does not depend on which workers ran the pieces, or in which order. Raises Refused before the
     first piece if any setting is invalid.
     """
-    points = plan.points()
-    keys = [key_of(work.given(point)) for point in points]
+    points = grid.points()
+    keys = [input_digest(work.checked_inputs(point)) for point in points]
     _verified_keys.update(keys)
     store = _PieceStore(out)
     completed = {  # a stored piece may spell equivalent settings differently, so it gets this run's
         (index, seed): msgspec.structs.replace(stored, settings=points[index])
         for index, key in enumerate(keys)
-        for seed in plan.seeds
+        for seed in grid.seeds
         if (stored := store.pieces.get(f"{key}-{seed}")) is not None
     }
     pending = [
         _PendingPiece(index, seed, point, keys[index])
-        for seed in plan.seeds
+        for seed in grid.seeds
         for index, point in enumerate(points)
         if (index, seed) not in completed
     ]
@@ -189,7 +193,7 @@ def run(
     took_s = sum(piece.took_s for piece in completed.values())
     try:
         for (index, seed, _, _), result in workers.run(partial(_run_piece, work), pending):
-            piece_or_error, piece_s = (result.detail, 0.0) if isinstance(result, Lost) else result
+            piece_or_error, piece_s = (result.detail, 0.0) if isinstance(result, PieceLost) else result
             took_s += piece_s
             if isinstance(piece_or_error, Piece):
                 store.add(piece_or_error)
@@ -197,7 +201,7 @@ def run(
             else:
                 failed[seed, index] = piece_or_error
             done = len(completed) + len(failed)
-            note(SweepProgress(done, len(plan), left_s=took_s / done * (len(plan) - done) / workers.count))
+            note(SweepProgress(done, len(grid), left_s=took_s / done * (len(grid) - done) / workers.count))
         finished = True
     except KeyboardInterrupt:
         pass
@@ -218,7 +222,7 @@ def _run_piece(work: Work, pending: _PendingPiece) -> tuple[Piece | str, float]:
     began = time.perf_counter()
     try:
         if pending.key not in _verified_keys:
-            if key_of(work.given(pending.settings)) != pending.key:
+            if input_digest(work.checked_inputs(pending.settings)) != pending.key:
                 raise Refused(f"files that these settings name are not the same at {socket.gethostname()}")
             _verified_keys.add(pending.key)
             began = time.perf_counter()  # the check does not count as the piece's time
@@ -234,8 +238,8 @@ def _run_piece(work: Work, pending: _PendingPiece) -> tuple[Piece | str, float]:
         took_s=round(time.perf_counter() - began, 3),
         ended=time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()),
         version=versions(())["edgora"],
-        commit=commit(),
-        machine=machine(),
+        commit=git_commit(),
+        machine=describe_machine(),
     )
     return piece, piece.took_s
 
@@ -269,7 +273,7 @@ class _PieceStore:
 # ---- what determines a result ----------------------------------------------------------------------------------------
 
 
-def key_of(inputs: object) -> str:
+def input_digest(inputs: object) -> str:
     """Return a digest of a piece's settings, the contents of the files that they name, and the release."""
     plain = msgspec.to_builtins(inputs)
     files = [hashlib.sha256(file.read_bytes()).hexdigest() for file in _named_files(plain)]
@@ -294,7 +298,7 @@ def _named_files(value: object) -> Iterator[Path]:
 
 
 @cache
-def commit() -> str | None:
+def git_commit() -> str | None:
     """Return the git commit of this code, with `-dirty` if there are local changes, or None outside a checkout.
 
     A release may be installed inside another project's repository, so this file itself must be tracked by git.

@@ -7,11 +7,11 @@ from pathlib import Path
 import msgspec
 
 from edgora.allocator import registry
-from edgora.allocator.experiment.pieces import Cell, Plan, Settings, Value, key_of, run
+from edgora.allocator.experiment.pieces import Cell, Settings, SettingValue, SweepGrid, input_digest, run_pieces
 from edgora.allocator.experiment.results import Results
-from edgora.allocator.learn.problem import never, silent
-from edgora.allocator.neighbourhoods import Places
-from edgora.ports.workers import HERE, Workers
+from edgora.allocator.learn.problem import ignore_progress, never_stop
+from edgora.allocator.neighbourhoods import TracePositions
+from edgora.ports.workers import IN_PROCESS, Workers
 from edgora.wire.errors import Refused
 
 __all__ = ["EVALUATION_SEEDS", "ProblemWork", "TrainingWork", "sweep"]
@@ -25,15 +25,15 @@ _INPUT_FIELDS = {"problem", "version", "solver", "seed", "trace"}
 def sweep(
     problem: str,
     fixed: Settings,
-    swept: Mapping[str, Sequence[Value]],
+    swept: Mapping[str, Sequence[SettingValue]],
     seeds: range,
     out: Path,
-    places: Places | None = None,
-    workers: Workers = HERE,
+    places: TracePositions | None = None,
+    workers: Workers = IN_PROCESS,
 ) -> Results:
     """Run the equivalent of `edgora experiment PROBLEM` from Python. The pieces are stored in `out`."""
-    grid = Plan(fixed, swept, seeds)
-    return Results(grid, run(ProblemWork(problem, places), grid, out, workers=workers).pieces)
+    grid = SweepGrid(fixed, swept, seeds)
+    return Results(grid, run_pieces(ProblemWork(problem, places), grid, out, workers=workers).pieces)
 
 
 class ProblemWork:
@@ -44,9 +44,9 @@ class ProblemWork:
     piece's seed is used for both the instance and the solver.
     """
 
-    shown: tuple[str, ...] = ("objective", "cpu_s")
+    default_figures: tuple[str, ...] = ("objective", "cpu_s")
 
-    def __init__(self, problem: str, places: Places | None = None) -> None:
+    def __init__(self, problem: str, places: TracePositions | None = None) -> None:
         """`places` supplies real positions of stations and users instead of random ones. Raises NotFound or Refused."""
         self.name, self._places = problem, places
         registry.problem(problem)
@@ -56,7 +56,7 @@ class ProblemWork:
         """The problem. Each process looks it up again, because it may not be picklable."""
         return registry.problem(self.name)
 
-    def given(self, settings: Settings) -> object:
+    def checked_inputs(self, settings: Settings) -> object:
         """Validate the settings before any long work, by building the solver and drawing one instance."""
         solver, options, limit_s, draw_settings = _split_solver_settings(self._problem, settings)
         registry.policy(self.name, solver, settings=options)
@@ -117,28 +117,30 @@ class TrainingWork:
     resumes from its checkpoint.
     """
 
-    shown: tuple[str, ...] = ("score", "reward")
+    default_figures: tuple[str, ...] = ("score", "reward")
 
     def __init__(self, problem: str, out: Path) -> None:
         """Each policy and its training log are stored under `out`. Raises NotFound or Refused."""
         self.name, self._out = problem, out
         registry.learning(problem)
 
-    def given(self, settings: Settings) -> object:
+    def checked_inputs(self, settings: Settings) -> object:
         """Validate the settings before any long work, by starting a training and stopping it at once."""
         algo, train_settings, evaluation_settings = _split_training_settings(settings)
         learning = registry.learning(self.name)
         with tempfile.TemporaryDirectory() as folder:
-            learning.train(algo, Path(folder), 0, train_settings, silent, lambda: True)
+            learning.train(algo, Path(folder), 0, train_settings, ignore_progress, lambda: True)
         learning.check_evaluation("random", EVALUATION_SEEDS, evaluation_settings)
         return {"problem": self.name, "algo": algo, "own": train_settings, "play": evaluation_settings}
 
     def run(self, settings: Settings, seed: int) -> Mapping[str, Cell]:
         algo, train_settings, evaluation_settings = _split_training_settings(settings)
-        folder = self._out / "policies" / f"{key_of([self.name, algo, train_settings])}-{seed}"
+        folder = self._out / "policies" / f"{input_digest([self.name, algo, train_settings])}-{seed}"
         learning = registry.learning(self.name)
-        trained = learning.train(algo, folder, seed, train_settings, silent, never)
-        evaluation = learning.evaluate(str(trained.policy), EVALUATION_SEEDS, evaluation_settings, None, silent)
+        trained = learning.train(algo, folder, seed, train_settings, ignore_progress, never_stop)
+        evaluation = learning.evaluate(
+            str(trained.policy), EVALUATION_SEEDS, evaluation_settings, None, ignore_progress
+        )
         means = {name: value.mean for name, value in evaluation.metrics.items()}
         return {
             **means,

@@ -12,17 +12,17 @@ from typing import Any, TypeGuard
 import msgspec
 
 from edgora.allocator.arrays import Settings
-from edgora.allocator.experiment.pieces import Piece, Plan, Value
+from edgora.allocator.experiment.pieces import Piece, SettingValue, SweepGrid
 from edgora.allocator.files import atomic_file
 from edgora.allocator.learn.intervals import mean
 from edgora.allocator.learn.problem import Statistic
 from edgora.allocator.reproduce import item
 from edgora.wire.errors import Refused
-from edgora.wire.extras import install
+from edgora.wire.extras import install_command
 
-__all__ = ["Line", "Results", "require_pyarrow"]
+__all__ = ["FigureMean", "Results", "require_pyarrow"]
 
-TABLE = "results.parquet"
+RESULTS_FILE = "results.parquet"
 
 
 def require_pyarrow() -> Any:
@@ -31,11 +31,11 @@ def require_pyarrow() -> Any:
         import pyarrow.parquet
     except ImportError:
         detail = "results are a Parquet file, which needs a library that is not installed"
-        raise Refused(detail, field="--out", fix=install("parquet")) from None
+        raise Refused(detail, field="--out", fix=install_command("parquet")) from None
     return pyarrow
 
 
-class Line(msgspec.Struct, frozen=True, kw_only=True):
+class FigureMean(msgspec.Struct, frozen=True, kw_only=True):
     """A figure's mean over the seeds of one combination of swept settings."""
 
     settings: Settings
@@ -53,20 +53,20 @@ class Line(msgspec.Struct, frozen=True, kw_only=True):
 class Results:
     """The finished pieces of one experiment, as a table, as means, or as a plot."""
 
-    def __init__(self, plan: Plan, pieces: Sequence[Piece]) -> None:
-        self._grid, self._pieces = plan, pieces
+    def __init__(self, grid: SweepGrid, pieces: Sequence[Piece]) -> None:
+        self._grid, self._pieces = grid, pieces
 
-    def figures(self) -> list[str]:
+    def numeric_figures(self) -> list[str]:
         """Names of all figures that are numbers."""
         names = (name for piece in self._pieces for name, value in piece.figures.items() if _is_number(value))
         return list(dict.fromkeys(names))
 
-    def lines(self, shown: Sequence[str]) -> list[Line]:
+    def lines(self, shown: Sequence[str]) -> list[FigureMean]:
         """Return the means of the `shown` figures with 95 % confidence intervals, in the grid's order.
 
         Raises Refused for a figure that no piece has.
         """
-        available = self.figures()
+        available = self.numeric_figures()
         for name in shown:
             if self._pieces and name not in available:
                 raise Refused(f"no piece has a figure {name}", field="--show", fix=f"there are {', '.join(available)}")
@@ -79,7 +79,7 @@ class Results:
             for name in shown:
                 values = [value for piece in point_pieces if _is_number(value := piece.figures.get(name))]
                 if values:
-                    lines.append(Line(settings=swept, figure=name, value=mean(values), seeds=len(values)))
+                    lines.append(FigureMean(settings=swept, figure=name, value=mean(values), seeds=len(values)))
         return lines
 
     def write(self, out: Path, metadata: Mapping[str, object]) -> str:
@@ -96,15 +96,15 @@ class Results:
             columns[name] = [getattr(piece, name) for piece in self._pieces]
         table = arrow.table({name: _column(arrow, values) for name, values in columns.items()})
         table = table.replace_schema_metadata({b"edgora": msgspec.json.encode(metadata)})
-        with atomic_file(out / TABLE) as file:
+        with atomic_file(out / RESULTS_FILE) as file:
             arrow.parquet.write_table(table, file)
-        return TABLE
+        return RESULTS_FILE
 
-    def draw(self, out: Path, name: str, lines: Sequence[Line]) -> list[str]:
+    def save_plot(self, out: Path, name: str, lines: Sequence[FigureMean]) -> list[str]:
         """Write the plot as PNG and SVG and return the file names. Nothing is written if `lines` is empty."""
         return item.save_figure(out, "results", self.drawing(name, lines)) if lines else []
 
-    def drawing(self, name: str, lines: Sequence[Line]) -> Any:
+    def drawing(self, name: str, lines: Sequence[FigureMean]) -> Any:
         """Return a matplotlib Figure with one panel per result figure.
 
         The x axis is the first swept setting that has several values, all of them numbers.
@@ -117,7 +117,7 @@ class Results:
             # Without a numeric setting, the labels go on the x axis and there is one curve.
             x, curve = (label, "mean") if x_setting is None else (line.settings[x_setting], label)
             points.append((_escape(line.figure), curve, (x, line.value.mean, line.value.mean - low)))
-        drawing = item.lines(points, _escape(x_setting or ""), "")
+        drawing = item.plot_lines(points, _escape(x_setting or ""), "")
         drawing.suptitle(f"{_escape(name)}: means and 95 % intervals over seeds", fontsize=9)
         return drawing
 
@@ -132,7 +132,7 @@ def _is_number(value: object) -> TypeGuard[int | float]:
     return isinstance(value, int | float) and not isinstance(value, bool)
 
 
-def _column(arrow: Any, values: Sequence[Value]) -> Any:
+def _column(arrow: Any, values: Sequence[SettingValue]) -> Any:
     """Build an Arrow column of the inferred type, else of floats (sums of wei exceed 64 bits), else of JSON text."""
     if all(value is None for value in values):
         return arrow.array(values, arrow.float64())

@@ -10,7 +10,7 @@ import msgspec
 
 from edgora.allocator import papers
 
-__all__ = ["PROBLEMS", "GoalsResult", "Measure", "Measured", "Note", "figure", "run_goals", "timed"]
+__all__ = ["PROBLEMS", "GoalsResult", "Measure", "Measured", "Note", "cpu_timed", "goal_result", "run_goals"]
 
 PROBLEMS = papers.names()  # backward compatibility
 
@@ -41,16 +41,22 @@ class Measured(msgspec.Struct, frozen=True, kw_only=True):
         return self.value <= self.limit if self.sense == "<=" else self.value >= self.limit
 
 
-def figure(
-    problem: str, goal: str, what: str, value: float, unit: str, limit: float, *, least: bool = False
+def goal_result(
+    problem: str, goal: str, what: str, value: float, unit: str, limit: float, *, at_least: bool = False
 ) -> Measured:
-    """Build a `Measured` whose value must be at most `limit`, or at least `limit` if `least` is set."""
+    """Build a `Measured` whose value must be at most `limit`, or at least `limit` if `at_least` is set."""
     return Measured(
-        problem=problem, goal=goal, what=what, value=float(value), unit=unit, sense=">=" if least else "<=", limit=limit
+        problem=problem,
+        goal=goal,
+        what=what,
+        value=float(value),
+        unit=unit,
+        sense=">=" if at_least else "<=",
+        limit=limit,
     )
 
 
-def timed(work: Callable[..., T], *arguments: object) -> tuple[T, float]:
+def cpu_timed(work: Callable[..., T], *arguments: object) -> tuple[T, float]:
     """Call `work(*arguments)` and return its result and the CPU seconds it took."""
     began = time.process_time()
     return work(*arguments), time.process_time() - began
@@ -66,7 +72,7 @@ class GoalsResult(msgspec.Struct, kw_only=True):
 
 def run_goals(problems: Sequence[str], note: Note) -> GoalsResult:
     """Measure the goals of these papers. Raises NotFound for an unknown paper, and Refused for one without goals."""
-    measures: list[Measure] = [papers.part(name, "goals", "--only") for name in problems]
+    measures: list[Measure] = [papers.load_part(name, "goals", "--only") for name in problems]
     began = time.process_time()
     rows = []
     for measure in measures:

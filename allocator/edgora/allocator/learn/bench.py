@@ -19,7 +19,7 @@ __all__ = ["Speed", "measure_environments"]
 BURST_S = 0.15
 """The length of one burst in CPU seconds."""
 BURSTS = 8
-ACTIONS = 16
+ACTION_BATCHES = 16
 """The number of action batches that are sampled beforehand and then used in rotation."""
 
 
@@ -40,7 +40,7 @@ def measure_environments(note: Callable[[str], None], only: str = "") -> Iterato
     """Measure every paper's vectorised environments in this process. `only` restricts this to one Gymnasium id."""
     import gymnasium
 
-    cases = [case for name in papers.offering("environments") for case in papers.paper(name).environments]
+    cases = [case for name in papers.names_offering("environments") for case in papers.paper(name).environments]
     for case in cases:
         if only not in {"", case.env}:
             continue
@@ -57,7 +57,7 @@ def measure_environments(note: Callable[[str], None], only: str = "") -> Iterato
 def _measure_rate(env: Any) -> float:
     env.reset(seed=0)
     env.action_space.seed(0)
-    actions = [env.action_space.sample() for _ in range(ACTIONS)]
+    actions = [env.action_space.sample() for _ in range(ACTION_BATCHES)]
     env.step(actions[0])  # warm-up
     best_rate = 0.0
     for _ in range(BURSTS):
@@ -65,7 +65,7 @@ def _measure_rate(env: Any) -> float:
         spent_s = 0.0
         steps = 0
         while spent_s < BURST_S:
-            env.step(actions[steps % ACTIONS])
+            env.step(actions[steps % ACTION_BATCHES])
             steps += 1
             spent_s = time.process_time() - began
         best_rate = max(best_rate, steps * env.num_envs / spent_s)

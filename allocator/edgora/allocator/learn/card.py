@@ -13,15 +13,15 @@ from pathlib import Path
 
 import msgspec
 
-from edgora.allocator.arrays import Settings, Strict
-from edgora.allocator.files import write_whole
+from edgora.allocator.arrays import Settings, StrictStruct
+from edgora.allocator.files import write_atomically
 from edgora.allocator.learn.problem import Learning, Note, Progress, Statistic, Stopped, Trained, Trial
 from edgora.wire.errors import Refused
 
-__all__ = ["Card", "Judged", "card_of", "train"]
+__all__ = ["ModelCard", "PolicyResult", "read_card", "train_with_card"]
 
 
-class Judged(msgspec.Struct, frozen=True, kw_only=True):
+class PolicyResult(msgspec.Struct, frozen=True, kw_only=True):
     """The evaluation result of a policy on layouts not seen in training."""
 
     policy: str
@@ -33,7 +33,7 @@ class Judged(msgspec.Struct, frozen=True, kw_only=True):
     """The command that repeats the evaluation."""
 
 
-class Card(Strict, frozen=True, kw_only=True):
+class ModelCard(StrictStruct, frozen=True, kw_only=True):
     """The contents of `policy.card.json`."""
 
     problem: str
@@ -50,30 +50,30 @@ class Card(Strict, frozen=True, kw_only=True):
     command: str
     """The command that retrains the policy. With the same `versions`, the result has the same digest."""
     versions: Mapping[str, str]
-    results: tuple[Judged, ...] = ()
+    results: tuple[PolicyResult, ...] = ()
     """The policy's result, then a baseline's on the same layouts. Empty if the evaluation was interrupted."""
     license: str | None = None
     """An SPDX licence identifier, or null if the policy's author has not chosen one."""
 
 
-def train(
+def train_with_card(
     learning: Learning, algo: str, out: Path, seed: int, settings: Settings, note: Note, stopped: Stopped
-) -> tuple[Trained, Card | None]:
+) -> tuple[Trained, ModelCard | None]:
     """Run `Learning.train` and write the policy's card. The returned card is None if the training is unfinished."""
     trained = learning.train(algo, out, seed, settings, note, stopped)
     if trained.policy is None or not hasattr(learning, "trial"):  # release 398c6e2 had no `trial`
         return trained, None
     policy = Path(trained.policy)
     with suppress(Refused):  # a missing or invalid card is written anew
-        card = card_of(policy)
+        card = read_card(policy)
         if card.results:  # an earlier call left a complete card
             return trained, card
     card = _build_card(learning, trained, policy, settings, stopped)
-    write_whole(_card_path(policy), msgspec.json.format(msgspec.json.encode(card)) + b"\n")
+    write_atomically(_card_path(policy), msgspec.json.format(msgspec.json.encode(card)) + b"\n")
     return trained, card
 
 
-def card_of(policy: Path) -> Card:
+def read_card(policy: Path) -> ModelCard:
     """Read the card of a policy file. Raises Refused if the card is missing, unreadable, or has another digest."""
     path = _card_path(policy)
     fix = "rerun the training command: it writes the card without training again"
@@ -82,7 +82,7 @@ def card_of(policy: Path) -> Card:
     except OSError as error:
         raise Refused(f"policy {policy} cannot be read: {error}", field="policy") from None
     try:
-        card = msgspec.json.decode(path.read_bytes(), type=Card)
+        card = msgspec.json.decode(path.read_bytes(), type=ModelCard)
     except FileNotFoundError:
         raise Refused(f"policy {policy} has no card {path.name} beside it", field="policy", fix=fix) from None
     except (OSError, msgspec.DecodeError) as error:
@@ -97,10 +97,10 @@ def _card_path(policy: Path) -> Path:
     return policy.with_suffix(".card.json")
 
 
-def _build_card(learning: Learning, trained: Trained, policy: Path, settings: Settings, stopped: Stopped) -> Card:
+def _build_card(learning: Learning, trained: Trained, policy: Path, settings: Settings, stopped: Stopped) -> ModelCard:
     trial = learning.trial(settings)
     out = policy.parent.name
-    return Card(
+    return ModelCard(
         problem=trained.problem,
         algo=trained.algo,
         sha256=hashlib.sha256(policy.read_bytes()).hexdigest(),
@@ -117,7 +117,7 @@ def _build_card(learning: Learning, trained: Trained, policy: Path, settings: Se
 
 def _run_trial(
     learning: Learning, trained: Trained, policy: Path, trial: Trial, stopped: Stopped
-) -> tuple[Judged, ...]:
+) -> tuple[PolicyResult, ...]:
     """Evaluate the policy and its baseline on the trial's layouts. Return () if the evaluation is stopped."""
 
     def abort_if_stopped(_: Progress) -> None:
@@ -135,7 +135,7 @@ def _run_trial(
             evaluation = learning.evaluate(source, trial.seeds, trial.settings, None, abort_if_stopped)
             metrics = {key: value.mean for key, value in evaluation.metrics.items()}
             command = _command("evaluate", trained.problem, trial.settings, policy=argument, seeds=seeds)
-            results.append(Judged(policy=name, score=evaluation.score, metrics=metrics, command=command))
+            results.append(PolicyResult(policy=name, score=evaluation.score, metrics=metrics, command=command))
     except _Aborted:
         return ()
     return tuple(results)

@@ -14,19 +14,19 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from edgora.allocator.files import write_whole
+from edgora.allocator.files import write_atomically
 from edgora.wire.errors import Refused
 
 __all__ = [
     "Arrays",
     "Floats",
     "Perceptron",
-    "Trainable",
+    "TrainableNetwork",
     "Weights",
+    "decode_npz",
+    "encode_npz",
     "initial_weights",
-    "packed",
     "read",
-    "unpacked",
     "with_prefix",
     "write",
 ]
@@ -37,7 +37,7 @@ Arrays = Mapping[str, NDArray[Any]]
 _HEADER_KEY = "header"
 
 
-def packed(arrays: Arrays, header: Mapping[str, object]) -> bytes:
+def encode_npz(arrays: Arrays, header: Mapping[str, object]) -> bytes:
     """Encode arrays and header as .npz. The header is JSON, which can hold the huge integers of generator states."""
     file = io.BytesIO()
     text = np.frombuffer(json.dumps(header, sort_keys=True).encode(), dtype=np.uint8)
@@ -45,7 +45,7 @@ def packed(arrays: Arrays, header: Mapping[str, object]) -> bytes:
     return file.getvalue()
 
 
-def unpacked(data: bytes | str, what: str, field: str = "policy") -> tuple[dict[str, NDArray[Any]], dict[str, Any]]:
+def decode_npz(data: bytes | str, what: str, field: str = "policy") -> tuple[dict[str, NDArray[Any]], dict[str, Any]]:
     """Decode the arrays and the header from .npz bytes or their base64. `what` names the data in error messages."""
     try:
         with np.load(io.BytesIO(b64decode(data) if isinstance(data, str) else data), allow_pickle=False) as file:
@@ -61,13 +61,13 @@ def unpacked(data: bytes | str, what: str, field: str = "policy") -> tuple[dict[
 
 def write(path: Path, arrays: Arrays, header: Mapping[str, object]) -> None:
     """Write the .npz file atomically."""
-    write_whole(path, packed(arrays, header))
+    write_atomically(path, encode_npz(arrays, header))
 
 
 def read(path: Path, what: str, field: str = "policy") -> tuple[dict[str, NDArray[Any]], dict[str, Any]]:
     """Read the arrays and the header of an .npz file. `what` names the file in error messages."""
     try:
-        return unpacked(path.read_bytes(), f"{what} {path}", field)
+        return decode_npz(path.read_bytes(), f"{what} {path}", field)
     except OSError as error:
         raise Refused(f"{what} {path} cannot be read: {error}", field=field) from None
 
@@ -153,21 +153,21 @@ class Perceptron:
         output += self.weights[f"{k}.bias"][:, None]
         return output
 
-    def gradient(self, x: Floats, slope: Floats) -> Weights:
+    def gradient(self, x: Floats, loss_gradient: Floats) -> Weights:
         """Backpropagate and return the gradient of the loss with respect to the weights.
 
-        `x` (n, inputs) is the batch, and `slope` (n, outputs) is the derivative of the loss with respect to the
+        `x` (n, inputs) is the batch, and `loss_gradient` (n, outputs) is the derivative of the loss with respect to the
         outputs.
         """
-        gradients = {"skip": slope.T @ x} if "skip" in self.weights else {}
-        delta = slope.T
+        gradients = {"skip": loss_gradient.T @ x} if "skip" in self.weights else {}
+        delta = loss_gradient.T
         for k, layer_input in reversed(list(enumerate(self._layer_inputs(x.T)))):
             gradients |= {f"{k}.weight": delta @ layer_input.T, f"{k}.bias": delta.sum(axis=1)}
             delta = self.weights[f"{k}.weight"].T @ delta * (layer_input > 0.0)  # the derivative of ReLU
         return gradients
 
 
-class Trainable(Perceptron):
+class TrainableNetwork(Perceptron):
     """A network trained with Adam (Kingma and Ba 2015). Its target network is a moving average of its weights."""
 
     def __init__(self, weights: Weights, polyak: float = 1.0) -> None:
@@ -179,12 +179,12 @@ class Trainable(Perceptron):
         # Adam's moments: moving averages of the gradient and of its square.
         self._mean, self._square = ({name: np.zeros_like(w) for name, w in weights.items()} for _ in range(2))
 
-    def descend(self, x: Floats, slope: Floats, rate: float) -> None:
-        """Take one Adam step at learning rate `rate`, and update the target. See `gradient` for `x` and `slope`."""
+    def adam_step(self, x: Floats, loss_gradient: Floats, rate: float) -> None:
+        """Take one Adam step at learning rate `rate`, and update the target. See `gradient` for `x` and `loss_gradient`."""
         self._steps += 1
         # The decays 0.9 and 0.999 and the 1e-8 below are Adam's usual beta1, beta2 and epsilon.
         mean_correction, square_correction = (1.0 - decay ** int(self._steps) for decay in (0.9, 0.999))
-        for name, gradient in self.gradient(x, slope).items():
+        for name, gradient in self.gradient(x, loss_gradient).items():
             mean, square = self._mean[name], self._square[name]
             weight, target = self.weights[name], self.target.weights[name]
             mean += 0.1 * (gradient - mean)  # 0.1 and 0.001 are 1 - decay

@@ -26,8 +26,8 @@ __all__ = [
     "Stopped",
     "Trained",
     "Trial",
-    "never",
-    "silent",
+    "ignore_progress",
+    "never_stop",
 ]
 
 
@@ -48,11 +48,11 @@ Stopped = Callable[[], bool]
 """A callback that is polled at every step. If it returns True, the run writes a checkpoint and stops."""
 
 
-def silent(_progress: Progress) -> None:
+def ignore_progress(_progress: Progress) -> None:
     """A `Note` that discards the report."""
 
 
-def never() -> bool:
+def never_stop() -> bool:
     """A `Stopped` that never stops the run."""
     return False
 
@@ -169,3 +169,7 @@ class Learning(Protocol):
     def trial(self, settings: Settings) -> Trial:
         """Return the `Trial` for a policy that was trained with these settings."""
         ...
+
+
+never = never_stop  # backward compatibility
+silent = ignore_progress  # backward compatibility

@@ -29,7 +29,16 @@ from edgora.allocator.learn.network import Arrays, read, with_prefix, write
 from edgora.allocator.learn.problem import Note, Progress, Stopped, Trained
 from edgora.wire.errors import Refused
 
-__all__ = ["CHECKPOINT_S", "Agent", "Checkpoint", "Linear", "Part", "Run", "Tables", "play"]
+__all__ = [
+    "CHECKPOINT_S",
+    "Agent",
+    "Checkpoint",
+    "CheckpointArrays",
+    "Checkpointable",
+    "LinearSchedule",
+    "Run",
+    "train_agent",
+]
 
 
 CHECKPOINT_S = 5.0
@@ -42,7 +51,7 @@ class Checkpoint(NamedTuple):
     """The counters and the states of the random generators, as JSON data."""
 
 
-Save = Callable[[], tuple[Arrays, Mapping[str, object]]]
+StateGetter = Callable[[], tuple[Arrays, Mapping[str, object]]]
 """A callback that returns all state needed to resume the run, as arrays and JSON data."""
 
 
@@ -120,7 +129,7 @@ class Run:
             self._tensorboard.add(done, figures)
         self._note(Progress(done, self.total, dict(figures)))
 
-    def should_stop(self, done: int, updates: int, save: Save) -> bool:
+    def should_stop(self, done: int, updates: int, save: StateGetter) -> bool:
         """Return whether the run was asked to stop. Writes a checkpoint periodically, and before stopping.
 
         The training loop calls this at every step.
@@ -133,7 +142,9 @@ class Run:
 
     over = should_stop  # backward compatibility
 
-    def finish(self, done: int, updates: int, arrays: Arrays, header: Mapping[str, object], save: Save) -> Trained:
+    def finish(
+        self, done: int, updates: int, arrays: Arrays, header: Mapping[str, object], save: StateGetter
+    ) -> Trained:
         """Write the final checkpoint, then the policy, whose header records the run that produced it.
 
         If the process is killed between the two writes, the next run resumes from the checkpoint and writes the policy.
@@ -163,7 +174,7 @@ class Run:
     def _cpu_s(self) -> float:
         return round(time.process_time() - self._began_s, 3)
 
-    def _write_checkpoint(self, save: Save) -> None:
+    def _write_checkpoint(self, save: StateGetter) -> None:
         arrays, state = save()
         info = {"identity": self._identity, "finished": self.finished, "log": self._log.tell(), "cpu_s": self._cpu_s()}
         write(self._out / "checkpoint.npz", arrays, {**state, "run": {**self._record, **info}})
@@ -193,7 +204,7 @@ class _TensorBoardLog:
 
 
 @dataclass(frozen=True, slots=True)
-class Linear:
+class LinearSchedule:
     """A schedule for epsilon: linear from `first` to `last` over the first `over` slots, then constant."""
 
     first: float
@@ -206,7 +217,7 @@ class Linear:
         return self.first + (self.last - self.first) * slot / self.over
 
 
-class Part(Protocol):
+class Checkpointable(Protocol):
     """A component whose state goes into checkpoints, such as a network, a replay buffer or an environment."""
 
     def arrays(self) -> Arrays:
@@ -214,8 +225,8 @@ class Part(Protocol):
         ...
 
 
-class Tables(dict[str, NDArray[Any]]):
-    """A `Part` that is just a dict of arrays, which are updated in place."""
+class CheckpointArrays(dict[str, NDArray[Any]]):
+    """A `Checkpointable` that is just a dict of arrays, which are updated in place."""
 
     def arrays(self) -> Arrays:
         return self
@@ -226,16 +237,16 @@ class Agent(ABC):
 
     updates = 0
     """The number of gradient steps or table updates so far."""
-    first = 0
+    first_slot = 0
     """The slot number at which training starts. Negative slots are a warm-up that does not count towards the total."""
 
-    def __init__(self, copies: int, *generators: np.random.Generator, **parts: Part) -> None:
+    def __init__(self, copies: int, *generators: np.random.Generator, **parts: Checkpointable) -> None:
         """`copies` is the number of parallel environments. All random numbers must come from `generators`.
 
         A checkpoint stores the state of the generators and of the `parts`.
         """
         self.copies, self.generators, self.parts = copies, generators, parts
-        self.sums: dict[str, tuple[float, int]] = {}
+        self.log_sums: dict[str, tuple[float, int]] = {}
         """The sum and count of each logged value since the last log entry."""
 
     @abstractmethod
@@ -243,34 +254,34 @@ class Agent(ABC):
         """Play a slot in every copy, and learn from it."""
 
     @abstractmethod
-    def learned(self) -> Arrays:
+    def policy_arrays(self) -> Arrays:
         """Return the arrays to store in the policy file."""
 
-    def note(self, **figures: ArrayLike) -> None:
+    def log_values(self, **figures: ArrayLike) -> None:
         """Accumulate values for the next log entry, which reports their means."""
         for name, values in figures.items():
-            total, count = self.sums.get(name, (0.0, 0))
-            self.sums[name] = total + float(np.sum(values)), count + np.size(values)
+            total, count = self.log_sums.get(name, (0.0, 0))
+            self.log_sums[name] = total + float(np.sum(values)), count + np.size(values)
 
-    def figures(self, before: int, slot: int) -> dict[str, float]:  # noqa: ARG002  # subclasses use them
-        """Return the means for the next log entry and reset the sums. The last step went from `before` to `slot`."""
-        sums, self.sums = self.sums, {}
+    def pop_log_means(self, previous_slot: int, slot: int) -> dict[str, float]:  # noqa: ARG002  # subclasses use them
+        """Return the means for the next log entry and reset the sums. The last step went from `previous_slot` to `slot`."""
+        sums, self.log_sums = self.log_sums, {}
         return {name: total / max(count, 1) for name, (total, count) in sums.items()}
 
 
-def play(agent: Agent, run: Run, log_every: int, header: Mapping[str, object]) -> None:
+def train_agent(agent: Agent, run: Run, log_every: int, header: Mapping[str, object]) -> None:
     """Train the agent until the run finishes or is stopped, resuming from the run's checkpoint if there is one.
 
     A log entry is written every `log_every` slots. `header` goes into the policy file.
     """
-    slot = agent.first
+    slot = agent.first_slot
 
     def get_state() -> tuple[Arrays, dict[str, object]]:
         arrays: dict[str, NDArray[Any]] = {}
         for name, part in agent.parts.items():
             arrays |= with_prefix(name, part.arrays())
         generators = [rng.bit_generator.state for rng in agent.generators]
-        return arrays, {"slot": slot, "updates": agent.updates, "sums": agent.sums, "generators": generators}
+        return arrays, {"slot": slot, "updates": agent.updates, "sums": agent.log_sums, "generators": generators}
 
     if run.checkpoint is not None:
         saved, state = run.checkpoint
@@ -278,7 +289,7 @@ def play(agent: Agent, run: Run, log_every: int, header: Mapping[str, object]) -
             live_arrays, _ = get_state()  # the agent's own arrays, not copies
             for name, array in live_arrays.items():
                 array[...] = saved[name]
-            slot, agent.updates, agent.sums = (state[name] for name in ("slot", "updates", "sums"))
+            slot, agent.updates, agent.log_sums = (state[name] for name in ("slot", "updates", "sums"))
         except KeyError as missing:
             detail = f"--out holds an unfinished run of another release (no {missing}): choose another folder"
             raise Refused(detail, field="--out") from None
@@ -289,6 +300,9 @@ def play(agent: Agent, run: Run, log_every: int, header: Mapping[str, object]) -
         previous_slot = slot
         slot += agent.copies
         if slot > 0 and (slot // log_every > previous_slot // log_every or slot >= run.total):
-            run.log(slot, agent.updates, agent.figures(previous_slot, slot))
+            run.log(slot, agent.updates, agent.pop_log_means(previous_slot, slot))
     if slot >= run.total:
-        run.finish(slot, agent.updates, agent.learned(), header, get_state)
+        run.finish(slot, agent.updates, agent.policy_arrays(), header, get_state)
+
+
+Linear = LinearSchedule  # backward compatibility

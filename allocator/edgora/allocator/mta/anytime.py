@@ -22,17 +22,23 @@ import numpy as np
 
 from edgora.allocator.arrays import Ints
 from edgora.allocator.compiled import COMPILED
-from edgora.allocator.mta.branch_and_bound import Selection
+from edgora.allocator.mta.branch_and_bound import BranchAndBound
 from edgora.allocator.mta.budget import Budget
 from edgora.allocator.mta.core_problem import CoreProblem, core_of
 from edgora.allocator.mta.exchange import apply_exchanges, exchanges_help
 from edgora.allocator.mta.lagrange import MAX_SET_TASKS, Lagrangian, dive
-from edgora.allocator.mta.prices import COLD, TEPID, Priced, colder, priced
-from edgora.allocator.mta.ruin_recreate import Candidates, RuinRecreate, build, candidates
+from edgora.allocator.mta.prices import (
+    FINAL_TEMPERATURE,
+    SAMPLED_TEMPERATURE,
+    DualPrices,
+    compute_prices,
+    refine_prices,
+)
+from edgora.allocator.mta.ruin_recreate import Candidates, RuinRecreate, candidates, construct_plan
 from edgora.allocator.solvers import Found, Search, Status
 from edgora.allocator.table import REJECTED, Plan, Table
 
-__all__ = ["PROOF", "Anytime", "ready"]
+__all__ = ["PROOF", "Anytime", "precompile"]
 
 PROOF = 1e-9
 """Relative gap at or below which the incumbent counts as proven optimal."""
@@ -82,25 +88,25 @@ _SLICES_PER_OFFER = 16
 
 
 @cache
-def ready() -> None:
+def precompile() -> None:
     """Compile all numba functions, or load them from the cache. Solvers call this before their clock starts."""
     if not COMPILED:
         return
     # Call each of them once on a tiny table. The results do not matter.
     value = np.array([[2.0, 1.0, 1.0], [2.0, 1.0, 0.0]])
     ones = np.ones(3, dtype=np.int64)
-    prices = priced(Table(value, ones, ones[:2], value > 0.0))
+    prices = compute_prices(Table(value, ones, ones[:2], value > 0.0))
     core = prices.core
     nu = prices.nu
     plan = np.array([0, REJECTED, REJECTED])
-    build(core, nu, np.arange(2))
+    construct_plan(core, nu, np.arange(2))
     RuinRecreate(core, nu, plan, candidates(core, nu, plan, 1.0, 1), 0).run(1, 1.0, _PRICE_NOISE)
     apply_exchanges(core, nu, plan)
     lagrangian = Lagrangian(core, np.ones(2), 0.0, 4.0)
     lagrangian.run(3)
     dive(lagrangian, lambda: False)
     lagrangian.probe(0.0, lambda: False)
-    Selection(list(lagrangian.sets(1.0, 9)), lagrangian.best_u, 1.0).run(9)
+    BranchAndBound(list(lagrangian.sets(1.0, 9)), lagrangian.best_u, 1.0).run(9)
 
 
 class Anytime:
@@ -121,7 +127,7 @@ class Anytime:
         """Duration of the last plan construction, in seconds."""
         self._last_built: Ints = table.rejected()
         """The plan that was constructed last, indexed by the tasks of its core problem."""
-        self._prices: Priced | None = None
+        self._prices: DualPrices | None = None
         self._local_search: RuinRecreate | None = None
         self._lagrangian: Lagrangian | None = None
 
@@ -138,7 +144,7 @@ class Anytime:
 
     def _has_time_to_build(self) -> bool:
         """Whether enough time is left to construct another plan."""
-        return not self.over() and self.budget.covers(self._build_s or 0.0)
+        return not self.over() and self.budget.has_time_for(self._build_s or 0.0)
 
     @cached_property
     def scarce(self) -> bool:
@@ -147,11 +153,13 @@ class Anytime:
         return bool(table.m) and float(table.room.sum()) < _SCARCE_TASKS * table.n * float(table.weight.mean())
 
     @property
-    def pairs(self) -> int:
+    def pair_count(self) -> int:
         """The number of pairs that have not been eliminated."""
         assert self._prices is not None
         core = self._prices.core if self._lagrangian is None else self._lagrangian.core
         return int((core.value > 0.0).sum())
+
+    pairs = pair_count  # backward compatibility
 
     @property
     def proven(self) -> bool:
@@ -166,12 +174,18 @@ class Anytime:
 
     # ---- steps -----------------------------------------------------------------------------------------------------
 
-    def first(self) -> None:
+    def build_first_plan(self) -> None:
         """Compute dual prices and their bound, and construct the first plan from them."""
-        temperature = _SCARCE_TEMPERATURE if self.scarce else COLD
-        self._build(self._adopt_prices(priced(self.table, self.budget.without(self._build_reserve_s()), temperature)))
+        temperature = _SCARCE_TEMPERATURE if self.scarce else FINAL_TEMPERATURE
+        self._build(
+            self._adopt_prices(
+                compute_prices(self.table, self.budget.shortened_search(self._build_reserve_s()), temperature)
+            )
+        )
 
-    def cool(self, until: float) -> None:
+    first = build_first_plan  # backward compatibility
+
+    def refine_and_rebuild(self, until: float) -> None:
         """Repeatedly refine the prices at a lower temperature, construct a plan, and improve it by cyclic exchanges.
 
         Does nothing unless `exchanges_help`. Exchanges hardly change how many tasks of each weight a server holds,
@@ -180,34 +194,40 @@ class Anytime:
         prices = self._prices
         assert prices is not None
         last_pass = 0.0  # the fraction of the budget that the previous pass took
-        initial_temperature = TEPID if prices.sampled else COLD
-        final_temperature = _COOLING * COLD
+        initial_temperature = SAMPLED_TEMPERATURE if prices.sampled else FINAL_TEMPERATURE
+        final_temperature = _COOLING * FINAL_TEMPERATURE
         while exchanges_help(prices.core) and final_temperature > _MIN_TEMPERATURE and self._has_time_to_build():
-            began = self.budget.share()
+            began = self.budget.fraction_spent()
             if began + last_pass >= until:
                 return
-            search = self.budget.without(self._build_reserve_s())
-            prices = self._adopt_prices(colder(self.table, prices, initial_temperature, final_temperature, search))
+            search = self.budget.shortened_search(self._build_reserve_s())
+            prices = self._adopt_prices(
+                refine_prices(self.table, prices, initial_temperature, final_temperature, search)
+            )
             if self._has_time_to_build():
                 self._build(prices)
             if not self.over():
                 self._offer_core(
-                    prices.core, apply_exchanges(prices.core, prices.nu, self._last_built, self.budget.cut)
+                    prices.core, apply_exchanges(prices.core, prices.nu, self._last_built, self.budget.should_interrupt)
                 )
             initial_temperature = final_temperature
             final_temperature = _COOLING * final_temperature
-            last_pass = self.budget.share() - began
+            last_pass = self.budget.fraction_spent() - began
 
-    def _adopt_prices(self, prices: Priced) -> Priced:
+    cool = refine_and_rebuild  # backward compatibility
+
+    def _adopt_prices(self, prices: DualPrices) -> DualPrices:
         """Adopt the prices, and their bound if it is tighter."""
         self._prices = prices
         self.bound = min(self.bound, prices.bound)
         return prices
 
-    def _build(self, prices: Priced) -> None:
+    def _build(self, prices: DualPrices) -> None:
         """Construct a plan from the prices and offer it as the incumbent."""
         began = self._search.clock()
-        self._last_built = build(prices.core, prices.nu, np.argsort(-prices.nu, kind="stable"), self.budget.cut)
+        self._last_built = construct_plan(
+            prices.core, prices.nu, np.argsort(-prices.nu, kind="stable"), self.budget.should_interrupt
+        )
         self._offer_core(prices.core, self._last_built)
         self._build_s = self._search.clock() - began
 
@@ -225,12 +245,12 @@ class Anytime:
         local_search = self._local_search
         mean_value = self.worth / max(1, int((self.plan != REJECTED).sum()))
         hot, cold = _SMALL_CORE_TEMPERATURES if core.value.size <= _SMALL_CORE_PAIRS else _ANNEALING_TEMPERATURES
-        begin = self.budget.share()
+        begin = self.budget.fraction_spent()
         slices = 0
 
         def anneal(rounds: int) -> bool:
             nonlocal slices
-            progress = min(1.0, (self.budget.share() - begin) / max(until - begin, 1e-9))
+            progress = min(1.0, (self.budget.fraction_spent() - begin) / max(until - begin, 1e-9))
             local_search.run(rounds, mean_value * hot * (cold / hot) ** progress, _PRICE_NOISE)
             self.rounds += rounds
             slices += 1
@@ -245,7 +265,7 @@ class Anytime:
         self.budget.in_slices(until, 1, anneal)
         offer()
 
-    def tighten(self, until: float) -> None:
+    def tighten_bound(self, until: float) -> None:
         """Minimize the Lagrangian bound, then eliminate the pairs that cannot be in a better plan."""
         if self.over():
             return
@@ -267,18 +287,20 @@ class Anytime:
 
         self.budget.in_slices(until, _EVALUATION_COST, descend)
         if not self.over() and lagrangian.evaluations >= lagrangian.probe_after:
-            lagrangian.probe(self.worth, self._search.over)
+            lagrangian.probe(self.worth, self._search.should_stop)
             # Probing solves about one knapsack per pair, and an evaluation one per server.
-            self.budget.spend(_EVALUATION_COST * self.pairs // max(1, self.table.n))
+            self.budget.spend(_EVALUATION_COST * self.pair_count // max(1, self.table.n))
             self._restrict_local_search()
+
+    tighten = tighten_bound  # backward compatibility
 
     def dive(self) -> None:
         """Round the fractional Lagrangian solution to a plan, and offer that plan as the incumbent."""
         if self._lagrangian is not None and not self.over():
-            self._offer_core(self._lagrangian.core, dive(self._lagrangian, self.budget.cut))
+            self._offer_core(self._lagrangian.core, dive(self._lagrangian, self.budget.should_interrupt))
 
     @property
-    def can_select(self) -> bool:
+    def can_branch(self) -> bool:
         """Whether `branch_and_bound` can run.
 
         It needs the Lagrangian bound and few enough tasks for a bit mask. Under a time limit it also needs numba,
@@ -287,29 +309,31 @@ class Anytime:
         fast_enough = COMPILED or not self.budget.timed
         return self._lagrangian is not None and len(self._lagrangian.core.tasks) <= MAX_SET_TASKS and fast_enough
 
-    def select(self, until: float) -> None:
+    def branch_and_bound(self, until: float) -> None:
         """Search the plans near the Lagrangian bound, allowing a larger distance from the bound in each pass."""
         assert self._lagrangian is not None
         lagrangian = self._lagrangian
         dual_value, _ = lagrangian.at(lagrangian.best_u)
-        while not self.over() and self.budget.share() < until:
+        while not self.over() and self.budget.fraction_spent() < until:
             gap = dual_value - self.worth
             # A plan's loss is `dual_value` minus its value. Earlier passes found no plan above `self.bound`.
             max_loss = min(gap, max(_FIRST_LOSS_LIMIT * gap, _LOSS_LIMIT_GROWTH * (dual_value - self.bound)))
             sets = []
             for tasks, loss in lagrangian.sets(max_loss, _MAX_SETS):
-                if not len(tasks) or self.budget.cut():  # empty means more than _MAX_SETS sets
+                if not len(tasks) or self.budget.should_interrupt():  # empty means more than _MAX_SETS sets
                     return
                 sets.append((tasks, loss))
-            tree_search = Selection(sets, lagrangian.best_u, max_loss)
+            tree_search = BranchAndBound(sets, lagrangian.best_u, max_loss)
             self.budget.in_slices(until, 1, tree_search.run)
-            plan = tree_search.plan()
+            plan = tree_search.best_plan()
             if plan is not None:
                 self._offer_core(lagrangian.core, plan)
-            if tree_search.ended:
+            if tree_search.is_complete:
                 self.adopt_bound(dual_value - tree_search.best_loss)
-            if not tree_search.ended or plan is not None:  # out of budget, or the plan is optimal
+            if not tree_search.is_complete or plan is not None:  # out of budget, or the plan is optimal
                 return
+
+    select = branch_and_bound  # backward compatibility
 
     def _restrict_local_search(self) -> None:
         """Restrict ruin and recreate to the remaining pairs and those of the incumbent, and restart it from there."""
@@ -319,10 +343,10 @@ class Anytime:
         # Task indices only match if `_extended_core` added no task.
         if self._local_search is not None and reduced_core.tasks is core.tasks:
             plan = self._incumbent_in(core)
-            self._local_search.restrict(Candidates.of(reduced_core.value > 0.0, plan))
+            self._local_search.restrict(Candidates.from_mask(reduced_core.value > 0.0, plan))
             self._local_search.restart(plan)
 
-    def reduced(self) -> Table:
+    def reduced_table(self) -> Table:
         """Return the table with all eliminated pairs marked infeasible."""
         if self._lagrangian is None:
             return self.table
@@ -330,6 +354,8 @@ class Anytime:
         feasible = np.zeros_like(self.table.feasible)
         feasible[:, core.tasks] = core.value > 0.0
         return Table(self.table.value, self.table.weight, self.table.room, feasible)
+
+    reduced = reduced_table  # backward compatibility
 
     # ---- between core and table ------------------------------------------------------------------------------------
 
@@ -376,3 +402,6 @@ class Anytime:
         if not len(joining):
             return core
         return core_of(self.table, np.sort(np.concatenate((core.tasks, joining))), core.room)
+
+
+ready = precompile  # backward compatibility

@@ -21,7 +21,7 @@ from edgora.allocator.arrays import Bools, Floats, Ints
 from edgora.allocator.compiled import compiled
 from edgora.allocator.table import REJECTED
 
-__all__ = ["Selection"]
+__all__ = ["BranchAndBound"]
 
 _NODES_PER_ITERATION = 25
 """Number of search nodes that take about as long as one ruin-and-recreate iteration."""
@@ -59,7 +59,7 @@ class _Path(NamedTuple):
     """Whether each server has been given a set (n,)."""
 
 
-class Selection:
+class BranchAndBound:
     """A branch-and-bound search that can be paused and resumed."""
 
     def __init__(self, sets: Sequence[tuple[Ints, Floats]], u: Floats, max_loss: float) -> None:
@@ -88,17 +88,17 @@ class Selection:
         """Each server's set in the best plan, as an index into `_sets`; -1 until a plan is found."""
         self.best_loss = max_loss
         """The loss of the best plan found, or else `max_loss`. After a complete search, no plan loses less."""
-        self.ended = False
+        self.is_complete = False
 
     def run(self, rounds: int) -> bool:
         """Search for about as long as `rounds` ruin-and-recreate iterations take. Return whether the search is done."""
         self._depth, self.best_loss = _search(
             self._sets, self._u, self._path, self._depth, self.best_loss, self._best_sets, _NODES_PER_ITERATION * rounds
         )
-        self.ended = self._depth < 0
-        return self.ended
+        self.is_complete = self._depth < 0
+        return self.is_complete
 
-    def plan(self) -> Ints | None:
+    def best_plan(self) -> Ints | None:
         """Return the best plan found (c,), or None."""
         if self._best_sets[0] < 0:
             return None
@@ -174,3 +174,6 @@ def _choose_branch(sets: _Sets, u: Floats, path: _Path, depth: int) -> None:
     path.server[depth] = branch
     path.set_index[depth] = first_available[branch] - 1  # `_search` advances the index before it tries a set
     path.loss_ahead[depth] = total - branch_loss
+
+
+Selection = BranchAndBound  # backward compatibility

@@ -36,29 +36,37 @@ class Budget:
     def timed(self) -> bool:
         return self._rounds is None
 
-    def share(self) -> float:
+    def fraction_spent(self) -> float:
         """Return the fraction of the budget that is spent."""
         if self._rounds is not None:
             return self._spent / self._rounds
         return min(1.0, (self._search.clock() - self._began) / max(self.horizon_s, 1e-9))
 
-    def after(self, share: float) -> float:
-        """Return the fraction of the whole budget that will be spent after using the fraction `share` of the rest."""
-        spent = min(1.0, self.share())
+    share = fraction_spent  # backward compatibility
+
+    def fraction_after(self, share: float) -> float:
+        """Return the fraction of the whole budget that will be spent after using the fraction `fraction_spent` of the rest."""
+        spent = min(1.0, self.fraction_spent())
         return spent + share * (1.0 - spent)
 
+    after = fraction_after  # backward compatibility
+
     def over(self) -> bool:
-        return self.share() >= 1.0 or self._search.over()
+        return self.fraction_spent() >= 1.0 or self._search.should_stop()
 
-    def cut(self) -> bool:
+    def should_interrupt(self) -> bool:
         """Whether to interrupt the current step. With an iteration budget, only a stop by the caller interrupts it."""
-        return self._search.over() if self.timed else self._search.stopped()
+        return self._search.should_stop() if self.timed else self._search.stopped()
 
-    def covers(self, seconds: float) -> bool:
+    cut = should_interrupt  # backward compatibility
+
+    def has_time_for(self, seconds: float) -> bool:
         """Whether at least `seconds` are left. Always true with an iteration budget."""
         return not self.timed or self._search.left_s() >= seconds
 
-    def without(self, seconds: float) -> Search | None:
+    covers = has_time_for  # backward compatibility
+
+    def shortened_search(self, seconds: float) -> Search | None:
         """Return a copy of the search whose deadline is `seconds` earlier.
 
         With an iteration budget, return None: steps then run to completion.
@@ -67,6 +75,8 @@ class Budget:
         if not self.timed:
             return None
         return dataclasses.replace(self._search, deadline=None if deadline is None else deadline - seconds)
+
+    without = shortened_search  # backward compatibility
 
     def spend(self, rounds: int) -> None:
         """Charge `rounds` iterations to the budget."""
@@ -81,7 +91,7 @@ class Budget:
         clock = self._search.clock
         slice_s = min(_SLICE_FRACTION * self.horizon_s, _MAX_SLICE_S)
         units = 1 if self.timed else max(1, _SLICE_ITERATIONS // cost)
-        while self.share() < until and not self.over():
+        while self.fraction_spent() < until and not self.over():
             before = clock()
             done = work(units)
             elapsed = clock() - before

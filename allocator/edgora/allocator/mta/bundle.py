@@ -33,7 +33,7 @@ import numpy as np
 from edgora.allocator.arrays import Bools, Floats, Ints
 from edgora.allocator.compiled import compiled
 
-__all__ = ["Bundle", "Models", "learn", "propose"]
+__all__ = ["Bundle", "BundleModels", "propose_multipliers", "update_models"]
 
 _MAX_SETS = 32
 """Maximum number of sets per group, including the empty set.
@@ -60,7 +60,7 @@ Either the step found no new set, or L rose by more than the predicted decrease.
 _CONVERGED = 1e-9
 """The method has converged when the predicted decrease is at most this fraction of the bound."""
 _BOUND, _STEP_SIZE, _PREDICTED, _GROWING, _EVALUATIONS, _MODEL_VALUE = range(6)
-"""Indices into `Models.state`.
+"""Indices into `BundleModels.state`.
 
 _BOUND         the lowest L so far
 _STEP_SIZE     the step size
@@ -71,7 +71,7 @@ _MODEL_VALUE   the predicted value of L at the proposed multipliers
 """
 
 
-class Models(NamedTuple):
+class BundleModels(NamedTuple):
     """The cutting-plane models of all groups, and the method's state. A named tuple, so that numba functions accept it.
 
     In the shapes, g counts groups, k sets per group, t tasks per set, and c all tasks.
@@ -107,7 +107,7 @@ class Bundle:
         shape = (groups, _MAX_SETS)
         share = np.zeros(shape)
         share[:, 0] = 1.0  # each group starts with the empty set
-        self.models = Models(
+        self.models = BundleModels(
             sets=np.zeros((*shape, max_set_size), dtype=np.int64),
             size=np.zeros(shape, dtype=np.int64),
             worth=np.zeros(shape),
@@ -137,7 +137,7 @@ class Bundle:
 
     def copy(self) -> "Bundle":
         other = copy.copy(self)
-        other.models = Models._make(array.copy() for array in self.models)
+        other.models = BundleModels._make(array.copy() for array in self.models)
         return other
 
     def forget(self, out: Bools) -> None:
@@ -152,7 +152,7 @@ class Bundle:
 
 
 @compiled
-def learn(models: Models, dual_value: float, taken: Bools, worth: Floats, u: Floats) -> Any:
+def update_models(models: BundleModels, dual_value: float, taken: Bools, worth: Floats, u: Floats) -> Any:
     """Update the models, the centre and the step size after an evaluation. Return whether the method has converged.
 
     `dual_value` is L(u), `taken` (g,c) marks the set that each group chose, and `worth` (g,) holds the sets' values.
@@ -178,7 +178,7 @@ def learn(models: Models, dual_value: float, taken: Bools, worth: Floats, u: Flo
 
 
 @compiled
-def _add_sets(models: Models, taken: Bools, worth: Floats) -> Any:
+def _add_sets(models: BundleModels, taken: Bools, worth: Floats) -> Any:
     """Add the chosen sets to their groups' models. Return whether any set was new."""
     evaluation = int(models.state[_EVALUATIONS])
     share = models.share
@@ -212,7 +212,7 @@ def _add_sets(models: Models, taken: Bools, worth: Floats) -> Any:
 
 
 @compiled
-def _find_set(models: Models, g: int, tasks: Ints) -> Any:
+def _find_set(models: BundleModels, g: int, tasks: Ints) -> Any:
     """Return the index of the set `tasks` in the model of group g, or -1."""
     for k in range(models.set_count[g]):
         if models.size[g, k] == len(tasks):
@@ -227,7 +227,7 @@ def _find_set(models: Models, g: int, tasks: Ints) -> Any:
 
 
 @compiled
-def _drop_sets(models: Models, eliminated: Bools) -> None:
+def _drop_sets(models: BundleModels, eliminated: Bools) -> None:
     sets, size, worth, share, last_chosen = models.sets, models.size, models.worth, models.share, models.last_chosen
     for g in range(len(models.set_count)):
         kept = 1
@@ -254,7 +254,7 @@ def _drop_sets(models: Models, eliminated: Bools) -> None:
 
 
 @compiled
-def propose(models: Models, u: Floats) -> None:
+def propose_multipliers(models: BundleModels, u: Floats) -> None:
     """Solve the step's subproblem: update the shares, and write the next multipliers to evaluate into `u`.
 
     For given shares, the optimal u is max(0, centre - step_size (1 - assigned)), where `assigned` is each task's
@@ -307,7 +307,7 @@ def propose(models: Models, u: Floats) -> None:
 
 @compiled
 def _move_share(
-    models: Models, g: int, best: int, worst: int, gain: float, u: Floats, assigned: Floats, delta: Ints
+    models: BundleModels, g: int, best: int, worst: int, gain: float, u: Floats, assigned: Floats, delta: Ints
 ) -> None:
     """Move share from set `worst` to set `best` of group g, by a line search, and update `u` and `assigned`.
 
@@ -343,8 +343,12 @@ def _move_share(
 
 
 @compiled
-def _add_assignments(models: Models, assigned: Floats) -> None:
+def _add_assignments(models: BundleModels, assigned: Floats) -> None:
     for g in range(len(models.set_count)):
         for k in range(models.set_count[g]):
             for t in range(models.size[g, k]):
                 assigned[g, models.sets[g, k, t]] += models.share[g, k]
+
+
+learn = update_models  # backward compatibility
+propose = propose_multipliers  # backward compatibility

@@ -11,7 +11,7 @@ import numpy as np
 from edgora.allocator.arrays import Floats, Ints
 from edgora.allocator.table import Table
 
-__all__ = ["CoreProblem", "core_of", "reachable"]
+__all__ = ["CoreProblem", "core_of", "tightened_capacities"]
 
 _MAX_TASKS_FITTING = 8.0
 """A server that fits more tasks of mean weight than this is not tightened: it can nearly always be filled exactly."""
@@ -48,7 +48,7 @@ def core_of(table: Table, tasks: Ints, room: Floats | None = None) -> CoreProble
     return CoreProblem(tasks, np.ascontiguousarray(value), weight.astype(np.float64), room, integer_weights)
 
 
-def reachable(table: Table) -> Floats:
+def tightened_capacities(table: Table) -> Floats:
     """Return the capacities (n,), each tightened to the largest subset sum of feasible task weights that fits.
 
     For example, a server of capacity 27 whose feasible tasks weigh 10 and 11 can hold at most 22. Tightening excludes
@@ -58,7 +58,7 @@ def reachable(table: Table) -> Floats:
     room = table.room.astype(np.float64)
     if table.weight.dtype.kind != "i" or not table.shared_weight or not table.m:
         return room
-    order = np.argsort(table.weight, k="stable")
+    order = np.argsort(table.weight, kind="stable")
     distinct_weights, starts, counts = np.unique(table.weight[order], return_index=True, return_counts=True)
     tight_servers = np.flatnonzero(room <= min(_MAX_TASKS_FITTING * float(table.weight.mean()), _MAX_SUBSET_SUM))
     for i in tight_servers.tolist():

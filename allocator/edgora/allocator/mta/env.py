@@ -32,14 +32,14 @@ class _TaskEpisode(Episode):
         self._step = 0
 
     @property
-    def over(self) -> bool:
+    def is_over(self) -> bool:
         return self._step >= self._table.m
 
     @property
     def _task(self) -> int:
         return int(self._order[self._step])
 
-    def figures(self) -> tuple[Floats, Floats]:
+    def features(self) -> tuple[Floats, Floats]:
         """Return the observation for the current task: features per server, and global features.
 
         A server's features are the task's relative value, the fraction of capacity that the task needs, the fraction
@@ -47,7 +47,7 @@ class _TaskEpisode(Episode):
         come, and their demand relative to the free capacity, mapped into 0..1.
         """
         task = self._task
-        fits = self.allowed()
+        fits = self.allowed_servers()
         room = np.maximum(self._table.room, 1e-9)
         value = self._value[:, task] / self._value_scale
         weight = self._weight[:, task] / room
@@ -56,10 +56,10 @@ class _TaskEpisode(Episode):
         demand = self._weight[:, remaining].mean(axis=0).sum() / max(float(self._room_left.sum()), 1e-9)
         return per_server, np.array((len(remaining) / self._table.m, demand / (1.0 + demand)))
 
-    def allowed(self) -> Bools:
+    def allowed_servers(self) -> Bools:
         return (self._value[:, self._task] > 0.0) & (self._weight[:, self._task] <= self._room_left)
 
-    def give(self, server: int | None) -> float:
+    def assign_task(self, server: int | None) -> float:
         task = self._task
         self._step += 1
         if server is None:
@@ -75,9 +75,9 @@ class _TaskEpisode(Episode):
 class MtaEnv(AllocationEnv):
     """The reward for assigning a task is its value, so the rewards of an episode add up to the plan's objective."""
 
-    optional = True
+    can_reject = True
 
     draw = staticmethod(draw)
 
-    def begin(self, instance: Any) -> _TaskEpisode:
+    def new_episode(self, instance: Any) -> _TaskEpisode:
         return _TaskEpisode(table_of(instance))

@@ -21,7 +21,7 @@ import numpy as np
 
 from edgora.allocator import solve
 from edgora.allocator.arrays import Settings
-from edgora.allocator.goals.measured import Measured, Note, figure
+from edgora.allocator.goals.measured import Measured, Note, goal_result
 from edgora.allocator.live import LiveRound
 from edgora.allocator.mta import Table, draw
 from edgora.allocator.mta.solvers.exact import Exact
@@ -31,8 +31,8 @@ from edgora.wire.market import LiveServer, OpenTask, RoundInstance
 
 __all__ = ["live_round", "measure"]
 
-_at_most = partial(figure, "mta")
-_at_least = partial(figure, "mta", least=True)
+_at_most = partial(goal_result, "mta")
+_at_least = partial(goal_result, "mta", at_least=True)
 
 _SMALL_SEEDS = range(24)
 """Seeds of the 20 x 50 instances."""

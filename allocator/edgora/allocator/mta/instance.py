@@ -10,8 +10,16 @@ from typing import Any
 import msgspec
 import numpy as np
 
-from edgora.allocator.arrays import Field, Ints, Settings, checked
-from edgora.allocator.files import LARGEST, SMALLEST, Format, check_seed, indices, number, read_settings
+from edgora.allocator.arrays import FieldRule, Ints, Settings, checked_array
+from edgora.allocator.files import (
+    LARGEST,
+    SMALLEST,
+    InstanceFormat,
+    check_seed,
+    checked_indices,
+    checked_number,
+    read_settings,
+)
 from edgora.allocator.mta.model import DrawSettings, Instance, Params
 from edgora.wire.errors import Refused
 
@@ -33,40 +41,40 @@ _DRAW_RANGES = {
 }
 """Inclusive range of each random field, in the order in which the reference generator draws them (mta.md 1, 2)."""
 
-_FIELDS: Mapping[str, Field] = {
-    "price": Field("m", 0.0, LARGEST),
-    "size": Field("m", SMALLEST, LARGEST),
-    "deadline": Field("m", SMALLEST, LARGEST),
-    "origin": Field("m", 0, MAX_PAIRS, whole=True),
-    "capacity": Field("n", 0.0, LARGEST),
-    "freq": Field("n", SMALLEST, LARGEST),
-    "arch": Field("n", 0.0, LARGEST),
-    "theta": Field("n", SMALLEST, LARGEST),
-    "bandwidth": Field("n", SMALLEST, LARGEST),
-    "power": Field("n", SMALLEST, LARGEST),
-    "gain": Field("n", SMALLEST, LARGEST),
-    "fee": Field("", 0.0, 1.0),
-    "noise": Field("", SMALLEST, 1.0),
+_FIELDS: Mapping[str, FieldRule] = {
+    "price": FieldRule("m", 0.0, LARGEST),
+    "size": FieldRule("m", SMALLEST, LARGEST),
+    "deadline": FieldRule("m", SMALLEST, LARGEST),
+    "origin": FieldRule("m", 0, MAX_PAIRS, is_integer=True),
+    "capacity": FieldRule("n", 0.0, LARGEST),
+    "freq": FieldRule("n", SMALLEST, LARGEST),
+    "arch": FieldRule("n", 0.0, LARGEST),
+    "theta": FieldRule("n", SMALLEST, LARGEST),
+    "bandwidth": FieldRule("n", SMALLEST, LARGEST),
+    "power": FieldRule("n", SMALLEST, LARGEST),
+    "gain": FieldRule("n", SMALLEST, LARGEST),
+    "fee": FieldRule("", 0.0, 1.0),
+    "noise": FieldRule("", SMALLEST, 1.0),
 }
 """Shape ("" for a scalar), minimum and maximum of each field, in the order of the JSON document (mta.md 2)."""
-_FORMAT = Format("mta", Params, _FIELDS, n="capacity", m="price")
+_FORMAT = InstanceFormat("mta", Params, _FIELDS, n="capacity", m="price")
 
 
-def make(seed: int | None, params: Params, values: Mapping[str, Any]) -> Instance:
+def checked_instance(seed: int | None, params: Params, values: Mapping[str, Any]) -> Instance:
     """Validate `values`, which holds every field by name, and build the instance. Raises Refused naming the field."""
     n, m = params.n, params.m
     _check_size(n, m)
     fields: dict[str, Any] = {
-        name: checked(name, values[name], rule, {"n": n, "m": m}) for name, rule in _FIELDS.items()
+        name: checked_array(name, values[name], rule, {"n": n, "m": m}) for name, rule in _FIELDS.items()
     }
-    fields["origin"] = indices("origin", values["origin"], m, 0, n - 1)
+    fields["origin"] = checked_indices("origin", values["origin"], m, 0, n - 1)
     fields |= {name: float(fields[name]) for name in ("fee", "noise")}
     return Instance(seed=seed, params=params, **fields)
 
 
 def load(data: bytes) -> Instance:
     """Parse an instance file. Raises Refused if it is invalid."""
-    return make(*_FORMAT.read(data))
+    return checked_instance(*_FORMAT.read(data))
 
 
 dump = _FORMAT.write
@@ -88,7 +96,7 @@ def draw(seed: int, settings: Settings | None = None) -> Instance:
         values["price"] *= params.price_scale
         values["size"] *= params.size_scale
     values["origin"] = _deal_origins(rng.permutation(params.m), params.n)
-    return make(seed, Params(**{name: getattr(params, name) for name in Params.__struct_fields__}), values)
+    return checked_instance(seed, Params(**{name: getattr(params, name) for name in Params.__struct_fields__}), values)
 
 
 def nested(largest: Instance, n: int, m: int) -> Instance:
@@ -96,14 +104,14 @@ def nested(largest: Instance, n: int, m: int) -> Instance:
 
     A sweep over n or m cuts all its instances from one `largest`, so that its curve shows only the effect of size.
     """
-    number("n", n, 1, largest.n)
-    number("m", m, 0, largest.m)
+    checked_number("n", n, 1, largest.n)
+    checked_number("m", m, 0, largest.m)
     rng = np.random.default_rng([largest.seed or 0, n, m])
     # By the field's shape; "" is a scalar, which stays whole.
     slices: dict[str, Any] = {"m": slice(m), "n": slice(n), "": ...}
     values = {name: np.asarray(getattr(largest, name))[slices[rule.shape]] for name, rule in _FIELDS.items()}
     values["origin"] = _deal_origins(rng.permutation(m), n)
-    return make(largest.seed, msgspec.structs.replace(largest.params, n=n, m=m), values)
+    return checked_instance(largest.seed, msgspec.structs.replace(largest.params, n=n, m=m), values)
 
 
 def _deal_origins(order: Ints, n: int) -> Ints:

@@ -20,7 +20,7 @@ import numpy as np
 from edgora.allocator.arrays import Bools, Floats, Ints
 from edgora.allocator.compiled import compiled
 
-__all__ = ["Work", "Workspace", "pack", "workspace"]
+__all__ = ["Work", "Workspace", "solve_knapsack", "workspace"]
 
 _MAX_VISITS = 300_000
 """Work limit of branch and bound, in items visited, when the caller needs a bound."""
@@ -71,7 +71,7 @@ def workspace(items: int, room: float = 0.0) -> Workspace:
 
 
 @compiled
-def pack(count: int, room: float, integer_weights: bool, quick: bool, work: Workspace) -> Any:
+def solve_knapsack(count: int, room: float, integer_weights: bool, quick: bool, work: Workspace) -> Any:
     """Solve the knapsack of the first `count` items of `work`. Set `work.take`; return the value and an upper bound.
 
     Value and bound are equal up to rounding if the solution is proven optimal. `quick` asks for a good solution fast
@@ -266,3 +266,4 @@ def _dynamic_program(count: int, cells: int, cell_weight: float, to_beat: float,
 
 
 Work = Workspace  # backward compatibility
+pack = solve_knapsack  # backward compatibility

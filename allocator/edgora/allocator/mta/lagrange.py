@@ -29,9 +29,9 @@ import numpy as np
 
 from edgora.allocator.arrays import Bools, Floats, Ints
 from edgora.allocator.compiled import compiled
-from edgora.allocator.mta.bundle import Bundle, Models, learn, propose
+from edgora.allocator.mta.bundle import Bundle, BundleModels, propose_multipliers, update_models
 from edgora.allocator.mta.core_problem import CoreProblem
-from edgora.allocator.mta.knapsack import Workspace, pack, workspace
+from edgora.allocator.mta.knapsack import Workspace, solve_knapsack, workspace
 from edgora.allocator.table import REJECTED
 
 __all__ = ["MAX_SET_TASKS", "Lagrangian", "dive", "evaluate"]
@@ -115,7 +115,7 @@ class Lagrangian:
         other.bundle = self.bundle.copy()
         return other
 
-    def give(self, plan: Ints) -> None:
+    def fix_assignments(self, plan: Ints) -> None:
         """Remove the tasks assigned in this partial plan (c,), and their servers, from the problem. Reset the bound."""
         assigned = plan != REJECTED
         self.core.value[plan[assigned]] = -np.inf
@@ -123,6 +123,8 @@ class Lagrangian:
         self.best_u[assigned] = 0.0
         self.bundle.forget(self.core.value == -np.inf)
         self.bundle.bound = math.inf
+
+    give = fix_assignments  # backward compatibility
 
     def at(self, u: Floats) -> tuple[float, Floats]:
         """Evaluate L(u). Also return each server's knapsack value (n,), in a buffer that the next evaluation reuses."""
@@ -232,7 +234,7 @@ def evaluate(core: CoreProblem, u: Floats, knapsacks: Floats, taken: Bools, work
     taken[:] = False
     for i in range(len(knapsacks)):
         count = _load_items(core, i, u, work)
-        _, knapsacks[i] = pack(count, core.room[i], core.integer_weights, False, work)
+        _, knapsacks[i] = solve_knapsack(count, core.room[i], core.integer_weights, False, work)
         total += knapsacks[i]
         for t in range(count):
             if work.take[t]:
@@ -244,20 +246,26 @@ def evaluate(core: CoreProblem, u: Floats, knapsacks: Floats, taken: Bools, work
 
 @compiled
 def _descend(
-    evaluations: int, target: float, core: CoreProblem, knapsacks: Floats, taken: Bools, work: Workspace, models: Models
+    evaluations: int,
+    target: float,
+    core: CoreProblem,
+    knapsacks: Floats,
+    taken: Bools,
+    work: Workspace,
+    models: BundleModels,
 ) -> Any:
     """The loop of `Lagrangian.run`. `knapsacks` and `taken` receive the outputs of `evaluate`."""
     u = np.empty(taken.shape[1])
     worth = np.empty(len(knapsacks))
     for _ in range(evaluations):
-        propose(models, u)
+        propose_multipliers(models, u)
         dual_value = evaluate(core, u, knapsacks, taken, work)
         for i in range(len(knapsacks)):
             worth[i] = 0.0
             for j in range(len(u)):
                 if taken[i, j]:
                     worth[i] += core.value[i, j]
-        if learn(models, dual_value, taken, worth, u):  # converged
+        if update_models(models, dual_value, taken, worth, u):  # converged
             return True
         if dual_value <= target:
             break
@@ -309,7 +317,7 @@ def _probe_server(
                 continue
         if is_item:  # temporarily remove task j: overwrite it with the last item, and pack one item fewer
             item_profit[k], item_weight[k] = item_profit[count - 1], item_weight[count - 1]
-        _, without_task = pack(
+        _, without_task = solve_knapsack(
             count - is_item, room if taken[j] else room - weight[j], core.integer_weights, False, work
         )
         if is_item:
@@ -360,6 +368,6 @@ def dive(lagrangian: Lagrangian, over: Callable[[], bool]) -> Ints:
         plan = np.where(fixed == REJECTED, plan, fixed)
         open_servers = np.setdiff1d(open_servers, fixed_servers)
         if not last_pass:
-            remaining.give(fixed)
+            remaining.fix_assignments(fixed)
             remaining.run(_DIVE_EVALUATIONS)
     return plan

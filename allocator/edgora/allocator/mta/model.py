@@ -23,33 +23,33 @@ from typing import Literal
 
 import numpy as np
 
-from edgora.allocator.arrays import Bools, Count, CountOrNone, Floats, Ints, NotNegative, Positive, Strict
+from edgora.allocator.arrays import Bools, Count, CountOrZero, Floats, Ints, NotNegative, Positive, StrictStruct
 from edgora.allocator.radio import shannon
 from edgora.allocator.table import REJECTED, Plan, Table
 
-__all__ = ["TOLERANCE", "Audit", "DrawSettings", "Family", "Instance", "Model", "Params"]
+__all__ = ["TOLERANCE", "Audit", "DrawKind", "DrawSettings", "Instance", "Model", "Params"]
 
 
-Family = Literal["integer", "real"]
+DrawKind = Literal["integer", "real"]
 
 
-class Params(Strict, frozen=True):
+class Params(StrictStruct, frozen=True):
     """The parameters that the instance was drawn with. n and m must match the arrays; the rest is informational."""
 
     n: Count
-    m: CountOrNone
-    draw: Family = "real"
+    m: CountOrZero
+    draw: DrawKind = "real"
     cap_scale: NotNegative = 1.0
     price_scale: NotNegative = 1.0
     size_scale: Positive = 1.0
 
 
-class DrawSettings(Strict, frozen=True):
+class DrawSettings(StrictStruct, frozen=True):
     """The settings of `edgora draw mta --set`."""
 
     n: Count = 20
-    m: CountOrNone = 50
-    draw: Family = "integer"
+    m: CountOrZero = 50
+    draw: DrawKind = "integer"
     """Whether values are drawn uniformly from the integers or from the real numbers of their ranges."""
     cap_scale: NotNegative = 1.0
     """Factor on every server's capacity. Raise it with m/n to keep the default contention."""
@@ -309,7 +309,7 @@ class Model(Pairs):
         tasks = np.flatnonzero(plan != REJECTED)
         return self.pairs(plan[tasks], tasks)
 
-    def settle(self, plan: Plan) -> Plan:
+    def admissible_part(self, plan: Plan) -> Plan:
         """Return the plan's admissible part: in arrival order, keep each task whose pair is feasible and still fits."""
         inst = self.instance
         admitted = np.full(inst.m, REJECTED, dtype=np.int64)
@@ -324,6 +324,8 @@ class Model(Pairs):
                 admitted[j] = i
                 used[i] = after
         return admitted
+
+    settle = admissible_part  # backward compatibility
 
     def server_utility(self, plan: Plan) -> Floats:
         """Return each server's earnings after fees and energy costs (n,). They add up to the settled utility."""

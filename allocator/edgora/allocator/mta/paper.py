@@ -1,6 +1,6 @@
 """The entry points through which the platform uses the mta paper."""
 
-from edgora.allocator.papers import Growth, Paper
+from edgora.allocator.papers import GrowthBenchmark, Paper
 
 __all__ = ["PAPER"]
 
@@ -10,10 +10,10 @@ PAPER = Paper(
     goals="edgora.allocator.mta.goals:measure",
     reproduction="edgora.allocator.mta.reproduction",
     items=("fig2", "fig3", "fig4"),
-    growth=Growth(
-        users="m",
-        servers="n",
+    growth=GrowthBenchmark(
+        users_setting="m",
+        servers_setting="n",
         sizes=((25, 10), (50, 20), (200, 40), (500, 50), (2_000, 200), (20_000, 200)),
-        limited={"priced": 1.0, "exact": 60.0},
+        time_limits_s={"priced": 1.0, "exact": 60.0},
     ),
 )

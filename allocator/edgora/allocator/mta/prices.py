@@ -22,12 +22,26 @@ from dataclasses import dataclass
 import numpy as np
 
 from edgora.allocator.arrays import Floats, Ints
-from edgora.allocator.mta.core_problem import CoreProblem, core_of, reachable
-from edgora.allocator.mta.smoothed_dual import COLD, HOT, dual, least, scale_of
+from edgora.allocator.mta.core_problem import CoreProblem, core_of, tightened_capacities
+from edgora.allocator.mta.smoothed_dual import (
+    FINAL_TEMPERATURE,
+    INITIAL_TEMPERATURE,
+    dual,
+    mean_best_value,
+    minimize_dual,
+)
 from edgora.allocator.solvers import Search
 from edgora.allocator.table import Table
 
-__all__ = ["COLD", "TEPID", "Priced", "colder", "dual", "least", "priced"]
+__all__ = [
+    "FINAL_TEMPERATURE",
+    "SAMPLED_TEMPERATURE",
+    "DualPrices",
+    "compute_prices",
+    "dual",
+    "minimize_dual",
+    "refine_prices",
+]
 
 _MAX_UNSAMPLED_PAIRS = 500_000
 """Up to this many pairs, no sample is drawn and every task with a positive value is in the core problem."""
@@ -46,7 +60,7 @@ _CORE_SLACK = 1e-3
 """A task is in the core if its best reduced profit is above minus this fraction of the mean best task value."""
 _NEGLIGIBLE = 1e-5
 """The core stops growing once the reduced profits outside it add up to at most this fraction of the bound."""
-TEPID = 4e-3
+SAMPLED_TEMPERATURE = 4e-3
 """Initial smoothing temperature (see `smoothed_dual`) for refining prices that came from a sample."""
 _REPRICING_TEMPERATURE = 1e-3
 """Initial smoothing temperature for repricing after tasks have joined the core."""
@@ -57,7 +71,7 @@ Core = CoreProblem  # backward compatibility
 
 
 @dataclass(frozen=True, eq=False)
-class Priced:
+class DualPrices:
     """Dual prices `nu` (n,), with their core problem and their bound."""
 
     core: CoreProblem
@@ -70,47 +84,49 @@ class Priced:
     """Best reduced profit of each task outside the core (m,), normally not above 0; -inf for tasks in the core."""
 
 
-def priced(table: Table, search: Search | None = None, cold: float = COLD) -> Priced:
+def compute_prices(table: Table, search: Search | None = None, cold: float = FINAL_TEMPERATURE) -> DualPrices:
     """Compute prices that nearly minimize the dual bound, and their core problem. Stops early once `search` is over.
 
     `cold` is the final smoothing temperature. It only applies to tables that are priced without a sample.
     """
-    room = reachable(table)
+    room = tightened_capacities(table)
     density = _densities(table)
     useful_tasks = np.flatnonzero(density > 0.0)
     if table.n * len(useful_tasks) <= _MAX_UNSAMPLED_PAIRS:
         core = core_of(table, useful_tasks, room)
         none_outside = np.full(table.m, -np.inf)
         if not len(useful_tasks):
-            return Priced(core, np.zeros(table.n), 0.0, sampled=False, outside=none_outside)
-        nu = least(core, _initial_prices(core), HOT, search, cold)
-        return Priced(core, nu, dual(core, nu) * (1.0 + _ROUNDING), sampled=False, outside=none_outside)
+            return DualPrices(core, np.zeros(table.n), 0.0, sampled=False, outside=none_outside)
+        nu = minimize_dual(core, _initial_prices(core), INITIAL_TEMPERATURE, search, cold)
+        return DualPrices(core, nu, dual(core, nu) * (1.0 + _ROUNDING), sampled=False, outside=none_outside)
     sampled_tasks, stride = _sample(table, density, room)
     sample = core_of(table, sampled_tasks, room / stride)
-    nu = _reprice_undersampled(table, sample, least(sample, _initial_prices(sample), HOT, search), room)
-    in_core = _reduced_profits(table, nu) > -_CORE_SLACK * scale_of(sample)
+    nu = _reprice_undersampled(
+        table, sample, minimize_dual(sample, _initial_prices(sample), INITIAL_TEMPERATURE, search), room
+    )
+    in_core = _reduced_profits(table, nu) > -_CORE_SLACK * mean_best_value(sample)
     core = core_of(table, np.flatnonzero(in_core & (density > 0.0)), room)
-    return _grow_core(table, core, least(core, nu, COLD, search), search, sampled=True)
+    return _grow_core(table, core, minimize_dual(core, nu, FINAL_TEMPERATURE, search), search, sampled=True)
 
 
-def colder(table: Table, found: Priced, hot: float, cold: float, search: Search | None = None) -> Priced:
+def refine_prices(table: Table, found: DualPrices, hot: float, cold: float, search: Search | None = None) -> DualPrices:
     """Refine the prices in `found`, lowering the smoothing temperature from `hot` to `cold`."""
-    return _grow_core(table, found.core, least(found.core, found.nu, hot, search, cold), search, sampled=False)
+    return _grow_core(table, found.core, minimize_dual(found.core, found.nu, hot, search, cold), search, sampled=False)
 
 
-def _grow_core(table: Table, core: CoreProblem, nu: Floats, search: Search | None, sampled: bool) -> Priced:
+def _grow_core(table: Table, core: CoreProblem, nu: Floats, search: Search | None, sampled: bool) -> DualPrices:
     """Add profitable outside tasks to the core and reprice, until the profit left outside is negligible."""
     while True:
         outside = _reduced_profits(table, nu)
         outside[core.tasks] = -np.inf
         profit_outside = np.maximum(outside, 0.0)
         bound = dual(core, nu) + math.fsum(profit_outside)
-        if profit_outside.sum() <= _NEGLIGIBLE * bound or (search is not None and search.over()):
-            return Priced(core, nu, bound * (1.0 + _ROUNDING), sampled, outside)
-        in_core = outside > -_CORE_SLACK * scale_of(core)
+        if profit_outside.sum() <= _NEGLIGIBLE * bound or (search is not None and search.should_stop()):
+            return DualPrices(core, nu, bound * (1.0 + _ROUNDING), sampled, outside)
+        in_core = outside > -_CORE_SLACK * mean_best_value(core)
         in_core[core.tasks] = True
         core = core_of(table, np.flatnonzero(in_core), core.room)
-        nu = least(core, nu, _REPRICING_TEMPERATURE, search)
+        nu = minimize_dual(core, nu, _REPRICING_TEMPERATURE, search)
 
 
 def _densities(table: Table) -> Floats:
@@ -177,3 +193,11 @@ def _initial_prices(core: CoreProblem) -> Floats:
     weight = np.where(useful, core.weight, 0.0).sum(axis=1)
     half: Floats = 0.5 * np.where(useful, core.value, 0.0).sum(axis=1) / np.maximum(weight, 1e-300)
     return half
+
+
+reachable = tightened_capacities  # backward compatibility
+Priced = DualPrices  # backward compatibility
+priced = compute_prices  # backward compatibility
+colder = refine_prices  # backward compatibility
+least = minimize_dual  # backward compatibility
+COLD = FINAL_TEMPERATURE  # backward compatibility

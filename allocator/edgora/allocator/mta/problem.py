@@ -4,7 +4,7 @@ from edgora.allocator.mta import instance as instances
 from edgora.allocator.mta import solution as solutions
 from edgora.allocator.mta.instance import Instance
 from edgora.allocator.mta.solvers import PAPER_SOLVERS, TABLE_SOLVERS, PaperSolver, TableSolver
-from edgora.allocator.solvers import Found, PaperProblem, Search, table_answer, table_of
+from edgora.allocator.solvers import Found, PaperProblem, Search, read_table_answer, table_of
 from edgora.wire.errors import Refused
 
 __all__ = ["MTA", "MtaProblem"]
@@ -13,7 +13,7 @@ Solver = TableSolver | PaperSolver
 
 
 class MtaProblem(PaperProblem):
-    name, places = "mta", {**TABLE_SOLVERS, **PAPER_SOLVERS}
+    name, solver_classes = "mta", {**TABLE_SOLVERS, **PAPER_SOLVERS}
     instances, solutions = instances, solutions
 
     def search(self, solver: Solver, instance: object, search: Search) -> Found:
@@ -31,7 +31,7 @@ class MtaProblem(PaperProblem):
 
     def foreign(self, answer: object, instance: object) -> Found:
         """Convert the answer of a user's policy: a Solution, any object with `plan` and `bound`, or a bare plan."""
-        return table_answer(answer, table_of(instance))
+        return read_table_answer(answer, table_of(instance))
 
 
 MTA = MtaProblem()

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 from edgora.allocator import solve
 from edgora.allocator.arrays import Settings
 from edgora.allocator.mta import Instance, draw, nested
-from edgora.allocator.reproduce.item import Cell, Note, Printed, Reproduction, Setting, Spread, lines, spread
+from edgora.allocator.reproduce.item import Cell, Comparison, Note, Reproduction, Setting, Spread, plot_lines, spread
 
 __all__ = ["fig2", "fig3", "fig4"]
 
@@ -68,10 +68,10 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
         ("greedy", "~27,200, flat", "~32,800, flat", "greedy-naive"),
         ("random", "~20,500, jumpy", "~23,800, flat", "random-naive"),
     ):
-        printed.append(Printed(f"(a) {name}, reward sum", paper_a, _format_means(a.means(method, "reward sum"))))
-        printed.append(Printed(f"(b) {name}, reward sum", paper_b, _format_means(b.means(method, "reward sum"))))
-    printed.append(Printed("(a) optimum, settled utility (ours, within its bound)", "-", best_a))
-    printed.append(Printed("(b) optimum, settled utility (ours, within its bound)", "-", best_b))
+        printed.append(Comparison(f"(a) {name}, reward sum", paper_a, _format_means(a.means(method, "reward sum"))))
+        printed.append(Comparison(f"(b) {name}, reward sum", paper_b, _format_means(b.means(method, "reward sum"))))
+    printed.append(Comparison("(a) optimum, settled utility (ours, within its bound)", "-", best_a))
+    printed.append(Comparison("(b) optimum, settled utility (ours, within its bound)", "-", best_b))
     repaired_wins = [
         panel.count_above(("qlearning", "settled utility"), ("greedy", "settled utility")) for panel in (a, b)
     ]
@@ -107,10 +107,10 @@ def fig3(setting: Setting, note: Note) -> Reproduction:
     by_size = size[-1].mean / size[0].mean
     learned = [_format_ends(panel.means("qlearning-paper", "reward sum")) for panel in (a, b)]
     printed = [
-        Printed("(a) learning, first to last point", "17,900 to 33,400, noisy", learned[0]),
-        Printed("(b) learning, first to last point", "7,500 to 14,500", learned[1]),
-        Printed("(a) optimum, settled utility (ours)", "-", _format_ends(price)),
-        Printed("(b) optimum, settled utility (ours)", "-", _format_ends(size)),
+        Comparison("(a) learning, first to last point", "17,900 to 33,400, noisy", learned[0]),
+        Comparison("(b) learning, first to last point", "7,500 to 14,500", learned[1]),
+        Comparison("(a) optimum, settled utility (ours)", "-", _format_ends(price)),
+        Comparison("(b) optimum, settled utility (ours)", "-", _format_ends(size)),
     ]
     paragraph = (
         "That both curves rise holds. (a) is almost exactly linear, since payments are linear in the price and energy "
@@ -158,7 +158,7 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
         return ", ".join(f"{late[size, key, v]:,.0f} at {v:g}" for v in sweeps[key])
 
     printed = [
-        Printed(what, paper, f"20x20 late mean: {late_means('20x20', key)}")
+        Comparison(what, paper, f"20x20 late mean: {late_means('20x20', key)}")
         for what, paper, key in (
             ("(a) alpha = 0.1, 0.5, 0.9", "quick rise; 0.9 slower and lower", "rate"),
             ("(b) gamma = 0.1, 0.5, 0.9", "larger gamma is better", "discount"),
@@ -189,7 +189,7 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
         columns=("size", "parameter", "value", "episode", "mean", "interval"),
         rows=rows,
         paragraph=paragraph,
-        figure=lines(points, "episode", "reward sum of the episode, money"),
+        figure=plot_lines(points, "episode", "reward sum of the episode, money"),
         printed=printed,
     )
 
@@ -223,7 +223,7 @@ def _solve_all(method: str, instances: Sequence[Instance], settings: Settings) -
 
 
 def _sweep_report(
-    title: str, how: str, panels: Sequence[Panel], paragraph: str, printed: Sequence[Printed]
+    title: str, how: str, panels: Sequence[Panel], paragraph: str, printed: Sequence[Comparison]
 ) -> Reproduction:
     """Build the report of a figure, with the settled utility and the paper's reward sum for each panel."""
     rows = [
@@ -240,7 +240,7 @@ def _sweep_report(
         columns=("panel", "x", "method", "measure", "mean", "interval"),
         rows=rows,
         paragraph=paragraph,
-        figure=lines(points, "", "money"),
+        figure=plot_lines(points, "", "money"),
         printed=printed,
     )
 

@@ -19,10 +19,10 @@ import numpy as np
 from edgora.allocator.arrays import Bools, Floats, Ints
 from edgora.allocator.compiled import compiled
 from edgora.allocator.mta.core_problem import CoreProblem
-from edgora.allocator.mta.knapsack import Workspace, pack, workspace
+from edgora.allocator.mta.knapsack import Workspace, solve_knapsack, workspace
 from edgora.allocator.table import REJECTED
 
-__all__ = ["Candidates", "RuinRecreate", "build", "candidates"]
+__all__ = ["Candidates", "RuinRecreate", "candidates", "construct_plan"]
 
 _ROUNDING = 1e-12
 """Relative margin taken off capacities if weights are real, so that a load still fits when summed in another order."""
@@ -41,7 +41,7 @@ class Candidates(NamedTuple):
     tasks: Ints
 
     @classmethod
-    def of(cls, pairs: Bools, plan: Ints) -> "Candidates":
+    def from_mask(cls, pairs: Bools, plan: Ints) -> "Candidates":
         """Build the candidates from the mask `pairs` (n,c), plus the pairs of `plan`."""
         pairs = pairs.copy()
         tasks = np.flatnonzero(plan != REJECTED)
@@ -62,7 +62,7 @@ def candidates(core: CoreProblem, nu: Floats, plan: Ints, most_regret: float, ca
     for i in np.flatnonzero(selected.sum(axis=1) > limits).tolist():
         limit = limits[i]
         selected[i, np.argpartition(reduced_cost[i], limit)[limit:]] = False
-    return Candidates.of(selected, plan)
+    return Candidates.from_mask(selected, plan)
 
 
 def _safe_room(core: CoreProblem) -> Floats:
@@ -70,7 +70,7 @@ def _safe_room(core: CoreProblem) -> Floats:
     return core.room if core.integer_weights else core.room * (1.0 - _ROUNDING)
 
 
-def build(core: CoreProblem, nu: Floats, order: Ints, over: Callable[[], bool] = lambda: False) -> Ints:
+def construct_plan(core: CoreProblem, nu: Floats, order: Ints, over: Callable[[], bool] = lambda: False) -> Ints:
     """Construct a plan of the core problem (c,), filling the servers in the given order.
 
     `over` is checked before each server. Once it returns True, the remaining servers stay empty.
@@ -109,7 +109,7 @@ def _fill_server(i: int, core: CoreProblem, opportunity: Floats, plan: Ints, wor
         if plan[j] == REJECTED and value[j] > opportunity[j]:
             work.item[count], work.profit[count], work.weight[count] = j, value[j] - opportunity[j], weight[j]
             count += 1
-    pack(count, core.room[i], core.integer_weights, True, work)  # True: quick
+    solve_knapsack(count, core.room[i], core.integer_weights, True, work)  # True: quick
     for t in range(count):
         if work.take[t]:
             plan[work.item[t]] = i
@@ -258,7 +258,7 @@ def _iterate(
                 if profit > 0.0:
                     work.item[item_count], work.profit[item_count], work.weight[item_count] = j, profit, weight[j]
                     item_count += 1
-            pack(item_count, core.room[i], core.integer_weights, True, work)  # True: quick
+            solve_knapsack(item_count, core.room[i], core.integer_weights, True, work)  # True: quick
             for t in range(item_count):
                 if work.take[t]:
                     plan[work.item[t]] = i
@@ -278,3 +278,6 @@ def _iterate(
                     plan[tasks[at]] = REJECTED
         for k in range(count):
             plan[removed[offsets[k] : offsets[k + 1]]] = freed[k]
+
+
+build = construct_plan  # backward compatibility

@@ -22,11 +22,11 @@ from edgora.allocator.compiled import compiled
 from edgora.allocator.mta.core_problem import CoreProblem
 from edgora.allocator.solvers import Search
 
-__all__ = ["COLD", "HOT", "dual", "least", "scale_of"]
+__all__ = ["FINAL_TEMPERATURE", "INITIAL_TEMPERATURE", "dual", "mean_best_value", "minimize_dual"]
 
-HOT = 0.1
+INITIAL_TEMPERATURE = 0.1
 """Initial temperature when the starting prices are only a guess, as a fraction of the mean best task value."""
-COLD = 2e-5
+FINAL_TEMPERATURE = 2e-5
 """Default final temperature, in the same unit. A lower one gives more accurate prices and takes more steps."""
 _COOLING = 0.4
 """Factor by which the temperature falls from one stage to the next."""
@@ -70,7 +70,7 @@ class _Point(NamedTuple):
     """Each task's softmax denominator: the sum of its terms, plus the term for rejecting the task (c,)."""
 
 
-def scale_of(core: CoreProblem) -> float:
+def mean_best_value(core: CoreProblem) -> float:
     """Return the mean over all tasks of the task's best value. Temperatures are given as fractions of it."""
     return float(core.value.max(axis=0).mean())
 
@@ -81,10 +81,16 @@ def dual(core: CoreProblem, nu: Floats) -> float:
     return math.fsum(best) + math.fsum(nu * core.room)
 
 
-def least(core: CoreProblem, nu: Floats, hot: float = HOT, search: Search | None = None, cold: float = COLD) -> Floats:
+def minimize_dual(
+    core: CoreProblem,
+    nu: Floats,
+    hot: float = INITIAL_TEMPERATURE,
+    search: Search | None = None,
+    cold: float = FINAL_TEMPERATURE,
+) -> Floats:
     """Minimize L, starting at `nu` and cooling from `hot` to `cold`. Return the prices with the lowest L seen."""
     n, task_count = core.value.shape
-    scale = scale_of(core)
+    scale = mean_best_value(core)
     mean_weight = float(core.weight.mean())
     point = _Point(
         np.empty(task_count),
@@ -112,7 +118,7 @@ def least(core: CoreProblem, nu: Floats, hot: float = HOT, search: Search | None
         step_limit = np.full(n, base_limit)
         _derivatives(core, temperature, point, gradient, hessian)
         for steps in range(_MAX_STEPS):
-            if search is not None and search.over():
+            if search is not None and search.should_stop():
                 return best_nu
             slope = float(_newton_step(gradient, hessian, nu, step_limit, step))
             if slope > -_MIN_DECREASE * temperature * task_count:

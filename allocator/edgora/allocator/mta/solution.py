@@ -14,8 +14,8 @@ import msgspec
 import numpy as np
 
 from edgora.allocator import claims
-from edgora.allocator.claims import checked_bound, differences, dump, format_value, slacks
-from edgora.allocator.files import indices, read_json
+from edgora.allocator.claims import check_claims, checked_bound, dump, format_value, slack_lists
+from edgora.allocator.files import checked_indices, read_json
 from edgora.allocator.mta.instance import Instance
 from edgora.allocator.mta.model import Audit
 from edgora.allocator.solvers import Found
@@ -86,7 +86,7 @@ def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: floa
 def _derived_fields(instance: Instance, plan: Plan, audit: Audit) -> dict[str, Any]:
     """Compute the fields of a solution that follow from its plan."""
     model = instance.model
-    admitted = model.settle(plan)
+    admitted = model.admissible_part(plan)
     return {
         "objective": model.settled_utility(plan) if audit.feasible else None,
         "reward_sum": model.reward_sum(plan),
@@ -98,7 +98,7 @@ def _derived_fields(instance: Instance, plan: Plan, audit: Audit) -> dict[str, A
 def load(data: bytes, instance: Instance) -> Solution:
     """Parse a solution file. Raises Refused for an unknown or missing field, a wrong shape or an index out of range."""
     solution = read_json(data, Solution, "mta solution")
-    indices("plan", solution.plan, instance.m, REJECTED, instance.n - 1)
+    checked_indices("plan", solution.plan, instance.m, REJECTED, instance.n - 1)
     if len(solution.server_utility) != instance.n:
         detail = f"server_utility has {len(solution.server_utility)} entries: must have {instance.n}"
         raise Refused(detail, field="server_utility")
@@ -115,7 +115,7 @@ def score(instance: Instance, solution: Solution) -> Score:
     fields["gap"] = _gap(objective, solution.bound)
     problems = [
         *audit.violations,
-        *differences(msgspec.to_builtins(solution), fields, _CLAIM_TOLERANCE),
+        *check_claims(msgspec.to_builtins(solution), fields, _CLAIM_TOLERANCE),
         *_check_bound(instance, solution, objective),
     ]
     if audit.feasible:  # unlike a solution, a score always has a settlement
@@ -127,7 +127,7 @@ def score(instance: Instance, solution: Solution) -> Score:
         holds=not problems,
         literal=model.literal_utility(plan) if audit.feasible else None,
         bound=solution.bound,
-        slack=slacks(
+        slack=slack_lists(
             {
                 "capacity": audit.capacity_slack,
                 "deadline": audit.deadline_slack,

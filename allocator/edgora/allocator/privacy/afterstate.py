@@ -30,7 +30,7 @@ import numpy as np
 from edgora.allocator.arrays import Count, Discount
 from edgora.allocator.learn.network import Arrays
 from edgora.allocator.privacy.model import Bits, Floats, State, sum_of_others
-from edgora.allocator.privacy.policies import stakes
+from edgora.allocator.privacy.policies import reward_terms
 from edgora.allocator.privacy.trained import AfterstatePolicy
 from edgora.allocator.privacy.training import Agent, Learner
 
@@ -40,7 +40,7 @@ __all__ = ["Afterstate"]
 class _Agent(Agent):
     def start(self) -> None:
         # The axes (2, 3) are the channel states and the load levels.
-        self._policy = AfterstatePolicy(self.instance, np.zeros((self.instance.constants.buffers, 2, 3)))
+        self._policy = AfterstatePolicy(self.instance, np.zeros((self.instance.constants.fill_count, 2, 3)))
         self._visits = np.zeros((2, 3))
         self._next_action = self._policy.act(self.simulation.state)
         """The action for the next step. It is chosen before W is updated from the preceding slot."""
@@ -60,7 +60,7 @@ class _Agent(Agent):
                 W[:, g, level] += self._visits[g, level] ** -self.options.decay * (target - W[:, g, level])
         self.updates += 1
 
-    def learned(self) -> Arrays:
+    def policy_arrays(self) -> Arrays:
         return {"W": self._policy.W}
 
     def _values_by_fill(self, state: State, x: Bits) -> Floats:
@@ -76,13 +76,13 @@ class _Agent(Agent):
         other_bits = sum_of_others(1000.0 * kb * ~x, 2)
         # Repeat each system once per buffer fill, and give that fill to all of its streams.
         systems = len(state.level)
-        rows = np.tile(np.arange(systems), c.buffers)
+        rows = np.tile(np.arange(systems), c.fill_count)
         D0 = np.broadcast_to(
-            c.grid * np.repeat(np.arange(c.buffers), systems)[:, None, None], (len(rows), *x.shape[1:])
+            c.grid * np.repeat(np.arange(c.fill_count), systems)[:, None, None], (len(rows), *x.shape[1:])
         )
-        terms = stakes(model, State(state.D1[rows], D0, state.g[rows], state.level[rows], state.backlog[rows]))
-        shape = (c.buffers, *x.shape)
-        next_fill = c.steps(model.buffer_after(D0 + state.D1[rows])).reshape(shape)
+        terms = reward_terms(model, State(state.D1[rows], D0, state.g[rows], state.level[rows], state.backlog[rows]))
+        shape = (c.fill_count, *x.shape)
+        next_fill = c.grid_steps(model.buffer_after(D0 + state.D1[rows])).reshape(shape)
         g, level = state.g[:, :, None], state.level[:, None, None]
         device_wait = 0.5 * terms.device_price * (other_bits + terms.bits.reshape(shape) * sum_of_others(~x, 2))
         server_wait = 0.5 * terms.wait_price * (other_work + terms.work.reshape(shape) * sum_of_others(x, 1, 2))

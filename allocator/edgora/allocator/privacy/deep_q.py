@@ -37,11 +37,11 @@ import numpy as np
 from numpy.typing import DTypeLike
 
 from edgora.allocator.arrays import Count, Discount, Positive, Share
-from edgora.allocator.learn.network import Arrays, Floats, Perceptron, Trainable, initial_weights, with_prefix
+from edgora.allocator.learn.network import Arrays, Floats, Perceptron, TrainableNetwork, initial_weights, with_prefix
 from edgora.allocator.learn.replay import Replay, Rows
 from edgora.allocator.privacy.model import Bits, Instance, Ints, State, actions_to_bits, sum_of_others
-from edgora.allocator.privacy.trained import MAX_JOINT, Floats32, features, header, known_rewards, width
-from edgora.allocator.privacy.training import Agent, Explorer, Rate
+from edgora.allocator.privacy.trained import MAX_JOINT, Floats32, feature_count, features, header, known_rewards
+from edgora.allocator.privacy.training import Agent, EpsilonGreedyLearner, Rate
 from edgora.wire.errors import Refused
 
 __all__ = ["DdqnVec", "DeepAgent", "DeepLearner", "Drlo"]
@@ -55,8 +55,8 @@ class DeepAgent(Agent):
 
         The field `seen` is the observation, and `after` the next one.
         """
-        weights = initial_weights(self.rng, width(self.instance), *self.options.hidden, outputs)
-        self.network = Trainable(weights, self.options.polyak)
+        weights = initial_weights(self.rng, feature_count(self.instance), *self.options.hidden, outputs)
+        self.network = TrainableNetwork(weights, self.options.polyak)
         max_transitions = (self.slots + self.copies) * self.instance.N
         self.memory = Replay(min(self.options.replay, max_transitions), fields)
         self.parts |= {"network": self.network, "memory": self.memory}
@@ -72,8 +72,8 @@ class DeepAgent(Agent):
         """Make one gradient step on a batch from the replay buffer, with learning rate `rate`."""
         batch = self.memory.sample(self.rng, self.options.batch)
         loss, gradient = self.loss(batch)
-        self.network.descend(batch["seen"], gradient, rate)
-        self.note(loss=loss)
+        self.network.adam_step(batch["seen"], gradient, rate)
+        self.log_values(loss=loss)
         self.updates += 1
 
     def loss(self, batch: Rows) -> tuple[Floats, Floats]:
@@ -86,7 +86,7 @@ class _Drlo(DeepAgent):
         M = self.instance.M
         self._heads, self._choices = (1, 1 << M) if M <= MAX_JOINT else (M, 2)
         # The shape and the type of each field of a transition.
-        observation = ((width(self.instance),), np.float32)
+        observation = ((feature_count(self.instance),), np.float32)
         action = ((self._heads, 1), np.int64)
         reward = ((), np.float32)
         self.build_network(
@@ -121,11 +121,11 @@ class _Drlo(DeepAgent):
         """Return the Q-values for `observations`, with shape (rows, heads, choices)."""
         return network(observations).reshape(-1, self._heads, self._choices)
 
-    def learned(self) -> Arrays:
+    def policy_arrays(self) -> Arrays:
         return with_prefix("q", self.network.weights)
 
 
-class DeepLearner(Explorer, frozen=True):
+class DeepLearner(EpsilonGreedyLearner, frozen=True):
     """Options that the deep Q-learners share."""
 
     hidden: tuple[Count, Count] = (300, 200)
@@ -153,7 +153,7 @@ class Drlo(DeepLearner, frozen=True):
 class _DdqnVec(DeepAgent):
     def start(self) -> None:
         M = self.instance.M
-        inputs = width(self.instance)
+        inputs = feature_count(self.instance)
         if M > MAX_JOINT:
             detail = f"M is {M}: ddqn-vec enumerates decisions of at most {MAX_JOINT} streams; use afterstate or DRLO"
             raise Refused(detail, field="M")
@@ -237,7 +237,7 @@ class _DdqnVec(DeepAgent):
         error = self.network(batch["seen"]) - (batch["rest"] - self._centre + self.options.discount * next_value)
         return np.square(error), 2.0 / error.size * error
 
-    def learned(self) -> Arrays:
+    def policy_arrays(self) -> Arrays:
         return with_prefix("q", self.network.target.weights)
 
 
@@ -265,5 +265,5 @@ class DdqnVec(DeepLearner, frozen=True):
     """Whether a miner learns from its own reward only, ignoring the waiting that it causes other miners."""
     log_every: Count = 1_000
 
-    def head(self, instance: Instance) -> dict[str, object]:
+    def policy_header(self, instance: Instance) -> dict[str, object]:
         return header(self.kind, instance, scale=self.reward_scale)

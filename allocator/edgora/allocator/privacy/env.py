@@ -30,9 +30,9 @@ from pettingzoo import ParallelEnv
 from edgora.allocator.arrays import Bools
 from edgora.allocator.envs.allocation import Agent
 from edgora.allocator.privacy.evaluation import Simulation, TableSimulation, is_exact
-from edgora.allocator.privacy.exact import miner
+from edgora.allocator.privacy.exact import miner_tables
 from edgora.allocator.privacy.model import Bits, Instance, State, actions_to_bits, draw
-from edgora.allocator.privacy.trained import MAX_JOINT, Floats32, bounds, features, width
+from edgora.allocator.privacy.trained import MAX_JOINT, Floats32, bounds, feature_count, features
 from edgora.wire.errors import Refused
 
 __all__ = ["ENV_ID", "AgentPolicy", "MinersEnv", "PrivacyEnv", "PrivacyVectorEnv"]
@@ -60,7 +60,7 @@ class PrivacyVectorEnv(VectorEnv[Floats32, Any, NDArray[Any]]):
         self.action_space = batch_space(self.single_action_space, num_envs)
         self._simulation: Simulation | TableSimulation
         if is_exact(self.instance):  # one miner with one stream: precompute every observation and metric
-            tables = miner(self.instance)
+            tables = miner_tables(self.instance)
             self._simulation = TableSimulation(tables, num_envs, 0)
             self._features = features(tables.states, self.instance)[:, 0]
             self._metric_names = tuple(tables.metrics)
@@ -215,7 +215,7 @@ def _spaces(instance: Instance) -> tuple[spaces.Space[Any], spaces.Space[Any]]:
 
 def _box(instance: Instance, *rows: int) -> spaces.Box:
     """Return the observation space of one miner, or of `rows` miners."""
-    return spaces.Box(*bounds(instance), (*rows, width(instance)))
+    return spaces.Box(*bounds(instance), (*rows, feature_count(instance)))
 
 
 def _miner_actions(M: int) -> spaces.Space[Any]:

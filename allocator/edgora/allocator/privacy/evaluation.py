@@ -17,9 +17,9 @@ from pathlib import Path
 
 import numpy as np
 
-from edgora.allocator.files import write_arrays
+from edgora.allocator.files import write_trace_arrays
 from edgora.allocator.learn.network import Arrays
-from edgora.allocator.privacy.exact import Averages, Miner, miner
+from edgora.allocator.privacy.exact import Averages, MinerTables, miner_tables
 from edgora.allocator.privacy.model import LOAD_TRANSITIONS, Bits, Floats, Instance, Ints, SlotResult, State
 from edgora.allocator.privacy.policies import Chances, Policy, Uniform, lookahead
 from edgora.wire.errors import Refused
@@ -28,12 +28,12 @@ __all__ = [
     "Simulation",
     "SimulationResult",
     "TableSimulation",
-    "decisions",
     "evaluate_policy",
     "exact_averages",
     "is_exact",
+    "offload_probabilities",
     "play",
-    "score",
+    "reference_rewards",
     "trace",
     "verify_trace",
 ]
@@ -91,11 +91,11 @@ class Simulation:
 class TableSimulation:
     """A fast `Simulation` for one miner with one stream, with the same random numbers and the same results.
 
-    The state of a system is an index into the tables of `exact.Miner`. A slot then costs a few lookups instead of about
+    The state of a system is an index into the tables of `exact.MinerTables`. A slot then costs a few lookups instead of about
     sixty array operations. The index is the sum of three parts: new data * afterstates, buffer * 6, and 3 g + level.
     """
 
-    def __init__(self, tables: Miner, batch: int, seed: int) -> None:
+    def __init__(self, tables: MinerTables, batch: int, seed: int) -> None:
         self.batch = batch
         self._constants = tables.instance.constants
         self._data_stride = tables.afterstates
@@ -146,7 +146,7 @@ class SimulationResult:
     This is the cost in the paper's table for beta 0.8. Its table for beta 0.5 weights power by 1 (privacy.md 5).
     """
 
-    def shown(self) -> dict[str, float]:
+    def metrics(self) -> dict[str, float]:
         """Return the metrics that an evaluation reports in addition to the averages."""
         return {
             "power_w": self.power,
@@ -155,22 +155,24 @@ class SimulationResult:
             "backlogged": self.backlogged,
         }
 
-    def error(self) -> float:
+    def standard_error(self) -> float:
         """Standard error of the mean reward."""
         return float(self.copies.std(ddof=1) / len(self.copies) ** 0.5)
+
+    error = standard_error  # backward compatibility
 
 
 def is_exact(instance: Instance) -> bool:
     """Whether policies are evaluated without sampling."""
     if instance.N * instance.M == 1:
         with suppress(Refused):
-            return bool(miner(instance))  # true unless the tables cannot be built
+            return bool(miner_tables(instance))  # true unless the tables cannot be built
     return False
 
 
-def decisions(policy: Policy, instance: Instance) -> Floats:
+def offload_probabilities(policy: Policy, instance: Instance) -> Floats:
     """Return the probability of offloading in every state (D1, D0, g, level), for one miner with one stream."""
-    tables = miner(instance)
+    tables = miner_tables(instance)
     states = tables.states
     table = policy.chances(states) if isinstance(policy, Chances) else checked_action(policy, states).astype(np.float64)
     return table[:, 0, 0].reshape(tables.shape)
@@ -178,7 +180,7 @@ def decisions(policy: Policy, instance: Instance) -> Floats:
 
 def exact_averages(table: Floats, instance: Instance) -> Averages:
     """Return the exact long-run averages for a table of offloading probabilities."""
-    tables = miner(instance)
+    tables = miner_tables(instance)
     return tables.averages(tables.table(table))
 
 
@@ -218,7 +220,7 @@ def play(
     return SimulationResult(averages, power, late, copy_rewards, backlogged_slots / slots, table_cost)
 
 
-def score(instance: Instance, seed: int, **size: int) -> tuple[float, float]:
+def reference_rewards(instance: Instance, seed: int, **size: int) -> tuple[float, float]:
     """Return the average rewards that count as score 0 (random policy) and score 1 (lookahead), for the same seed.
 
     `size` holds `copies`, `slots` or `settling`. Raises Refused if lookahead cannot be computed for the instance.
@@ -233,7 +235,7 @@ def evaluate_policy(
 ) -> tuple[Averages, SimulationResult | None]:
     """Return a policy's averages and the simulation that produced them, or None for it if the averages are exact."""
     if is_exact(instance):
-        return exact_averages(decisions(policy, instance), instance), None
+        return exact_averages(offload_probabilities(policy, instance), instance), None
     simulated = play(policy, instance, seed, **size)
     return simulated.averages, simulated
 
@@ -242,7 +244,7 @@ def trace(policy: Policy, instance: Instance, seed: int, slots: int, path: Path)
     """Play `slots` slots of one system and write them to `path` in the trace format of privacy.md 2."""
     arrays = _trace_columns(lambda state: checked_action(policy, state), instance, seed, slots)
     system = {"N": float(instance.N), "M": float(instance.M), "beta": instance.beta, "wP": instance.w_P}
-    write_arrays(path, **system, **arrays)
+    write_trace_arrays(path, **system, **arrays)
 
 
 def verify_trace(path: Path, instance: Instance) -> float:
@@ -270,3 +272,5 @@ def _trace_columns(decide: Callable[[State], Bits], instance: Instance, seed: in
 
 exactly = exact_averages  # backward compatibility
 Played = SimulationResult  # backward compatibility
+decisions = offload_probabilities  # backward compatibility
+score = reference_rewards  # backward compatibility

@@ -15,7 +15,7 @@ of the level. A policy's long-run averages follow from its stationary distributi
 level 0.
 
 The tables are exact only if every buffer fill lies on the grid (`Instance.tabular`) and the server finishes each slot's
-work, so that it never has a backlog. `Miner` checks both conditions.
+work, so that it never has a backlog. `MinerTables` checks both conditions.
 
 Array shapes use S for states, A for actions and U for afterstates. M is the number of streams. Of the constants, K is
 the number of sizes of new data, and sigma the probability that the channel keeps its state.
@@ -29,7 +29,7 @@ import numpy as np
 from edgora.allocator.privacy.model import LOAD_TRANSITIONS, Bits, Floats, Instance, Ints, State, actions_to_bits
 from edgora.wire.errors import Refused
 
-__all__ = ["Averages", "Miner", "best_average", "miner", "relative_values"]
+__all__ = ["Averages", "MinerTables", "best_average", "miner_tables", "relative_values"]
 
 MAX_STATES = 4_000_000
 """Upper limit on the number of state-action pairs in a table."""
@@ -53,7 +53,7 @@ class Averages:
     latency: float
     """Mean latency of a stream, in seconds."""
 
-    def shown(self) -> dict[str, float]:
+    def metrics(self) -> dict[str, float]:
         """Return the averages with the names and units used in solutions and evaluations."""
         return {
             "reward": self.reward,
@@ -64,7 +64,7 @@ class Averages:
         }
 
 
-class Miner:
+class MinerTables:
     """The reward and transition tables of one miner with M streams.
 
     States are indexed by the axes D1 (one per stream), D0 (one per stream), g and level. Afterstates lack the axes D1.
@@ -78,8 +78,8 @@ class Miner:
             raise Refused(detail, field="grid")
         self.instance = instance
         self.M = M = instance.M
-        self.shape = (c.K,) * M + (c.buffers,) * M + (2, 3)
-        per_stream = c.K * c.buffers
+        self.shape = (c.K,) * M + (c.fill_count,) * M + (2, 3)
+        per_stream = c.K * c.fill_count
         max_states = MAX_STATES * 0.5**M
         if 6 * per_stream**M > max_states:  # in integers, because a float would overflow with many streams
             detail = f"M is {M}: exact tables would have 6 x {per_stream}^{M} states; the limit is {max_states:.3g}"
@@ -87,9 +87,9 @@ class Miner:
         if M * 1000.0 * (c.D1_hi + c.B) * c.X > c.F:  # a slot's most cycles, against the server's speed
             detail = f"F is {c.F:g}: the exact solver needs a server that finishes the work of every slot"
             raise Refused(detail, field="F")
-        self.buffers = c.buffers
+        self.buffers = c.fill_count
         self.actions = 2**M
-        self.afterstates = 6 * c.buffers**M
+        self.afterstates = 6 * c.fill_count**M
         self.bits = actions_to_bits(np.arange(self.actions), M)
 
         # Enumerate all states as one batch of single-miner systems.
@@ -103,7 +103,7 @@ class Miner:
             result = instance.model.slot(self.states, np.broadcast_to(x, D1.shape))
             metrics.append(result.means())
             # The streams' buffer fills, read as the digits of one number.
-            buffer_index = c.steps(result.D0[:, 0]) @ c.buffers ** np.arange(M)[::-1]
+            buffer_index = c.grid_steps(result.D0[:, 0]) @ c.fill_count ** np.arange(M)[::-1]
             after.append(6 * buffer_index + 3 * g + level)
         self.metrics = {name: np.stack([means[name] for means in metrics], axis=1) for name in metrics[0]}
         """The reward, privacy, cost, energy and latency of every state and action, each (S,A)."""
@@ -135,7 +135,7 @@ class Miner:
         return (reward + discount * U[self.after]).max(axis=1), U
 
     @cached_property
-    def best(self) -> tuple[float, Floats]:
+    def optimum(self) -> tuple[float, Floats]:
         """The best average reward and the afterstate values. They take a second or two for M = 2 (700,000 states)."""
         return self.relative()
 
@@ -200,17 +200,17 @@ class Miner:
         return Averages(**{name: float((weights * values).sum()) for name, values in self.metrics.items()})
 
 
-_cached_miner = lru_cache(maxsize=8)(Miner)
+_cached_miner = lru_cache(maxsize=8)(MinerTables)
 
 
-def miner(instance: Instance) -> Miner:
+def miner_tables(instance: Instance) -> MinerTables:
     """Return the tables for one miner of the instance, ignoring the other miners. The result is cached."""
     return _cached_miner(replace(instance, seed=None, N=1, slots=1, params={}))
 
 
 def relative_values(instance: Instance) -> tuple[float, Floats]:
     """Return the best average reward of a single miner of the instance, and its relative afterstate values."""
-    return miner(instance).best
+    return miner_tables(instance).optimum
 
 
 def best_average(instance: Instance) -> float:
@@ -218,4 +218,8 @@ def best_average(instance: Instance) -> float:
 
     With several miners this is an upper bound, because it ignores the time that they wait for each other.
     """
-    return miner(instance).best[0]
+    return miner_tables(instance).optimum[0]
+
+
+Miner = MinerTables  # backward compatibility
+miner = miner_tables  # backward compatibility

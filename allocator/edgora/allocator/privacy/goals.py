@@ -15,33 +15,33 @@ from collections.abc import Iterator
 from functools import partial
 from itertools import product
 
-from edgora.allocator.goals.measured import Measured, Note, figure, timed
+from edgora.allocator.goals.measured import Measured, Note, cpu_timed, goal_result
 from edgora.allocator.learn.bench import measure_environments
 from edgora.allocator.privacy.evaluation import (
     SimulationResult,
-    decisions,
     evaluate_policy,
     exact_averages,
+    offload_probabilities,
     play,
-    score,
+    reference_rewards,
 )
-from edgora.allocator.privacy.exact import best_average, miner
+from edgora.allocator.privacy.exact import best_average, miner_tables
 from edgora.allocator.privacy.model import make
 from edgora.allocator.privacy.policies import Myopic, lookahead
 from edgora.allocator.privacy.problem import solve_policy
 
-__all__ = ["SEEDS", "best_of_environment", "many_miners", "measure", "one_miner", "planners"]
+__all__ = ["SEEDS", "best_of_environment", "measure", "measure_many_miners", "one_miner", "planners"]
 
-_figure = partial(figure, "privacy")
+_figure = partial(goal_result, "privacy")
 SEEDS = range(5)
 """Training seeds."""
 BETAS = (0.5, 0.8)
 EVALUATION_SEED = 1_000
 """The seed for all evaluations. No training run uses it."""
 
-AVERAGES = {0.5: 4.246352, 0.8: 6.019745}
+BEST_AVERAGES = {0.5: 4.246352, 0.8: 6.019745}
 """The exact best average reward of one miner with one stream, by beta (privacy.md 6)."""
-DISCOUNTED = (-15.405069, 82.316356)
+DISCOUNTED_VALUES = (-15.405069, 82.316356)
 """The optimal discounted value for a bad and for a good channel, at beta 0.5.
 
 The state has 100 kb of new data, an empty buffer and load level 0.
@@ -55,20 +55,20 @@ def measure(note: Note) -> Iterator[Measured]:
     # After each goal's name come its minimum score and its limit on the training time in seconds.
     yield from one_miner("afterstate", 10_000, "afterstate at 10,000 slots", 0.90, 5.0, note)
     yield from one_miner("ddqn-vec", 50_000, "ddqn-vec at 50,000 slots", 0.98, 20.0, note)
-    yield from many_miners(note)
+    yield from measure_many_miners(note)
     yield from one_miner("DRLO", 10_000, "DRLO as printed at 10,000 slots", 0.85, None, note)
 
 
 def planners() -> Iterator[Measured]:
     """Compare value iteration (VI) and relative value iteration (RVI) with the known exact values."""
     errors = []
-    for beta, average in AVERAGES.items():
+    for beta, average in BEST_AVERAGES.items():
         instance = make(beta=beta)
-        reward = exact_averages(decisions(solve_policy("RVI", instance), instance), instance).reward
+        reward = exact_averages(offload_probabilities(solve_policy("RVI", instance), instance), instance).reward
         errors += [best_average(instance) - average, reward - average]
-    tables = miner(make())
+    tables = miner_tables(make())
     values = tables.discounted(0.85)[0].reshape(tables.shape)  # by new data, buffer, channel and load level
-    errors += (values[5, 0, :, 0] - DISCOUNTED).tolist()  # index 5 is 100 kb of new data
+    errors += (values[5, 0, :, 0] - DISCOUNTED_VALUES).tolist()  # index 5 is 100 kb of new data
     yield _figure("VI and RVI exact", "greatest error of six exact values", max(map(abs, errors)), "", 1e-6)
 
 
@@ -77,7 +77,7 @@ def best_of_environment(note: Note) -> Iterator[Measured]:
     for speed in measure_environments(note, "edgora/Privacy-v0"):
         if speed.goal is not None:
             label = "slots per CPU second, observations included"
-            yield _figure("environment, batch 1024", label, speed.slots_per_s, "slots/s", speed.goal, least=True)
+            yield _figure("environment, batch 1024", label, speed.slots_per_s, "slots/s", speed.goal, at_least=True)
 
 
 def one_miner(
@@ -89,17 +89,17 @@ def one_miner(
     """
     worst_score, longest_s = _measure_learner(learner, slots, (1,), streams=1, note=note)
     yield _figure(
-        f"N=1 {name}", f"worst score of {len(SEEDS)} seeds, both beta", worst_score, "", min_score, least=True
+        f"N=1 {name}", f"worst score of {len(SEEDS)} seeds, both beta", worst_score, "", min_score, at_least=True
     )
     if limit_s is not None:
         yield _figure(f"N=1 {name}", "longest training", longest_s, "s", limit_s)
 
 
-def many_miners(note: Note) -> Iterator[Measured]:
+def measure_many_miners(note: Note) -> Iterator[Measured]:
     """Compare ddqn-vec with lookahead, and afterstate with myopic, on systems of several miners."""
     worst_score, longest_s = _measure_learner("ddqn-vec", 40_000, (5, 10), streams=2, note=note)
     goal = "N = 5, 10: ddqn-vec at 40,000 slots"
-    yield _figure(goal, "worst score against lookahead", worst_score, "", 0.93, least=True)
+    yield _figure(goal, "worst score against lookahead", worst_score, "", 0.93, at_least=True)
     yield _figure(goal, "longest training", longest_s, "s", 30.0)
     gains, significances = [], []
     for beta in BETAS:
@@ -114,7 +114,7 @@ def many_miners(note: Note) -> Iterator[Measured]:
             comparison = f"myopic + {gain:.3f} (error {error:.3f}), lookahead {_paired_gain(result, best)[0]:+.3f}"
             note(f"afterstate, N=5, beta {beta:g}, seed {seed}: {comparison}")
     label = f"least gain in reward, {min(gains):.3f}, in standard errors"
-    yield _figure("N=5 afterstate beats myopic", label, min(significances), "", 2.0, least=True)
+    yield _figure("N=5 afterstate beats myopic", label, min(significances), "", 2.0, at_least=True)
 
 
 def _measure_learner(
@@ -124,9 +124,9 @@ def _measure_learner(
     scores, cpu_s = [], []
     for miners, beta in product(miner_counts, BETAS):
         instance = make(N=miners, M=streams, beta=beta)
-        low, high = score(instance, EVALUATION_SEED)
+        low, high = reference_rewards(instance, EVALUATION_SEED)
         for seed in SEEDS:
-            policy, took_s = timed(solve_policy, learner, instance, {"slots": slots}, seed)
+            policy, took_s = cpu_timed(solve_policy, learner, instance, {"slots": slots}, seed)
             cpu_s.append(took_s)
             scores.append((evaluate_policy(policy, instance, EVALUATION_SEED)[0].reward - low) / (high - low))
             note(f"{learner}, N={miners}, beta {beta:g}, seed {seed}: {scores[-1]:.4f} in {took_s:.1f} s")
@@ -139,4 +139,4 @@ def _paired_gain(result: SimulationResult, baseline: SimulationResult) -> tuple[
     return float(gain.mean()), float(gain.std(ddof=1) / len(gain) ** 0.5)
 
 
-many = many_miners  # backward compatibility
+many = measure_many_miners  # backward compatibility

@@ -18,18 +18,18 @@ from timeit import timeit
 import msgspec
 import numpy as np
 
-from edgora.allocator.arrays import Count, CountOrNone, Settings, Strict
+from edgora.allocator.arrays import Count, CountOrZero, Settings, StrictStruct
 from edgora.allocator.files import read_settings
 from edgora.allocator.learn.intervals import mean, ratio
 from edgora.allocator.learn.problem import Evaluation, Note, Progress, Proposer, Stopped, Trained, Trial
 from edgora.allocator.learn.training import Run
 from edgora.allocator.privacy import evaluation
-from edgora.allocator.privacy.evaluation import Simulation, evaluate_policy, is_exact, score
-from edgora.allocator.privacy.model import Constants, Instance, System, draw
+from edgora.allocator.privacy.evaluation import Simulation, evaluate_policy, is_exact, reference_rewards
+from edgora.allocator.privacy.model import Constants, Instance, SystemSettings, draw
 from edgora.allocator.privacy.policies import Policy
 from edgora.allocator.privacy.problem import LEARNERS, PRIVACY, SOLVERS, policy_of, solve_policy
 from edgora.allocator.privacy.solution import copies_of
-from edgora.allocator.privacy.trained import SHIPPED, load, shipped
+from edgora.allocator.privacy.trained import SHIPPED, load, load_shipped
 from edgora.allocator.privacy.training import Learner
 from edgora.allocator.solvers import solver_of
 from edgora.wire.errors import NotFound, Refused
@@ -40,12 +40,12 @@ BUDGET_S = 60.0
 """Time budget for a user's policy to prepare itself, seconds."""
 
 
-class _EvaluationSettings(Strict, frozen=True):
+class _EvaluationSettings(StrictStruct, frozen=True):
     """The settings of an evaluation, in addition to those of the instance."""
 
     copies: Count | None = None
     """Systems simulated in parallel for each seed. Null means 128, or fewer if there are more than ten miners."""
-    settling: CountOrNone = evaluation.SETTLING
+    settling: CountOrZero = evaluation.SETTLING
     """Number of warm-up slots, which are not counted."""
 
 
@@ -88,9 +88,9 @@ class PrivacyLearning:
         exact = is_exact(instance)
         for seed in seeds[:1] if exact else seeds:
             averages, simulated = evaluate_policy(player, instance, seed, **size)
-            rows.append(averages.shown() | ({} if simulated is None else simulated.shown()))
+            rows.append(averages.metrics() | ({} if simulated is None else simulated.metrics()))
             with suppress(Refused):
-                references.append(score(instance, seed, **size))
+                references.append(reference_rewards(instance, seed, **size))
             note(Progress(len(rows), len(seeds), {"reward": averages.reward}))
         metrics = {key: [row[key] for row in rows] for key in rows[0]}
         initial_state = Simulation(instance, 1, seeds[0]).state
@@ -140,7 +140,9 @@ def _prepare_evaluation(seeds: range, settings: Settings) -> tuple[Instance, _Ev
 
 def _split_settings(settings: Settings) -> tuple[dict[str, object], dict[str, object]]:
     """Split the settings into those of the instance and the rest."""
-    instance_keys = {field.encode_name for kind in (System, Constants) for field in msgspec.structs.fields(kind)}
+    instance_keys = {
+        field.encode_name for kind in (SystemSettings, Constants) for field in msgspec.structs.fields(kind)
+    }
     remaining = dict(settings)
     return {key: remaining.pop(key) for key in instance_keys if key in settings}, remaining
 
@@ -159,7 +161,7 @@ def _resolve_policy(policy: str | Proposer, instance: Instance) -> tuple[str, Po
             reason = error.detail if isinstance(error, Refused) else f"raised {type(error).__name__}: {error}"
             raise Refused(f"policy {name} {reason}", field="--policy") from error
     if policy in SOLVERS:
-        return policy, shipped(policy, instance) or solve_policy(policy, instance, seed=instance.seed or 0)
+        return policy, load_shipped(policy, instance) or solve_policy(policy, instance, seed=instance.seed or 0)
     path = Path(policy)
     if not path.is_file():
         detail = f"no policy {policy!r}: use a policy.npz, module:object, or one of {', '.join(PRIVACY.solvers)}"

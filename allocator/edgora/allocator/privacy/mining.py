@@ -9,11 +9,11 @@ Symbols: D1 is the new data, one of K sizes from D1_lo on in steps of `grid`. D0
 import numpy as np
 
 from edgora.allocator import registry
-from edgora.allocator.mining import Payoff, Seen
+from edgora.allocator.mining import SlotObservation, SlotPayoff
 from edgora.allocator.privacy.model import Instance, State, draw
 from edgora.allocator.privacy.policies import Policy
 from edgora.allocator.privacy.problem import LEARNERS, policy_of
-from edgora.allocator.privacy.trained import shipped
+from edgora.allocator.privacy.trained import load_shipped
 
 __all__ = ["MINERS", "PrivacyMiner", "PrivacyMiners"]
 
@@ -26,23 +26,23 @@ class PrivacyMiner:
 
     def __init__(self, instance: Instance, policy: Policy) -> None:
         self.instance, self.policy = instance, policy
-        self.bad_rate = instance.constants.r_0 / instance.constants.r_1
+        self.bad_rate_share = instance.constants.r_0 / instance.constants.r_1
         """The radio's rate on a bad channel, as a fraction of its rate on a good one."""
 
-    def new_kb(self, rng: np.random.Generator) -> float:
+    def draw_new_kb(self, rng: np.random.Generator) -> float:
         c = self.instance.constants
         return c.D1_lo + c.grid * float(rng.integers(0, c.K))
 
-    def turns(self, rng: np.random.Generator) -> bool:
+    def draw_channel_flip(self, rng: np.random.Generator) -> bool:
         """Draw whether the channel flips between good and bad. `sigma` is the probability that it stays."""
         return bool(rng.random() >= self.instance.constants.sigma)
 
-    def sends(self, seen: Seen) -> bool:
-        return bool(self.policy.act(_to_state(seen)).item())
+    def should_offload(self, observation: SlotObservation) -> bool:
+        return bool(self.policy.act(_to_state(observation)).item())
 
-    def outcome(self, seen: Seen, *, sent: bool) -> Payoff:
-        result = self.instance.model.slot(_to_state(seen), np.full((1, 1, 1), sent))
-        return Payoff(
+    def payoff(self, observation: SlotObservation, *, offloaded: bool) -> SlotPayoff:
+        result = self.instance.model.slot(_to_state(observation), np.full((1, 1, 1), offloaded))
+        return SlotPayoff(
             left_kb=result.D0.item(),
             privacy=result.P.item(),
             cost=result.cost.item(),
@@ -53,28 +53,28 @@ class PrivacyMiner:
 
 
 class PrivacyMiners:
-    """Implements `edgora.allocator.mining.Miners`."""
+    """Implements `edgora.allocator.mining.MinerFactory`."""
 
-    compared = ("NO", "EO", "myopic")  # offload nothing, offload everything, maximise the current slot's reward
+    baselines = ("NO", "EO", "myopic")  # offload nothing, offload everything, maximise the current slot's reward
 
-    def miner(self, policy: str, beta: float) -> PrivacyMiner:
+    def create_miner(self, policy: str, beta: float) -> PrivacyMiner:
         """Create a miner with the named policy. `beta` is the weight of energy against latency.
 
         `policy` is a solver's name or an import path, `module:object`. A learner uses the weights that ship with the
         package, if there are any. Otherwise the policy is computed or trained during this call.
         """
         instance = draw(0, {"beta": beta})
-        pretrained = shipped(policy, instance) if policy in LEARNERS else None
+        pretrained = load_shipped(policy, instance) if policy in LEARNERS else None
         player = pretrained or policy_of(registry.policy("privacy", policy).propose(instance, _BUDGET_S))
         return PrivacyMiner(instance, player)
 
 
-def _to_state(observation: Seen) -> State:
+def _to_state(observation: SlotObservation) -> State:
     return State(
         D1=np.full((1, 1, 1), observation.new_kb),
         D0=np.full((1, 1, 1), observation.waiting_kb),
-        g=np.full((1, 1), int(observation.good)),
-        level=np.full(1, observation.level),
+        g=np.full((1, 1), int(observation.channel_good)),
+        level=np.full(1, observation.load_level),
         backlog=np.zeros(1),
     )
 

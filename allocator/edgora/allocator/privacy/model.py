@@ -22,7 +22,7 @@ from typing import Annotated, Any, Literal
 import msgspec
 import numpy as np
 
-from edgora.allocator.arrays import Count, Floats, Ints, NotNegative, Positive, Seed, Settings, Share, Strict
+from edgora.allocator.arrays import Count, Floats, Ints, NotNegative, Positive, Seed, Settings, Share, StrictStruct
 from edgora.allocator.files import check_seed, read_instance, read_settings, write_json
 from edgora.allocator.privacy.slot import Bits, SlotResult, State, actions_to_bits, sum_of_others
 from edgora.released import ReleasedFields, released_order
@@ -41,7 +41,7 @@ __all__ = [
     "Params",
     "SlotResult",
     "State",
-    "System",
+    "SystemSettings",
     "actions_to_bits",
     "draw",
     "dump",
@@ -52,7 +52,7 @@ __all__ = [
 ]
 
 
-class Constants(Strict, metaclass=ReleasedFields, frozen=True, kw_only=True, rename={"lambda_": "lambda"}):
+class Constants(StrictStruct, metaclass=ReleasedFields, frozen=True, kw_only=True, rename={"lambda_": "lambda"}):
     """The constants of the model (privacy.md 1)."""
 
     C: Positive
@@ -114,11 +114,11 @@ class Constants(Strict, metaclass=ReleasedFields, frozen=True, kw_only=True, ren
         return round((self.D1_hi - self.D1_lo) / self.grid) + 1
 
     @property
-    def buffers(self) -> int:
+    def fill_count(self) -> int:
         """Number of possible buffer fill levels: 0, grid, ..., B."""
         return round(self.B / self.grid) + 1
 
-    def steps(self, kb: Floats) -> Ints:
+    def grid_steps(self, kb: Floats) -> Ints:
         """Convert sizes in kb to grid steps, which are the indices into tables."""
         return np.rint(kb / self.grid).astype(np.int64)
 
@@ -275,7 +275,7 @@ _DEFAULT_SIZES_KB = {"C": 100.0, "B": 300.0, "D1_lo": 50.0, "D1_hi": 150.0, "gri
 _StreamCount = Annotated[int, msgspec.Meta(ge=1, le=MAX_STREAMS)]
 
 
-class System(Strict, frozen=True):
+class SystemSettings(StrictStruct, frozen=True):
     """The settings of `--set` other than the constants. `Instance` describes the fields."""
 
     N: _StreamCount = 1
@@ -293,7 +293,7 @@ _Given = msgspec.defstruct(
 """The constants that a file sets. `make` validates their values together with the defaults."""
 
 
-class InstanceFile(System, frozen=True, kw_only=True):
+class InstanceFile(SystemSettings, frozen=True, kw_only=True):
     """The JSON document of privacy.md 2."""
 
     problem: Literal["privacy"]
@@ -319,8 +319,8 @@ class Params(dict[str, Any]):
 
 
 def make(seed: int | None = None, *, params: Mapping[str, object] | None = None, **fields: object) -> Instance:
-    """Validate the values and build an instance. `fields` are fields of `System`. Raises Refused, naming the field."""
-    system = read_settings(fields, System, "privacy instance")
+    """Validate the values and build an instance. `fields` are fields of `SystemSettings`. Raises Refused, naming the field."""
+    system = read_settings(fields, SystemSettings, "privacy instance")
     overrides = params or {}
     if system.N * system.M > MAX_STREAMS:
         raise Refused(f"N x M is {system.N} x {system.M}: at most {MAX_STREAMS} streams", field="N")
@@ -339,20 +339,20 @@ def draw(seed: int, settings: Settings | None = None) -> Instance:
     """Build the instance that the settings describe, with `seed` for its data. Raises Refused, naming the setting."""
     check_seed(seed)
     params = dict(settings or {})
-    system = {name: params.pop(name) for name in System.__struct_fields__ if name in params}
+    system = {name: params.pop(name) for name in SystemSettings.__struct_fields__ if name in params}
     return make(seed, params=params, **system)
 
 
 def load(data: bytes) -> Instance:
     """Parse and validate an instance file. Raises Refused."""
     file = read_instance(data, InstanceFile, "privacy instance")
-    system = {name: getattr(file, name) for name in System.__struct_fields__}
+    system = {name: getattr(file, name) for name in SystemSettings.__struct_fields__}
     return make(file.seed, params=msgspec.to_builtins(file.params), **system)
 
 
 def dump(instance: Instance) -> bytes:
     """Serialise the instance to JSON. `load` restores bit-identical values."""
-    system = {name: getattr(instance, name) for name in ("seed", "params", *System.__struct_fields__)}
+    system = {name: getattr(instance, name) for name in ("seed", "params", *SystemSettings.__struct_fields__)}
     return write_json({"problem": "privacy", "version": 1, **system})
 
 

@@ -1,6 +1,6 @@
 """The entry points through which the platform uses the privacy paper."""
 
-from edgora.allocator.papers import Environment, Paper
+from edgora.allocator.papers import EnvBenchmark, Paper
 
 __all__ = ["PAPER"]
 
@@ -15,8 +15,8 @@ PAPER = Paper(
     reproduction="edgora.allocator.privacy.reproduction",
     items=("fig4", "fig5", "fig6", "fig7", "table2", "table3"),
     environments=(
-        Environment(_ENV, _MODULE, {}, batch=1024, goal=5_000_000.0),  # slots per second; one miner with one stream
-        Environment(_ENV, _MODULE, {"N": 5, "M": 2}, batch=128),  # five miners with two streams each
-        Environment(_ENV, _MODULE, {}, batch=1),
+        EnvBenchmark(_ENV, _MODULE, {}, batch=1024, goal=5_000_000.0),  # slots per second; one miner with one stream
+        EnvBenchmark(_ENV, _MODULE, {"N": 5, "M": 2}, batch=128),  # five miners with two streams each
+        EnvBenchmark(_ENV, _MODULE, {}, batch=1),
     ),
 )

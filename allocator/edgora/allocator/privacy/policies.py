@@ -6,7 +6,7 @@ in exact tables (with all states as one batch), in the environments and on a dev
 
 The reward of a slot is a sum over streams, except for the waiting at the server and on the devices (privacy.md 1). If n
 streams with W cycles in total share the server, their waits add up to W (n - 1) / 2 cycles. The same holds on a device
-for the streams that it processes itself. So `Stakes` computes the value of a decision as the sum of
+for the streams that it processes itself. So `RewardTerms` computes the value of a decision as the sum of
 
     gain_j                              for each offloaded stream j: its gain from offloading, ignoring waits
     - wait_price W (n - 1) / 2          for the waiting at the server
@@ -25,9 +25,9 @@ from typing import Any, Protocol, runtime_checkable
 import numpy as np
 
 from edgora.allocator.learn.network import Arrays
-from edgora.allocator.privacy.exact import miner
+from edgora.allocator.privacy.exact import miner_tables
 from edgora.allocator.privacy.model import Bits, Floats, Instance, Ints, Model, State, actions_to_bits
-from edgora.allocator.solvers import Found, Options, Search, Status
+from edgora.allocator.solvers import Found, Search, SolverOptions, Status
 from edgora.wire.errors import Refused
 
 __all__ = [
@@ -45,29 +45,29 @@ __all__ = [
     "MyopicBest",
     "NothingOut",
     "Plan",
-    "Planned",
     "Policy",
     "Random",
+    "RewardTerms",
     "Rule",
-    "Stakes",
     "Table",
     "Uniform",
+    "ValuePolicy",
     "best_response",
     "lookahead",
     "own_rewards",
-    "stakes",
+    "reward_terms",
 ]
 
 MAX_JOINT = 4
 """The largest number of streams whose 2^M joint actions are enumerated (privacy.md 2)."""
-SWEEPS = 3
+MAX_PASSES = 3
 """Maximum number of best-response passes over the miners in one slot (privacy.md 4)."""
 _MIN_GAIN = 1e-9
 """Minimum gain for which a decision is changed. Without it, rounding errors could flip a decision forever."""
 
 
 @dataclass(frozen=True, slots=True)
-class Stakes:
+class RewardTerms:
     """The terms from which the value of any decision in one slot is computed."""
 
     stay: Floats
@@ -85,12 +85,12 @@ class Stakes:
     joint: Floats | None = None
     """Additional value of each of a miner's actions (B,N,2^M)."""
 
-    def for_miner(self, i: int) -> "Stakes":
+    def for_miner(self, i: int) -> "RewardTerms":
         """Return the terms of miner i only."""
         arrays = {name: getattr(self, name) for name in ("stay", "gain", "work", "bits", "joint")}
         return replace(self, **{name: array[:, i : i + 1] for name, array in arrays.items() if array is not None})
 
-    def worth(self, x: Bits, other_streams: Ints | int = 0, other_work: Floats | float = 0.0) -> Floats:
+    def value(self, x: Bits, other_streams: Ints | int = 0, other_work: Floats | float = 0.0) -> Floats:
         """Return each miner's value of offloading the streams where x is 1, not counting `stay` (B,N).
 
         The other miners have `other_streams` streams of `other_work` cycles in total at the server. Their waits count.
@@ -106,7 +106,7 @@ class Stakes:
         return value
 
 
-def stakes(model: Model, state: State) -> Stakes:
+def reward_terms(model: Model, state: State) -> RewardTerms:
     """Compute the exact reward terms of this slot. They do not include the value of future slots."""
     kb = state.D0 + state.D1
     _, N, M = state.D1.shape
@@ -119,25 +119,25 @@ def stakes(model: Model, state: State) -> Stakes:
     result = model.slot(State(*(np.concatenate((values, values)) for values in streams)), offloaded)
     stay, offload = result.reward.reshape(2, *state.D1.shape)
     device_price = model.latency_price * model.constants.t_l  # t_l is the device's seconds per bit
-    return Stakes(stay, offload - stay, model.work(kb), 1000.0 * kb, model.wait_price, device_price)
+    return RewardTerms(stay, offload - stay, model.work(kb), 1000.0 * kb, model.wait_price, device_price)
 
 
-def own_rewards(slot: Stakes) -> Floats:
+def own_rewards(slot: RewardTerms) -> Floats:
     """Return the reward of each miner's 2^M actions, ignoring the other miners (B,N,2^M)."""
     M = slot.gain.shape[2]
-    values = [slot.worth(np.broadcast_to(x, slot.gain.shape)) for x in actions_to_bits(np.arange(2**M), M)]
+    values = [slot.value(np.broadcast_to(x, slot.gain.shape)) for x in actions_to_bits(np.arange(2**M), M)]
     rewards: Floats = slot.stay.sum(axis=2)[:, :, None] + np.stack(values, axis=2)
     return rewards
 
 
-def best_response(slot: Stakes) -> Bits:
+def best_response(slot: RewardTerms) -> Bits:
     """Find a joint decision by iterated best response: starting from x = 0, the miners optimise in turn.
 
     A miner optimises its streams four at a time. So the result is optimal for a single miner with up to four streams.
     """
     _, N, M = slot.gain.shape
     x = np.zeros(slot.gain.shape, dtype=np.bool_)
-    for _ in range(SWEEPS):
+    for _ in range(MAX_PASSES):
         before = x.copy()
         for i in range(N):
             own_terms = slot.for_miner(i)
@@ -151,7 +151,7 @@ def best_response(slot: Stakes) -> Bits:
                 for bits in actions_to_bits(np.arange(2 ** len(group)), len(group)):
                     candidate = own_x.copy()
                     candidate[:, :, group] = bits
-                    value = own_terms.worth(candidate, other_streams, other_work)
+                    value = own_terms.value(candidate, other_streams, other_work)
                     better = value > best_value + _MIN_GAIN
                     own_x[better] = candidate[better]
                     best_value = np.where(better, value, best_value)
@@ -224,35 +224,35 @@ class Myopic:
         self._model = instance.model
 
     def act(self, state: State) -> Bits:
-        return best_response(stakes(self._model, state))
+        return best_response(reward_terms(self._model, state))
 
 
-class Planned:
+class ValuePolicy:
     """Maximises the exact reward of the slot plus the value of the afterstate (the buffers, channel and load level).
 
     The solvers VI (value iteration), RVI (relative value iteration) and lookahead return this policy.
     """
 
     def __init__(self, instance: Instance, U: Floats) -> None:
-        """`U` is the value of each afterstate, already discounted, in the order of `exact.Miner`."""
+        """`U` is the value of each afterstate, already discounted, in the order of `exact.MinerTables`."""
         self._instance = instance
-        self._U = U.reshape((instance.constants.buffers,) * instance.M + (2, 3))  # each D0, then g and level
+        self._U = U.reshape((instance.constants.fill_count,) * instance.M + (2, 3))  # each D0, then g and level
 
     def act(self, state: State) -> Bits:
         M = self._instance.M
         model = self._instance.model
-        next_fill = self._instance.constants.steps(model.buffer_after(state.D0 + state.D1))
+        next_fill = self._instance.constants.grid_steps(model.buffer_after(state.D0 + state.D1))
         joint = [  # for each action, U at the buffer fills that it leaves: an offloaded stream leaves 0
             self._U[(*np.moveaxis(np.where(x, 0, next_fill), 2, 0), state.g, state.level[:, None])]
             for x in actions_to_bits(np.arange(2**M), M)
         ]
-        return best_response(replace(stakes(model, state), joint=np.stack(joint, axis=2)))
+        return best_response(replace(reward_terms(model, state), joint=np.stack(joint, axis=2)))
 
 
-def lookahead(instance: Instance) -> Planned:
+def lookahead(instance: Instance) -> ValuePolicy:
     """Return the policy that values afterstates by relative value iteration for a single miner."""
-    _, U = miner(instance).best
-    return Planned(instance, U)
+    _, U = miner_tables(instance).optimum
+    return ValuePolicy(instance, U)
 
 
 class Table(Uniform):
@@ -270,7 +270,7 @@ class Table(Uniform):
     @classmethod
     def of(cls, table: object, instance: Instance) -> "Table":
         """Validate a table from a file or a user, and return its policy. Raises Refused."""
-        shape = (instance.constants.K, instance.constants.buffers, 2, 3)
+        shape = (instance.constants.K, instance.constants.fill_count, 2, 3)
         try:
             array = np.asarray(table, dtype=np.float64)
         except (TypeError, ValueError, OverflowError):  # not numbers, ragged rows, or a huge integer
@@ -280,12 +280,12 @@ class Table(Uniform):
         return cls(instance, array)
 
     def chances(self, state: State) -> Floats:
-        data_index = self._constants.steps(state.D1 - self._constants.D1_lo)
-        buffer_index = self._constants.steps(state.D0)
+        data_index = self._constants.grid_steps(state.D1 - self._constants.D1_lo)
+        buffer_index = self._constants.grid_steps(state.D0)
         return self._table[data_index, buffer_index, state.g[:, :, None], state.level[:, None, None]]
 
 
-class Rule(Options, frozen=True):
+class Rule(SolverOptions, frozen=True):
     """A solver that has no options and needs no time limit."""
 
     def solve(self, instance: Instance, search: Search) -> Found:
@@ -310,8 +310,8 @@ def _best_average(instance: Instance, _seed: int) -> Policy:
 def _best_discounted(instance: Instance, _seed: int) -> Policy:
     """Return the policy with the best discounted return for a single miner, by value iteration with `gamma`."""
     gamma = _expect_one_miner(instance, "VI").constants.gamma
-    _, U = miner(instance).discounted(gamma)
-    return Planned(instance, gamma * U)
+    _, U = miner_tables(instance).discounted(gamma)
+    return ValuePolicy(instance, gamma * U)
 
 
 def _expect_one_miner(instance: Instance, name: str) -> Instance:
@@ -343,3 +343,6 @@ RULES: Mapping[str, type[Rule]] = {
 
 
 flips = best_response  # backward compatibility
+Stakes = RewardTerms  # backward compatibility
+stakes = reward_terms  # backward compatibility
+Planned = ValuePolicy  # backward compatibility

@@ -34,12 +34,12 @@ Solver = Rule  # backward compatibility
 
 class PrivacyProblem(TracedProblem):
     name = "privacy"
-    places = SOLVERS
+    solver_classes = SOLVERS
     instances = model
     solutions = solutions
 
     def search(self, solver: Traced, instance: object, search: Search) -> Found:
-        system: Instance = self.own(instance)
+        system: Instance = self.require_instance(instance)
         found: Found = solver.solver.solve(system, search)
         if solver.trace is None:
             return found
@@ -57,7 +57,7 @@ class PrivacyProblem(TracedProblem):
         The last two may be wrapped in a mapping or an object under the name `policy`. An object with `act` is tested on
         an initial state.
         """
-        system: Instance = self.own(instance)
+        system: Instance = self.require_instance(instance)
         if isinstance(answer, Found):
             answer = answer.plan
         if isinstance(answer, Plan):

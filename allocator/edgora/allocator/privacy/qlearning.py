@@ -19,7 +19,7 @@ The target for Q is then r + gamma U(D0',g). Second, both tables are pretrained 
 
 CMDP (constrained MDP), the paper's reference [28], minimises the average cost subject to a floor on the average privacy
 P. It is Q-learning with the reward multiplier * P - cost. The Lagrange multiplier rises after each slot below the floor
-and falls after each slot above it. For one miner with one stream, a linear program (`cheapest`) replaces learning. The
+and falls after each slot above it. For one miner with one stream, a linear program (`min_cost_policy`) replaces learning. The
 floor is meant to be 0.88 of DRLO's privacy (privacy.md 3). Its default is 0.88 of the privacy of the policy that DRLO
 approximates: the optimal discounted policy of a single miner.
 
@@ -31,18 +31,18 @@ from typing import Any
 
 import numpy as np
 
-from edgora.allocator.arrays import CountOrNone, NotNegative, Share
+from edgora.allocator.arrays import CountOrZero, NotNegative, Share
 from edgora.allocator.learn.network import Arrays
 from edgora.allocator.privacy.evaluation import is_exact
-from edgora.allocator.privacy.exact import Miner, miner
+from edgora.allocator.privacy.exact import MinerTables, miner_tables
 from edgora.allocator.privacy.model import Floats, Instance, Ints, SlotResult
 from edgora.allocator.privacy.policies import Plan, Table
-from edgora.allocator.privacy.trained import Streams
-from edgora.allocator.privacy.training import Agent, Explorer
+from edgora.allocator.privacy.trained import QTablePolicy
+from edgora.allocator.privacy.training import Agent, EpsilonGreedyLearner
 from edgora.allocator.solvers import Found, Search
 from edgora.wire.errors import Refused
 
-__all__ = ["FLOOR_SHARE", "Cmdp", "QAgent", "QLearner", "RlPrivacy", "Rlo", "cheapest", "default_floor"]
+__all__ = ["FLOOR_SHARE", "Cmdp", "QAgent", "QLearner", "RlPrivacy", "Rlo", "default_floor", "min_cost_policy"]
 
 
 class QAgent(Agent):
@@ -52,7 +52,7 @@ class QAgent(Agent):
         c = self.instance.constants
         levels = 3 if self.options.level else 1
         # The axes are D1, D0, g, level and the action: keep or offload.
-        self.table = Streams(self.instance, np.zeros((c.K, c.buffers, 2, levels, 2)))
+        self.table = QTablePolicy(self.instance, np.zeros((c.K, c.fill_count, 2, levels, 2)))
         self.tables["Q"] = self.table.Q
 
     def step(self, slot: int) -> None:
@@ -67,7 +67,7 @@ class QAgent(Agent):
         result = self.play(x)
         # Update each stream's cell, using its miner's reward / M.
         max_q = Q[self.table.indices(self.simulation.state)].max(axis=-1)
-        next_value = self.bootstrap_value(max_q, (c.steps(result.D0), state.g[:, :, None]))
+        next_value = self.bootstrap_value(max_q, (c.grid_steps(result.D0), state.g[:, :, None]))
         target = self.training_reward(result)[:, :, None] / self.instance.M + c.gamma * next_value
         cell = (*index, x.astype(np.int64))
         np.add.at(Q, cell, self.options.alpha * (target - Q[cell]))
@@ -84,11 +84,11 @@ class QAgent(Agent):
         """
         return max_q
 
-    def learned(self) -> Arrays:
+    def policy_arrays(self) -> Arrays:
         return {"Q": self.table.Q}
 
 
-class QLearner(Explorer, frozen=True):
+class QLearner(EpsilonGreedyLearner, frozen=True):
     """Options of Q-learning."""
 
     kind = "streams"
@@ -112,16 +112,16 @@ class _RlPrivacyAgent(QAgent):
 
     def start(self) -> None:
         super().start()
-        self._U = self.tables["U"] = np.zeros((self.instance.constants.buffers, 2))
+        self._U = self.tables["U"] = np.zeros((self.instance.constants.fill_count, 2))
         self._past_instance = replace(self.instance, beta=self.options.past_beta)
-        self.first = -self.options.past_slots
+        self.first_slot = -self.options.past_slots
 
     def step(self, slot: int) -> None:
         self.simulation.instance = self._past_instance if slot < 0 else self.instance
-        if slot == 0 and self.first:  # pretraining is over
+        if slot == 0 and self.first_slot:  # pretraining is over
             self.simulation.reset((self.seed, 4))  # fresh random numbers: `Agent` uses 2 and 3
             self.generators = (self.simulation.rng, self.rng)
-            self.sums.clear()
+            self.log_sums.clear()
         super().step(slot)
 
     def bootstrap_value(self, max_q: Floats, afterstate: tuple[Ints, Ints]) -> Floats:
@@ -138,7 +138,7 @@ class RlPrivacy(QLearner, frozen=True):
 
     past_beta: Share = 0.8
     """The energy weight beta during pretraining."""
-    past_slots: CountOrNone = 10_000
+    past_slots: CountOrZero = 10_000
     """Slots of pretraining, in addition to the slots of the run. 0 means a cold start."""
 
 
@@ -157,7 +157,7 @@ class _CmdpAgent(QAgent):
         reward: Floats = self._multiplier * result.P - result.cost
         new_multiplier = self._multiplier + self.options.multiplier_step * (self._floor - result.P.mean())
         self._multiplier[...] = max(0.0, new_multiplier)
-        self.note(multiplier=self._multiplier)
+        self.log_values(multiplier=self._multiplier)
         return reward
 
 
@@ -182,7 +182,7 @@ class Cmdp(QLearner, frozen=True):
         if self.online or not is_exact(instance):
             return super().solve(instance, search)
         floor = default_floor(instance) if self.floor is None else self.floor
-        probabilities, cost, multiplier = cheapest(miner(instance), floor)
+        probabilities, cost, multiplier = min_cost_policy(miner_tables(instance), floor)
         plan = Plan(Table(instance, probabilities, search.seed))
         return Found(plan, status="optimal", info={"floor": floor, "least_cost": cost, "multiplier": multiplier})
 
@@ -193,7 +193,7 @@ def default_floor(instance: Instance) -> float:
     Raises Refused if that policy cannot be computed.
     """
     try:
-        tables = miner(instance)
+        tables = miner_tables(instance)
     except Refused as error:
         detail = f"floor is not given, and its default cannot be computed: {error.detail}"
         raise Refused(detail, field="floor", fix="give the least average privacy, as --set floor=0.3") from None
@@ -202,7 +202,7 @@ def default_floor(instance: Instance) -> float:
     return FLOOR_SHARE * tables.averages(tables.table(tables.greedy(U, gamma))).privacy
 
 
-def cheapest(tables: Miner, floor: float) -> tuple[Floats, float, float]:
+def min_cost_policy(tables: MinerTables, floor: float) -> tuple[Floats, float, float]:
     """Find the single-stream policy with the lowest average cost whose average privacy is at least `floor`.
 
     Return its probabilities of offloading by (D1, D0, g, level), its cost, and the Lagrange multiplier of the floor.
@@ -247,3 +247,6 @@ def cheapest(tables: Miner, floor: float) -> tuple[Floats, float, float]:
     multiplier = -float(result.ineqlin.marginals[0])
     probabilities = occupancy[:, 1] / np.maximum(occupancy.sum(axis=1), 1e-300)  # 0 in states that are never entered
     return probabilities.reshape(tables.shape), float(result.fun), multiplier
+
+
+cheapest = min_cost_policy  # backward compatibility

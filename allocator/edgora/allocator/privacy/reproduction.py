@@ -16,13 +16,22 @@ from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from typing import NamedTuple
 
-from edgora.allocator.privacy.evaluation import decisions, exact_averages, play, score
-from edgora.allocator.privacy.exact import miner
+from edgora.allocator.privacy.evaluation import exact_averages, offload_probabilities, play, reference_rewards
+from edgora.allocator.privacy.exact import miner_tables
 from edgora.allocator.privacy.learning import LEARNING
 from edgora.allocator.privacy.model import Instance, Params, make
 from edgora.allocator.privacy.problem import solve_policy
-from edgora.allocator.privacy.qlearning import FLOOR_SHARE, cheapest
-from edgora.allocator.reproduce.item import Note, Points, Printed, Reproduction, Rows, Setting, learning_curve, lines
+from edgora.allocator.privacy.qlearning import FLOOR_SHARE, min_cost_policy
+from edgora.allocator.reproduce.item import (
+    Comparison,
+    Note,
+    Points,
+    Reproduction,
+    Rows,
+    Setting,
+    learning_curve,
+    plot_lines,
+)
 
 __all__ = ["fig4", "fig5", "fig6", "fig7", "table2", "table3"]
 
@@ -35,7 +44,7 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
     paper_values = {("DRLO", 0.5): "4.5", ("DRLO", 0.8): "5", ("RLO", 0.5): "4", ("RLO", 0.8): "4.3"}
     printed = []
     for beta in (0.5, 0.8):
-        references = dict(zip(("random", "best average"), score(make(beta=beta), 0), strict=True))
+        references = dict(zip(("random", "best average"), reference_rewards(make(beta=beta), 0), strict=True))
         points += [(f"beta = {beta:g}", name, (slot, y)) for name, y in references.items() for slot in (0, slots)]
         for algo in ("RLO", "DRLO"):
             label = f"privacy.fig4: {algo}, beta {beta:g}"
@@ -43,7 +52,7 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
             rows += [(beta, algo, *point) for point in curve]
             points += [(f"beta = {beta:g}", algo, point) for point in curve]
             ours = f"{curve[-1][1]:.2f} of {references['best average']:.2f}"  # a point is (slot, mean, deviation)
-            printed.append(Printed(f"{algo}, beta {beta:g}, final reward", paper_values[algo, beta], ours))
+            printed.append(Comparison(f"{algo}, beta {beta:g}, final reward", paper_values[algo, beta], ours))
     return Reproduction(
         title="Fig. 4: reward over training, RLO and DRLO",
         how=f"N = M = 1, w_P = 50, {slots:,} slots, seeds 0..{seeds[-1]}. Greedy policies, evaluated exactly every 500 "
@@ -53,7 +62,7 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
         paragraph="DRLO is above RLO, as printed. The paper's levels are near the best average, so its axis fits these "
         "constants. RLO is further below DRLO than printed. Ten thousand slots visit the 4,092 cells of its table some "
         "2.4 times each, so a curve that is flat after 2,500 slots cannot be a table that has converged.",
-        figure=lines(points, "slot", "average reward"),
+        figure=plot_lines(points, "slot", "average reward"),
         printed=printed,
     )
 
@@ -99,7 +108,7 @@ def _comparison(
     rows: Sequence[Row],
     setting: Setting,
     paragraph: str,
-    printed: Sequence[Printed],
+    printed: Sequence[Comparison],
 ) -> Reproduction:
     """Build a reproduction that compares the algorithms, with one panel per measure, plotted against `x_column`."""
     points = (
@@ -114,7 +123,7 @@ def _comparison(
         columns=Row._fields,
         rows=rows,
         paragraph=paragraph,
-        figure=lines(points, {"M": "streams of the miner", "N": "miners"}[x_column], ""),
+        figure=plot_lines(points, {"M": "streams of the miner", "N": "miners"}[x_column], ""),
         printed=printed,
     )
 
@@ -140,7 +149,7 @@ def _streams_figure(item: str, beta: float, setting: Setting, note: Note) -> Rep
         "each learns as if the other streams were chance. `afterstate` values waits exactly, so it is the line to "
         "compare with.",
         [
-            Printed(f"{name}, cost at M = 2 -> 12", paper[name], f"{costs[name][0]:.1f} -> {costs[name][-1]:.1f}")
+            Comparison(f"{name}, cost at M = 2 -> 12", paper[name], f"{costs[name][0]:.1f} -> {costs[name][-1]:.1f}")
             for name in paper
         ],
     )
@@ -150,7 +159,7 @@ fig5 = partial(_streams_figure, "fig5", 0.5)
 fig6 = partial(_streams_figure, "fig6", 0.8)
 
 
-TABLES = {
+PAPER_TABLES = {
     0.5: {
         "DRLO": ("3.5 W, 32.6 ms, 19.8", "6.9 W, 55.8 ms, 34.8"),
         "RLO": ("4.2 W, 35.3 ms, 21.9", "8.6 W, 63.2 ms, 40.2"),
@@ -173,13 +182,13 @@ def _miners_table(item: str, beta: float, setting: Setting, note: Note) -> Repro
     if beta == 0.5:  # this table of the paper weights power by 1, not by beta
         rows = [row._replace(table_cost=row.power_W + 0.5 * row.latency_ms) for row in rows]
     printed = [
-        Printed(
+        Comparison(
             f"{row.algorithm}, N = {row.N}: power, latency, cost",
-            TABLES[beta][row.algorithm][row.N == 10],  # entry 0 is for five miners, entry 1 for ten
+            PAPER_TABLES[beta][row.algorithm][row.N == 10],  # entry 0 is for five miners, entry 1 for ten
             f"{row.power_W:.1f} W, {row.latency_ms:.1f} ms, {row.table_cost:.1f}",
         )
         for row in rows
-        if row.algorithm in TABLES[beta]
+        if row.algorithm in PAPER_TABLES[beta]
     ]
     return _comparison(
         f"Table {'II' if beta == 0.5 else 'III'}: power, latency and cost, beta {beta:g}",
@@ -209,14 +218,14 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
     for kb in sizes:
         # New data are uniform on D1_lo..D1_hi. C is what the device processes per slot, and B its buffer; all in kb.
         instance = make(params=Params(D1_lo=kb / 2, D1_hi=3 * kb / 2, C=100.0, B=300.0, grid=5.0))
-        tables = miner(instance)
+        tables = miner_tables(instance)
         note(f"privacy.fig7: {kb} kb")
-        _, afterstate_values = tables.best
+        _, afterstate_values = tables.optimum
         averages = {"RVI": tables.averages(tables.table(tables.greedy(afterstate_values, discount=1.0)))}
         for name, pretraining in (("DRLO", {}), ("RL-privacy", {"past_slots": slots})):
             policy = solve_policy(name, instance, {"slots": slots, "log_every": slots, **pretraining})
-            averages[name] = exact_averages(decisions(policy, instance), instance)
-        averages["CMDP"] = exact_averages(cheapest(tables, FLOOR_SHARE * averages["DRLO"].privacy)[0], instance)
+            averages[name] = exact_averages(offload_probabilities(policy, instance), instance)
+        averages["CMDP"] = exact_averages(min_cost_policy(tables, FLOOR_SHARE * averages["DRLO"].privacy)[0], instance)
         for name, result in averages.items():
             rows.append((kb, name, result.privacy, result.cost, result.reward))
             curves.setdefault(name, []).append((kb, result.privacy))
@@ -232,9 +241,9 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
         paragraph="Privacy rises with the data, as printed. That DRLO is above CMDP is no finding: CMDP keeps whatever "
         f"floor it is given, here {FLOOR_SHARE:g} of DRLO's privacy, at the least cost. The gap to RL-privacy is set "
         "by how long its table trains. Neither of them is paid for privacy alone.",
-        figure=lines(points, "mean new data, kb", "average privacy P"),
+        figure=plot_lines(points, "mean new data, kb", "average privacy P"),
         printed=[
-            Printed(
+            Comparison(
                 f"DRLO above {other} at {sizes[index]} kb",
                 paper_gap,
                 f"{100.0 * (curves['DRLO'][index][1] / curves[other][index][1] - 1.0):.1f} %",

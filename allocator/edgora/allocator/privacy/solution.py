@@ -17,11 +17,11 @@ from edgora.allocator import claims
 from edgora.allocator.claims import check_claim, dump
 from edgora.allocator.files import read_json
 from edgora.allocator.privacy import evaluation
-from edgora.allocator.privacy.evaluation import decisions, evaluate_policy, is_exact, verify_trace
+from edgora.allocator.privacy.evaluation import evaluate_policy, is_exact, offload_probabilities, verify_trace
 from edgora.allocator.privacy.exact import best_average
 from edgora.allocator.privacy.model import Instance
 from edgora.allocator.privacy.policies import RULES, Plan, Policy, Table
-from edgora.allocator.privacy.trained import packed, unpacked
+from edgora.allocator.privacy.trained import decode_policy, encode_policy
 from edgora.allocator.solvers import Found, Search
 from edgora.wire.errors import Refused
 
@@ -77,10 +77,10 @@ def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: floa
     policy = plan.policy
     table = None
     if is_exact(instance):
-        table = decisions(policy, instance)
+        table = offload_probabilities(policy, instance)
         policy = Table(instance, table)
     elif plan.arrays is not None:
-        info["weights"] = packed(plan.arrays, plan.header)
+        info["weights"] = encode_policy(plan.arrays, plan.header)
     metrics, method = _evaluate(instance, policy)
     trace = info.pop("trace", None)
     return Solution(
@@ -116,7 +116,7 @@ def score(instance: Instance, solution: Solution) -> Score:
     problems = [no_policy] if policy is None else []
     recomputed = metrics if solution.bound is None else {**metrics, "bound": _bound(instance)}
     for name, value in recomputed.items():
-        problems += check_claim(name, getattr(solution, name), value, _TOLERANCE, absolute=_TOLERANCE)
+        problems += check_claim(name, getattr(solution, name), value, _TOLERANCE, abs_tolerance=_TOLERANCE)
     if solution.trace is not None and Path(solution.trace).is_file():
         difference = verify_trace(Path(solution.trace), instance)
         if difference > _TOLERANCE:
@@ -147,17 +147,17 @@ def _evaluate(instance: Instance, policy: Policy) -> tuple[dict[str, float | Non
             "copies": copies,
             "slots": evaluation.SLOTS,
             "settling": evaluation.SETTLING,
-            "standard_error": simulation.error(),
+            "standard_error": simulation.standard_error(),
             "power_w": simulation.power,
             "late": simulation.late,
         }
     normalised = None
     with suppress(Refused):
-        random_reward, best_reward = evaluation.score(instance, seed, copies=copies)
+        random_reward, best_reward = evaluation.reference_rewards(instance, seed, copies=copies)
         normalised = (
             (averages.reward - random_reward) / (best_reward - random_reward) if best_reward > random_reward else None
         )
-    return {"objective": averages.reward, **averages.shown(), "score": normalised}, method
+    return {"objective": averages.reward, **averages.metrics(), "score": normalised}, method
 
 
 def _bound(instance: Instance) -> float | None:
@@ -172,7 +172,7 @@ def _restore_policy(instance: Instance, solution: Solution) -> Policy | None:
         return Table.of(solution.policy, instance)
     weights = (solution.info or {}).get("weights")
     if isinstance(weights, str):
-        return unpacked(weights, instance)
+        return decode_policy(weights, instance)
     if solution.solver not in RULES:
         return None
     plan: Plan = RULES[solution.solver]().solve(instance, Search(solution.seed)).plan

@@ -33,7 +33,7 @@ from edgora.allocator.arrays import Floats32
 from edgora.allocator.learn import network
 from edgora.allocator.learn.network import Arrays, Perceptron, read
 from edgora.allocator.privacy.model import Bits, Floats, Instance, Ints, State, actions_to_bits
-from edgora.allocator.privacy.policies import MAX_JOINT, Policy, best_response, own_rewards, stakes
+from edgora.allocator.privacy.policies import MAX_JOINT, Policy, best_response, own_rewards, reward_terms
 from edgora.wire.errors import Refused
 
 __all__ = [
@@ -41,23 +41,23 @@ __all__ = [
     "AfterstatePolicy",
     "Floats32",
     "Network",
+    "QTablePolicy",
     "Residual",
-    "Streams",
     "actions_to_bits",
     "bounds",
     "build_policy",
+    "decode_policy",
+    "encode_policy",
+    "feature_count",
     "features",
     "header",
     "known_rewards",
     "load",
-    "packed",
-    "shipped",
-    "unpacked",
-    "width",
+    "load_shipped",
 ]
 
 
-def width(instance: Instance) -> int:
+def feature_count(instance: Instance) -> int:
     """Return the number of features per miner."""
     return 2 * instance.M + 4 + (2 if instance.N > 1 else 0)  # D1 and D0; g and three levels; the two means
 
@@ -92,7 +92,7 @@ class Network:
 
     def __init__(self, instance: Instance, perceptron: Perceptron, scale: float = 0.0) -> None:
         M = instance.M
-        inputs = width(instance)
+        inputs = feature_count(instance)
         outputs = 2**M if M <= MAX_JOINT or scale else 2 * M
         if (perceptron.inputs, perceptron.outputs) != (inputs, outputs):
             detail = (
@@ -120,21 +120,21 @@ Residual = Network  # backward compatibility
 
 def known_rewards(state: State, instance: Instance) -> Floats32:
     """Return the reward of each miner's actions, ignoring the other miners (B,N,2^M). It is known before acting."""
-    return own_rewards(stakes(instance.model, state)).astype(np.float32)
+    return own_rewards(reward_terms(instance.model, state)).astype(np.float32)
 
 
-class Streams:
+class QTablePolicy:
     """The greedy policy of one Q-table that all streams share."""
 
     def __init__(self, instance: Instance, Q: Floats | None) -> None:
         self._constants = c = instance.constants
-        self.Q = _checked_table(instance, Q, *((c.K, c.buffers, 2, levels, 2) for levels in (1, 3)))
+        self.Q = _checked_table(instance, Q, *((c.K, c.fill_count, 2, levels, 2) for levels in (1, 3)))
 
     def indices(self, state: State) -> tuple[Ints, Ints, Ints, Ints]:
         """Return each stream's index into the Q-table."""
         c = self._constants
         level = state.level if self.Q.shape[3] == 3 else np.zeros_like(state.level)  # the table may ignore the level
-        return c.steps(state.D1 - c.D1_lo), c.steps(state.D0), state.g[:, :, None], level[:, None, None]
+        return c.grid_steps(state.D1 - c.D1_lo), c.grid_steps(state.D0), state.g[:, :, None], level[:, None, None]
 
     places = indices  # backward compatibility
 
@@ -148,13 +148,13 @@ class AfterstatePolicy:
 
     def __init__(self, instance: Instance, W: Floats | None) -> None:
         self._instance = instance
-        self.W = _checked_table(instance, W, (instance.constants.buffers, 2, 3))
+        self.W = _checked_table(instance, W, (instance.constants.fill_count, 2, 3))
 
     def act(self, state: State) -> Bits:
         model = self._instance.model
-        next_fill = self._instance.constants.steps(model.buffer_after(state.D0 + state.D1))
+        next_fill = self._instance.constants.grid_steps(model.buffer_after(state.D0 + state.D1))
         g, level = state.g[:, :, None], state.level[:, None, None]
-        terms = stakes(model, state)
+        terms = reward_terms(model, state)
         # Offloading leaves an empty buffer instead of `next_fill`.
         return best_response(replace(terms, gain=terms.gain + self.W[0, g, level] - self.W[next_fill, g, level]))
 
@@ -192,7 +192,11 @@ def build_policy(arrays: Arrays, head: Mapping[str, object], instance: Instance)
         if head.get("grid") != grid:
             detail = f"policy: is a table for {head.get('grid')} kb (D1_lo, D1_hi, B, grid), the instance has {grid}"
             raise Refused(detail, field="policy")
-        return Streams(instance, arrays.get("Q")) if kind == "streams" else AfterstatePolicy(instance, arrays.get("W"))
+        return (
+            QTablePolicy(instance, arrays.get("Q"))
+            if kind == "streams"
+            else AfterstatePolicy(instance, arrays.get("W"))
+        )
     scale = head.get("scale") if kind == "residual" else 0.0
     if kind not in {"network", "residual"} or not isinstance(scale, float) or not 0.0 <= scale < 1e6:
         raise Refused(f"policy: kind {kind!r} with scale {scale!r} is not known", field="policy")
@@ -203,7 +207,7 @@ SHIPPED = Path(__file__).parent / "weights"
 """The folder of the policies that ship with the package. Each has a model card (`learn.card`)."""
 
 
-def shipped(algo: str, instance: Instance) -> Policy | None:
+def load_shipped(algo: str, instance: Instance) -> Policy | None:
     """Load the packaged policy of this algorithm for the instance's N and M. Return None if there is none."""
     path = SHIPPED / f"{algo}-{instance.N}x{instance.M}.npz"
     return load(path, instance)[0] if path.is_file() else None
@@ -215,16 +219,21 @@ def load(path: Path, instance: Instance) -> tuple[Policy, dict[str, Any]]:
     return build_policy(arrays, head, instance), head
 
 
-def packed(arrays: Arrays, head: Mapping[str, object]) -> str:
+def encode_policy(arrays: Arrays, head: Mapping[str, object]) -> str:
     """Encode a policy file as base64, for embedding in a solution."""
-    return b64encode(network.packed(arrays, head)).decode()
+    return b64encode(network.encode_npz(arrays, head)).decode()
 
 
-def unpacked(text: str, instance: Instance) -> Policy:
+def decode_policy(text: str, instance: Instance) -> Policy:
     """Decode the output of `packed` into a policy. Raises Refused."""
-    return build_policy(*network.unpacked(text, "info.weights"), instance)
+    return build_policy(*network.decode_npz(text, "info.weights"), instance)
 
 
 Afterstate = AfterstatePolicy  # backward compatibility
 known = known_rewards  # backward compatibility
 of = build_policy  # backward compatibility
+width = feature_count  # backward compatibility
+Streams = QTablePolicy  # backward compatibility
+packed = encode_policy  # backward compatibility
+unpacked = decode_policy  # backward compatibility
+shipped = load_shipped  # backward compatibility

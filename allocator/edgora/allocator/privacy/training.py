@@ -14,15 +14,15 @@ from edgora.allocator.arrays import Count, Share
 from edgora.allocator.learn import training
 from edgora.allocator.learn.network import Arrays
 from edgora.allocator.learn.problem import Progress
-from edgora.allocator.learn.training import Linear, Run, Tables
-from edgora.allocator.privacy.evaluation import Simulation, decisions, exact_averages, is_exact
+from edgora.allocator.learn.training import CheckpointArrays, LinearSchedule, Run
+from edgora.allocator.privacy.evaluation import Simulation, exact_averages, is_exact, offload_probabilities
 from edgora.allocator.privacy.model import Bits, Instance, SlotResult
 from edgora.allocator.privacy.policies import Plan, Policy
 from edgora.allocator.privacy.trained import build_policy, header
-from edgora.allocator.solvers import Found, Options, Search, Status
+from edgora.allocator.solvers import Found, Search, SolverOptions, Status
 from edgora.released import ReleasedFields
 
-__all__ = ["EVALUATION_INTERVAL", "Agent", "Explorer", "Learner", "Rate", "evaluate_greedy", "learned"]
+__all__ = ["EVALUATION_INTERVAL", "Agent", "EpsilonGreedyLearner", "Learner", "Rate", "evaluate_greedy", "learned"]
 
 Rate = Annotated[float, msgspec.Meta(gt=0, le=1)]
 
@@ -42,7 +42,7 @@ class Agent(training.Agent):
         copies = min(getattr(options, "copies", 1), slots)
         # The suffixes 2 and 3 keep these random numbers apart from each other and from those of any evaluation.
         self.simulation = Simulation(instance, copies, (seed, 2))
-        self.tables = Tables()
+        self.tables = CheckpointArrays()
         self.rng = np.random.default_rng([seed, 3])
         super().__init__(copies, self.simulation.rng, self.rng, environment=self.simulation, tables=self.tables)
         self.start()
@@ -54,27 +54,29 @@ class Agent(training.Agent):
     def play(self, x: Bits) -> SlotResult:
         """Play one slot, offloading the streams where x is true, and log its reward and privacy."""
         result = self.simulation.step(x)
-        self.note(reward=result.reward, privacy=result.P)
+        self.log_values(reward=result.reward, privacy=result.P)
         return result
 
     def epsilon(self, slot: int) -> float:
         """Return the probability of a random action in this slot, and log it."""
         # Epsilon decays during the pretraining, whose slots have negative numbers, or else during the run.
-        phase_slots = -self.first or self.slots
-        schedule = Linear(self.options.epsilon_first, self.options.epsilon_last, self.options.explore * phase_slots)
-        epsilon = schedule.at(slot - self.first)
-        self.note(epsilon=epsilon)
+        phase_slots = -self.first_slot or self.slots
+        schedule = LinearSchedule(
+            self.options.epsilon_first, self.options.epsilon_last, self.options.explore * phase_slots
+        )
+        epsilon = schedule.at(slot - self.first_slot)
+        self.log_values(epsilon=epsilon)
         return epsilon
 
-    def figures(self, before: int, slot: int) -> dict[str, float]:
-        metrics = super().figures(before, slot)
-        if slot // EVALUATION_INTERVAL > before // EVALUATION_INTERVAL:
-            policy = build_policy(self.learned(), self.options.head(self.instance), self.instance)
+    def pop_log_means(self, previous_slot: int, slot: int) -> dict[str, float]:
+        metrics = super().pop_log_means(previous_slot, slot)
+        if slot // EVALUATION_INTERVAL > previous_slot // EVALUATION_INTERVAL:
+            policy = build_policy(self.policy_arrays(), self.options.policy_header(self.instance), self.instance)
             metrics |= evaluate_greedy(policy, self.instance)
         return metrics
 
 
-class Learner(Options, metaclass=ReleasedFields, frozen=True):
+class Learner(SolverOptions, metaclass=ReleasedFields, frozen=True):
     """A learning algorithm with its options."""
 
     agent: ClassVar[type[Agent]]
@@ -89,7 +91,7 @@ class Learner(Options, metaclass=ReleasedFields, frozen=True):
     slots: Count | None = None
     """Length of the run in slots, summed over all parallel systems. If unset, `solve` uses the instance's `slots`."""
 
-    def head(self, instance: Instance) -> dict[str, object]:
+    def policy_header(self, instance: Instance) -> dict[str, object]:
         """Return the header of the policy file."""
         return header(self.kind, instance)
 
@@ -99,8 +101,8 @@ class Learner(Options, metaclass=ReleasedFields, frozen=True):
         Raises Refused if the algorithm does not support the instance.
         """
         agent = self.agent(self, instance, seed, run.total)
-        training.play(agent, run, self.log_every, self.head(instance))
-        return agent.learned()
+        training.train_agent(agent, run, self.log_every, self.policy_header(instance))
+        return agent.policy_arrays()
 
     def solve(self, instance: Instance, search: Search) -> Found:
         """Train in a temporary folder until the run or the search ends. Return the learned policy as a `Plan`."""
@@ -111,16 +113,18 @@ class Learner(Options, metaclass=ReleasedFields, frozen=True):
         with tempfile.TemporaryDirectory() as folder:
             total = self.slots or instance.slots
             never = np.inf
-            run = Run(Path(folder), "privacy", self.algo, search.seed, {}, total, note, search.over, checkpoint_s=never)
+            run = Run(
+                Path(folder), "privacy", self.algo, search.seed, {}, total, note, search.should_stop, checkpoint_s=never
+            )
             arrays = self.learn(instance, search.seed, run)
             trained = run.trained()
-        policy_header = {**self.head(instance), "algo": self.algo}
+        policy_header = {**self.policy_header(instance), "algo": self.algo}
         status: Status = "done" if run.finished else search.status()
         plan = Plan(build_policy(arrays, policy_header, instance), arrays, policy_header)
         return Found(plan, status=status, info={"slots": trained.slots, "updates": trained.updates})
 
 
-class Explorer(Learner, frozen=True):
+class EpsilonGreedyLearner(Learner, frozen=True):
     """Options of a learner that explores epsilon-greedily."""
 
     epsilon_first: Share = 1.0
@@ -134,7 +138,11 @@ learned = Learner.solve  # backward compatibility
 
 def evaluate_greedy(policy: Policy, instance: Instance) -> dict[str, float]:
     """Return the policy's exact average reward under the key `greedy`, or {} if it cannot be evaluated exactly."""
-    return {"greedy": exact_averages(decisions(policy, instance), instance).reward} if is_exact(instance) else {}
+    return (
+        {"greedy": exact_averages(offload_probabilities(policy, instance), instance).reward}
+        if is_exact(instance)
+        else {}
+    )
 
 
 WATCHED = EVALUATION_INTERVAL  # backward compatibility

@@ -12,9 +12,9 @@ This package imports no paper. A new item is a function in its paper's `reproduc
 
 from typing import TYPE_CHECKING
 
-from edgora.allocator.reproduce.item import Make, Printed, Reproduction, Setting, all_items, items, reproduce
+from edgora.allocator.reproduce.item import Comparison, Reproducer, Reproduction, Setting, all_items, items, reproduce
 
-__all__ = ["Make", "Printed", "Reproduction", "Setting", "all_items", "items", "reproduce"]
+__all__ = ["Comparison", "Reproducer", "Reproduction", "Setting", "all_items", "items", "reproduce"]
 
 if not TYPE_CHECKING:
 
@@ -24,3 +24,6 @@ if not TYPE_CHECKING:
 
             return item.ITEMS
         raise AttributeError(name)
+
+
+Printed = Comparison  # backward compatibility

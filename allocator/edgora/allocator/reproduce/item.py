@@ -18,31 +18,31 @@ from PIL import Image
 
 from edgora.allocator import papers
 from edgora.allocator.arrays import Settings
-from edgora.allocator.learn.problem import Learning, Progress, never
-from edgora.ports.workers import HERE, Lost, Workers
+from edgora.allocator.learn.problem import Learning, Progress, never_stop
+from edgora.ports.workers import IN_PROCESS, PieceLost, Workers
 from edgora.wire.errors import NotFound, Refused
 
 __all__ = [
     "COLORS",
     "SIZES",
     "Cell",
+    "Comparison",
     "Document",
-    "Make",
     "Note",
     "Points",
-    "Printed",
+    "Reproducer",
     "Reproduction",
     "Rows",
     "Setting",
     "Spread",
     "all_items",
     "convergence_index",
+    "describe_machine",
     "figure",
     "items",
     "learning_curve",
-    "lines",
-    "machine",
     "make_folder",
+    "plot_lines",
     "reproduce",
     "reproduce_all",
     "save_figure",
@@ -54,7 +54,7 @@ __all__ = [
 Cell = str | int | float | None
 Rows = list[tuple[Cell, ...]]
 Points = list[tuple[str, str, Sequence[Any]]]
-"""The points of a plot, as `lines` takes them."""
+"""The points of a plot, as `plot_lines` takes them."""
 Note = Callable[[str], None]
 """A callback that receives one-line progress messages."""
 
@@ -73,7 +73,7 @@ class Setting:
         return range(quick if self.quick else full)
 
 
-class Printed(msgspec.Struct, frozen=True):
+class Comparison(msgspec.Struct, frozen=True):
     """A number that the paper reports, next to our result."""
 
     what: str
@@ -95,10 +95,10 @@ class Reproduction:
     """A paragraph on which of the paper's claims hold, which do not, and why."""
     figure: Any
     """A matplotlib Figure whose axis labels include units."""
-    printed: Sequence[Printed] = ()
+    printed: Sequence[Comparison] = ()
 
 
-Make = Callable[[Setting, Note], Reproduction]
+Reproducer = Callable[[Setting, Note], Reproduction]
 """A function that reproduces one item. It is defined, under the item's name, in the paper's `reproduction` module."""
 
 
@@ -110,7 +110,7 @@ class Document(msgspec.Struct, frozen=True, kw_only=True):
     how: str
     quick: bool
     paragraph: str
-    printed: Sequence[Printed]
+    printed: Sequence[Comparison]
     rows: int
     """The number of data rows in ITEM.csv."""
     cpu_s: float
@@ -121,7 +121,7 @@ class Document(msgspec.Struct, frozen=True, kw_only=True):
 
 def all_items() -> list[str]:
     """Return the names of all items, such as `mta.fig2`."""
-    return [f"{name}.{item}" for name in papers.offering("items") for item in papers.paper(name).items]
+    return [f"{name}.{item}" for name in papers.names_offering("items") for item in papers.paper(name).items]
 
 
 def items(asked: str) -> list[str]:
@@ -143,7 +143,7 @@ def reproduce(item: str, out: Path, setting: Setting, note: Note) -> Document:
     if items(item) != [item]:
         raise NotFound(f"{item!r} is more than one item: make them one by one", field="item")
     make_folder(out)
-    reproducer: Make = getattr(papers.part(paper, "reproduction", "item"), name)
+    reproducer: Reproducer = getattr(papers.load_part(paper, "reproduction", "item"), name)
     wall_began, cpu_began = time.perf_counter(), time.process_time()
     result = reproducer(setting, note)
     wall_s, cpu_s = time.perf_counter() - wall_began, time.process_time() - cpu_began
@@ -157,7 +157,7 @@ def reproduce(item: str, out: Path, setting: Setting, note: Note) -> Document:
         rows=len(result.rows),
         cpu_s=round(cpu_s, 2),
         wall_s=round(wall_s, 2),
-        machine=machine(),
+        machine=describe_machine(),
         files=[*write_files(out, item, result.columns, result.rows, result.figure), f"{item}.json"],
     )
     (out / f"{item}.json").write_bytes(msgspec.json.format(msgspec.json.encode(document)) + b"\n")
@@ -165,7 +165,7 @@ def reproduce(item: str, out: Path, setting: Setting, note: Note) -> Document:
 
 
 def reproduce_all(
-    items: Sequence[str], out: Path, setting: Setting, note: Note, workers: Workers = HERE
+    items: Sequence[str], out: Path, setting: Setting, note: Note, workers: Workers = IN_PROCESS
 ) -> list[Document]:
     """Reproduce the items on `workers`, and write each item's files into `out` as soon as it finishes.
 
@@ -174,7 +174,7 @@ def reproduce_all(
     make_folder(out)
     documents = {}
     for item, result in workers.run(partial(_reproduce_on_worker, setting, note), items):
-        if isinstance(result, Lost):
+        if isinstance(result, PieceLost):
             raise result
         documents[item], files = result
         for name, data in files.items():
@@ -198,7 +198,7 @@ def make_folder(out: Path) -> None:
         raise Refused(f"--out {out} cannot be made: {error}", field="--out") from None
 
 
-def machine() -> str:
+def describe_machine() -> str:
     """Describe this machine: its core count, architecture and Python version."""
     return f"{os.cpu_count()} cores {platform.machine()}, Python {platform.python_version()}"
 
@@ -229,7 +229,7 @@ if not TYPE_CHECKING:
 
     def __getattr__(name: str) -> object:
         if name == "ITEMS":  # backward compatibility
-            return {paper: papers.paper(paper).items for paper in papers.offering("items")}
+            return {paper: papers.paper(paper).items for paper in papers.names_offering("items")}
         raise AttributeError(name)
 
 
@@ -262,7 +262,7 @@ class Spread:
     """The mean and the half-width, formatted as "1.23 ± 0.04"."""
 
     @property
-    def ranged(self) -> str:
+    def text_with_range(self) -> str:
         """`text`, followed by the minimum and the maximum."""
         return f"{self.text} ({self.low:.1f} to {self.high:.1f})"
 
@@ -290,7 +290,7 @@ def learning_curve(
     for seed in seeds:
         note(f"{label}, seed {seed}")
         with TemporaryDirectory() as folder:
-            learning.train(algo, Path(folder), seed, settings, record, never)
+            learning.train(algo, Path(folder), seed, settings, record, never_stop)
     return [(slot, float(np.mean(values)), float(np.std(values))) for slot, values in by_slot.items()]
 
 
@@ -312,7 +312,7 @@ def figure(columns: int, height: float = 3.4, rows_count: int = 1, width: float 
     return drawing, axes.flat
 
 
-def lines(points: Iterable[tuple[str, str, Sequence[Any]]], xlabel: str, ylabel: str, **scales: str) -> Any:
+def plot_lines(points: Iterable[tuple[str, str, Sequence[Any]]], xlabel: str, ylabel: str, **scales: str) -> Any:
     """Plot points as lines with error bars, and return the Figure.
 
     Each point is (panel title, line name, (x, y)) or (panel title, line name, (x, y, error)), where the error is the
@@ -333,3 +333,6 @@ def lines(points: Iterable[tuple[str, str, Sequence[Any]]], xlabel: str, ylabel:
         axis.set(title=title, xlabel=xlabel, ylabel=ylabel, **scales)
         axis.legend(fontsize=7, frameon=False)
     return drawing
+
+
+Printed = Comparison  # backward compatibility

@@ -12,21 +12,21 @@ import msgspec
 
 from edgora.allocator.learn.problem import Statistic
 
-__all__ = ["Live", "Row", "Trend", "shown"]
+__all__ = ["LiveFigure", "LiveRow", "Trend", "format_number"]
 
 Trend = Literal["rises", "falls", ""]
 
 
-class Row(msgspec.Struct, frozen=True):
+class LiveRow(msgspec.Struct, frozen=True):
     """The measurements at one point of the figure."""
 
     at: str
-    """The point's label, which is its value of `Live.across`."""
+    """The point's label, which is its value of `LiveFigure.across`."""
     values: Sequence[Statistic | None]
-    """The mean over seeds for each of `Live.columns`, or null if no run produced that quantity."""
+    """The mean over seeds for each of `LiveFigure.columns`, or null if no run produced that quantity."""
 
 
-class Live(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class LiveFigure(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The live measurements of one item as a table, or the reason why the item cannot be measured."""
 
     item: str
@@ -38,7 +38,7 @@ class Live(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The names of the measured quantities, with units. The last one is the quantity that the paper plots."""
     model: str = ""
     """The name of the column that holds the paper's model prediction for the last column, or "" if there is none."""
-    rows: Sequence[Row] = ()
+    rows: Sequence[LiveRow] = ()
     simulated: Trend = ""
     """Whether the simulated quantity rises or falls from the first row to the last. Empty if there is no trend."""
     differs: str = ""
@@ -77,10 +77,10 @@ class Live(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 def _format_range(means: Sequence[float]) -> str:
     """Format the range of the means as "MIN to MAX", or as one number if both ends print the same."""
-    return " to ".join(dict.fromkeys((shown(min(means)), shown(max(means)))))
+    return " to ".join(dict.fromkeys((format_number(min(means)), format_number(max(means)))))
 
 
-def shown(value: float) -> str:
+def format_number(value: float) -> str:
     """Format a number for a table.
 
     A magnitude of 100 or more is rounded to an integer with thousands separators. A smaller one gets up to three

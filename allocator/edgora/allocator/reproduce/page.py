@@ -12,7 +12,7 @@ import msgspec
 
 from edgora.allocator.learn.problem import Statistic
 from edgora.allocator.reproduce.item import Document, all_items
-from edgora.allocator.reproduce.live import Live, shown
+from edgora.allocator.reproduce.live import LiveFigure, format_number
 
 __all__ = ["main", "page"]
 
@@ -44,7 +44,7 @@ def page(results: Path) -> str:
             missing.append(item)
             continue
         result = msgspec.json.decode(path.read_bytes(), type=Document)
-        live = msgspec.json.decode(live_path.read_bytes(), type=Live) if live_path.exists() else None
+        live = msgspec.json.decode(live_path.read_bytes(), type=LiveFigure) if live_path.exists() else None
         summary = "not measured yet" if live is None else live.summary()
         index.append(f"| [{item}](#{_anchor(result)}) | {result.title} | {summary} |")
         sections.append(_section(result, live))
@@ -62,7 +62,7 @@ def _anchor(document: Document) -> str:
     return re.sub(r"[^\w\s-]", "", _heading(document).lower()).strip().replace(" ", "-")
 
 
-def _section(document: Document, live: Live | None) -> str:
+def _section(document: Document, live: LiveFigure | None) -> str:
     stem = f"../{RESULTS.as_posix()}/{document.item}"
     lines = [
         f"## {_heading(document)}",
@@ -83,7 +83,7 @@ def _section(document: Document, live: Live | None) -> str:
     return "\n".join(lines)
 
 
-def _live_section(live: Live) -> list[str]:
+def _live_section(live: LiveFigure) -> list[str]:
     """Return the Markdown lines for an item's live measurements: a description of the runs, then the table."""
     runs = len(live.rows) * len(live.seeds)
     description = f"Live: {runs} runs of `{live.scenario}` took {live.wall_s:,.0f} s on {live.machine}. {live.differs}"
@@ -100,7 +100,7 @@ def _live_section(live: Live) -> list[str]:
 def _cell(value: Statistic | None) -> str:
     if value is None:
         return "-"
-    return shown(value.mean) + ("" if value.high is None else f" ± {shown(value.high - value.mean)}")
+    return format_number(value.mean) + ("" if value.high is None else f" ± {format_number(value.high - value.mean)}")
 
 
 def main(arguments: list[str]) -> int:

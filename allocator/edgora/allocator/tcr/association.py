@@ -20,13 +20,13 @@ import numpy as np
 from scipy.optimize import linprog
 
 from edgora.allocator.arrays import Floats, Ints
-from edgora.allocator.conic.lift import Kind, Lift, Lifted, Tight
-from edgora.allocator.conic.program import Program, ProgramFailed, Solved, Solver, compilable
-from edgora.allocator.conic.rounding import crowd, hungarian
+from edgora.allocator.conic.lift import Kind, Lift, LiftSolution, Tight
+from edgora.allocator.conic.program import ConvexProgram, ProgramFailed, Solver, SolveResult, check_compilable
+from edgora.allocator.conic.rounding import hungarian, users_per_server
 from edgora.allocator.radio import shannon
 from edgora.allocator.tcr.model import Decision, Instance
 
-__all__ = ["LEAST_PHI", "Association", "Coefficients", "Pairs", "Placed", "offload"]
+__all__ = ["LEAST_PHI", "Association", "Coefficients", "PairResources", "Placed", "optimal_phi"]
 
 cp: Any = cvxpy  # partly typed
 
@@ -39,7 +39,7 @@ _KEPT_SHARE = 1.0 - 1e-6
 
 
 @dataclass(frozen=True, slots=True)
-class Pairs:
+class PairResources:
     """The resources that each user-server pair would use."""
 
     b: Floats
@@ -54,9 +54,9 @@ class Pairs:
     """The user's CPU frequency, which is the same for every server, cycle/s (N,)."""
 
     @classmethod
-    def nominal(cls, inst: Instance) -> "Pairs":
+    def nominal(cls, inst: Instance) -> "PairResources":
         """Give every pair 1/L of its server's budgets, with L = ceil(N/M). pu and fu are at their caps."""
-        share = 1.0 / crowd(inst.N, inst.M)
+        share = 1.0 / users_per_server(inst.N, inst.M)
         rows = np.ones((inst.N, 1))  # repeats a per-server array for every user
         return cls(
             rows * (inst.B * share),
@@ -66,24 +66,26 @@ class Pairs:
             inst.fu_max.copy(),
         )
 
-    def with_connected(self, decision: Decision) -> "Pairs":
+    def with_connected(self, decision: Decision) -> "PairResources":
         """Return a copy in which the pairs that `decision` connects have its resources, and each user has its fu."""
         users = np.arange(len(decision.assoc))
         arrays = {"fu": decision.fu * _KEPT_SHARE}
         for name in ("b", "pu", "ps", "fs"):
             arrays[name] = getattr(self, name).copy()
             arrays[name][users, decision.assoc] = getattr(decision, name) * _KEPT_SHARE
-        return Pairs(**arrays)
+        return PairResources(**arrays)
 
-    def with_users(self, decision: Decision) -> "Pairs":
+    def with_users(self, decision: Decision) -> "PairResources":
         """Return a copy in which each user has the pu and fu of `decision`, on every server."""
         return replace(self, pu=np.outer(decision.pu, np.ones(self.pu.shape[1])), fu=decision.fu)
 
-    def chosen(self, assoc: Ints, phi: Floats) -> Decision:
+    def to_decision(self, assoc: Ints, phi: Floats) -> Decision:
         """Return the decision that uses the pairs in `assoc`. It may exceed the servers' budgets."""
         index = np.arange(len(assoc)), assoc
         gamma = np.full(len(assoc), _GAMMA)
         return Decision(assoc, phi, gamma, self.b[index], self.pu[index], self.ps[index], self.fu, self.fs[index])
+
+    chosen = to_decision  # backward compatibility
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +110,7 @@ class Coefficients:
     """Trust of the pair (N,M)."""
 
     @classmethod
-    def of(cls, e: Instance, pairs: Pairs) -> "Coefficients":
+    def of(cls, e: Instance, pairs: PairResources) -> "Coefficients":
         """Return the coefficients of the instance `e` at the resources of `pairs`."""
         p = e.params
         d = e.d[:, None]
@@ -145,8 +147,8 @@ class Placed:
 
     assoc: Ints
     phi: Floats
-    relaxed: Lifted
-    solved: Solved
+    relaxed: LiftSolution
+    solved: SolveResult
     """The solver's result for the relaxation. Its value is an upper bound for part 1 only, at the fixed resources."""
     fractional: int
     """The number of users with no x of at least 0.99 before rounding."""
@@ -156,15 +158,17 @@ class Association:
     """Part 1 of one instance."""
 
     def __init__(self, instance: Instance, lift: Kind = "blocks", tight: Tight = 1) -> None:
-        compilable(instance.N, instance.M)
+        check_compilable(instance.N, instance.M)
         self.instance = instance
         p = instance.params
         self.low = max(p.phi_min, min(LEAST_PHI, p.phi_max))
         """The lower limit of phi."""
         self.lift, self.program = _build_program(instance.N, instance.M, self.low, p.phi_max, lift, tight)
 
-    def relax(self, y: float, k: Coefficients, pairs: Pairs, solver: Solver = "clarabel", **options: Any) -> Solved:
-        """Solve the semidefinite relaxation. `options` go to `Program.solve`, whose errors propagate.
+    def relax(
+        self, y: float, k: Coefficients, pairs: PairResources, solver: Solver = "clarabel", **options: Any
+    ) -> SolveResult:
+        """Solve the semidefinite relaxation. `options` go to `ConvexProgram.solve`, whose errors propagate.
 
         The value omits the local energy at phi = 0, which is constant. Subtract y w_e sum(e0) to get V - y C.
         """
@@ -187,18 +191,20 @@ class Association:
             **options,
         )
 
-    def place(self, y: float, pairs: Pairs, solver: Solver = "clarabel") -> Placed:
+    def place(self, y: float, pairs: PairResources, solver: Solver = "clarabel") -> Placed:
         """Run part 1: solve the relaxation, round it to an association, and choose phi."""
         coefficients = Coefficients.of(self.instance, pairs)
         solved = self.relax(y, coefficients, pairs, solver)
         relaxed = self.lift.read(solved.values)
         assoc = hungarian(relaxed.x)
-        phi = offload(self.instance, y, coefficients, assoc, self.low)
+        phi = optimal_phi(self.instance, y, coefficients, assoc, self.low)
         return Placed(assoc, phi, relaxed, solved, int((relaxed.x.max(axis=1) < 0.99).sum()))
 
 
 @functools.lru_cache(maxsize=8)
-def _build_program(users: int, servers: int, low: float, high: float, kind: Kind, tight: Tight) -> tuple[Lift, Program]:
+def _build_program(
+    users: int, servers: int, low: float, high: float, kind: Kind, tight: Tight
+) -> tuple[Lift, ConvexProgram]:
     """Build the relaxation for one size and one range of phi. It is compiled on its first solve."""
     lift = Lift(users, servers, low, high, kind, tight)
     shape = users, servers
@@ -219,10 +225,10 @@ def _build_program(users: int, servers: int, low: float, high: float, kind: Kind
         local_delay + cp.sum(cp.multiply(t_user, product), axis=1) <= delay,
         cp.sum(cp.multiply(t_server, product), axis=1) + x @ t_chain <= delay,
     ]
-    return lift, Program(cp.Problem(cp.Maximize(objective), constraints))
+    return lift, ConvexProgram(cp.Problem(cp.Maximize(objective), constraints))
 
 
-def offload(e: Instance, y: float, k: Coefficients, assoc: Ints, low: float) -> Floats:
+def optimal_phi(e: Instance, y: float, k: Coefficients, assoc: Ints, low: float) -> Floats:
     """Return the optimal phi of every user for a fixed association, from a linear program in (phi, T).
 
     `e` is the instance, `k` holds the QCQP's coefficients, and `low` is the lower limit of phi.
@@ -240,3 +246,7 @@ def offload(e: Instance, y: float, k: Coefficients, assoc: Ints, low: float) -> 
     if result.x is None:  # a solver failure: T has no upper bound, so the program is always feasible
         raise ProgramFailed(f"highs ended with: {result.message}", solver="highs", solver_status=str(result.status))
     return np.clip(result.x[:-1], low, p.phi_max)
+
+
+Pairs = PairResources  # backward compatibility
+offload = optimal_phi  # backward compatibility

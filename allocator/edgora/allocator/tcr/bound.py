@@ -24,9 +24,9 @@ from scipy.sparse import csr_array
 
 from edgora.allocator.solvers import Search
 from edgora.allocator.tcr.model import Decision, Instance
-from edgora.allocator.tcr.pairs import Leaves, Pairs, Places
-from edgora.allocator.tcr.resources import settle, variables
-from edgora.allocator.tcr.terms import Floats, joined, picked
+from edgora.allocator.tcr.pairs import FeasiblePoints, Leaves, Subproblems
+from edgora.allocator.tcr.resources import optimise_resources, warm_start
+from edgora.allocator.tcr.terms import Floats, concat_fields, index_fields
 
 __all__ = ["upper_bound"]
 
@@ -65,22 +65,27 @@ class _Proof:
         self.search = search
         N, M = instance.N, instance.M
         self.incumbent = instance.model.terms(incumbent)
-        self.prices = settle(instance, incumbent.assoc[None], variables(instance, incumbent), mu=7e-5).prices[0]
+        self.prices = optimise_resources(
+            instance, incumbent.assoc[None], warm_start(instance, incumbent), mu=7e-5
+        ).prices[0]
         self.tolerance = _TOLERANCE * self.incumbent.trust / N
         step = max(1, _BATCH_PAIRS // M)
         user_groups = (np.arange(n, min(n + step, N)) for n in range(0, N, step))
         self.batches = [
-            Pairs(instance, np.repeat(users, M), np.tile(np.arange(M), len(users))) for users in user_groups
+            Subproblems(instance, np.repeat(users, M), np.tile(np.arange(M), len(users))) for users in user_groups
         ]
 
-    def _bounds(self, T: float, y: float, prices: Floats, looseness: float, upto: float) -> tuple[Leaves, Places]:
+    def _bounds(
+        self, T: float, y: float, prices: Floats, looseness: float, upto: float
+    ) -> tuple[Leaves, FeasiblePoints]:
         """Bound the subproblems of all users, at `looseness` times the usual tolerance (see `Subproblems.bounds`)."""
         tolerance = looseness * self.tolerance
         results = [
-            batch.bounds(T, y, prices, tolerance=tolerance, upto=upto, over=self.search.over) for batch in self.batches
+            batch.bounds(T, y, prices, tolerance=tolerance, upto=upto, over=self.search.should_stop)
+            for batch in self.batches
         ]
         leaves, points = zip(*results, strict=True)
-        return joined(leaves), joined(points)
+        return concat_fields(leaves), concat_fields(points)
 
     def seek_prices(self) -> float:
         """Minimise D over the multipliers at the incumbent's T and TCR. Return the smallest D found, at least 0."""
@@ -88,15 +93,15 @@ class _Proof:
         y = self.incumbent.tcr
         T = self.incumbent.T
         delay_cost = y * inst.params.w_t * T
-        seen: list[Places] = []
+        seen: list[FeasiblePoints] = []
         prices = self.prices
         best_dual = np.inf
         radius = 0.15  # of the trust region, relative to the multipliers
         for _ in range(_MAX_ITERATIONS):
-            if self.search.over():
+            if self.search.should_stop():
                 break
             leaves, points = self._bounds(T, y, prices, looseness=2.0, upto=T)
-            dual = float(prices.sum() + leaves.most(inst.N).sum() - delay_cost)
+            dual = float(prices.sum() + leaves.user_bounds(inst.N).sum() - delay_cost)
             seen.append(_best_points(points, prices, inst.N))
             if dual < best_dual:
                 best_dual = dual
@@ -135,7 +140,7 @@ class _Proof:
         upto = 1.03 * incumbent.T  # an evaluation at T is valid for delays up to this
         target = None  # the interval that the evaluation is meant to exclude
         for _ in range(_MAX_EXCLUSIONS):
-            if self.search.over():
+            if self.search.should_stop():
                 break
             thresholds = self._thresholds(T, upto, y, grid)
             interval_y = np.maximum(thresholds[:-1], thresholds[1:])
@@ -153,7 +158,7 @@ class _Proof:
         inst = self.instance
         # A T that is far from the incumbent's is bounded at ten times the usual tolerance.
         leaves, _ = self._bounds(T, y, self.prices, 10.0 if abs(T / self.incumbent.T - 1.0) > 0.15 else 1.0, upto)
-        user, bound, slope = picked(leaves, np.argsort(leaves.user, kind="stable"))
+        user, bound, slope = index_fields(leaves, np.argsort(leaves.user, kind="stable"))
         in_range = grid <= upto
         thresholds = np.full(len(grid), np.inf)
         if len(np.unique(user)) < inst.N:  # some user cannot meet a delay of `upto` on any server
@@ -165,21 +170,21 @@ class _Proof:
         return thresholds
 
 
-def _best_points(points: Places, prices: Floats, users: int) -> Places:
+def _best_points(points: FeasiblePoints, prices: Floats, users: int) -> FeasiblePoints:
     """Return each user's best points, with the cost of the multipliers added back to their values."""
     order = np.lexsort((-points.value, points.user))
     first = np.searchsorted(points.user[order], np.arange(users))
     best = order[np.arange(len(order)) - first[points.user[order]] < _POINTS_PER_USER]
-    top = picked(points, best)
+    top = index_fields(points, best)
     return top._replace(value=top.value + (prices[:, top.server] * top.shares).sum(axis=0))
 
 
-def _best_prices(seen: list[Places], centre: Floats, radius: float, users: int) -> tuple[Floats, float]:
+def _best_prices(seen: list[FeasiblePoints], centre: Floats, radius: float, users: int) -> tuple[Floats, float]:
     """Solve the restricted master problem in a trust region around `centre`. Return the multipliers and the optimum.
 
     The program minimises the sum of the multipliers plus each user's best value over the points in `seen`.
     """
-    user, server, values, shares = joined(seen)
+    user, server, values, shares = concat_fields(seen)
     M = centre.shape[1]
     rows = len(user)
     # The variables are the 3 M multipliers, then one value per user. There is one row per point.

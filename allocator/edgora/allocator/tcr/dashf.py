@@ -21,19 +21,19 @@ from typing import Any, ClassVar, Literal
 
 import numpy as np
 
-from edgora.allocator.arrays import Count, Positive, Strict
-from edgora.allocator.conic.lift import Kind, Tight, affordable
-from edgora.allocator.conic.program import Solver, require
+from edgora.allocator.arrays import Count, Positive, StrictStruct
+from edgora.allocator.conic.lift import Kind, Tight, check_lift_size
+from edgora.allocator.conic.program import Solver, require_solver
 from edgora.allocator.solvers import Found, Search, Status
-from edgora.allocator.tcr.association import LEAST_PHI, Association, Coefficients, Pairs, Placed, offload
+from edgora.allocator.tcr.association import LEAST_PHI, Association, Coefficients, PairResources, Placed, optimal_phi
 from edgora.allocator.tcr.model import Decision, Instance
-from edgora.allocator.tcr.powers import Climb, Powers
+from edgora.allocator.tcr.powers import Powers, ResourceResult
 from edgora.released import ReleasedFields
 
-__all__ = ["Aauco", "Best", "Dashf", "Gucro", "climb_record", "place_record"]
+__all__ = ["Aauco", "Dashf", "Gucro", "Incumbent", "place_record", "resource_record"]
 
 
-class Best:
+class Incumbent:
     """The incumbent: the best decision so far. Every improvement is passed to `search.keep`."""
 
     def __init__(self, instance: Instance, search: Search, first: Decision) -> None:
@@ -56,7 +56,7 @@ class Best:
         return Found(self.decision, status=self._search.status(status), info=info)
 
 
-class _Loop(Strict, metaclass=ReleasedFields, frozen=True, kw_only=True):
+class _Loop(StrictStruct, metaclass=ReleasedFields, frozen=True, kw_only=True):
     """Dinkelbach's loop, and the options that DASHF, AAUCO and GUCRO share."""
 
     outer: Count = 10
@@ -71,8 +71,8 @@ class _Loop(Strict, metaclass=ReleasedFields, frozen=True, kw_only=True):
     def libraries(self) -> tuple[str, ...]:
         return ("numpy", "scipy", "cvxpy", self.solver)
 
-    def rounds(
-        self, best: Best, search: Search, iterate: Callable[[float], tuple[Decision, dict[str, Any]] | None]
+    def run_dinkelbach(
+        self, best: Incumbent, search: Search, iterate: Callable[[float], tuple[Decision, dict[str, Any]] | None]
     ) -> Found:
         """Iterate until y converges.
 
@@ -81,7 +81,7 @@ class _Loop(Strict, metaclass=ReleasedFields, frozen=True, kw_only=True):
         y = best.tcr
         converged = False
         records: list[dict[str, Any]] = []
-        while len(records) < self.outer and not converged and not search.over():
+        while len(records) < self.outer and not converged and not search.should_stop():
             result = iterate(y)
             if result is None:
                 break
@@ -111,25 +111,25 @@ class Dashf(_Loop, frozen=True):
     """The maximum number of surrogate solves in one run of part 2."""
 
     def solve(self, instance: Instance, search: Search) -> Found:
-        require(self.solver)
-        affordable(instance.N, instance.M, self.lift, self.solver)
-        best = Best(instance, search, instance.model.baseline())
+        require_solver(self.solver)
+        check_lift_size(instance.N, instance.M, self.lift, self.solver)
+        best = Incumbent(instance, search, instance.model.baseline())
         association = Association(instance, self.lift, self.tight)
         resource_step = Powers(instance)
-        nominal = pairs = Pairs.nominal(instance)
+        nominal = pairs = PairResources.nominal(instance)
 
         def iterate(y: float) -> tuple[Decision, dict[str, Any]] | None:
             nonlocal pairs
             placed = association.place(y, pairs, self.solver)
-            if search.over():
+            if search.should_stop():
                 return None
-            start = pairs.chosen(placed.assoc, placed.phi)
-            optimised = resource_step.climb(start, y, self.fp_iters, self.tol, self.solver, search.over)
+            start = pairs.to_decision(placed.assoc, placed.phi)
+            optimised = resource_step.optimise(start, y, self.fp_iters, self.tol, self.solver, search.should_stop)
             mixed = self.whatif == "mixed"
             pairs = nominal.with_connected(optimised.decision) if mixed else nominal.with_users(optimised.decision)
-            return optimised.decision, {"part1": place_record(placed), "part2": climb_record(optimised)}
+            return optimised.decision, {"part1": place_record(placed), "part2": resource_record(optimised)}
 
-        return self.rounds(best, search, iterate)
+        return self.run_dinkelbach(best, search, iterate)
 
 
 class Aauco(_Loop, frozen=True):
@@ -138,19 +138,19 @@ class Aauco(_Loop, frozen=True):
     tight: Tight = 1
 
     def solve(self, instance: Instance, search: Search) -> Found:
-        require(self.solver)
-        affordable(instance.N, instance.M, self.lift, self.solver)
+        require_solver(self.solver)
+        check_lift_size(instance.N, instance.M, self.lift, self.solver)
         model = instance.model
-        nominal = Pairs.nominal(instance)
+        nominal = PairResources.nominal(instance)
         association = Association(instance, self.lift, self.tight)
 
         def iterate(y: float) -> tuple[Decision, dict[str, Any]]:
             placed = association.place(y, nominal, self.solver)
             coefficients = Coefficients.of(instance, nominal.with_connected(model.even(placed.assoc)))
-            phi = offload(instance, y, coefficients, placed.assoc, association.low)
+            phi = optimal_phi(instance, y, coefficients, placed.assoc, association.low)
             return model.even(placed.assoc, phi), {"part1": place_record(placed)}
 
-        return self.rounds(Best(instance, search, model.baseline()), search, iterate)
+        return self.run_dinkelbach(Incumbent(instance, search, model.baseline()), search, iterate)
 
     def next_y(self, y: float, v: float) -> float:  # noqa: ARG002 - use the last TCR even if it decreased
         return v
@@ -161,21 +161,21 @@ class Gucro(_Loop, frozen=True):
 
     def solve(self, instance: Instance, search: Search) -> Found:
         """Repeat part 2, each time from the previous result."""
-        require(self.solver)
+        require_solver(self.solver)
         baseline = instance.model.baseline()
-        best = Best(instance, search, baseline)
+        best = Incumbent(instance, search, baseline)
         resource_step = Powers(instance)
-        nominal = pairs = Pairs.nominal(instance)
+        nominal = pairs = PairResources.nominal(instance)
         phi = np.maximum(baseline.phi, min(LEAST_PHI, instance.params.phi_max))
 
         def iterate(y: float) -> tuple[Decision, dict[str, Any]]:
             nonlocal pairs
-            start = pairs.chosen(baseline.assoc, phi)
-            optimised = resource_step.climb(start, y, self.fp_iters, self.tol, self.solver, search.over)
+            start = pairs.to_decision(baseline.assoc, phi)
+            optimised = resource_step.optimise(start, y, self.fp_iters, self.tol, self.solver, search.should_stop)
             pairs = nominal.with_connected(optimised.decision)
-            return optimised.decision, {"part2": climb_record(optimised)}
+            return optimised.decision, {"part2": resource_record(optimised)}
 
-        return self.rounds(best, search, iterate)
+        return self.run_dinkelbach(best, search, iterate)
 
 
 def place_record(placed: Placed) -> dict[str, object]:
@@ -183,7 +183,11 @@ def place_record(placed: Placed) -> dict[str, object]:
     return {**placed.solved.record(), "fractional": placed.fractional}
 
 
-def climb_record(climb: Climb) -> dict[str, object]:
+def resource_record(climb: ResourceResult) -> dict[str, object]:
     """Return the record of part 2 for `info`."""
     solves = [solved.record() for solved in climb.solves]
     return {"surrogate": list(climb.surrogate), "worth": list(climb.worth), "solves": solves}
+
+
+Best = Incumbent  # backward compatibility
+climb_record = resource_record  # backward compatibility

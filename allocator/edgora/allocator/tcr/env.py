@@ -4,10 +4,10 @@ The reward is the trust-cost ratio (TCR) of that association with optimised reso
 """
 
 from edgora.allocator.arrays import Ints
-from edgora.allocator.envs.association import AssociationEnv, Radio
+from edgora.allocator.envs.association import AssociationEnv, ObservedInputs
 from edgora.allocator.tcr.instance import Instance, draw
 from edgora.allocator.tcr.model import Decision
-from edgora.allocator.tcr.resources import decision, settle
+from edgora.allocator.tcr.resources import optimise_resources, to_decision
 
 __all__ = ["TcrEnv"]
 
@@ -18,11 +18,11 @@ _FINAL_MU = 1e-6
 class TcrEnv(AssociationEnv):
     draw = staticmethod(draw)
 
-    def radio(self, instance: Instance) -> Radio:
+    def observed_inputs(self, instance: Instance) -> ObservedInputs:
         snr = instance.gain * instance.pu_max[:, None] / (instance.params.N0 * instance.B)
-        return Radio(snr, instance.d, instance.B, instance.fs_max, instance.score / (1.0 + instance.score))
+        return ObservedInputs(snr, instance.d, instance.B, instance.fs_max, instance.score / (1.0 + instance.score))
 
-    def shared(self, instance: Instance, assoc: Ints) -> tuple[Decision, float]:
+    def optimise_shares(self, instance: Instance, assoc: Ints) -> tuple[Decision, float]:
         """Return the association's decision with optimised resources, and its TCR."""
-        optimised = decision(instance, settle(instance, assoc[None], final=_FINAL_MU), 0)
+        optimised = to_decision(instance, optimise_resources(instance, assoc[None], final_mu=_FINAL_MU), 0)
         return optimised, instance.model.terms(optimised).tcr

@@ -19,21 +19,21 @@ from statistics import mean, median
 import numpy as np
 
 from edgora.allocator import registry
-from edgora.allocator.goals.measured import Measured, Note, figure, timed
+from edgora.allocator.goals.measured import Measured, Note, cpu_timed, goal_result
 from edgora.allocator.solvers import Search
 from edgora.allocator.tcr import Instance, Solution, draw
 from edgora.allocator.tcr.bound import upper_bound
 from edgora.allocator.tcr.closed_form import local_only
-from edgora.allocator.tcr.instance import make
-from edgora.allocator.tcr.resources import resettle, settle
+from edgora.allocator.tcr.instance import make_instance
+from edgora.allocator.tcr.resources import optimise_resources, reoptimise
 from edgora.allocator.tcr.solution import decision
 from edgora.allocator.tcr.solvers import Priced
 from edgora.wire.errors import EdgoraError
 
 __all__ = ["measure"]
 
-_at_most = partial(figure, "tcr")
-_at_least = partial(figure, "tcr", least=True)
+_at_most = partial(goal_result, "tcr")
+_at_least = partial(goal_result, "tcr", at_least=True)
 _solve = partial(registry.solve, "tcr")
 
 Size = tuple[int, int]
@@ -95,12 +95,12 @@ def _draw(users: int, servers: int, seed: int = 0, **settings: object) -> Instan
 
 
 def _draw_instances(size: Size, seeds: int = 5, **settings: object) -> list[Instance]:
-    return [_draw(*size, seed, **settings) for seed in range(seeds)]
+    return [_draw(size[0], size[1], seed, **settings) for seed in range(seeds)]
 
 
 def _with_arrays(instance: Instance, **arrays: object) -> Instance:
     """Return a copy of `instance` with some arrays replaced."""
-    return make(None, instance.params, vars(instance) | arrays)
+    return make_instance(None, instance.params, vars(instance) | arrays)
 
 
 def _improvements(instance: Instance, limit_s: float) -> list[tuple[float, float]]:
@@ -144,7 +144,7 @@ def _model_goals() -> Iterator[Measured]:
     error = _relative_error(paper.model.terms(local).tcr if local else 0.0, _LOCAL_ONLY_OPTIMUM)
     yield _at_most("1", "relative error of the closed form, 6x2", error, "", 1e-6)
     large = _draw(1000, 20, profile="paper")
-    cpu_s = median(timed(local_only, large)[1] for _ in range(5))
+    cpu_s = median(cpu_timed(local_only, large)[1] for _ in range(5))
     yield _at_most("1", "median CPU time of the closed form, 1000x20", cpu_s, "s", 0.1)
 
 
@@ -153,7 +153,11 @@ def _baseline_goals(note: Note, baselines: dict[str, dict[Size, list[float]]]) -
 
     If a convex solver fails on an instance, the value is 0 and the failure is reported through `note`.
     """
-    from edgora.allocator.tcr.association import Association, Coefficients, Pairs  # import cvxpy only when needed
+    from edgora.allocator.tcr.association import (  # import cvxpy only when needed
+        Association,
+        Coefficients,
+        PairResources,
+    )
 
     for solver in ("dashf", "aauco", "gucro", "rucaa", "gucaa"):
         baselines[solver] = {}
@@ -175,7 +179,7 @@ def _baseline_goals(note: Note, baselines: dict[str, dict[Size, list[float]]]) -
     yield _at_least("2", "least value of dashf in parts of the known ones, 15 instances", ratio, "", 0.99)
     differences = []
     for instance in (_draw(6, 2), _draw(10, 2)):
-        pairs = Pairs.nominal(instance)
+        pairs = PairResources.nominal(instance)
         coefficients = Coefficients.of(instance, pairs)
         full, blocks = (
             Association(instance, lift, 1).relax(1.0, coefficients, pairs).value for lift in ("full", "blocks")
@@ -225,7 +229,7 @@ def _priced_goals(baselines: Mapping[str, Values]) -> Iterator[Measured]:
         quick_wins += sum(tcr >= reference for tcr, reference in zip(quick, _DASHF[size], strict=True))
         times = []
         for instance, solution, best in zip(instances, runs, _BEST_KNOWN[size], strict=True):
-            bound, cpu_s = timed(upper_bound, instance, decision(solution, instance), Search())
+            bound, cpu_s = cpu_timed(upper_bound, instance, decision(solution, instance), Search())
             times.append(cpu_s)
             gaps.append(math.inf if bound is None else 100.0 * (bound / _objective(solution) - 1.0))
             bad_bounds += bound is not None and bound < max(_objective(solution), best * (1.0 - 1e-6))
@@ -263,9 +267,9 @@ def _warm_goals() -> Iterator[Measured]:
         before = decision(_solve("priced", instance), instance)
         increased = np.random.default_rng(seed).random(instance.gain.shape) < 0.5
         changed = _with_arrays(instance, gain=instance.gain * np.where(increased, 1.05, 0.95))
-        times += [timed(resettle, changed, before)[1] for _ in range(3)]
-        cold = float(settle(changed, before.assoc[None]).value[0])
-        errors.append(1.0 - changed.model.terms(resettle(changed, before)).tcr / cold)
+        times += [cpu_timed(reoptimise, changed, before)[1] for _ in range(3)]
+        cold = float(optimise_resources(changed, before.assoc[None]).value[0])
+        errors.append(1.0 - changed.model.terms(reoptimise(changed, before)).tcr / cold)
     yield _at_most("9", "median CPU time of a warm solve", 1e3 * median(times), "ms", 20.0)
     yield _at_most("9", "greatest relative loss against a cold solve", max(errors), "", 1e-5)
 

@@ -12,9 +12,9 @@ from dataclasses import asdict
 import msgspec
 import numpy as np
 
-from edgora.allocator.arrays import Field, Settings, checked
-from edgora.allocator.files import LARGEST, SMALLEST, Format, check_seed, number, read_settings
-from edgora.allocator.neighbourhoods import Places
+from edgora.allocator.arrays import FieldRule, Settings, checked_array
+from edgora.allocator.files import LARGEST, SMALLEST, InstanceFormat, check_seed, checked_number, read_settings
+from edgora.allocator.neighbourhoods import TracePositions
 from edgora.allocator.radio import LogDistance, distances, uniform_square
 from edgora.allocator.tcr.model import PROFILES, DrawSettings, Instance, Params, Profile
 from edgora.wire.errors import Refused
@@ -28,43 +28,43 @@ _MIN_GAIN = 1e-40
 """Minimum gain and noise density. It is far below any real link, and keeps the SNR within the range of a double."""
 
 
-_FIELDS: Mapping[str, Field] = {
-    "gain": Field("NM", _MIN_GAIN, LARGEST),
-    "d": Field("N", SMALLEST, LARGEST),
-    "score": Field("M", 0.0, LARGEST),
-    "B": Field("M", SMALLEST, LARGEST),
-    "ps_max": Field("M", SMALLEST, LARGEST),
-    "fs_max": Field("M", SMALLEST, LARGEST),
-    "pu_max": Field("N", SMALLEST, LARGEST),
-    "fu_max": Field("N", SMALLEST, LARGEST),
-    "eta_u": Field("N", SMALLEST, LARGEST),
-    "eta_r": Field("N", SMALLEST, LARGEST),
-    "eta_s": Field("M", SMALLEST, LARGEST),
-    "eta_b": Field("M", SMALLEST, LARGEST),
-    "kappa_u": Field("N", 0.0, LARGEST),
-    "kappa_s": Field("M", 0.0, LARGEST),
-    "wire": Field("MM", SMALLEST, LARGEST, zero=True),
-    "verify": Field("M", 0.0, LARGEST),
-    "pos_u": Field("N2", -LARGEST, LARGEST),
-    "pos_s": Field("M2", -LARGEST, LARGEST),
+_FIELDS: Mapping[str, FieldRule] = {
+    "gain": FieldRule("NM", _MIN_GAIN, LARGEST),
+    "d": FieldRule("N", SMALLEST, LARGEST),
+    "score": FieldRule("M", 0.0, LARGEST),
+    "B": FieldRule("M", SMALLEST, LARGEST),
+    "ps_max": FieldRule("M", SMALLEST, LARGEST),
+    "fs_max": FieldRule("M", SMALLEST, LARGEST),
+    "pu_max": FieldRule("N", SMALLEST, LARGEST),
+    "fu_max": FieldRule("N", SMALLEST, LARGEST),
+    "eta_u": FieldRule("N", SMALLEST, LARGEST),
+    "eta_r": FieldRule("N", SMALLEST, LARGEST),
+    "eta_s": FieldRule("M", SMALLEST, LARGEST),
+    "eta_b": FieldRule("M", SMALLEST, LARGEST),
+    "kappa_u": FieldRule("N", 0.0, LARGEST),
+    "kappa_s": FieldRule("M", 0.0, LARGEST),
+    "wire": FieldRule("MM", SMALLEST, LARGEST, allow_zero=True),
+    "verify": FieldRule("M", 0.0, LARGEST),
+    "pos_u": FieldRule("N2", -LARGEST, LARGEST),
+    "pos_s": FieldRule("M2", -LARGEST, LARGEST),
 }
 """The arrays, in the order of the JSON document (tcr.md 2)."""
 
-_FORMAT = Format("tcr", Params, _FIELDS, N="d", M="score")  # `d` has one entry per user, `score` one per server
+_FORMAT = InstanceFormat("tcr", Params, _FIELDS, N="d", M="score")  # `d` has one entry per user, `score` one per server
 
 
-def make(seed: int | None, params: Params, arrays: Mapping[str, object]) -> Instance:
+def make_instance(seed: int | None, params: Params, arrays: Mapping[str, object]) -> Instance:
     """Validate the values and build an instance. `arrays` holds every array by name. Raises Refused with the field."""
     N, M = _checked_sizes(params)
     read_settings(msgspec.to_builtins(params), Params, "tcr params")  # building a Params does not check its ranges
-    number("params.N0", params.N0, _MIN_GAIN, LARGEST)
+    checked_number("params.N0", params.N0, _MIN_GAIN, LARGEST)
     if params.w_t + params.w_e < SMALLEST:
         raise Refused("params.w_t and params.w_e are both 0: one weight must be positive", field="params.w_t")
     if not 0.0 <= params.phi_min < params.phi_max:
         detail = f"params.phi_min is {params.phi_min!r}: must be at least 0 and below phi_max, {params.phi_max!r}"
         raise Refused(detail, field="params.phi_min")
     sizes = {"N": N, "M": M, "2": 2}
-    valid = {name: checked(name, arrays[name], rule, sizes) for name, rule in _FIELDS.items()}  # type: ignore[arg-type]  # `checked` finds out
+    valid = {name: checked_array(name, arrays[name], rule, sizes) for name, rule in _FIELDS.items()}  # type: ignore[arg-type]  # `checked_array` finds out
     miswired = (valid["wire"] == 0.0) != np.eye(M, dtype=bool)
     if miswired.any():
         m, other = np.argwhere(miswired)[0]
@@ -83,13 +83,13 @@ def make(seed: int | None, params: Params, arrays: Mapping[str, object]) -> Inst
 
 def load(data: bytes) -> Instance:
     """Parse an instance file. Raises Refused if it is invalid."""
-    return make(*_FORMAT.read(data))
+    return make_instance(*_FORMAT.read(data))
 
 
 dump = _FORMAT.write
 
 
-def draw(seed: int, settings: Settings | None = None, places: Places | None = None) -> Instance:
+def draw(seed: int, settings: Settings | None = None, places: TracePositions | None = None) -> Instance:
     """Draw a random instance as tcr.md 2 specifies. Raises Refused for a setting that is unknown or out of range.
 
     With `places`, positions come from real stations and users in a square of side `side`. The square grows if it holds
@@ -102,7 +102,7 @@ def draw(seed: int, settings: Settings | None = None, places: Places | None = No
     if places is None:
         pos_s, pos_u = (uniform_square(rng, count, config.side) for count in (M, N))
     else:
-        pos_s, pos_u = places.choose(rng, M, N, config.side)
+        pos_s, pos_u = places.sample_neighbourhood(rng, M, N, config.side)
     fading = rng.exponential(size=(N, M))
     size_fractions = rng.random(N)
     score_fractions = rng.random(M)
@@ -118,7 +118,7 @@ def draw(seed: int, settings: Settings | None = None, places: Places | None = No
     for name, rule in _FIELDS.items():
         if name not in arrays:  # one setting gives the value of all users, or of all servers
             arrays[name] = np.full(N if rule.shape == "N" else M, getattr(config, name))
-    return make(seed, _params(config), arrays)
+    return make_instance(seed, _params(config), arrays)
 
 
 def _checked_sizes(params: Params | DrawSettings) -> tuple[int, int]:

@@ -23,9 +23,21 @@ from typing import NamedTuple
 import numpy as np
 
 from edgora.allocator.tcr.model import Instance
-from edgora.allocator.tcr.terms import FU, G1, PHI, PU, SHARE_ROWS, USER_ROWS, Floats, Ints, Point, Terms, delay_weight
+from edgora.allocator.tcr.terms import (
+    FU,
+    G1,
+    PHI,
+    PU,
+    SHARE_ROWS,
+    USER_ROWS,
+    Evaluation,
+    Floats,
+    Ints,
+    SmoothModel,
+    delay_weight,
+)
 
-__all__ = ["Batch", "Fixed", "budget_shares", "log_phi_range"]
+__all__ = ["FixedCoupling", "InteriorPoint", "budget_shares", "log_phi_range"]
 
 _MIN_PHI = 1e-4
 """Minimum offloaded share phi, as a fraction of phi_max. It keeps log phi usable; `closed_form` handles phi = 0."""
@@ -52,18 +64,18 @@ def budget_shares(shares: Floats) -> Floats:
     return np.array((shares[2], shares[3], shares[0] + shares[1]))
 
 
-class Fixed(NamedTuple):
+class FixedCoupling(NamedTuple):
     """What `resources.solve_subproblems` holds fixed: log T, y, and the multipliers of the budgets (3, A, 1)."""
 
     tau: float
     y: float
-    rent: Floats
+    prices: Floats
 
 
 class _Iterate(NamedTuple):
     """The function values at an iterate. The method maximises trust - y cost + mu barrier."""
 
-    evaluation: Point
+    evaluation: Evaluation
     slack: Floats
     """Slack of the two delays, of the caps of fu and pu, and of the lower and upper bound of phi (6, A, N)."""
     spare: Floats
@@ -90,70 +102,77 @@ class _Direction(NamedTuple):
     """The directional derivative of the merit function, which is minimised (A, 1)."""
 
 
-class Batch:
+class InteriorPoint:
     """The state of the interior-point method for a batch of associations."""
 
     def __init__(
-        self, terms: Terms, assoc: Ints, servers: int, x: Floats, mu: float, final: float, fixed: Fixed | None = None
+        self,
+        model: SmoothModel,
+        assoc: Ints,
+        server_count: int,
+        x: Floats,
+        mu: float,
+        final_mu: float,
+        fixed: FixedCoupling | None = None,
     ) -> None:
         """`assoc` (A, N) holds the server of each user, and `model` the functions of these pairs.
 
         `x` (7, A, N) is a strictly feasible start. `mu` and `final_mu` are the initial and the final barrier weight.
         With `fixed`, the method solves Lagrangian subproblems instead: T and y stay as given.
         """
-        inst = terms.instance
+        inst = model.instance
         p = inst.params
-        self.terms = terms
+        self.model = model
         self.assoc = assoc
-        self.servers = servers
+        self.server_count = server_count
         self.x = np.ascontiguousarray(x)
         self.fixed = fixed
-        self.unit = p.v1 * float(np.log1p(p.v2 * (inst.score.mean() + 3.0 * min(1.0, inst.M / inst.N))))
+        self.trust_unit = p.v1 * float(np.log1p(p.v2 * (inst.score.mean() + 3.0 * min(1.0, inst.M / inst.N))))
         """The trust of a user with an equal share. The barrier weights are given relative to it."""
-        self.final = final * self.unit
+        self.final_mu = final_mu * self.trust_unit
         self.w_t = delay_weight(inst)
         self.phi_range = log_phi_range(inst)
         if fixed is None:  # start T above the largest delay; a small mu needs a small slack
-            self.tau = np.log(terms.at(self.x).delay.max(axis=(0, 2)))[:, None] + min(0.2, 14.0 * mu)
+            self.tau = np.log(model.evaluate(self.x).delay.max(axis=(0, 2)))[:, None] + min(0.2, 14.0 * mu)
         else:
             self.tau = np.full((len(assoc), 1), fixed.tau)
-        self.mu = np.full((len(assoc), 1), mu * self.unit)
-        self.value = self._evaluate(self.x, self.tau)
-        self.z = self.mu / self.value.slack
-        self.prices = self.mu / self.value.spare
+        self.mu = np.full((len(assoc), 1), mu * self.trust_unit)
+        self.current = self._evaluate(self.x, self.tau)
+        self.z = self.mu / self.current.slack
+        self.prices = self.mu / self.current.spare
 
-    def run(self, over: Callable[[], bool], enough: float = 1.0) -> None:
+    def run(self, should_stop: Callable[[], bool], converged_fraction: float = 1.0) -> None:
         """Iterate until `converged_fraction` of the associations has converged, or a step or time limit is hit."""
         with np.errstate(all="ignore"):  # the line search rejects a trial point with NaN
             for _ in range(_MAX_STEPS):
-                if self._step() >= enough or over():
+                if self._step() >= converged_fraction or should_stop():
                     break
 
     def _by_server(self, rows: Floats) -> Floats:
         """Sums over the users of each server (.., A, M)."""
         A, N = self.assoc.shape
-        bins = (np.arange(A)[:, None] * self.servers + self.assoc).ravel()
-        sums = [np.bincount(bins, row, A * self.servers) for row in rows.reshape(-1, A * N)]
-        return np.array(sums, dtype=np.float64).reshape(*rows.shape[:-1], self.servers)
+        bins = (np.arange(A)[:, None] * self.server_count + self.assoc).ravel()
+        sums = [np.bincount(bins, row, A * self.server_count) for row in rows.reshape(-1, A * N)]
+        return np.array(sums, dtype=np.float64).reshape(*rows.shape[:-1], self.server_count)
 
     def _at_users(self, rows: Floats) -> Floats:
         """Map values per server (.., A, M) to values per user (.., A, N)."""
         return rows[..., np.arange(len(self.assoc))[:, None], self.assoc]
 
     def _evaluate(self, x: Floats, tau: Floats) -> _Iterate:
-        evaluation = self.terms.at(x)
+        evaluation = self.model.evaluate(x)
         low, high = self.phi_range
         slack = np.array((*(tau - np.log(evaluation.delay)), -x[FU], -x[PU], x[PHI] - low, high - x[PHI]))
         used = budget_shares(evaluation.shares)
         spare = 1.0 - self._by_server(used)
-        trust = evaluation.trust if self.fixed is None else evaluation.trust - (self.fixed.rent * used).sum(axis=0)
+        trust = evaluation.trust if self.fixed is None else evaluation.trust - (self.fixed.prices * used).sum(axis=0)
         barrier = np.log(slack).sum(axis=(0, 2)) + np.log(spare).sum(axis=(0, 2))
         cost = self.w_t * np.exp(tau) + evaluation.energy.sum(axis=1, keepdims=True)
         return _Iterate(evaluation, slack, spare, cost, trust.sum(axis=1, keepdims=True), barrier[:, None])
 
     def _step(self) -> float:
         """Take one Newton step in every association. Return the fraction of associations that have converged."""
-        current = self.value
+        current = self.current
         mu = self.mu
         y = current.trust / current.cost if self.fixed is None else self.fixed.y
         step = self._direction(y)
@@ -177,22 +196,22 @@ class Batch:
         # Reduce mu only after centring is complete: reducing it earlier leads to worse local optima.
         centred = -step.merit_slope <= _CENTRING_TOLERANCE * mu * self.assoc.shape[1]
         # The floor lies just below the final mu, so that the test for convergence passes.
-        next_mu = np.maximum(0.99 * self.final, mu * np.minimum(0.2, np.sqrt(mu / self.unit)))
+        next_mu = np.maximum(0.99 * self.final_mu, mu * np.minimum(0.2, np.sqrt(mu / self.trust_unit)))
         self.mu = np.where(centred, next_mu, mu)
-        return float((centred & (mu <= self.final)).mean())
+        return float((centred & (mu <= self.final_mu)).mean())
 
     def _direction(self, y: Floats | float) -> _Direction:
         """Compute the Newton direction by block elimination: users, then the servers' multipliers, then log T."""
-        current = self.value
+        current = self.current
         mu = self.mu
         z = self.z
         shares = current.evaluation.shares
-        p = self.terms.instance.params
+        p = self.model.instance.params
         weights = np.array((*(z[:2] / current.evaluation.delay), np.broadcast_to(y, shares.shape[1:])))
-        gradients, hessian = self.terms.derivatives(current.evaluation, weights)
+        gradients, hessian = self.model.derivatives(current.evaluation, weights)
         log_delay_grad = gradients[:2] / current.evaluation.delay[:, None]  # derivatives of log T_u and log T_s
-        trust_grad = p.v1 * p.v2 * shares / (self.terms.credit + p.v2 * shares.sum(axis=0))
-        fixed_prices = 0.0 if self.fixed is None else self.fixed.rent[_BUDGET_OF_SHARE]
+        trust_grad = p.v1 * p.v2 * shares / (self.model.trust_offset + p.v2 * shares.sum(axis=0))
+        fixed_prices = 0.0 if self.fixed is None else self.fixed.prices[_BUDGET_OF_SHARE]
 
         def lagrangian_grad(z: Floats, prices_at_users: Floats | float) -> Floats:
             """Return the Lagrangian's gradient, with the given multipliers of the slacks and of the budgets."""
@@ -251,7 +270,7 @@ class Batch:
 
         Shares move linearly, not in their logarithms, because the budget constraints are linear in the shares.
         """
-        current = self.value
+        current = self.current
         mu = self.mu
         # The last term absorbs rounding errors.
         merit = y * current.cost - current.trust - mu * current.barrier + 1e-11 * np.abs(current.trust)
@@ -267,7 +286,7 @@ class Batch:
             alpha = np.where(rejected, 0.5 * alpha if halvings < 19 else 0.0, alpha)
         self.x = x
         self.tau = tau
-        self.value = trial
+        self.current = trial
 
 
 def _max_per_assoc(rows: Floats) -> Floats:

@@ -16,12 +16,20 @@ method that optimises them, and tau is log T.
 import numpy as np
 
 from edgora.allocator.solvers import Found, Search
-from edgora.allocator.table import fill_servers
+from edgora.allocator.table import associate_greedily
 from edgora.allocator.tcr.model import Decision, Instance
-from edgora.allocator.tcr.resources import COLD, FINAL, Points, decision, inside, settle, solve_subproblems
-from edgora.allocator.tcr.terms import FU, G1, G2, PS, PU, USER_ROWS, B, Floats, Ints, joined
+from edgora.allocator.tcr.resources import (
+    COLD_MU,
+    FINAL_MU,
+    Points,
+    optimise_resources,
+    pull_inside,
+    solve_subproblems,
+    to_decision,
+)
+from edgora.allocator.tcr.terms import FU, G1, G2, PS, PU, USER_ROWS, B, Floats, Ints, concat_fields
 
-__all__ = ["Climb"]
+__all__ = ["LocalSearch"]
 
 _MAX_LOAD = 1.3
 """The maximum number of users per server in the initial association, as a multiple of the mean."""
@@ -54,7 +62,7 @@ _NEW_SERVER_START = (
 """Where a user's subproblem starts on a server other than its own, as (row of x, logarithm)."""
 
 
-class Climb:
+class LocalSearch:
     """The local search on one instance. Every improvement is passed to `search.keep`."""
 
     def __init__(self, instance: Instance, search: Search) -> None:
@@ -77,7 +85,9 @@ class Climb:
             # The status applies only if the search ends here.
             self.search.keep(Found(chosen, status="interrupted"), self.value)
 
-    def optimise(self, assoc: Ints, x: Floats | None = None, *, mu: float = COLD, final: float = _TRIAL_MU) -> Points:
+    def optimise(
+        self, assoc: Ints, x: Floats | None = None, *, mu: float = COLD_MU, final_mu: float = _TRIAL_MU
+    ) -> Points:
         """Optimise the resources of the associations in batches, and offer the best point of each batch.
 
         `x`, `mu` and `final_mu` are as for `optimise_resources`. If time runs out, the result holds only the batches
@@ -88,32 +98,36 @@ class Climb:
         for first in range(0, len(assoc), batch_size):
             rows = slice(first, first + batch_size)
             start = None if x is None else x[rows]
-            points = settle(self.instance, assoc[rows], start, mu=mu, final=final, over=self.search.over)
+            points = optimise_resources(
+                self.instance, assoc[rows], start, mu=mu, final_mu=final_mu, should_stop=self.search.should_stop
+            )
             self.trials += len(points.assoc)
             best = points.best()
             if points.value[best] > self.value:
-                self.offer(decision(self.instance, points, best))
+                self.offer(to_decision(self.instance, points, best))
             results.append(points)
-            if self.search.over():
+            if self.search.should_stop():
                 break
-        return joined(results, 0)
+        return concat_fields(results, 0)
 
     settled = optimise  # backward compatibility
 
-    def start(self) -> Ints:
+    def initial_association(self) -> Ints:
         """Return an initial association: assign users greedily by gain, with a cap on the users per server."""
         inst = self.instance
-        return fill_servers(inst.gain, int(np.ceil(_MAX_LOAD * inst.N / inst.M)))
+        return associate_greedily(inst.gain, int(np.ceil(_MAX_LOAD * inst.N / inst.M)))
 
-    def climb(self, point: Points) -> Points:
+    def improve(self, point: Points) -> Points:
         """Improve `point`, which holds one association, until no move helps or time runs out."""
-        while not self.search.over():
+        while not self.search.should_stop():
             trials = self._neighbours(point.assoc[0], self._move_benefits(point))
             better = self._improvement(point, self.optimise(trials)) if len(trials) else None
             if better is None:
                 break
             point = better
         return point
+
+    climb = improve  # backward compatibility
 
     def _improvement(self, point: Points, others: Points) -> Points | None:
         """Return the best of `others` if it improves on `point`, and None otherwise."""
@@ -140,7 +154,7 @@ class Climb:
         y = float(point.value[0])
         prices = point.prices[0][:, servers.ravel()]
         # The values only rank moves, so a coarse final barrier weight is enough.
-        values = solve_subproblems(inst, users, servers.ravel(), x, tau=tau, y=y, rent=prices, mu=0.02, final=1e-3)
+        values = solve_subproblems(inst, users, servers.ravel(), x, tau=tau, y=y, prices=prices, mu=0.02, final_mu=1e-3)
         values = values.reshape(servers.shape)
         benefits = np.full((inst.N, inst.M), -np.inf)
         np.put_along_axis(benefits, self._candidates, values[:, :-1] - values[:, -1:], axis=1)
@@ -184,9 +198,9 @@ class Climb:
                 trials.append(trial)
         return np.array([trial for trial in trials if (trial != assoc).any()])
 
-    def modes(self, point: Points) -> Points:
+    def try_power_modes(self, point: Points) -> Points:
         """Try each other user as the one with most of its server's power. Repeat while that improves TCR."""
-        while not self.search.over():
+        while not self.search.should_stop():
             x = self._mode_starts(point)
             if not len(x):
                 break
@@ -196,10 +210,12 @@ class Climb:
             point = better
         return point
 
+    modes = try_power_modes  # backward compatibility
+
     def _mode_starts(self, point: Points) -> Floats:
         """Return strictly feasible starts (A, 7, N). Each gives most of one server's power to a different user."""
         assoc = point.assoc[0]
-        interior = inside(point.x, 0.02)[0]
+        interior = pull_inside(point.x, 0.02)[0]
         starts = []
         for n in range(len(assoc)):
             sharers = np.flatnonzero(assoc == assoc[n])
@@ -213,10 +229,13 @@ class Climb:
 
     def finish(self, point: Points) -> None:
         """Solve `point` to full accuracy by a warm start."""
-        self.optimise(point.assoc, inside(point.x), mu=_TRIAL_MU, final=FINAL)
+        self.optimise(point.assoc, pull_inside(point.x), mu=_TRIAL_MU, final_mu=FINAL_MU)
 
 
 def _top_entries(table: Floats, count: int) -> list[tuple[int, int]]:
     """Return the row and column of the largest finite entries, at most `count` of them."""
     flat = np.argsort(-table, axis=None, kind="stable")[:count]
     return [divmod(at, table.shape[1]) for at in flat.tolist() if np.isfinite(table.flat[at])]
+
+
+Climb = LocalSearch  # backward compatibility

@@ -26,8 +26,8 @@ from typing import Literal
 
 import numpy as np
 
-from edgora.allocator.arrays import Count, Decibels, Floats, Ints, NotNegative, Positive, Share, Strict, Switch
-from edgora.allocator.decisions import Resources, audited, capped, sharers, spread
+from edgora.allocator.arrays import Count, Decibels, Floats, Ints, NotNegative, Positive, Share, StrictStruct, Switch
+from edgora.allocator.decisions import Resources, audit_constraints, balanced_association, sharer_counts, slack_to_limit
 from edgora.allocator.plan_arrays import chain_s
 from edgora.allocator.radio import shannon
 
@@ -53,7 +53,7 @@ PROFILES: Mapping[str, Profile] = {
 }
 
 
-class Params(Strict, frozen=True):
+class Params(StrictStruct, frozen=True):
     """The scalars of an instance."""
 
     profile: ProfileName
@@ -82,7 +82,7 @@ class Params(Strict, frozen=True):
     """1: the user's processing of the result also counts in the server's delay."""
 
 
-class DrawSettings(Strict, frozen=True):
+class DrawSettings(StrictStruct, frozen=True):
     """The settings of `edgora draw tcr --set`. A value for users or servers applies to all of them."""
 
     N: Count = 20
@@ -318,13 +318,13 @@ class Model:
         x = decision
         a = x.assoc
         terms = self.terms(x)
-        slack, violations = audited(
+        slack, violations = audit_constraints(
             ("C3", "phi of user", np.minimum(x.phi - p.phi_min, p.phi_max - x.phi), _PHI_TOLERANCE),
             ("C4", "gamma of user", np.minimum(x.gamma, 1.0 - x.gamma), None),
             ("C5", "bandwidth of server", inst.B - np.bincount(a, x.b, inst.M), _SHARE_TOLERANCE * inst.B),
-            ("C6", "pu of user", capped(x.pu, inst.pu_max), _SHARE_TOLERANCE * inst.pu_max),
+            ("C6", "pu of user", slack_to_limit(x.pu, inst.pu_max), _SHARE_TOLERANCE * inst.pu_max),
             ("C7", "power of server", inst.ps_max - np.bincount(a, x.ps, inst.M), _SHARE_TOLERANCE * inst.ps_max),
-            ("C8", "fu of user", capped(x.fu, inst.fu_max), _SHARE_TOLERANCE * inst.fu_max),
+            ("C8", "fu of user", slack_to_limit(x.fu, inst.fu_max), _SHARE_TOLERANCE * inst.fu_max),
             ("C9", "clock of server", inst.fs_max - np.bincount(a, x.fs, inst.M), _SHARE_TOLERANCE * inst.fs_max),
             ("positive", "b, ps or fs of user", np.minimum(np.minimum(x.b, x.ps), x.fs), None),
         )
@@ -342,7 +342,7 @@ class Model:
         """
         inst = self.instance
         p = inst.params
-        load = sharers(assoc)
+        load = sharer_counts(assoc)
         default_phi = np.full(inst.N, min(max(0.5, p.phi_min), p.phi_max))
         return Decision(
             assoc=assoc,
@@ -357,7 +357,7 @@ class Model:
 
     def spread(self) -> Ints:
         """Return GUCAA's association: each user in turn takes the least loaded server. The larger gain wins ties."""
-        return spread(self.instance.gain)
+        return balanced_association(self.instance.gain)
 
     def baseline(self) -> Decision:
         """Return GUCAA's decision: the association of `spread` with the equal shares of `even`."""

@@ -29,9 +29,9 @@ import numpy as np
 from scipy.special import lambertw
 
 from edgora.allocator.tcr.instance import Instance
-from edgora.allocator.tcr.terms import Floats, Ints, Links, delay_weight, joined, picked
+from edgora.allocator.tcr.terms import Floats, Ints, LinkConstants, concat_fields, delay_weight, index_fields
 
-__all__ = ["Leaves", "Pairs", "Places"]
+__all__ = ["FeasiblePoints", "Leaves", "Subproblems"]
 
 _INITIAL_SPLITS = (2, 3)
 """The number of initial intervals of log b and of log ps."""
@@ -53,14 +53,17 @@ class Leaves(NamedTuple):
     slope: Floats
     """The derivative of the bound in T, per second."""
 
-    def most(self, users: int) -> Floats:
+    def user_bounds(self, users: int) -> Floats:
         """Return the largest bound of each user (N,)."""
         greatest = np.full(users, -np.inf)
         np.maximum.at(greatest, self.user, self.bound)
         return greatest
 
+    def most(self, users: int) -> Floats:  # backward compatibility
+        return self.user_bounds(users)
 
-class Places(NamedTuple):
+
+class FeasiblePoints(NamedTuple):
     """Feasible points of the subproblems. Their values are lower bounds on the optimum."""
 
     user: Ints
@@ -80,14 +83,14 @@ class _Boxes(NamedTuple):
 
     def split(self, at: Ints, axis: Ints) -> "_Boxes":
         """Split the boxes `at` along the axes `axis`. phi is split near its lower end, where the optimum usually is."""
-        parents = picked(self, at)
+        parents = index_fields(self, at)
         columns = np.arange(len(at))
         low, high = parents.low[axis, columns], parents.high[axis, columns]
         cut = low + np.where(axis == 0, 0.25, 0.5) * (high - low)
         upper_low = parents.low.copy()
         lower_high = parents.high.copy()
         upper_low[axis, columns] = lower_high[axis, columns] = cut
-        return joined((parents._replace(high=lower_high), parents._replace(low=upper_low, z=parents.z.copy())))
+        return concat_fields((parents._replace(high=lower_high), parents._replace(low=upper_low, z=parents.z.copy())))
 
 
 class _BoxBounds(NamedTuple):
@@ -111,18 +114,18 @@ class _Choice(NamedTuple):
     """The user's computing times at full frequency, weighted by zu and zs."""
 
 
-class Pairs:
+class Subproblems:
     """The subproblems of a batch of user-server pairs, which are bounded together."""
 
     def __init__(self, instance: Instance, users: Ints, servers: Ints) -> None:
         self.instance = instance
         self.users = users
         self.servers = servers
-        self.links = Links.of(instance, users, servers)
+        self.links = LinkConstants.of(instance, users, servers)
 
     def bounds(
         self, T: float, y: float, prices: Floats, *, tolerance: float, upto: float, over: Callable[[], bool] = bool
-    ) -> tuple[Leaves, Places]:
+    ) -> tuple[Leaves, FeasiblePoints]:
         """Branch until each user's bound is within about `tolerance`, in units of trust, of its best feasible point.
 
         `prices` has shape (3, M). The leaves' bounds are valid for all delays up to `upto`, which must be at least T.
@@ -147,18 +150,18 @@ class Pairs:
             leaves.append(Leaves(user[~open_], result.bound[~open_], boxes.z[:2, ~open_].sum(axis=0)))
             feasible = np.isfinite(result.value)
             server = self.servers[boxes.pair[feasible]]
-            points.append(Places(user[feasible], server, result.value[feasible], result.shares[:, feasible]))
+            points.append(FeasiblePoints(user[feasible], server, result.value[feasible], result.shares[:, feasible]))
             to_split = np.flatnonzero(open_)
             boxes = boxes.split(to_split, result.split_axis[to_split])
-        return joined(leaves), joined(points)
+        return concat_fields(leaves), concat_fields(points)
 
     def _initial_boxes(self, upto: float, y: float) -> _Boxes:
         """Return initial boxes that cover all points at which download and block propagation end before `upto`."""
         p = self.instance.params
         links = self.links
-        left_s = upto - links.chain
+        left_s = upto - links.chain_time
         with np.errstate(all="ignore"):
-            min_nats = p.phi_min * links.air[1] / left_s  # the required nat/s/Hz over the whole band
+            min_nats = p.phi_min * links.airtime[1] / left_s  # the required nat/s/Hz over the whole band
             min_power = np.expm1(min_nats) / links.snr[1]
         viable = np.flatnonzero((left_s > 0.0) & (min_power < 1.0))
         low, high = np.full(len(viable), -80.0), np.zeros(len(viable))  # the least log b, by bisection
@@ -169,13 +172,13 @@ class Pairs:
         corner = np.array((low, np.log(min_power[viable])))
         ones = np.ones(len(viable))
         z_guess = 0.1 * y * delay_weight(self.instance) * ones  # of zu and zs
-        z = np.array((z_guess, z_guess, p.v1 * p.v2 / (links.credit[viable] + 0.5 * p.v2)))
+        z = np.array((z_guess, z_guess, p.v1 * p.v2 / (links.trust_offset[viable] + 0.5 * p.v2)))
         parts = []
         for cell in np.ndindex(_INITIAL_SPLITS):  # a grid from `corner` to 0, which stands for the whole budget
             start, end = (corner * (1.0 - (np.array(cell) + side) / _INITIAL_SPLITS)[:, None] for side in (0, 1))
             lower, upper = np.vstack((p.phi_min * ones, start)), np.vstack((p.phi_max * ones, end))
             parts.append(_Boxes(viable, lower, upper, z.copy()))
-        return joined(parts)
+        return concat_fields(parts)
 
     def _bound_boxes(
         self, boxes: _Boxes, T: float, y: float, pair_prices: Floats, iterations: int, upto: float
@@ -186,7 +189,7 @@ class Pairs:
         """
         p = self.instance.params
         z = boxes.z
-        links = picked(self.links, boxes.pair)
+        links = index_fields(self.links, boxes.pair)
         b_price, ps_price, cpu_price = pair_prices[:, boxes.pair]
         upload_on_user = p.ut_on_user  # 1 if the upload counts in the user's delay, 0 if in the server's
         result_on_server = p.fin_on_server  # 1 if processing the result also counts in the server's delay
@@ -197,10 +200,10 @@ class Pairs:
         snr = links.snr[1] * ps / b
         nats = np.log1p(snr)
         elasticity = snr / ((1.0 + snr) * nats)  # elasticity of the download's rate in the power
-        download_s = links.air[1] / (b * nats)  # seconds per phi
-        left_s = T - links.chain  # the server's time for everything but block propagation
+        download_s = links.airtime[1] / (b * nats)  # seconds per phi
+        left_s = T - links.chain_time  # the server's time for everything but block propagation
         max_nats = np.log1p(links.snr[0] * np.exp(-boxes.low[1]))  # full power at the box's least bandwidth
-        upload_energy = y * links.power[0] / links.snr[0]
+        upload_energy = y * links.weighted_power[0] / links.snr[0]
 
         def optimum(phi: Floats, b: Floats) -> _Choice:
             """Return the optimal choice at the current zu, zs and s."""
@@ -209,16 +212,16 @@ class Pairs:
             # The stationary spectral efficiency of the upload has a closed form in Lambert's W.
             unclipped = 1.0 + np.asarray(lambertw((z_upload / (upload_energy * b) - 1.0) / np.e)).real
             local = 1.0 - links.saved * phi
-            local_delay_cost = zu * links.local * local + zs * result_on_server * phi * links.result
+            local_delay_cost = zu * links.local_time * local + zs * result_on_server * phi * links.result_time
             fu = np.cbrt(local_delay_cost / (2.0 * y * links.local_energy * local + 1e-300))
-            g = _best_cpu_shares(s - cpu_price, zs * phi * links.work, y * phi * links.work_energy)
+            g = _best_cpu_shares(s - cpu_price, zs * phi * links.server_time, y * phi * links.server_energy)
             return _Choice(np.clip(unclipped, 1e-9, max_nats), np.clip(fu, 1e-12, 1.0), g, local_delay_cost)
 
         # Fit zu, zs and s at the centre, or at the fastest corner if the centre cannot meet T.
         phi_low = boxes.low[0]
-        min_work = links.work.sum(axis=0)
+        min_work = links.server_time.sum(axis=0)
         b_max, ps_max = np.exp(boxes.high[1:])
-        min_download_s = links.air[1] / (b_max * np.log1p(links.snr[1] * ps_max / b_max))
+        min_download_s = links.airtime[1] / (b_max * np.log1p(links.snr[1] * ps_max / b_max))
         late = phi_low * (min_work + download_s) > 0.98 * left_s
         fit_b = np.where(late, b_max, b)
         fit_ps = np.where(late, ps_max, ps)
@@ -226,25 +229,25 @@ class Pairs:
         max_z = 1.5 * y * delay_weight(self.instance)  # at the best T, zu + zs of all users add up to y w_t
         for _ in range(iterations):
             nats, fu, g, _ = optimum(phi_low, fit_b)
-            upload_s = links.air[0] / (fit_b * nats)
-            t_user = links.local * (1.0 - links.saved * phi_low) / fu + upload_on_user * phi_low * upload_s
+            upload_s = links.airtime[0] / (fit_b * nats)
+            t_user = links.local_time * (1.0 - links.saved * phi_low) / fu + upload_on_user * phi_low * upload_s
             t_server = phi_low * (
-                (links.work / g).sum(axis=0)
+                (links.server_time / g).sum(axis=0)
                 + fit_download_s
                 + (1 - upload_on_user) * upload_s
-                + result_on_server * links.result / fu
+                + result_on_server * links.result_time / fu
             )
             # Scale zu and zs up if their delay is too long, and down if it is short. s is the slope of V at this point.
             z[0] = np.minimum(z[0] * np.clip(t_user / T, 0.2, 5.0) ** 2.5, max_z)
             z[1] = np.minimum(z[1] * np.clip(t_server / np.maximum(left_s, 1e-3 * T), 0.2, 5.0) ** 2.0, max_z)
-            z[2] = p.v1 * p.v2 / (links.credit + p.v2 * (fit_b + fit_ps + g.sum(axis=0)))
+            z[2] = p.v1 * p.v2 / (links.trust_offset + p.v2 * (fit_b + fit_ps + g.sum(axis=0)))
         in_time = ~late & (t_user <= T * _DELAY_TOLERANCE) & (t_server <= left_s * _DELAY_TOLERANCE)
-        infeasible = phi_low * (min_work + min_download_s) > upto - links.chain
+        infeasible = phi_low * (min_work + min_download_s) > upto - links.chain_time
 
         # With the delays dualised and V linearised, the bound of a box is attained at one end of phi's interval.
         zu, zs, s = z
         z_upload = upload_on_user * zu + (1 - upload_on_user) * zs
-        constant = p.v1 * np.log(p.v1 * p.v2 / s) - p.v1 + s * links.credit / p.v2 + zu * T + zs * left_s
+        constant = p.v1 * np.log(p.v1 * p.v2 / s) - p.v1 + s * links.trust_offset / p.v2 + zu * T + zs * left_s
         b_margin, ps_margin = s - b_price, s - ps_price  # the net marginal values
         b_line, b_line_slope = _upper_line(b_margin, boxes.low[1], boxes.high[1])
         ps_line, ps_line_slope = _upper_line(ps_margin, boxes.low[2], boxes.high[2])
@@ -254,13 +257,13 @@ class Pairs:
             """Return the bound over b and ps, the value at the centre, the CPU share, and the transfer costs."""
             nats, fu, g, local_delay_cost = optimum(phi, b)
             user_cpu_cost = local_delay_cost / fu + y * links.local_energy * (1.0 - links.saved * phi) * fu**2
-            cpu_values = (s - cpu_price) * g - zs * phi * links.work / g - y * phi * links.work_energy * g * g
-            upload = phi * links.air[0] * (upload_energy * np.expm1(nats) / nats + z_upload / (b * nats))
+            cpu_values = (s - cpu_price) * g - zs * phi * links.server_time / g - y * phi * links.server_energy * g * g
+            upload = phi * links.airtime[0] * (upload_energy * np.expm1(nats) / nats + z_upload / (b * nats))
             # `upload`, `down_energy` and `down_delay` are the transfers' costs in the Lagrangian.
-            down_energy = y * phi * links.power[1] * ps * download_s
+            down_energy = y * phi * links.weighted_power[1] * ps * download_s
             down_delay = zs * phi * download_s
             base = constant - user_cpu_cost + cpu_values.sum(axis=0) - upload - down_energy - down_delay
-            slope_b = phi * links.air[0] * z_upload / (b * nats) + (1.0 - elasticity) * (down_energy + down_delay)
+            slope_b = phi * links.airtime[0] * z_upload / (b * nats) + (1.0 - elasticity) * (down_energy + down_delay)
             slope_ps = elasticity * down_delay - (1.0 - elasticity) * down_energy
             rise = 0.5 * (np.abs(slope_b + b_line_slope) * b_width + np.abs(slope_ps + ps_line_slope) * ps_width)
             bound = base + b_line + ps_line + rise
@@ -304,3 +307,7 @@ def _best_cpu_shares(k: Floats, time: Floats, energy: Floats) -> Floats:
     for _ in range(7):
         g = g - (2.0 * energy * g**3 - k * g * g - time) / np.maximum(6.0 * energy * g * g - 2.0 * k * g, 1e-300)
     return np.minimum(g, 1.0)
+
+
+Pairs = Subproblems  # backward compatibility
+Places = FeasiblePoints  # backward compatibility

@@ -1,6 +1,6 @@
 """The entry points through which the platform uses the tcr paper."""
 
-from edgora.allocator.papers import Growth, Paper
+from edgora.allocator.papers import GrowthBenchmark, Paper
 
 __all__ = ["PAPER"]
 
@@ -10,10 +10,10 @@ PAPER = Paper(
     goals="edgora.allocator.tcr.goals:measure",
     reproduction="edgora.allocator.tcr.reproduction",
     items=("table2", "fig3", "fig4", "fig5", "fig6", "fig7", "fig8", "fig9"),
-    growth=Growth(
-        users="N",
-        servers="M",
+    growth=GrowthBenchmark(
+        users_setting="N",
+        servers_setting="M",
         sizes=((6, 2), (10, 2), (20, 3), (30, 4), (100, 5), (300, 10)),
-        printed=("DASHF, the paper's Table II", ((10, 2, 3.07), (20, 3, 26.94), (30, 4, 1600.09))),
+        published_times=("DASHF, the paper's Table II", ((10, 2, 3.07), (20, 3, 26.94), (30, 4, 1600.09))),
     ),
 )

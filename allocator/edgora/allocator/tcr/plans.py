@@ -14,7 +14,7 @@ from edgora.allocator.decisions import Resources
 from edgora.allocator.measured_objective import TaskMeans
 from edgora.allocator.plan_arrays import PlanArrays
 from edgora.allocator.plan_messages import PlanRequest
-from edgora.allocator.tcr.instance import PROFILES, Instance, Params, make
+from edgora.allocator.tcr.instance import PROFILES, Instance, Params, make_instance
 
 __all__ = ["TCR_PLANS", "TcrPlans"]
 
@@ -23,7 +23,7 @@ _FUEL_PER_RESULT_BIT = 1e-6
 
 
 class TcrPlans:
-    """See `radio_plan.Plans`."""
+    """See `radio_plan.PlanConverter`."""
 
     def instance(self, request: PlanRequest) -> Instance:
         costs = request.costs
@@ -52,11 +52,11 @@ class TcrPlans:
         )
         arrays = {
             "gain": fleet.gain,
-            "d": fleet.data,
+            "d": fleet.data_bits,
             "score": np.array([server.score for server in request.servers]),
             "B": fleet.bandwidth,
-            "ps_max": fleet.power,
-            "fs_max": fleet.clock,
+            "ps_max": fleet.server_power,
+            "fs_max": fleet.server_clock,
             "pu_max": fleet.user_power,
             "fu_max": fleet.user_clock,
             "eta_u": np.full(users, fuel_per_bit),
@@ -65,13 +65,13 @@ class TcrPlans:
             "eta_s": np.full(servers, fuel_per_bit),
             "eta_b": np.full(servers, costs.eta_b),
             "kappa_u": fleet.user_kappa,
-            "kappa_s": fleet.kappa,
-            "wire": fleet.wire,
+            "kappa_s": fleet.server_kappa,
+            "wire": fleet.link_rates,
             "verify": np.full(servers, costs.verify_fuel),
             "pos_u": [user.position_m for user in request.users],
             "pos_s": [server.position_m for server in request.servers],
         }
-        return make(request.seed, params, arrays)
+        return make_instance(request.seed, params, arrays)
 
     def resources(self, request: PlanRequest, solution: Any) -> Resources:
         return read_decision(Resources, solution, len(request.users), len(request.servers))

@@ -30,10 +30,10 @@ from typing import Any
 import cvxpy
 import numpy as np
 
-from edgora.allocator.conic.program import Program, ProgramFailed, Solved, Solver, compilable
+from edgora.allocator.conic.program import ConvexProgram, ProgramFailed, Solver, SolveResult, check_compilable
 from edgora.allocator.tcr.model import Decision, Instance
 
-__all__ = ["Climb", "Powers"]
+__all__ = ["Powers", "ResourceResult"]
 
 cp: Any = cvxpy  # partly typed
 
@@ -51,26 +51,26 @@ _DECREASE_TOLERANCE = 1e-5
 
 
 @dataclass(frozen=True, slots=True)
-class Climb:
+class ResourceResult:
     """The result of one run of part 2. Each sequence has one entry per solve."""
 
     decision: Decision
     surrogate: Sequence[float]
     worth: Sequence[float]
     """V - y C after each solve, as the model computes it."""
-    solves: Sequence[Solved]
+    solves: Sequence[SolveResult]
 
 
 class Powers:
     """Part 2 of one instance."""
 
     def __init__(self, instance: Instance) -> None:
-        compilable(instance.N, instance.M)
+        check_compilable(instance.N, instance.M)
         self.instance = instance
         p = instance.params
         self.program = _build_program(instance.N, instance.M, bool(p.ut_on_user), bool(p.fin_on_server))
 
-    def climb(
+    def optimise(
         self,
         start: Decision,
         y: float,
@@ -78,11 +78,11 @@ class Powers:
         tol: float,
         solver: Solver = "clarabel",
         over: Callable[[], bool] = lambda: False,
-    ) -> Climb:
+    ) -> ResourceResult:
         """Solve up to `solves` surrogates, at least one. `start` may exceed the budgets.
 
         Stops when the relative change of the surrogate's value is at most `tol`, or when `over` returns True. Raises
-        the errors of `Program.solve`.
+        the errors of `ConvexProgram.solve`.
         """
         inst = self.instance
         v1 = inst.params.v1
@@ -90,7 +90,7 @@ class Powers:
         decision = replace(start, ps=start.ps * _START_POWER)
         surrogate: list[float] = []
         objectives: list[float] = []
-        results: list[Solved] = []
+        results: list[SolveResult] = []
         for _ in range(solves):
             solved = self.program.solve(solver, tolerance=accuracy, **self._parameters_at(decision, y / v1))
             solved = replace(solved, value=solved.value * v1 / _OBJECTIVE_SCALE)
@@ -114,7 +114,9 @@ class Powers:
             results.append(solved)
             if abs(solved.value - last_surrogate) <= tol * abs(solved.value) or over():
                 break
-        return Climb(decision, surrogate, objectives, results)
+        return ResourceResult(decision, surrogate, objectives, results)
+
+    climb = optimise  # backward compatibility
 
     def _parameters_at(self, at: Decision, y: float) -> dict[str, Any]:
         """Return the parameters of the surrogate at the iterate `at`. `y` is already divided by the trust factor v1."""
@@ -164,7 +166,7 @@ class Powers:
             values[f"part_{name}"][a, users] = share
         return values
 
-    def _to_decision(self, at: Decision, solved: Solved) -> Decision:
+    def _to_decision(self, at: Decision, solved: SolveResult) -> Decision:
         """Convert a solution to SI units, and bring it within the caps and budgets.
 
         The raw solution may exceed them by the solver's tolerance.
@@ -193,7 +195,7 @@ class _Parameters(dict[str, Any]):
 
 
 @functools.lru_cache(maxsize=8)
-def _build_program(users: int, servers: int, ut_on_user: bool, fin_on_server: bool) -> Program:
+def _build_program(users: int, servers: int, ut_on_user: bool, fin_on_server: bool) -> ConvexProgram:
     """Build the surrogate for one size. All instance data are parameters, so it is compiled only on its first solve.
 
     `Powers._parameters_at` explains the parameters. The variables "up" and "down" are the two rates.
@@ -242,9 +244,12 @@ def _build_program(users: int, servers: int, ut_on_user: bool, fin_on_server: bo
     energy = cp.sum([cp.sum(cp.multiply(given[name], cp.square(variable))) for name, variable in squares])
     share = given["v"] + cp.sum([cp.multiply(given[f"v_{name}"], scaled[name]) for name in ("b", "ps", "fs")])
     objective = cp.sum(cp.log(share)) - weight * delay - energy
-    return Program(cp.Problem(cp.Maximize(_OBJECTIVE_SCALE * objective), constraints), careful=True)
+    return ConvexProgram(cp.Problem(cp.Maximize(_OBJECTIVE_SCALE * objective), constraints), careful=True)
 
 
 def _inverse(x: Any, u: Any) -> Any:
     """Return the elementwise constraint x u >= 1, x >= 0, u >= 0 as the second-order cone ||(2, x - u)|| <= x + u."""
     return cp.SOC(x + u, cp.vstack([np.full(x.size, 2.0), x - u]))
+
+
+Climb = ResourceResult  # backward compatibility

@@ -25,15 +25,15 @@ SOLVERS: Mapping[str, str] = {
 
 class TcrProblem(DecisionProblem):
     name = "tcr"
-    places = SOLVERS
-    decision = Decision
+    solver_classes = SOLVERS
+    decision_type = Decision
     instances = instances
     solutions = solutions
     mapped = True
 
     def nothing(self, instance: object) -> Found:
         """Return the fallback answer: the paper's greedy baseline GUCAA, with equal shares."""
-        return Found(self.own(instance).model.baseline(), status="interrupted")
+        return Found(self.require_instance(instance).model.baseline(), status="interrupted")
 
 
 TCR = TcrProblem()

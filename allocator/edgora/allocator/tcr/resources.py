@@ -13,15 +13,36 @@ from typing import NamedTuple
 
 import numpy as np
 
-from edgora.allocator.tcr.interior import Batch, Fixed, budget_shares, log_phi_range
+from edgora.allocator.tcr.interior import FixedCoupling, InteriorPoint, budget_shares, log_phi_range
 from edgora.allocator.tcr.model import Decision, Instance
-from edgora.allocator.tcr.terms import G1, G2, PHI, PS, SHARE_ROWS, USER_ROWS, B, Floats, Ints, Terms, delay_weight
+from edgora.allocator.tcr.terms import (
+    G1,
+    G2,
+    PHI,
+    PS,
+    SHARE_ROWS,
+    USER_ROWS,
+    B,
+    Floats,
+    Ints,
+    SmoothModel,
+    delay_weight,
+)
 
-__all__ = ["Points", "decision", "inside", "resettle", "settle", "solve_subproblems", "start", "variables"]
+__all__ = [
+    "Points",
+    "cold_start",
+    "optimise_resources",
+    "pull_inside",
+    "reoptimise",
+    "solve_subproblems",
+    "to_decision",
+    "warm_start",
+]
 
-COLD = 0.03
+COLD_MU = 0.03
 """The initial mu of a cold start. All barrier weights are relative to the trust of a user with an equal share."""
-FINAL = 1e-8
+FINAL_MU = 1e-8
 """The final mu. The objective is then within about 1e-8 of its limit."""
 
 _WARM_MARGIN = 2e-3
@@ -53,7 +74,7 @@ class Points(NamedTuple):
         return Points._make(array[at : at + 1] for array in self)
 
 
-def decision(instance: Instance, points: Points, at: int) -> Decision:
+def to_decision(instance: Instance, points: Points, at: int) -> Decision:
     """Convert point `at` into a decision in SI units."""
     a = points.assoc[at]
     phi, fu, pu, g1, g2, b, ps = np.exp(points.x[at])
@@ -64,7 +85,7 @@ def decision(instance: Instance, points: Points, at: int) -> Decision:
     )
 
 
-def variables(instance: Instance, chosen: Decision) -> Floats:
+def warm_start(instance: Instance, chosen: Decision) -> Floats:
     """Return a decision's variables (1, 7, N), moved strictly inside the constraints for a warm start."""
     a = chosen.assoc
     clock = chosen.fs / instance.fs_max[a]
@@ -79,10 +100,10 @@ def variables(instance: Instance, chosen: Decision) -> Floats:
     margin = _WARM_MARGIN * (high - low)
     x = np.log(np.array((np.maximum(chosen.phi, np.exp(low)), *user, *server)))
     x[PHI] = np.clip(x[PHI], low + margin, high - margin)
-    return inside(x[None])
+    return pull_inside(x[None])
 
 
-def inside(x: Floats, margin: float = _WARM_MARGIN) -> Floats:
+def pull_inside(x: Floats, margin: float = _WARM_MARGIN) -> Floats:
     """Return feasible variables x (A, 7, N) moved slightly inside the caps and budgets."""
     x = x.copy()
     x[:, USER_ROWS] = np.minimum(x[:, USER_ROWS], -margin)
@@ -90,7 +111,7 @@ def inside(x: Floats, margin: float = _WARM_MARGIN) -> Floats:
     return x
 
 
-def start(instance: Instance, assoc: Ints) -> Floats:
+def cold_start(instance: Instance, assoc: Ints) -> Floats:
     """Return a strictly feasible cold start for each association (A, 7, N).
 
     Users share each budget equally and leave at least a tenth unused. Their own CPU frequency and power are near the
@@ -108,14 +129,14 @@ def start(instance: Instance, assoc: Ints) -> Floats:
     return x
 
 
-def settle(
+def optimise_resources(
     instance: Instance,
     assoc: Ints,
     x: Floats | None = None,
     *,
-    mu: float = COLD,
-    final: float = FINAL,
-    over: Callable[[], bool] = bool,
+    mu: float = COLD_MU,
+    final_mu: float = FINAL_MU,
+    should_stop: Callable[[], bool] = bool,
 ) -> Points:
     """Return locally optimal resources for each association in `assoc` (A, N).
 
@@ -123,22 +144,26 @@ def settle(
     the final barrier weight. `should_stop` is called after every step; the default, `bool`, always returns False.
     """
     assoc = np.ascontiguousarray(assoc, dtype=np.int64)
-    model = Terms.of(instance, np.broadcast_to(np.arange(instance.N), assoc.shape), assoc)
-    x0 = np.moveaxis(start(instance, assoc) if x is None else x, 1, 0)
-    batch = Batch(model, assoc, instance.M, x0, mu, final)
-    batch.run(over)
-    evaluation = batch.value.evaluation
+    model = SmoothModel.of(instance, np.broadcast_to(np.arange(instance.N), assoc.shape), assoc)
+    x0 = np.moveaxis(cold_start(instance, assoc) if x is None else x, 1, 0)
+    batch = InteriorPoint(model, assoc, instance.M, x0, mu, final_mu)
+    batch.run(should_stop)
+    evaluation = batch.current.evaluation
     T = evaluation.delay.max(axis=(0, 2))
     value = evaluation.trust.sum(axis=1) / (delay_weight(instance) * T + evaluation.energy.sum(axis=1))
     return Points(assoc, np.moveaxis(batch.x, 0, 1), np.log(T), np.moveaxis(batch.prices, 0, 1), value)
 
 
-def resettle(instance: Instance, chosen: Decision) -> Decision:
+def reoptimise(instance: Instance, chosen: Decision) -> Decision:
     """Re-optimise a decision's resources by a warm start after small changes of gains or task sizes.
 
     The association stays the same.
     """
-    return decision(instance, settle(instance, chosen.assoc[None], variables(instance, chosen), mu=7e-4, final=1e-6), 0)
+    return to_decision(
+        instance,
+        optimise_resources(instance, chosen.assoc[None], warm_start(instance, chosen), mu=7e-4, final_mu=1e-6),
+        0,
+    )
 
 
 def solve_subproblems(
@@ -149,9 +174,9 @@ def solve_subproblems(
     *,
     tau: float,
     y: float,
-    rent: Floats,
-    mu: float = COLD,
-    final: float = FINAL,
+    prices: Floats,
+    mu: float = COLD_MU,
+    final_mu: float = FINAL_MU,
 ) -> Floats:
     """Solve the Lagrangian subproblem of K user-server pairs, and return its values (K,) (tcr.md F7, F8).
 
@@ -160,20 +185,28 @@ def solve_subproblems(
     multipliers of the budgets of b, ps and fs. The value is -inf where the start `x` (7, K) is not strictly feasible.
     """
     values = np.full(len(users), -np.inf)
-    evaluation = Terms.of(instance, users, servers).at(x)
+    evaluation = SmoothModel.of(instance, users, servers).evaluate(x)
     valid = np.flatnonzero(
         (np.log(evaluation.delay) < tau).all(axis=0) & (budget_shares(evaluation.shares) < 1.0).all(axis=0)
     )
     if len(valid):
-        fixed = Fixed(tau, y, rent[:, valid, None])
+        fixed = FixedCoupling(tau, y, prices[:, valid, None])
         # Each pair is an association of one user and one server.
-        model = Terms.of(instance, users[valid, None], servers[valid, None])
-        batch = Batch(model, np.zeros((len(valid), 1), dtype=np.int64), 1, x[:, valid, None], mu, final, fixed)
-        batch.run(bool, enough=_CONVERGED_FRACTION)  # `bool()` is False: no deadline
-        evaluation = batch.value.evaluation
-        paid = (fixed.rent * budget_shares(evaluation.shares)).sum(axis=0)
+        model = SmoothModel.of(instance, users[valid, None], servers[valid, None])
+        batch = InteriorPoint(
+            model, np.zeros((len(valid), 1), dtype=np.int64), 1, x[:, valid, None], mu, final_mu, fixed
+        )
+        batch.run(bool, converged_fraction=_CONVERGED_FRACTION)  # `bool()` is False: no deadline
+        evaluation = batch.current.evaluation
+        paid = (fixed.prices * budget_shares(evaluation.shares)).sum(axis=0)
         values[valid] = (evaluation.trust - y * evaluation.energy - paid)[:, 0]
     return values
 
 
 alone = solve_subproblems  # backward compatibility
+settle = optimise_resources  # backward compatibility
+resettle = reoptimise  # backward compatibility
+inside = pull_inside  # backward compatibility
+start = cold_start  # backward compatibility
+variables = warm_start  # backward compatibility
+decision = to_decision  # backward compatibility

@@ -11,7 +11,7 @@ from typing import Literal
 
 from edgora.allocator import claims
 from edgora.allocator.arrays import read_decision
-from edgora.allocator.claims import check_claim, checked_bound, dump, finite, format_value, slacks
+from edgora.allocator.claims import check_claim, checked_bound, dump, finite_or_none, format_value, slack_lists
 from edgora.allocator.decisions import read_solution
 from edgora.allocator.solvers import Found
 from edgora.allocator.tcr.instance import Instance
@@ -65,7 +65,7 @@ def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: floa
         cpu_s=cpu_s,
         objective=objective,
         bound=bound,
-        info={"T": finite(terms.T), "E": finite(terms.E), "trust": finite(terms.trust), **info},
+        info={"T": finite_or_none(terms.T), "E": finite_or_none(terms.E), "trust": finite_or_none(terms.trust), **info},
         **{field.name: getattr(plan, field.name).tolist() for field in fields(Decision)},
     )
 
@@ -100,9 +100,9 @@ def score(instance: Instance, solution: Solution) -> Score:
         holds=not problems,
         objective=objective,
         bound=solution.bound,
-        T=finite(terms.T),
-        E=finite(terms.E),
-        trust=finite(terms.trust),
-        slack=slacks(audit.slack),
+        T=finite_or_none(terms.T),
+        E=finite_or_none(terms.E),
+        trust=finite_or_none(terms.trust),
+        slack=slack_lists(audit.slack),
         problems=problems,
     )

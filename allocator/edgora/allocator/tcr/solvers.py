@@ -15,11 +15,11 @@ import importlib
 
 import numpy as np
 
-from edgora.allocator.arrays import Count, CountOrNone, Switch
-from edgora.allocator.solvers import Found, Options, Search
+from edgora.allocator.arrays import Count, CountOrZero, Switch
+from edgora.allocator.solvers import Found, Search, SolverOptions
 from edgora.allocator.tcr.closed_form import local_only
 from edgora.allocator.tcr.instance import Instance
-from edgora.allocator.tcr.local_search import Climb
+from edgora.allocator.tcr.local_search import LocalSearch
 from edgora.wire.errors import Refused
 
 __all__ = ["MAX_ASSOCIATIONS", "Exact", "Gucaa", "GucroExact", "Priced", "Rucaa"]
@@ -32,7 +32,7 @@ _TOP_ASSOCIATIONS = 4
 """The number of top associations for which `exact` also searches the local optima of server power."""
 
 
-class Rucaa(Options, frozen=True):
+class Rucaa(SolverOptions, frozen=True):
     """Assign each user to a random server. The draw depends on the instance's seed (0 if null) and the solver's."""
 
     def solve(self, instance: Instance, search: Search) -> Found:
@@ -40,18 +40,18 @@ class Rucaa(Options, frozen=True):
         return Found(instance.model.even(rng.integers(0, instance.M, instance.N)))
 
 
-class Gucaa(Options, frozen=True):
+class Gucaa(SolverOptions, frozen=True):
     """Assign each user in turn to the server with the fewest users so far. The larger gain wins ties."""
 
     def solve(self, instance: Instance, search: Search) -> Found:  # noqa: ARG002 - needs no seed and no deadline
         return Found(instance.model.baseline())
 
 
-class Priced(Options, frozen=True):
+class Priced(SolverOptions, frozen=True):
     """Local search over associations. `descents` and `kicks` are kept for compatibility and have no effect."""
 
     descents: Count = 3
-    kicks: CountOrNone = 0
+    kicks: CountOrZero = 0
     bound: Switch = 0
     """1: also report an upper bound of TCR over all decisions."""
 
@@ -61,29 +61,29 @@ class Priced(Options, frozen=True):
 
     def solve(self, instance: Instance, search: Search) -> Found:
         local_search = _initial_search(instance, search)
-        point = local_search.climb(local_search.optimise(local_search.start()[None]))
-        if not search.over():
+        point = local_search.improve(local_search.optimise(local_search.initial_association()[None]))
+        if not search.should_stop():
             local_search.finish(point)
         bound = None
-        if self.bound and local_search.best is not None and not search.over():
+        if self.bound and local_search.best is not None and not search.should_stop():
             from edgora.allocator.tcr.bound import upper_bound
 
             bound = upper_bound(instance, local_search.best, search)
         return _found(local_search, bound)
 
 
-class GucroExact(Options, frozen=True):
+class GucroExact(SolverOptions, frozen=True):
     """Keep GUCAA's association. Optimise the offloaded shares, the CPU splits and all resources jointly."""
 
     def solve(self, instance: Instance, search: Search) -> Found:
-        local_search = Climb(instance, search)
+        local_search = LocalSearch(instance, search)
         baseline = instance.model.baseline()
         local_search.offer(baseline)
-        local_search.finish(local_search.modes(local_search.optimise(baseline.assoc[None])))
+        local_search.finish(local_search.try_power_modes(local_search.optimise(baseline.assoc[None])))
         return _found(local_search)
 
 
-class Exact(Options, frozen=True):
+class Exact(SolverOptions, frozen=True):
     def solve(self, instance: Instance, search: Search) -> Found:
         """Return the best of all associations. Raises Refused if there are too many.
 
@@ -100,26 +100,26 @@ class Exact(Options, frozen=True):
         assocs = np.arange(M**N)[:, None] // M ** np.arange(N - 1, -1, -1) % M  # row k: the digits of k in base M
         values = np.full(len(assocs), -np.inf)
         for first in range(0, len(assocs), _CHUNK_SIZE):
-            if search.over():
+            if search.should_stop():
                 break
             values[first : first + _CHUNK_SIZE] = local_search.optimise(assocs[first : first + _CHUNK_SIZE]).value
         for index in np.argsort(-values, kind="stable")[:_TOP_ASSOCIATIONS].tolist():
-            if search.over():
+            if search.should_stop():
                 break
-            local_search.finish(local_search.modes(local_search.optimise(assocs[index : index + 1])))
+            local_search.finish(local_search.try_power_modes(local_search.optimise(assocs[index : index + 1])))
         return _found(local_search)
 
 
-def _initial_search(instance: Instance, search: Search) -> Climb:
+def _initial_search(instance: Instance, search: Search) -> LocalSearch:
     """Return a search that starts with GUCAA's decision, or with offloading nothing if that is allowed and better."""
-    local_search = Climb(instance, search)
+    local_search = LocalSearch(instance, search)
     for start in (instance.model.baseline(), local_only(instance)):
         if start is not None:
             local_search.offer(start)
     return local_search
 
 
-def _found(local_search: Climb, bound: float | None = None) -> Found:
+def _found(local_search: LocalSearch, bound: float | None = None) -> Found:
     info = {"trials": local_search.trials, "objectives": local_search.objectives}
     return Found(local_search.best, bound, local_search.search.status(), info)
 

@@ -35,14 +35,14 @@ __all__ = [
     "SHARE_ROWS",
     "USER_ROWS",
     "B",
+    "Evaluation",
     "Floats",
     "Ints",
-    "Links",
-    "Point",
-    "Terms",
+    "LinkConstants",
+    "SmoothModel",
+    "concat_fields",
     "delay_weight",
-    "joined",
-    "picked",
+    "index_fields",
 ]
 
 T = TypeVar("T")
@@ -78,17 +78,17 @@ _ENERGIES = slice(12, 14)
 """The rows of the upload and download energies."""
 
 
-def joined(parts: Sequence[T], axis: int = -1) -> T:
+def concat_fields(parts: Sequence[T], axis: int = -1) -> T:
     """Concatenate named tuples of arrays, field by field, along `axis`."""
     kind: Any = type(parts[0])
     result: T = kind(*(np.concatenate(arrays, axis) for arrays in zip(*parts, strict=True)))
     return result
 
 
-def picked(table: T, at: Any) -> T:
-    """Index the last axis of every array in a named tuple with `at`."""
+def index_fields(table: T, index: Any) -> T:
+    """Index the last axis of every array in a named tuple with `index`."""
     kind: Any = type(table)
-    result: T = kind(*(array[..., at] for array in table))  # type: ignore[attr-defined]
+    result: T = kind(*(array[..., index] for array in table))  # type: ignore[attr-defined]
     return result
 
 
@@ -97,60 +97,60 @@ def delay_weight(instance: Instance) -> float:
     return max(instance.params.w_t, 1e-9 * instance.params.w_e)
 
 
-class Links(NamedTuple):
+class LinkConstants(NamedTuple):
     """Constants of user-server pairs: times and energies for the whole task, with every resource at its maximum.
 
     Times are in seconds, and energies in joules times w_e. `airtime`, `snr` and `weighted_power` have one row for the
     upload and one for the download. `server_time` and `server_energy` have one row for the data and one for the block.
     """
 
-    air: Floats
+    airtime: Floats
     """Transfer time at a spectral efficiency of 1 nat/s/Hz."""
     snr: Floats
     """Signal-to-noise ratio of the transfer."""
-    power: Floats
+    weighted_power: Floats
     """w_e times the power of the transfer."""
-    work: Floats
+    server_time: Floats
     """Computing time on the server."""
-    work_energy: Floats
-    local: Floats
+    server_energy: Floats
+    local_time: Floats
     """Computing time on the user's CPU."""
     saved: Floats
     """The fraction of `local_time` that is saved by offloading everything."""
     local_energy: Floats
-    result: Floats
+    result_time: Floats
     """Time for the user to process the result."""
-    chain: Floats
+    chain_time: Floats
     """Seconds until the other servers have verified the block."""
-    credit: Floats
+    trust_offset: Floats
     """The constant inside the logarithm of trust: 1 + v2 times the server's history score."""
 
     @classmethod
-    def of(cls, e: Instance, users: Ints, servers: Ints) -> "Links":
+    def of(cls, inst: Instance, users: Ints, servers: Ints) -> "LinkConstants":
         """Return the constants of the pairs in `users` and `servers`, two index arrays of the same shape."""
-        p = e.params
-        d = e.d[users]
-        fs_max = e.fs_max[servers]
+        p = inst.params
+        d = inst.d[users]
+        fs_max = inst.fs_max[servers]
         bits = np.array((d, p.omega_r * d))
-        powers = np.array((e.pu_max[users], e.ps_max[servers]))
-        cycles = np.array((d * e.eta_s[servers], d * p.omega_b * e.eta_b[servers]))
-        local_cycles = d * e.eta_u[users]
+        powers = np.array((inst.pu_max[users], inst.ps_max[servers]))
+        cycles = np.array((d * inst.eta_s[servers], d * p.omega_b * inst.eta_b[servers]))
+        local_cycles = d * inst.eta_u[users]
         return cls(
-            air=bits * np.log(2.0) / e.B[servers],
-            snr=e.gain[users, servers] * powers / (p.N0 * e.B[servers]),
-            power=p.w_e * powers,
-            work=cycles / fs_max,
-            work_energy=p.w_e * e.kappa_s[servers] * fs_max**2 * cycles,
-            local=local_cycles / e.fu_max[users],
-            saved=1.0 - p.omega_r * e.eta_r[users] / e.eta_u[users],
-            local_energy=p.w_e * e.kappa_u[users] * e.fu_max[users] ** 2 * local_cycles,
-            result=p.omega_r * d * e.eta_r[users] / e.fu_max[users],
-            chain=e.model.t_chain[servers],
-            credit=1.0 + p.v2 * e.score[servers],
+            airtime=bits * np.log(2.0) / inst.B[servers],
+            snr=inst.gain[users, servers] * powers / (p.N0 * inst.B[servers]),
+            weighted_power=p.w_e * powers,
+            server_time=cycles / fs_max,
+            server_energy=p.w_e * inst.kappa_s[servers] * fs_max**2 * cycles,
+            local_time=local_cycles / inst.fu_max[users],
+            saved=1.0 - p.omega_r * inst.eta_r[users] / inst.eta_u[users],
+            local_energy=p.w_e * inst.kappa_u[users] * inst.fu_max[users] ** 2 * local_cycles,
+            result_time=p.omega_r * d * inst.eta_r[users] / inst.fu_max[users],
+            chain_time=inst.model.t_chain[servers],
+            trust_offset=1.0 + p.v2 * inst.score[servers],
         )
 
 
-class Point(NamedTuple):
+class Evaluation(NamedTuple):
     """The function values at one x. The trailing axes index the users."""
 
     terms: Floats
@@ -166,23 +166,29 @@ class Point(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Terms:
+class SmoothModel:
     """Delays, energy and trust as functions of x, for given user-server pairs."""
 
     instance: Instance
     coefficients: Floats
     """The factor c of each term, in the order of `_EXPONENTS`."""
     snr: Floats
-    credit: Floats
-    parts: Floats
+    trust_offset: Floats
+    selector: Floats
     """A 0/1 matrix (3, 14) that selects the terms of T_u, T_s and w_e E."""
 
     @classmethod
-    def of(cls, instance: Instance, users: Ints, servers: Ints) -> "Terms":
-        links = Links.of(instance, users, servers)
+    def of(cls, instance: Instance, users: Ints, servers: Ints) -> "SmoothModel":
+        links = LinkConstants.of(instance, users, servers)
         p = instance.params
-        times = (links.local, -links.saved * links.local, links.result, *links.work, links.chain)
-        energies = (links.local_energy, -links.saved * links.local_energy, *links.work_energy)
+        times = (
+            links.local_time,
+            -links.saved * links.local_time,
+            links.result_time,
+            *links.server_time,
+            links.chain_time,
+        )
+        energies = (links.local_energy, -links.saved * links.local_energy, *links.server_energy)
         parts = np.zeros((3, len(_EXPONENTS)))
         # The second index is a row of `_EXPONENTS`.
         parts[0, [0, 1]] = 1.0  # T_u
@@ -190,34 +196,34 @@ class Terms:
         parts[2, [6, 7, 8, 9, 12, 13]] = 1.0  # w_e E
         parts[0 if p.ut_on_user else 1, 10] = 1.0  # the upload counts in one of the two delays
         parts[1, 2] = p.fin_on_server
-        coefficients = np.array((*times, *energies, *links.air, *(links.air * links.power)))
-        return cls(instance, coefficients, links.snr, links.credit, parts)
+        coefficients = np.array((*times, *energies, *links.airtime, *(links.airtime * links.weighted_power)))
+        return cls(instance, coefficients, links.snr, links.trust_offset, parts)
 
-    def at(self, x: Floats) -> Point:
+    def evaluate(self, x: Floats) -> Evaluation:
         p = self.instance.params
         snr = self.snr * np.exp(x[[PU, PS]] - x[B])
         terms = self.coefficients * np.exp(np.einsum("ti,i...->t...", _EXPONENTS, x))
         nats = np.log1p(snr)  # spectral efficiency, nat/s/Hz
         terms[_TIMES] /= nats
         terms[_ENERGIES] /= nats
-        user_delay, server_delay, energy = np.einsum("ft,t...->f...", self.parts, terms)
+        user_delay, server_delay, energy = np.einsum("ft,t...->f...", self.selector, terms)
         shares = np.exp(x[SHARE_ROWS])
-        trust = p.v1 * np.log(self.credit + p.v2 * shares.sum(axis=0))
-        return Point(terms, snr, np.array((user_delay, server_delay)), energy, shares, trust)
+        trust = p.v1 * np.log(self.trust_offset + p.v2 * shares.sum(axis=0))
+        return Evaluation(terms, snr, np.array((user_delay, server_delay)), energy, shares, trust)
 
-    def derivatives(self, evaluation: Point, weights: Floats) -> tuple[Floats, Floats]:
+    def derivatives(self, evaluation: Evaluation, weights: Floats) -> tuple[Floats, Floats]:
         """Gradients of T_u, T_s and w_e E (3, 7, ..), and the Hessian of their weighted sum (7, 7, ..)."""
         one_plus_snr = 1.0 + evaluation.snr
         elasticity = evaluation.snr / (one_plus_snr * np.log1p(evaluation.snr))  # elasticity of ln(1 + SNR) in the SNR
         exponents = np.empty((*_EXPONENTS.shape, *elasticity.shape[1:]))
         exponents[:] = _EXPONENTS.reshape(*_EXPONENTS.shape, *(1,) * (elasticity.ndim - 1))
-        weighted = np.einsum("ft,f...->t...", self.parts, weights) * evaluation.terms
+        weighted = np.einsum("ft,f...->t...", self.selector, weights) * evaluation.terms
         curvature = elasticity * (1.0 / one_plus_snr - elasticity) * (weighted[_TIMES] + weighted[_ENERGIES])
         for direction, power in enumerate((PU, PS)):
             # Rows 10 and 12 are the upload's time and energy, rows 11 and 13 the download's.
             exponents[10 + direction :: 2, power] -= elasticity[direction]
             exponents[10 + direction :: 2, B] += elasticity[direction]
-        gradients = np.einsum("ft,t...,ti...->fi...", self.parts, evaluation.terms, exponents)
+        gradients = np.einsum("ft,t...,ti...->fi...", self.selector, evaluation.terms, exponents)
         hessian = np.einsum("ti...,tj...->ij...", weighted[:, None] * exponents, exponents)
         for direction, power in enumerate((PU, PS)):
             hessian[[power, B], [power, B]] -= curvature[direction]

@@ -17,20 +17,20 @@ from pathlib import Path
 import httpx2
 import msgspec
 
-from edgora.adapters.child_group import Program, own_group
+from edgora.adapters.child_group import ServiceProcess, default_group
 from edgora.adapters.loopback import free_port
-from edgora.deploy.benchmarks.load_generator import Expected, post
-from edgora.deploy.benchmarks.nodes import processor_ms
-from edgora.deploy.benchmarks.rates import Writes
+from edgora.deploy.benchmarks.load_generator import ExpectedReply, encode_post
+from edgora.deploy.benchmarks.nodes import process_cpu_ms
+from edgora.deploy.benchmarks.rates import WriteLoad
 from edgora.wire.errors import Refused, Unavailable
 
-__all__ = ["Etcd", "Puts", "etcd_members"]
+__all__ = ["EtcdCluster", "EtcdPuts", "etcd_cluster"]
 
 _MEMBERS = 3
 _START_TIMEOUT_S = 30.0
 
 
-class Etcd:
+class EtcdCluster:
     """The member processes. A member can be killed and restarted with its data."""
 
     def __init__(self, folder: Path, stack: ExitStack) -> None:
@@ -54,14 +54,17 @@ class Etcd:
             ]
             for i, (url, peer) in enumerate(zip(self.urls, peers, strict=True))
         ]
-        self._running: dict[int, Program] = {}
+        self._running: dict[int, ServiceProcess] = {}
         stack.callback(self._stop)
 
     def start(self, member: int) -> None:
         process = subprocess.Popen(
-            self._commands[member], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, **own_group().options
+            self._commands[member],
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+            **default_group().popen_options,
         )
-        self._running[member] = Program(process, self.urls[member])
+        self._running[member] = ServiceProcess(process, self.urls[member])
 
     async def kill(self, member: int) -> None:
         """Kill a member to simulate a crash."""
@@ -83,9 +86,9 @@ class Etcd:
             process.stop()
 
     def cpu_ms(self) -> Mapping[str, float]:
-        return {"etcd": sum(processor_ms(process.pid) for process in self._running.values())}
+        return {"etcd": sum(process_cpu_ms(process.pid) for process in self._running.values())}
 
-    async def ready(self) -> None:
+    async def wait_healthy(self) -> None:
         """Wait until every member answers that it is healthy."""
         async with httpx2.AsyncClient(timeout=2, trust_env=False) as http:
 
@@ -104,26 +107,26 @@ class Etcd:
 
 
 @asynccontextmanager
-async def etcd_members() -> AsyncIterator[Etcd]:
+async def etcd_cluster() -> AsyncIterator[EtcdCluster]:
     """Start three members with empty data folders, and yield them once they are healthy."""
     with tempfile.TemporaryDirectory(prefix="edgora-bench-etcd-") as name, ExitStack() as stack:
-        etcd = Etcd(Path(name), stack)
+        etcd = EtcdCluster(Path(name), stack)
         for member in range(_MEMBERS):
             etcd.start(member)
-        await etcd.ready()
+        await etcd.wait_healthy()
         yield etcd
 
 
-class Puts(Writes):
+class EtcdPuts(WriteLoad):
     """Writes to etcd. Each put has a new key, and key and value together are `octets` bytes long."""
 
     goal_per_s = None
 
-    def __init__(self, etcd: Etcd, connections: int, octets: int) -> None:
-        self.what = "etcd: one put a POST"
+    def __init__(self, etcd: EtcdCluster, connections: int, octets: int) -> None:
+        self.label = "etcd: one put a POST"
         self.connections = connections
         self.urls = etcd.urls
-        self.expected = Expected(b'"revision"', times=1)
+        self.expected = ExpectedReply(b'"revision"', writes_per_post=1)
         self._etcd = etcd
         self._octets = octets
         self._last_key = 0
@@ -131,15 +134,15 @@ class Puts(Writes):
     def cpu_ms(self) -> Mapping[str, float]:
         return self._etcd.cpu_ms()
 
-    def answered(self, used: Sequence[int]) -> None:
+    def mark_answered(self, answered_counts: Sequence[int]) -> None:
         """Do nothing: every key is new, so later requests do not depend on earlier ones."""
 
-    def requests(self, each: int) -> Sequence[Sequence[bytes]]:
+    def build_requests(self, per_connection: int) -> Sequence[Sequence[bytes]]:
         def build_put() -> bytes:
             self._last_key += 1
             key = self._last_key.to_bytes(8, "big")
             fields = {"key": key, "value": bytes(self._octets - len(key))}
             body = msgspec.json.encode({name: base64.b64encode(data).decode() for name, data in fields.items()})
-            return post("/v3/kv/put", body, "application/json")
+            return encode_post("/v3/kv/put", body, "application/json")
 
-        return [[build_put() for _ in range(each)] for _ in range(self.connections)]
+        return [[build_put() for _ in range(per_connection)] for _ in range(self.connections)]

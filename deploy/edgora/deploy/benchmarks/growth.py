@@ -18,18 +18,23 @@ import psutil
 from msgspec.structs import replace
 from rich.console import Console
 
-from edgora.deploy.benchmarks.growth_cpu_costs import live_prices, measure_prices, plan, sync_ms
-from edgora.deploy.benchmarks.growth_limits import Growth, allocation, exponent_of, gas
-from edgora.deploy.benchmarks.growth_live import Live, live_town
+from edgora.deploy.benchmarks.growth_cpu_costs import (
+    fit_cpu_costs,
+    measure_cpu_costs,
+    measure_sync_ms,
+    simulation_settings,
+)
+from edgora.deploy.benchmarks.growth_limits import ScalingCurve, allocation_scaling, fit_exponent, gas_scaling
+from edgora.deploy.benchmarks.growth_live import LoadMetrics, live_consortium
 from edgora.deploy.benchmarks.machine import Machine
 from edgora.deploy.reports.run import percentile
-from edgora.simulation.performance import Plan, Town
-from edgora.simulation.processors import Prices
+from edgora.simulation.performance import PerformanceSettings, PerformanceSimulation
+from edgora.simulation.processors import CpuCosts
 from edgora.wire.errors import Refused
 from edgora.wire.genesis import ConsensusParams
 from edgora.wire.settlement import MAX_VALIDATORS
 
-__all__ = ["Compared", "GrowthOptions", "GrowthResult", "Many", "bench_growth"]
+__all__ = ["GrowthOptions", "GrowthResult", "LiveVsSimulated", "SimulatedConsortia", "bench_growth"]
 
 _LIVE_SIZES = (4, 7, 10, 13, 16, 22, 31, 43, 64)
 """The numbers of servers in the live runs."""
@@ -86,28 +91,28 @@ _QUICK = _Scale(
 class _LiveRuns(NamedTuple):
     idle_us: int
     """The CPU microseconds that an idle server uses per second."""
-    single_phone: Live
+    single_phone: LoadMetrics
     """The run with one phone on the smallest consortium."""
-    crowd: Live
+    crowd: LoadMetrics
     """The run with many phones at once on the smallest consortium."""
-    steady: list[Live]
+    steady: list[LoadMetrics]
     """One run with a few phones for each consortium size."""
     stop_reason: str
     """Why no larger consortium was run."""
 
 
-class Compared(msgspec.Struct, kw_only=True):
+class LiveVsSimulated(msgspec.Struct, kw_only=True):
     """A live run and its simulation."""
 
-    live: Live
-    simulated: Live
+    live: LoadMetrics
+    simulated: LoadMetrics
     rate: float | None
     """Simulated throughput divided by live throughput."""
     latency: float | None
     """Simulated median latency divided by live median latency."""
 
 
-class Many(msgspec.Struct, kw_only=True):
+class SimulatedConsortia(msgspec.Struct, kw_only=True):
     """A simulation of one or several equal consortia in which every server has its own host."""
 
     consortia: int
@@ -118,25 +123,25 @@ class Many(msgspec.Struct, kw_only=True):
     """The total throughput of all consortia."""
     busy: float
     """The mean utilization of the servers' cores. Each server has two cores."""
-    one: Live
+    one: LoadMetrics
     """The result for one consortium. Only one is simulated, and the totals are multiples of it."""
 
 
 class GrowthResult(msgspec.Struct, kw_only=True):
     machine: Machine
-    prices: Prices
+    prices: CpuCosts
     """CPU costs, not money: the microseconds of each operation, as measured in this run."""
-    steady: list[Compared]
+    steady: list[LiveVsSimulated]
     """For each consortium size, a few phones that submit tasks back to back."""
     live_end: str
     """Why no larger consortium was run live."""
-    crowd: Compared
+    crowd: LiveVsSimulated
     """Many phones that each submit one task at the same time, on four servers."""
-    hosts: list[Many]
+    hosts: list[SimulatedConsortia]
     """Simulations of a single consortium, one for each size."""
-    many: list[Many]
+    many: list[SimulatedConsortia]
     """Simulations of 100 servers split into equal consortia, one for each consortium size."""
-    growth: list[Growth]
+    growth: list[ScalingCurve]
     """How the messages per block, the allocation time and the gas scale."""
 
 
@@ -158,17 +163,17 @@ class _GrowthBenchmark:
         self._options = options
         self._progress = progress
         self._scale = _QUICK if options.quick else _FULL
-        self._cpu_costs, self._tls_us = measure_prices()
-        self._sync_ms = sync_ms()
+        self._cpu_costs, self._tls_us = measure_cpu_costs()
+        self._sync_ms = measure_sync_ms()
 
     def _print_progress(self, line: str) -> None:
         self._progress.print(f"bench growth: {line}", highlight=False)
 
     def run(self) -> GrowthResult:
-        machine = Machine.now()
+        machine = Machine.measure()
         scale = self._scale
         live = asyncio.run(self._run_live())
-        self._cpu_costs = live_prices(self._cpu_costs, live.idle_us, live.single_phone, live.steady[0])
+        self._cpu_costs = fit_cpu_costs(self._cpu_costs, live.idle_us, live.single_phone, live.steady[0])
         self._print_progress("simulating the same")
         steady = list(map(self._compare, live.steady))
         crowd = self._compare(live.crowd, is_crowd=True)
@@ -186,7 +191,7 @@ class _GrowthBenchmark:
             crowd=crowd,
             hosts=single,
             many=split,
-            growth=[_message_scaling(live.steady, single), *allocation(), gas()],
+            growth=[_message_scaling(live.steady, single), *allocation_scaling(), gas_scaling()],
         )
 
     # ---- live
@@ -196,24 +201,24 @@ class _GrowthBenchmark:
         seconds = self._scale.seconds
         steady_phones = self._scale.steady_phones
         spent_s = 0.0
-        steady: list[Live] = []
+        steady: list[LoadMetrics] = []
         # These three are measured once, on the first and smallest consortium.
         idle_us = 0
-        single_phone: Live | None = None
-        crowd: Live | None = None
+        single_phone: LoadMetrics | None = None
+        crowd: LoadMetrics | None = None
         for servers, next_size in zip(_LIVE_SIZES, (*_LIVE_SIZES[1:], 0), strict=True):
             self._print_progress(f"{servers} servers live")
             started = time.monotonic()
             funded_phones = max(phones, steady_phones) if crowd is None else steady_phones
-            async with live_town(servers, funded_phones) as consortium:
+            async with live_consortium(servers, funded_phones) as consortium:
                 if single_phone is None:
-                    idle_us = await consortium.idle(seconds)
-                    single_phone = await consortium.steady(1, seconds)
-                steady.append(await consortium.steady(steady_phones, seconds))
+                    idle_us = await consortium.measure_idle_us(seconds)
+                    single_phone = await consortium.measure_steady(1, seconds)
+                steady.append(await consortium.measure_steady(steady_phones, seconds))
                 took_s = time.monotonic() - started  # the crowd does not count against the time budget
                 if crowd is None:
                     self._print_progress(f"{phones:,} phones at once")
-                    crowd = await consortium.once(phones, _CROWD_TIMEOUT_S)
+                    crowd = await consortium.measure_crowd(phones, _CROWD_TIMEOUT_S)
             spent_s += took_s
             projected_s = spent_s + took_s * next_size / servers
             if stop_reason := self._stop_reason(steady[-1], projected_s):
@@ -222,7 +227,7 @@ class _GrowthBenchmark:
         assert crowd is not None
         return _LiveRuns(idle_us, single_phone, crowd, steady, stop_reason)
 
-    def _stop_reason(self, last: Live, projected_s: float) -> str:
+    def _stop_reason(self, last: LoadMetrics, projected_s: float) -> str:
         """Return the reason not to run a larger consortium live, or "" if there is none.
 
         `projected_s` is the estimated total time of the live runs, including that larger one.
@@ -240,27 +245,29 @@ class _GrowthBenchmark:
 
     # ---- simulated
 
-    def _compare(self, live: Live, *, is_crowd: bool = False) -> Compared:
+    def _compare(self, live: LoadMetrics, *, is_crowd: bool = False) -> LiveVsSimulated:
         """Simulate a live run and compare the two. The servers share one core, as live nodes share one interpreter."""
-        settings = plan(live.servers, live.phones, self._cpu_costs)
-        simulated = self._simulate(replace(settings, shared=True, once=is_crowd), _ONE_CORE_STRETCH)
-        return Compared(
+        settings = simulation_settings(live.servers, live.phones, self._cpu_costs)
+        simulated = self._simulate(replace(settings, one_core=True, one_task_each=is_crowd), _ONE_CORE_STRETCH)
+        return LiveVsSimulated(
             live=live,
             simulated=simulated,
             rate=_ratio(simulated.delivered_per_s, live.delivered_per_s),
             latency=_ratio(simulated.p50_ms, live.p50_ms),
         )
 
-    def _simulate_hosts(self, consortia: int, servers: int, phones: int) -> Many:
+    def _simulate_hosts(self, consortia: int, servers: int, phones: int) -> SimulatedConsortia:
         """Simulate one consortium with a host per server, and multiply the result by `consortia`."""
         self._print_progress(
             f"simulating {consortia * servers} servers with a host each, {phones * consortia:,} phones"
         )
-        settings = replace(plan(servers, phones, self._cpu_costs), delay_ms=_HOST_DELAY_MS, sync_ms=self._sync_ms)
+        settings = replace(
+            simulation_settings(servers, phones, self._cpu_costs), delay_ms=_HOST_DELAY_MS, sync_ms=self._sync_ms
+        )
         result = self._simulate(settings)
         used_core_ms = result.delivered * (result.cpu_ms or 0)
         available_core_ms = 1_000 * result.seconds * _CORES_PER_HOST * servers
-        return Many(
+        return SimulatedConsortia(
             consortia=consortia,
             servers=consortia * servers,
             phones=consortia * phones,
@@ -269,26 +276,26 @@ class _GrowthBenchmark:
             one=result,
         )
 
-    def _simulate(self, settings: Plan, stretch: int = 1) -> Live:
+    def _simulate(self, settings: PerformanceSettings, stretch: int = 1) -> LoadMetrics:
         """Run a simulation and report it in the form of a live run. `stretch` multiplies its duration.
 
         If each phone sends only one task, the run lasts until all are delivered, or until the crowd's timeout.
         """
-        simulation = Town(settings)
+        simulation = PerformanceSimulation(settings)
         simulation.start()
-        if settings.once:
-            measured = simulation.watch(round(1_000 * _CROWD_TIMEOUT_S), tasks=settings.phones)
+        if settings.one_task_each:
+            measured = simulation.measure(round(1_000 * _CROWD_TIMEOUT_S), tasks=settings.phones)
         else:
-            simulation.watch(stretch * self._scale.warm_up_ms)
-            measured = simulation.watch(stretch * self._scale.measure_ms)
+            simulation.measure(stretch * self._scale.warm_up_ms)
+            measured = simulation.measure(stretch * self._scale.measure_ms)
         blocks = max(1, measured.blocks)
         delivered = measured.delivered
-        return Live(
+        return LoadMetrics(
             servers=settings.servers,
             phones=settings.phones,
             seconds=measured.seconds,
             delivered=delivered,
-            failed=settings.phones - delivered if settings.once else 0,
+            failed=settings.phones - delivered if settings.one_task_each else 0,
             delivered_per_s=round(delivered / measured.seconds, 2),
             p50_ms=percentile(measured.latency_ms, 0.5) if delivered else None,
             blocks=blocks,
@@ -304,7 +311,7 @@ def _ratio(simulated: float | None, live: float | None) -> float | None:
     return round(simulated / live, 2) if simulated and live else None
 
 
-def _message_scaling(live_runs: Sequence[Live], simulations: Sequence[Many]) -> Growth:
+def _message_scaling(live_runs: Sequence[LoadMetrics], simulations: Sequence[SimulatedConsortia]) -> ScalingCurve:
     """Report how the messages per block scale with the servers, and up to which size blocks come in time."""
     runs = [*live_runs, *(run.one for run in simulations)]  # where both have a size, the simulation counts
     points = sorted({run.servers: run.messages for run in runs}.items())
@@ -314,10 +321,10 @@ def _message_scaling(live_runs: Sequence[Live], simulations: Sequence[Many]) -> 
         limit = f"with {too_slow.servers} a block takes longer than the {_VIEW_TIMEOUT_MS:,} ms of a view"
     else:
         limit = f"blocks come in time up to {simulations[-1].servers}, and a ledger takes {MAX_VALIDATORS}"
-    return Growth(
+    return ScalingCurve(
         what="messages of a block",
         against="servers",
         points=[(servers, float(value)) for servers, value in points],
-        exponent=exponent_of(points),
+        exponent=fit_exponent(points),
         gives_out=f"with a host for each, {best.servers} servers have the highest throughput; {limit}",
     )

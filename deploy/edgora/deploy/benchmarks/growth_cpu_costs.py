@@ -25,18 +25,18 @@ from edgora.adapters.memory_links import MemoryNetwork
 from edgora.adapters.system_clock import SystemClock
 from edgora.adapters.tls_links import tls_links
 from edgora.crypto.sign import SigningKey, recover
-from edgora.deploy.benchmarks.growth_live import Live, consortium
-from edgora.deploy.benchmarks.history import Scribe
-from edgora.deploy.benchmarks.load import SLOTS
-from edgora.deploy.run_folder import Endpoint, draw_setup
+from edgora.deploy.benchmarks.growth_live import LoadMetrics, uniform_scenario
+from edgora.deploy.benchmarks.history import LedgerWriter
+from edgora.deploy.benchmarks.load import SLOTS_PER_SERVER
+from edgora.deploy.run_folder import Endpoint, generate_setup
 from edgora.ledger.effects import Effects, Input, Recv
-from edgora.simulation.performance import Plan, Town
-from edgora.simulation.processors import Prices
+from edgora.simulation.performance import PerformanceSettings, PerformanceSimulation
+from edgora.simulation.processors import CpuCosts
 from edgora.wire.genesis import LinkEndpoint
 from edgora.wire.hashing import keccak
 from edgora.wire.pbft import TrafficClass
 
-__all__ = ["Measured", "live_prices", "measure_prices", "plan", "sync_ms"]
+__all__ = ["MeasuredCosts", "fit_cpu_costs", "measure_cpu_costs", "measure_sync_ms", "simulation_settings"]
 
 _SIGNATURES = 500
 """How many signatures are timed."""
@@ -65,19 +65,21 @@ They are: answering a phone, running the task, the phone's own work, and answeri
 """
 
 
-def plan(servers: int, phones: int, cpu_costs: Prices) -> Plan:
+def simulation_settings(servers: int, phones: int, cpu_costs: CpuCosts) -> PerformanceSettings:
     """Return the simulation settings that match the consortium of `growth_live`."""
-    market = consortium(servers).market_params()
-    return Plan(servers=servers, phones=phones, prices=cpu_costs, slots=SLOTS, market=market)
+    market = uniform_scenario(servers).market_params()
+    return PerformanceSettings(
+        servers=servers, phones=phones, cpu_costs=cpu_costs, slots=SLOTS_PER_SERVER, market=market
+    )
 
 
-class Measured(NamedTuple):
-    prices: Prices
+class MeasuredCosts(NamedTuple):
+    cpu_costs: CpuCosts
     tls_us: int
     """The CPU microseconds of one message over TLS, as between hosts. `cpu_costs.message` is for in-memory links."""
 
 
-def measure_prices() -> Measured:
+def measure_cpu_costs() -> MeasuredCosts:
     """Measure the CPU costs of the operations that can run in isolation.
 
     All costs but `check` and `sign` start as guesses, because `_step_us` needs costs to run its simulation. Those
@@ -86,7 +88,7 @@ def measure_prices() -> Measured:
     key = SigningKey.derived("growth")
     digests = [keccak(b"%d" % i) for i in range(_SIGNATURES)]
     signatures = list(map(key.sign, digests))
-    guess = Prices(
+    guess = CpuCosts(
         message=60,
         step=25,
         check=_cpu_us_each(lambda: list(map(recover, digests, signatures)), _SIGNATURES),
@@ -102,10 +104,10 @@ def measure_prices() -> Measured:
     execute_us, follow_us = _transaction_us()
     memory_us, tls_us = asyncio.run(_memory_and_tls_us())
     cpu_costs = replace(guess, execute=execute_us, follow=follow_us, step=_step_us(guess), message=memory_us)
-    return Measured(cpu_costs, tls_us)
+    return MeasuredCosts(cpu_costs, tls_us)
 
 
-def sync_ms() -> int:
+def measure_sync_ms() -> int:
     """Return the median latency of a disk sync after a small write, in milliseconds and at least 1."""
     times_ms = []
     with tempfile.TemporaryFile() as file:
@@ -118,7 +120,7 @@ def sync_ms() -> int:
     return max(1, round(sorted(times_ms)[_SYNCS // 2]))
 
 
-def live_prices(cpu_costs: Prices, idle_us: int, one_phone: Live, many_phones: Live) -> Prices:
+def fit_cpu_costs(cpu_costs: CpuCosts, idle_us: int, one_phone: LoadMetrics, many_phones: LoadMetrics) -> CpuCosts:
     """Complete `cpu_costs` with those that only live runs show: an idle second, a block, and a task's operations.
 
     `idle_us` is the CPU microseconds that an idle server uses per second. `one_phone` and `many_phones` are live runs
@@ -134,11 +136,13 @@ def live_prices(cpu_costs: Prices, idle_us: int, one_phone: Live, many_phones: L
     for _ in range(_ITERATIONS):
         equations = []
         for live in (one_phone, many_phones):
-            simulation = Town(replace(plan(live.servers, live.phones, cpu_costs), shared=True))
+            simulation = PerformanceSimulation(
+                replace(simulation_settings(live.servers, live.phones, cpu_costs), one_core=True)
+            )
             simulation.start()
-            simulation.watch(_WARM_UP_MS)
-            measured = simulation.watch(_MAX_RUN_MS, tasks=_DELIVERED_TASKS)
-            counts = measured.done
+            simulation.measure(_WARM_UP_MS)
+            measured = simulation.measure(_MAX_RUN_MS, tasks=_DELIVERED_TASKS)
+            counts = measured.operation_counts
             tasks = max(1, measured.delivered)
             known_us = sum(counts.get(kind, 0) * us for kind, us in asdict(known_costs).items()) / tasks
             remainder_us = 1000 * (live.cpu_ms or 0) - known_us
@@ -167,13 +171,13 @@ def _cpu_us_each(action: Callable[[], object], count: int) -> int:
 
 def _transaction_us() -> tuple[int, int]:
     """Return the CPU microseconds per transaction in the consensus half (execute, store) and in the API half."""
-    with tempfile.TemporaryDirectory(prefix="edgora-growth-") as name, closing(Scribe(Path(name))) as writer:
-        while len(writer.opened) < _TASKS // 4:
-            writer.advance()
+    with tempfile.TemporaryDirectory(prefix="edgora-growth-") as name, closing(LedgerWriter(Path(name))) as writer:
+        while len(writer.offer_ids) < _TASKS // 4:
+            writer.write_block()
         writer.reset_totals()
-        while len(writer.opened) < _TASKS:
-            writer.advance()
-        spent = writer.spent
+        while len(writer.offer_ids) < _TASKS:
+            writer.write_block()
+        spent = writer.spent_ms
         scale = 1000 / writer.counts["transactions"]  # from total milliseconds to microseconds per transaction
         return round(scale * (spent["execute"] + spent["store"])), round(scale * spent["follow"])
 
@@ -195,15 +199,15 @@ class _TimedReplica:
         return effects
 
 
-def _step_us(cpu_costs: Prices) -> int:
+def _step_us(cpu_costs: CpuCosts) -> int:
     """Return the mean CPU microseconds that a replica needs per received message, in a simulation of seven servers."""
-    simulation = Town(plan(servers=7, phones=14, cpu_costs=cpu_costs))
+    simulation = PerformanceSimulation(simulation_settings(servers=7, phones=14, cpu_costs=cpu_costs))
     simulation.start()
-    simulation.watch(_WARM_UP_MS)
-    timed = [_TimedReplica(host.replica) for host in simulation.stations]
-    for host, replica in zip(simulation.stations, timed, strict=True):
+    simulation.measure(_WARM_UP_MS)
+    timed = [_TimedReplica(host.replica) for host in simulation.timed_hosts]
+    for host, replica in zip(simulation.timed_hosts, timed, strict=True):
         host.replica = replica  # type: ignore[assignment]
-    simulation.watch(_WARM_UP_MS)
+    simulation.measure(_WARM_UP_MS)
     return round(sum(replica.spent_ns for replica in timed) / sum(replica.steps for replica in timed) / 1000)
 
 
@@ -228,7 +232,7 @@ async def _memory_and_tls_us() -> tuple[int, int]:
     """Return the CPU microseconds to send and receive one vote-sized message: over in-memory links, and over TLS."""
     servers = 4  # the smallest consortium; only two of its servers are linked
     unused_urls = Endpoint("http://127.0.0.1:1", "http://127.0.0.1:1")
-    setup = draw_setup(consortium(servers), [unused_urls] * servers, time_ms=0)
+    setup = generate_setup(uniform_scenario(servers), [unused_urls] * servers, time_ms=0)
     clock = SystemClock()
     network = MemoryNetwork()
     endpoints = [LinkEndpoint("127.0.0.1", free_port()) for _ in range(servers)]

@@ -6,7 +6,7 @@ from random import Random
 
 import msgspec
 
-from edgora.allocator.growth import slope
+from edgora.allocator.growth import log_log_slope
 from edgora.allocator.live import propose
 from edgora.allocator.policies import live_policy
 from edgora.market import rounds, rules
@@ -14,7 +14,7 @@ from edgora.wire.hashing import keccak
 from edgora.wire.market import LiveServer, MarketParams, OpenTask, RoundInstance
 from edgora.wire.settlement import Line, Payload, Section, ServerRow, fits, payload_gas
 
-__all__ = ["Growth", "allocation", "exponent_of", "gas"]
+__all__ = ["ScalingCurve", "allocation_scaling", "fit_exponent", "gas_scaling"]
 
 _ROUNDS = ((16, 4), (32, 8), (64, 16), (128, 32), (256, 64))
 """The measured round sizes, as (tasks, servers). The last is the largest round that the ledger accepts."""
@@ -26,7 +26,7 @@ _BATCH_SERVERS = 4
 """The number of servers in a measured batch."""
 
 
-class Growth(msgspec.Struct, kw_only=True):
+class ScalingCurve(msgspec.Struct, kw_only=True):
     """How one quantity (`what`) scales with one size (`against`)."""
 
     what: str
@@ -39,12 +39,12 @@ class Growth(msgspec.Struct, kw_only=True):
     """A sentence that says at which size this part reaches a limit, and which limit."""
 
 
-def exponent_of(points: Sequence[tuple[int, float]]) -> float | None:
+def fit_exponent(points: Sequence[tuple[int, float]]) -> float | None:
     """Fit value ~ size^k to the points with a positive value. Return k, or None for fewer than two such points."""
-    return slope([(size, value) for size, value in points if value > 0])
+    return log_log_slope([(size, value) for size, value in points if value > 0])
 
 
-def allocation() -> list[Growth]:
+def allocation_scaling() -> list[ScalingCurve]:
     """Measure the CPU time of a round for the greedy plan that every replica computes, and for the default policy."""
     params = MarketParams()
     policy = live_policy(_POLICY)
@@ -53,8 +53,8 @@ def allocation() -> list[Growth]:
         propose(instance, policy, params.solve_ms / 1000, floor_bps=0)
 
     def run_greedy(instance: RoundInstance) -> None:
-        book = rounds.open_book(instance)
-        rules.unbeatable(book.table, book.greedy)
+        book = rounds.build_round_cache(instance)
+        rules.is_unbeatable(book.table, book.greedy)
 
     return [
         _time_rounds("the ledger's own greedy plan, ms", run_greedy, params.proposal_ms, "a round takes proposals"),
@@ -62,7 +62,7 @@ def allocation() -> list[Growth]:
     ]
 
 
-def _time_rounds(what: str, solve: Callable[[RoundInstance], None], limit_ms: int, limit_text: str) -> Growth:
+def _time_rounds(what: str, solve: Callable[[RoundInstance], None], limit_ms: int, limit_text: str) -> ScalingCurve:
     """Time `solve` for each round size, and extrapolate the size at which it would take `limit_ms`.
 
     `limit_text` completes the phrase "the N ms that ...".
@@ -74,10 +74,10 @@ def _time_rounds(what: str, solve: Callable[[RoundInstance], None], limit_ms: in
         began = time.process_time()
         solve(instance)
         points.append((tasks * servers, round(1000 * (time.process_time() - began), 2)))
-    exponent = exponent_of(points[1:])  # the fit leaves out the smallest round
+    exponent = fit_exponent(points[1:])  # the fit leaves out the smallest round
     max_size, last_ms = points[-1]
     limit_size = max_size * (limit_ms / last_ms) ** (1 / exponent) if exponent else max_size
-    return Growth(
+    return ScalingCurve(
         what=what,
         against="tasks x servers",
         points=points,
@@ -128,7 +128,7 @@ def _build_round(tasks: int, servers: int) -> RoundInstance:
     )
 
 
-def gas() -> Growth:
+def gas_scaling() -> ScalingCurve:
     """Compute the gas per task for growing batches, with the ledger's own gas model. Each task has a different user.
 
     `edgora gas` measures the same on a chain.
@@ -138,11 +138,11 @@ def gas() -> Growth:
     while high - low > 1:
         middle = (low + high) // 2
         low, high = (middle, high) if fits(_build_batch(middle)) else (low, middle)
-    return Growth(
+    return ScalingCurve(
         what="gas of a task",
         against="tasks paid together",
         points=[(tasks, float(value)) for tasks, value in points],
-        exponent=exponent_of(points),
+        exponent=fit_exponent(points),
         gives_out=f"{high:,} need more than 14 M gas or 120 KiB, so they are paid in two batches",
     )
 

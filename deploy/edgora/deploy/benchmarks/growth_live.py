@@ -26,7 +26,7 @@ from edgora.adapters.memory_links import MemoryNetwork
 from edgora.adapters.rpc_chain import RpcChain
 from edgora.client import AsyncClient
 from edgora.client.kernels import order_for_kernel
-from edgora.deploy.benchmarks.load import SLOTS, picture, spread_clients
+from edgora.deploy.benchmarks.load import SLOTS_PER_SERVER, sample_picture, spread_clients
 from edgora.deploy.benchmarks.transactions import new_wallets
 from edgora.deploy.embedded import Cluster
 from edgora.deploy.reports.run import percentile
@@ -34,10 +34,10 @@ from edgora.deploy.scenario import Scenario, load
 from edgora.node.gc_tuning import short_gc_pauses
 from edgora.ports.clock import Clock
 from edgora.wire.errors import EdgoraError, Unavailable
-from edgora.wire.ledger import faulty
+from edgora.wire.ledger import max_faulty
 from edgora.wire.pbft import TrafficClass
 
-__all__ = ["Live", "LiveTown", "consortium", "live_town"]
+__all__ = ["LiveConsortium", "LoadMetrics", "live_consortium", "uniform_scenario"]
 
 _DEPOSIT_WEI = 10**15
 _DEPOSIT_TRIES = 3
@@ -51,7 +51,7 @@ _LOG_OCTETS = 256 * 2**20
 """The free bytes that `_RAM_DISK` needs for each server's log."""
 
 
-class Live(msgspec.Struct, kw_only=True):
+class LoadMetrics(msgspec.Struct, kw_only=True):
     """The result of one load run, live or simulated."""
 
     servers: int
@@ -96,33 +96,33 @@ class _CountingNetwork(MemoryNetwork):
         return links
 
 
-def consortium(servers: int) -> Scenario:
+def uniform_scenario(servers: int) -> Scenario:
     """Return a scenario with `servers` identical servers."""
     # The time to file a result. The market requires at least 10 s times (f + 1), where f validators may fail.
-    file_ms = max(20_000, 10_000 * (faulty(servers) + 1))
+    file_ms = max(20_000, 10_000 * (max_faulty(servers) + 1))
     scenario = load(
         None, ["name=bench", "market.batch_ms=3000", f"market.file_ms={file_ms}", f"consortium.nodes={servers}"]
     )
-    server = replace(scenario.server(0), slots=SLOTS, policy="greedy")
+    server = replace(scenario.server(0), slots=SLOTS_PER_SERVER, policy="greedy")
     return replace(scenario, servers=(server,) * servers)
 
 
-class LiveTown:
+class LiveConsortium:
     """A live consortium and its phones."""
 
     def __init__(self, cluster: Cluster, network: _CountingNetwork, phones: Sequence[AsyncClient]) -> None:
         self._cluster = cluster
         self._network = network
         self._phones = phones
-        self._order = replace_field(order_for_kernel("sobel", picture(), {}), patience_ms=_PATIENCE_MS)
+        self._order = replace_field(order_for_kernel("sobel", sample_picture(), {}), patience_ms=_PATIENCE_MS)
 
-    async def idle(self, seconds: float) -> int:
+    async def measure_idle_us(self, seconds: float) -> int:
         """Return the CPU microseconds per second that one server uses without any load."""
         began = time.process_time()
         await asyncio.sleep(seconds)
         return round(1e6 * (time.process_time() - began) / seconds / len(self._cluster.nodes))
 
-    async def steady(self, phones: int, seconds: float) -> Live:
+    async def measure_steady(self, phones: int, seconds: float) -> LoadMetrics:
         """Measure a closed loop: each of `phones` phones submits its next picture as soon as it has a result.
 
         After a warm-up, the measurement lasts `seconds`. On a slow machine it goes on until at least one task has
@@ -148,13 +148,13 @@ class LiveTown:
         await asyncio.gather(*loops)
         return result
 
-    async def once(self, phones: int, seconds: float) -> Live:
-        """Measure `phones` phones that each submit one task at the same time. A task fails after `seconds`."""
+    async def measure_crowd(self, phones: int, timeout_s: float) -> LoadMetrics:
+        """Measure `phones` phones that each submit one task at the same time. A task fails after `timeout_s`."""
         latencies = list[float | None]()
 
         async def run_phone(phone: AsyncClient) -> None:
             try:
-                async with asyncio.timeout(seconds):
+                async with asyncio.timeout(timeout_s):
                     latencies.append(await self._time_task(phone))
             except TimeoutError:
                 latencies.append(None)
@@ -170,7 +170,7 @@ class LiveTown:
             return None
         return 1000 * (time.monotonic() - began)
 
-    async def _measure(self, phones: int, latencies: Sequence[float | None], period: Awaitable[object]) -> Live:
+    async def _measure(self, phones: int, latencies: Sequence[float | None], period: Awaitable[object]) -> LoadMetrics:
         """Measure the platform until `period` completes. Meanwhile the caller appends task latencies to `latencies`."""
         network = self._network
         node = self._cluster.nodes[0]
@@ -184,7 +184,7 @@ class LiveTown:
         cpu_s = time.process_time() - cpu_before_s
         blocks = max(1, node.consensus.store.height() - first_height)
         delivered = [ms for ms in latencies if ms is not None]
-        return Live(
+        return LoadMetrics(
             servers=len(self._cluster.nodes),
             phones=phones,
             seconds=round(seconds, 1),
@@ -219,7 +219,7 @@ async def _fund(cluster: Cluster, phones: Sequence[bytes]) -> None:
             async with asyncio.timeout(_DEPOSIT_TIMEOUT_S):
                 for follower in followers:
                     while not all(map(follower.market.knows, phones)):
-                        await follower.moved()
+                        await follower.wait_for_block()
                 return
     raise Unavailable(
         f"not all of {len(phones):,} deposits came within {_DEPOSIT_TRIES} x {_DEPOSIT_TIMEOUT_S} s", fix="run it again"
@@ -241,17 +241,17 @@ async def _deposit(cluster: Cluster, phones: Sequence[bytes]) -> None:
     remote = RpcChain(chain.url, market)
     calls = [interface().call("depositFor", phone) for phone in phones]
     # The first transaction's fields serve for all of them, except for the nonce and the data.
-    fields = await remote.fields(payer.address, market, calls[0], _DEPOSIT_WEI)
+    fields = await remote.build_tx(payer.address, market, calls[0], _DEPOSIT_WEI)
     for index, call in enumerate(calls):
         await remote.broadcast(signed_transaction(payer, {**fields, "nonce": fields["nonce"] + index, "data": call}))
     await remote.close()
 
 
 @asynccontextmanager
-async def live_town(servers: int, phones: int) -> AsyncIterator[LiveTown]:
+async def live_consortium(servers: int, phones: int) -> AsyncIterator[LiveConsortium]:
     """Start `servers` identical servers, and `phones` connected phones with a deposit each."""
     network = _CountingNetwork()
-    scenario = consortium(servers)
+    scenario = uniform_scenario(servers)
     with short_gc_pauses(), _ledger_folder(servers) as folder:
         async with Cluster(scenario, Path(folder), network=network, allocators=False) as cluster:
             wallets = new_wallets(phones)
@@ -260,6 +260,6 @@ async def live_town(servers: int, phones: int) -> AsyncIterator[LiveTown]:
             try:
                 for client in clients:  # keep the connection setup out of the task latencies
                     await client.connect()
-                yield LiveTown(cluster, network, clients)
+                yield LiveConsortium(cluster, network, clients)
             finally:
                 await asyncio.gather(*(client.aclose() for client in clients))

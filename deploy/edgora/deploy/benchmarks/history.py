@@ -18,7 +18,7 @@ import msgspec
 import psutil
 from rich.console import Console
 
-from edgora.adapters.archive_db import ShelfDb
+from edgora.adapters.archive_db import ArchiveDb
 from edgora.adapters.sqlite_store import SqliteStore
 from edgora.crypto.sign import SigningKey
 from edgora.deploy.benchmarks.machine import Machine
@@ -38,7 +38,7 @@ from edgora.wire.ledger import Block, Certificate, Header, Kind, Phase, SignedTx
 from edgora.wire.market import ChainFact, Head
 from edgora.wire.market_events import TaskOpened, TaskSettled
 
-__all__ = ["Costs", "HistoryResult", "Scribe", "bench_history"]
+__all__ = ["HistoryResult", "LedgerWriter", "NodeCosts", "bench_history"]
 
 _UES = 64
 """The number of UEs. Each submits a task in every second block."""
@@ -51,7 +51,7 @@ _QUERIES = 200
 _DEPOSIT_WEI = 10**20
 
 
-class Costs(msgspec.Struct, kw_only=True):
+class NodeCosts(msgspec.Struct, kw_only=True):
     """A node's costs after `tasks` settled tasks. All times are CPU milliseconds."""
 
     tasks: int
@@ -76,10 +76,10 @@ class Costs(msgspec.Struct, kw_only=True):
 
 class HistoryResult(msgspec.Struct, kw_only=True):
     machine: Machine
-    costs: list[Costs]
+    costs: list[NodeCosts]
 
 
-class Scribe:
+class LedgerWriter:
     """Writes a ledger block by block. Each block holds the transactions that servers and users are due to send."""
 
     def __init__(self, folder: Path) -> None:
@@ -96,11 +96,11 @@ class Scribe:
         self.ues = [self.consortium.ue(number) for number in range(_UES)]
         for ue in self.ues:
             self.chain.deposit(ue.address, _DEPOSIT_WEI)
-        self.parent = genesis_header(self.genesis.id, self.genesis.time_ms)
-        self.opened: list[bytes] = []
+        self.last_header = genesis_header(self.genesis.id, self.genesis.time_ms)
+        self.offer_ids: list[bytes] = []
         """The offer ids of all tasks so far, oldest first."""
-        self.settled = 0
-        self.spent = defaultdict[str, float](float)
+        self.settled_tasks = 0
+        self.spent_ms = defaultdict[str, float](float)
         """CPU milliseconds by kind of work."""
         self.counts = Counter[str]()
         """The numbers of "transactions" and "snapshots" that those milliseconds were spent on."""
@@ -110,19 +110,19 @@ class Scribe:
         """The next sequence number, by sender and lane."""
 
     def open_follower(self) -> Follower:
-        return Follower(self.genesis, self.store, ShelfDb(self.folder / "archive.sqlite"))
+        return Follower(self.genesis, self.store, ArchiveDb(self.folder / "archive.sqlite"))
 
     def close(self) -> None:
         self.follower.archive.close()
         self.store.close()
 
     def reset_totals(self) -> None:
-        self.spent.clear()
+        self.spent_ms.clear()
         self.counts.clear()
 
-    def advance(self) -> None:
+    def write_block(self) -> None:
         """Build the next block, then execute, store and follow it."""
-        now_ms = self.parent.time_ms + _BLOCK_MS
+        now_ms = self.last_header.time_ms + _BLOCK_MS
         txs = tuple(islice(self._due_txs(now_ms), self.params.block_txs))
         hashes = [tx_hash(signed.tx, self.consortium.ledger_domain) for signed in txs]
         header = self._header(txs, hashes, now_ms)
@@ -134,28 +134,28 @@ class Scribe:
             self.store.append(block, [encode(event) for event in result.events], result.writes)
         with self.timed("follow"):
             self.follower.catch_up()
-        self.parent = header
+        self.last_header = header
         self.counts["transactions"] += len(txs)
-        self.opened += [event.offer_id for event in result.events if isinstance(event, TaskOpened)]
-        self.settled += sum(isinstance(event, TaskSettled) for event in result.events)
+        self.offer_ids += [event.offer_id for event in result.events if isinstance(event, TaskOpened)]
+        self.settled_tasks += sum(isinstance(event, TaskSettled) for event in result.events)
         if header.height % self.params.checkpoint_interval == 0:
-            self.snapshot()
+            self.take_snapshot()
 
-    def snapshot(self) -> None:
+    def take_snapshot(self) -> None:
         with self.timed("snapshot"):
             frozen = self.executor.freeze()
-            self.store.save_snapshot(SnapshotImage(self.parent, frozen.root, frozen.merged()))
+            self.store.save_snapshot(SnapshotImage(self.last_header, frozen.root, frozen.merged()))
         self.counts["snapshots"] += 1
 
     @contextmanager
     def timed(self, kind: str) -> Iterator[None]:
-        """Add the CPU milliseconds of the `with` block to `spent[kind]`."""
+        """Add the CPU milliseconds of the `with` block to `spent_ms[kind]`."""
         began = time.process_time()
         yield
-        self.spent[kind] += 1000 * (time.process_time() - began)
+        self.spent_ms[kind] += 1000 * (time.process_time() - began)
 
     def _header(self, txs: tuple[SignedTx, ...], hashes: Sequence[bytes], now_ms: int) -> Header:
-        parent = self.parent
+        parent = self.last_header
         executed = self.executor.height
         receipts = self.executor.receipts_between(parent.exec_height, executed)
         root = self.executor.root_after(executed)
@@ -202,7 +202,7 @@ class Scribe:
             if duty is not None and duty.certify:
                 yield self._signed(seller.key, Kind.SETTLEMENT, duty.payload)
         for index, ue in enumerate(self.ues):
-            has_turn = index % 2 == self.parent.height % 2
+            has_turn = index % 2 == self.last_header.height % 2
             source = index % len(self.consortium.sellers)
             if has_turn and market.account(ue.address) and self._has_advert(source):
                 offer = ue.offer(deadline_ms=now_ms + 30_000, source=source)
@@ -228,7 +228,7 @@ class Scribe:
             head = Head(number=now_s, time_s=now_s)  # as if the chain made one block per second
             yield self._signed(seller.key, Kind.CHAIN_FACT, ChainFact(bytes(32), tx_index=0, log_index=0, fact=head))
         # `seller.chain` is the server's hash chain for draws, not the blockchain. An advert can announce a new tip.
-        exhausted = record.tip is not None and not seller.chain.left(record.tip)
+        exhausted = record.tip is not None and not seller.chain.draws_left(record.tip)
         if exhausted or duties.advert_due(market, seller.id, now_ms, lead_ms=60_000):
             if exhausted:
                 seller.renew_chain()
@@ -239,13 +239,13 @@ class Scribe:
             filing = seller.result(run.offer_id, seen_ms=now_ms, holders=others[:2])  # f+1 of four servers
             yield self._signed(seller.key, Kind.RESULT_HASH, filing)
         for audit in duties.audits_owed(market, seller.id):
-            yield self._signed(seller.key, Kind.RESULT_HASH, seller.audit(audit.offer_id, proven=audit.proven))
+            yield self._signed(seller.key, Kind.RESULT_HASH, seller.audit(audit.offer_id, proven=audit.needs_proof))
         if duties.draw_due(market, seller.id) and (draw := seller.draw(market, market.height)) is not None:
             yield self._signed(seller.key, Kind.DRAW, draw)
 
     def _signed(self, key: SigningKey, kind: Kind, payload: object) -> SignedTx:
         lane = kind  # each kind of transaction uses the lane with its own number
-        valid_until = self.parent.height + 1_000
+        valid_until = self.last_header.height + 1_000
         tx = Tx(kind, key.address, lane, self._next_seq[key.address, lane], valid_until, encode(payload))
         self._next_seq[key.address, lane] += 1
         return SignedTx(tx, key.sign(tx_hash(tx, self.consortium.ledger_domain)))
@@ -255,11 +255,11 @@ def bench_history(tasks: int, progress: Console) -> HistoryResult:
     """Measure after 1,000 tasks, after 10,000, and so on up to `tasks`. Raises Refused for fewer than 1,000."""
     if tasks < _WINDOW_TASKS:
         raise Refused(f"tasks is {tasks}; at least {_WINDOW_TASKS} are needed", field="tasks")
-    result = HistoryResult(machine=Machine.now(), costs=[])
+    result = HistoryResult(machine=Machine.measure(), costs=[])
     with (
         short_gc_pauses(),
         tempfile.TemporaryDirectory(prefix="edgora-history-") as folder,
-        closing(Scribe(Path(folder))) as writer,
+        closing(LedgerWriter(Path(folder))) as writer,
     ):
         milestones = [_WINDOW_TASKS * 10**exponent for exponent in range(9)]
         for count in [*(milestone for milestone in milestones if milestone < tasks), tasks]:
@@ -269,21 +269,21 @@ def bench_history(tasks: int, progress: Console) -> HistoryResult:
     return result
 
 
-def _advance_until(writer: Scribe, settled: int) -> None:
-    while writer.settled < settled:
-        writer.advance()
+def _advance_until(writer: LedgerWriter, settled: int) -> None:
+    while writer.settled_tasks < settled:
+        writer.write_block()
 
 
-def _measure_costs(writer: Scribe) -> Costs:
+def _measure_costs(writer: LedgerWriter) -> NodeCosts:
     """Write `_WINDOW_TASKS` more tasks, then time queries and a restart, and return the costs."""
     writer.reset_totals()
-    before = writer.settled
+    before = writer.settled_tasks
     _advance_until(writer, before + _WINDOW_TASKS)
-    writer.snapshot()
-    spent = writer.spent
+    writer.take_snapshot()
+    spent = writer.spent_ms
     archive = writer.follower.archive
-    count = writer.settled - before  # may exceed `_WINDOW_TASKS`, because tasks are settled in batches
-    for offer_id in writer.opened[:_QUERIES]:
+    count = writer.settled_tasks - before  # may exceed `_WINDOW_TASKS`, because tasks are settled in batches
+    for offer_id in writer.offer_ids[:_QUERIES]:
         with writer.timed("find"):
             archive.task(offer_id)
     for _ in range(_QUERIES):
@@ -293,7 +293,7 @@ def _measure_costs(writer: Scribe) -> Costs:
     with writer.timed("start"):
         writer.follower = writer.open_follower()
         writer.follower.catch_up()
-    return Costs(
+    return NodeCosts(
         tasks=before,
         execute_ms=round(spent["execute"] / count, 2),
         store_ms=round(spent["store"] / count, 2),

@@ -9,12 +9,12 @@ from contextlib import AsyncExitStack
 import msgspec
 from rich.console import Console
 
-from edgora.deploy.benchmarks.etcd import Puts, etcd_members
+from edgora.deploy.benchmarks.etcd import EtcdPuts, etcd_cluster
 from edgora.deploy.benchmarks.machine import Machine
 from edgora.deploy.benchmarks.nodes import node_processes
-from edgora.deploy.benchmarks.profile import profile_processes, spy_program
-from edgora.deploy.benchmarks.rates import Rates, Writes, closed_loop, measure_rates
-from edgora.deploy.benchmarks.transactions import UNLIMITED, Senders, Transactions
+from edgora.deploy.benchmarks.profile import find_py_spy, profile_processes
+from edgora.deploy.benchmarks.rates import WriteLoad, WriteRates, measure_rates, run_closed_loop
+from edgora.deploy.benchmarks.transactions import NO_RATE_LIMITS, FundedSenders, NoopTransactions
 from edgora.deploy.scenario import load
 from edgora.wire.errors import Refused
 
@@ -34,7 +34,7 @@ class LedgerResult(msgspec.Struct, kw_only=True):
     machine: Machine
     seconds: float
     runs: int
-    rates: list[Rates]
+    rates: list[WriteRates]
     causes: dict[str, dict[str, float]] | None
     """CPU milliseconds per unbatched transaction, by cause and node half. A separate profiling run finds them."""
 
@@ -50,27 +50,33 @@ def bench_ledger(
         if value <= 0:
             raise Refused(f"{name} is {value}; it must be above 0", field=name)
     if causes:
-        spy_program()  # fail now if py-spy is missing, not after the measurement
+        find_py_spy()  # fail now if py-spy is missing, not after the measurement
     return asyncio.run(_measure(connections, seconds, runs, progress, against_etcd=against_etcd, causes=causes))
 
 
 async def _measure(
     connections: int, seconds: float, runs: int, progress: Console, *, against_etcd: bool, causes: bool
 ) -> LedgerResult:
-    machine = Machine.now()
+    machine = Machine.measure()
     async with AsyncExitStack() as stack:
-        baselines: list[Writes] = []
+        baselines: list[WriteLoad] = []
         if against_etcd:
-            baselines.append(Puts(await stack.enter_async_context(etcd_members()), connections, _WRITE_OCTETS))
+            baselines.append(EtcdPuts(await stack.enter_async_context(etcd_cluster()), connections, _WRITE_OCTETS))
         nodes = await stack.enter_async_context(
-            node_processes(load(None, ["name=bench"]), progress, UNLIMITED, allocators=False)
+            node_processes(load(None, ["name=bench"]), progress, NO_RATE_LIMITS, allocators=False)
         )
         progress.print("the senders make their deposits", highlight=False)
-        senders = await Senders.with_deposits(list(nodes.urls.values()), connections)
+        senders = await FundedSenders.with_deposits(list(nodes.urls.values()), connections)
         batch_connections = -(-connections // _CONNECTION_DIVISOR)  # rounded up
-        unbatched = Transactions(nodes, senders, connections, octets=_WRITE_OCTETS, goal_per_s=2_500)
-        batched = Transactions(
-            nodes, senders, batch_connections, octets=_WRITE_OCTETS, each_post=_TXS_PER_POST, lanes=8, goal_per_s=6_000
+        unbatched = NoopTransactions(nodes, senders, connections, octets=_WRITE_OCTETS, goal_per_s=2_500)
+        batched = NoopTransactions(
+            nodes,
+            senders,
+            batch_connections,
+            octets=_WRITE_OCTETS,
+            txs_per_post=_TXS_PER_POST,
+            lanes=8,
+            goal_per_s=6_000,
         )
         rates = await measure_rates([unbatched, batched, *baselines], machine, seconds, runs, _GOAL_P99_MS, progress)
         by_cause = None
@@ -79,6 +85,6 @@ async def _measure(
             parts = {part: pids for part, pids in nodes.pids().items() if part in {"consensus", "api"}}
             unbatched_rates = rates[0]
             async with profile_processes(parts) as profile:
-                await closed_loop(unbatched, seconds, unbatched_rates.per_s)
-            by_cause = profile.split(unbatched_rates.cpu_ms)
+                await run_closed_loop(unbatched, seconds, unbatched_rates.per_s)
+            by_cause = profile.split_by_cause(unbatched_rates.cpu_ms)
     return LedgerResult(machine=machine, seconds=seconds, runs=runs, rates=rates, causes=by_cause)

@@ -23,9 +23,9 @@ from edgora.client import AsyncClient
 from edgora.client.kernels import order_for_kernel
 from edgora.client.orders import Order
 from edgora.client.wallet import Wallet
-from edgora.deploy.benchmarks.machine import Machine, check_us
+from edgora.deploy.benchmarks.machine import Machine, measure_check_us
 from edgora.deploy.benchmarks.nodes import NodeProcesses, node_processes
-from edgora.deploy.benchmarks.profile import profile_processes, spy_program
+from edgora.deploy.benchmarks.profile import find_py_spy, profile_processes
 from edgora.deploy.benchmarks.transactions import new_wallets
 from edgora.deploy.reports.ledger_events import TimedEvent, of_kind, read_events
 from edgora.deploy.reports.run import percentile
@@ -33,11 +33,20 @@ from edgora.deploy.scenario import load
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.market_events import BatchFrozen, TaskSettled
 
-__all__ = ["SLOTS", "LoadOptions", "LoadResult", "Overload", "bench_load", "paid_per_s", "picture", "spread_clients"]
+__all__ = [
+    "SLOTS_PER_SERVER",
+    "LoadOptions",
+    "LoadResult",
+    "OverloadResult",
+    "bench_load",
+    "paid_per_s",
+    "sample_picture",
+    "spread_clients",
+]
 
 _PICTURE_SIDE = 48
 """The width and height of the picture, in pixels."""
-SLOTS = 16
+SLOTS_PER_SERVER = 16
 """The number of tasks that a server runs concurrently. It is high enough that these tasks never wait for a slot."""
 _DEPOSIT_WEI = 10**15
 _PATIENCE_MS = 60_000
@@ -52,7 +61,7 @@ _SAMPLE_CHECKS = 20
 """Signature checks per sample. Sampling takes about 0.2 % of the time."""
 
 
-class Overload(msgspec.Struct, kw_only=True):
+class OverloadResult(msgspec.Struct, kw_only=True):
     """The result of submitting tasks on a fixed schedule, at three times the steady throughput."""
 
     tasks_per_s: float
@@ -66,7 +75,7 @@ class Overload(msgspec.Struct, kw_only=True):
     """The largest resident memory of any node process, before and after the overload."""
 
 
-class Steady(msgspec.Struct, kw_only=True):
+class SteadyResult(msgspec.Struct, kw_only=True):
     """The result of a closed loop, in which each client submits one task after another."""
 
     seconds: float
@@ -86,7 +95,7 @@ class Steady(msgspec.Struct, kw_only=True):
     """The nodes' CPU time per task in signature checks, timed during the run: a unit independent of CPU speed."""
 
 
-class Aged(msgspec.Struct, kw_only=True):
+class OldVsNew(msgspec.Struct, kw_only=True):
     """A comparison of an old platform, which has already run many tasks, with a new one.
 
     The two get the same load alternately, so that noise on the machine affects both.
@@ -98,25 +107,25 @@ class Aged(msgspec.Struct, kw_only=True):
     """The old platform's throughput divided by the new one's, as the median over the turns. Goal: 0.9."""
     cost: float
     """The same ratio for the nodes' CPU time per task. Goal: 1.1."""
-    old: list[Steady]
+    old: list[SteadyResult]
     """The old platform's result in each turn."""
-    new: list[Steady]
+    new: list[SteadyResult]
     """The new platform's result in each turn."""
 
 
-class LoadResult(Steady, kw_only=True):
+class LoadResult(SteadyResult, kw_only=True):
     machine: Machine
     clients: int
-    aged: Aged | None
+    aged: OldVsNew | None
     causes: dict[str, dict[str, float]] | None
     """The nodes' CPU milliseconds per task, by cause and part. A separate profiling run finds them."""
-    overload: Overload | None
+    overload: OverloadResult | None
 
 
 class LoadOptions(NamedTuple):
     """Options for measurements in addition to the steady load."""
 
-    history: int = 0
+    earlier_tasks: int = 0
     """The number of tasks to run before measuring. Above 0, the platform is also compared with a new one."""
     causes: bool = False
     """Whether to add a profile of the CPU time by cause."""
@@ -135,17 +144,17 @@ def bench_load(clients: int, seconds: float, progress: Console, options: LoadOpt
         if value <= 0:
             raise Refused(f"{name} is {value}; it must be above 0", field=name)
     if options.causes:
-        spy_program()  # fail now if py-spy is missing, not after the measurement
+        find_py_spy()  # fail now if py-spy is missing, not after the measurement
     return asyncio.run(_measure(clients, seconds, progress, options))
 
 
 async def _measure(clients: int, seconds: float, progress: Console, options: LoadOptions) -> LoadResult:
-    machine = Machine.now()
-    order = order_for_kernel("sobel", picture(), {})
+    machine = Machine.measure()
+    order = order_for_kernel("sobel", sample_picture(), {})
     async with _platform(clients, order, progress, options) as (nodes, ues):
         aged = None
-        if options.history:
-            await _run_tasks(ues, order, options.history, progress)
+        if options.earlier_tasks:
+            await _run_tasks(ues, order, options.earlier_tasks, progress)
             async with _platform(clients, order, progress, options) as (new_nodes, new_ues):
                 turns = []
                 for turn in range(_TURNS):
@@ -155,7 +164,7 @@ async def _measure(clients: int, seconds: float, progress: Console, options: Loa
                     await _run_closed_loop(new_ues, order, time.monotonic() + _WARM_UP_S)
                     new = await _measure_steady(new_nodes, new_ues, order, seconds / _TURNS)
                     turns.append((old, new))
-            aged = _compare_aged(options.history, turns)
+            aged = _compare_aged(options.earlier_tasks, turns)
         progress.print(f"bench spine: measuring for {seconds:g} s", highlight=False)
         steady = await _measure_steady(nodes, ues, order, seconds)
         causes = overload = None
@@ -163,7 +172,7 @@ async def _measure(clients: int, seconds: float, progress: Console, options: Loa
             progress.print("bench spine: once more, to see where the time goes", highlight=False)
             async with profile_processes({part: pids for part, pids in nodes.pids().items() if pids}) as profile:
                 await _run_closed_loop(ues, order, time.monotonic() + seconds)
-            causes = profile.split(steady.cpu_ms)
+            causes = profile.split_by_cause(steady.cpu_ms)
         if options.overload:
             progress.print("bench spine: three times as many tasks", highlight=False)
             overload = await _measure_overload(nodes, ues, order, steady.delivered_per_s, seconds)
@@ -178,7 +187,7 @@ async def _platform(
 ) -> AsyncIterator[tuple[NodeProcesses, Sequence[AsyncClient]]]:
     """Start a new platform and funded clients, and warm them up with as many tasks as there are clients."""
     scenario = load(None, ["name=bench", "market.batch_ms=3000"])
-    servers = (replace(scenario.server(i), slots=SLOTS) for i in range(scenario.consortium.nodes))
+    servers = (replace(scenario.server(i), slots=SLOTS_PER_SERVER) for i in range(scenario.consortium.nodes))
     scenario = replace(scenario, servers=tuple(servers))
     async with node_processes(scenario, progress, allocators=options.allocators) as nodes, AsyncExitStack() as stack:
         ues = spread_clients(list(nodes.urls.values()), new_wallets(clients))
@@ -196,11 +205,11 @@ def spread_clients(urls: Sequence[str], wallets: Sequence[Wallet]) -> list[Async
     return [AsyncClient([*urls[i % count :], *urls[: i % count]], wallet) for i, wallet in enumerate(wallets)]
 
 
-def _compare_aged(tasks: int, turns: Sequence[tuple[Steady, Steady]]) -> Aged:
-    def nodes_cpu_ms(steady: Steady) -> float:
+def _compare_aged(tasks: int, turns: Sequence[tuple[SteadyResult, SteadyResult]]) -> OldVsNew:
+    def nodes_cpu_ms(steady: SteadyResult) -> float:
         return sum(ms for part, ms in steady.cpu_ms.items() if part != "client")
 
-    return Aged(
+    return OldVsNew(
         tasks=tasks,
         rate=round(statistics.median(old.delivered_per_s / new.delivered_per_s for old, new in turns), 2),
         cost=round(statistics.median(nodes_cpu_ms(old) / nodes_cpu_ms(new) for old, new in turns), 2),
@@ -209,7 +218,9 @@ def _compare_aged(tasks: int, turns: Sequence[tuple[Steady, Steady]]) -> Aged:
     )
 
 
-async def _measure_steady(nodes: NodeProcesses, ues: Sequence[AsyncClient], order: Order, seconds: float) -> Steady:
+async def _measure_steady(
+    nodes: NodeProcesses, ues: Sequence[AsyncClient], order: Order, seconds: float
+) -> SteadyResult:
     """Measure a closed loop for `seconds`. Raises Refused if no task was delivered."""
     first_ms = time.time_ns() // 1_000_000  # Unix time, to compare with ledger time
     start = time.monotonic()
@@ -225,7 +236,7 @@ async def _measure_steady(nodes: NodeProcesses, ues: Sequence[AsyncClient], orde
     delivered = [ms for ms in latencies if ms is not None]
     if not delivered:
         raise Refused(f"no task was delivered within {seconds:g} s", field="seconds", fix="measure for longer")
-    return Steady(
+    return SteadyResult(
         seconds=round(elapsed, 1),
         delivered=len(delivered),
         failed=len(latencies) - len(delivered),
@@ -244,7 +255,7 @@ async def _measure_steady(nodes: NodeProcesses, ues: Sequence[AsyncClient], orde
 async def _sample_speed(samples: list[float]) -> None:
     """Append the CPU microseconds of a signature check to `samples` at regular intervals, until cancelled."""
     while True:
-        samples.append(check_us(_SAMPLE_CHECKS))
+        samples.append(measure_check_us(_SAMPLE_CHECKS))
         await asyncio.sleep(_SAMPLE_S)
 
 
@@ -286,7 +297,7 @@ async def _run_closed_loop(ues: Sequence[AsyncClient], order: Order, deadline: f
 
 async def _measure_overload(
     nodes: NodeProcesses, ues: Sequence[AsyncClient], order: Order, steady_per_s: float, seconds: float
-) -> Overload:
+) -> OverloadResult:
     """Submit tasks at three times `steady_per_s`, without waiting for earlier tasks (an open loop)."""
     memory_before = nodes.memory_mib()
     start = time.monotonic()
@@ -305,7 +316,7 @@ async def _measure_overload(
             await asyncio.sleep(due - time.monotonic())
             tasks.create_task(run_task(ues[number % len(ues)], due))
     delivered_per_s = sum(at <= seconds for at, _ in deliveries) / seconds
-    return Overload(
+    return OverloadResult(
         tasks_per_s=round(per_s, 2),
         delivered_per_s=round(delivered_per_s, 2),
         share=round(delivered_per_s / steady_per_s, 2),
@@ -328,7 +339,7 @@ async def _repeat_task(ue: AsyncClient, order: Order, deadline: float) -> Sequen
     return latencies
 
 
-def picture() -> bytes:
+def sample_picture() -> bytes:
     """Return a small test picture as a PNG file."""
     file = io.BytesIO()
     Image.radial_gradient("L").resize((_PICTURE_SIDE, _PICTURE_SIDE)).save(file, "PNG")

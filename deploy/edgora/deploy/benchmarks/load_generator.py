@@ -17,7 +17,7 @@ import uvloop
 
 from edgora.wire.errors import Unavailable
 
-__all__ = ["DriveResult", "Expected", "drive", "post"]
+__all__ = ["ExpectedReply", "GeneratorResult", "encode_post", "generate_load"]
 
 _STATUS_OK = b"HTTP/1.1 200"
 _CONTENT_LENGTH = re.compile(rb"\r\ncontent-length: *(\d+)", re.IGNORECASE)
@@ -27,40 +27,40 @@ _DRAIN_TIMEOUT_S = 120.0
 """How long to wait for outstanding replies after the run."""
 
 
-class Expected(NamedTuple):
+class ExpectedReply(NamedTuple):
     """Defines a good reply: it has status 200, and contains `marker` once for each write in the request."""
 
-    text: bytes
-    times: int
+    marker: bytes
+    writes_per_post: int
 
 
-class DriveResult(NamedTuple):
-    answers: Sequence[tuple[float, float]]
+class GeneratorResult(NamedTuple):
+    replies: Sequence[tuple[float, float]]
     """For each good reply: its arrival in seconds after the start, and its latency in seconds."""
-    repeated: int
+    retries: int
     """The number of retries after an unexpected reply or a lost connection."""
-    used: Sequence[int]
+    answered_counts: Sequence[int]
     """The number of answered requests on each connection."""
 
     @property
     def per_s(self) -> float:
         """Good replies per second, from the start to the last reply."""
-        return len(self.answers) / max(at for at, _ in self.answers)
+        return len(self.replies) / max(at for at, _ in self.replies)
 
 
-def post(path: str, body: bytes, content_type: str) -> bytes:
+def encode_post(path: str, body: bytes, content_type: str) -> bytes:
     """Build the raw bytes of an HTTP POST request."""
     head = f"POST {path} HTTP/1.1\r\nHost: localhost\r\nContent-Type: {content_type}\r\n"
     return f"{head}Content-Length: {len(body)}\r\n\r\n".encode() + body
 
 
-async def drive(
+async def generate_load(
     urls: Sequence[str],
     requests: Sequence[Sequence[bytes]],
-    expected: Expected,
+    expected: ExpectedReply,
     seconds: float,
     per_s: float | None = None,
-) -> DriveResult:
+) -> GeneratorResult:
     """Send requests for `seconds`, or until one connection runs out of requests. Then wait for outstanding replies.
 
     `requests` holds one sequence per connection. The connections are spread evenly over `urls`. `per_s` is the request
@@ -81,8 +81,12 @@ async def drive(
 
 
 async def _run_connections(
-    urls: Sequence[str], requests: Sequence[Sequence[bytes]], expected: Expected, seconds: float, per_s: float | None
-) -> DriveResult:
+    urls: Sequence[str],
+    requests: Sequence[Sequence[bytes]],
+    expected: ExpectedReply,
+    seconds: float,
+    per_s: float | None,
+) -> GeneratorResult:
     scheduler = _Scheduler(expected, closed_loop=per_s is None)
     connections = [_Connection(scheduler, urls[i % len(urls)], queue) for i, queue in enumerate(requests)]
     await asyncio.gather(*(connection.open() for connection in connections))
@@ -92,13 +96,13 @@ async def _run_connections(
     finally:
         for connection in connections:
             connection.close()
-    return DriveResult(scheduler.answers, scheduler.retries, [connection.answered for connection in connections])
+    return GeneratorResult(scheduler.answers, scheduler.retries, [connection.answered for connection in connections])
 
 
 class _Scheduler:
     """Schedules requests and assigns them to free connections."""
 
-    def __init__(self, expected: Expected, *, closed_loop: bool) -> None:
+    def __init__(self, expected: ExpectedReply, *, closed_loop: bool) -> None:
         self.expected = expected
         self._send_on_reply = closed_loop
         """Whether each reply triggers the next request. True in a closed loop until its time is up."""
@@ -240,7 +244,7 @@ class _Connection(asyncio.Protocol):
         length = _CONTENT_LENGTH.search(self._received, 0, body_start)
         if body_start < 4 or length is None or len(self._received) < body_start + int(length[1]):
             return  # the head or the body is still incomplete
-        if self._received.count(self._scheduler.expected.text) != self._scheduler.expected.times:
+        if self._received.count(self._scheduler.expected.marker) != self._scheduler.expected.writes_per_post:
             self._retry()
             return
         due = self._due

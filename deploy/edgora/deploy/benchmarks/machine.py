@@ -8,7 +8,7 @@ from collections.abc import Mapping
 import coincurve
 import msgspec
 
-__all__ = ["Machine", "check_us"]
+__all__ = ["Machine", "measure_check_us"]
 
 _CHECKS = 2_000
 """How many signature checks are timed by default."""
@@ -24,20 +24,20 @@ class Machine(msgspec.Struct, kw_only=True):
     """The CPU microseconds of one signature check, in which libsecp256k1 recovers the signer of a digest."""
 
     @classmethod
-    def now(cls) -> "Machine":
+    def measure(cls) -> "Machine":
         return cls(
             what=f"{os.cpu_count()} cores, {platform.machine()}, Python {platform.python_version()}",
             date=time.strftime("%Y-%m-%d"),
             load_average=round(os.getloadavg()[0], 2),
-            check_us=round(check_us(), 1),
+            check_us=round(measure_check_us(), 1),
         )
 
-    def checks(self, cpu_ms: Mapping[str, float], *, own: str) -> float:
+    def in_signature_checks(self, cpu_ms: Mapping[str, float], *, excluding: str) -> float:
         """Express the total of `cpu_ms` as a number of signature checks, leaving out the part `excluding`."""
-        return round(1000 * sum(ms for part, ms in cpu_ms.items() if part != own) / self.check_us, 1)
+        return round(1000 * sum(ms for part, ms in cpu_ms.items() if part != excluding) / self.check_us, 1)
 
 
-def check_us(count: int = _CHECKS) -> float:
+def measure_check_us(count: int = _CHECKS) -> float:
     """Measure the CPU microseconds of one signature check in this thread.
 
     The result is higher under load, when other processes share the CPU caches.

@@ -16,19 +16,19 @@ import msgspec
 import psutil
 from rich.console import Console
 
-from edgora.adapters.background import Background
+from edgora.adapters.background import BackgroundTasks
 from edgora.adapters.loopback import free_port
 from edgora.adapters.sqlite_store import SqliteReader
 from edgora.deploy.demo import wait_live
-from edgora.deploy.link_relays import Wires
-from edgora.deploy.processes import Services, lay_out_local, start_services
+from edgora.deploy.link_relays import LinkRelays
+from edgora.deploy.processes import Services, ensure_local_setup, start_services
 from edgora.deploy.run_folder import Setup
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.supervise import start_children, stop_children
 from edgora.wire import rest
 from edgora.wire.errors import Unavailable
 
-__all__ = ["NodeProcesses", "node_processes", "processor_ms"]
+__all__ = ["NodeProcesses", "node_processes", "process_cpu_ms"]
 
 _CATCH_UP_TIMEOUT_S = 300.0
 """How long a restarted node may take to catch up."""
@@ -48,7 +48,9 @@ class NodeProcesses:
         """With `logs`, each process's stderr goes to a file in `folder` instead of this process's stderr."""
         self.genesis = setup.genesis
         self.urls = {i: endpoint.public_url for i, endpoint in enumerate(setup.endpoints)}
-        self.places = {i: (server.x_m, server.y_m) for i, server in enumerate(map(setup.scenario.server, self.urls))}
+        self.positions_m = {
+            i: (server.x_m, server.y_m) for i, server in enumerate(map(setup.scenario.server, self.urls))
+        }
         """The position of each server, in metres."""
         self.chain_url = services.chain_url
         self._folder = folder
@@ -57,15 +59,15 @@ class NodeProcesses:
         self._running: dict[str, Process] = {}
         """The running processes by name, such as "node0.api"."""
         self._logs = logs
-        self._log_writers = Background()
+        self._log_writers = BackgroundTasks()
         self._http = httpx2.AsyncClient(timeout=5, trust_env=False)
 
     async def start(self, *parts: str) -> None:
-        """Start nodes and allocators by their names in `Services.parts`, such as "node 0" or "allocator 1"."""
+        """Start nodes and allocators by their names in `Services.child_factories`, such as "node 0" or "allocator 1"."""
         children = [
             replace(child, environment={**child.environment, **self._settings})
             for part in parts
-            for child in self._services.parts[part]()
+            for child in self._services.child_factories[part]()
         ]
         errors = PIPE if self._logs else None
         for child, process in zip(children, await start_children(children, errors=errors), strict=True):
@@ -93,14 +95,14 @@ class NodeProcesses:
         await stop_children(list(self._running.values()))
         await self._log_writers.stop()
 
-    def store_of(self, index: int) -> SqliteReader:
+    def open_store(self, index: int) -> SqliteReader:
         """Open a node's block store for reading."""
         return SqliteReader(self._folder / f"node{index}" / "consensus" / "blocks.sqlite", self.genesis.id)
 
     @cached_property
     def store(self) -> SqliteReader:
         """The block store of node 0."""
-        return self.store_of(0)
+        return self.open_store(0)
 
     def pids(self) -> Mapping[str, Sequence[int]]:
         """Return the process ids, grouped by part: consensus, api, sandbox, allocators."""
@@ -114,7 +116,7 @@ class NodeProcesses:
 
     def cpu_ms(self) -> Mapping[str, float]:
         """Return the CPU milliseconds used so far, by part (see `pids`)."""
-        return {part: sum(map(processor_ms, pids)) for part, pids in self.pids().items()}
+        return {part: sum(map(process_cpu_ms, pids)) for part, pids in self.pids().items()}
 
     def memory_mib(self) -> int:
         """Return the largest resident memory of any node process."""
@@ -129,7 +131,7 @@ class NodeProcesses:
                     return status.primary
             await asyncio.sleep(_POLL_S)
 
-    async def start_again(self, index: int) -> float:
+    async def restart(self, index: int) -> float:
         """Restart a killed node and return the seconds that it takes to catch up.
 
         The node has caught up when its API serves every block that the others had committed at the restart.
@@ -166,7 +168,7 @@ async def _append_to_log(stream: asyncio.StreamReader, path: Path) -> None:
             file.write(data)
 
 
-def processor_ms(pid: int) -> float:
+def process_cpu_ms(pid: int) -> float:
     """Return the CPU milliseconds of a process and its exited children, or 0 if the process is gone."""
     try:
         times = psutil.Process(pid).cpu_times()
@@ -185,7 +187,7 @@ async def node_processes(
     *,
     allocators: bool = True,
     folder: Path | None = None,
-    wires: Wires | None = None,
+    relays: LinkRelays | None = None,
 ) -> AsyncIterator[NodeProcesses]:
     """Start the scenario's platform on free ports, and yield it once every server is live.
 
@@ -202,22 +204,22 @@ async def node_processes(
         logs = folder is not None
         folder = Path(name)
         free_ports = msgspec.structs.replace(scenario.ports, api=0)  # 0 asks for free ports
-        setup = lay_out_local(msgspec.structs.replace(scenario, ports=free_ports), folder)
+        setup = ensure_local_setup(msgspec.structs.replace(scenario, ports=free_ports), folder)
         services = await asyncio.to_thread(
             start_services,
             setup,
             folder,
             stack,
             chain_port=free_port(),
-            rewire=wires.rewire if wires else None,
-            allocators=allocators,
+            reroute=relays.reroute if relays else None,
+            with_allocators=allocators,
         )
         if allocators and services.allocator_url is None:
             progress.print("redis-server is not installed: there are no allocators", style="yellow")
         nodes = NodeProcesses(setup, folder, services, {"EDGORA_LOG_LEVEL": "WARNING", **(settings or {})}, logs=logs)
-        async with wires or nullcontext():
+        async with relays or nullcontext():
             try:
-                parts = [part for part in services.parts if allocators or part.startswith("node")]
+                parts = [part for part in services.child_factories if allocators or part.startswith("node")]
                 await nodes.start(*parts)
                 await wait_live(list(nodes.urls.values()))
                 yield nodes

@@ -24,7 +24,7 @@ import psutil
 
 from edgora.wire.errors import Refused
 
-__all__ = ["Causes", "profile_processes", "spy_program"]
+__all__ = ["CpuProfile", "find_py_spy", "profile_processes"]
 
 _SAMPLES_PER_S = 100
 _CAUSES = {
@@ -47,7 +47,7 @@ _EVENT_LOOP_FILE = "asyncio/runners.py"
 _PATTERNS = {cause: re.compile(pattern) for cause, pattern in _CAUSES.items()}
 
 
-class Causes:
+class CpuProfile:
     """CPU milliseconds by part of the platform and by cause. `profile_processes` fills it when its `with` block ends."""
 
     def __init__(self) -> None:
@@ -56,7 +56,7 @@ class Causes:
     def __bool__(self) -> bool:
         return bool(self._spent_ms)
 
-    def add(self, part: str, stacks: str, thread_ms: Mapping[int, float]) -> None:
+    def add_samples(self, part: str, stacks: str, thread_ms: Mapping[int, float]) -> None:
         """Divide the CPU time of each thread in `thread_ms` among the causes of its samples.
 
         `stacks` holds py-spy's lines `thread (id): name;frame;frame count`, with the innermost frame last.
@@ -73,7 +73,7 @@ class Causes:
                 ms = thread_ms.get(thread_id, 0.0) * samples / causes.total()
                 self._spent_ms[part][cause] = self._spent_ms[part].get(cause, 0.0) + ms
 
-    def split(self, cpu_ms: Mapping[str, float]) -> dict[str, dict[str, float]]:
+    def split_by_cause(self, cpu_ms: Mapping[str, float]) -> dict[str, dict[str, float]]:
         """Divide each part's time in `cpu_ms` in the sampled proportions. Key the result by cause, largest first."""
         by_cause = defaultdict[str, dict[str, float]](dict)
         for part, spent in self._spent_ms.items():
@@ -83,7 +83,7 @@ class Causes:
         return dict(sorted(by_cause.items(), key=lambda item: -sum(item[1].values())))
 
 
-def spy_program() -> str:
+def find_py_spy() -> str:
     """Return the path of py-spy. Raises Refused if it is not installed."""
     path = shutil.which("py-spy", path=str(Path(sys.executable).parent)) or shutil.which("py-spy")
     if path is None:
@@ -92,13 +92,13 @@ def spy_program() -> str:
 
 
 @asynccontextmanager
-async def profile_processes(parts: Mapping[str, Sequence[int]]) -> AsyncIterator[Causes]:
+async def profile_processes(parts: Mapping[str, Sequence[int]]) -> AsyncIterator[CpuProfile]:
     """Profile processes until the `with` block ends. `parts` maps each part of the platform to its process ids.
 
     Raises Refused if py-spy collected no samples, as when it lacks the permission to attach.
     """
-    causes = Causes()
-    program = spy_program()
+    causes = CpuProfile()
+    program = find_py_spy()
     options = (
         f"--format raw --threads --full-filenames --nonblocking --rate {_SAMPLES_PER_S} --duration unlimited".split()
     )
@@ -122,7 +122,7 @@ async def profile_processes(parts: Mapping[str, Sequence[int]]) -> AsyncIterator
         for part, pid, file in targets:
             if file.exists():
                 spent = {thread: ms - before[pid].get(thread, 0.0) for thread, ms in after[pid].items()}
-                causes.add(part, file.read_text(), spent)
+                causes.add_samples(part, file.read_text(), spent)
     if not causes:
         raise Refused(
             f"py-spy saw nothing: {outputs[0].strip()[-200:]}",

@@ -13,16 +13,16 @@ from itertools import pairwise
 import msgspec
 from rich.console import Console
 
-from edgora.deploy.benchmarks.etcd import Etcd, Puts, etcd_members
-from edgora.deploy.benchmarks.load_generator import drive
+from edgora.deploy.benchmarks.etcd import EtcdCluster, EtcdPuts, etcd_cluster
+from edgora.deploy.benchmarks.load_generator import generate_load
 from edgora.deploy.benchmarks.machine import Machine
 from edgora.deploy.benchmarks.nodes import NodeProcesses, node_processes
-from edgora.deploy.benchmarks.rates import Writes
-from edgora.deploy.benchmarks.transactions import UNLIMITED, Senders, Transactions
+from edgora.deploy.benchmarks.rates import WriteLoad
+from edgora.deploy.benchmarks.transactions import NO_RATE_LIMITS, FundedSenders, NoopTransactions
 from edgora.deploy.scenario import load
 from edgora.wire.errors import Refused
 
-__all__ = ["Gaps", "RecoveryResult", "bench_recovery"]
+__all__ = ["CommitGaps", "RecoveryResult", "bench_recovery"]
 
 _SMALL_OCTETS = 150
 """The size in bytes of an ordinary transaction or etcd put."""
@@ -46,7 +46,7 @@ _SEND_TIMEOUT_S = 600.0
 """The time limit for sending the POSTs that were signed in advance."""
 
 
-class Gaps(msgspec.Struct, kw_only=True):
+class CommitGaps(msgspec.Struct, kw_only=True):
     """The gaps of one service (`what`: "edgora" or "etcd"), over all its kills."""
 
     what: str
@@ -57,7 +57,7 @@ class Gaps(msgspec.Struct, kw_only=True):
 
 class RecoveryResult(msgspec.Struct, kw_only=True):
     machine: Machine
-    gaps: list[Gaps]
+    gaps: list[CommitGaps]
     ratio: float | None
     """The ledger's median gap divided by etcd's. Goal: at most 1.5."""
     start_s: float | None
@@ -81,26 +81,26 @@ def bench_recovery(
 
 
 async def _measure(kills: int, log_mib: int, missed: int, progress: Console, *, against_etcd: bool) -> RecoveryResult:
-    machine = Machine.now()
+    machine = Machine.measure()
     caught_up_s = start_s = None
     async with AsyncExitStack() as stack:
-        etcd = await stack.enter_async_context(etcd_members()) if against_etcd else None
+        etcd = await stack.enter_async_context(etcd_cluster()) if against_etcd else None
         nodes = await stack.enter_async_context(
-            node_processes(load(None, ["name=bench"]), progress, UNLIMITED, allocators=False)
+            node_processes(load(None, ["name=bench"]), progress, NO_RATE_LIMITS, allocators=False)
         )
         progress.print("the senders make their deposits", highlight=False)
-        senders = await Senders.with_deposits(list(nodes.urls.values()), _CONNECTIONS)
+        senders = await FundedSenders.with_deposits(list(nodes.urls.values()), _CONNECTIONS)
         gaps = await _measure_gaps(nodes, senders, etcd, kills, progress)
         if missed:
             progress.print(f"a node misses {missed:,} transactions", highlight=False)
-            small = Transactions(
-                nodes, senders, _CONNECTIONS // 4, octets=_SMALL_OCTETS, each_post=_SMALL_PER_POST, lanes=8
+            small = NoopTransactions(
+                nodes, senders, _CONNECTIONS // 4, octets=_SMALL_OCTETS, txs_per_post=_SMALL_PER_POST, lanes=8
             )
             caught_up_s = await _restart_backup(nodes, small, missed)
         if log_mib:
             progress.print(f"the log grows to {log_mib:,} MiB", highlight=False)
-            large = Transactions(
-                nodes, senders, _CONNECTIONS // 4, octets=_LARGE_OCTETS, each_post=_LARGE_PER_POST, lanes=4
+            large = NoopTransactions(
+                nodes, senders, _CONNECTIONS // 4, octets=_LARGE_OCTETS, txs_per_post=_LARGE_PER_POST, lanes=4
             )
             await _commit_txs(large, log_mib * 2**20 // _LARGE_OCTETS, large.urls)
             start_s = await _restart_backup(nodes, large, missed=0)
@@ -120,51 +120,53 @@ async def _measure(kills: int, log_mib: int, missed: int, progress: Console, *, 
 
 
 async def _measure_gaps(
-    nodes: NodeProcesses, senders: Senders, etcd: Etcd | None, kills: int, progress: Console
-) -> list[Gaps]:
+    nodes: NodeProcesses, senders: FundedSenders, etcd: EtcdCluster | None, kills: int, progress: Console
+) -> list[CommitGaps]:
     """Kill the primary and etcd's leader alternately, `kills` times each, and summarize the gaps."""
     if not kills:
         return []
     gaps_ms: dict[str, list[float]] = {}
-    transactions = Transactions(nodes, senders, _CONNECTIONS, octets=_SMALL_OCTETS)
-    puts = None if etcd is None else Puts(etcd, _CONNECTIONS, _SMALL_OCTETS)
+    transactions = NoopTransactions(nodes, senders, _CONNECTIONS, octets=_SMALL_OCTETS)
+    puts = None if etcd is None else EtcdPuts(etcd, _CONNECTIONS, _SMALL_OCTETS)
     for number in range(kills):
         progress.print(f"kill {number + 1} of {kills}", highlight=False)
         primary = await nodes.primary()
         gap = await _measure_gap(transactions, primary, nodes.kill)
         gaps_ms.setdefault("edgora", []).append(gap)
-        await nodes.start_again(primary)
+        await nodes.restart(primary)
         if etcd is not None and puts is not None:
             leader = await etcd.leader()
             gap = await _measure_gap(puts, leader, etcd.kill)
             gaps_ms.setdefault("etcd", []).append(gap)
             etcd.start(leader)
-            await etcd.ready()
+            await etcd.wait_healthy()
     return [
-        Gaps(what=service, kills=kills, median_ms=round(statistics.median(samples)), longest_ms=round(max(samples)))
+        CommitGaps(
+            what=service, kills=kills, median_ms=round(statistics.median(samples)), longest_ms=round(max(samples))
+        )
         for service, samples in gaps_ms.items()
     ]
 
 
-async def _measure_gap(subject: Writes, leader: int, kill: Callable[[int], Awaitable[None]]) -> float:
+async def _measure_gap(subject: WriteLoad, leader: int, kill: Callable[[int], Awaitable[None]]) -> float:
     """Kill `leader` under load, and return the longest time between two replies in milliseconds."""
     survivors = [url for i, url in enumerate(subject.urls) if i != leader]
     # Prepare more than twice the even share, because the load ends when any connection runs out of requests.
-    requests = subject.requests(2 + int(2 * _REQUESTS_PER_S * _LOAD_S / subject.connections))
-    load_task = asyncio.create_task(drive(survivors, requests, subject.expected, _LOAD_S, _REQUESTS_PER_S))
+    requests = subject.build_requests(2 + int(2 * _REQUESTS_PER_S * _LOAD_S / subject.connections))
+    load_task = asyncio.create_task(generate_load(survivors, requests, subject.expected, _LOAD_S, _REQUESTS_PER_S))
     await asyncio.sleep(_KILL_AT_S)
     await kill(leader)
     generated = await load_task
-    subject.answered(generated.used)
+    subject.mark_answered(generated.answered_counts)
     # No request is due after _LOAD_S, so a pause between later replies is not a gap.
-    reply_times = sorted(min(at, _LOAD_S) for at, _ in generated.answers)
+    reply_times = sorted(min(at, _LOAD_S) for at, _ in generated.replies)
     return 1000 * max(after - before for before, after in pairwise(reply_times))
 
 
 # ---- restarts
 
 
-async def _restart_backup(nodes: NodeProcesses, subject: Transactions, missed: int) -> float:
+async def _restart_backup(nodes: NodeProcesses, subject: NoopTransactions, missed: int) -> float:
     """Kill a backup (a node that is not the primary), order `missed` transactions, and restart the backup.
 
     Return the seconds that it takes to catch up.
@@ -172,13 +174,17 @@ async def _restart_backup(nodes: NodeProcesses, subject: Transactions, missed: i
     backup = (await nodes.primary() + 1) % len(nodes.urls)
     await nodes.kill(backup)
     await _commit_txs(subject, missed, [url for i, url in nodes.urls.items() if i != backup])
-    return await nodes.start_again(backup)
+    return await nodes.restart(backup)
 
 
-async def _commit_txs(subject: Transactions, count: int, urls: Sequence[str]) -> None:
+async def _commit_txs(subject: NoopTransactions, count: int, urls: Sequence[str]) -> None:
     """Send transactions until at least `count` are ordered."""
     while count > 0:
-        needed = -(-count // subject.expected.times // subject.connections)  # POSTs per connection, rounded up
-        generated = await drive(urls, subject.requests(min(needed, _MAX_PRESIGNED)), subject.expected, _SEND_TIMEOUT_S)
-        subject.answered(generated.used)
-        count -= len(generated.answers) * subject.expected.times
+        needed = -(
+            -count // subject.expected.writes_per_post // subject.connections
+        )  # POSTs per connection, rounded up
+        generated = await generate_load(
+            urls, subject.build_requests(min(needed, _MAX_PRESIGNED)), subject.expected, _SEND_TIMEOUT_S
+        )
+        subject.mark_answered(generated.answered_counts)
+        count -= len(generated.replies) * subject.expected.writes_per_post

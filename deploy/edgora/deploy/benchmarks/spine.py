@@ -37,7 +37,7 @@ from edgora.wire.errors import Refused
 from edgora.wire.hashing import keccak
 from edgora.wire.units import Fuel, Millis, ModuleDigest, Octets
 
-__all__ = ["Direct", "ModeResult", "SpineResult", "bench_spine"]
+__all__ = ["KernelLatency", "ModeResult", "SpineResult", "bench_spine"]
 
 _REPEATS = 5
 """How often each kernel is called directly."""
@@ -60,7 +60,7 @@ class ModeResult(msgspec.Struct, kw_only=True):
     latency_ms: list[Latency]
 
 
-class Direct(msgspec.Struct, kw_only=True):
+class KernelLatency(msgspec.Struct, kw_only=True):
     """One kernel's median latency when it is called directly, and when it runs through the platform.
 
     `platform_ms` counts from a task's arrival to its verified result, under the benchmark's load.
@@ -79,7 +79,7 @@ class SpineResult(msgspec.Struct, kw_only=True):
     load_average: float
     """The load average at the start of the run. Other work on the machine makes the results worse."""
     modes: list[ModeResult]
-    direct: list[Direct]
+    direct: list[KernelLatency]
 
 
 def bench_spine(tasks: int, modes: Sequence[str], progress: Console) -> SpineResult:
@@ -89,7 +89,7 @@ def bench_spine(tasks: int, modes: Sequence[str], progress: Console) -> SpineRes
     for mode in modes:
         if mode not in {"embedded", "processes"}:
             raise Refused(f"no mode {mode!r}; there are embedded and processes", field="mode")
-    machine = Machine.now()
+    machine = Machine.measure()
     scenario = load(
         None,
         [
@@ -202,7 +202,7 @@ def _quantile_ms(cumulative: Mapping[float, float], share: float) -> float:
     return round(1000 * float(np.interp(share * cumulative[infinity], [0.0, *counts], [0.0, *edges])), 1)
 
 
-def _time_kernels(records: Sequence[TaskRecord]) -> list[Direct]:
+def _time_kernels(records: Sequence[TaskRecord]) -> list[KernelLatency]:
     """Time each kernel of the run directly in the sandbox: the median of a few precompiled calls on a demo input."""
     sandbox = Sandbox()
     results = []
@@ -225,7 +225,7 @@ def _time_kernels(records: Sequence[TaskRecord]) -> list[Direct]:
         direct_ms = statistics.median(times_ms)
         platform_ms = percentile(latencies_by_kernel[kernel], 0.5)
         results.append(
-            Direct(
+            KernelLatency(
                 kernel=kernel,
                 direct_ms=round(direct_ms, 3),
                 platform_ms=platform_ms,
@@ -234,3 +234,6 @@ def _time_kernels(records: Sequence[TaskRecord]) -> list[Direct]:
             )
         )
     return results
+
+
+Direct = KernelLatency  # backward compatibility

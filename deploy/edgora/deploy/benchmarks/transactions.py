@@ -13,15 +13,15 @@ from edgora.client import AsyncClient
 from edgora.client.wallet import Wallet
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
-from edgora.deploy.benchmarks.load_generator import Expected, post
+from edgora.deploy.benchmarks.load_generator import ExpectedReply, encode_post
 from edgora.deploy.benchmarks.nodes import NodeProcesses
-from edgora.deploy.benchmarks.rates import Writes
+from edgora.deploy.benchmarks.rates import WriteLoad
 from edgora.wire.codec import encode
 from edgora.wire.ledger import Kind, SignedTx, Tx
 
-__all__ = ["UNLIMITED", "Senders", "Transactions", "new_wallets"]
+__all__ = ["NO_RATE_LIMITS", "FundedSenders", "NoopTransactions", "new_wallets"]
 
-UNLIMITED = {
+NO_RATE_LIMITS = {
     f"EDGORA_LIMITS__{name}": "1000000000" for name in ("TX_PER_S", "TX_BURST", "REQUESTS_PER_S", "REQUEST_BURST")
 }
 """Node settings that lift the rate limits per address."""
@@ -35,7 +35,7 @@ def new_wallets(count: int) -> list[Wallet]:
     return [Wallet(SigningKey(os.urandom(32)), sealing) for _ in range(count)]
 
 
-class Senders:
+class FundedSenders:
     """Keys that have a deposit. Every call of `reserve_lanes` hands out lanes that are still unused."""
 
     def __init__(self, keys: Sequence[SigningKey]) -> None:
@@ -43,7 +43,7 @@ class Senders:
         self._next_lane = 0
 
     @classmethod
-    async def with_deposits(cls, urls: Sequence[str], connections: int) -> "Senders":
+    async def with_deposits(cls, urls: Sequence[str], connections: int) -> "FundedSenders":
         """Create and fund enough senders for `connections` single-lane connections."""
         count = -(-connections // _CONNECTIONS_PER_SENDER)  # rounded up
         wallets = new_wallets(count)
@@ -52,7 +52,7 @@ class Senders:
         await asyncio.gather(*(client.aclose() for client in clients))
         return cls([wallet.signing for wallet in wallets])
 
-    def lanes(self, connections: int, count: int) -> Sequence[Sequence[tuple[SigningKey, int]]]:
+    def reserve_lanes(self, connections: int, count: int) -> Sequence[Sequence[tuple[SigningKey, int]]]:
         """Reserve `count` new lanes for every connection. Return each connection's pairs of key and lane number."""
         per_key = _CONNECTIONS_PER_SENDER if count == 1 else 1  # the number of connections that share a key
         first_lane = self._next_lane
@@ -63,40 +63,42 @@ class Senders:
         ]
 
 
-class Transactions(Writes):
+class NoopTransactions(WriteLoad):
     """Writes to the ledger. Each connection has its own lanes and spreads its transactions evenly over them."""
 
     def __init__(
         self,
         nodes: NodeProcesses,
-        senders: Senders,
+        senders: FundedSenders,
         connections: int,
         *,
         octets: int,
-        each_post: int = 1,
+        txs_per_post: int = 1,
         lanes: int = 1,
         goal_per_s: float | None = None,
     ) -> None:
-        """Prepare POSTs of `each_post` signed transactions of `octets` bytes, on `lanes` lanes per connection."""
-        self.what = "one transaction a POST" if each_post == 1 else f"{each_post} transactions a POST"
+        """Prepare POSTs of `txs_per_post` signed transactions of `octets` bytes, on `lanes` lanes per connection."""
+        self.label = "one transaction a POST" if txs_per_post == 1 else f"{txs_per_post} transactions a POST"
         self.connections = connections
         self.goal_per_s = goal_per_s
         self.urls = list(nodes.urls.values())
-        self.expected = Expected(b'"level":"COMMITTED"', each_post)
+        self.expected = ExpectedReply(b'"level":"COMMITTED"', txs_per_post)
         self._nodes = nodes
         self._octets = octets
-        self._txs_per_lane = each_post // lanes
-        self._lanes = senders.lanes(connections, lanes)
+        self._txs_per_lane = txs_per_post // lanes
+        self._lanes = senders.reserve_lanes(connections, lanes)
         self._next_seq = [0] * connections
         """For each connection, the next sequence number, which is the same in all of its lanes."""
 
     def cpu_ms(self) -> Mapping[str, float]:
         return self._nodes.cpu_ms()
 
-    def answered(self, used: Sequence[int]) -> None:
-        self._next_seq = [seq + posts * self._txs_per_lane for seq, posts in zip(self._next_seq, used, strict=True)]
+    def mark_answered(self, answered_counts: Sequence[int]) -> None:
+        self._next_seq = [
+            seq + posts * self._txs_per_lane for seq, posts in zip(self._next_seq, answered_counts, strict=True)
+        ]
 
-    def requests(self, each: int) -> Sequence[Sequence[bytes]]:
+    def build_requests(self, per_connection: int) -> Sequence[Sequence[bytes]]:
         genesis = self._nodes.genesis
         domain = genesis.ledger_domain()
         valid_until = self._nodes.store.height() + genesis.consensus.valid_blocks
@@ -113,7 +115,10 @@ class Transactions(Writes):
             first_seq = self._next_seq[connection] + number * self._txs_per_lane
             seqs = range(first_seq, first_seq + self._txs_per_lane)
             txs = tuple(sign_noop(key, lane, seq) for key, lane in self._lanes[connection] for seq in seqs)
-            path, body = ("/v1/tx", encode(txs[0])) if self.expected.times == 1 else ("/v1/txs", encode(txs))
-            return post(f"{path}?timeout_ms=60000", body, "application/msgpack")
+            path, body = ("/v1/tx", encode(txs[0])) if self.expected.writes_per_post == 1 else ("/v1/txs", encode(txs))
+            return encode_post(f"{path}?timeout_ms=60000", body, "application/msgpack")
 
-        return [[build_post(connection, number) for number in range(each)] for connection in range(self.connections)]
+        return [
+            [build_post(connection, number) for number in range(per_connection)]
+            for connection in range(self.connections)
+        ]

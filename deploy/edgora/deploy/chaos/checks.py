@@ -17,13 +17,21 @@ from edgora.client import AsyncClient, Wallet
 from edgora.client.kernels import order_for_kernel
 from edgora.deploy.benchmarks.nodes import NodeProcesses
 from edgora.deploy.reports.ledger_events import TimedEvent, of_kind, read_events
-from edgora.deploy.reports.money import Money, count_money
+from edgora.deploy.reports.money import Money, reconcile_money
 from edgora.ue.records import FleetRun, TaskRecord
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
 from edgora.wire.market_events import TaskOpened, TaskRefunded, TaskSettled
 
-__all__ = ["Proof", "check_new_task", "contradictions", "forks", "lost_tasks", "prove", "until_caught_up"]
+__all__ = [
+    "CheckResult",
+    "check_ledgers",
+    "check_new_task",
+    "find_evidence",
+    "find_forks",
+    "find_lost_tasks",
+    "until_caught_up",
+]
 
 _POLL_S = 0.25
 _PAGE_SIZE = 10_000
@@ -33,7 +41,7 @@ _MAX_FORKS_LISTED = 5
 """The most differing heights reported per node. After the first one, all later heights differ too."""
 
 
-class Proof(msgspec.Struct, kw_only=True):
+class CheckResult(msgspec.Struct, kw_only=True):
     """What the checks counted, and the losses that they found."""
 
     accepted: int
@@ -83,23 +91,28 @@ async def check_new_task(urls: Mapping[int, str], wallet: Wallet) -> list[str]:
     return [] if state == "SETTLED" else [f"after all faults a new user's task ended as {state}"]
 
 
-async def prove(nodes: NodeProcesses, run: FleetRun) -> Proof:
+async def check_ledgers(nodes: NodeProcesses, run: FleetRun) -> CheckResult:
     """Check the nodes' ledgers against each other, against the clients' records, and against the chain."""
     with ExitStack() as stack:
-        stores = {node: stack.enter_context(nodes.store_of(node)) for node in nodes.urls}
+        stores = {node: stack.enter_context(nodes.open_store(node)) for node in nodes.urls}
         return await _check_stores(nodes, stores, run)
 
 
-async def _check_stores(nodes: NodeProcesses, stores: Mapping[int, SqliteReader], run: FleetRun) -> Proof:
+async def _check_stores(nodes: NodeProcesses, stores: Mapping[int, SqliteReader], run: FleetRun) -> CheckResult:
     events = read_events(*stores.values())
     genesis = nodes.genesis
     chain = RpcChain(nodes.chain_url, genesis.market_address)
     try:
-        money = await count_money(genesis, events, chain, [bytes.fromhex(address[2:]) for address in run.addresses])
+        money = await reconcile_money(genesis, events, chain, [bytes.fromhex(address[2:]) for address in run.addresses])
     finally:
         await chain.close()
-    losses = [*lost_tasks(run.records, events), *money.mismatches(), *forks(stores), *await contradictions(nodes.urls)]
-    return Proof(
+    losses = [
+        *find_lost_tasks(run.records, events),
+        *money.mismatches(),
+        *find_forks(stores),
+        *await find_evidence(nodes.urls),
+    ]
+    return CheckResult(
         accepted=sum(record.task is not None for record in run.records),
         settled=len(_settled_ids(events)),
         refunded=len(_refunded_ids(events)),
@@ -109,7 +122,7 @@ async def _check_stores(nodes: NodeProcesses, stores: Mapping[int, SqliteReader]
     )
 
 
-def lost_tasks(records: Sequence[TaskRecord], events: Sequence[TimedEvent]) -> Iterable[str]:
+def find_lost_tasks(records: Sequence[TaskRecord], events: Sequence[TimedEvent]) -> Iterable[str]:
     """Yield a loss for each task that is missing, unfinished, paid for a wrong result, or misreported to its client.
 
     A client may have timed out before its task ended. The ledger alone then decides whether the task is finished.
@@ -139,7 +152,7 @@ def _refunded_ids(events: Sequence[TimedEvent]) -> set[bytes]:
     return {e.offer_id for _, e in of_kind(events, TaskRefunded)}
 
 
-def forks(stores: Mapping[int, SqliteReader]) -> Iterable[str]:
+def find_forks(stores: Mapping[int, SqliteReader]) -> Iterable[str]:
     """Yield a loss for each height at which two nodes have different blocks or state roots."""
     first_seen: dict[int, tuple[int, bytes, bytes]] = {}  # by height: (node, block hash, state root)
     for node, store in stores.items():
@@ -156,7 +169,7 @@ def forks(stores: Mapping[int, SqliteReader]) -> Iterable[str]:
             after, _, _ = page[-1]
 
 
-async def contradictions(urls: Mapping[int, str]) -> Iterable[str]:
+async def find_evidence(urls: Mapping[int, str]) -> Iterable[str]:
     """Return a loss for each piece of evidence against a validator, and for each node that cannot be asked."""
     losses = set()
     async with httpx2.AsyncClient(timeout=10, trust_env=False) as http:

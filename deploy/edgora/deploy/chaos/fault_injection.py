@@ -20,10 +20,10 @@ from itertools import permutations
 from pathlib import Path
 
 from edgora.deploy.benchmarks.nodes import NodeProcesses
-from edgora.deploy.link_relays import Wires
+from edgora.deploy.link_relays import LinkRelays
 from edgora.deploy.scenario import PlannedFault
 from edgora.deploy.supervise import describe_exit, lie_file
-from edgora.node.lies import set_clock
+from edgora.node.lies import set_clock_offset
 
 __all__ = ["FaultInjector"]
 
@@ -35,11 +35,11 @@ _RESTART_DELAY_S = 1.0
 
 
 class FaultInjector:
-    """The active faults of a running platform. `run` keeps all nodes up, except those that a fault has killed."""
+    """The active faults of a running platform. `supervise` keeps all nodes up, except those that a fault has killed."""
 
-    def __init__(self, nodes: NodeProcesses, wires: Wires, folder: Path, report: Callable[[str], None]) -> None:
+    def __init__(self, nodes: NodeProcesses, relays: LinkRelays, folder: Path, report: Callable[[str], None]) -> None:
         self._nodes = nodes
-        self._relays = wires
+        self._relays = relays
         self._folder = folder
         self._report = report
         self._lock = asyncio.Lock()
@@ -53,7 +53,7 @@ class FaultInjector:
         self.crashes: list[str] = []
         """One message for each unexpected exit that a full disk does not explain."""
 
-    async def set(self, faults: Sequence[PlannedFault]) -> None:
+    async def set_active(self, faults: Sequence[PlannedFault]) -> None:
         """Make exactly these faults active, and heal all others."""
         async with self._lock:
             down, paused, disk_full = (_affected_nodes(faults, kind) for kind in ("kill", "pause", "full_disk"))
@@ -77,12 +77,12 @@ class FaultInjector:
                 self._apply_size_limit(node)
             self._apply_link_faults(faults)
 
-    def wake(self) -> None:
+    def resume_paused(self) -> None:
         """Resume all paused nodes, so that they can be stopped."""
         for node in self._paused:
             self._signal(node, signal.SIGCONT)
 
-    async def run(self) -> None:
+    async def supervise(self) -> None:
         """Restart nodes that exit by themselves. Runs until it is cancelled."""
         while True:
             await asyncio.sleep(_POLL_S)
@@ -116,7 +116,7 @@ class FaultInjector:
 
     def _apply_size_limit(self, node: int) -> None:
         """Set RLIMIT_FSIZE on both processes of a node, or lift the limit if its disk is not full."""
-        if sys.platform != "linux":  # `schedule.plan_faults` refuses a full disk there
+        if sys.platform != "linux":  # `schedule.with_explicit_faults` refuses a full disk there
             return
         import resource
 
@@ -129,7 +129,7 @@ class FaultInjector:
         for node in self._nodes.urls:
             offset_ms = sum(fault.ms for fault in faults if fault.kind == "clock" and node in fault.nodes)
             if offset_ms != self._clock_offsets[node]:
-                set_clock(lie_file(self._folder / f"node{node}"), offset_ms)
+                set_clock_offset(lie_file(self._folder / f"node{node}"), offset_ms)
                 self._clock_offsets[node] = offset_ms
 
     def _apply_link_faults(self, faults: Sequence[PlannedFault]) -> None:
@@ -142,7 +142,7 @@ class FaultInjector:
                     cut |= outbound or (inbound and not fault.one_way)
                 elif fault.kind == "slow" and (outbound or inbound):
                     delay_ms += fault.ms
-            self._relays.way(source, target).set(cut=cut, delay_s=delay_ms / 1000)
+            self._relays.direction(source, target).set_faults(cut=cut, delay_s=delay_ms / 1000)
 
 
 def _affected_nodes(faults: Sequence[PlannedFault], kind: str) -> set[int]:

@@ -15,10 +15,10 @@ from rich.console import Console
 from edgora.client import Wallet
 from edgora.deploy.benchmarks.machine import Machine
 from edgora.deploy.benchmarks.nodes import node_processes
-from edgora.deploy.chaos.checks import Proof, check_new_task, prove, until_caught_up
+from edgora.deploy.chaos.checks import CheckResult, check_ledgers, check_new_task, until_caught_up
 from edgora.deploy.chaos.fault_injection import FaultInjector
-from edgora.deploy.chaos.schedule import describe_fault, plan_faults, replay_toml
-from edgora.deploy.link_relays import Wires
+from edgora.deploy.chaos.schedule import describe_fault, replay_toml, with_explicit_faults
+from edgora.deploy.link_relays import LinkRelays
 from edgora.deploy.scenario import Chaos, PlannedFault, Scenario
 from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import draw_arrivals, with_duration
@@ -51,7 +51,7 @@ class ChaosResult(msgspec.Struct, kw_only=True):
     """The number of tasks that clients tried to submit."""
     not_accepted: dict[str, int]
     """The tasks that were not accepted, counted by error. They are not losses, because nothing was promised."""
-    proof: Proof
+    proof: CheckResult
     caught_up_s: float
     """The time from healing until all nodes had all blocks and every task had ended."""
     losses: list[str]
@@ -69,7 +69,7 @@ def run_chaos(scenario: Scenario, folder: Path | None, progress: Console) -> Cha
     if folder is not None and _is_occupied(folder):
         raise Refused(f"{folder} is there already, and not empty", field="folder", fix="name a new folder")
     free_ports = replace(scenario.ports, api=0, links=0, chain=0, board=0)
-    scenario = plan_faults(replace(scenario, ports=free_ports, faults=replace(scenario.faults, allowed=True)))
+    scenario = with_explicit_faults(replace(scenario, ports=free_ports, faults=replace(scenario.faults, allowed=True)))
     keep_folder = folder is not None
     if folder is None:
         folder = Path(tempfile.mkdtemp(prefix="edgora-chaos-"))
@@ -96,9 +96,9 @@ def _is_occupied(path: Path) -> bool:
 
 
 async def _run(scenario: Scenario, folder: Path, progress: Console) -> ChaosResult:
-    machine = Machine.now()
+    machine = Machine.measure()
     chaos = scenario.chaos
-    relays = Wires()
+    relays = LinkRelays()
     minutes = (chaos.seconds + _EXTRA_LOAD_S) / 60
     tasks_per_minute = 60 * scenario.fleet.rate_per_s
     fleet = with_duration(scenario.fleet, tasks_per_minute, minutes)
@@ -108,7 +108,7 @@ async def _run(scenario: Scenario, folder: Path, progress: Console) -> ChaosResu
     def report(line: str) -> None:
         progress.print(f"{time.monotonic() - started:7.1f} s  {line}", highlight=False, soft_wrap=True)
 
-    async with node_processes(scenario, progress, allocators=False, folder=folder, wires=relays) as nodes:
+    async with node_processes(scenario, progress, allocators=False, folder=folder, relays=relays) as nodes:
         injector = FaultInjector(nodes, relays, folder, report)
         first_change = asyncio.Event()
         tally = Counter[str]()
@@ -119,9 +119,9 @@ async def _run(scenario: Scenario, folder: Path, progress: Console) -> ChaosResu
                 tally[record.state] += 1
 
         report(f"{len(nodes.urls)} nodes are live")
-        supervisor = asyncio.create_task(injector.run())
+        supervisor = asyncio.create_task(injector.supervise())
         load = asyncio.create_task(
-            run_fleet(fleet, arrivals, scenario.seed, nodes.urls, nodes.places, on_change=on_change)
+            run_fleet(fleet, arrivals, scenario.seed, nodes.urls, nodes.positions_m, on_change=on_change)
         )
         try:
             load_started = asyncio.ensure_future(first_change.wait())
@@ -140,14 +140,14 @@ async def _run(scenario: Scenario, folder: Path, progress: Console) -> ChaosResu
             newcomer = Wallet.generate()
             if not failures:
                 failures = await check_new_task(nodes.urls, newcomer)
-            proof = await prove(nodes, replace(run, addresses=[*run.addresses, f"0x{newcomer.address.hex()}"]))
+            proof = await check_ledgers(nodes, replace(run, addresses=[*run.addresses, f"0x{newcomer.address.hex()}"]))
             if supervisor.done():
                 await supervisor  # it ends only on an error; raise that error
         finally:
             for task in (load, supervisor):
                 task.cancel()
             await asyncio.gather(load, supervisor, return_exceptions=True)
-            injector.wake()
+            injector.resume_paused()
     return ChaosResult(
         machine=machine,
         seed=scenario.seed,
@@ -171,7 +171,7 @@ async def _inject_faults(
     for moment in sorted(moments | {chaos.seconds}):
         await asyncio.sleep(began + moment - time.monotonic())
         active = [fault for fault in chaos.faults if fault.at_s <= moment < fault.at_s + fault.for_s]
-        await injector.set(active)
+        await injector.set_active(active)
         starting = [describe_fault(fault) for fault in active if fault.at_s == moment]
         report("; ".join(starting) or f"{len(active)} faults left; tasks so far: {_describe_tally(tally)}")
 

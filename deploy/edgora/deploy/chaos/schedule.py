@@ -12,9 +12,9 @@ from msgspec.structs import replace
 
 from edgora.deploy.scenario import PlannedFault, Scenario
 from edgora.wire.errors import Refused
-from edgora.wire.ledger import faulty
+from edgora.wire.ledger import max_faulty
 
-__all__ = ["describe_fault", "plan_faults", "replay_toml"]
+__all__ = ["describe_fault", "replay_toml", "with_explicit_faults"]
 
 _FIRST_FAULT_S = 1.0
 """The start time of the first random fault."""
@@ -26,7 +26,7 @@ _LINK_DELAYS_MS = (20, 100, 400)
 _CLOCK_OFFSETS_MS = (-10_000, -1_500, 1_500, 10_000)
 
 
-def plan_faults(scenario: Scenario) -> Scenario:
+def with_explicit_faults(scenario: Scenario) -> Scenario:
     """Return the scenario with explicit faults, random ones if it has none. Raises Refused for an invalid fault."""
     chaos = scenario.chaos
     nodes = range(scenario.consortium.nodes)
@@ -76,9 +76,9 @@ def _draw_faults(scenario: Scenario) -> Iterable[PlannedFault]:
         if roll < 0.1:
             victim_count = count
         elif roll < 0.25:
-            victim_count = min(count, faulty(count) + 1)
+            victim_count = min(count, max_faulty(count) + 1)
         else:
-            victim_count = rng.randint(1, faulty(count))
+            victim_count = rng.randint(1, max_faulty(count))
         nodes = tuple(sorted(rng.sample(range(count), victim_count)))
         fault = PlannedFault(at_s=round(at_s, 1), for_s=for_s, kind=kind, nodes=nodes)  # type: ignore[arg-type]
         others = [node for node in range(count) if node not in nodes]

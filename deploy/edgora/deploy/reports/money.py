@@ -26,7 +26,7 @@ from edgora.wire.market_events import (
 )
 from edgora.wire.work import RewardPaid
 
-__all__ = ["Money", "count_money"]
+__all__ = ["Money", "reconcile_money"]
 
 
 class Money(msgspec.Struct, kw_only=True):
@@ -54,7 +54,7 @@ class Money(msgspec.Struct, kw_only=True):
         ]
 
 
-async def count_money(
+async def reconcile_money(
     genesis: Genesis, events: Sequence[TimedEvent], chain: Chain, addresses: Sequence[bytes]
 ) -> Money:
     """Total the ledger's payments and compare them with the chain. `addresses` are the accounts of all users."""
@@ -104,7 +104,7 @@ async def count_money(
         checks[f"account 0x{address.hex()[:8]}"] = (deposits[address] - charged[address], account_balance)
     in_earnings = stakes = fined = 0
     server_left = False
-    burnt = await chain.burnt()
+    burnt = await chain.burnt_wei()
     for server in genesis.servers:
         earnings = await chain.earned(server.id)
         registered = await chain.server(server.id)

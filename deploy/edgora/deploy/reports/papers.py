@@ -5,22 +5,24 @@ from collections.abc import Sequence
 from edgora.allocator import papers
 from edgora.deploy.reports.rounds import RoundLine
 from edgora.deploy.reports.work_rounds import MinerLine
-from edgora.ue.paper_activity import fleet_parts
+from edgora.ue.paper_activity import summarize_papers
 from edgora.ue.records import FleetRun
 
-__all__ = ["paper_parts"]
+__all__ = ["paper_summaries"]
 
 _BUILT_IN_POLICIES = {"greedy", "greedy-global", "associated"}
 """The policies that are built into the platform and belong to no paper."""
 
 
-def paper_parts(run: FleetRun, mining: str, rounds: Sequence[RoundLine], miners: Sequence[MinerLine]) -> dict[str, str]:
+def paper_summaries(
+    run: FleetRun, mining_policy: str, rounds: Sequence[RoundLine], miners: Sequence[MinerLine]
+) -> dict[str, str]:
     """Return a summary for each paper that took part in the run."""
-    sentences = {part.paper: [part.says] for part in fleet_parts(run.waves, run.records, run.mined, mining)}
+    sentences = {part.paper: [part.says] for part in summarize_papers(run.waves, run.records, run.mined, mining_policy)}
     rounds_won: dict[str, list[RoundLine]] = {}
     for line in rounds:
         if line.winner not in _BUILT_IN_POLICIES:
-            paper, _ = papers.split(line.winner, unprefixed="mta")
+            paper, _ = papers.split_policy_name(line.winner, default_paper="mta")
             rounds_won.setdefault(paper, []).append(line)
     for paper, lines in rounds_won.items():
         percent = 100 * sum(line.value for line in lines) / max(1, sum(line.optimum for line in lines))

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 import msgspec
 
-from edgora.allocator.measured_objective import TaskMeans, reached
+from edgora.allocator.measured_objective import TaskMeans, achieved_objective
 from edgora.node.duties.pacing import Pace
 from edgora.ue.records import FleetRun, TaskRecord
 from edgora.ue.replanning import Wave
@@ -129,8 +129,8 @@ def _wave_line(wave: Wave, records: Sequence[TaskRecord], ue_numbers: Mapping[st
     plan = wave.plan
     planned = met = None
     if wave.request is not None:
-        planned = reached(wave.request, _delivered_tasks(wave, records, ue_numbers, planned=True))
-        met = reached(wave.request, _delivered_tasks(wave, records, ue_numbers, planned=False))
+        planned = achieved_objective(wave.request, _delivered_tasks(wave, records, ue_numbers, planned=True))
+        met = achieved_objective(wave.request, _delivered_tasks(wave, records, ue_numbers, planned=False))
     return WaveLine(
         wave=wave.number,
         at_ms=wave.at_ms,

@@ -9,7 +9,7 @@ import numpy as np
 from edgora.allocator.live import LiveRound
 from edgora.allocator.policies import live_policy
 from edgora.deploy.reports.ledger_events import TimedEvent, of_kind
-from edgora.market.reasons import sentence, skipped_sentence, verdict
+from edgora.market.reasons import explain_winner, reason_sentence, skipped_sentence
 from edgora.ports.bus import Skipped
 from edgora.ports.store import BlockReader
 from edgora.wire.codec import decode, from_u128
@@ -18,7 +18,7 @@ from edgora.wire.ledger import Kind
 from edgora.wire.market import Allocation, Code, RoundInstance
 from edgora.wire.market_events import RoundClosed, RoundOpened
 
-__all__ = ["RoundLine", "late_proposals", "round_lines"]
+__all__ = ["RoundLine", "count_late_proposals", "round_lines"]
 
 _SOLVER_LIMIT_S = 2.0
 """The solver's time limit for proving the optimum of one round."""
@@ -72,7 +72,7 @@ def _optimum(instance: RoundInstance) -> tuple[int, bool]:
     return (value, True) if bound - value <= tolerance else (bound, False)
 
 
-def late_proposals(store: BlockReader) -> Counter[int]:
+def count_late_proposals(store: BlockReader) -> Counter[int]:
     """Count, by round, the proposals ordered after it had closed. They emit no event, so this scans the blocks."""
     late: Counter[int] = Counter()
     for height in range(1, store.height() + 1):
@@ -86,7 +86,10 @@ def late_proposals(store: BlockReader) -> Counter[int]:
 
 
 def round_lines(
-    events: Sequence[TimedEvent], late: Mapping[int, int], skipped: Mapping[int, Sequence[Skipped]], prefer: str
+    events: Sequence[TimedEvent],
+    late: Mapping[int, int],
+    skipped: Mapping[int, Sequence[Skipped]],
+    preferred_policy: str,
 ) -> list[RoundLine]:
     """Return one line for each closed round. `late` and `skipped` are by round."""
     instances = {e.instance.round: e.instance for _, e in of_kind(events, RoundOpened)}
@@ -109,7 +112,7 @@ def round_lines(
                 proposals=len(closed.accepted),
                 refused=len(closed.refused),
                 late=late_count,
-                why=sentence(verdict(closed, late_count, prefer)),
+                why=reason_sentence(explain_winner(closed, late_count, preferred_policy)),
                 skipped=[
                     f"server {s.node}, {s.policy}: {skipped_sentence(s.reason)}" for s in skipped.get(closed.round, ())
                 ],

@@ -11,16 +11,16 @@ from collections.abc import Callable, Mapping, Sequence
 import msgspec
 
 from edgora.deploy.reports.ledger_events import TimedEvent, of_kind, read_events
-from edgora.deploy.reports.money import Money, count_money
-from edgora.deploy.reports.papers import paper_parts
+from edgora.deploy.reports.money import Money, reconcile_money
+from edgora.deploy.reports.papers import paper_summaries
 from edgora.deploy.reports.plans import PlanLine, WaveLine, plan_lines, wave_lines
-from edgora.deploy.reports.rounds import RoundLine, late_proposals, round_lines
-from edgora.deploy.reports.work_rounds import Compared, MinerLine, compare_predictions, miner_lines
+from edgora.deploy.reports.rounds import RoundLine, count_late_proposals, round_lines
+from edgora.deploy.reports.work_rounds import MinerLine, PredictionCheck, compare_predictions, miner_lines
 from edgora.node.duties.pacing import Pace
 from edgora.ports.bus import Skipped
 from edgora.ports.chain import Chain
 from edgora.ports.store import BlockReader
-from edgora.ue.miner import Means, MinedSlot, compare_policies
+from edgora.ue.miner import MinedSlot, PolicyMeans, compare_policies
 from edgora.ue.plan import Mining
 from edgora.ue.records import FleetRun, TaskRecord
 from edgora.wire.genesis import Genesis, work_params
@@ -40,9 +40,9 @@ __all__ = [
     "Money",
     "Report",
     "RoundLine",
+    "find_problems",
     "latencies",
     "percentile",
-    "problems_of",
     "read_events",
     "report_run",
 ]
@@ -86,13 +86,13 @@ class Report(msgspec.Struct, kw_only=True):
     """The plans of the fleet's allocation policy, each with the tasks that followed it; empty without a policy."""
     plans: list[PlanLine] = []
     """The planned and measured values for each UE in each wave."""
-    privacy: list[Means] = []
+    privacy: list[PolicyMeans] = []
     """Per-slot means of the mining UEs' policy, then of other policies on the same data, channel and levels."""
     mined: list[MinedSlot] = []
     """The time slots of the mining UEs."""
     miners: list[MinerLine] = []
     """The results of each server in work rounds; empty if there were none."""
-    predictions: list[Compared] = []
+    predictions: list[PredictionCheck] = []
     """Measurements of the work rounds, compared with the simulation's predictions."""
     papers: dict[str, str] = {}
     """A summary for each paper that took part."""
@@ -150,7 +150,7 @@ def latencies(events: Sequence[TimedEvent], records: Sequence[TaskRecord]) -> li
     ]
 
 
-def problems_of(
+def find_problems(
     records: Sequence[TaskRecord], mined: Sequence[MinedSlot], money: Money, rounds: Sequence[RoundLine]
 ) -> list[str]:
     """Return one sentence for each failed check. A record's `fate` is the ending that the scenario planned for it."""
@@ -202,8 +202,8 @@ async def report_run(
     `mining` holds the fleet's mining settings.
     """
     events = read_events(store)
-    rounds = round_lines(events, late_proposals(store), skipped, genesis.market.prefer)
-    money = await count_money(genesis, events, chain, [bytes.fromhex(a[2:]) for a in run.addresses])
+    rounds = round_lines(events, count_late_proposals(store), skipped, genesis.market.prefer)
+    money = await reconcile_money(genesis, events, chain, [bytes.fromhex(a[2:]) for a in run.addresses])
     records = sorted(run.records, key=lambda r: r.number)
     settled = len(of_kind(events, TaskSettled))
     frozen_batches = len(of_kind(events, BatchFrozen))
@@ -214,7 +214,7 @@ async def report_run(
     work = work_params(genesis)
     miners = miner_lines(events)
     return Report(
-        papers=paper_parts(run, mining.policy, rounds, miners),
+        papers=paper_summaries(run, mining.policy, rounds, miners),
         miners=miners,
         predictions=[] if work is None else compare_predictions(events, work),
         scenario=name,
@@ -240,5 +240,5 @@ async def report_run(
         records=records,
         privacy=compare_policies(mining, run.mined),
         mined=run.mined,
-        problems=problems_of(records, run.mined, money, rounds),
+        problems=find_problems(records, run.mined, money, rounds),
     )

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 import msgspec
 
 from edgora.deploy.reports.ledger_events import TimedEvent, of_kind
-from edgora.simulation.work_rounds import Prediction, Race, predict
+from edgora.simulation.work_rounds import Prediction, RoundParams, predict_rounds
 from edgora.wire.codec import from_u96
 from edgora.wire.market_events import TaskAssigned
 from edgora.wire.work import (
@@ -26,7 +26,7 @@ from edgora.wire.work import (
     WorkWon,
 )
 
-__all__ = ["Compared", "MinerLine", "compare_predictions", "miner_lines"]
+__all__ = ["MinerLine", "PredictionCheck", "compare_predictions", "miner_lines"]
 
 _GWEI = 10**9
 _SAMPLES = 1_000
@@ -48,7 +48,7 @@ class MinerLine(msgspec.Struct, kw_only=True):
     reward_gwei: int
 
 
-class Compared(msgspec.Struct, kw_only=True):
+class PredictionCheck(msgspec.Struct, kw_only=True):
     """A measured value, the simulation's mean, and the interval that holds 95 % of the simulated runs."""
 
     what: str
@@ -91,13 +91,13 @@ def miner_lines(events: Sequence[TimedEvent]) -> list[MinerLine]:
     ]
 
 
-def compare_predictions(events: Sequence[TimedEvent], params: WorkParams) -> list[Compared]:
+def compare_predictions(events: Sequence[TimedEvent], params: WorkParams) -> list[PredictionCheck]:
     """Compare the measured wins, rewards, orphans and times with their predictions."""
     won = {e.round: e for _, e in of_kind(events, WorkWon)}
     paid = {e.batch_id: from_u96(e.wei) // _GWEI for _, e in of_kind(events, RewardPaid)}
     rewards = {e.round: paid.get(e.batch_id, 0) for _, e in of_kind(events, BatchPublisher)}
     races = [
-        Race(int.from_bytes(e.base, "big"), e.grants, params.tries_per_s, reward=rewards.get(e.round, 0))
+        RoundParams(int.from_bytes(e.base, "big"), e.grants, params.tries_per_s, reward_gwei=rewards.get(e.round, 0))
         for _, e in of_kind(events, WorkRoundOpened)
         if e.round in won
     ]
@@ -105,7 +105,7 @@ def compare_predictions(events: Sequence[TimedEvent], params: WorkParams) -> lis
         return []
     # A lag is the part of a round's time that was not spent on hashing. The winning nonce counts the tries.
     lags = [e.took_ms - 1_000 * e.nonce / params.tries_per_s for e in won.values()]
-    predictions = predict(races, max(statistics.median(lags), 0.0), _SAMPLES)
+    predictions = predict_rounds(races, max(statistics.median(lags), 0.0), _SAMPLES)
     live = {  # with the same keys as `predictions`
         "orphans": float(len(of_kind(events, WorkOrphaned))),
         "round ms": statistics.fmean(e.took_ms for e in won.values()),
@@ -125,7 +125,7 @@ def _label(name: str) -> str:
     return f"{kind} of server {server}{units}" if server.isdecimal() else f"{kind}{units}"
 
 
-def _compare_latency(events: Sequence[TimedEvent]) -> list[Compared]:
+def _compare_latency(events: Sequence[TimedEvent]) -> list[PredictionCheck]:
     """Compare the mean task latency with the market's estimate, which covers a task's full fuel and its transfers."""
     expected_ms = {(e.offer_id, e.executor): float(e.expected_ms) for _, e in of_kind(events, TaskAssigned)}
     actual_ms = {(e.offer_id, e.server): float(e.actual_ms) for _, e in of_kind(events, TrustChanged) if e.paid}
@@ -140,6 +140,6 @@ def _compare_latency(events: Sequence[TimedEvent]) -> list[Compared]:
     ]
 
 
-def _comparison(what: str, live: float, prediction: Prediction) -> Compared:
+def _comparison(what: str, live: float, prediction: Prediction) -> PredictionCheck:
     mean, low, high = (round(value, 1) for value in prediction)
-    return Compared(what=what, live=round(live, 1), predicted=mean, low=low, high=high)
+    return PredictionCheck(what=what, live=round(live, 1), predicted=mean, low=low, high=high)

@@ -11,14 +11,14 @@ from fastapi import APIRouter, FastAPI
 from fastapi.openapi.utils import get_openapi
 from pydantic import TypeAdapter
 
-from edgora.node.api.cors import Pages
-from edgora.node.api.fast_path import FastPath, Shortcuts
-from edgora.node.api.http_methods import Paths
-from edgora.node.api.ingress import Edge
+from edgora.node.api.cors import CorsMiddleware
+from edgora.node.api.fast_path import FastPath, FastPathMiddleware
+from edgora.node.api.http_methods import HttpMethodsMiddleware
+from edgora.node.api.ingress import IngressMiddleware
 from edgora.node.api.problems import errors, install
-from edgora.node.api.traffic import BodyRule, Traffic
-from edgora.node.api.uploaders import Uploaders
-from edgora.node.rate_limits import Buckets
+from edgora.node.api.traffic import BodyRule, TrafficLimits
+from edgora.node.api.uploaders import UploadAuthenticator
+from edgora.node.rate_limits import TokenBuckets
 from edgora.node.settings import LimitSettings
 from edgora.wire import rest
 from edgora.wire.market import MAX_MODULE
@@ -27,8 +27,8 @@ __all__ = ["build_app", "prepare_schemas"]
 
 _HEX = "0x[0-9a-f]*"
 _BODY_RULES = (
-    BodyRule(re.compile(f"/v1/inputs/{_HEX}"), 23 * 1024 * 1024, at_once=1),  # 16 MiB in base64url, keys, offer
-    BodyRule(re.compile(f"/v1/modules/{_HEX}"), MAX_MODULE, at_once=1),
+    BodyRule(re.compile(f"/v1/inputs/{_HEX}"), 23 * 1024 * 1024, max_in_memory=1),  # 16 MiB in base64url, keys, offer
+    BodyRule(re.compile(f"/v1/modules/{_HEX}"), MAX_MODULE, max_in_memory=1),
     BodyRule(re.compile("/v1/tx"), 64 * 1024),
     BodyRule(re.compile("/v1/txs"), 8 * 1024 * 1024),
 )
@@ -51,12 +51,12 @@ def prepare_schemas() -> None:
 def build_app(
     version: str,
     routers: Sequence[APIRouter],
-    requests: Buckets,
+    request_limit: TokenBuckets,
     origins: Sequence[str],
     fast_path: FastPath,
-    uploaders: Uploaders,
+    uploaders: UploadAuthenticator,
     limits: LimitSettings,
-    folder: Path,
+    upload_folder: Path,
     client_header: str = "",
 ) -> FastAPI:
     """Build a node's API.
@@ -79,17 +79,19 @@ def build_app(
         app.include_router(router)
     install(app)
     # Middleware is added from the inside out: a request passes the last one first.
-    app.add_middleware(Paths, routes=[*app.routes, *(route for router in routers for route in router.routes)])
-    app.add_middleware(Shortcuts, usual=fast_path)
     app.add_middleware(
-        Edge,
-        traffic=Traffic(_BODY_RULES, _MAX_BODY_OCTETS, limits.traffic_octets, folder),
-        requests=requests,
+        HttpMethodsMiddleware, routes=[*app.routes, *(route for router in routers for route in router.routes)]
+    )
+    app.add_middleware(FastPathMiddleware, fast_path=fast_path)
+    app.add_middleware(
+        IngressMiddleware,
+        traffic=TrafficLimits(_BODY_RULES, _MAX_BODY_OCTETS, limits.traffic_octets, upload_folder),
+        request_limit=request_limit,
         uploaders=uploaders,
         client_header=client_header,
     )
     if origins:
-        app.add_middleware(Pages, origins=origins)
+        app.add_middleware(CorsMiddleware, origins=origins)
     setattr(app, "openapi", lambda: _openapi(app))  # noqa: B010 - FastAPI's own way to extend the document
     return app
 

@@ -7,12 +7,12 @@ from fastapi import APIRouter, Request, Response
 from edgora.node import resources
 from edgora.node.api.parameters import DEFAULT_TIMEOUT_MS, Hash, TimeoutMs
 from edgora.node.api.problems import errors, extra_response
-from edgora.node.api.uploaders import PROOF, uploader_of
+from edgora.node.api.uploaders import UPLOADER_PARAMETERS, uploader_of
 from edgora.node.bulk import Bulk
 from edgora.node.deliveries import Deliveries
 from edgora.node.member import Member
 from edgora.node.uploads import Uploads
-from edgora.ports.blobs import Room
+from edgora.ports.blobs import StorageArea
 from edgora.ports.runner import Runner
 from edgora.wire import rest
 from edgora.wire.errors import NotFound, Refused
@@ -36,7 +36,7 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
         "/inputs/{digest}",
         status_code=201,
         response_model=rest.StoredInput,
-        openapi_extra={"parameters": [PROOF["offer"], PROOF["signature"]]},
+        openapi_extra={"parameters": [UPLOADER_PARAMETERS["offer"], UPLOADER_PARAMETERS["signature"]]},
         responses=extra_response(200, rest.StoredInput, "It was stored already") | errors(413, 422),
     )
     async def put_input(
@@ -50,7 +50,7 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
     @routes.get("/tasks/{id}/result", responses=errors(404, 409))
     async def get_result(id: Hash) -> rest.SealedResult:
         """The sealed result, from this node or another holder. Check its digest against the certified receipt."""
-        return await deliveries.result(member.follower.archive.task(resources.unhex(id, "id")))
+        return await deliveries.sealed_result(member.follower.archive.task(resources.unhex(id, "id")))
 
     @routes.get("/tasks/{id}/delivery", responses=errors(404))
     async def get_delivery(id: Hash, timeout_ms: TimeoutMs = DEFAULT_TIMEOUT_MS) -> rest.TaskDelivery:
@@ -58,12 +58,12 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
 
         The request waits until the result is certified, the task ends without a result, or the timeout expires.
         """
-        return await deliveries.of_task(resources.unhex(id, "id"), timeout_ms)
+        return await deliveries.wait_for_delivery(resources.unhex(id, "id"), timeout_ms)
 
     @routes.get("/tasks/{id}/log", responses=errors(404))
     async def get_log(id: Hash) -> rest.JweEnvelope:
         """The log of the task's run on this server, sealed to the task's owner: end reason, exit status and stderr."""
-        log = await bulk.log(resources.unhex(id, "id"))
+        log = await bulk.read_log(resources.unhex(id, "id"))
         if log is None:
             raise NotFound("no run of this task left a log on this server", field="id", fix="ask its executor")
         return log.to_jwe()
@@ -72,7 +72,7 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
         "/modules/{digest}",
         status_code=201,
         response_model=rest.Module,
-        openapi_extra=_WASM_BODY | {"parameters": [PROOF["signature"]]},
+        openapi_extra=_WASM_BODY | {"parameters": [UPLOADER_PARAMETERS["signature"]]},
         responses=extra_response(200, rest.Module, "It was stored already") | errors(413, 422),
     )
     async def put_module(digest: Hash, request: Request, response: Response) -> rest.Module:
@@ -92,17 +92,17 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
         except Refused as error:
             error.field = error.field or "body"
             raise
-        is_new = await bulk.keep(Room.MODULES, expected, wasm, owner)
+        is_new = await bulk.store_upload(StorageArea.MODULES, expected, wasm, owner)
         response.status_code = 201 if is_new else 200
-        return resources.like(rest.Module, info, digest=digest)
+        return resources.build(rest.Module, info, digest=digest)
 
     @routes.get("/modules/{digest}", responses=_WASM_RESPONSES | errors(404), response_class=Response)
     async def get_module(digest: Hash, request: Request) -> Response:
         """Download a module. Modules never change, so a request with the digest in If-None-Match gets a 304."""
         key = resources.unhex(digest, "digest")
-        if digest in request.headers.get("if-none-match", "") and bulk.has(Room.MODULES, key):
+        if digest in request.headers.get("if-none-match", "") and bulk.has(StorageArea.MODULES, key):
             return Response(status_code=304, headers={"ETag": f'"{digest}"'})
-        wasm = await bulk.get(Room.MODULES, key)
+        wasm = await bulk.get(StorageArea.MODULES, key)
         if wasm is None:
             raise _no_module(digest)
         return Response(wasm, media_type=_WASM_MEDIA_TYPE, headers={"ETag": f'"{digest}"'})
@@ -110,7 +110,7 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
     @routes.head("/modules/{digest}", responses={200: {"description": "stored"}, 404: {"description": "not stored"}})
     async def head_module(digest: Hash) -> Response:
         """Whether this node has a module."""
-        octets = bulk.octets(Room.MODULES, resources.unhex(digest, "digest"))
+        octets = bulk.size_of(StorageArea.MODULES, resources.unhex(digest, "digest"))
         if octets is None:
             raise _no_module(digest)
         return Response(media_type=_WASM_MEDIA_TYPE, headers={"ETag": f'"{digest}"', "Content-Length": str(octets)})

@@ -9,15 +9,15 @@ from collections.abc import Sequence
 from starlette.middleware.cors import CORSMiddleware
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from edgora.wire.rest.cors import written_by_ues
+from edgora.wire.rest.cors import is_ue_write_path
 
-__all__ = ["Pages"]
+__all__ = ["CorsMiddleware"]
 
 _PREFLIGHT_MAX_AGE_S = 600
 """Seconds for which a browser may cache a preflight response."""
 
 
-class Pages:
+class CorsMiddleware:
     """ASGI middleware that adds CORS headers to responses under /v1 for the allowed `origins`."""
 
     def __init__(self, app: ASGIApp, *, origins: Sequence[str]) -> None:
@@ -29,7 +29,7 @@ class Pages:
         path = scope["path"] if scope["type"] == "http" else ""
         app = self._app
         if path.startswith("/v1/"):
-            app = self._read_write if written_by_ues(path.removeprefix("/v1")) else self._read_only
+            app = self._read_write if is_ue_write_path(path.removeprefix("/v1")) else self._read_only
         await app(scope, receive, send)
 
 
@@ -42,3 +42,6 @@ def _cors(app: ASGIApp, origins: Sequence[str], methods: Sequence[str], headers:
         expose_headers=["Retry-After"],
         max_age=_PREFLIGHT_MAX_AGE_S,
     )
+
+
+Pages = CorsMiddleware  # backward compatibility

@@ -7,19 +7,19 @@ from fastapi import APIRouter, Header, Query, Response
 from starlette.responses import StreamingResponse
 from starlette.types import Receive, Scope, Send
 
-from edgora.node.api.ingress import source_of
+from edgora.node.api.ingress import client_address
 from edgora.node.stream import EventStreams
 from edgora.wire.errors import Refused
 
 __all__ = ["EVENT_STREAM", "MAX_EVENT_ID", "event_stream", "resume_from", "router"]
 
-MEDIA = "text/event-stream"
+SSE_MEDIA_TYPE = "text/event-stream"
 MAX_EVENT_ID = 2**62
 _MAX_ID_DIGITS = len(str(MAX_EVENT_ID))
 EVENT_STREAM: dict[int | str, dict[str, Any]] = {
     200: {
         "description": "id: event id; event: its type; data: an Event in JSON",
-        "content": {MEDIA: {"schema": {"type": "string"}}},
+        "content": {SSE_MEDIA_TYPE: {"schema": {"type": "string"}}},
     }
 }
 """The `responses=` entry that declares an event stream in OpenAPI."""
@@ -43,11 +43,11 @@ class _CountedStream(StreamingResponse):
 
     def __init__(self, streams: EventStreams, frames: AsyncIterator[bytes]) -> None:
         headers = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}  # no proxy may hold events back
-        super().__init__(frames, media_type=MEDIA, headers=headers)
+        super().__init__(frames, media_type=SSE_MEDIA_TYPE, headers=headers)
         self._streams = streams
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        with self._streams.readers.hold(source_of(scope)):
+        with self._streams.stream_limit.hold(client_address(scope)):
             await super().__call__(scope, receive, send)
 
 

@@ -15,19 +15,19 @@ from pydantic import TypeAdapter, ValidationError
 from starlette.responses import Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from edgora.node.api.ingress import source_of
+from edgora.node.api.ingress import client_address
 from edgora.node.api.parameters import DEFAULT_TIMEOUT_MS, MAX_TIMEOUT_MS
 from edgora.node.api.problems import error_response
-from edgora.node.api.tasks import open_task_of
+from edgora.node.api.tasks import handle_submission
 from edgora.node.api.uploaders import Uploader, uploader_of
 from edgora.node.deliveries import Deliveries
-from edgora.node.rate_limits import Buckets
+from edgora.node.rate_limits import TokenBuckets
 from edgora.node.submissions import Submissions
 from edgora.node.uploads import Uploads
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
 
-__all__ = ["FastPath", "Shortcuts"]
+__all__ = ["FastPath", "FastPathMiddleware"]
 
 _INPUT_PATH = re.compile("/v1/inputs/(0x[0-9a-f]{64})")
 _DELIVERY_PATH = re.compile("/v1/tasks/(0x[0-9a-f]{64})/delivery")
@@ -56,11 +56,13 @@ def _timeout_ms(query: bytes) -> int | None:
 class FastPath:
     """The request handlers of the fast path."""
 
-    def __init__(self, uploads: Uploads, submissions: Submissions, deliveries: Deliveries, txs: Buckets) -> None:
+    def __init__(
+        self, uploads: Uploads, submissions: Submissions, deliveries: Deliveries, tx_limit: TokenBuckets
+    ) -> None:
         """`tx_limit` is the rate limit on transactions per client address."""
-        self._uploads, self._submissions, self._deliveries, self._tx_limit = uploads, submissions, deliveries, txs
+        self._uploads, self._submissions, self._deliveries, self._tx_limit = uploads, submissions, deliveries, tx_limit
 
-    def answer(self, scope: Scope, body: bytes) -> Coroutine[Any, Any, Response] | None:
+    def match_request(self, scope: Scope, body: bytes) -> Coroutine[Any, Any, Response] | None:
         """Return the coroutine that computes the response, or None if the request is not for the fast path.
 
         Raises ValidationError if the body is invalid.
@@ -75,7 +77,7 @@ class FastPath:
                 if key is None or _IDEMPOTENCY_KEY.fullmatch(key):
                     submission = _validator(rest.TaskSubmission).validate_json(body)
                     return self._post_task(
-                        source_of(scope), submission, None if key is None else key.decode(), timeout_ms
+                        client_address(scope), submission, None if key is None else key.decode(), timeout_ms
                     )
             case "GET" if (matched := _DELIVERY_PATH.fullmatch(path)) and (timeout_ms := _timeout_ms(query)):
                 return self._get_delivery(matched[1], timeout_ms)
@@ -85,19 +87,21 @@ class FastPath:
         stored, is_new = await self._uploads.put(digest, upload, uploader.owner_of)
         return _json_response(stored, 201 if is_new else 200)
 
-    async def _post_task(self, source: str, body: rest.TaskSubmission, key: str | None, timeout_ms: int) -> Response:
-        accepted = await open_task_of(self._submissions, self._tx_limit, source, body, key, timeout_ms)
+    async def _post_task(
+        self, client: str, body: rest.TaskSubmission, idempotency_key: str | None, timeout_ms: int
+    ) -> Response:
+        accepted = await handle_submission(self._submissions, self._tx_limit, client, body, idempotency_key, timeout_ms)
         return _json_response(accepted, 202, {"Location": accepted.location})
 
     async def _get_delivery(self, task: str, timeout_ms: int) -> Response:
-        return _json_response(await self._deliveries.of_task(bytes.fromhex(task[2:]), timeout_ms), 200)
+        return _json_response(await self._deliveries.wait_for_delivery(bytes.fromhex(task[2:]), timeout_ms), 200)
 
 
-class Shortcuts:
+class FastPathMiddleware:
     """Tries the fast path first. It must run behind `IngressMiddleware`, which delivers each body in one message."""
 
-    def __init__(self, app: ASGIApp, *, usual: FastPath) -> None:
-        self._app, self._fast_path = app, usual
+    def __init__(self, app: ASGIApp, *, fast_path: FastPath) -> None:
+        self._app, self._fast_path = app, fast_path
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http":
@@ -105,7 +109,7 @@ class Shortcuts:
             return
         buffered = [await receive()] if scope["method"] in {"PUT", "POST"} else []
         try:
-            handler = self._fast_path.answer(scope, buffered[0].get("body", b"") if buffered else b"")
+            handler = self._fast_path.match_request(scope, buffered[0].get("body", b"") if buffered else b"")
         except ValidationError:
             handler = None
         if handler is None:  # FastAPI takes over, and must receive the body again

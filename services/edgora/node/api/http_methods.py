@@ -9,10 +9,10 @@ from collections.abc import Sequence
 from starlette.routing import BaseRoute, Route
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-__all__ = ["Paths"]
+__all__ = ["HttpMethodsMiddleware"]
 
 
-class Paths:
+class HttpMethodsMiddleware:
     """The innermost ASGI middleware, directly in front of the routes."""
 
     def __init__(self, app: ASGIApp, *, routes: Sequence[BaseRoute]) -> None:

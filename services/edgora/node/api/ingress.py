@@ -6,15 +6,15 @@ from contextlib import ExitStack, suppress
 
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from edgora.adapters.http_connections import network_of
+from edgora.adapters.http_connections import client_key
 from edgora.node.api.problems import problem, problem_response
-from edgora.node.api.traffic import BodyRule, Traffic
-from edgora.node.api.uploaders import Uploaders
-from edgora.node.rate_limits import Buckets
+from edgora.node.api.traffic import BodyRule, TrafficLimits
+from edgora.node.api.uploaders import UploadAuthenticator
+from edgora.node.rate_limits import TokenBuckets
 from edgora.node.settings import LimitSettings
 from edgora.wire.errors import EdgoraError
 
-__all__ = ["BodyRule", "Buckets", "Edge", "RateLimits", "source_of"]
+__all__ = ["BodyRule", "IngressMiddleware", "RateLimits", "TokenBuckets", "client_address"]
 
 LINGER_S = 10.0
 """Seconds for which the body of a refused request is still read and discarded."""
@@ -24,17 +24,17 @@ class RateLimits:
     """Token buckets: `requests` for each client address, `txs` for each client address and each transaction sender."""
 
     def __init__(self, limits: LimitSettings, clock_s: Callable[[], float]) -> None:
-        self.requests = Buckets(limits.requests_per_s, limits.request_burst, clock_s, "requests")
-        self.txs = Buckets(limits.tx_per_s, limits.tx_burst, clock_s, "transactions")
+        self.requests = TokenBuckets(limits.requests_per_s, limits.request_burst, clock_s, "requests")
+        self.txs = TokenBuckets(limits.tx_per_s, limits.tx_burst, clock_s, "transactions")
 
 
-def source_of(scope: Scope) -> str:
+def client_address(scope: Scope) -> str:
     """Return the rate-limit key of a request: the client's network address. The client is not authenticated."""
     client = scope.get("client")
-    return network_of(client[0]) if client else "local"
+    return client_key(client[0]) if client else "local"
 
 
-def _named_client(scope: Scope, header: bytes) -> str | None:
+def _forwarded_address(scope: Scope, header: bytes) -> str | None:
     """Return the client address that the trusted proxy put in `header`, without a port. None if there is none.
 
     Only the last entry counts, because the proxy appends it. The client may have forged the earlier entries.
@@ -50,7 +50,7 @@ def _named_client(scope: Scope, header: bytes) -> str | None:
     return address or None
 
 
-class Edge:
+class IngressMiddleware:
     """ASGI middleware that rate-limits by client address, reads the whole body, and passes it on in one message.
 
     The response to a request with a body is sent only after the body is freed. Otherwise a client that reads slowly
@@ -58,34 +58,40 @@ class Edge:
     """
 
     def __init__(
-        self, app: ASGIApp, *, traffic: Traffic, requests: Buckets, uploaders: Uploaders, client_header: str = ""
+        self,
+        app: ASGIApp,
+        *,
+        traffic: TrafficLimits,
+        request_limit: TokenBuckets,
+        uploaders: UploadAuthenticator,
+        client_header: str = "",
     ) -> None:
         """`client_header` is the header in which a trusted proxy passes the client's address; "" without a proxy."""
-        self._app, self._traffic, self._request_limit, self._uploaders = app, traffic, requests, uploaders
+        self._app, self._traffic, self._request_limit, self._uploaders = app, traffic, request_limit, uploaders
         self._client_header = client_header.lower().encode()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http":
             await self._app(scope, receive, send)
             return
-        if self._client_header and (forwarded := _named_client(scope, self._client_header)):
+        if self._client_header and (forwarded := _forwarded_address(scope, self._client_header)):
             scope["client"] = (forwarded, 0)
-        source = source_of(scope)
+        source = client_address(scope)
         app = self._app
         with ExitStack() as stack:
             try:
                 self._request_limit.take(source)
-                stack.enter_context(self._traffic.request(source))
+                stack.enter_context(self._traffic.charge_request(source))
                 uploader = self._uploaders.identify(scope, source)
                 if scope["method"] not in ("GET", "HEAD", "OPTIONS"):
-                    async with self._traffic.body(scope, receive, uploader) as body:
+                    async with self._traffic.read_body(scope, receive, uploader) as body:
                         replay = _replay_body(body, receive)
                         del body  # otherwise this name would keep the body in memory while the response is sent
                         app = await _buffer_response(app, scope, replay)  # `app` now only sends the response
             except EdgoraError as error:
                 await _refuse(error, receive, send)
                 return
-            await self._traffic.answer(app, scope, receive, send, source)
+            await self._traffic.send_response(app, scope, receive, send, source)
 
 
 async def _refuse(error: EdgoraError, receive: Receive, send: Send) -> None:
@@ -132,3 +138,7 @@ def _replay_body(body: bytes, receive: Receive) -> Receive:
         return await receive()
 
     return replay
+
+
+Buckets = TokenBuckets  # backward compatibility
+Edge = IngressMiddleware  # backward compatibility

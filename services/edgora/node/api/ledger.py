@@ -42,12 +42,12 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
     @routes.get("/tx/{hash}")
     async def get_tx(hash: Hash) -> rest.TxStatus:
         """The status of a transaction. Its level is UNKNOWN if no block on this node contains it."""
-        location = follower.executed(resources.unhex(hash, "hash"))
+        location = follower.locate_tx(resources.unhex(hash, "hash"))
         if location is None:
             return rest.TxStatus(tx_hash=hash, level="UNKNOWN", height=None, index=None, tx=None, receipt=None)
         stored, index = location
         receipt = stored.receipts[index]
-        return resources.like(
+        return resources.build(
             rest.TxStatus,
             receipt,
             level="COMMITTED" if follower.certified_by(receipt.height) is None else "CERTIFIED",
@@ -58,12 +58,12 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
     @routes.get("/tx/{hash}/proof", responses=errors(404, 503))
     async def get_tx_proof(hash: Hash) -> rest.Proof:
         """A proof that a transaction is in a certified block."""
-        return proofs.tx(hash)
+        return proofs.of_tx(hash)
 
     @routes.get("/receipt/{hash}/proof", responses=errors(404, 503))
     async def get_receipt_proof(hash: Hash) -> rest.Proof:
         """A proof that a certified header covers a transaction's receipt."""
-        return proofs.receipt(hash)
+        return proofs.of_receipt(hash)
 
     # ---- blocks
 
@@ -81,7 +81,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
                 header, certificate = stored.block.header, stored.certificate
                 validators = follower.executor.members.addresses_in(header.epoch)
                 kinds = Counter(resources.kind_name(signed.tx.kind) for signed in stored.block.txs)
-                summary = resources.like(
+                summary = resources.build(
                     rest.BlockSummary,
                     header,
                     proposer=validators.index(header.proposer) if header.proposer in validators else -1,
@@ -192,7 +192,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
         except Unavailable:
             held = ()
         items = [
-            resources.like(rest.EvidenceItem, item, payload=resources.hex_of(item.payload))
+            resources.build(rest.EvidenceItem, item, payload=resources.hex_of(item.payload))
             for item in follower.archive.evidence
         ]
         return rest.EvidenceList(items=items, held=[_held_evidence(item) for item in held])
@@ -202,7 +202,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
         """The views that this validator entered or left, with the reasons for leaving, newest first."""
         status = await consensus.status()
         steps = [_view_step(step) for step in reversed(status.steps)]
-        return resources.like(rest.ViewHistory, status, server=status.own_index, items=steps)
+        return resources.build(rest.ViewHistory, status, server=status.own_index, items=steps)
 
     @routes.get("/checkpoints", responses=errors(503))
     async def list_checkpoints() -> rest.CheckpointList:
@@ -214,7 +214,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
             every=every,
             stable=status.stable_checkpoint,
             next=(status.executed_height // every + 1) * every,
-            items=[resources.like(rest.Checkpoint, c, stable_ms=c.at_ms) for c in reversed(status.checkpoints)],
+            items=[resources.build(rest.Checkpoint, c, stable_ms=c.at_ms) for c in reversed(status.checkpoints)],
         )
 
     return routes
@@ -222,7 +222,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
 
 def _epoch_info(epoch: Epoch, validators: Sequence[bytes], handover: Handover | None) -> rest.EpochInfo:
     encoded = None if handover is None else encode(handover)
-    return resources.like(
+    return resources.build(
         rest.EpochInfo, epoch, validators=validators, quorum=quorum(len(validators)), handover=encoded
     )
 
@@ -236,7 +236,7 @@ _OFFENCE_SENTENCES = {
 
 def _held_evidence(item: EvidenceView) -> rest.HeldEvidence:
     offence = Offence(item.offence)
-    return resources.like(
+    return resources.build(
         rest.HeldEvidence, item, offence=offence, sentence=_OFFENCE_SENTENCES[offence].format(item.accused)
     )
 
@@ -246,6 +246,6 @@ def _view_step(step: ViewStep) -> rest.ViewStep:
         sentence = f"view {step.view} began with primary {step.primary}; asked for by {', '.join(map(str, step.asked))}"
     else:
         sentence = f"left view {step.left} and asked for view {step.view} with primary {step.primary}: {step.why}"
-    return resources.like(
+    return resources.build(
         rest.ViewStep, step, step="ENTERED" if step.entered else "LEFT", reason=step.why, sentence=sentence
     )

@@ -5,10 +5,10 @@ from typing import Annotated, Literal
 
 from fastapi import APIRouter, Path, Query
 
-from edgora.ledger.members import Electorate
+from edgora.ledger.members import ValidatorSets
 from edgora.ledger.proofs import prove_values
 from edgora.ledger.upgrades import Upgrades
-from edgora.market.reasons import skipped_sentence, verdict
+from edgora.market.reasons import explain_winner, skipped_sentence
 from edgora.market.records import Server
 from edgora.node import resources
 from edgora.node.api.parameters import DEFAULT_LIMIT, Cursor, Height, Limit
@@ -30,7 +30,7 @@ from edgora.wire.ledger import quorum
 from edgora.wire.market import TaskState
 from edgora.wire.market_events import ProposalAccepted, ProposalRefused
 from edgora.wire.state_records import server_key
-from edgora.wire.versions import NEWEST
+from edgora.wire.versions import NEWEST_VERSION
 
 __all__ = ["router"]
 
@@ -62,7 +62,7 @@ def router(
         now = member.clock.now_ms()
         executor = follower.executor
         validators = executor.members.addresses
-        return resources.like(
+        return resources.build(
             rest.Info,
             genesis,
             version=version,
@@ -77,8 +77,8 @@ def router(
             quorum=quorum(len(validators)),
             chain_seen=follower.chain_seen(now),
             development=development,
-            params=resources.like(rest.MarketParams, genesis.market, audit_pay=str(genesis.market.audit_pay)),
-            consensus=resources.like(rest.ConsensusParams, genesis.consensus),
+            params=resources.build(rest.MarketParams, genesis.market, audit_pay=str(genesis.market.audit_pay)),
+            consensus=resources.build(rest.ConsensusParams, genesis.consensus),
             limits=rest.Limits(
                 fuel=market.MAX_FUEL,
                 desired_ms=market.MAX_DESIRED_MS,
@@ -113,7 +113,7 @@ def router(
             document = None  # the server is replacing its key document
         # Reputation: the time that UEs asked for, divided by the time that their tasks took.
         score = server.desired_ms / server.actual_ms if server.actual_ms else None
-        key_document = document and resources.like(
+        key_document = document and resources.build(
             rest.KeyDocument,
             document,
             document=encode(document),
@@ -121,15 +121,15 @@ def router(
             signer=server.signer,
             network_url=document.endpoint,
         )
-        return resources.like(
+        return resources.build(
             rest.Server,
             server,
             live=follower.is_live(server, member.clock.now_ms()),
             bonded=server.registered and not server.leaving,
-            advert=advert and resources.like(rest.Advert, advert, forward=str(advert.forward)),
+            advert=advert and resources.build(rest.Advert, advert, forward=str(advert.forward)),
             tasks=sum(task.executor == server.id for task in member.market.tasks(TaskState.ASSIGNED)),
             earned=str(archive.earned.get(server.id, 0)),
-            reputation=resources.like(rest.Reputation, server, score=score),
+            reputation=resources.build(rest.Reputation, server, score=score),
             keys=key_document,
             position_m=position_mm and [mm / 1000 for mm in position_mm],
         )
@@ -144,7 +144,7 @@ def router(
             certified = follower.certified_state()
             keys = [server_key(server.id) for server in servers]
             proofs = prove_values(certified.state, keys, certified.headers, certified.certificate)
-            servers = [decode(entry.value, Server) for entry in proofs.each() if entry.value is not None]
+            servers = [decode(entry.value, Server) for entry in proofs.single_proofs() if entry.value is not None]
             height, time_ms = certified.height, certified.headers[-1].time_ms
             proof = resources.hex_of(encode(proofs))
         return rest.ServerList(items=list(map(server_resource, servers)), height=height, time_ms=time_ms, proof=proof)
@@ -164,7 +164,7 @@ def router(
         instance = record.instance
         id_by_signer = {server.signer: server.id for server in member.market.servers()}
         late_proposals = [_refused_proposal(id_by_signer.get(item.sender, 0), item) for item in record.late]
-        return resources.like(
+        return resources.build(
             rest.Allocation,
             record,
             round=instance.round,
@@ -176,7 +176,7 @@ def router(
             value=closed and closed.value,
             greedy_value=closed and closed.greedy,
             bound=closed and closed.bound,
-            verdict=closed and verdict(closed, len(late_proposals), genesis.market.prefer),
+            verdict=closed and explain_winner(closed, len(late_proposals), genesis.market.prefer),
             pairs=[rest.Pair(task=resources.hex_of(a.offer_id), server=a.executor) for a in record.assigned],
             proposals=[*map(_proposal, record.proposals), *late_proposals],
             skipped=[
@@ -208,7 +208,7 @@ def router(
         frozen = record.frozen  # the event that fixed the batch's contents
         fact = record.fact  # the chain's report of the payment; None until the batch is settled
         unsettled_state = "CERTIFIED" if record.certified else "FROZEN"
-        return resources.like(
+        return resources.build(
             rest.Batch,
             record,
             id=frozen.batch_id,
@@ -242,16 +242,16 @@ def router(
     return routes
 
 
-def _rules(upgrades: Upgrades, height: int, members: Electorate) -> rest.Rules:
+def _rules(upgrades: Upgrades, height: int, members: ValidatorSets) -> rest.Rules:
     """Return the rule version at `height`, the next decided upgrade, and the validators' approvals of upgrades."""
     upcoming = [upgrade for upgrade in upgrades.decided if upgrade.height > height]
-    id_by_address = dict(zip(members.addresses, members.servers, strict=True))
+    id_by_address = dict(zip(members.addresses, members.server_ids, strict=True))
     return rest.Rules(
-        version=upgrades.version(height),
-        newest=NEWEST,
-        upcoming=resources.like(rest.Upgrade, upcoming[0], server=None) if upcoming else None,
+        version=upgrades.version_at(height),
+        newest=NEWEST_VERSION,
+        upcoming=resources.build(rest.Upgrade, upcoming[0], server=None) if upcoming else None,
         approvals=[
-            resources.like(rest.Upgrade, upgrade, server=id_by_address[voter])
+            resources.build(rest.Upgrade, upgrade, server=id_by_address[voter])
             for voter, upgrade in upgrades.approvals.items()
         ],
     )
@@ -260,8 +260,8 @@ def _rules(upgrades: Upgrades, height: int, members: Electorate) -> rest.Rules:
 def _proposal(item: ProposalAccepted | ProposalRefused) -> rest.Proposal:
     if isinstance(item, ProposalRefused):
         return _refused_proposal(item.server, item)
-    return resources.like(rest.Proposal, item, validator=item.server, accepted=True, reason=None)
+    return resources.build(rest.Proposal, item, validator=item.server, accepted=True, reason=None)
 
 
 def _refused_proposal(validator: int, item: ProposalRefused | LateProposal) -> rest.Proposal:
-    return resources.like(rest.Proposal, item, validator=validator, accepted=False, value="0", bound=None, solver_ms=0)
+    return resources.build(rest.Proposal, item, validator=validator, accepted=False, value="0", bound=None, solver_ms=0)

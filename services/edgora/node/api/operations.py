@@ -15,7 +15,9 @@ _METRICS_MEDIA_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 
 def router(
-    ready: Callable[[], Awaitable[rest.Health]], metrics: Callable[[], Awaitable[bytes]], faucet: Faucet | None
+    check_readiness: Callable[[], Awaitable[rest.Health]],
+    render_metrics: Callable[[], Awaitable[bytes]],
+    faucet: Faucet | None,
 ) -> APIRouter:
     """Build the operations routes. `faucet` is None except on a development chain."""
     routes = APIRouter(tags=["operations"])
@@ -29,7 +31,7 @@ def router(
     @routes.get("/readyz", responses={503: {"model": rest.Health, "description": "not ready"}})
     async def readyz(response: Response) -> rest.Health:
         """Whether this node is ready: it has an active view and no alarm, and lags by at most a window of blocks."""
-        health = await ready()
+        health = await check_readiness()
         response.status_code = 200 if health.ok else 503
         return health
 
@@ -41,7 +43,7 @@ def router(
     )
     async def get_metrics() -> Response:
         """This node's metrics in the Prometheus text format."""
-        return Response(await metrics(), headers={"Content-Type": _METRICS_MEDIA_TYPE})
+        return Response(await render_metrics(), headers={"Content-Type": _METRICS_MEDIA_TYPE})
 
     @routes.get("/v1/positions")
     async def list_positions() -> rest.PositionList:

@@ -18,7 +18,7 @@ from fastapi.exceptions import RequestValidationError
 from starlette.exceptions import HTTPException
 
 from edgora.wire.errors import EdgoraError, NotFound, Refused
-from edgora.wire.problems import problem_of
+from edgora.wire.problems import problem_from_error
 from edgora.wire.rest import Problem
 
 __all__ = [
@@ -65,7 +65,7 @@ _FIX_BY_CODE = {
 
 def problem(error: EdgoraError) -> Problem:
     """Return the problem document for an error."""
-    return replace(problem_of(error), fix=error.fix or _FIX_BY_CODE.get(error.code))
+    return replace(problem_from_error(error), fix=error.fix or _FIX_BY_CODE.get(error.code))
 
 
 def problem_response(document: Problem, headers: Mapping[str, str] | None = None) -> Response:

@@ -6,28 +6,33 @@ from fastapi import APIRouter, Header, Query, Request, Response
 
 from edgora.node import resources
 from edgora.node.api.events import EVENT_STREAM, MAX_EVENT_ID, event_stream, resume_from
-from edgora.node.api.ingress import source_of
+from edgora.node.api.ingress import client_address
 from edgora.node.api.parameters import DEFAULT_LIMIT, DEFAULT_TIMEOUT_MS, Address, Cursor, Hash, Limit, TimeoutMs
 from edgora.node.api.problems import errors
-from edgora.node.exits import Exits
+from edgora.node.exits import ExitRelay
 from edgora.node.member import Member
 from edgora.node.proofs import Proofs
 from edgora.node.queries import Queries, account_of, page
-from edgora.node.rate_limits import Buckets
+from edgora.node.rate_limits import TokenBuckets
 from edgora.node.stream import EventStreams
 from edgora.node.submissions import Submissions
 from edgora.wire import rest
 from edgora.wire.market import TaskState
 
-__all__ = ["open_task_of", "router"]
+__all__ = ["handle_submission", "router"]
 
 
-async def open_task_of(
-    submissions: Submissions, txs: Buckets, source: str, body: rest.TaskSubmission, key: str | None, timeout_ms: int
+async def handle_submission(
+    submissions: Submissions,
+    tx_limit: TokenBuckets,
+    client: str,
+    body: rest.TaskSubmission,
+    idempotency_key: str | None,
+    timeout_ms: int,
 ) -> rest.TaskAccepted:
     """Handle POST /v1/tasks, for the route below and for the fast path."""
-    txs.take(source)
-    return await submissions.open_task(body, timeout_ms, key)
+    tx_limit.take(client)
+    return await submissions.open_task(body, timeout_ms, idempotency_key)
 
 
 def router(
@@ -36,8 +41,8 @@ def router(
     queries: Queries,
     proofs: Proofs,
     streams: EventStreams,
-    txs: Buckets,
-    exits: Exits,
+    tx_limit: TokenBuckets,
+    exits: ExitRelay,
 ) -> APIRouter:
     """Build the task and account routes. `tx_limit` is the rate limit on transactions per client address."""
     routes = APIRouter(prefix="/v1", tags=["tasks"])
@@ -56,7 +61,9 @@ def router(
         The response is 202 once the ledger has accepted the offer (receipt code 0). Repeating the identical request
         returns the same response.
         """
-        accepted = await open_task_of(submissions, txs, source_of(request.scope), body, idempotency_key, timeout_ms)
+        accepted = await handle_submission(
+            submissions, tx_limit, client_address(request.scope), body, idempotency_key, timeout_ms
+        )
         response.headers["Location"] = accepted.location
         return accepted
 
@@ -119,7 +126,7 @@ def router(
         id: Hash, order: rest.CancelOrder, request: Request, timeout_ms: TimeoutMs = DEFAULT_TIMEOUT_MS
     ) -> rest.Task:
         """Cancel a task that is still OPEN."""
-        txs.take(source_of(request.scope))
+        tx_limit.take(client_address(request.scope))
         return await submissions.cancel(id, order, timeout_ms)
 
     @routes.post("/tasks/{id}/dispute", responses=errors(401, 404, 409, 413, 422, 504))
@@ -127,7 +134,7 @@ def router(
         id: Hash, order: rest.CancelOrder, request: Request, timeout_ms: TimeoutMs = DEFAULT_TIMEOUT_MS
     ) -> rest.Task:
         """Request an audit of a result that the UE doubts or cannot decrypt. The losing side pays the auditors."""
-        txs.take(source_of(request.scope))
+        tx_limit.take(client_address(request.scope))
         return await submissions.dispute(id, order, timeout_ms)
 
     @routes.get("/accounts/{address}")
@@ -143,12 +150,12 @@ def router(
     @routes.post("/accounts/{address}/exit", responses=errors(400, 422, 503))
     async def open_exit(address: Address, order: rest.ExitOrder) -> rest.Exit:
         """Request the withdrawal of an account's whole deposit. The account signs, and this node pays the gas."""
-        return await exits.relay(address, order)
+        return await exits.announce(address, order)
 
     @routes.post("/accounts/{address}/move", responses=errors(400, 422, 503))
     async def open_move(address: Address, order: rest.MoveOrder) -> rest.Exit:
         """Request to move an account's whole deposit to another region of the same contract. This node pays the gas."""
-        return await exits.relay(address, order)
+        return await exits.announce(address, order)
 
     @routes.post("/accounts/{address}/withdraw", responses=errors(400, 409, 422, 503))
     async def withdraw(address: Address) -> rest.Exit:
@@ -156,6 +163,6 @@ def router(
 
         The deposit is paid to the account's address or, for a move, into the other region.
         """
-        return await exits.finish(address)
+        return await exits.pay_out(address)
 
     return routes

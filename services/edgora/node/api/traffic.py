@@ -18,11 +18,11 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from edgora.node.api.problems import problem, problem_response
 from edgora.node.api.uploaders import Uploader
-from edgora.node.fair_share import Shares
-from edgora.node.threads import SMALL
+from edgora.node.fair_share import FairShare
+from edgora.node.threads import MAX_INLINE_OCTETS
 from edgora.wire.errors import Refused, TooLarge, TooMany
 
-__all__ = ["BodyRule", "Traffic"]
+__all__ = ["BodyRule", "TrafficLimits"]
 
 BASE_TIMEOUT_S = 30.0
 """The base timeout for receiving a request body or sending a large response."""
@@ -43,7 +43,7 @@ class BodyRule(NamedTuple):
 
     path: re.Pattern[str]
     octets: int
-    at_once: int = 0
+    max_in_memory: int = 0
     """How many large bodies may be in memory at a time; the others wait on disk. 0 disables buffering on disk.
 
     Strangers and known accounts each have a limit of this size.
@@ -54,32 +54,34 @@ class _UploadLimits:
     """The limits on large uploads for one group of clients: strangers or known accounts."""
 
     def __init__(self, octets: int, rules: Sequence[BodyRule]) -> None:
-        self.in_flight = Shares(octets, "octets of uploads in flight")
-        self.load_slots = {rule.path: asyncio.Semaphore(rule.at_once) for rule in rules if rule.at_once}
+        self.in_flight = FairShare(octets, "octets of uploads in flight")
+        self.load_slots = {rule.path: asyncio.Semaphore(rule.max_in_memory) for rule in rules if rule.max_in_memory}
         """By path pattern: limits how many complete bodies are loaded into memory at a time."""
 
 
-class Traffic:
+class TrafficLimits:
     """Charges requests, their bodies and their responses to byte budgets that the clients share."""
 
-    def __init__(self, rules: Sequence[BodyRule], default: int, octets: int, folder: Path | None = None) -> None:
+    def __init__(
+        self, rules: Sequence[BodyRule], max_body_octets: int, total_octets: int, folder: Path | None = None
+    ) -> None:
         """Split the `total_octets` among small requests, large uploads and large responses.
 
         `max_body_octets` applies to the paths that match no rule. `folder` holds the buffered uploads.
         """
         self._rules, self._folder = rules, folder
-        self._default_rule = BodyRule(re.compile(""), default)  # its pattern is never used
-        self._small_requests = Shares(octets // 8, "octets of uploads in flight")
-        self._account_uploads = _UploadLimits(octets // 2, rules)
-        self._stranger_uploads = _UploadLimits(octets // 8, rules)
-        self._responses = Shares(octets // 4, "octets of answers")
+        self._default_rule = BodyRule(re.compile(""), max_body_octets)  # its pattern is never used
+        self._small_requests = FairShare(total_octets // 8, "octets of uploads in flight")
+        self._account_uploads = _UploadLimits(total_octets // 2, rules)
+        self._stranger_uploads = _UploadLimits(total_octets // 8, rules)
+        self._responses = FairShare(total_octets // 4, "octets of answers")
 
-    def request(self, client: str) -> AbstractContextManager[None]:
+    def charge_request(self, client: str) -> AbstractContextManager[None]:
         """Charge one pending request to `client` until the context exits. Raises TooMany."""
         return self._small_requests.hold(client, REQUEST_OCTETS)
 
     @asynccontextmanager
-    async def body(self, scope: Scope, receive: Receive, uploader: Uploader) -> AsyncIterator[bytes]:
+    async def read_body(self, scope: Scope, receive: Receive, uploader: Uploader) -> AsyncIterator[bytes]:
         """Yield the whole request body, and charge its size to the client until the context exits.
 
         Raises TooLarge, TooMany, SlowBody or Refused.
@@ -90,7 +92,7 @@ class Traffic:
         if not declared.isdigit() or int(declared) > rule.octets:
             raise _too_large(rule)
         octets = int(declared)
-        on_disk = rule.at_once > 0 and octets > SMALL
+        on_disk = rule.max_in_memory > 0 and octets > MAX_INLINE_OCTETS
         uploads = self._stranger_uploads if uploader.account is None else self._account_uploads
         budget = uploads.in_flight if on_disk else self._small_requests
         client = uploader.owner if on_disk else uploader.address
@@ -114,7 +116,7 @@ class Traffic:
             else:
                 yield file.read()
 
-    async def answer(self, app: ASGIApp, scope: Scope, receive: Receive, send: Send, client: str) -> None:
+    async def send_response(self, app: ASGIApp, scope: Scope, receive: Receive, send: Send, client: str) -> None:
         """Run `app` and send its response. A large response becomes a 429 if too many response bytes are unread."""
         aborted = False
         with ExitStack() as stack:
@@ -124,14 +126,14 @@ class Traffic:
                 if message["type"] == "http.response.start":
                     octets = int(dict(message["headers"]).get(_CONTENT_LENGTH, 0))
                     try:
-                        if octets > SMALL:
+                        if octets > MAX_INLINE_OCTETS:
                             stack.enter_context(self._responses.hold(client, octets))
                     except TooMany as error:
                         aborted = True
                         await problem_response(problem(error))(scope, receive, send)
                 if aborted:
                     return
-                if len(message.get("body", b"")) <= SMALL:
+                if len(message.get("body", b"")) <= MAX_INLINE_OCTETS:
                     await send(message)
                     return
                 try:
@@ -152,8 +154,12 @@ def _split(message: Message) -> list[Message]:
     """Split a large message into chunks. The HTTP server accepts the next chunk only as the client reads."""
     body, more_body = message["body"], message.get("more_body", False)
     return [
-        {**message, "body": body[start : start + SMALL], "more_body": more_body or start + SMALL < len(body)}
-        for start in range(0, len(body), SMALL)
+        {
+            **message,
+            "body": body[start : start + MAX_INLINE_OCTETS],
+            "more_body": more_body or start + MAX_INLINE_OCTETS < len(body),
+        }
+        for start in range(0, len(body), MAX_INLINE_OCTETS)
     ]
 
 

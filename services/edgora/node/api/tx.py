@@ -16,11 +16,11 @@ from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
 from edgora.node import resources
-from edgora.node.api.ingress import source_of
+from edgora.node.api.ingress import client_address
 from edgora.node.api.parameters import MAX_TIMEOUT_MS
 from edgora.node.api.problems import errors, extra_response, from_validation, problem, problem_response
-from edgora.node.gateway import Gateway, Level, Ordered
-from edgora.node.rate_limits import Buckets
+from edgora.node.gateway import Gateway, Level, TxProgress
+from edgora.node.rate_limits import TokenBuckets
 from edgora.wire import rest
 from edgora.wire.codec import decode
 from edgora.wire.errors import EdgoraError, TooLarge, WireError
@@ -53,7 +53,7 @@ def _parse_wait(query: bytes) -> Wait:
     return _query_validator.validate_python({"query": {name: values[-1] for name, values in params.items()}})["query"]
 
 
-def _outcome(ordered: Ordered) -> rest.TxOutcome:
+def _outcome(ordered: TxProgress) -> rest.TxOutcome:
     tx_hash, receipt = resources.hex_of(ordered.tx_hash), ordered.receipt
     if receipt is None:
         return rest.TxOutcome(tx_hash=tx_hash, level="ADMITTED", height=None, receipt=None)
@@ -72,9 +72,9 @@ def _is_binary(request: Request) -> bool:
 class _Handler:
     """An ASGI application for one path."""
 
-    def __init__(self, gateway: Gateway, txs: Buckets) -> None:
+    def __init__(self, gateway: Gateway, tx_limit: TokenBuckets) -> None:
         """`tx_limit` is the rate limit on transactions per client address."""
-        self._gateway, self._tx_limit = gateway, txs
+        self._gateway, self._tx_limit = gateway, tx_limit
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         request = Request(scope, receive)
@@ -99,7 +99,7 @@ class PostTx(_Handler):
         wait = _parse_wait(request.scope["query_string"])
         body = await request.body()
         signed = decode(body, SignedTx) if _is_binary(request) else resources.tx_of(_tx_validator.validate_json(body))
-        self._tx_limit.take(source_of(request.scope))
+        self._tx_limit.take(client_address(request.scope))
         tx_hash = self._gateway.check(signed)
         ordered = await self._gateway.order(signed, tx_hash, wait.wait, wait.timeout_ms)
         status = 200 if ordered.receipt is not None else 202
@@ -118,7 +118,7 @@ class PostTxs(_Handler):
             signed_txs = [resources.tx_of(order) for order in _txs_validator.validate_json(body).txs]
         if len(signed_txs) > MAX_TXS:
             raise TooLarge(f"{len(signed_txs)} transactions in one request", field="txs", fix=f"send at most {MAX_TXS}")
-        self._tx_limit.take(source_of(request.scope), len(signed_txs))
+        self._tx_limit.take(client_address(request.scope), len(signed_txs))
         items = await asyncio.gather(*(self._order_one(signed, wait) for signed in signed_txs))
         return Response(_encoder.encode(rest.TxOutcomes(items=list(items))), media_type="application/json")
 
@@ -144,12 +144,12 @@ _REACHED_RESPONSE: dict[int | str, dict[str, Any]] = {200: {"description": "the 
 _ADMITTED_RESPONSE = extra_response(202, rest.TxOutcome, "admitted to this node's pool, not yet committed")
 
 
-def router(gateway: Gateway, txs: Buckets) -> APIRouter:
+def router(gateway: Gateway, tx_limit: TokenBuckets) -> APIRouter:
     """Build the routes of PostTx and PostTxs. The functions below are never called: they exist for OpenAPI."""
     routes = APIRouter(tags=["ledger"])
     routes.routes += [
-        Route("/v1/tx", PostTx(gateway, txs), methods=["POST"]),
-        Route("/v1/txs", PostTxs(gateway, txs), methods=["POST"]),
+        Route("/v1/tx", PostTx(gateway, tx_limit), methods=["POST"]),
+        Route("/v1/txs", PostTxs(gateway, tx_limit), methods=["POST"]),
     ]
     binary = {"requestBody": _BINARY_BODY}
 

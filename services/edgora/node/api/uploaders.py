@@ -19,7 +19,7 @@ from edgora.node.quota import Owner
 from edgora.wire.eip712 import Domain
 from edgora.wire.market import Upload
 
-__all__ = ["PROOF", "Uploader", "Uploaders", "uploader_of"]
+__all__ = ["UPLOADER_PARAMETERS", "UploadAuthenticator", "Uploader", "uploader_of"]
 
 _UPLOAD_PATH = re.compile("/v1/(?:inputs|modules)/0x([0-9a-f]{64})")
 _HASH, _SIGNATURE = re.compile("0x[0-9a-f]{64}"), re.compile("0x[0-9a-f]{130}")
@@ -30,12 +30,12 @@ class Uploader(NamedTuple):
     """The sender of a request.
 
     `address` is the client's network address. If an account that the ledger knows signed the upload, `account` is that
-    account and `signed` is the digest that it signed.
+    account and `signed_digest` is the digest that it signed.
     """
 
     address: str
     account: bytes | None = None
-    signed: bytes = b""
+    signed_digest: bytes = b""
 
     @property
     def owner(self) -> Owner:
@@ -44,10 +44,10 @@ class Uploader(NamedTuple):
 
     def owner_of(self, digest: bytes) -> Owner:
         """Return the owner to charge for storing `digest`: the account if it signed that digest, else the address."""
-        return self.owner if digest == self.signed else self.address
+        return self.owner if digest == self.signed_digest else self.address
 
 
-class Uploaders:
+class UploadAuthenticator:
     """Checks the signatures of uploads against the accounts that the ledger knows."""
 
     def __init__(self, domain: Domain, follower: Follower) -> None:
@@ -83,7 +83,7 @@ def _parameter(name: str, pattern: str, description: str) -> dict[str, Any]:
     return {"name": name, "in": "query", "required": False, "description": description, "schema": schema}
 
 
-PROOF = {
+UPLOADER_PARAMETERS = {
     "signature": _parameter(
         "signature",
         "^0x[0-9a-f]{130}$",

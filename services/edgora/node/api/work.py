@@ -6,9 +6,9 @@ has in it. The market calls the reputation trust, and counts it in parts per mil
 
 from fastapi import APIRouter
 
-from edgora.market.grants import limit as power_limit
-from edgora.market.reputation import miner_of, trust_ppm
-from edgora.market.work_records import Mark
+from edgora.market.grants import power_limit
+from edgora.market.reputation import miner_of, reputation_ppm
+from edgora.market.work_records import LatencySample
 from edgora.node import resources
 from edgora.node.api.parameters import DEFAULT_LIMIT, Cursor, Limit
 from edgora.node.archive_records import WorkRoundRecord
@@ -28,14 +28,14 @@ def router(member: Member) -> APIRouter:
     def miners() -> list[rest.Miner]:
         core = member.market.core
         round_ = core.state.work_round
-        params = core.work  # None if this platform has no work rounds
+        params = core.work_params  # None if this platform has no work rounds
         if round_ is None or params is None:
             return []
         powers = dict(round_.grants)
         items = []
-        for server, _ in round_.trusted:
+        for server, _ in round_.next_miners:
             miner = miner_of(core, server)
-            trust = trust_ppm(miner)
+            trust = reputation_ppm(miner)
             items.append(
                 rest.Miner(
                     server=server,
@@ -46,7 +46,7 @@ def router(member: Member) -> APIRouter:
                     orphans=miner.orphans,
                     published=miner.published,
                     reward=str(miner.reward),
-                    reasons=[resources.reason(_reason(mark)) for mark in miner.marks],
+                    reasons=[resources.reason(_reason(mark)) for mark in miner.samples],
                 )
             )
         return items
@@ -54,13 +54,13 @@ def router(member: Member) -> APIRouter:
     @routes.get("/work")
     async def list_work(cursor: Cursor = None, limit: Limit = DEFAULT_LIMIT) -> rest.WorkPage:
         """Work rounds, newest first, and each server's hash power, reputation and rewards."""
-        records, next_cursor = page(archive.list_records(archive.work, cursor), cursor, limit)
+        records, next_cursor = page(archive.list_records(archive.work_rounds, cursor), cursor, limit)
         return rest.WorkPage(miners=miners(), items=[_work_round(record) for record in records], cursor=next_cursor)
 
     return routes
 
 
-def _reason(mark: Mark) -> Reason:
+def _reason(mark: LatencySample) -> Reason:
     """Say how one task affected the server's reputation."""
     code = "TRUST_KEPT" if mark.paid else "TRUST_LOST"
     return Reason(code, mark.offer_id.hex(), (mark.actual_ms, mark.desired_ms))
@@ -68,7 +68,7 @@ def _reason(mark: Mark) -> Reason:
 
 def _work_round(record: WorkRoundRecord) -> rest.WorkRound:
     opened, won, published = record.opened, record.won, record.published  # events; None until they happen
-    return resources.like(
+    return resources.build(
         rest.WorkRound,
         opened,
         opened_height=record.opened_height,
@@ -76,7 +76,7 @@ def _work_round(record: WorkRoundRecord) -> rest.WorkRound:
         batch_hash=opened.batch,
         target=opened.base,
         grants=[rest.Grant(server=server, power=power) for server, power in opened.grants],
-        proposals=[resources.like(rest.GrantsProposal, item, validator=item.server) for item in record.proposals],
+        proposals=[resources.build(rest.GrantsProposal, item, validator=item.server) for item in record.proposals],
         winner=won and won.server,
         nonce=won and won.nonce,
         proof=won and won.proof,

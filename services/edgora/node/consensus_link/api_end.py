@@ -7,7 +7,7 @@ from itertools import zip_longest
 from pathlib import Path
 from typing import TypeVar
 
-from edgora.adapters.background import Background
+from edgora.adapters.background import BackgroundTasks
 from edgora.node.consensus_link.connection import Connection, socket_address
 from edgora.node.consensus_link.frames import AskStatus, Call, Question, Serve, Stored, Submit
 from edgora.ports.consensus import Admission, ConsensusStatus, PeerHandler
@@ -55,7 +55,7 @@ class SocketConsensus:
         self._height = -1
         """The newest stored height that the consensus half has announced; -1 before the first announcement."""
         self._height_changed = asyncio.Event()
-        self._background = Background()
+        self._background = BackgroundTasks()
         self._closed = False
         self._queued: list[_Submission] = []
         """The transactions queued for the next Submit request."""

@@ -9,7 +9,7 @@ from typing import TypeVar
 
 import msgspec
 
-from edgora.adapters.background import Background, PendingRequests
+from edgora.adapters.background import BackgroundTasks, PendingRequests
 from edgora.node.consensus_link.frames import Answer, Asked, Message, Question, Serve, Stored, read_frame, write_frame
 from edgora.wire.errors import EdgoraError, Unavailable
 
@@ -29,19 +29,19 @@ class Connection:
         self.writer = writer
         self._handler = handler
         self._pending = PendingRequests[Answer]()
-        self._background = Background()
+        self._background = BackgroundTasks()
 
     def send(self, message: Message) -> None:
         write_frame(self.writer, message)
 
-    async def ask(self, question: Question, kind: type[T]) -> T:
+    async def ask(self, question: Question, answer_type: type[T]) -> T:
         """Send a request and decode its answer as `answer_type`. Raises Unavailable if refused or disconnected."""
         if self.writer.is_closing():
             raise Unavailable("the other half of this node is not up")
-        reply = await self._pending.ask(lambda request_id: self.send(Asked(request_id, question)))
+        reply = await self._pending.request(lambda request_id: self.send(Asked(request_id, question)))
         if reply.refusal is not None:
             raise Unavailable(reply.refusal)
-        return msgspec.msgpack.decode(reply.answer, type=kind)
+        return msgspec.msgpack.decode(reply.answer, type=answer_type)
 
     async def read_messages(self, reader: asyncio.StreamReader) -> AsyncIterator[Serve | Stored]:
         """Read until the connection ends. Handle requests and answers, and yield all other messages."""
@@ -69,7 +69,7 @@ class Connection:
 
     async def close(self, reason: str) -> None:
         self.writer.close()
-        self._pending.fail(Unavailable(reason))
+        self._pending.fail_all(Unavailable(reason))
         await self._background.stop()
 
 

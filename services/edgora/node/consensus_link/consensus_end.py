@@ -6,7 +6,7 @@ import logging
 from functools import partial
 from pathlib import Path
 
-from edgora.adapters.background import Background
+from edgora.adapters.background import BackgroundTasks
 from edgora.node.consensus_link.connection import Connection, socket_address
 from edgora.node.consensus_link.frames import AskStatus, Call, Question, Serve, Stored, Submit
 from edgora.ports.consensus import Consensus
@@ -27,7 +27,7 @@ class ConsensusSocket:
         self._consensus, self._path = consensus, path
         self._server: asyncio.Server | None = None
         self._connections: set[Connection] = set()
-        self._background = Background()
+        self._background = BackgroundTasks()
 
     async def start(self) -> None:
         # This process has locked the data directory, so an existing socket file is left over from an earlier run.

@@ -12,7 +12,7 @@ from edgora.ports.consensus import Consensus, VoterView
 from edgora.wire.ledger import Kind
 from edgora.wire.market import Absent, code_name
 
-__all__ = ["SILENT_MS", "Absences"]
+__all__ = ["SILENT_MS", "AbsenceDuty"]
 
 _log = logging.getLogger("edgora.duty.absences")
 POLL_S = 1.0
@@ -21,7 +21,7 @@ SILENT_MS = 5_000
 """How long a disconnected validator must be silent to count as absent. A restart usually takes less time."""
 
 
-class Absences:
+class AbsenceDuty:
     """Reports the absent servers that this validator notices."""
 
     name = "absences"
@@ -45,7 +45,7 @@ class Absences:
     async def _report(self, absent: Absent) -> None:
         if self._member.predict(Kind.ABSENT, absent).code:
             return  # the server has no task to reassign, or we have already reported it
-        receipt = await self._member.file(Kind.ABSENT, absent)
+        receipt = await self._member.submit_tx(Kind.ABSENT, absent)
         self.says = f"server {absent.server} was reported away"
         _log.warning("server is away", extra={"server": absent.server, "rule": code_name(receipt.code)})
 

@@ -12,11 +12,11 @@ import asyncio
 import logging
 from collections.abc import Callable
 
-from edgora.market.checks import waiting_for
+from edgora.market.checks import tasks_awaiting_draw
 from edgora.market.duties import advert_due
 from edgora.market.records import Server
 from edgora.node.audit_chain import AuditChains
-from edgora.node.member import Member, within
+from edgora.node.member import Member, wait_at_most
 from edgora.node.settings import AdvertSettings
 from edgora.wire.ledger import Kind
 from edgora.wire.market import Advert, code_name, refusal_numbers, refusal_sentence
@@ -41,14 +41,14 @@ class Adverts:
     name = "adverts"
 
     def __init__(
-        self, member: Member, chains: AuditChains, offered: AdvertSettings, measure: Callable[[], int]
+        self, member: Member, audit_chains: AuditChains, settings: AdvertSettings, measure_speed: Callable[[], int]
     ) -> None:
         """`measure_speed` returns the fuel/s that this server reaches for any module. It caps the advertised speed."""
-        self._member, self._audit_chains, self._measure_speed = member, chains, measure
-        self._settings = offered
+        self._member, self._audit_chains, self._measure_speed = member, audit_chains, measure_speed
+        self._settings = settings
         self.says = "not started"
         self._backoff_s = FIRST_BACKOFF_S
-        self._alarm = member.follower.alarm(ServerNotLive, FactApplied, concerns=self._is_relevant)
+        self._alarm = member.follower.wakeup_on(ServerNotLive, FactApplied, concerns=self._is_relevant)
 
     async def run(self) -> None:
         """File an advert whenever one is due."""
@@ -58,7 +58,7 @@ class Adverts:
             self._alarm.clear()
             filed = await self._file_if_due()
             if not filed:
-                await within(POLL_S, self._alarm.wait())
+                await wait_at_most(POLL_S, self._alarm.wait())
 
     def _cap_speed(self, speed: int) -> None:
         if speed < self._settings.speed:
@@ -74,7 +74,7 @@ class Adverts:
     async def _file_if_due(self) -> bool:
         """File an advert if one is due. Return whether one was filed, even if the ledger refused it."""
         member, settings = self._member, self._settings
-        server = member.own
+        server = member.own_record
         if server is None or not server.registered:
             self.says = "waits until the validators have seen our registration on the chain"
             return False
@@ -89,7 +89,7 @@ class Adverts:
         if not (due or changed or new_tip):
             self.says = f"live until {server.advert.until_ms if server.advert else 0}"
             return False
-        receipt = await member.file(Kind.ADVERT, advert)
+        receipt = await member.submit_tx(Kind.ADVERT, advert)
         if receipt.code:
             numbers = refusal_numbers(receipt.output[2:])  # the output starts with the 2-byte kind
             self.says = f"refused: {refusal_sentence(receipt.code, numbers)}"
@@ -105,7 +105,9 @@ class Adverts:
         """Return the audit chain tip for the next advert. None if the chain need not or cannot be replaced now."""
         if server.tip is None:
             return self._audit_chains.tip
-        if self._audit_chains.left(server.tip) >= MIN_DRAWS_LEFT or waiting_for(self._member.market.core, server.id):
+        if self._audit_chains.draws_left(server.tip) >= MIN_DRAWS_LEFT or tasks_awaiting_draw(
+            self._member.market.core, server.id
+        ):
             return None
         # If our newest chain is not on the ledger yet, it will do. Otherwise start another one.
         if self._audit_chains.newest_has(server.tip):

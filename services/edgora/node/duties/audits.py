@@ -19,7 +19,7 @@ from edgora.crypto.results import proof_of_run
 from edgora.market.duties import AuditDuty, audits_owed, draw_due
 from edgora.node.audit_chain import AuditChains
 from edgora.node.bulk import Bulk
-from edgora.node.duties.workers import Workers
+from edgora.node.duties.workers import TaskWorkers
 from edgora.node.member import Member
 from edgora.node.task_run import NO_DIGEST, RunOutcome, TaskRunner
 from edgora.ports.tracing import Stage
@@ -44,10 +44,10 @@ class Draws:
 
     name = "draws"
 
-    def __init__(self, member: Member, chains: AuditChains) -> None:
-        self._member, self._audit_chains = member, chains
+    def __init__(self, member: Member, audit_chains: AuditChains) -> None:
+        self._member, self._audit_chains = member, audit_chains
         self.says = "no result waits for our draw"
-        self._alarm = member.follower.alarm(ResultFiled, AdvertFiled, concerns=self._is_relevant)
+        self._alarm = member.follower.wakeup_on(ResultFiled, AdvertFiled, concerns=self._is_relevant)
 
     async def run(self) -> None:
         """File one DRAW for all waiting results. First wait up to an eighth of `draw_ms` for more results to arrive."""
@@ -56,7 +56,7 @@ class Draws:
             if draw_due(member.market, member.index):
                 await asyncio.sleep(min(MAX_DRAW_DELAY_MS, member.genesis.market.draw_ms / 8) / 1_000)
             self._alarm.clear()
-            server = member.own
+            server = member.own_record
             waiting = draw_due(member.market, member.index)
             if server is None or server.tip is None or not waiting:
                 await self._alarm.wait()
@@ -66,7 +66,7 @@ class Draws:
                 self.says = "our audit chain is used up or its seed is lost; a new advert will renew it"
                 await self._alarm.wait()
                 continue
-            receipt = await member.file(Kind.DRAW, Draw(preimage, member.follower.height))
+            receipt = await member.submit_tx(Kind.DRAW, Draw(preimage, member.follower.height))
             self.says = f"drew for {len(waiting)} results: {code_name(receipt.code)}"
 
     def _is_relevant(self, event: Event) -> bool:
@@ -84,8 +84,8 @@ class Audits:
     def __init__(self, member: Member, bulk: Bulk, runner: TaskRunner) -> None:
         self._member, self._bulk, self._runner = member, bulk, runner
         self.says = "no audit to run"
-        self._alarm = member.follower.alarm(AuditDrawn, AuditMissed, Verdict, TaskEnded, concerns=self._is_relevant)
-        self._workers = Workers(_log, "audit failed", self._alarm.set)
+        self._alarm = member.follower.wakeup_on(AuditDrawn, AuditMissed, Verdict, TaskEnded, concerns=self._is_relevant)
+        self._workers = TaskWorkers(_log, "audit failed", self._alarm.set)
         self._finished: set[AuditDuty] = set()
         """The audits that we have run and that the ledger still lists. They are not started again."""
 
@@ -131,12 +131,12 @@ class Audits:
             return
         filing = ResultHash(offer_id, int(result.code), result.digest, result.fuel_used)
         # If the executor proved its run, we prove ours, and our digest also covers the sealed result.
-        if duty.proven and result.sealed is not None and result.key is not None:
-            proof = proof_of_run(result.key, offer_id, index, self._member.genesis.ledger_domain())
+        if duty.needs_proof and result.sealed_output is not None and result.proof_key is not None:
+            proof = proof_of_run(result.proof_key, offer_id, index, self._member.genesis.ledger_domain())
             filing = replace(
-                filing, result_digest=audit_digest(result.digest, result.sealed.cipher_digest), held=(proof,)
+                filing, result_digest=audit_digest(result.digest, result.sealed_output.cipher_digest), held=(proof,)
             )
-        receipt = await self._member.file(Kind.RESULT_HASH, filing, offer_id=offer_id)
+        receipt = await self._member.submit_tx(Kind.RESULT_HASH, filing, offer_id=offer_id)
         _log.info("audit filed", extra={"task": offer_id, "result": code, "rule": code_name(receipt.code)})
 
     async def _run_again(self, duty: AuditDuty) -> RunOutcome:
@@ -153,7 +153,7 @@ class Audits:
                 await asyncio.sleep(RETRY_S)
         module = offer.module_digest
         servers = [*holders, *(server.id for server in member.market.servers())]
-        wasm = None if self._runner.knows(module) else await self._bulk.module(module, servers)
+        wasm = None if self._runner.has_module(module) else await self._bulk.fetch_module(module, servers)
         result = await self._runner.run(record, wasm, duty.by_ms - member.ledger_ms())
         if result.code is ResultCode.UNAVAILABLE and result.digest == NO_DIGEST:  # the task did not run
             return RunOutcome(ResultCode.NO_KEY, detail=result.detail)

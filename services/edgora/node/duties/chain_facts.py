@@ -19,8 +19,8 @@ from collections.abc import Sequence
 
 from edgora.market.duties import head_due
 from edgora.node.chain_memory import ChainMemory
-from edgora.node.chain_rollback import describe_fatal_loss, opposite
-from edgora.node.member import Member, within
+from edgora.node.chain_rollback import cancelling_fact, describe_fatal_loss
+from edgora.node.member import Member, wait_at_most
 from edgora.ports.chain import Chain, ChainBlock
 from edgora.ports.journal import Journal
 from edgora.wire.errors import EdgoraError
@@ -72,7 +72,7 @@ class ChainFacts:
         self._wake = asyncio.Event()
         self._confirms_by_age = confirmations is None and member.genesis.chain_id in DEV_CHAINS
         """Whether a block is attested by its age, as on a development chain, instead of by its depth."""
-        self.memory = ChainMemory(journal, first_block, forgives=self._confirms_by_age)
+        self.memory = ChainMemory(journal, first_block, tolerates_rollback=self._confirms_by_age)
         self._confirmations = confirmations
         self.lag_s = CONFIRM_AGE_MS // 1000
         """How long a fact is on the chain before it is attested."""
@@ -93,13 +93,13 @@ class ChainFacts:
             except EdgoraError as error:
                 self.says = f"the chain is unreachable: {error.detail}"
                 delay_s = min(2 * delay_s, MAX_BACKOFF_S)
-            await within(delay_s, self._wake.wait())
+            await wait_at_most(delay_s, self._wake.wait())
 
     async def poll_once(self) -> None:
         """Poll the chain once and attest new facts. Raises Unavailable if the chain is unreachable."""
         latest = await self._chain.latest()
-        await self.memory.compare(self._chain, latest)
-        if self.memory.rolled_back_to:
+        await self.memory.check_chain(self._chain, latest)
+        if self.memory.lost_fact_block:
             await self._retract(latest)
         if self.memory.trouble:
             self.latest = None
@@ -108,12 +108,12 @@ class ChainFacts:
         self.latest = latest
         await self._file_head_if_due(latest)
         await self._attest_new_facts(latest)
-        self.says = f"attested up to chain block {self.memory.read} of {latest.number}"
+        self.says = f"attested up to chain block {self.memory.last_read_block} of {latest.number}"
         age_s = self._member.clock.now_ms() // 1000 - latest.time_s
         stalled_after_s = MAX_BACKOFF_S + 10 * self._chain.block_ms // 1000
         if age_s > stalled_after_s:
             self.says += f"; the chain has made no block for {age_s} s, and tasks wait until it does"
-        if missing := self.memory.log.missing:
+        if missing := self.memory.fact_log.lost_deposits_message:
             self.says += f"; {missing}"
 
     def _poll_delay_s(self) -> float:
@@ -136,7 +136,7 @@ class ChainFacts:
         urgent = task_waits and not member.follower.chain_seen(now) and now - own_head_ms >= MIN_HEAD_GAP_MS
         if urgent or head_due(member.market, member.index, now, posted_ms=self._head_requested_ms):
             fact = ChainFact(latest.hash, tx_index=0, log_index=0, fact=Head(latest.number, latest.time_s))
-            await member.file(Kind.CHAIN_FACT, fact)
+            await member.submit_tx(Kind.CHAIN_FACT, fact)
 
     # ---- facts
 
@@ -147,9 +147,9 @@ class ChainFacts:
         `memory.trouble`. Development chains are exempt from this check.
         """
         memory = self.memory
-        if not self._confirms_by_age and await self._deep_enough(latest) < memory.rolled_back_to:
+        if not self._confirms_by_age and await self._deep_enough(latest) < memory.lost_fact_block:
             return  # the replacing blocks are not deep enough yet
-        rollback = await memory.log.rollback(self._chain)
+        rollback = await memory.fact_log.find_rollback(self._chain)
         lost = () if rollback is None else rollback.lost
         lost_state = await describe_fatal_loss(self._chain, lost)
         if not self._confirms_by_age and (rollback is None or lost_state):
@@ -158,32 +158,34 @@ class ChainFacts:
                 "restore a state of the chain that has it, or begin a new consortium; until then nothing is paid"
             )
             return
-        retractions = [fact for fact in map(opposite, lost) if fact is not None]
+        retractions = [fact for fact in map(cancelling_fact, lost) if fact is not None]
         await self._attest_all(
             [fact for fact in retractions if not self._member.market.has_fact(fact, self._member.index)]
         )
-        memory.go_back(rollback)
-        _log.warning("the chain was rolled back", extra={"lost": len(lost), "missing": memory.log.missing})
+        memory.rewind(rollback)
+        _log.warning(
+            "the chain was rolled back", extra={"lost": len(lost), "missing": memory.fact_log.lost_deposits_message}
+        )
 
     async def _attest_new_facts(self, latest: ChainBlock) -> None:
         """Attest the facts of all unread blocks that are now deep enough."""
         confirmed = await self._deep_enough(latest)
         if not self._confirms_by_age:
             self.lag_s = max(0, latest.number - confirmed) * self._chain.block_ms // 1000
-        while self.memory.read < confirmed:
-            last = min(self.memory.read + BLOCKS_PER_QUERY, confirmed)
-            facts = await self._chain.events(self.memory.read + 1, last)
+        while self.memory.last_read_block < confirmed:
+            last = min(self.memory.last_read_block + BLOCKS_PER_QUERY, confirmed)
+            facts = await self._chain.events(self.memory.last_read_block + 1, last)
             await self._attest_all(
                 [item.fact for item in facts if not self._member.market.has_fact(item.fact, self._member.index)]
             )
-            await self.memory.advance(self._chain, last, facts)
+            await self.memory.mark_read(self._chain, last, facts)
 
     async def _attest_all(self, facts: Sequence[ChainFact]) -> None:
         for first in range(0, len(facts), MAX_IN_FLIGHT):
             await asyncio.gather(*(self._attest(fact) for fact in facts[first : first + MAX_IN_FLIGHT]))
 
     async def _attest(self, fact: ChainFact) -> None:
-        receipt = await self._member.file(Kind.CHAIN_FACT, fact)
+        receipt = await self._member.submit_tx(Kind.CHAIN_FACT, fact)
         if receipt.code not in {LedgerCode.OK, Code.FACT_GIVEN}:  # FACT_GIVEN: we have attested it before
             extra = {"fact": type(fact.fact).__name__, "rule": code_name(receipt.code), "block": fact.block_hash}
             _log.warning("fact refused", extra=extra)
@@ -194,18 +196,18 @@ class ChainFacts:
             return await self._old_enough(latest)
         if self._confirmations is not None:
             return latest.number - self._confirmations
-        final = await self._chain.final()
+        final = await self._chain.finalised_block()
         return latest.number - DEFAULT_CONFIRMATIONS if final is None else final
 
     async def _old_enough(self, latest: ChainBlock) -> int:
         """Return the number of the highest block that we saw at least CONFIRM_AGE_MS ago and that is still canonical."""
         now = self._member.clock.now_ms()
-        self._first_seen = {n: seen for n, seen in self._first_seen.items() if n > self.memory.read}
+        self._first_seen = {n: seen for n, seen in self._first_seen.items() if n > self.memory.last_read_block}
         earlier_hash, _ = self._first_seen.get(latest.number, (None, 0))
-        if latest.number > self.memory.read and earlier_hash != latest.hash:
+        if latest.number > self.memory.last_read_block and earlier_hash != latest.hash:
             self._first_seen[latest.number] = (latest.hash, now)
         old_blocks = sorted(number for number, (_, seen) in self._first_seen.items() if now - seen >= CONFIRM_AGE_MS)
-        confirmed = self.memory.read
+        confirmed = self.memory.last_read_block
         known_hashes = {latest.number: latest.hash, latest.number - 1: latest.parent}  # known without a query
         for number in reversed(old_blocks):
             seen_hash, _ = self._first_seen[number]

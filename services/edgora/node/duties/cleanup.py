@@ -10,7 +10,7 @@ import logging
 from edgora.market.records import FINISHED
 from edgora.node.member import Member
 from edgora.node.storage import Storage
-from edgora.ports.blobs import Room, Stored
+from edgora.ports.blobs import StorageArea, Stored
 from edgora.wire.market import MAX_DEADLINE_MS
 
 __all__ = ["Cleanup"]
@@ -36,7 +36,7 @@ class Cleanup:
     async def sweep(self) -> int:
         """Delete the expired files, and return their number."""
         deleted = 0
-        for room in (Room.INPUTS, Room.RESULTS, Room.LOGS):
+        for room in (StorageArea.INPUTS, StorageArea.RESULTS, StorageArea.LOGS):
             for stored in await asyncio.to_thread(self._list_blobs, room):
                 if self._is_expired(stored):
                     await self._storage.delete(room, stored.key)
@@ -46,7 +46,7 @@ class Cleanup:
             _log.info("bulk deleted", extra={"count": deleted})
         return deleted
 
-    def _list_blobs(self, room: Room) -> list[Stored]:
+    def _list_blobs(self, room: StorageArea) -> list[Stored]:
         return list(self._storage.blobs.all(room))
 
     def _is_expired(self, stored: Stored) -> bool:

@@ -12,16 +12,16 @@ from edgora.node.member import Member
 from edgora.ports.chain import Chain
 from edgora.wire.errors import RuleRefused, Unavailable, Unknown
 
-__all__ = ["Epochs"]
+__all__ = ["EpochDuty"]
 
 _log = logging.getLogger("edgora.duty.epochs")
-STEP_MS = 4_000
+TURN_MS = 4_000
 """The minimum length of each validator's turn."""
 POLL_S = 1.0
 """The polling interval while the ledger makes no blocks."""
 
 
-class Epochs:
+class EpochDuty:
     """Sends handovers to the contract when it is this validator's turn."""
 
     name = "epochs"
@@ -29,7 +29,7 @@ class Epochs:
     def __init__(self, member: Member, chain: Chain) -> None:
         self._member, self._chain = member, chain
         self.says = "the contract has the ledger's validators"
-        self._turns = Turns(member, STEP_MS)
+        self._turns = Turns(member, TURN_MS)
 
     async def run(self) -> None:
         """Check whether the contract is behind the ledger, until cancelled."""
@@ -48,7 +48,7 @@ class Epochs:
         handover = member.follower.handover(epoch)
         if not self._turns.is_our_turn(epoch, block_ms=self._chain.block_ms) or handover is None:
             return
-        self._turns.pause(epoch)
+        self._turns.postpone(epoch)
         try:
             if (await self._chain.head()).epoch == epoch:
                 await self._chain.advance_epoch(member.signer, handover)

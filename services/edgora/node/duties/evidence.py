@@ -15,7 +15,7 @@ from edgora.ports.chain import Chain
 from edgora.ports.consensus import Consensus
 from edgora.wire.codec import decode
 from edgora.wire.errors import RuleRefused
-from edgora.wire.evidence import guilty
+from edgora.wire.evidence import find_offender
 from edgora.wire.ledger import Kind
 from edgora.wire.market import code_name
 from edgora.wire.pbft import Evidence, Offence, SignedVote
@@ -57,15 +57,15 @@ class EvidenceDuty:
 
     def _find_offender(self, proof: bytes) -> bytes | None:
         """Return the address of the validator that the evidence convicts, or None if the evidence is invalid."""
-        return guilty(decode(proof, Evidence), self._member.genesis.ledger_domain(), recover)
+        return find_offender(decode(proof, Evidence), self._member.genesis.ledger_domain(), recover)
 
     async def _file_or_slash(self, evidence: Evidence, accused: bytes) -> None:
         """File the evidence if the ledger has not convicted the accused yet. Otherwise slash for a double vote."""
         accused_hex = f"0x{accused.hex()}"
         first_turn = accused[-1]  # any number will do on which all validators agree
-        if self._member.market.guilt(accused) is None:
+        if self._member.market.conviction(accused) is None:
             if self._turns.is_our_turn((accused, "file"), first_turn):
-                receipt = await self._member.file(Kind.EVIDENCE, evidence)
+                receipt = await self._member.submit_tx(Kind.EVIDENCE, evidence)
                 _log.warning("evidence filed", extra={"accused": accused_hex, "rule": code_name(receipt.code)})
         elif (
             isinstance(evidence.first, SignedVote)
@@ -84,7 +84,7 @@ class EvidenceDuty:
         Slashing waits during that time, because the contract of release 398c6e2 rejects a validator without a stake.
         """
         members = self._member.follower.executor.members
-        return members.upcoming is not None or members.epoch > self._member.market.meta.chain_epoch
+        return members.next_term is not None or members.epoch > self._member.market.meta.chain_epoch
 
     async def _slash(self, accused: bytes, first: SignedVote, second: SignedVote) -> None:
         server = await self._chain.server_of(accused)

@@ -14,8 +14,8 @@ from typing import TypeVar
 from edgora.market import work_rounds
 from edgora.market.work_records import WorkRound
 from edgora.node.duties.duty import consume
-from edgora.node.follower import Step
-from edgora.node.member import Member, within
+from edgora.node.follower import AppliedBlock
+from edgora.node.member import Member, wait_at_most
 from edgora.ports.bus import Bus, GrantsAnswer, GrantsRequest, grants_topic, rounds_topic
 from edgora.wire.codec import decode, encode
 from edgora.wire.errors import Unavailable, WireError
@@ -29,10 +29,10 @@ from edgora.wire.work import (
     WorkRoundOpened,
     WorkWon,
     work_digest,
-    work_stem,
+    work_prefix,
 )
 
-__all__ = ["Mine", "search"]
+__all__ = ["MiningDuty", "find_nonce"]
 
 T = TypeVar("T")
 _log = logging.getLogger("edgora.duty.mine")
@@ -42,13 +42,13 @@ IDLE_S = 5.0
 """The polling interval while there is nothing to mine."""
 
 
-def search(stem: bytes, first: int, count: int, target: int) -> int | None:
+def find_nonce(stem: bytes, first: int, count: int, target: int) -> int | None:
     """Try `count` nonces from `first` on. Return the first nonce whose digest is below `target`, or None."""
     limit = target.to_bytes(32, "big")
     return next((nonce for nonce in range(first, first + count) if work_digest(stem, nonce) < limit), None)
 
 
-class Mine:
+class MiningDuty:
     """Mines in work rounds, and files the grants that this node's allocators propose."""
 
     name = "mine"
@@ -56,12 +56,12 @@ class Mine:
     def __init__(self, member: Member, bus: Bus, params: WorkParams) -> None:
         self._member, self._bus, self._params = member, bus, params
         self.says = "no work round yet"
-        self._alarm = member.follower.alarm(WorkRoundOpened, WorkWon)
+        self._alarm = member.follower.wakeup_on(WorkRoundOpened, WorkWon)
         self._opened_rounds: asyncio.Queue[WorkRoundOpened] = asyncio.Queue(maxsize=4)
         self._proposals: asyncio.Queue[GrantsPayload] = asyncio.Queue(maxsize=4)
         member.follower.listen(self._on_step)
 
-    def _on_step(self, step: Step) -> None:
+    def _on_step(self, step: AppliedBlock) -> None:
         """Queue the work rounds that a new block opens."""
         for item in step.events:
             if isinstance(item.event, WorkRoundOpened):
@@ -88,24 +88,24 @@ class Mine:
             if round_ is not None and round_.winner is not None:
                 self.says = f"work round {round_.number} was won by server {round_.winner}; a batch opens the next one"
             if round_ is None or round_.winner is not None or not target:  # no open round, or no grant in it
-                await within(IDLE_S, self._alarm.wait())
+                await wait_at_most(IDLE_S, self._alarm.wait())
                 continue
             if round_.number != round_number:
                 round_number = round_.number
                 next_nonce = 0
                 power = dict(round_.grants)[self._member.index]
                 self.says = f"mines in work round {round_number} with hash power {power}"
-            stem = work_stem(self._proof(round_, nonce=0))
+            stem = work_prefix(self._proof(round_, nonce=0))
             elapsed_ms = max(0, self._member.clock.now_ms() - round_.opened_ms)
             max_nonce = elapsed_ms * self._params.tries_per_s // 1_000
             max_burst = max(1, int(2 * BURST_PAUSE_S * self._params.tries_per_s))  # two pauses' worth, to catch up
             count = min(max_nonce + 1 - next_nonce, max_burst)
             if count > 0:
-                nonce = await asyncio.to_thread(search, stem, next_nonce, count, target)
+                nonce = await asyncio.to_thread(find_nonce, stem, next_nonce, count, target)
                 next_nonce += count
                 if nonce is not None:
                     await self._file_proof(round_, nonce)
-            await within(BURST_PAUSE_S, self._alarm.wait())
+            await wait_at_most(BURST_PAUSE_S, self._alarm.wait())
 
     def _proof(self, round_: WorkRound, nonce: int) -> WorkPayload:
         return WorkPayload(round_.number, round_.previous, round_.batch, self._member.index, nonce)
@@ -119,7 +119,7 @@ class Mine:
         proof = self._proof(round_, nonce)
         while (code := self._member.predict(Kind.WORK, proof).code) in {LedgerCode.OK, Code.TOO_MANY_HASHES}:
             if code == LedgerCode.OK:
-                receipt = await self._member.file(Kind.WORK, proof)
+                receipt = await self._member.submit_tx(Kind.WORK, proof)
                 code = receipt.code
                 output = receipt.output[2:]  # without the 2-byte kind
                 outcome = refusal_sentence(code, refusal_numbers(output)) if code else "won"
@@ -154,7 +154,7 @@ class Mine:
             proposal = await self._proposals.get()
             code = self._member.predict(Kind.GRANTS, proposal).code
             if not code:
-                code = (await self._member.file(Kind.GRANTS, proposal)).code
+                code = (await self._member.submit_tx(Kind.GRANTS, proposal)).code
             _log.info("grants", extra={"round": proposal.round, "policy": proposal.policy, "rule": code_name(code)})
 
 

@@ -11,23 +11,29 @@ from pathlib import Path
 
 from edgora.node.content_keys import ContentKeys
 from edgora.node.member import Member
-from edgora.node.process import read_sealing_key, retired_keys
-from edgora.ports.blobs import Blobs, Room
+from edgora.node.process import read_sealing_key, retired_key_files
+from edgora.ports.blobs import Blobs, StorageArea
 from edgora.wire.market import MAX_DEADLINE_MS
 
-__all__ = ["OldKeys"]
+__all__ = ["OldKeyCleanup"]
 
 _log = logging.getLogger("edgora.duty.old_keys")
 
 
-class OldKeys:
+class OldKeyCleanup:
     """Deletes the files of retired keys, which are stored next to the current sealing key."""
 
     name = "old keys"
 
-    def __init__(self, member: Member, keys: ContentKeys, blobs: Blobs, file: Path, meta_hash: bytes) -> None:
+    def __init__(self, member: Member, keys: ContentKeys, blobs: Blobs, key_file: Path, meta_hash: bytes) -> None:
         """`key_file` holds the current sealing key. `meta_hash` is the hash of the key document that names it."""
-        self._member, self._keys, self._blobs, self._key_file, self._meta_hash = member, keys, blobs, file, meta_hash
+        self._member, self._keys, self._blobs, self._key_file, self._meta_hash = (
+            member,
+            keys,
+            blobs,
+            key_file,
+            meta_hash,
+        )
         self._last_used_ms = dict.fromkeys(keys.retired, member.clock.now_ms())
         """When each retired key was last used. The node's start counts as a use, because earlier uses are unknown."""
         self.says = f"{len(keys.retired)} old sealing keys are kept"
@@ -41,20 +47,22 @@ class OldKeys:
     async def delete_unused(self) -> None:
         """Delete the keys that no input needs."""
         keys = self._keys
-        server = self._member.own
+        server = self._member.own_record
         now = self._member.clock.now_ms()
-        self._last_used_ms |= dict.fromkeys(keys.used, now)
-        keys.used.clear()
+        self._last_used_ms |= dict.fromkeys(keys.used_retired, now)
+        keys.used_retired.clear()
         if not keys.retired or server is None or server.meta_hash != self._meta_hash:
             return  # nothing to delete, or the ledger has not certified the current key yet
-        input_times = await asyncio.to_thread(lambda: [stored.stored_ms for stored in self._blobs.all(Room.INPUTS)])
+        input_times = await asyncio.to_thread(
+            lambda: [stored.stored_ms for stored in self._blobs.all(StorageArea.INPUTS)]
+        )
         cutoff_ms = min([now - MAX_DEADLINE_MS, *input_times])
         unused = {digest for digest in keys.retired if self._last_used_ms[digest] < cutoff_ms}
         if not unused:
             return
-        for path in retired_keys(self._key_file):
+        for path in retired_key_files(self._key_file):
             digest = read_sealing_key(path, "sealing_key_file").public.digest
-            if digest in unused - keys.used:  # a key may have been used during the await above
+            if digest in unused - keys.used_retired:  # a key may have been used during the await above
                 try:
                     path.unlink()
                 except OSError as error:

@@ -14,7 +14,7 @@ import logging
 from dataclasses import dataclass
 
 from edgora.market.duties import RunDuty
-from edgora.node.bounded_map import Latest
+from edgora.node.bounded_map import BoundedMap
 from edgora.node.duties.duty import consume
 from edgora.node.member import Member
 from edgora.ports.bus import Bus, Shares, shares_topic
@@ -65,16 +65,16 @@ class Pacing:
         """`default_speed` is used while this server has no advert on the ledger."""
         self._member, self._bus, self._default_speed = member, bus, default_speed
         self.says = "no shares received: every task runs as fast as it can"
-        self.paces = Latest[bytes, Pace](MAX_PACES)
+        self.paces = BoundedMap[bytes, Pace](MAX_PACES)
         """The pace of each recent task, by offer id."""
         self._shares = Shares(node=member.index, issued_ms=0, until_ms=0, shares=())
         """The newest message. This first one is empty and has expired."""
         self._speeds: dict[bytes, int] = {}
         """The shares of that message in fuel/s, by UE."""
 
-    def advertised(self) -> int:
+    def advertised_speed(self) -> int:
         """Return the advertised speed of one slot, in fuel/s."""
-        server = self._member.own
+        server = self._member.own_record
         return self._default_speed if server is None or server.advert is None else server.advert.speed
 
     def share(self, ue: bytes) -> int | None:
@@ -83,12 +83,12 @@ class Pacing:
             return None
         return self._speeds.get(ue)
 
-    def choose(self, duty: RunDuty) -> Pace:
+    def choose_pace(self, duty: RunDuty) -> Pace:
         """Choose and record the pace of a task that starts now."""
         offer = duty.offer
         end_ms = min(duty.file_by_ms - FILE_LEAD_MS, offer.deadline_ms) - FINISH_LEAD_MS
         left_ms = end_ms - self._member.ledger_ms()
-        chosen = pace(duty.offer_id, self.share(offer.ue), self.advertised(), offer.fuel_limit, left_ms)
+        chosen = pace(duty.offer_id, self.share(offer.ue), self.advertised_speed(), offer.fuel_limit, left_ms)
         self.paces[duty.offer_id] = chosen
         return chosen
 

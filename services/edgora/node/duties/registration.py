@@ -108,7 +108,7 @@ class Registration:
             return False  # do not pay a second stake
         self._refusal_prefix = "our registration is refused"
         stake = self._member.genesis.min_stake_gwei * WEI_PER_GWEI
-        offered_id = await chain.id_for(signer.address, stake)
+        offered_id = await chain.offered_id(signer.address, stake)
         if offered_id > index:
             raise Broken(
                 f"the contract offers id {offered_id} to us, server {index}: id taken by another",

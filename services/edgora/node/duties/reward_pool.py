@@ -16,7 +16,7 @@ from edgora.wire.market import VoucherPart, code_name
 from edgora.wire.settlement import Voucher
 from edgora.wire.work import WorkParams
 
-__all__ = ["Pool", "pool_voucher"]
+__all__ = ["RewardPool", "pool_voucher"]
 
 _log = logging.getLogger("edgora.duty.pool")
 REFILL_BATCHES = 1_000
@@ -37,7 +37,7 @@ def pool_voucher(member: Member, key: SigningKey, cap: int) -> VoucherPart:
     return VoucherPart(to_u96(cap), until_s, signature)
 
 
-class Pool:
+class RewardPool:
     """Keeps money in the deposit that pays the rewards, and a voucher for that money on the ledger."""
 
     name = "pool"

@@ -12,9 +12,9 @@ import logging
 import msgspec
 
 from edgora.market.reasons import skipped_sentence
-from edgora.node.bounded_map import Latest
+from edgora.node.bounded_map import BoundedMap
 from edgora.node.duties.duty import consume
-from edgora.node.follower import Step
+from edgora.node.follower import AppliedBlock
 from edgora.node.member import Member
 from edgora.ports.bus import Answer, Bus, Proposed, RoundRequest, Skipped, answers_topic, rounds_topic
 from edgora.wire.codec import encode
@@ -48,11 +48,11 @@ class Rounds:
         """The filings in flight. The event loop keeps only weak references to its tasks."""
         self._proposed: tuple[int, set[bytes]] = (0, set())
         """The number of the latest round for which we had proposals, and their payloads. Used to drop duplicates."""
-        self.skipped = Latest[int, list[Skipped]](MAX_ROUNDS)
+        self.skipped = BoundedMap[int, list[Skipped]](MAX_ROUNDS)
         """For each round, the policies of this node that made no proposal, and why."""
         member.follower.listen(self._on_step)
 
-    def _on_step(self, step: Step) -> None:
+    def _on_step(self, step: AppliedBlock) -> None:
         """Queue the rounds that a new block opens. Skip those that are already over, as they are while catching up."""
         now = self._member.clock.now_ms()
         closed = {item.event.round for item in step.events if isinstance(item.event, RoundClosed)}
@@ -133,6 +133,6 @@ class Rounds:
         task.add_done_callback(self._filings.discard)
 
     async def _file_proposal(self, allocation: Allocation) -> None:
-        receipt = await self._member.file(Kind.ALLOCATION, allocation)
+        receipt = await self._member.submit_tx(Kind.ALLOCATION, allocation)
         outcome = "accepted" if not receipt.code else f"refused ({code_name(receipt.code)})"
         self.says = f"round {allocation.round}: the proposal of policy {allocation.policy} was {outcome}"

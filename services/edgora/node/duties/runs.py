@@ -13,13 +13,13 @@ import asyncio
 import logging
 import secrets
 
-from edgora.crypto.keys import public_key
+from edgora.crypto.keys import parse_public_key
 from edgora.crypto.results import proof_of_run
 from edgora.crypto.seal import Envelope, seal
 from edgora.market.duties import RunDuty, runs_owed
 from edgora.node.bulk import Bulk
 from edgora.node.duties.pacing import FILE_LEAD_MS, Pacing
-from edgora.node.duties.workers import Workers
+from edgora.node.duties.workers import TaskWorkers
 from edgora.node.member import Member
 from edgora.node.records import InputRecord, ResultRecord, context_of
 from edgora.node.task_run import RunOutcome, TaskRunner
@@ -54,8 +54,8 @@ class Runs:
         self.says = "nothing assigned"
         self.progress: dict[bytes, Reason] = {}
         """What each current task is waiting for, by offer id. GET /v1/tasks/{id}/why shows it."""
-        self._alarm = member.follower.alarm(TaskAssigned, TaskReopened, TaskEnded, concerns=self._is_relevant)
-        self._workers = Workers(_log, "task not served", self._alarm.set)
+        self._alarm = member.follower.wakeup_on(TaskAssigned, TaskReopened, TaskEnded, concerns=self._is_relevant)
+        self._workers = TaskWorkers(_log, "task not served", self._alarm.set)
         self._filing: set[bytes] = set()
         """The tasks whose RESULT_HASH is being filed. Their workers must not be cancelled.
 
@@ -134,25 +134,25 @@ class Runs:
             await self._file(duty, RunOutcome(ResultCode.UNAVAILABLE, detail=error.detail))
             return error.detail
         fetched_ms = now_ms()
-        self._member.work("transfer", fetched_ms - began_ms)
+        self._member.record_stage_ms("transfer", fetched_ms - began_ms)
         self._record_span(duty, Stage.FETCH, began_ms, source=duty.offer.source)
 
         outcome = await self._run_paced(duty, record, wasm)
         done_ms = now_ms()
-        self._member.work("run", done_ms - fetched_ms)
-        if outcome.sealed is None:  # there is no result to keep
+        self._member.record_stage_ms("run", done_ms - fetched_ms)
+        if outcome.sealed_output is None:  # there is no result to keep
             await self._file(duty, outcome)
             return _unpaid_reason(outcome)
 
         if outcome.code is not ResultCode.OK or outcome.log.stderr:
-            await self._bulk.keep_log(duty.offer_id, self._seal_log(record, outcome))
-        result_record = ResultRecord(duty.offer_id, int(outcome.code), outcome.digest, outcome.sealed)
-        held = await self._bulk.spread(
+            await self._bulk.store_log(duty.offer_id, self._seal_log(record, outcome))
+        result_record = ResultRecord(duty.offer_id, int(outcome.code), outcome.digest, outcome.sealed_output)
+        held = await self._bulk.replicate_result(
             result_record, lambda have, need: self._set_progress(duty, "RESULT_HELD", have, need)
         )
-        self._member.work("hold", now_ms() - done_ms)
+        self._member.record_stage_ms("hold", now_ms() - done_ms)
         self._record_span(duty, Stage.HOLD, done_ms, holders=len(held))
-        await self._file(duty, outcome, outcome.sealed.cipher_digest, held)
+        await self._file(duty, outcome, outcome.sealed_output.cipher_digest, held)
         return None
 
     def _set_progress(self, duty: RunDuty, code: str, *numbers: int) -> None:
@@ -163,7 +163,7 @@ class Runs:
         offer = duty.offer
         servers = [offer.source, *(s.id for s in self._member.market.servers() if s.id != offer.source)]
         self._set_progress(duty, "INPUT_NOT_FETCHED", 0, offer.input_octets)  # bytes fetched, bytes in all
-        attempts = WITHHELD_FETCH_ATTEMPTS if duty.withheld else FETCH_ATTEMPTS
+        attempts = WITHHELD_FETCH_ATTEMPTS if duty.input_withheld else FETCH_ATTEMPTS
         for _ in range(attempts - 1):
             try:
                 return await self._fetch(duty, servers)
@@ -174,12 +174,12 @@ class Runs:
     async def _fetch(self, duty: RunDuty, servers: list[int]) -> tuple[InputRecord, bytes | None]:
         record = await self._bulk.sealed_input(duty.offer_id, duty.offer, [duty.offer.source])
         module = duty.offer.module_digest
-        wasm = None if self._runner.knows(module) else await self._bulk.module(module, servers)
+        wasm = None if self._runner.has_module(module) else await self._bulk.fetch_module(module, servers)
         return record, wasm
 
     async def _run_paced(self, duty: RunDuty, record: InputRecord, wasm: bytes | None) -> RunOutcome:
         began_ms = self._member.clock.now_ms()
-        pace = self._pacing.choose(duty)
+        pace = self._pacing.choose_pace(duty)
         self.progress.pop(duty.offer_id, None)
         if pace.reason is not None:
             self.progress[duty.offer_id] = pace.reason
@@ -195,7 +195,7 @@ class Runs:
 
     def _seal_log(self, record: InputRecord, outcome: RunOutcome) -> Envelope:
         """Seal the run's log so that only the task's owner can read it."""
-        key = public_key(record.result_key)
+        key = parse_public_key(record.result_key)
         context = context_of(self._member.genesis, record.offer)
         envelope, _ = seal(outcome.log.pack(), [key], context, secrets.token_bytes)
         return envelope
@@ -207,11 +207,11 @@ class Runs:
         began_ms = self._member.clock.now_ms()
         self._filing.add(duty.offer_id)
         member = self._member
-        if outcome.key is not None:
-            proof = proof_of_run(outcome.key, duty.offer_id, member.index, member.genesis.ledger_domain())
+        if outcome.proof_key is not None:
+            proof = proof_of_run(outcome.proof_key, duty.offer_id, member.index, member.genesis.ledger_domain())
             held = (*held, proof)  # the proof of our run travels with the holders' signatures
         filing = ResultHash(duty.offer_id, int(outcome.code), outcome.digest, outcome.fuel_used, cipher_digest, held)
-        receipt = await member.file(Kind.RESULT_HASH, filing, offer_id=duty.offer_id)
+        receipt = await member.submit_tx(Kind.RESULT_HASH, filing, offer_id=duty.offer_id)
         rule = code_name(receipt.code)
         self._record_span(duty, Stage.FILE, began_ms, rule=rule)
         detail = "" if outcome.code in PAID_CODES else outcome.detail

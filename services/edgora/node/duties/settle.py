@@ -18,11 +18,11 @@ from contextlib import suppress
 
 from edgora.market.duties import SettlementDuty, refundable_locks, settlement_duty
 from edgora.market.records import BatchRecord, Lock
-from edgora.node.archive import BATCHES
-from edgora.node.bounded_map import Latest
+from edgora.node.archive import CACHED_RECORDS
+from edgora.node.bounded_map import BoundedMap
 from edgora.node.duties.chain_facts import ChainFacts
 from edgora.node.duties.turns import Turns
-from edgora.node.member import Member, within
+from edgora.node.member import Member, wait_at_most
 from edgora.node.proofs import Proofs
 from edgora.ports.chain import Chain
 from edgora.ports.tracing import Stage
@@ -52,11 +52,11 @@ class Settle:
 
     name = "settle"
 
-    def __init__(self, member: Member, chain: Chain, proofs: Proofs, facts: ChainFacts) -> None:
-        self._member, self._chain, self._proofs, self._chain_facts = member, chain, proofs, facts
+    def __init__(self, member: Member, chain: Chain, proofs: Proofs, chain_facts: ChainFacts) -> None:
+        self._member, self._chain, self._proofs, self._chain_facts = member, chain, proofs, chain_facts
         self.says = "no batch waits"
-        self._alarm = member.follower.alarm(BatchFrozen, BatchCertified, BatchClosed)
-        self.gas_used = Latest[int, int](BATCHES)
+        self._alarm = member.follower.wakeup_on(BatchFrozen, BatchCertified, BatchClosed)
+        self.gas_used = BoundedMap[int, int](CACHED_RECORDS)
         """The gas used by each recent settlement that this node sent, by batch id."""
         self._turns = Turns(member, TURN_MS)
         self._refund_turns = Turns(member, TURN_MS)
@@ -86,14 +86,14 @@ class Settle:
             else:
                 await self._settle(duty)
             await self._refund_expired()
-            await within(POLL_S, self._alarm.wait())
+            await wait_at_most(POLL_S, self._alarm.wait())
 
     async def _certify(self, duty: SettlementDuty) -> None:
         batch_id = duty.payload.batch_id
         self.says = f"batch {batch_id} is frozen and waits for its SETTLEMENT"
         if not self._turns.is_our_turn((batch_id, "frozen"), duty.first):
             return
-        receipt = await self._member.file(Kind.SETTLEMENT, duty.payload)
+        receipt = await self._member.submit_tx(Kind.SETTLEMENT, duty.payload)
         _log.info("settlement filed", extra={"batch": batch_id, "rule": code_name(receipt.code)})
 
     async def _settle(self, duty: SettlementDuty) -> None:
@@ -116,7 +116,7 @@ class Settle:
             self.says = f"batch {record.id}: its SETTLEMENT is older than this node's blocks; others settle it"
             return
         try:
-            proof = self._proofs.receipt_proof(archived.settlement_tx)
+            proof = self._proofs.for_contract(archived.settlement_tx)
         except (NotFound, Unavailable):
             return  # the header that covers the receipt is not certified yet
         await self._send(record, archived.tasks, proof, now)

@@ -6,16 +6,16 @@ from edgora.node.member import Member
 
 __all__ = ["Turns"]
 
-MAX_STEP_MS = 60_000
+MAX_TURN_MS = 60_000
 """The maximum length of a turn."""
 
 
 class Turns:
     """Tracks, for each pending job, whether this validator's turn has come."""
 
-    def __init__(self, member: Member, step_ms: int) -> None:
+    def __init__(self, member: Member, turn_ms: int) -> None:
         """`turn_ms` is the time from the start of one validator's turn to the start of the next one's."""
-        self._member, self._turn_ms = member, step_ms
+        self._member, self._turn_ms = member, turn_ms
         self._start_ms: dict[Hashable, int] = {}
         """For each job, the time in ms at which its first turn starts."""
 
@@ -26,17 +26,17 @@ class Turns:
         interval as `block_ms`: a turn then lasts at least two blocks. A server that is not a validator never gets a
         turn.
         """
-        turn_ms = min(max(self._turn_ms, 2 * block_ms), MAX_STEP_MS)
+        turn_ms = min(max(self._turn_ms, 2 * block_ms), MAX_TURN_MS)
         core = self._member.market.core
         now = self._member.clock.now_ms()
-        position = core.place_of(self._member.index)
+        position = core.validator_index(self._member.index)
         start_ms = self._start_ms.setdefault(job, now)
         if position is None:
             return False
         turns_before_ours = (position - first) % core.validators
         return now - start_ms >= turns_before_ours * turn_ms
 
-    def pause(self, job: Hashable) -> None:
+    def postpone(self, job: Hashable) -> None:
         """Restart the turns for `job` after a delay of one turn per validator.
 
         Call this after doing the job, because the ledger may not show the effect yet.

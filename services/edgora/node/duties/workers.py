@@ -7,10 +7,10 @@ from functools import partial
 
 from edgora.wire.errors import EdgoraError
 
-__all__ = ["Workers"]
+__all__ = ["TaskWorkers"]
 
 
-class Workers:
+class TaskWorkers:
     """A duty's workers by offer id. A failed worker is logged and removed; the duty decides whether to retry."""
 
     def __init__(self, log: logging.Logger, failure_message: str, on_end: Callable[[], None]) -> None:

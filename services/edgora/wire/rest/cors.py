@@ -6,7 +6,7 @@ faucet of a development chain. The ledger and the contract require the UE's sign
 
 import re
 
-__all__ = ["open_to_pages", "written_by_ues"]
+__all__ = ["is_open_to_browsers", "is_ue_write_path"]
 
 _READ_PATH = re.compile("(/[A-Za-z0-9_-]+)+")
 _WRITE_PATH = re.compile(
@@ -14,11 +14,11 @@ _WRITE_PATH = re.compile(
 )
 
 
-def written_by_ues(path: str) -> bool:
+def is_ue_write_path(path: str) -> bool:
     """Return whether UEs write to `path`, which is relative to /v1."""
     return _WRITE_PATH.fullmatch(path) is not None
 
 
-def open_to_pages(method: str, path: str) -> bool:
+def is_open_to_browsers(method: str, path: str) -> bool:
     """Return whether a web page may send this request. `path` is relative to /v1."""
-    return _READ_PATH.fullmatch(path) is not None and (method in {"GET", "HEAD"} or written_by_ues(path))
+    return _READ_PATH.fullmatch(path) is not None and (method in {"GET", "HEAD"} or is_ue_write_path(path))

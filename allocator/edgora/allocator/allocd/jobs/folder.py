@@ -23,8 +23,8 @@ from typing import IO
 import msgspec
 
 from edgora.adapters.durable import sync_directory
-from edgora.allocator.allocd.jobs.requests import ID, File, Job, JobEvent
-from edgora.allocator.files import write_json, write_whole
+from edgora.allocator.allocd.jobs.requests import JOB_ID_PATTERN, File, Job, JobEvent
+from edgora.allocator.files import write_atomically, write_json
 from edgora.wire.errors import Broken, NotFound, Refused, Unavailable
 
 __all__ = ["Folder", "exclusive", "folders"]
@@ -74,7 +74,7 @@ class Folder:
         """Replace the record atomically and durably. Also fsyncs the directory of the job's output files."""
         with contextlib.suppress(FileNotFoundError):  # the output directory was deleted externally
             sync_directory(self.files)
-        write_whole(self.path / "job.json", msgspec.json.encode(msgspec.structs.replace(job, files=())))
+        write_atomically(self.path / "job.json", msgspec.json.encode(msgspec.structs.replace(job, files=())))
         sync_directory(self.path)
 
     def append(self, event: JobEvent) -> None:
@@ -139,7 +139,7 @@ class Folder:
 def folders(root: Path) -> Iterator[Folder]:
     """Yield every job folder under `root`. Folders without a record come from aborted submissions and are deleted."""
     for path in sorted(root.iterdir()):
-        if path.is_dir() and ID.fullmatch(path.name):
+        if path.is_dir() and JOB_ID_PATTERN.fullmatch(path.name):
             if (path / "job.json").exists():
                 yield Folder(path)
             else:

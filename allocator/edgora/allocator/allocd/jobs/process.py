@@ -20,7 +20,7 @@ from typing import IO, Any, TypeVar
 import msgspec
 
 from edgora.allocator import registry
-from edgora.allocator.allocd.child import Child, Lost, send_to_parent
+from edgora.allocator.allocd.child import ChildDied, ChildProcess, send_to_parent
 from edgora.allocator.allocd.jobs.folder import Folder, exclusive
 from edgora.allocator.allocd.jobs.requests import (
     EvaluateJob,
@@ -29,16 +29,16 @@ from edgora.allocator.allocd.jobs.requests import (
     SolveJob,
     Step,
     TrainJob,
-    document,
-    reference,
+    referenced_job_id,
+    to_json_object,
 )
 from edgora.allocator.arrays import Settings
-from edgora.allocator.files import write_json, write_whole
-from edgora.allocator.learn.card import train
-from edgora.allocator.learn.problem import Note, Progress, Stopped, silent
+from edgora.allocator.files import write_atomically, write_json
+from edgora.allocator.learn.card import train_with_card
+from edgora.allocator.learn.problem import Note, Progress, Stopped, ignore_progress
 from edgora.wire.errors import NotFound, Refused, Unavailable
 
-__all__ = ["GRACE_S", "Ended", "check", "run", "verify"]
+__all__ = ["GRACE_S", "JobOutcome", "check_in_child", "run_in_child", "validate_request"]
 
 T = TypeVar("T")
 GRACE_S = 30.0
@@ -51,7 +51,7 @@ _ONE_THREAD = {f"{library}_NUM_THREADS": "1" for library in ("OMP", "OPENBLAS", 
 """Limits a job to one thread, so that its results do not depend on the core count and other cores stay free."""
 
 
-class Ended(msgspec.Struct, frozen=True):
+class JobOutcome(msgspec.Struct, frozen=True):
     """The outcome of a job that did not fail."""
 
     finished: bool
@@ -66,47 +66,49 @@ class _EvaluationStopped(Exception):
 # ---- in the service --------------------------------------------------------------------------------------------------
 
 
-async def check(request: JobRequest, root: Path, memory_mb: int) -> None:
+async def check_in_child(request: JobRequest, root: Path, memory_mb: int) -> None:
     """Validate a request in a child process, with a timeout. Raises the errors that the job's setup would raise."""
     child = await _start("check")
     try:
         async with asyncio.timeout(_CHECK_TIMEOUT_S):
-            await child.call(_call_limited, memory_mb, verify, request, root)
+            await child.call(_call_limited, memory_mb, validate_request, request, root)
     except TimeoutError:
         detail = f"checking the request took more than {_CHECK_TIMEOUT_S:.0f} s"
         raise Refused(detail, field="job", fix="ask for less") from None
-    except Lost as error:
+    except ChildDied as error:
         raise Unavailable(f"the process that checks requests ended with {error.detail}", field="job") from None
     except NotFound as error:  # an unknown name in the request is a 400, not a 404
         raise Refused(error.detail, field=error.field, fix=error.fix) from None
     finally:
-        await child.end()
+        await child.kill()
 
 
-async def run(
+async def run_in_child(
     folder: Folder, memory_mb: int, stop: asyncio.Event, on_progress: Callable[[Step], Awaitable[None]]
-) -> Ended:
+) -> JobOutcome:
     """Run a job until it ends or `stop` is set. Raises the job's own errors, and ChildDied if its process dies."""
     with folder.log.open("wb") as log:
         child = await _start(str(folder.path), log)
-    working = asyncio.create_task(child.call(_call_limited, memory_mb, _execute_job, folder.path, hear=on_progress))
+    working = asyncio.create_task(
+        child.call(_call_limited, memory_mb, _execute_job, folder.path, on_message=on_progress)
+    )
     stopping = asyncio.create_task(stop.wait())
     try:
         await asyncio.wait((working, stopping), return_when=asyncio.FIRST_COMPLETED)
-        child.stop()
+        child.close_stdin()
         async with asyncio.timeout(GRACE_S + 5.0):  # after GRACE_S, the process should have exited by itself
-            outcome: Ended = await working
+            outcome: JobOutcome = await working
             return outcome
     except TimeoutError:
-        raise Lost("signal 9") from None  # the `finally` block kills it
+        raise ChildDied("signal 9") from None  # the `finally` block kills it
     finally:
         working.cancel()
         stopping.cancel()
-        await child.end()
+        await child.kill()
 
 
-async def _start(name: str, log: IO[bytes] | None = None) -> Child:
-    return await Child.start(name, stderr=log, env={**os.environ, **_ONE_THREAD}, start_new_session=True)
+async def _start(name: str, log: IO[bytes] | None = None) -> ChildProcess:
+    return await ChildProcess.start(name, stderr=log, env={**os.environ, **_ONE_THREAD}, start_new_session=True)
 
 
 # ---- in the child process --------------------------------------------------------------------------------------------
@@ -125,7 +127,7 @@ def _call_limited(memory_mb: int, work: Callable[..., T], *arguments: object) ->
         raise Refused(detail, field="settings", fix="ask for less: fewer copies, less memory") from None
 
 
-def verify(request: JobRequest, root: Path) -> None:
+def validate_request(request: JobRequest, root: Path) -> None:
     """Run a job's setup without starting the actual work. Raises EdgoraError if the request is invalid."""
     settings = _resolve_settings(request.settings, root)
     match request:
@@ -134,7 +136,7 @@ def verify(request: JobRequest, root: Path) -> None:
             with tempfile.TemporaryDirectory() as folder, _field_prefix("settings", settings):
                 learning = registry.learning(request.problem)
                 out = Path(folder) / "run"
-                learning.train(request.algo, out, request.seed, settings, silent, lambda: True)
+                learning.train(request.algo, out, request.seed, settings, ignore_progress, lambda: True)
         case EvaluateJob():
             learning = registry.learning(request.problem)
             with _field_prefix("settings", settings):
@@ -169,7 +171,7 @@ def _field_prefix(prefix: str, keys: Mapping[str, object] | None = None) -> Iter
         raise
 
 
-def _execute_job(folder: Path) -> Ended:
+def _execute_job(folder: Path) -> JobOutcome:
     """Run the job that is stored in `folder`."""
     os.nice(10)
     stop = threading.Event()
@@ -201,15 +203,15 @@ def _watch_stdin(stop: threading.Event) -> None:
     os._exit(3)
 
 
-def _train(request: TrainJob, folder: Path, note: Note, stopped: Stopped) -> Ended:
+def _train(request: TrainJob, folder: Path, note: Note, stopped: Stopped) -> JobOutcome:
     learning = registry.learning(request.problem)
     settings = _resolve_settings(request.settings, folder.parent)
-    trained, _ = train(learning, request.algo, folder / "files", request.seed, settings, note, stopped)
+    trained, _ = train_with_card(learning, request.algo, folder / "files", request.seed, settings, note, stopped)
     policy = "policy.npz" if trained.finished else None
-    return Ended(trained.finished, {**document(trained), "policy": policy})
+    return JobOutcome(trained.finished, {**to_json_object(trained), "policy": policy})
 
 
-def _evaluate(request: EvaluateJob, folder: Path, note: Note, stopped: Stopped) -> Ended:
+def _evaluate(request: EvaluateJob, folder: Path, note: Note, stopped: Stopped) -> JobOutcome:
     def note_or_stop(progress: Progress) -> None:
         if stopped():
             raise _EvaluationStopped
@@ -223,19 +225,19 @@ def _evaluate(request: EvaluateJob, folder: Path, note: Note, stopped: Stopped) 
     try:
         evaluation = learning.evaluate(policy, _seeds(request), settings, trace, note_or_stop)
     except _EvaluationStopped:
-        return Ended(finished=False)
-    result = {**document(evaluation), "policy": request.policy, "trace": None if trace is None else trace.name}
-    write_whole(files / "evaluation.json", write_json(result))
-    return Ended(finished=True, result=result)
+        return JobOutcome(finished=False)
+    result = {**to_json_object(evaluation), "policy": request.policy, "trace": None if trace is None else trace.name}
+    write_atomically(files / "evaluation.json", write_json(result))
+    return JobOutcome(finished=True, result=result)
 
 
-def _solve(request: SolveJob, folder: Path, note: Note, stopped: Stopped) -> Ended:
+def _solve(request: SolveJob, folder: Path, note: Note, stopped: Stopped) -> JobOutcome:
     problem = registry.problem(request.problem)
     files = folder / "files"
     instance_file = files / "instance.json"
     improvements = count(1)
     if request.instance is None:  # otherwise the queue has written the given instance to this file
-        write_whole(instance_file, problem.dump_instance(problem.draw(request.draw_seed, request.draw)))
+        write_atomically(instance_file, problem.dump_instance(problem.draw(request.draw_seed, request.draw)))
     settings = _resolve_settings(request.settings, folder.parent)
     if request.trace:
         settings["trace"] = str(files / "trace.npz")
@@ -254,8 +256,8 @@ def _solve(request: SolveJob, folder: Path, note: Note, stopped: Stopped) -> End
         stopped=stopped,
         report=report,
     )
-    write_whole(files / "solution.json", problem.dump_solution(solution))
-    return Ended(not stopped(), _summarize(document(solution)))
+    write_atomically(files / "solution.json", problem.dump_solution(solution))
+    return JobOutcome(not stopped(), _summarize(to_json_object(solution)))
 
 
 def _summarize(solution: Mapping[str, Any]) -> dict[str, Any]:
@@ -276,7 +278,7 @@ def _resolve_settings(settings: Settings, root: Path) -> dict[str, object]:
 
 def _policy_path(value: object, root: Path, field: str) -> object:
     """Resolve `job:ID` to the path of that job's policy file. Other values are returned unchanged. Raises Refused."""
-    job = reference(value)
+    job = referenced_job_id(value)
     if job is None:
         return value
     path = root / job / "files" / "policy.npz"

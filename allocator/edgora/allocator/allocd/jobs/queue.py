@@ -26,9 +26,9 @@ from typing import Any
 
 import msgspec
 
-from edgora.allocator.allocd.child import Lost
+from edgora.allocator.allocd.child import ChildDied
 from edgora.allocator.allocd.jobs.folder import Folder, exclusive, folders
-from edgora.allocator.allocd.jobs.process import check, run
+from edgora.allocator.allocd.jobs.process import check_in_child, run_in_child
 from edgora.allocator.allocd.jobs.requests import (
     ENDED,
     EvaluateJob,
@@ -42,9 +42,9 @@ from edgora.allocator.allocd.jobs.requests import (
     TrainJob,
     label,
 )
-from edgora.allocator.files import write_json, write_whole
+from edgora.allocator.files import write_atomically, write_json
 from edgora.wire.errors import Broken, Conflict, EdgoraError, NotFound, Refused, TooMany, Unavailable
-from edgora.wire.problems import problem_of
+from edgora.wire.problems import problem_from_error
 
 __all__ = ["Jobs", "Limits"]
 
@@ -154,14 +154,14 @@ class Jobs:
         self._pending_checks += 1
         try:
             async with self._check_lock:
-                await check(request, self._root, self.limits.memory_mb)
+                await check_in_child(request, self._root, self.limits.memory_mb)
         finally:
             self._pending_checks -= 1
         self._check_limits()  # again, because other jobs may have been submitted during the check
         folder = Folder.make(self._root)
         try:
             if isinstance(request, SolveJob) and request.instance is not None:
-                write_whole(folder.files / "instance.json", write_json(request.instance))
+                write_atomically(folder.files / "instance.json", write_json(request.instance))
                 request = msgspec.structs.replace(request, instance={"file": "instance.json"})
             now = self._now_ms()
             job = Job(id=folder.id, request=request, state="queued", why="", submitted_ms=now, queued_ms=now)
@@ -294,15 +294,15 @@ class Jobs:
     async def _run_process(self, entry: _JobEntry) -> tuple[JobState, str]:
         """Run a job, and return its final state and the reason for that state."""
         try:
-            ended = await run(
+            ended = await run_in_child(
                 entry.folder, self.limits.memory_mb, entry.stop, lambda step: self._record_progress(entry, step)
             )
-        except Lost as error:
+        except ChildDied as error:
             last_line = entry.folder.last_log_line()
             why = f"its process ended with {error.detail}" + (f": {last_line}" if last_line else "")
             return (entry.stop_state if entry.stop.is_set() else "interrupted"), f"{why}; it can be resumed"
         except EdgoraError as error:
-            entry.update(error=problem_of(error))
+            entry.update(error=problem_from_error(error))
             return "failed", error.detail
         entry.update(result=ended.result)
         if ended.finished:

@@ -15,10 +15,10 @@ from typing import Annotated, Any, Literal, cast
 import msgspec
 
 from edgora.allocator import papers
-from edgora.allocator.arrays import Seed, Strict
+from edgora.allocator.arrays import Seed, StrictStruct
 from edgora.allocator.files import read_json
 from edgora.wire.errors import Refused
-from edgora.wire.problems import problem_of  # backward compatibility
+from edgora.wire.problems import problem_from_error  # backward compatibility
 from edgora.wire.rest import Problem
 
 __all__ = [
@@ -36,18 +36,18 @@ __all__ = [
     "Step",
     "TrainJob",
     "check_id",
-    "document",
     "label",
-    "problem_of",
+    "problem_from_error",
     "read_job",
-    "reference",
+    "referenced_job_id",
+    "to_json_object",
 ]
 
 MAX_REQUEST_OCTETS = 16_777_216
 """Maximum size of a request in bytes. The largest instance takes about 10^7 bytes as JSON."""
 MAX_SEEDS = 10_000
 
-ID = re.compile(r"[0-9a-f]{16}")
+JOB_ID_PATTERN = re.compile(r"[0-9a-f]{16}")
 _REFERENCE = re.compile(r"job:([0-9a-f]{16})")
 
 Name = Annotated[str, msgspec.Meta(min_length=1, max_length=100, pattern=r"^[A-Za-z0-9._-]+$")]
@@ -63,7 +63,7 @@ ENDED: frozenset[JobState] = frozenset({"finished", "failed", "cancelled", "inte
 """The states of a job that is neither queued nor running. All except `finished` can be resumed."""
 
 
-class _Request(Strict, frozen=True, kw_only=True, tag_field="kind"):
+class _Request(StrictStruct, frozen=True, kw_only=True, tag_field="kind"):
     problem: Name
 
 
@@ -186,7 +186,7 @@ def read_job(data: bytes) -> JobRequest:
     if request.problem not in papers.names():
         raise Refused(f"problem is {request.problem!r}: use one of {', '.join(papers.names())}", field="problem")
     for key, value in request.settings.items():
-        if key == "trace" or (key == "file" and reference(value) is None):
+        if key == "trace" or (key == "file" and referenced_job_id(value) is None):
             raise Refused(
                 f"settings.{key} is {value!r}: a job names no path of this machine",
                 field=f"settings.{key}",
@@ -197,7 +197,7 @@ def read_job(data: bytes) -> JobRequest:
     return request
 
 
-def reference(text: object) -> str | None:
+def referenced_job_id(text: object) -> str | None:
     """Return the id in a `job:ID` reference, or None if `text` is not such a reference."""
     match = _REFERENCE.fullmatch(text) if isinstance(text, str) else None
     return None if match is None else match[1]
@@ -205,7 +205,7 @@ def reference(text: object) -> str | None:
 
 def check_id(text: str) -> str:
     """Return `text` if it is a well-formed job id. Raises Refused otherwise."""
-    if ID.fullmatch(text) is None:
+    if JOB_ID_PATTERN.fullmatch(text) is None:
         raise Refused(f"{text[:40]!r} is not a job id: expected 16 hexadecimal digits", field="path.id")
     return text
 
@@ -221,7 +221,12 @@ def label(request: JobRequest) -> str:
             return f"solve {request.problem} {request.solver}"
 
 
-def document(value: object) -> dict[str, Any]:
+def to_json_object(value: object) -> dict[str, Any]:
     """Convert a Struct, dataclass or mapping to a JSON object."""
     fields: dict[str, Any] = msgspec.to_builtins(value, str_keys=True)
     return fields
+
+
+problem_of = problem_from_error  # backward compatibility
+reference = referenced_job_id  # backward compatibility
+document = to_json_object  # backward compatibility

@@ -34,7 +34,7 @@ from edgora.allocator.allocd.jobs.requests import (
     check_id,
     read_job,
 )
-from edgora.node.api.events import MEDIA, resume_from
+from edgora.node.api.events import SSE_MEDIA_TYPE, resume_from
 from edgora.node.api.problems import PROBLEM_JSON, errors, install, problem
 from edgora.wire.errors import Refused, TooLarge
 from edgora.wire.rest import Problem
@@ -115,7 +115,10 @@ def jobs_router(jobs: Jobs) -> APIRouter:
         responses={
             204: {"description": "the job has ended, and everything was told"},
             **errors(*_JOB_ID_ERRORS, 429),
-            200: {"description": "id: event id; event: its type; data: a JobEvent", **_content(MEDIA, _EVENT_SCHEMA)},
+            200: {
+                "description": "id: event id; event: its type; data: a JobEvent",
+                **_content(SSE_MEDIA_TYPE, _EVENT_SCHEMA),
+            },
         },
     )
     async def events(
@@ -130,7 +133,7 @@ def jobs_router(jobs: Jobs) -> APIRouter:
             return Response(status_code=204)
         jobs.admit_stream(job_id)
         headers = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}  # proxies must not hold events back
-        return StreamingResponse(_sse_frames(jobs.events(job_id, start)), media_type=MEDIA, headers=headers)
+        return StreamingResponse(_sse_frames(jobs.events(job_id, start)), media_type=SSE_MEDIA_TYPE, headers=headers)
 
     @router.post("/jobs/{id}/cancel", responses=_responses(200, _JOB_SCHEMA, *_JOB_ID_ERRORS, 409))
     async def cancel(id: str) -> Response:

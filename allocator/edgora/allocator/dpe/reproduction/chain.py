@@ -10,7 +10,7 @@ from typing import Any
 from edgora.allocator.conic import lift, rank, rounding
 from edgora.allocator.dpe import association, daur, fractional
 from edgora.allocator.dpe.model import Model
-from edgora.allocator.reproduce.item import Note, Printed, Reproduction, Setting
+from edgora.allocator.reproduce.item import Comparison, Note, Reproduction, Setting
 
 __all__ = ["fig4"]
 
@@ -103,7 +103,7 @@ def fig4(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - the di
         ),
         figure=drawing,
         printed=(
-            Printed(
+            Comparison(
                 "first step of a round",
                 "resources (Algorithm 1), association (Fig. 6, Table II)",
                 "association; `order=fp_first` has the other",

@@ -20,15 +20,15 @@ from edgora.allocator.dpe import Model, draw, fractional
 from edgora.allocator.dpe.association import relaxation
 from edgora.allocator.dpe.reproduction.methods import COLUMNS, LABELS, METHODS, PAPER, compare, rows, run, warm
 from edgora.allocator.reproduce.item import (
+    Comparison,
     Note,
     Points,
-    Printed,
     Reproduction,
     Rows,
     Setting,
     Spread,
     convergence_index,
-    lines,
+    plot_lines,
     spread,
 )
 
@@ -38,7 +38,7 @@ __all__ = ["fig5", "fig6", "fig7"]
 def fig5(setting: Setting, note: Note) -> Reproduction:
     warm(10, 2)
     note("dpe.fig5 (a)(b): iterations of the solver")
-    qcqp, resources = traces(draw(0).model)
+    qcqp, resources = solver_traces(draw(0).model)
     table: Rows = []
     points: Points = []
     for part, name, steps in (("a", "qcqp", qcqp), ("b", "fp", resources)):
@@ -58,7 +58,7 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
         points.append(("DPE, Mbit per unit cost", "here", (name, mean.mean, mean.half)))
     points += [("DPE, Mbit per unit cost", "printed, one network", (name, value, 0.0)) for name, value in PAPER.items()]
     within = sum(means[m].low <= PAPER[m] <= means[m].high for m in PAPER)
-    gap = float(np.mean([by_method["daur"].below(by_method["optimum"]) for by_method in runs]))
+    gap = float(np.mean([by_method["daur"].percent_below(by_method["optimum"]) for by_method in runs]))
     return Reproduction(
         title="Convergence, and the methods compared",
         how=f"(a)(b) Clarabel's log on network 0: the first relaxation, the first resource program; (c) {len(runs)} "
@@ -74,21 +74,22 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
             f"printed figures are of one unnamed network; {within} of 5 lie within what our {len(runs)} networks span. "
             f"DAUR's server part is on average {gap:.2f} % below the optimum, which the paper does not have."
         ),
-        figure=lines(points, "", ""),
+        figure=plot_lines(points, "", ""),
         printed=[
-            Printed(LABELS[m], f"{PAPER[m]:.2f}" if m in PAPER else "not given", means[m].ranged) for m in METHODS
+            Comparison(LABELS[m], f"{PAPER[m]:.2f}" if m in PAPER else "not given", means[m].text_with_range)
+            for m in METHODS
         ],
     )
 
 
-def traces(model: Model) -> tuple[Sequence[Step], Sequence[Step]]:
+def solver_traces(model: Model) -> tuple[Sequence[Step], Sequence[Step]]:
     """Return the solver's iterations for DAUR's first relaxation and for its first resource program."""
     inst = model.instance
     run("aauco", model, rank="drop")
     lifted = relaxation(inst.N, inst.M, inst.phi_min, inst.phi_max, "blocks", False)
-    qcqp = lifted.program.steps()  # the cached program still holds the parameters of that run
+    qcqp = lifted.program.trace_iterations()  # the cached program still holds the parameters of that run
     run("daur", model, outer=1, fp_iters=1)
-    return qcqp, fractional.program(inst.N, inst.M).steps()
+    return qcqp, fractional.program(inst.N, inst.M).trace_iterations()
 
 
 def fig6(setting: Setting, note: Note) -> Reproduction:
@@ -103,8 +104,8 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
         runs = compare(model)
         optima.append(runs["optimum"].dpe)
         association, resources = runs["daur"].steps[:2]
-        curves["daur"].append(by_solve(model, resources, association["cpu_s"], association["dpe"]))
-        curves["gucro"].append(by_solve(model, run("gucro", model, resources="fp").found.info))
+        curves["daur"].append(progress_curve(model, resources, association["cpu_s"], association["dpe"]))
+        curves["gucro"].append(progress_curve(model, run("gucro", model, resources="fp").found.info))
         for name in ("rucaa", "gucaa", "aauco"):  # these methods yield a single point
             curves[name].append(np.array([[runs[name].cpu_s, runs[name].dpe]]))
         for name, series in curves.items():
@@ -141,25 +142,27 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
             f"resource step goes from {gucro[0, 1]:.2f} to {gucro[-1, 1]:.2f}. RUCAA and GUCAA take "
             f"{1e3 * baseline_s:.2f} ms."
         ),
-        figure=lines(points, "CPU time, ms", "DPE, Mbit per unit cost"),
+        figure=plot_lines(points, "CPU time, ms", "DPE, Mbit per unit cost"),
         printed=(
-            Printed("AAUCO", "83.25 at 0.19 s", f"{aauco_spread.text} at {aauco_s:.3f} s"),
-            Printed(
+            Comparison("AAUCO", "83.25 at 0.19 s", f"{aauco_spread.text} at {aauco_s:.3f} s"),
+            Comparison(
                 "GUCRO (FP)",
                 "84.82, two FP rounds, 0.08 s",
                 f"{gucro[-1, 1]:.2f}, {solves['gucro'] - 1:.1f} FP solves, {gucro[-1, 0]:.3f} s",
             ),
-            Printed(
+            Comparison(
                 "DAUR",
                 "83.25 to 87.87 in four rounds, 0.22 s",
                 f"{daur[0, 1]:.2f} to {daur[-1, 1]:.2f} in {solves['daur']:.1f} convex programs, {daur[-1, 0]:.3f} s",
             ),
-            Printed("RUCAA, GUCAA", "below 0.0012 s", f"{baseline_s:.5f} s"),
+            Comparison("RUCAA, GUCAA", "below 0.0012 s", f"{baseline_s:.5f} s"),
         ),
     )
 
 
-def by_solve(model: Model, step: Mapping[str, Any], start_s: float = 1e-5, start_dpe: float | None = None) -> Floats:
+def progress_curve(
+    model: Model, step: Mapping[str, Any], start_s: float = 1e-5, start_dpe: float | None = None
+) -> Floats:
     """Return rows of (CPU seconds, DPE): one for the start of a resource step, and one after each solve.
 
     `start_s` and `start_dpe` are the time and the DPE at the end of the preceding step. Without a preceding step, the
@@ -181,7 +184,7 @@ def mean_curve(curves: Sequence[Floats]) -> Floats:
 class Sweep(NamedTuple):
     """One panel of fig7: the values of one draw setting, and the paper's results for comparison."""
 
-    part: str
+    letter: str
     """The panel's letter."""
     label: str
     points: Mapping[str, Mapping[str, object]]
@@ -214,20 +217,20 @@ SWEEPS = (
     ),
 )
 
-QUICK = ("1", "10", "2", "20", "0.1", "0.02", "0.2", "0.5", "low", "mixed")
+QUICK_TICKS = ("1", "10", "2", "20", "0.1", "0.02", "0.2", "0.5", "low", "mixed")
 """The tick labels that a quick run computes."""
 
 
 def fig7(setting: Setting, note: Note) -> Reproduction:
     warm(10, 2)
     table: Rows = []
-    printed: list[Printed] = []
+    printed: list[Comparison] = []
     points: Points = []
     means: dict[tuple[str, str], dict[str, Spread]] = {}
     for part, label, changes, paper in SWEEPS:
         panel = f"({part}) {label}"
         for tick in changes:
-            if setting.quick and tick not in QUICK:
+            if setting.quick and tick not in QUICK_TICKS:
                 continue
             note(f"dpe.fig7 {panel} {tick}")
             networks = []
@@ -238,8 +241,8 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
             points += [(panel, name, (tick, dpe.mean, dpe.half)) for name, dpe in spreads.items()]
             if tick in paper:
                 points.append((panel, "printed", (tick, float(paper[tick].split()[0]), 0.0)))
-                measured = f"DAUR {spreads['daur'].text}, optimum {spreads['optimum'].ranged}"
-                printed.append(Printed(f"({part}) {tick}", paper[tick], measured))
+                measured = f"DAUR {spreads['daur'].text}, optimum {spreads['optimum'].text_with_range}"
+                printed.append(Comparison(f"({part}) {tick}", paper[tick], measured))
     return Reproduction(
         title="DPE against the resources, the weights and the preference",
         how=f"{len(setting.seeds(20))} networks 10 x 2 a point, 95 % intervals, range of the optimum in brackets; "
@@ -247,7 +250,7 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
         columns=COLUMNS,
         rows=table,
         paragraph=_paragraph(means),
-        figure=lines(points, "", "DPE"),
+        figure=plot_lines(points, "", "DPE"),
         printed=printed,
     )
 
@@ -261,13 +264,13 @@ def _paragraph(means: Mapping[tuple[str, str], Mapping[str, Spread]]) -> str:
     outside, compared = [], 0
     for sweep in SWEEPS:
         for tick, printed in sweep.printed.items():
-            point = means.get((sweep.part, tick))
+            point = means.get((sweep.letter, tick))
             # The weights of the paper's value at (e) 0.6 are lost, so it cannot be compared.
-            if point is not None and (sweep.part, tick) != ("e", "0.6"):
+            if point is not None and (sweep.letter, tick) != ("e", "0.6"):
                 compared += 1
                 low, high = point["daur"].low, point["optimum"].high
                 if not low <= float(printed) <= high:
-                    outside.append(f"({sweep.part}) {tick}: {float(printed):g} against {low:.1f} to {high:.1f}")
+                    outside.append(f"({sweep.letter}) {tick}: {float(printed):g} against {low:.1f} to {high:.1f}")
     exceptions = f", and these do not: {'; '.join(outside)}" if outside else ""
 
     def optimum(part: str, tick: str) -> str:

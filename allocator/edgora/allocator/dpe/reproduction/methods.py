@@ -14,7 +14,7 @@ from typing import Any
 
 from edgora.allocator.dpe import Decision, Model, draw
 from edgora.allocator.dpe.problem import DPE
-from edgora.allocator.goals.measured import timed
+from edgora.allocator.goals.measured import cpu_timed
 from edgora.allocator.reproduce.item import (
     COLORS,
     SIZES,
@@ -66,14 +66,14 @@ class Run:
         """The record of each step of DAUR or AAUCO."""
         return self.found.info["steps"]
 
-    def below(self, best: "Run") -> float:
+    def percent_below(self, best: "Run") -> float:
         """Return the percentage by which this run's server part is below that of `best`."""
         return 100.0 * (best.server_part - self.server_part) / best.server_part
 
 
 def run(name: str, model: Model, **settings: object) -> Run:
     """Run and time the solver `name`, then audit and evaluate its decision."""
-    found, cpu_s = timed(DPE.solver(name, settings).solve, model, Search())
+    found, cpu_s = cpu_timed(DPE.solver(name, settings).solve, model, Search())
     plan: Decision = found.plan
     audit = model.audit(plan)
     assert audit.feasible, audit.violations

@@ -14,15 +14,25 @@ import numpy as np
 
 from edgora.allocator.arrays import Floats, Ints
 from edgora.allocator.dpe import Model, draw
-from edgora.allocator.dpe.association import Rank, Rounding, Shares, StepOptions, associate, nominal, rounded
+from edgora.allocator.dpe.association import Rank, Rounding, Shares, StepOptions, associate, nominal_shares, rounded
 from edgora.allocator.dpe.reproduction.methods import COLUMNS, Run, rows, run, run_optimum, warm
-from edgora.allocator.goals.measured import timed
-from edgora.allocator.reproduce.item import SIZES, Note, Points, Printed, Reproduction, Rows, Setting, lines, spread
+from edgora.allocator.goals.measured import cpu_timed
+from edgora.allocator.reproduce.item import (
+    SIZES,
+    Comparison,
+    Note,
+    Points,
+    Reproduction,
+    Rows,
+    Setting,
+    plot_lines,
+    spread,
+)
 
 __all__ = ["fig2", "fig3"]
 
 ROUNDINGS: tuple[Rounding, ...] = ("hungarian", "random", "secondary", "rank1", "greedy")
-RANKS: dict[Rank, str] = {"drop": "rank dropped", "keep": "rank penalty"}
+RANK_LABELS: dict[Rank, str] = {"drop": "rank dropped", "keep": "rank penalty"}
 
 STARTS = 25
 """The number of random starts per network. With 20 networks, that gives 500 runs."""
@@ -32,7 +42,7 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
     warm(10, 2)
     networks = setting.seeds(20)
     starts = 5 if setting.quick else STARTS
-    dpes: dict[tuple[Rank, Rounding], list[float]] = {key: [] for key in product(RANKS, ROUNDINGS)}
+    dpes: dict[tuple[Rank, Rounding], list[float]] = {key: [] for key in product(RANK_LABELS, ROUNDINGS)}
     cpu_ms: dict[Rounding, list[float]] = {method: [] for method in ROUNDINGS}
     is_rank_one: list[bool] = []
     table: Rows = []
@@ -44,15 +54,15 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
         half_phi = np.full(model.instance.N, 0.5)
         for start in range(starts):
             initial = random_start(model, assoc, rng)
-            shares = nominal(model, initial.p, model.gamma0)
-            for rank in RANKS:
+            shares = nominal_shares(model, initial.p, model.gamma0)
+            for rank in RANK_LABELS:
                 options = StepOptions(rank=rank, rounding="hungarian")
                 step = associate(model, assoc, half_phi, shares, options, rng=rng, at=initial)
                 if rank == "keep":
                     is_rank_one.append(step.rounds.ended == "rank one")
                 for method in ROUNDINGS:
-                    chosen, cpu_s = timed(rounded, step.lifted, method, rng)
-                    equal_shares = model.average(chosen, 0.0, model.gamma0)
+                    chosen, cpu_s = cpu_timed(rounded, step.lifted, method, rng)
+                    equal_shares = model.equal_shares(chosen, 0.0, model.gamma0)
                     value = model.dpe(dataclasses.replace(equal_shares, phi=step.phi, p=initial.p, fu=model.best_fu))
                     dpes[rank, method].append(value)
                     cpu_ms[method].append(1e3 * cpu_s)
@@ -78,7 +88,9 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
         "has the Hungarian method's optimum by construction (x^2 = x makes it the same linear program), and that it is "
         f"slow does hold: {mean_ms['secondary']:.2f} ms against {mean_ms['hungarian']:.2f} ms."
     )
-    points = [("DPE, Mbit per unit cost", RANKS[rank], (method, m.mean, m.half)) for (rank, method), m in means.items()]
+    points = [
+        ("DPE, Mbit per unit cost", RANK_LABELS[rank], (method, m.mean, m.half)) for (rank, method), m in means.items()
+    ]
     return Reproduction(
         title="Five roundings of the relaxation",
         how=f"{runs} runs on 10 x 2: {starts} random starts of b, p, f for each of {len(networks)} networks, one "
@@ -86,15 +98,17 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
         columns=COLUMNS,
         rows=table,
         paragraph=paragraph,
-        figure=lines([*points, *(("CPU time, ms", "rounding", at) for at in mean_ms.items())], "", ""),
+        figure=plot_lines([*points, *(("CPU time, ms", "rounding", at) for at in mean_ms.items())], "", ""),
         printed=(
-            Printed("best rounding, rank dropped", "rank-1", f"{best}: {drop[best]:.2f}, rank-1 {drop['rank1']:.2f}"),
-            Printed(
+            Comparison(
+                "best rounding, rank dropped", "rank-1", f"{best}: {drop[best]:.2f}, rank-1 {drop['rank1']:.2f}"
+            ),
+            Comparison(
                 "best rounding, rank penalty",
                 "rank-1",
                 f"all five agree in {agreeing} of the {rank_ones} runs of {runs} that reach rank one",
             ),
-            Printed(
+            Comparison(
                 "slowest",
                 "secondary optimisation",
                 f"secondary: {mean_ms['secondary'] / mean_ms['hungarian']:.0f} times Hungarian",
@@ -121,9 +135,9 @@ def random_start(model: Model, assoc: Ints, rng: np.random.Generator) -> Shares:
     return Shares(b, fs, p, model.gamma0)
 
 
-WEIGHTS = (1.0, 5.0, 25.0, 50.0, 100.0, 175.0, 250.0)
+PENALTY_WEIGHTS = (1.0, 5.0, 25.0, 50.0, 100.0, 175.0, 250.0)
 """The penalty weights tau_w that part (a) of fig3 compares."""
-SEEDS = {(10, 2): 10, (20, 3): 6, (30, 4): 6}
+NETWORKS = {(10, 2): 10, (20, 3): 6, (30, 4): 6}
 """The number of networks in part (b) of fig3, by (users, servers)."""
 
 
@@ -131,9 +145,9 @@ def fig3(setting: Setting, note: Note) -> Reproduction:
     table: Rows = []
     note("dpe.fig3 (a): rank gap against tau_w")
     warm(10, 2)
-    gaps: dict[float, list[float]] = {tau: [] for tau in WEIGHTS}
+    gaps: dict[float, list[float]] = {tau: [] for tau in PENALTY_WEIGHTS}
     for seed in setting.seeds(5):
-        for tau in WEIGHTS:
+        for tau in PENALTY_WEIGHTS:
             result = run("aauco", draw(seed).model, tau_w=tau)
             gaps[tau].append(result.steps[0]["rank_gaps"][-1])
             table.append(("fig3a", tau, "rank_gap", seed, gaps[tau][-1], None, result.cpu_s))
@@ -142,23 +156,23 @@ def fig3(setting: Setting, note: Note) -> Reproduction:
         size = f"{users} x {servers}"
         note(f"dpe.fig3 (b): rank kept and dropped at {size}")
         warm(users, servers)
-        losses[size] = {rank: [] for rank in RANKS}
-        for seed in setting.seeds(SEEDS[users, servers]):
+        losses[size] = {rank: [] for rank in RANK_LABELS}
+        for seed in setting.seeds(NETWORKS[users, servers]):
             model = draw(seed, {"N": users, "M": servers}).model
-            runs: dict[str, Run] = {rank: run("daur", model, rank=rank, gamma="half") for rank in RANKS}
+            runs: dict[str, Run] = {rank: run("daur", model, rank=rank, gamma="half") for rank in RANK_LABELS}
             best = run_optimum(model)
             table += rows("fig3b", f"{users}x{servers}", seed, {**runs, "optimum": best})
             for rank, result in runs.items():
-                losses[size][rank].append(result.below(best))
+                losses[size][rank].append(result.percent_below(best))
 
-    means = [float(np.mean(gaps[tau])) for tau in WEIGHTS]
+    means = [float(np.mean(gaps[tau])) for tau in PENALTY_WEIGHTS]
     gains = ", ".join(f"{np.mean(loss['drop']) - np.mean(loss['keep']):.1f}" for loss in losses.values())
     higher_rank = sum(gap > 1e-3 for gap in gaps[175.0])  # at the default weight
     points: Points = [
-        ("rank gap over the penalty's weight tau_w", "mean", at) for at in zip(WEIGHTS, means, strict=True)
+        ("rank gap over the penalty's weight tau_w", "mean", at) for at in zip(PENALTY_WEIGHTS, means, strict=True)
     ]
     for size, loss in losses.items():
-        for rank, label in RANKS.items():
+        for rank, label in RANK_LABELS.items():
             lost = spread(loss[rank])
             points.append(("server part below the optimum, %", label, (size, lost.mean, lost.half)))
     return Reproduction(
@@ -176,13 +190,13 @@ def fig3(setting: Setting, note: Note) -> Reproduction:
             "server part, growing with the size (gamma = 1/2, rank-1 rounding). It looks slight only in DPE, where a "
             "constant user part of four fifths hides it."
         ),
-        figure=lines(points, "", ""),
+        figure=plot_lines(points, "", ""),
         printed=(
-            Printed(
+            Comparison(
                 "(a) flat beyond tau_w",
                 "175",
                 f"25; mean rank gap {means[0]:.2f}, {means[1]:.2f}, then {means[-1]:.3f}",
             ),
-            Printed("(b) gain of keeping rank one", '"slight improvement"', f"{gains} points of the server part"),
+            Comparison("(b) gain of keeping rank one", '"slight improvement"', f"{gains} points of the server part"),
         ),
     )

@@ -11,24 +11,24 @@ import numpy as np
 
 from edgora.allocator.conic.program import ProgramFailed
 from edgora.allocator.dpe import Model, draw
-from edgora.allocator.dpe.association import gains, nominal, relaxation
+from edgora.allocator.dpe.association import gains, nominal_shares, relaxation
 from edgora.allocator.dpe.reproduction.methods import COLUMNS, Run, rows, run, run_optimum, warm
-from edgora.allocator.reproduce.item import SIZES, Note, Points, Printed, Reproduction, Rows, Setting, lines
+from edgora.allocator.reproduce.item import SIZES, Comparison, Note, Points, Reproduction, Rows, Setting, plot_lines
 
 __all__ = ["table2"]
 
-PAPER = {
+PAPER_TABLE = {
     (10, 2): (3, 21, 0.19, 0.03, 0.22),
     (20, 3): (2, 25, 13.88, 0.10, 13.98),
     (30, 4): (1, 41, 228.78, 0.08, 228.86),
 }
 """The paper's values by (users, servers): FP iterations, QCQP iterations, QCQP seconds, FP seconds, total seconds."""
 
-SCS_S = 120.0
+SCS_LIMIT_S = 120.0
 """The time limit in seconds for the largest full lift, which is given only to the first-order solver SCS."""
 
 
-def cost(result: Run) -> dict[str, float]:
+def summarise_effort(result: Run) -> dict[str, float]:
     """Summarise a run of DAUR: outer iterations, solves of each kind, mean iterations per relaxation, CPU seconds."""
     sdp_solves, fp_solves = (
         [solve for step in result.steps if step["step"] == kind for solve in step["solves"]]
@@ -47,7 +47,7 @@ def cost(result: Run) -> dict[str, float]:
 
 def table2(setting: Setting, note: Note) -> Reproduction:
     table: Rows = []
-    printed: list[Printed] = []
+    printed: list[Comparison] = []
     points: Points = []
     # Formatted for the text, one entry per size: the number of networks, DAUR's seconds, and its gap in percent.
     networks = []
@@ -64,34 +64,34 @@ def table2(setting: Setting, note: Note) -> Reproduction:
             daur = run("daur", model)
             best = run_optimum(model)
             table += rows("table2", f"{users}x{servers}", seed, {"daur": daur, "optimum": best})
-            costs.append(cost(daur))
-            losses.append(daur.below(best))
+            costs.append(summarise_effort(daur))
+            losses.append(daur.percent_below(best))
         full, full_s = "not run: quick", None
         if not setting.quick or users == 10:
             note(f"dpe.table2: full lift at {size}")
-            full, full_s = full_lift(users, servers)
+            full, full_s = time_full_lift(users, servers)
             table.append(("table2 full", f"{users}x{servers}", "full", 0, None, None, full_s))
 
-        fp_rounds, iterations, sdp_s, fp_s, total_s = PAPER[users, servers]
+        fp_rounds, iterations, sdp_s, fp_s, total_s = PAPER_TABLE[users, servers]
         mean = {field: float(np.mean([summary[field] for summary in costs])) for field in costs[0]}
         outer = mean["outer"]
         printed += [
-            Printed(
+            Comparison(
                 f"{size}: FP rounds",
                 str(fp_rounds),
                 f"{mean['fps'] / outer:.1f} an outer round, {outer:.1f} outer rounds",
             ),
-            Printed(
+            Comparison(
                 f"{size}: QCQP iterations",
                 str(iterations),
                 f"{mean['iterations']:.0f} a relaxation, {mean['sdps'] / outer:.1f} relaxations an outer round",
             ),
-            Printed(
+            Comparison(
                 f"{size}: QCQP, FP, total",
                 f"{sdp_s:g} s, {fp_s:g} s, {total_s:g} s",
                 f"{mean['sdp_s']:.3f} s, {mean['fp_s']:.3f} s, {mean['cpu_s']:.3f} s",
             ),
-            Printed(f"{size}: full lift", "as above", full),
+            Comparison(f"{size}: full lift", "as above", full),
         ]
         seconds = {
             "printed (Mosek, their machine)": total_s,
@@ -117,34 +117,34 @@ def table2(setting: Setting, note: Note) -> Reproduction:
             "of FP rounds (3, 2, 1) does not appear: ours rises with the size, to the cap of twelve in part of the "
             "runs."
         ),
-        figure=lines(points, "users x servers", "CPU time, s", yscale="log"),
+        figure=plot_lines(points, "users x servers", "CPU time, s", yscale="log"),
         printed=printed,
     )
 
 
-def full_lift(users: int, servers: int) -> tuple[str, float | None]:
+def time_full_lift(users: int, servers: int) -> tuple[str, float | None]:
     """Time the full lift on network 0. Return a description and the CPU seconds."""
     model = draw(0, {"N": users, "M": servers}).model
     if users == 10:  # only the smallest size runs all of DAUR; the others solve one relaxation
         run("aauco", model, lift="full", rank="drop")  # compile
         daur = run("daur", model, lift="full")
-        relaxations = cost(daur)["sdps"]
+        relaxations = summarise_effort(daur)["sdps"]
         return f"whole run {daur.cpu_s:.2f} s, {relaxations} relaxations; DPE {daur.dpe:.2f}", daur.cpu_s
     solver = "clarabel" if users == 20 else "scs"
     try:
-        value, cpu_s = one_relaxation(model, solver)
+        value, cpu_s = time_relaxation(model, solver)
     except ProgramFailed as error:
-        return f"not run to its end: {error.detail}, after at most {SCS_S:.0f} s", None
-    blocks, _ = one_relaxation(model, "clarabel", full=False)
+        return f"not run to its end: {error.detail}, after at most {SCS_LIMIT_S:.0f} s", None
+    blocks, _ = time_relaxation(model, "clarabel", full=False)
     return f"one relaxation by {solver} {cpu_s:.2f} s, value {value:.4f}; blocks {blocks:.4f}", cpu_s
 
 
-def one_relaxation(model: Model, solver: Any, *, full: bool = True) -> tuple[float, float]:
+def time_relaxation(model: Model, solver: Any, *, full: bool = True) -> tuple[float, float]:
     """Return the value and the CPU seconds of DAUR's first relaxation. SCS runs with a tolerance of 1e-4."""
     inst = model.instance
     program = relaxation(inst.N, inst.M, inst.phi_min, inst.phi_max, "full" if full else "blocks", False)
-    shares = nominal(model, inst.p_max, model.gamma0)
+    shares = nominal_shares(model, inst.p_max, model.gamma0)
     pair_gains = gains(model, model.gucaa(), np.full(inst.N, 0.5), shares, "user")  # at DAUR's start
-    limits = (1e-4, SCS_S) if solver == "scs" else ()  # tolerance and time limit
+    limits = (1e-4, SCS_LIMIT_S) if solver == "scs" else ()  # tolerance and time limit
     solved, _, value = program.solve(pair_gains, shares, model, None, solver, *limits)
     return value, solved.cpu_s

@@ -6,15 +6,15 @@ arrival order and choose among the servers that can still take the task.
 
 import numpy as np
 
-from edgora.allocator.greedy import in_order
+from edgora.allocator.greedy import assign_in_order
 from edgora.allocator.mta.model import Model
-from edgora.allocator.solvers import Found, Options, Search
+from edgora.allocator.solvers import Found, Search, SolverOptions
 from edgora.allocator.table import REJECTED, Table
 
 __all__ = ["Greedy", "GreedyNaive", "RandomFeasible", "RandomNaive"]
 
 
-class RandomNaive(Options, frozen=True):
+class RandomNaive(SolverOptions, frozen=True):
     """Assigns each task to a uniformly random server, without checking any constraint."""
 
     def on_paper(self, model: Model, search: Search) -> Found:
@@ -22,7 +22,7 @@ class RandomNaive(Options, frozen=True):
         return Found(np.random.default_rng(search.seed).integers(0, instance.n, instance.m))
 
 
-class GreedyNaive(Options, frozen=True):
+class GreedyNaive(SolverOptions, frozen=True):
     """Assigns each task to the server with the largest reward, or rejects the task if that reward is 0.
 
     On default instances, most tasks go to the few servers that bill the most cycles, so only a few tasks fit.
@@ -33,17 +33,17 @@ class GreedyNaive(Options, frozen=True):
         return Found(np.where(reward.max(axis=0) == 0.0, REJECTED, reward.argmax(axis=0)))
 
 
-class RandomFeasible(Options, frozen=True):
+class RandomFeasible(SolverOptions, frozen=True):
     """Assigns each task to a random server that can still take it. If there is none, no random number is drawn."""
 
     def on_table(self, table: Table, search: Search) -> Found:
         rng = np.random.default_rng(search.seed)
-        return Found(in_order(table, table.feasible, lambda _task, servers: servers[rng.integers(len(servers))]))
+        return Found(assign_in_order(table, table.feasible, lambda _task, servers: servers[rng.integers(len(servers))]))
 
 
-class Greedy(Options, frozen=True):
+class Greedy(SolverOptions, frozen=True):
     """Assigns each task to the server with the largest positive value among those that can still take it."""
 
     def on_table(self, table: Table, search: Search) -> Found:  # noqa: ARG002 - draws nothing and ends by its own rule
         useful = table.feasible & (table.value > 0.0)
-        return Found(in_order(table, useful, lambda task, servers: servers[table.value[servers, task].argmax()]))
+        return Found(assign_in_order(table, useful, lambda task, servers: servers[table.value[servers, task].argmax()]))

@@ -25,8 +25,8 @@ import numpy as np
 import scipy.sparse as sp
 
 from edgora.allocator.arrays import Floats, Ints
-from edgora.allocator.mta.anytime import Anytime, ready
-from edgora.allocator.solvers import Found, Options, Search, Status
+from edgora.allocator.mta.anytime import Anytime, precompile
+from edgora.allocator.solvers import Found, Search, SolverOptions, Status
 from edgora.allocator.table import Plan, Table
 
 __all__ = ["Exact"]
@@ -205,7 +205,7 @@ class _HighsRun:
         finished = threading.Event()
         # Not a daemon: the interpreter must not shut down while this thread is in C++ code.
         threading.Thread(target=self._solve, args=(finished,), name="highs").start()
-        while not finished.wait(min(_POLL_S, self._search.left_s())) and not self._search.over():
+        while not finished.wait(min(_POLL_S, self._search.left_s())) and not self._search.should_stop():
             pass
         if not finished.is_set():
             self._abandoned = True
@@ -213,7 +213,7 @@ class _HighsRun:
 
     def _solve(self, finished: threading.Event) -> None:
         try:
-            self._call_highs(_Program(self._anytime.reduced()))
+            self._call_highs(_Program(self._anytime.reduced_table()))
         except Exception:  # no caller can catch it in this thread, and the incumbent is still valid
             if not self._abandoned:
                 self.status = "numerical"
@@ -276,12 +276,12 @@ class _HighsRun:
                 offer(highs.getSolution().col_value)
 
 
-class Exact(Options, frozen=True):
+class Exact(SolverOptions, frozen=True):
     default_limit_s = 60.0
     libraries = ("numpy", "highspy")
 
     def __post_init__(self) -> None:
-        ready()
+        precompile()
 
     def on_table(self, table: Table, search: Search) -> Found:
         anytime = Anytime(table, search, None)
@@ -304,14 +304,14 @@ class Exact(Options, frozen=True):
     def _prepare(anytime: Anytime) -> None:
         """Find an incumbent, which is nearly always optimal, and eliminate most pairs. This may already be a proof."""
         budget = anytime.budget
-        anytime.first()
-        anytime.cool(_FIRST_PLAN_UNTIL)
+        anytime.build_first_plan()
+        anytime.refine_and_rebuild(_FIRST_PLAN_UNTIL)
         if anytime.scarce:  # servers hold few tasks
-            anytime.tighten(_FIRST_PLAN_UNTIL)
+            anytime.tighten_bound(_FIRST_PLAN_UNTIL)
             anytime.dive()
-        turn_fraction = min(_MAX_TURN_FRACTION, _TURN_S * anytime.pairs / 1_000.0 / max(budget.horizon_s, 1e-9))
+        turn_fraction = min(_MAX_TURN_FRACTION, _TURN_S * anytime.pair_count / 1_000.0 / max(budget.horizon_s, 1e-9))
         for _ in range(_TURNS):
-            anytime.improve(budget.share() + turn_fraction)
-            anytime.tighten(budget.share() + 4.0 * turn_fraction)
-        if anytime.pairs > _MAX_MIP_PAIRS:
+            anytime.improve(budget.fraction_spent() + turn_fraction)
+            anytime.tighten_bound(budget.fraction_spent() + 4.0 * turn_fraction)
+        if anytime.pair_count > _MAX_MIP_PAIRS:
             anytime.improve(1.0)

@@ -9,8 +9,8 @@ With `rounds`, the budget is a number of iterations instead of a time, and the s
 
 from typing import ClassVar
 
-from edgora.allocator.arrays import Count, Strict
-from edgora.allocator.mta.anytime import Anytime, ready
+from edgora.allocator.arrays import Count, StrictStruct
+from edgora.allocator.mta.anytime import Anytime, precompile
 from edgora.allocator.solvers import Found, Search
 from edgora.allocator.table import Table
 
@@ -28,14 +28,14 @@ _DIVE_AT = 0.7
 """If capacity is scarce, the Lagrangian bound may use this fraction of the remaining budget before the dive starts."""
 
 
-class Priced(Strict, frozen=True):
+class Priced(StrictStruct, frozen=True):
     rounds: Count | None = None
     """Budget in ruin-and-recreate iterations; other steps are charged an equivalent. None runs until the time limit."""
 
     libraries: ClassVar[tuple[str, ...]] = ("numpy",)
 
     def __post_init__(self) -> None:
-        ready()
+        precompile()
 
     @property
     def default_limit_s(self) -> float | None:
@@ -44,15 +44,17 @@ class Priced(Strict, frozen=True):
     def on_table(self, table: Table, search: Search) -> Found:
         anytime = Anytime(table, search, self.rounds)
         budget = anytime.budget
-        anytime.first()
-        anytime.cool(_REFINE_UNTIL)
+        anytime.build_first_plan()
+        anytime.refine_and_rebuild(_REFINE_UNTIL)
         if anytime.scarce:  # servers hold few tasks
-            anytime.tighten(budget.after(_DIVE_AT))
+            anytime.tighten_bound(budget.fraction_after(_DIVE_AT))
             anytime.dive()
-        improve_until, tighten_until, branch_until = map(budget.after, (_IMPROVE_UNTIL, _TIGHTEN_UNTIL, _BRANCH_UNTIL))
+        improve_until, tighten_until, branch_until = map(
+            budget.fraction_after, (_IMPROVE_UNTIL, _TIGHTEN_UNTIL, _BRANCH_UNTIL)
+        )
         anytime.improve(improve_until)
-        anytime.tighten(tighten_until)
-        if anytime.can_select:
-            anytime.select(branch_until)
+        anytime.tighten_bound(tighten_until)
+        if anytime.can_branch:
+            anytime.branch_and_bound(branch_until)
         anytime.improve(1.0)
         return anytime.found()

@@ -30,10 +30,10 @@ from numpy.typing import NDArray
 from edgora.allocator.arrays import Bools, Count, Floats, Share
 from edgora.allocator.compiled import COMPILED, compiled
 from edgora.allocator.mta.model import Model
-from edgora.allocator.solvers import Found, Options, Search
+from edgora.allocator.solvers import Found, Search, SolverOptions
 from edgora.allocator.table import REJECTED, Plan, Table
 
-__all__ = ["Learner", "Learning", "Parameters", "QLearning", "QLearningPaper", "ready", "train"]
+__all__ = ["Learner", "Learning", "Parameters", "QLearning", "QLearningPaper", "precompile", "train"]
 
 
 @dataclass(frozen=True)
@@ -98,15 +98,19 @@ class Learner:
         """The score of the best episode; -inf before the first episode."""
         return float(self._state.best_worth[0])
 
-    def feasible(self, episodes: int, candidates: Bools, weight: Floats, room: Floats) -> None:
+    def run_repaired(self, episodes: int, candidates: Bools, weight: Floats, room: Floats) -> None:
         """Run episodes of `qlearning`: a task may choose any of its `candidates` (n,m) on which it still fits."""
         self._run(_repaired_episodes, episodes, self._worth, _by_task(candidates), _by_task(weight), _container(room))
 
-    def paper(self, episodes: int, cycles: Floats, capacity: Floats, freq: Floats, deadline: Floats) -> None:
+    feasible = run_repaired  # backward compatibility
+
+    def run_printed(self, episodes: int, cycles: Floats, capacity: Floats, freq: Floats, deadline: Floats) -> None:
         """Run episodes of `qlearning-paper`, the algorithm as printed."""
         self._run(
             _printed_episodes, episodes, _by_task(cycles), _container(capacity), _container(freq), _container(deadline)
         )
+
+    paper = run_printed  # backward compatibility
 
     def _run(self, loop: Callable[..., None], episodes: int, *arrays: Any) -> None:
         curve = _container(np.empty(episodes))
@@ -125,15 +129,15 @@ def _by_task(array: NDArray[Any]) -> Any:
 
 
 @cache
-def ready() -> None:
+def precompile() -> None:
     """Compile the numba functions, or load them from the cache, before a solver's clock starts."""
     if COMPILED:
         one = np.ones((1, 1))
         read_only = np.ones(1)
         read_only.flags.writeable = False  # like an instance's arrays, so that numba compiles the same signature
         learner = Learner(one, one, Parameters(0.5, 0.5, 0.5), 0)
-        learner.feasible(1, one > 0.0, one, np.ones(1))
-        learner.paper(1, one, read_only, read_only, read_only)
+        learner.run_repaired(1, one > 0.0, one, np.ones(1))
+        learner.run_printed(1, one, read_only, read_only, read_only)
 
 
 @compiled
@@ -258,7 +262,7 @@ _BATCH_EPISODES = 10
 """Number of episodes between two checks of the deadline."""
 
 
-class Learning(Options, frozen=True):
+class Learning(SolverOptions, frozen=True):
     """Options of Q-learning. The defaults are those of the paper's Table I."""
 
     rate: Share = 0.01
@@ -268,9 +272,9 @@ class Learning(Options, frozen=True):
     episodes: Count = 500
 
     def __post_init__(self) -> None:
-        ready()
+        precompile()
 
-    def learner(self, reward: Floats, worth: Floats, search: Search) -> Learner:
+    def new_learner(self, reward: Floats, worth: Floats, search: Search) -> Learner:
         return Learner(reward, worth, Parameters(self.rate, self.discount, self.epsilon), search.seed)
 
 
@@ -279,10 +283,10 @@ class QLearningPaper(Learning, frozen=True):
 
     def on_paper(self, model: Model, search: Search) -> Found:
         inst = model.instance
-        learner = self.learner(model.reward, model.reward, search)
+        learner = self.new_learner(model.reward, model.reward, search)
 
         def run_episodes(episodes: int) -> None:
-            learner.paper(episodes, model.cycles, inst.capacity, inst.freq, inst.deadline)
+            learner.run_printed(episodes, model.cycles, inst.capacity, inst.freq, inst.deadline)
 
         return train(learner, self.episodes, search, run_episodes, model.reward_sum)
 
@@ -301,12 +305,12 @@ class QLearning(Learning, frozen=True):
         return self._learn(table, table.value, search)
 
     def _learn(self, table: Table, reward: Floats, search: Search) -> Found:
-        learner = self.learner(reward, table.value, search)
+        learner = self.new_learner(reward, table.value, search)
         candidates = table.feasible & (table.value > 0.0)
         weight, room = table.weights().astype(np.float64), table.room.astype(np.float64)
 
         def run_episodes(episodes: int) -> None:
-            learner.feasible(episodes, candidates, weight, room)
+            learner.run_repaired(episodes, candidates, weight, room)
 
         return train(learner, self.episodes, search, run_episodes, table.worth)
 
@@ -323,9 +327,10 @@ def train(
         work(min(_BATCH_EPISODES, episodes - len(learner.curve)))
         if learner.best_worth > previous_best:
             search.keep(Found(learner.best.copy(), status="interrupted"), worth(learner.best))
-        if search.over():
+        if search.should_stop():
             break
     return Found(learner.best, status=search.status(), info={"episodes": len(learner.curve), "curve": learner.curve})
 
 
 learned = train  # backward compatibility
+ready = precompile  # backward compatibility

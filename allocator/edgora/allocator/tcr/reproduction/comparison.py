@@ -17,22 +17,22 @@ from typing import NamedTuple
 
 import numpy as np
 
-from edgora.allocator.reproduce.item import Note, Points, Printed, Reproduction, Rows, Setting, Spread, lines
+from edgora.allocator.reproduce.item import Comparison, Note, Points, Reproduction, Rows, Setting, Spread, plot_lines
 from edgora.allocator.tcr.reproduction.methods import (
     COLUMNS,
     LABELS,
     METHODS,
-    ORDER,
+    PAPER_ORDER,
     Run,
-    bound,
     compare,
     profiles,
     rows,
     run,
+    run_with_bound,
     seeds,
-    sized,
+    sized_instance,
     spread,
-    warm,
+    warm_up,
 )
 
 __all__ = ["fig3", "fig6", "fig7", "fig8", "fig9"]
@@ -40,7 +40,7 @@ __all__ = ["fig3", "fig6", "fig7", "fig8", "fig9"]
 
 def fig3(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - the map has no quick mode
     note("tcr.fig3: the map of seed 0")
-    inst = sized(20, 3)
+    inst = sized_instance(20, 3)
     runs = {name: run(name, inst) for name in ("dashf", "priced")}
     assocs = {name: result.plan.assoc for name, result in runs.items()}
     table: Rows = [("fig3", "server", m, *position, None, None) for m, position in enumerate(inst.pos_s.tolist())]
@@ -68,8 +68,8 @@ def fig3(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - the ma
             f"spreads users {loads['dashf']}, since its rounding allows at most seven a server; the better decision "
             f"has {loads['priced']} and TCR {runs['priced'].tcr:.3f} instead of {runs['dashf'].tcr:.3f}."
         ),
-        figure=lines(points, "metres", "metres"),
-        printed=(Printed("network", "20 users, 3 servers, 1000 m square", "the same, seed 0 of the generator"),),
+        figure=plot_lines(points, "metres", "metres"),
+        printed=(Comparison("network", "20 users, 3 servers, 1000 m square", "the same, seed 0 of the generator"),),
     )
 
 
@@ -80,14 +80,14 @@ Means = Mapping[tuple[str, str], Mapping[str, Spread]]
 
 
 def fig6(setting: Setting, note: Note) -> Reproduction:
-    warm()
+    warm_up()
     table: Rows = []
     results: dict[str, list[dict[str, Run]]] = {profile: [] for profile in profiles(setting)}
     for profile, runs in results.items():
         for seed in seeds(setting):
             note(f"tcr.fig6: {profile}, seed {seed}")
             settings = (("N", 20), ("M", 3), ("profile", profile))
-            runs.append({**compare(seed, settings), "priced": bound(seed, settings)})
+            runs.append({**compare(seed, settings), "priced": run_with_bound(seed, settings)})
             table += rows("fig6", profile, "20x3", seed, runs[-1])
     means = {
         (profile, field): {name: spread([getattr(by_method[name], field) for by_method in runs]) for name in METHODS}
@@ -103,16 +103,16 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
     printed = []
     for name in METHODS:
         tcr, T, E, trust = (means["delegate", field][name].text for field in ("tcr", "T", "E", "trust"))
-        paper_text = "order only" if name in ORDER else "-"
-        printed.append(Printed(LABELS[name], paper_text, f"TCR {tcr}; T {T} s, E {E} J, trust {trust}"))
-    printed.append(Printed("upper bound of TCR", "-", spread(upper).text))
+        paper_text = "order only" if name in PAPER_ORDER else "-"
+        printed.append(Comparison(LABELS[name], paper_text, f"TCR {tcr}; T {T} s, E {E} J, trust {trust}"))
+    printed.append(Comparison("upper bound of TCR", "-", spread(upper).text))
     return Reproduction(
         title="What the methods consume, and their trust-cost ratio",
         how=f"20 x 3, {len(seeds(setting))} seeds, {' and '.join(results)}; means and 95 % intervals; weights 0.5, 0.5.",
         columns=COLUMNS,
         rows=table,
         paragraph=_fig6_paragraph(results["delegate"], means, upper),
-        figure=lines(points, "", ""),
+        figure=plot_lines(points, "", ""),
         printed=printed,
     )
 
@@ -121,7 +121,7 @@ def _fig6_paragraph(runs: Sequence[Mapping[str, Run]], means: Means, upper: Sequ
     tcr, joules, delay = (
         {name: mean.mean for name, mean in means["delegate", field].items()} for field in ("tcr", "E", "T")
     )
-    holds = all(tcr[a] > tcr[b] for a, b in pairwise(ORDER))
+    holds = all(tcr[a] > tcr[b] for a, b in pairwise(PAPER_ORDER))
     lost_seeds = [str(seed) for seed, results in enumerate(runs) if results["dashf"].tcr < results["gucro"].tcr]
     caveat = (
         f"GUCRO beats DASHF at seed {', '.join(lost_seeds)}"
@@ -132,7 +132,7 @@ def _fig6_paragraph(runs: Sequence[Mapping[str, Run]], means: Means, upper: Sequ
     gap = 100 * np.mean([limit / results["priced"].tcr - 1 for results, limit in zip(runs, upper, strict=True)])
     text = (
         f"The order of TCR {'holds' if holds else 'does not hold'} on the means: "
-        + ", ".join(f"{LABELS[name]} {tcr[name]:.3f}" for name in ORDER)
+        + ", ".join(f"{LABELS[name]} {tcr[name]:.3f}" for name in PAPER_ORDER)
         + f". It does not hold for every network: {caveat}. Our solver is {gain:.1f} % above DASHF on average and within "
         f"{gap:.2f} % of a proven bound. What the methods gain is energy: {joules['gucaa']:.0f} J of GUCAA, which runs "
         f"every clock at its cap, become {joules['dashf']:.1f} J, at a delay of {delay['dashf']:.1f} s instead of "
@@ -165,16 +165,16 @@ class Sweep(NamedTuple):
     def points(self) -> list[float]:
         return list(self.runs["delegate"])
 
-    def ordered(self) -> str:
+    def order_text(self) -> str:
         """Return, as text, at how many points the mean TCRs follow the paper's ranking."""
-        holds = sum(all(self.mean(x, a) > self.mean(x, b) for a, b in pairwise(ORDER)) for x in self.points())
+        holds = sum(all(self.mean(x, a) > self.mean(x, b) for a, b in pairwise(PAPER_ORDER)) for x in self.points())
         return f"at {holds} of {len(self.points())} points"
 
-    def rises(self, method: str) -> bool:
+    def is_rising(self, method: str) -> bool:
         return all(self.mean(a, method) < self.mean(b, method) for a, b in pairwise(self.points()))
 
     @property
-    def proven(self) -> str:
+    def gap_sentence(self) -> str:
         """A sentence on our solver's proven optimality gap on seed 0. A quick run has no bounds, so it is empty."""
         ours = [runs[0]["priced"] for runs in self.runs["delegate"].values()]
         gaps = [result.found.bound / result.tcr - 1.0 for result in ours if result.found.bound is not None]
@@ -183,7 +183,7 @@ class Sweep(NamedTuple):
     def curves(
         self, panel: str, value: Callable[[Run], float], methods: Sequence[str] = METHODS, profile: str = "delegate"
     ) -> Points:
-        """Return the mean and the confidence interval of `value` at each point, in the format of `lines`."""
+        """Return the mean and the confidence interval of `value` at each point, in the format of `plot_lines`."""
         points: Points = []
         for x, runs in self.runs[profile].items():
             for name in methods:
@@ -191,18 +191,18 @@ class Sweep(NamedTuple):
                 points.append((panel, name, (x, summary.mean, summary.half)))
         return points
 
-    def against(self, label: str) -> object:
+    def plot(self, label: str) -> object:
         """Plot TCR against the swept setting, with one panel per profile."""
         points = [point for profile in self.runs for point in self.curves(profile, attrgetter("tcr"), profile=profile)]
-        return lines(points, label, "TCR", yscale="log")
+        return plot_lines(points, label, "TCR", yscale="log")
 
-    def listed(self, method: str) -> str:
+    def tcr_text(self, method: str) -> str:
         """Return, as text, the mean TCR of `method` at a few of the points."""
         points = self.points()
         chosen = points if len(points) <= 5 else points[:: max(1, len(points) // 3)]
         return ", ".join(f"{x:g}: {self.mean(x, method):.3g}" for x in chosen)
 
-    def item(self, title: str, paragraph: str, drawing: object, printed: Sequence[Printed]) -> Reproduction:
+    def reproduction(self, title: str, paragraph: str, drawing: object, printed: Sequence[Comparison]) -> Reproduction:
         """Build the `Reproduction` of this sweep."""
         return Reproduction(
             title=title,
@@ -210,15 +210,15 @@ class Sweep(NamedTuple):
             "and 95 % intervals; the upper bound (CSV) is of seed 0 of `delegate`.",
             columns=COLUMNS,
             rows=self.table,
-            paragraph=paragraph + self.proven,
+            paragraph=paragraph + self.gap_sentence,
             figure=drawing,
             printed=printed,
         )
 
 
-def sweep(item: str, points: Mapping[float, tuple[tuple[str, object], ...]], setting: Setting, note: Note) -> Sweep:
+def run_sweep(item: str, points: Mapping[float, tuple[tuple[str, object], ...]], setting: Setting, note: Note) -> Sweep:
     """Run all methods at each point. `points` maps a value on the x axis to the draw settings that it changes."""
-    warm()
+    warm_up()
     by_profile: dict[str, dict[float, list[Mapping[str, Run]]]] = {profile: {} for profile in profiles(setting)}
     table: Rows = []
     for profile, by_point in by_profile.items():
@@ -229,7 +229,7 @@ def sweep(item: str, points: Mapping[float, tuple[tuple[str, object], ...]], set
                 settings = (("N", 20), ("M", 3), ("profile", profile), *overrides)
                 runs = compare(seed, settings)
                 if seed == 0 and profile == "delegate" and not setting.quick:
-                    runs = {**runs, "priced": bound(seed, settings)}
+                    runs = {**runs, "priced": run_with_bound(seed, settings)}
                 table += rows(item, profile, x, seed, runs)
                 by_point[x].append(runs)
     return Sweep(setting, by_profile, table)
@@ -237,16 +237,16 @@ def sweep(item: str, points: Mapping[float, tuple[tuple[str, object], ...]], set
 
 def fig7(setting: Setting, note: Note) -> Reproduction:
     values = (10, 40, 100) if setting.quick else range(10, 101, 10)
-    result = sweep("fig7", {float(x): (("B", x * 1e6),) for x in values}, setting, note)
+    result = run_sweep("fig7", {float(x): (("B", x * 1e6),) for x in values}, setting, note)
     first, second, *_, last = result.points()
     ours = {x: result.mean(x, "priced") for x in (first, second, last)}
     share = (ours[second] - ours[first]) / (ours[last] - ours[first])
-    rising = ", ".join(LABELS[name] for name in METHODS if result.rises(name)) or "none"
+    rising = ", ".join(LABELS[name] for name in METHODS if result.is_rising(name)) or "none"
     text = (
-        f"Rises: {rising} at every step. The paper's order stands {result.ordered()}. The gain saturates: of what our "
+        f"Rises: {rising} at every step. The paper's order stands {result.order_text()}. The gain saturates: of what our "
         f"solver gains from {first:g} to {last:g} MHz, {100 * share:.0f} % comes by {second:g} MHz, for bandwidth "
         "shortens the transfers only, and the share of it that counts as trust is a share, whatever the total. Ours: "
-        f"{result.listed('priced')}; DASHF: {result.listed('dashf')}."
+        f"{result.tcr_text('priced')}; DASHF: {result.tcr_text('dashf')}."
     )
     if "paper" in result.runs:
         text += (
@@ -255,15 +255,15 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
             f"{result.mean(last, 'priced', profile='paper'):.2f}): nothing is sent."
         )
     printed = [
-        Printed("shape", "all rise with B", f"rise at every step: {rising}"),
-        Printed("order", "DASHF, GUCRO, AAUCO, GUCAA, RUCAA", result.ordered()),
+        Comparison("shape", "all rise with B", f"rise at every step: {rising}"),
+        Comparison("order", "DASHF, GUCRO, AAUCO, GUCAA, RUCAA", result.order_text()),
     ]
-    return result.item("TCR against bandwidth", text, result.against("bandwidth of a server, MHz"), printed)
+    return result.reproduction("TCR against bandwidth", text, result.plot("bandwidth of a server, MHz"), printed)
 
 
 def fig8(setting: Setting, note: Note) -> Reproduction:
     values = (20, 80, 200) if setting.quick else range(20, 201, 20)
-    result = sweep("fig8", {float(x): (("fs_max", x * 1e9),) for x in values}, setting, note)
+    result = run_sweep("fig8", {float(x): (("fs_max", x * 1e9),) for x in values}, setting, note)
     points = result.points()
     first, *_, last = points
     change = {name: 100 * (result.mean(last, name) / result.mean(first, name) - 1.0) for name in METHODS}
@@ -274,35 +274,37 @@ def fig8(setting: Setting, note: Note) -> Reproduction:
         + ", ".join(f"{LABELS[name]} changes by {percent:+.0f} %" for name, percent in change.items())
         + ". Who shares clocks equally must run them, and energy grows with their square; who optimises leaves them "
         "idle and loses only trust, since the same cycles are a smaller share of a larger clock. Flat is relative: "
-        f"GUCRO has {result.listed('gucro')}, ours {result.listed('priced')}, GUCAA {result.listed('gucaa')}."
+        f"GUCRO has {result.tcr_text('gucro')}, ours {result.tcr_text('priced')}, GUCAA {result.tcr_text('gucaa')}."
     )
     dashf_wins = sum(result.mean(x, "dashf") > result.mean(x, "gucro") for x in points)
     printed = [
-        Printed("RUCAA, GUCAA, AAUCO", "fall", ", ".join(f"{change[name]:+.0f} %" for name in fixed_clocks)),
-        Printed("GUCRO", "flat", f"{change['gucro']:+.1f} %"),
-        Printed("DASHF", "best", f"{change['dashf']:+.1f} %, above GUCRO at {dashf_wins} of {len(points)} points"),
+        Comparison("RUCAA, GUCAA, AAUCO", "fall", ", ".join(f"{change[name]:+.0f} %" for name in fixed_clocks)),
+        Comparison("GUCRO", "flat", f"{change['gucro']:+.1f} %"),
+        Comparison("DASHF", "best", f"{change['dashf']:+.1f} %, above GUCRO at {dashf_wins} of {len(points)} points"),
     ]
-    return result.item("TCR against server clocks", text, result.against("clock of a server, GHz"), printed)
+    return result.reproduction("TCR against server clocks", text, result.plot("clock of a server, GHz"), printed)
 
 
-def repriced(result: Run) -> float:
+def repriced_tcr(result: Run) -> float:
     """TCR of a run's delay, energy and trust at the weights (0.5, 0.5)."""
     return result.trust / (0.5 * result.T + 0.5 * result.E)
 
 
 def fig9(setting: Setting, note: Note) -> Reproduction:
     values = (0.1, 0.5, 0.9) if setting.quick else (0.1, 0.3, 0.5, 0.7, 0.9)
-    result = sweep("fig9", {w: (("w_t", w), ("w_e", round(1.0 - w, 10))) for w in values}, setting, note)
+    result = run_sweep("fig9", {w: (("w_t", w), ("w_e", round(1.0 - w, 10))) for w in values}, setting, note)
     panels: dict[str, Callable[[Run], float]] = {
         "delay T, s": attrgetter("T"),
         "energy E, J": attrgetter("E"),
         "trust": attrgetter("trust"),
         "TCR at its own weights": attrgetter("tcr"),
-        "TCR re-priced at (0.5, 0.5)": repriced,
+        "TCR re-priced at (0.5, 0.5)": repriced_tcr,
     }
     points = [p for label, value in panels.items() for p in result.curves(label, value, ("gucro", "dashf", "priced"))]
     tcr = {w: result.mean(w, "priced") for w in values}
-    even_tcr = {w: float(np.mean([repriced(r["priced"]) for r in runs])) for w, runs in result.runs["delegate"].items()}
+    even_tcr = {
+        w: float(np.mean([repriced_tcr(r["priced"]) for r in runs])) for w, runs in result.runs["delegate"].items()
+    }
     lowest = min(tcr, key=tcr.__getitem__)
     best = max(even_tcr, key=even_tcr.__getitem__)
 
@@ -321,11 +323,11 @@ def fig9(setting: Setting, note: Note) -> Reproduction:
         f"{best:g} for the trivial reason that this is what was optimised there."
     )
     printed = [
-        Printed("energy-minded (0.1, 0.9)", "saves energy, slow", consumption(values[0])),
-        Printed("delay-minded (0.9, 0.1)", "fast", consumption(values[-1])),
-        Printed(
+        Comparison("energy-minded (0.1, 0.9)", "saves energy, slow", consumption(values[0])),
+        Comparison("delay-minded (0.9, 0.1)", "fast", consumption(values[-1])),
+        Comparison(
             "balanced", "higher TCR", f"lowest at w_t = {lowest:g}: {tcr[lowest]:.2f}; re-priced highest at {best:g}"
         ),
     ]
     title = "Delay, energy and TCR against the weights"
-    return result.item(title, text, lines(points, "w_t = 1 - w_e", ""), printed)
+    return result.reproduction(title, text, plot_lines(points, "w_t = 1 - w_e", ""), printed)

@@ -12,25 +12,25 @@ import numpy as np
 
 from edgora.allocator.reproduce.item import (
     SIZES,
+    Comparison,
     Note,
     Points,
-    Printed,
     Reproduction,
     Rows,
     Setting,
     convergence_index,
-    lines,
+    plot_lines,
 )
-from edgora.allocator.tcr.association import Association, Coefficients, Pairs
+from edgora.allocator.tcr.association import Association, Coefficients, PairResources
 from edgora.allocator.tcr.instance import Instance
 from edgora.allocator.tcr.powers import Powers
-from edgora.allocator.tcr.reproduction.methods import run, seeds, sized
+from edgora.allocator.tcr.reproduction.methods import run, seeds, sized_instance
 
 __all__ = ["fig4", "fig5"]
 
-LONG = 40
+MAX_SOLVES = 40
 """The maximum number of solves of part 2 in fig4."""
-CAP = 9
+PAPER_ITERATIONS = 9
 """The number of iterations within which the paper reports convergence."""
 
 
@@ -41,21 +41,21 @@ def first_round(inst: Instance) -> tuple[list[tuple[float, float]], Sequence[flo
     """
     model = inst.model
     y = model.terms(model.baseline()).tcr
-    pairs = Pairs.nominal(inst)
+    pairs = PairResources.nominal(inst)
     part1 = Association(inst)
     # The relaxation's value omits the local energy without offloading.
     constant = y * inst.params.w_e * float(Coefficients.of(inst, pairs).e0.sum())
     placed = part1.place(y, pairs)
-    steps = [(step.primal - constant, step.dual - constant) for step in part1.program.steps()]
-    climb = Powers(inst).climb(pairs.chosen(placed.assoc, placed.phi), y, LONG, tol=1e-9)
+    steps = [(step.primal - constant, step.dual - constant) for step in part1.program.trace_iterations()]
+    climb = Powers(inst).optimise(pairs.to_decision(placed.assoc, placed.phi), y, MAX_SOLVES, tol=1e-9)
     return steps, climb.surrogate
 
 
-def stops(surrogate: Sequence[float]) -> str:
+def solves_to_converge(surrogate: Sequence[float]) -> str:
     """Return, as text, the number of solves until the surrogate's relative change is at most 1e-4."""
     converged = np.abs(np.diff(surrogate)) <= 1e-4 * np.abs(surrogate[1:])
     # `converged[0]` belongs to the second solve.
-    return str(int(np.argmax(converged)) + 2) if converged.any() else f"not within {LONG}"
+    return str(int(np.argmax(converged)) + 2) if converged.any() else f"not within {MAX_SOLVES}"
 
 
 def fig4(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - it takes only seconds, so it has no quick mode
@@ -68,7 +68,7 @@ def fig4(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - it tak
     for n, m in SIZES:
         size = f"{n} x {m}"
         note(f"tcr.fig4: {size}")
-        part1, part2 = first_round(sized(n, m))
+        part1, part2 = first_round(sized_instance(n, m))
         table += [("fig4a", f"{n}x{m}", k, *primal_dual) for k, primal_dual in enumerate(part1)]
         table += [("fig4b", f"{n}x{m}", k, value, None) for k, value in enumerate(part2, 1)]
         points += [
@@ -76,9 +76,9 @@ def fig4(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - it tak
         ]
         points += [("part 2: surrogate of V - yC, by solve", size, point) for point in enumerate(part2, 1)]
         iterations[size] = len(part1) - 1
-        stop_counts[size] = stops(part2)
+        stop_counts[size] = solves_to_converge(part2)
         settled.append(str(convergence_index([primal for primal, _ in part1])))
-        gains.append(f"{part2[-1] - part2[CAP - 1]:.2f}")
+        gains.append(f"{part2[-1] - part2[PAPER_ITERATIONS - 1]:.2f}")
     return Reproduction(
         title="How the two parts of DASHF converge",
         how="Seed 0 of three sizes, `delegate`, first round, y of GUCAA; part 1: Clarabel's log; part 2: surrogate "
@@ -94,10 +94,12 @@ def fig4(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - it tak
             f"{', '.join(gains)} to gain after the ninth. Each solve only moves to the next tangent point, so the "
             "steps shrink geometrically; nothing in the paper's update makes nine enough."
         ),
-        figure=lines(points, "", ""),
+        figure=plot_lines(points, "", ""),
         printed=(
-            Printed("part 1, iterations", "within 15", ", ".join(f"{size}: {k}" for size, k in iterations.items())),
-            Printed("part 2, solves", "within nine", ", ".join(f"{size}: {end}" for size, end in stop_counts.items())),
+            Comparison("part 1, iterations", "within 15", ", ".join(f"{size}: {k}" for size, k in iterations.items())),
+            Comparison(
+                "part 2, solves", "within nine", ", ".join(f"{size}: {end}" for size, end in stop_counts.items())
+            ),
         ),
     )
 
@@ -114,7 +116,7 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
         counts[size] = []
         for seed in seeds(setting):
             note(f"tcr.fig5: {size}, seed {seed}")
-            info: Any = run("dashf", sized(n, m, seed)).found.info
+            info: Any = run("dashf", sized_instance(n, m, seed)).found.info
             values = [record["tcr"] for record in info["rounds"]]
             converged += info["converged"]
             counts[size].append(len(values))
@@ -125,7 +127,7 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
             points += [(size, f"seed {seed}", point) for point in enumerate(values, 1)]
     rounds = [k for size_counts in counts.values() for k in size_counts]
     runs = len(rounds)
-    within = sum(k <= CAP for k in rounds)
+    within = sum(k <= PAPER_ITERATIONS for k in rounds)
     drops = f"it fell in {len(fell)} of {runs} runs ({'; '.join(fell)})" if fell else f"it fell in none of {runs} runs"
     return Reproduction(
         title="DASHF round by round",
@@ -141,6 +143,6 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
             "`whatif=nominal` it falls at 30 x 4 seed 0 from 3.0335 to 3.0122. That the loop settles does not mean "
             "that it settles well: see fig6."
         ),
-        figure=lines(points, "outer round", "TCR"),
-        printed=(Printed("rounds until flat", "within nine", f"{min(rounds)} to {max(rounds)}"),),
+        figure=plot_lines(points, "outer round", "TCR"),
+        printed=(Comparison("rounds until flat", "within nine", f"{min(rounds)} to {max(rounds)}"),),
     )

@@ -27,22 +27,22 @@ __all__ = [
     "COLUMNS",
     "LABELS",
     "METHODS",
-    "ORDER",
+    "PAPER_ORDER",
     "PROFILES",
     "SIZES",
     "Run",
     "Spread",
-    "bound",
     "compare",
     "figure",
     "instance",
     "profiles",
     "rows",
     "run",
+    "run_with_bound",
     "seeds",
-    "sized",
+    "sized_instance",
     "spread",
-    "warm",
+    "warm_up",
 ]
 
 COLUMNS = ("item", "profile", "x", "method", "seed", "tcr", "T_s", "E_J", "trust", "cost", "bound", "cpu_s", "wall_s")
@@ -50,7 +50,7 @@ COLUMNS = ("item", "profile", "x", "method", "seed", "tcr", "T_s", "E_J", "trust
 # DASHF is the paper's algorithm, the four before it are its baselines, and `priced` is our solver.
 METHODS = ("rucaa", "gucaa", "aauco", "gucro", "dashf", "priced")
 LABELS: Mapping[str, str] = {name: "priced (ours)" if name == "priced" else name.upper() for name in METHODS}
-ORDER = ("dashf", "gucro", "aauco", "gucaa", "rucaa")
+PAPER_ORDER = ("dashf", "gucro", "aauco", "gucaa", "rucaa")
 """The paper's ranking of the methods by TCR, best first."""
 PROFILES = ("delegate", "paper")
 Settings = tuple[tuple[str, object], ...]  # draw settings as (name, value) pairs, so that a cache can hash them
@@ -83,7 +83,7 @@ def instance(seed: int, settings: Settings) -> Instance:
     return draw(seed, dict(settings))
 
 
-def sized(users: int, servers: int, seed: int = 0) -> Instance:
+def sized_instance(users: int, servers: int, seed: int = 0) -> Instance:
     """Return the instance of this size with the default settings."""
     return instance(seed, (("N", users), ("M", servers)))
 
@@ -107,12 +107,12 @@ def compare(seed: int, settings: Settings) -> Mapping[str, Run]:
 
 
 @lru_cache(maxsize=1024)
-def bound(seed: int, settings: Settings) -> Run:
+def run_with_bound(seed: int, settings: Settings) -> Run:
     """Run `priced` and also compute its proven upper bound."""
     return run("priced", instance(seed, settings), bound=1)
 
 
-def warm() -> None:
+def warm_up() -> None:
     """Import every solver's libraries."""
     compare(0, (("N", 3), ("M", 2)))
 
@@ -129,3 +129,7 @@ def rows(item: str, profile: str, x: Cell, seed: int, runs: Mapping[str, Run]) -
     """Yield one CSV row per method."""
     for name, r in runs.items():
         yield item, profile, x, name, seed, r.tcr, r.T, r.E, r.trust, r.cost, r.found.bound, r.cpu_s, r.wall_s
+
+
+bound = run_with_bound  # backward compatibility
+warm = warm_up  # backward compatibility

@@ -1,14 +1,14 @@
-"""Simulated towns: what they show is the protocol's, repeats, and depends on how fast the servers are."""
+"""Simulations: what they show is the protocol's, repeats, and depends on how fast the servers are."""
 
 import msgspec
 import pytest
 
-from edgora.simulation.performance import Measurement, Plan, Town
-from edgora.simulation.processors import Prices
-from edgora.wire.ledger import faulty
+from edgora.simulation.performance import Measurement, PerformanceSettings, PerformanceSimulation
+from edgora.simulation.processors import CpuCosts
+from edgora.wire.ledger import max_faulty
 from edgora.wire.market import MarketParams
 
-PRICES = Prices(
+PRICES = CpuCosts(
     message=40,
     step=40,
     check=50,
@@ -24,13 +24,15 @@ PRICES = Prices(
 
 
 def watched(
-    servers: int = 4, phones: int = 8, prices: Prices = PRICES, span_ms: int = 700, **more: object
+    servers: int = 4, phones: int = 8, prices: CpuCosts = PRICES, span_ms: int = 700, **more: object
 ) -> Measurement:
-    market = MarketParams(batch_ms=3_000, file_ms=10_000 * (faulty(servers) + 1))
-    town = Town(Plan(servers=servers, phones=phones, prices=prices, market=market, **more))  # type: ignore[arg-type]
-    town.start()
-    town.watch(200)
-    return town.watch(span_ms)
+    market = MarketParams(batch_ms=3_000, file_ms=10_000 * (max_faulty(servers) + 1))
+    simulation = PerformanceSimulation(
+        PerformanceSettings(servers=servers, phones=phones, cpu_costs=prices, market=market, **more)
+    )  # type: ignore[arg-type]
+    simulation.start()
+    simulation.measure(200)
+    return simulation.measure(span_ms)
 
 
 def test_a_seed_says_everything() -> None:
@@ -55,15 +57,17 @@ def test_overloaded_servers_are_busy_and_late() -> None:
 
 
 def test_servers_on_one_core_do_no_more_than_it_can() -> None:
-    alone, shared = watched(phones=16), watched(phones=16, shared=True)
+    alone, shared = watched(phones=16), watched(phones=16, one_core=True)
     assert shared.busy_us <= 1_010_000 * shared.seconds
     assert shared.delivered < alone.delivered
 
 
 def test_phones_with_one_task_are_all_served() -> None:
     market = MarketParams(batch_ms=3_000)
-    town = Town(Plan(servers=4, phones=60, prices=PRICES, market=market, once=True))
-    town.start()
-    seen = town.watch(60_000, tasks=60)
+    simulation = PerformanceSimulation(
+        PerformanceSettings(servers=4, phones=60, cpu_costs=PRICES, market=market, one_task_each=True)
+    )
+    simulation.start()
+    seen = simulation.measure(60_000, tasks=60)
     assert seen.delivered == 60
     assert seen.seconds < 60
