@@ -10,6 +10,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
+from api.stand_ins import EchoRunner
 from api.world import PARAMS, Platform
 from edgora.compute.limits import RunResult
 from edgora.crypto.seal import Envelope, open_sealed, unwrap
@@ -187,6 +188,24 @@ async def test_tasks_of_a_server_that_went_away_go_to_others_at_once() -> None:
         [event] = platform.events(TaskReopened)
         assert (event.server, event.reason.code) == (first, "ABSENT")
         assert market.server(first).late == 0
+
+
+async def test_an_auditor_that_shuts_down_does_not_claim_that_it_got_no_key(caplog, monkeypatch) -> None:
+    jobs = []
+    run = EchoRunner.run
+
+    async def closed_after_the_executor(runner: EchoRunner, job: Job) -> RunResult:
+        jobs.append(job)
+        if len(jobs) > 1:
+            raise Unavailable("the runner is closed")
+        return await run(runner, job)
+
+    monkeypatch.setattr(EchoRunner, "run", closed_after_the_executor)
+    async with Platform(params=AUDITED) as platform:
+        ue = await platform.funded_ue()
+        await ue.submit(flags=1, source=0, data=b"check me")
+        await platform.until(lambda: caplog.messages.count("audit not filed") + len(platform.events(AuditFiled)) >= 2)
+        assert platform.events(AuditFiled) == []
 
 
 async def test_only_ciphertext_is_on_disk_and_the_key_is_resealed(platform: Platform) -> None:

@@ -25,7 +25,7 @@ from edgora.wire.units import Fuel, Millis, ModuleDigest, Octets
 __all__ = ["NO_DIGEST", "RunOutcome", "TaskRunner", "Workbench"]
 
 NO_DIGEST = bytes(32)
-"""The result digest that a server files if it could not run the task. A real digest needs the input's key."""
+"""The result digest that a server files if it could not open the task's input. A real digest needs the input's key."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,8 +75,9 @@ class TaskRunner:
         job = Job(module, wasm, decrypted.plaintext, limits, speed)
         try:
             outcome = await self._runner.run(job)
-        except Unavailable as error:
-            return RunOutcome(ResultCode.UNAVAILABLE, detail=error.detail)
+        except Unavailable as error:  # the runner is closed; the digest shows that the input did open
+            digest = result_digest(key, int(ResultCode.UNAVAILABLE), b"")
+            return RunOutcome(ResultCode.UNAVAILABLE, digest, detail=error.detail)
         output = outcome.output if outcome.code is ResultCode.OK else b""
         digest = await to_thread_if_large(len(output), result_digest, key, int(outcome.code), output)
         if outcome.code not in PAID_CODES:

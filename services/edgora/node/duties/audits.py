@@ -155,6 +155,6 @@ class Audits:
         servers = [*holders, *(server.id for server in member.market.servers())]
         wasm = None if self._runner.has_module(module) else await self._bulk.fetch_module(module, servers)
         result = await self._runner.run(record, wasm, duty.by_ms - member.ledger_ms())
-        if result.code is ResultCode.UNAVAILABLE and result.digest == NO_DIGEST:  # the task did not run
+        if result.code is ResultCode.UNAVAILABLE and result.digest == NO_DIGEST:  # the input did not open
             return RunOutcome(ResultCode.NO_KEY, detail=result.detail)
         return result
