@@ -77,6 +77,14 @@ def test_a_server_that_few_tasks_suit_is_priced_well_in_a_large_table() -> None:
         assert anytime.worth >= 0.998 * anytime.bound
 
 
+def test_the_first_plan_of_a_large_table_is_good_where_a_poor_guess_of_the_prices_misleads() -> None:
+    """Started from half the mean value per weight, these two end 3.9 % and 25 % below their bounds."""
+    for seed, kind in ((8, "integer"), (23, "real")):
+        anytime = Anytime(draw(seed, {"n": 200, "m": 20_000, "draw": kind}).table, Search(seed), 10)
+        anytime.build_first_plan()
+        assert anytime.worth >= 0.998 * anytime.bound
+
+
 def test_a_large_table_keeps_a_core_and_its_bound_is_of_the_whole_table() -> None:
     table = draw(2, {"n": 60, "m": 12_000}).table
     found = compute_prices(table)

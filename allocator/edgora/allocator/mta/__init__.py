@@ -24,10 +24,10 @@ ruin_recreate     a construction heuristic, and local search with simulated anne
 knapsack          the 0-1 knapsack problem of one server
 exchange          cyclic exchanges between tasks of equal weight
 lagrange          a tighter bound by Lagrangian relaxation, and a diving heuristic
-bundle            the bundle method that minimizes the Lagrangian bound
+bundle            the bundle method that minimises the Lagrangian bound
 branch_and_bound  branch and bound over the plans near the Lagrangian bound
 
-These modules maximize, so every bound is an upper bound. They use these terms:
+These modules maximise, so every bound is an upper bound. They use these terms:
 
 pair              a server i and a task j, with value W_ij and weight w_ij
 room              the capacity of a server, in units of weight

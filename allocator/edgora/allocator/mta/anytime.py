@@ -5,7 +5,7 @@
     build_first_plan    compute dual prices and their bound, and construct a plan from them
     refine_and_rebuild  refine the prices and construct new plans; for servers that hold many tasks
     improve             run ruin and recreate with simulated annealing
-    tighten_bound       minimize the Lagrangian bound, and eliminate the pairs that cannot be in a better plan
+    tighten_bound       minimise the Lagrangian bound, and eliminate the pairs that cannot be in a better plan
     dive                round the fractional Lagrangian solution to a plan; works best if servers hold few tasks
     branch_and_bound    search the plans near the Lagrangian bound; for small core problems
 
@@ -159,8 +159,6 @@ class Anytime:
         core = self._prices.core if self._lagrangian is None else self._lagrangian.core
         return int((core.value > 0.0).sum())
 
-    pairs = pair_count  # backward compatibility
-
     @property
     def proven(self) -> bool:
         return self.bound <= self.worth * (1.0 + PROOF)
@@ -182,8 +180,6 @@ class Anytime:
                 compute_prices(self.table, self.budget.shortened_search(self._build_reserve_s()), temperature)
             )
         )
-
-    first = build_first_plan  # backward compatibility
 
     def refine_and_rebuild(self, until: float) -> None:
         """Repeatedly refine the prices at a lower temperature, construct a plan, and improve it by cyclic exchanges.
@@ -213,8 +209,6 @@ class Anytime:
             initial_temperature = final_temperature
             final_temperature = _COOLING * final_temperature
             last_pass = self.budget.fraction_spent() - began
-
-    cool = refine_and_rebuild  # backward compatibility
 
     def _adopt_prices(self, prices: DualPrices) -> DualPrices:
         """Adopt the prices, and their bound if it is tighter."""
@@ -266,7 +260,7 @@ class Anytime:
         offer()
 
     def tighten_bound(self, until: float) -> None:
-        """Minimize the Lagrangian bound, then eliminate the pairs that cannot be in a better plan."""
+        """Minimise the Lagrangian bound, then eliminate the pairs that cannot be in a better plan."""
         if self.over():
             return
         if self._lagrangian is None:
@@ -291,8 +285,6 @@ class Anytime:
             # Probing solves about one knapsack per pair, and an evaluation one per server.
             self.budget.spend(_EVALUATION_COST * self.pair_count // max(1, self.table.n))
             self._restrict_local_search()
-
-    tighten = tighten_bound  # backward compatibility
 
     def dive(self) -> None:
         """Round the fractional Lagrangian solution to a plan, and offer that plan as the incumbent."""
@@ -333,8 +325,6 @@ class Anytime:
             if not tree_search.is_complete or plan is not None:  # out of budget, or the plan is optimal
                 return
 
-    select = branch_and_bound  # backward compatibility
-
     def _restrict_local_search(self) -> None:
         """Restrict ruin and recreate to the remaining pairs and those of the incumbent, and restart it from there."""
         assert self._prices is not None
@@ -354,8 +344,6 @@ class Anytime:
         feasible = np.zeros_like(self.table.feasible)
         feasible[:, core.tasks] = core.value > 0.0
         return Table(self.table.value, self.table.weight, self.table.room, feasible)
-
-    reduced = reduced_table  # backward compatibility
 
     # ---- between core and table ------------------------------------------------------------------------------------
 
@@ -382,8 +370,6 @@ class Anytime:
         """
         self.bound = max(self.worth, min(self.bound, bound))
 
-    bounded = adopt_bound  # backward compatibility
-
     def _incumbent_in(self, core: CoreProblem) -> Ints:
         """Return the incumbent restricted to the core's tasks, without pairs that have no positive value there."""
         plan = self.plan[core.tasks]
@@ -399,9 +385,15 @@ class Anytime:
         joining = np.flatnonzero(outside_profit > self.worth - self._prices.bound)
         if (len(core.tasks) + len(joining)) * self.table.n > _MAX_LAGRANGIAN_PAIRS:
             return None
-        if not len(joining):
-            return core
-        return core_of(self.table, np.sort(np.concatenate((core.tasks, joining))), core.room)
+        return core_of(self.table, np.union1d(core.tasks, joining), core.room) if len(joining) else core
+
+    pairs = pair_count  # backward compatibility
+    first = build_first_plan  # backward compatibility
+    cool = refine_and_rebuild  # backward compatibility
+    tighten = tighten_bound  # backward compatibility
+    select = branch_and_bound  # backward compatibility
+    reduced = reduced_table  # backward compatibility
+    bounded = adopt_bound  # backward compatibility
 
 
 ready = precompile  # backward compatibility

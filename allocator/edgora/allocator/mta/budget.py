@@ -42,14 +42,10 @@ class Budget:
             return self._spent / self._rounds
         return min(1.0, (self._search.clock() - self._began) / max(self.horizon_s, 1e-9))
 
-    share = fraction_spent  # backward compatibility
-
     def fraction_after(self, share: float) -> float:
         """Return the fraction of the whole budget that will be spent after using the fraction `fraction_spent` of the rest."""
         spent = min(1.0, self.fraction_spent())
         return spent + share * (1.0 - spent)
-
-    after = fraction_after  # backward compatibility
 
     def over(self) -> bool:
         return self.fraction_spent() >= 1.0 or self._search.should_stop()
@@ -58,13 +54,9 @@ class Budget:
         """Whether to interrupt the current step. With an iteration budget, only a stop by the caller interrupts it."""
         return self._search.should_stop() if self.timed else self._search.stopped()
 
-    cut = should_interrupt  # backward compatibility
-
     def has_time_for(self, seconds: float) -> bool:
         """Whether at least `seconds` are left. Always true with an iteration budget."""
         return not self.timed or self._search.left_s() >= seconds
-
-    covers = has_time_for  # backward compatibility
 
     def shortened_search(self, seconds: float) -> Search | None:
         """Return a copy of the search whose deadline is `seconds` earlier.
@@ -75,8 +67,6 @@ class Budget:
         if not self.timed:
             return None
         return dataclasses.replace(self._search, deadline=None if deadline is None else deadline - seconds)
-
-    without = shortened_search  # backward compatibility
 
     def spend(self, rounds: int) -> None:
         """Charge `rounds` iterations to the budget."""
@@ -100,3 +90,9 @@ class Budget:
                 units = max(1, min(2 * units, int(units * slice_s / max(elapsed, 1e-7))))
             if done:
                 return
+
+    share = fraction_spent  # backward compatibility
+    after = fraction_after  # backward compatibility
+    cut = should_interrupt  # backward compatibility
+    covers = has_time_for  # backward compatibility
+    without = shortened_search  # backward compatibility

@@ -1,4 +1,4 @@
-"""A proximal bundle method that minimizes a Lagrangian bound (Lemaréchal 1975; Kiwiel 1990).
+"""A proximal bundle method that minimises a Lagrangian bound (Lemaréchal 1975; Kiwiel 1990).
 
 For task multipliers u >= 0, L(u) = sum_j u_j + sum_g h_g(u). Here h_g(u) is the largest profit that group g can make
 at u with a task set that fits. (In `lagrange`, each group is one server.) Each known set S with value V_S gives a
@@ -7,7 +7,7 @@ cutting plane below h_g:
     V_S - sum of u_j over the tasks j of S
 
 The model of h_g is the maximum of its cutting planes and 0. The stability centre holds the best multipliers so far.
-Each step evaluates L at the minimizer of
+Each step evaluates L at the minimiser of
 
     sum_j u_j + sum_g model_g(u) + |u - centre|^2 / (2 step_size)
 

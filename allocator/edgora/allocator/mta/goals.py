@@ -27,7 +27,7 @@ from edgora.allocator.mta import Table, draw
 from edgora.allocator.mta.solvers.exact import Exact
 from edgora.allocator.mta.solvers.priced import Priced
 from edgora.allocator.solvers import Found, Search
-from edgora.wire.market import LiveServer, OpenTask, RoundInstance
+from edgora.wire.round_instance import LiveServer, OpenTask, RoundInstance
 
 __all__ = ["live_round", "measure"]
 

@@ -9,7 +9,7 @@ The incumbent is the best plan so far, and the gap is the bound minus its value 
 
 L(u) is an upper bound on the value of every plan. Its minimum equals the bound of column generation over the servers'
 task sets (Dantzig and Wolfe 1960), but needs no LP solver. If servers hold few tasks, it is far below the bound of the
-LP relaxation. The bundle method (`bundle`) minimizes L, starting from the multipliers that the servers' dual prices
+LP relaxation. The bundle method (`bundle`) minimises L, starting from the multipliers that the servers' dual prices
 imply. A knapsack that was not solved to optimality contributes its upper bound, so L(u) is always valid.
 
 Probing forces task j onto server i and computes how much L(u) falls. If it falls by more than the gap, the pair cannot
@@ -49,7 +49,7 @@ _GAP_MARGIN = 1e-9
 
 
 class Lagrangian:
-    """Minimizes L(u). It keeps its own copy of the core problem, in which eliminated pairs have the value -inf."""
+    """Minimises L(u). It keeps its own copy of the core problem, in which eliminated pairs have the value -inf."""
 
     def __init__(self, core: CoreProblem, nu: Floats, least_worth: float, lp_bound: float) -> None:
         """Start from the dual prices `nu`, and eliminate every pair whose reduced cost exceeds the gap.
@@ -90,8 +90,6 @@ class Lagrangian:
         # By then the evaluations have solved a quarter as many knapsacks as probing may: one per pair.
         return max(_MIN_EVALUATIONS_TO_PROBE, int((self.core.value > 0.0).sum()) // (4 * max(1, len(self._nu))))
 
-    probing = probe_after  # backward compatibility
-
     def run(self, evaluations: int, target: float = -math.inf) -> bool:
         """Run up to `evaluations` bundle steps, stopping early if the bound reaches `target`.
 
@@ -123,8 +121,6 @@ class Lagrangian:
         self.best_u[assigned] = 0.0
         self.bundle.forget(self.core.value == -np.inf)
         self.bundle.bound = math.inf
-
-    give = fix_assignments  # backward compatibility
 
     def at(self, u: Floats) -> tuple[float, Floats]:
         """Evaluate L(u). Also return each server's knapsack value (n,), in a buffer that the next evaluation reuses."""
@@ -162,6 +158,9 @@ class Lagrangian:
                 self.core.value[i] - u, weight, self.core.room[i], optimum - max_loss, max_sets
             )
             yield sets, optimum - profits
+
+    probing = probe_after  # backward compatibility
+    give = fix_assignments  # backward compatibility
 
 
 def _max_set_size(core: CoreProblem) -> int:

@@ -325,8 +325,6 @@ class Model(Pairs):
                 used[i] = after
         return admitted
 
-    settle = admissible_part  # backward compatibility
-
     def server_utility(self, plan: Plan) -> Floats:
         """Return each server's earnings after fees and energy costs (n,). They add up to the settled utility."""
         inst = self.instance
@@ -337,6 +335,8 @@ class Model(Pairs):
         send_cost = np.where(chosen.own, 0.0, self.send_energy[tasks])
         brokered = np.bincount(inst.origin[tasks], weights=fee - send_cost, minlength=inst.n)
         return (earned + brokered).astype(np.float64)
+
+    settle = admissible_part  # backward compatibility
 
 
 def _malformed(violation: str) -> Audit:

@@ -28,7 +28,7 @@ from edgora.allocator.mta.smoothed_dual import (
     INITIAL_TEMPERATURE,
     dual,
     mean_best_value,
-    minimize_dual,
+    minimise_dual,
 )
 from edgora.allocator.solvers import Search
 from edgora.allocator.table import Table
@@ -39,7 +39,7 @@ __all__ = [
     "DualPrices",
     "compute_prices",
     "dual",
-    "minimize_dual",
+    "minimise_dual",
     "refine_prices",
 ]
 
@@ -60,8 +60,10 @@ _CORE_SLACK = 1e-3
 """A task is in the core if its best reduced profit is above minus this fraction of the mean best task value."""
 _NEGLIGIBLE = 1e-5
 """The core stops growing once the reduced profits outside it add up to at most this fraction of the bound."""
+_MARGINAL_TEMPERATURE = 0.01
+"""Initial smoothing temperature (see `smoothed_dual`) in `_price_sample`, if the sample does not fit."""
 SAMPLED_TEMPERATURE = 4e-3
-"""Initial smoothing temperature (see `smoothed_dual`) for refining prices that came from a sample."""
+"""Initial smoothing temperature for refining prices that came from a sample."""
 _REPRICING_TEMPERATURE = 1e-3
 """Initial smoothing temperature for repricing after tasks have joined the core."""
 _ROUNDING = 1e-12
@@ -85,7 +87,7 @@ class DualPrices:
 
 
 def compute_prices(table: Table, search: Search | None = None, cold: float = FINAL_TEMPERATURE) -> DualPrices:
-    """Compute prices that nearly minimize the dual bound, and their core problem. Stops early once `search` is over.
+    """Compute prices that nearly minimise the dual bound, and their core problem. Stops early once `search` is over.
 
     `cold` is the final smoothing temperature. It only applies to tables that are priced without a sample.
     """
@@ -97,21 +99,19 @@ def compute_prices(table: Table, search: Search | None = None, cold: float = FIN
         none_outside = np.full(table.m, -np.inf)
         if not len(useful_tasks):
             return DualPrices(core, np.zeros(table.n), 0.0, sampled=False, outside=none_outside)
-        nu = minimize_dual(core, _initial_prices(core), INITIAL_TEMPERATURE, search, cold)
+        nu = minimise_dual(core, _initial_prices(core), INITIAL_TEMPERATURE, search, cold)
         return DualPrices(core, nu, dual(core, nu) * (1.0 + _ROUNDING), sampled=False, outside=none_outside)
     sampled_tasks, stride = _sample(table, density, room)
     sample = core_of(table, sampled_tasks, room / stride)
-    nu = _reprice_undersampled(
-        table, sample, minimize_dual(sample, _initial_prices(sample), INITIAL_TEMPERATURE, search), room
-    )
+    nu = _reprice_undersampled(table, sample, _price_sample(sample, search), room)
     in_core = _reduced_profits(table, nu) > -_CORE_SLACK * mean_best_value(sample)
     core = core_of(table, np.flatnonzero(in_core & (density > 0.0)), room)
-    return _grow_core(table, core, minimize_dual(core, nu, FINAL_TEMPERATURE, search), search, sampled=True)
+    return _grow_core(table, core, minimise_dual(core, nu, FINAL_TEMPERATURE, search), search, sampled=True)
 
 
 def refine_prices(table: Table, found: DualPrices, hot: float, cold: float, search: Search | None = None) -> DualPrices:
     """Refine the prices in `found`, lowering the smoothing temperature from `hot` to `cold`."""
-    return _grow_core(table, found.core, minimize_dual(found.core, found.nu, hot, search, cold), search, sampled=False)
+    return _grow_core(table, found.core, minimise_dual(found.core, found.nu, hot, search, cold), search, sampled=False)
 
 
 def _grow_core(table: Table, core: CoreProblem, nu: Floats, search: Search | None, sampled: bool) -> DualPrices:
@@ -126,7 +126,7 @@ def _grow_core(table: Table, core: CoreProblem, nu: Floats, search: Search | Non
         in_core = outside > -_CORE_SLACK * mean_best_value(core)
         in_core[core.tasks] = True
         core = core_of(table, np.flatnonzero(in_core), core.room)
-        nu = minimize_dual(core, nu, _REPRICING_TEMPERATURE, search)
+        nu = minimise_dual(core, nu, _REPRICING_TEMPERATURE, search)
 
 
 def _densities(table: Table) -> Floats:
@@ -160,6 +160,21 @@ def _sample(table: Table, density: Floats, room: Floats) -> tuple[Ints, int]:
     count = min(len(order), int(np.searchsorted(filled, _POOL_FILL * float(room.sum()))) + 1)
     stride = max(1, count // max(_SAMPLE_SIZE, table.n))
     return np.sort(order[:count][stride // 2 :: stride]), stride
+
+
+def _price_sample(sample: CoreProblem, search: Search | None) -> Floats:
+    """Compute prices on the sample.
+
+    If only a share of its tasks fits, each server's price starts at the value per weight that this share of the server's
+    feasible tasks exceeds. That is close to the optimum, so the slow steps at high temperatures are not needed.
+    """
+    share = sample.room.sum() / sample.weight.min(axis=0).sum()
+    if share >= 1.0:
+        return minimise_dual(sample, _initial_prices(sample), INITIAL_TEMPERATURE, search)
+    densities = np.sort(sample.value / sample.weight)[:, ::-1]  # descending; infeasible pairs come last
+    ranks = (share * np.isfinite(densities).sum(axis=1)).astype(int)
+    guess = densities[np.arange(len(ranks)), ranks]
+    return minimise_dual(sample, np.maximum(guess, 0.0), _MARGINAL_TEMPERATURE, search)
 
 
 def _reprice_undersampled(table: Table, sample: CoreProblem, nu: Floats, room: Floats) -> Floats:
@@ -199,5 +214,5 @@ reachable = tightened_capacities  # backward compatibility
 Priced = DualPrices  # backward compatibility
 priced = compute_prices  # backward compatibility
 colder = refine_prices  # backward compatibility
-least = minimize_dual  # backward compatibility
+least = minimise_dual  # backward compatibility
 COLD = FINAL_TEMPERATURE  # backward compatibility

@@ -1,4 +1,4 @@
-"""Minimization of the dual function of mta.md 4, by log-sum-exp smoothing and Newton's method.
+"""Minimisation of the dual function of mta.md 4, by log-sum-exp smoothing and Newton's method.
 
 For dual prices nu >= 0 per unit of weight,
 
@@ -8,7 +8,7 @@ is an upper bound on the value of every plan. Here task j has value W_ij and wei
 room_i, and W_ij - nu_i w_ij is called the reduced profit. Array shapes count n servers and c tasks.
 
 L is convex and piecewise linear. Replacing every max by T log sum exp(. / T) makes it smooth, so projected Newton steps
-can minimize it. As the smoothing temperature T falls geometrically, the minimizer approaches that of L. Temperature
+can minimise it. As the smoothing temperature T falls geometrically, the minimiser approaches that of L. Temperature
 constants and arguments are fractions of `mean_best_value`.
 """
 
@@ -22,7 +22,7 @@ from edgora.allocator.compiled import compiled
 from edgora.allocator.mta.core_problem import CoreProblem
 from edgora.allocator.solvers import Search
 
-__all__ = ["FINAL_TEMPERATURE", "INITIAL_TEMPERATURE", "dual", "mean_best_value", "minimize_dual"]
+__all__ = ["FINAL_TEMPERATURE", "INITIAL_TEMPERATURE", "dual", "mean_best_value", "minimise_dual"]
 
 INITIAL_TEMPERATURE = 0.1
 """Initial temperature when the starting prices are only a guess, as a fraction of the mean best task value."""
@@ -81,14 +81,14 @@ def dual(core: CoreProblem, nu: Floats) -> float:
     return math.fsum(best) + math.fsum(nu * core.room)
 
 
-def minimize_dual(
+def minimise_dual(
     core: CoreProblem,
     nu: Floats,
     hot: float = INITIAL_TEMPERATURE,
     search: Search | None = None,
     cold: float = FINAL_TEMPERATURE,
 ) -> Floats:
-    """Minimize L, starting at `nu` and cooling from `hot` to `cold`. Return the prices with the lowest L seen."""
+    """Minimise L, starting at `nu` and cooling from `hot` to `cold`. Return the prices with the lowest L seen."""
     n, task_count = core.value.shape
     scale = mean_best_value(core)
     mean_weight = float(core.weight.mean())

@@ -21,7 +21,7 @@ _REFINE_UNTIL = 0.9
 _IMPROVE_UNTIL = 0.4
 """The first run of ruin and recreate ends at this fraction of the budget that remains when that run starts."""
 _TIGHTEN_UNTIL = 0.55
-"""Minimizing the Lagrangian bound ends at this fraction of the same remaining budget."""
+"""Minimising the Lagrangian bound ends at this fraction of the same remaining budget."""
 _BRANCH_UNTIL = 0.7
 """The search near the bound ends at this fraction of the same remaining budget. Ruin and recreate gets the rest."""
 _DIVE_AT = 0.7

@@ -102,20 +102,19 @@ class Learner:
         """Run episodes of `qlearning`: a task may choose any of its `candidates` (n,m) on which it still fits."""
         self._run(_repaired_episodes, episodes, self._worth, _by_task(candidates), _by_task(weight), _container(room))
 
-    feasible = run_repaired  # backward compatibility
-
     def run_printed(self, episodes: int, cycles: Floats, capacity: Floats, freq: Floats, deadline: Floats) -> None:
         """Run episodes of `qlearning-paper`, the algorithm as printed."""
         self._run(
             _printed_episodes, episodes, _by_task(cycles), _container(capacity), _container(freq), _container(deadline)
         )
 
-    paper = run_printed  # backward compatibility
-
     def _run(self, loop: Callable[..., None], episodes: int, *arrays: Any) -> None:
         curve = _container(np.empty(episodes))
         loop(self._rng, self._state, curve, *arrays)
         self.curve += [float(total) for total in curve]
+
+    feasible = run_repaired  # backward compatibility
+    paper = run_printed  # backward compatibility
 
 
 def _container(array: NDArray[Any]) -> Any:
