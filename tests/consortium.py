@@ -16,7 +16,7 @@ from edgora.simulation.counter import CounterAction, CounterApp, CounterOp
 from edgora.wire.codec import encode
 from edgora.wire.genesis import ConsensusParams, Genesis, GenesisServer, GenesisValidator, LinkEndpoint
 from edgora.wire.ledger import Kind, SignedTx, Tx, tx_hash
-from edgora.wire.market import MarketParams
+from edgora.wire.market_params import MarketParams
 from edgora.wire.versions import NEWEST_VERSION
 
 _OFFSET = itertools.count()

@@ -19,11 +19,11 @@ from edgora.ports.runner import Job
 from edgora.simulation.market_actors import Consortium, DevChain
 from edgora.wire.codec import to_u96
 from edgora.wire.errors import RuleRefused, Unavailable
+from edgora.wire.evidence import SignedVote
 from edgora.wire.hashing import keccak
 from edgora.wire.inputs import RunLog, TaskInput
 from edgora.wire.market import BatchSettled, ChainFact, ResultCode, ServerMetaChanged, ServerRegistered, ServerSlashed
 from edgora.wire.module import ModuleInfo, inspect
-from edgora.wire.pbft import SignedVote
 from edgora.wire.settlement import Exit
 from edgora.wire.units import Fuel, Millis
 

@@ -23,7 +23,8 @@ from edgora.allocator.allocd.engine import ThreadEngine
 from edgora.allocator.allocd.worker import AllocatorWorker
 from edgora.allocator.live import propose
 from edgora.node.settings import AdvertSettings
-from edgora.wire.market import Allocation, Reason, RoundInstance
+from edgora.wire.market import Allocation, Reason
+from edgora.wire.round_instance import RoundInstance
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 ROOM, ASK, SPEED = 100_000_000, 10, 20_000_000

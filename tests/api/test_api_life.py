@@ -17,11 +17,11 @@ from edgora.crypto.sign import recover
 from edgora.market.state import account_key, server_key
 from edgora.ports.consensus import CheckpointView, EvidenceView, ViewStep
 from edgora.wire.codec import decode, encode
+from edgora.wire.evidence import Offence
 from edgora.wire.genesis import Genesis
 from edgora.wire.hashing import keccak
 from edgora.wire.ledger import Kind, ReceiptProof, SignedTx, Tx, TxProof
 from edgora.wire.market import Cancel, ResultHash, Stored
-from edgora.wire.pbft import Offence
 from edgora.wire.state_proof import StateProof
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")

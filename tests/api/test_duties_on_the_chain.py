@@ -11,12 +11,12 @@ from edgora.crypto.proof import check_receipt_proof
 from edgora.crypto.sign import SigningKey
 from edgora.ports.consensus import EvidenceView
 from edgora.wire.codec import decode, encode
+from edgora.wire.evidence import Evidence, Offence, SignedVote
 from edgora.wire.gas import PricedParams
 from edgora.wire.hashing import keccak
 from edgora.wire.ledger import Kind, Phase, Vote
 from edgora.wire.market import Advert
 from edgora.wire.members import EpochRecord
-from edgora.wire.pbft import Evidence, Offence, SignedVote
 from edgora.wire.settlement import lock_key
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")

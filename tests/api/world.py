@@ -37,7 +37,7 @@ from edgora.wire.genesis import ConsensusParams, Genesis, GenesisServer, Genesis
 from edgora.wire.hashing import keccak
 from edgora.wire.key_document import ServerMetadata
 from edgora.wire.ledger import Kind, Receipt, SignedTx
-from edgora.wire.market import MarketParams
+from edgora.wire.market_params import MarketParams
 from edgora.wire.versions import NEWEST_VERSION
 from edgora.wire.work import WorkParams
 

@@ -23,10 +23,10 @@ from edgora.wire import market as facts
 from edgora.wire.codec import from_u96
 from edgora.wire.eip712 import Domain
 from edgora.wire.errors import Conflict, NotFound, Refused, RuleRefused, Unavailable, WireError
+from edgora.wire.evidence import SignedVote
 from edgora.wire.hashing import keccak
 from edgora.wire.ledger import Phase, Vote
 from edgora.wire.members import Handover, Member, members_hash
-from edgora.wire.pbft import SignedVote
 from edgora.wire.settlement import (
     Exit,
     Line,

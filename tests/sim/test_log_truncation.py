@@ -17,16 +17,9 @@ from edgora.simulation.load import CounterLoad
 from edgora.simulation.schedules import Fault, Schedule
 from edgora.simulation.world import EPOCH_MS, World
 from edgora.wire.errors import Broken
-from edgora.wire.pbft import (
-    CheckpointVote,
-    Commit,
-    NewView,
-    Prepare,
-    PrePrepare,
-    ViewChange,
-    WalAccepted,
-    encode_message,
-)
+from edgora.wire.pbft import CheckpointVote, Commit, Prepare, PrePrepare, encode_message
+from edgora.wire.view_change import NewView, ViewChange
+from edgora.wire.wal_records import WalAccepted
 
 LAST = 64
 SIGNED = (Prepare, Commit, ViewChange, CheckpointVote, PrePrepare, NewView)

@@ -6,7 +6,7 @@ import pytest
 from edgora.simulation.performance import Measurement, PerformanceSettings, PerformanceSimulation
 from edgora.simulation.processors import CpuCosts
 from edgora.wire.ledger import max_faulty
-from edgora.wire.market import MarketParams
+from edgora.wire.market_params import MarketParams
 
 PRICES = CpuCosts(
     message=40,

@@ -16,17 +16,9 @@ from edgora.simulation.schedules import Schedule, draw_schedule
 from edgora.simulation.signatures import KeyRegistry, StubRegistry
 from edgora.simulation.violation import Violation
 from edgora.wire.ledger import Certificate, Header, Phase, Receipt, SignedTx, Tx, Vote, max_faulty
-from edgora.wire.pbft import (
-    Commit,
-    NewView,
-    Prepare,
-    ViewChange,
-    ViewChangeBody,
-    WalAccepted,
-    WalNewView,
-    WalTip,
-    WalView,
-)
+from edgora.wire.pbft import Commit, Prepare
+from edgora.wire.view_change import NewView, ViewChange, ViewChangeBody
+from edgora.wire.wal_records import WalAccepted, WalNewView, WalTip, WalView
 
 ZERO = bytes(32)
 SIG = bytes(65)

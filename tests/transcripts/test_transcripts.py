@@ -25,16 +25,9 @@ import pytest
 
 from edgora.ledger.effects import ALL
 from edgora.wire.ledger import CheckpointBody, Phase
-from edgora.wire.pbft import (
-    CheckpointVote,
-    Commit,
-    NewView,
-    Prepare,
-    PrePrepare,
-    PutCertificate,
-    Status,
-    TxGossip,
-    ViewChange,
+from edgora.wire.pbft import CheckpointVote, Commit, Prepare, PrePrepare, PutCertificate, Status, TxGossip
+from edgora.wire.view_change import NewView, ViewChange
+from edgora.wire.wal_records import (
     WalAccepted,
     WalBlock,
     WalCheckpoint,

@@ -37,7 +37,8 @@ from edgora.market.rules import MAX_POLICY_OCTETS, Refusal
 from edgora.wire.codec import encode, to_u128
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.hashing import keccak
-from edgora.wire.market import Allocation, Reason, RoundInstance, refusal_sentence
+from edgora.wire.market import Allocation, Reason, refusal_sentence
+from edgora.wire.round_instance import RoundInstance
 from edgora.wire.units import Digest
 from edgora.wire.work import GrantsInstance, GrantsPayload
 

@@ -97,7 +97,7 @@ class Paper:
     goals: str = ""
     """`goals.Measure`: yields the measured value of each goal."""
     reproduction: str = ""
-    """A module with one `reproduce.Make` for each name in `items`."""
+    """A module with one `reproduce.Reproducer` for each name in `items`."""
     items: tuple[str, ...] = ()
     """The paper's tables and figures."""
     growth: GrowthBenchmark | None = None

@@ -81,8 +81,6 @@ class Search:
         """Whether the caller has stopped the search or the deadline has passed."""
         return self.stopped() or self.left_s() <= 0.0
 
-    over = should_stop  # backward compatibility
-
     def status(self, default: Status = "done") -> Status:
         """Return the status of a search that ends now: "interrupted" or "time_limit" if one applies, else `default`."""
         if self.stopped():
@@ -93,6 +91,8 @@ class Search:
         """Record and report an improved plan, whose objective is `worth`. An interrupted search returns it."""
         self.best = found
         self.report(worth, found.bound)
+
+    over = should_stop  # backward compatibility
 
 
 class Solver(Protocol):

@@ -62,8 +62,6 @@ class NodePoller:
         picture = await self._with_failover(self._fetch_picture)
         return msgspec.structs.replace(picture, says=tuple(self.says))  # includes a failover during this poll
 
-    look = poll  # backward compatibility
-
     async def get(self, path: str, kind: type[T]) -> T:
         """Fetch a resource from the first node that answers. Raises that node's error on HTTP 400, 404 or 422."""
 
@@ -185,6 +183,8 @@ class NodePoller:
             return StatusProbe(url=url, server=self._server_ids.get(url), status=None, problem=error.detail)
         self._server_ids[url] = status.server
         return StatusProbe(url=url, server=status.server, status=status, problem=None)
+
+    look = poll  # backward compatibility
 
 
 def query_nodes(nodes: list[str] | None, timeout_s: float, fetch: Callable[[NodePoller], Awaitable[T]]) -> T:

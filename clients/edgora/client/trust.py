@@ -216,13 +216,9 @@ class Trust:
         """Raise Untrusted unless a quorum certified the receipt."""
         _raise_on_failure("receipt", check_receipt_proof(proof, *self._epoch_context(proof.certificate)))
 
-    receipt = verify_receipt  # backward compatibility
-
     def verify_transaction(self, proof: TxProof) -> None:
         """Raise Untrusted unless a quorum certified the block that holds the transaction."""
         _raise_on_failure("transaction", check_tx_proof(proof, *self._epoch_context(proof.certificate)))
-
-    transaction = verify_transaction  # backward compatibility
 
     def certified_result(
         self, task: bytes, cipher_digest: bytes, proofs: Sequence[StatedProof]
@@ -261,14 +257,16 @@ class Trust:
             )
         return None
 
-    result = certified_result  # backward compatibility
-
     def _server_of(self, signer: bytes) -> int | None:
         """Return the number of the server that signs with this address, or None."""
         servers = {terms.signer: number for number, (_, terms) in self.terms.items()}
         servers |= {member.address: member.server for handover in self.handovers for member in handover.members}
         servers |= {server.signer: server.id for server in self.genesis.servers}
         return servers.get(signer)
+
+    receipt = verify_receipt  # backward compatibility
+    transaction = verify_transaction  # backward compatibility
+    result = certified_result  # backward compatibility
 
 
 def newest_epoch(proofs: Iterable[StatedProof]) -> int:

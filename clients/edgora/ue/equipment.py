@@ -347,11 +347,11 @@ class Equipment:
             raise Unavailable(f"the puzzle ended {delivery.code.name}: {final.why}", field="mining")
         return SolvedPuzzle(hex0x(ticket.task), int(final.amount), delivery.output)
 
-    have_done = run_order  # backward compatibility
-
     async def compute(self, puzzle: Puzzle) -> bytes:
         assert self.device is not None
         return (await self.device.run(PUZZLE_KERNEL, puzzle.plaintext, self._fleet.mining.clock)).output
+
+    have_done = run_order  # backward compatibility
 
 
 def _is_transient(error: EdgoraError) -> bool:

@@ -45,14 +45,13 @@ class SplitTask:
         self.followed.local_fuel = local_run.fuel_used
         return self.halves.merge(remote, local_run.output)
 
-    whole = merge  # backward compatibility
-
     async def cancel_local(self) -> None:
         """Cancel the UE's part if it is still running."""
         if self.local is not None and not self.local.done():
             self.local.cancel()
             await asyncio.gather(self.local, return_exceptions=True)
 
+    whole = merge  # backward compatibility
     give_up = cancel_local  # backward compatibility
 
 

@@ -99,11 +99,11 @@ class TaskCache:
             self._drawn[number] = asyncio.ensure_future(asyncio.to_thread(draw_task, arrival.kernel, arrival.seed))
         return await asyncio.shield(self._drawn[number])
 
-    of = get  # backward compatibility
-
     def forget(self, number: int) -> None:
         """Drop a finished task from the cache."""
         self._drawn.pop(number, None)
+
+    of = get  # backward compatibility
 
 
 @dataclass
@@ -154,8 +154,6 @@ class Waves:
         if due and self._making is None:
             self._making = asyncio.ensure_future(self._replan(number))
 
-    arrived = replan_if_due  # backward compatibility
-
     async def end(self) -> None:
         """Cancel any planning in progress."""
         if self._making is not None:
@@ -169,8 +167,6 @@ class Waves:
             if share is not None:
                 return wave.number, share
         return None
-
-    share = latest_share  # backward compatibility
 
     async def _replan(self, number: int) -> None:
         try:
@@ -237,8 +233,6 @@ class Waves:
             settings=planning.settings,
         )
 
-    request = build_request  # backward compatibility
-
     def _upcoming(self, number: int) -> dict[int, list[int]]:
         """Return each UE's arrivals that are to be paid, within the look-ahead from `number`.
 
@@ -268,6 +262,10 @@ class Waves:
             power_w=self.fleet.power_w,
             fading=tuple(self.fading[ue][server] for server in servers) if self.fading else (),
         )
+
+    arrived = replan_if_due  # backward compatibility
+    share = latest_share  # backward compatibility
+    request = build_request  # backward compatibility
 
 
 def _punctuality(server: rest.Server) -> float:

@@ -107,8 +107,6 @@ class EmbeddedFaults:
             gate.release()
             self._network.release(index)
 
-    let_go = resume_all  # backward compatibility
-
     def _current_lie(self, index: int) -> Lie | None:
         fault = self._states.get(index)
         return None if fault is None else fault.lie
@@ -170,3 +168,5 @@ class EmbeddedFaults:
                 self._network.cut(a, b)
             else:
                 self._network.mend(a, b)
+
+    let_go = resume_all  # backward compatibility

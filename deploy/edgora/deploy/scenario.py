@@ -17,7 +17,7 @@ from edgora.wire.errors import Refused
 from edgora.wire.gas import PricedParams
 from edgora.wire.genesis import ConsensusParams
 from edgora.wire.ledger import max_faulty
-from edgora.wire.market import MarketParams
+from edgora.wire.market_params import MarketParams
 from edgora.wire.text import parse_toml
 from edgora.wire.work import WorkParams
 

@@ -17,10 +17,10 @@ from edgora.crypto.sign import SigningKey
 from edgora.ports.chain import AccountView, ChainBlock, EarnedView, FoundFact, HeadView, LockView, Mined, ServerView
 from edgora.released import released_call
 from edgora.wire.errors import RuleRefused
+from edgora.wire.evidence import SignedVote
 from edgora.wire.hashing import keccak
 from edgora.wire.ledger import Certificate, Header, ReceiptProof
 from edgora.wire.members import Handover, members_hash
-from edgora.wire.pbft import SignedVote
 from edgora.wire.region import ContractParameters, shared_contract_of
 from edgora.wire.settlement import certificate_arguments, epoch_arguments, exact_quorum
 from edgora.wire.units import ZERO_ADDRESS

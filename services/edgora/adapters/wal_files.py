@@ -16,7 +16,7 @@ from pathlib import Path
 from edgora.adapters.durable import preallocate, sync, sync_directory, write_file
 from edgora.ledger.wal import SEGMENT_OCTETS, Write, scan
 from edgora.wire.errors import Broken, Conflict
-from edgora.wire.pbft import WalRecord
+from edgora.wire.wal_records import WalRecord
 
 __all__ = ["DataDirectory", "WalFiles", "write_file"]
 

@@ -123,8 +123,6 @@ class Executor:
         """Return the height of the latest block whose receipts are in no header yet; 0 if there is none."""
         return max((h for h in self._pending_heights if self._results_by_height[h].receipt_hashes), default=0)
 
-    latest_receipts = last_receipts_height  # backward compatibility
-
     def receipts_between(self, above: int, upto: int) -> tuple[Digest, int] | None:
         """Return the Merkle root and count of the receipts of blocks `above + 1` to `upto`; None if any is unknown."""
         leaves: list[bytes] = []
@@ -261,6 +259,8 @@ class Executor:
         self._pending_heights[height] = None
         leaves = tuple(value[i : i + 32] for i in range(32, len(value), 32))  # skip the root before the block
         self._results_by_height[height] = _Results(Digest(root_after), leaves)
+
+    latest_receipts = last_receipts_height  # backward compatibility
 
 
 def _lane_key(sender: bytes, lane: int) -> bytes:

@@ -119,8 +119,6 @@ class Pool:
         entry = self._by_signature.get(signed.signature)
         return entry if entry is not None and entry.tx == signed.tx else None
 
-    same = find_identical  # backward compatibility
-
     def at(self, lane: Lane, seq: int) -> Entry | None:
         return self._lanes.get(lane, {}).get(seq)
 
@@ -230,8 +228,6 @@ class Pool:
                 self.ready[lane] = now
         return dropped
 
-    executed = remove_executed  # backward compatibility
-
     def remove_stale(self, now: int, height: int) -> list[tuple[Entry, Admission]]:
         """Remove and return the entries that can no longer run after a snapshot has replaced the state."""
         dropped = []
@@ -246,6 +242,8 @@ class Pool:
         self.ready = {lane: self.ready.get(lane, now) for lane in ready_lanes}
         return dropped
 
+    same = find_identical  # backward compatibility
+    executed = remove_executed  # backward compatibility
     resettle = remove_stale  # backward compatibility
 
 
@@ -328,8 +326,6 @@ class Selection:
         self.batch, self.octets = [], 0
         return entries
 
-    close = take_batch  # backward compatibility
-
     def forget_committed(self, hashes: Sequence[bytes], unconsumed: Iterable[Lane]) -> None:
         """Forget a committed block's transactions. Rewind the `unconsumed` lanes, whose transactions did not run."""
         self._selected.difference_update(hashes)
@@ -339,6 +335,7 @@ class Selection:
             if entry is not None:
                 self._enqueue_if_next(entry)
 
+    close = take_batch  # backward compatibility
     committed = forget_committed  # backward compatibility
 
 

@@ -78,12 +78,8 @@ class CertificateCheck:
         """Whether the certificate is for this phase and is signed by a quorum."""
         return certificate.vote.phase == phase and self._is_signed(certificate, certificate.vote)
 
-    good = is_valid  # backward compatibility
-
     def is_valid_checkpoint(self, certificate: pbft.CheckpointCertificate) -> bool:
         return self._is_signed(certificate, certificate.body)
-
-    good_checkpoint = is_valid_checkpoint  # backward compatibility
 
     def _is_signed(self, certificate: Certificate | pbft.CheckpointCertificate, body: Vote | CheckpointBody) -> bool:
         if certificate in self._good:
@@ -99,6 +95,9 @@ class CertificateCheck:
             return False
         self.trust(certificate)
         return True
+
+    good = is_valid  # backward compatibility
+    good_checkpoint = is_valid_checkpoint  # backward compatibility
 
 
 class ReceivedVote(NamedTuple):
@@ -180,8 +179,6 @@ class VoteBook:
         self._certified.add(slot)
         return certificate, bad_signers
 
-    ripen = try_certify  # backward compatibility
-
     def votes(self, slot: VoteSlot) -> dict[int, ReceivedVote]:
         """Votes of a slot by signer."""
         return self._slots.get(slot, {})
@@ -204,6 +201,8 @@ class VoteBook:
             self._verified.pop(slot, None)
             self._certified.discard(slot)
             self.ripe.pop(slot, None)
+
+    ripen = try_certify  # backward compatibility
 
 
 Cast = ReceivedVote  # backward compatibility

@@ -377,8 +377,6 @@ class ReplicaState:
         self.wall, self.now = wall_ms, wall_ms + self.shift
         return elapsed
 
-    turn = set_clocks  # backward compatibility
-
     def forget_up_to(self, height: int) -> None:
         """Drop the view's proposals and own votes up to and including this height, and prune the vote book."""
         view = self.view
@@ -389,6 +387,8 @@ class ReplicaState:
         for key in [(v, h) for v, h in view.proposals if h <= height]:
             del view.proposals[key]
         self.votes.prune(height - self.params.window, view.view - 1)
+
+    turn = set_clocks  # backward compatibility
 
 
 Core = ReplicaState  # backward compatibility

@@ -14,7 +14,7 @@ from edgora.market.execution import Execution
 from edgora.market.offer_checks import CheckedOffer, task
 from edgora.market.records import Auditor, Server, Task
 from edgora.market.rules import Refusal, require, run_ms
-from edgora.wire.evidence import find_offender
+from edgora.wire.evidence import Evidence, find_offender
 from edgora.wire.hashing import keccak
 from edgora.wire.market import (
     AUDITOR_CODES,
@@ -33,7 +33,6 @@ from edgora.wire.market import (
     SettlementPayload,
     TaskState,
 )
-from edgora.wire.pbft import Evidence
 from edgora.wire.units import ZERO_ADDRESS
 
 __all__ = [

@@ -17,7 +17,9 @@ from edgora.wire.codec import to_u96
 from edgora.wire.eip712 import Domain
 from edgora.wire.genesis import Genesis, GenesisServer, work_params
 from edgora.wire.ledger import max_faulty, quorum
-from edgora.wire.market import LiveServer, MarketParams, OpenTask, TaskState
+from edgora.wire.market import TaskState
+from edgora.wire.market_params import MarketParams
+from edgora.wire.round_instance import LiveServer, OpenTask
 from edgora.wire.work import WorkParams
 
 __all__ = ["BAN_MS", "FORGIVE_MS", "U48_MAX", "Core", "Execution", "ServerKey", "check_params", "check_work_params"]
@@ -204,13 +206,9 @@ class Execution:
             default=0,
         )
 
-    least_ms = shortest_ms  # backward compatibility
-
     def payable_by_ms(self, deadline_ms: int) -> int:
         """The latest time at which a task with this deadline can become payable."""
         return self.resolved_ms(deadline_ms) + self.params.batch_ms
-
-    end_ms = payable_by_ms  # backward compatibility
 
     def resolved_ms(self, deadline_ms: int) -> int:
         """The time by which every task with this deadline is FINAL or has ended without pay."""
@@ -265,6 +263,9 @@ class Execution:
                 account.exit_at_s,
             )
         )
+
+    least_ms = shortest_ms  # backward compatibility
+    end_ms = payable_by_ms  # backward compatibility
 
 
 Core = Execution  # backward compatibility

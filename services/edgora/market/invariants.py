@@ -17,7 +17,8 @@ from edgora.wire.application import Applied
 from edgora.wire.codec import decode, from_u96, from_u128
 from edgora.wire.hashing import keccak
 from edgora.wire.ledger import Kind, OrderedTx, max_faulty
-from edgora.wire.market import PAID_CODES, Allocation, OfferFlag, ResultCode, RoundInstance, TaskPayload, TaskState
+from edgora.wire.market import PAID_CODES, Allocation, OfferFlag, ResultCode, TaskPayload, TaskState
+from edgora.wire.round_instance import RoundInstance
 from edgora.wire.settlement import Batch, decode_payload, payload_gas
 
 __all__ = ["Watch", "check"]

@@ -37,6 +37,7 @@ from edgora.wire.application import Applied, Outcome, Writes
 from edgora.wire.codec import decode, encode
 from edgora.wire.eip712 import Domain
 from edgora.wire.errors import WireError
+from edgora.wire.evidence import Evidence
 from edgora.wire.genesis import Genesis
 from edgora.wire.ledger import BlockContext, Kind, LedgerCode, OrderedTx
 from edgora.wire.market import (
@@ -55,7 +56,6 @@ from edgora.wire.market import (
     TaskState,
     VoucherPart,
 )
-from edgora.wire.pbft import Evidence
 from edgora.wire.units import Millis
 from edgora.wire.work import GrantsPayload, WorkPayload
 

@@ -22,13 +22,13 @@ from edgora.wire.market import (
     MAX_OUTPUT,
     MAX_PAGES,
     Code,
-    LiveServer,
     Offer,
     OfferFlag,
     Stored,
     TaskPayload,
     VoucherPart,
 )
+from edgora.wire.round_instance import LiveServer
 from edgora.wire.settlement import Voucher, lock_key
 
 __all__ = ["CheckedOffer", "task"]

@@ -7,7 +7,9 @@ from edgora.market import facts, gas, lifecycle, rounds, settlement
 from edgora.market.costs import price_of
 from edgora.market.execution import Execution
 from edgora.market.records import Account, BatchRecord, Conviction, Entry, HeadSeen, Lock, Meta, Server, Task, Voter
-from edgora.wire.market import ChainFact, MarketParams, Offer, RoundInstance, TaskState
+from edgora.wire.market import ChainFact, Offer, TaskState
+from edgora.wire.market_params import MarketParams
+from edgora.wire.round_instance import RoundInstance
 from edgora.wire.settlement import TaskLeaf, lock_key
 from edgora.wire.units import Digest
 

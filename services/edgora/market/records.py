@@ -10,7 +10,8 @@ import msgspec
 
 from edgora.wire import market_events as events
 from edgora.wire.codec import B20, B32, U8, U16, U32, U40, U48, U56, U64, U96, U128, from_u96, to_u96
-from edgora.wire.market import Offer, Reason, ResultCode, RoundInstance, TaskState, VoucherPart
+from edgora.wire.market import Offer, Reason, ResultCode, TaskState, VoucherPart
+from edgora.wire.round_instance import RoundInstance
 from edgora.wire.state_records import AccountTotals, ServerTerms
 
 __all__ = [

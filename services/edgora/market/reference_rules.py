@@ -10,7 +10,7 @@ from collections.abc import Iterable
 
 from edgora.market.machine import Market
 from edgora.market.records import Task
-from edgora.wire.market import LiveServer, OpenTask, RoundInstance
+from edgora.wire.round_instance import LiveServer, OpenTask, RoundInstance
 
 __all__ = ["evaluate_plan", "greedy_value", "max_fuel_cost", "max_gas_cost", "shortest_ms"]
 

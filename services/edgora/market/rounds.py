@@ -20,7 +20,8 @@ from edgora.market.lifecycle import assign
 from edgora.market.records import RoundRecord, Task, Voter
 from edgora.wire import market_events as events
 from edgora.wire.codec import to_u128
-from edgora.wire.market import Allocation, Code, LiveServer, OpenTask, Reason, RoundInstance, TaskState
+from edgora.wire.market import Allocation, Code, Reason, TaskState
+from edgora.wire.round_instance import LiveServer, OpenTask, RoundInstance
 from edgora.wire.units import Digest
 
 __all__ = [

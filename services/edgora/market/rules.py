@@ -23,7 +23,8 @@ from typing import NamedTuple
 
 from edgora.wire.codec import encode, from_u128
 from edgora.wire.hashing import keccak
-from edgora.wire.market import Allocation, Code, LiveServer, OpenTask, Reason, RoundInstance
+from edgora.wire.market import Allocation, Code, Reason
+from edgora.wire.round_instance import LiveServer, OpenTask, RoundInstance
 from edgora.wire.units import Digest
 
 __all__ = [

@@ -13,7 +13,7 @@ from edgora.market.records import Server, Task
 from edgora.market.rules import BASIS_POINTS
 from edgora.wire import market_events as events
 from edgora.wire.codec import from_u96, to_u96
-from edgora.wire.market import MarketParams
+from edgora.wire.market_params import MarketParams
 from edgora.wire.units import Fuel, GweiPerMfuel, cost_wei
 
 __all__ = [

@@ -3,18 +3,10 @@
 from dataclasses import dataclass, field
 from typing import Literal
 
-from edgora.wire.market import BatchSettled, Offer, Reason, RoundInstance, TaskState
-from edgora.wire.market_events import (
-    AuditDrawn,
-    BatchFrozen,
-    Choice,
-    Event,
-    ProposalAccepted,
-    ProposalRefused,
-    ResultFiled,
-    RoundClosed,
-    TaskAssigned,
-)
+from edgora.wire.market import BatchSettled, Offer, Reason, TaskState
+from edgora.wire.market_events import AuditDrawn, BatchFrozen, Event, ResultFiled, TaskAssigned
+from edgora.wire.round_events import Choice, ProposalAccepted, ProposalRefused, RoundClosed
+from edgora.wire.round_instance import RoundInstance
 from edgora.wire.work import BatchPublisher, GrantsProposed, WorkRoundOpened, WorkWon
 
 __all__ = [

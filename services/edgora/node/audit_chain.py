@@ -39,8 +39,6 @@ class AuditChains:
         """Return the number of draws left from `tip`, or 0 if `tip` is on neither chain."""
         return max(chain.draws_left(tip) for chain in self._chains)
 
-    left = draws_left  # backward compatibility
-
     def newest_has(self, tip: bytes) -> bool:
         """Return whether `tip` is on the newest chain. If so, that chain must not be committed a second time."""
         used_up = tip == self._seeds[-1]  # the seed is the last value that a chain reveals
@@ -55,3 +53,5 @@ class AuditChains:
         self._seeds = [*self._seeds[-1:], secrets.token_bytes(_SEED_OCTETS)]
         self._journal.put(_SEEDS_KEY, b"".join(self._seeds))
         self._chains = [*self._chains[-1:], AuditChain(self._seeds[-1], self._length)]
+
+    left = draws_left  # backward compatibility

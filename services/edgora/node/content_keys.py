@@ -27,7 +27,7 @@ class ContentKeys:
         self.retired: dict[bytes, SealingKey] = {key.public.digest: key for key in retired}
         """The retired keys, by the digest of their public key."""
         self.used_retired = set[bytes]()
-        """The digests of the retired keys that were used since the `OldKeys` duty last cleared this set."""
+        """The digests of the retired keys that were used since the `OldKeyCleanup` duty last cleared this set."""
         self._unwrapped = BoundedMap[bytes, bytes | None](CACHED_KEYS)
         """Content keys by their wrapped form. None if unwrapping failed."""
 

@@ -58,9 +58,9 @@ class Positions:
             self._parts[part.paper] = part
         return self.list()
 
-    tell = update  # backward compatibility
-
     def list(self) -> rest.PositionList:
         return rest.PositionList(
             items=[*self._positions.values()], parts=[part for _, part in sorted(self._parts.items())]
         )
+
+    tell = update  # backward compatibility

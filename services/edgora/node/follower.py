@@ -116,8 +116,6 @@ class Follower:
         finally:
             core.now_ms = ledger_ms
 
-    advise = predict  # backward compatibility
-
     def lanes_of(self, sender: bytes) -> list[tuple[int, int]]:
         """Return (lane, next sequence number) for each lane of a sender."""
         return [(lane, self.next_seq(sender, lane)) for _, lane in self.executor.lanes(sender)]
@@ -329,8 +327,6 @@ class Follower:
         """Wait until at least one more block is applied."""
         await self._height_changed.wait()
 
-    moved = wait_for_block  # backward compatibility
-
     # ---- what a quorum has signed
 
     def signed_headers_from(self, height: int) -> SignedHeaders | None:
@@ -393,6 +389,9 @@ class Follower:
     def value(self, key: bytes) -> bytes | None:
         """Return the value of a state key as of `height`."""
         return self.executor.value(key)
+
+    advise = predict  # backward compatibility
+    moved = wait_for_block  # backward compatibility
 
 
 Step = AppliedBlock  # backward compatibility

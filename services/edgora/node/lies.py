@@ -42,11 +42,12 @@ from edgora.wire.eip712 import Domain
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.genesis import Genesis
 from edgora.wire.ledger import Header, Kind
-from edgora.wire.market import Allocation, ResultCode, RoundInstance, code_name
-from edgora.wire.market_events import RoundOpened
+from edgora.wire.market import Allocation, ResultCode, code_name
 from edgora.wire.members import Member as Validator
 from edgora.wire.module import ModuleInfo
 from edgora.wire.pbft import PrePrepare, TrafficClass, decode_message, encode_message
+from edgora.wire.round_events import RoundOpened
+from edgora.wire.round_instance import RoundInstance
 from edgora.wire.units import ModuleDigest
 
 __all__ = [

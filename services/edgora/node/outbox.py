@@ -138,8 +138,6 @@ class Outbox:
             elif signed.tx.valid_until < height:
                 self._sign(order)
 
-    executed = process_receipts  # backward compatibility
-
     async def run(self) -> None:
         """Resend pending orders: immediately after they are signed again, and otherwise every second."""
         submitted: set[bytes] = set()
@@ -156,6 +154,8 @@ class Outbox:
             except TimeoutError:
                 submitted.clear()
             self._newly_signed.clear()
+
+    executed = process_receipts  # backward compatibility
 
 
 Lanes = Outbox  # backward compatibility

@@ -19,8 +19,9 @@ from edgora.wire.codec import encode, from_u96, to_u96
 from edgora.wire.codes import code_name, refusal_numbers, refusal_sentence
 from edgora.wire.errors import Refused
 from edgora.wire.ledger import Header, Kind, Receipt, SignedTx, Tx
-from edgora.wire.market import Offer, Reason, RoundInstance, TaskState, VoucherPart
-from edgora.wire.market_events import Choice
+from edgora.wire.market import Offer, Reason, TaskState, VoucherPart
+from edgora.wire.round_events import Choice
+from edgora.wire.round_instance import RoundInstance
 
 __all__ = [
     "block",

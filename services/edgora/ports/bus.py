@@ -18,7 +18,8 @@ from typing import NamedTuple, Protocol
 import msgspec
 
 from edgora.wire.codec import B20, U16, U32, U48, U64
-from edgora.wire.market import Allocation, Reason, RoundInstance
+from edgora.wire.market import Allocation, Reason
+from edgora.wire.round_instance import RoundInstance
 from edgora.wire.work import GrantsInstance, GrantsPayload
 
 __all__ = [

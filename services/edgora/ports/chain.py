@@ -14,10 +14,10 @@ from collections.abc import Sequence
 from typing import NamedTuple, Protocol
 
 from edgora.crypto.sign import SigningKey
+from edgora.wire.evidence import SignedVote
 from edgora.wire.ledger import ReceiptProof
 from edgora.wire.market import ChainFact
 from edgora.wire.members import Handover
-from edgora.wire.pbft import SignedVote
 from edgora.wire.region import ContractParameters
 
 __all__ = [

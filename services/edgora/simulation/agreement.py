@@ -60,8 +60,6 @@ class Agreement:
         host.height = max(host.height, height)
         return is_new
 
-    published = check_block  # backward compatibility
-
     def _check_certificate(self, height: int, block_hash: bytes, certificate: Certificate) -> None:
         vote = certificate.vote
         if (vote.phase, vote.height, vote.block_hash) != (Phase.COMMIT, height, block_hash):
@@ -80,8 +78,6 @@ class Agreement:
             raise Violation("P2", f"replica {host.name} takes another state at height {image.height}")
         host.height = max(host.height, image.height)
 
-    installed = check_snapshot  # backward compatibility
-
     def results_certified(self) -> bool:
         """Whether every receipt so far is covered by a header that has a commit certificate."""
         reference = self._reference
@@ -89,3 +85,6 @@ class Agreement:
         receipt_height = next((h for h in range(reference.height, 0, -1) if reference.receipts[h]), 0)
         certified_height = max(self.certificates, default=0)
         return receipt_height == 0 or reference.headers[certified_height].exec_height >= receipt_height
+
+    published = check_block  # backward compatibility
+    installed = check_snapshot  # backward compatibility

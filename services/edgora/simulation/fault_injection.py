@@ -24,13 +24,9 @@ class FaultInjector:
         for fault in self._world.options.faults:
             self._world.at(fault.at_ms, self._inject, fault)
 
-    plan = schedule_faults  # backward compatibility
-
     def cancel_nemeses(self) -> None:
         """Cancel the nemeses that have not struck yet."""
         self._waiting_nemeses.clear()
-
-    end = cancel_nemeses  # backward compatibility
 
     def crash(self, host: Host, down_ms: int) -> None:
         """Crash a machine and restart it after `down_ms`."""
@@ -48,8 +44,6 @@ class FaultInjector:
                 self.strike("first_prepare", host)  # a COMMIT vote shows that the block is prepared
             case _:
                 pass
-
-    hear = on_send  # backward compatibility
 
     def releasing(self, host: Host, effects: Effects) -> None:
         """Trigger a nemesis that waits for the gap between persisting a step and sending its messages."""
@@ -106,6 +100,10 @@ class FaultInjector:
     def _crash_if_merging(self, host: Host) -> None:
         if host.disk.is_merging:
             self.crash(host, down_ms=50)
+
+    plan = schedule_faults  # backward compatibility
+    end = cancel_nemeses  # backward compatibility
+    hear = on_send  # backward compatibility
 
 
 Misfortunes = FaultInjector  # backward compatibility

@@ -9,8 +9,8 @@ The properties: P5 is liveness, P8 that evidence accuses only the guilty, and P1
 from edgora.simulation.environment import Environment
 from edgora.simulation.load import Load
 from edgora.simulation.violation import Violation
+from edgora.wire.evidence import Evidence
 from edgora.wire.ledger import max_faulty
-from edgora.wire.pbft import Evidence
 
 __all__ = ["check_caps", "check_drained", "check_message_count", "check_progress", "check_same_view", "check_takeover"]
 

@@ -20,7 +20,7 @@ from edgora.simulation.violation import Violation
 from edgora.wire.application import Application, Applied
 from edgora.wire.codes import NOT_EXECUTED
 from edgora.wire.ledger import Kind, LedgerCode, OrderedTx, Receipt, Tx, max_faulty
-from edgora.wire.market import MarketParams
+from edgora.wire.market_params import MarketParams
 
 __all__ = ["MarketWorldLoad"]
 

@@ -28,7 +28,6 @@ from edgora.wire.market import (
     Fact,
     Held,
     HeldPart,
-    MarketParams,
     Offer,
     OfferFlag,
     OfferOpened,
@@ -42,6 +41,7 @@ from edgora.wire.market import (
     VoucherPart,
     audit_digest,
 )
+from edgora.wire.market_params import MarketParams
 from edgora.wire.settlement import Payload, Voucher, decode_payload, line_amount, lock_key
 from edgora.wire.versions import NEWEST_VERSION
 from edgora.wire.work import WorkParams

@@ -246,8 +246,6 @@ class MarketLoad:
         fuel = offer.fuel_limit if code == ResultCode.OUT_OF_FUEL else 1 + number % offer.fuel_limit
         return code, fuel
 
-    truth = honest_outcome  # backward compatibility
-
     def _build_result(self, seller: Seller, offer_id: bytes, offer: Offer, now_ms: int) -> ResultHash:
         rng = self._rng
         code, fuel = self.honest_outcome(offer_id, offer)
@@ -363,6 +361,8 @@ class MarketLoad:
             kind = rng.choice(list(Kind))
             garbage = rng.choice((b"", b"\xc1", rng.randbytes(40), encode((1, 2, 3))))
             yield Order(seller.key, kind, lane=37, payload=garbage)
+
+    truth = honest_outcome  # backward compatibility
 
 
 def _order(sender: Ue | Seller, kind: Kind, payload: object, lane: int | None = None) -> Order:

@@ -73,8 +73,6 @@ class MessageChecker:
         """Note that `record` has become durable."""
         self._durable.update(_durable_keys(record))
 
-    durable = note_durable  # backward compatibility
-
     def check_outgoing(self, message: pbft.Message) -> None:
         """Record an outgoing message. Raises Violation if a correct replica must not send it now."""
         match message:
@@ -93,8 +91,6 @@ class MessageChecker:
                 self._check_checkpoint(message)
             case _:
                 pass
-
-    sends = check_outgoing  # backward compatibility
 
     def _has_joined(self, message: pbft.NewView) -> bool:
         """Whether the replica has durably requested or entered this view. If not, it only relays the NEW_VIEW."""
@@ -154,6 +150,9 @@ class MessageChecker:
         if self._checkpoints.setdefault(body.height, body.state_root) != body.state_root:
             raise Violation("P3", f"replica {self.index} signs two checkpoints at height {body.height}")
         self._require_durable(("checkpoint", body.height, body.state_root), f"CHECKPOINT {body.height}")
+
+    durable = note_durable  # backward compatibility
+    sends = check_outgoing  # backward compatibility
 
 
 Conduct = MessageChecker  # backward compatibility

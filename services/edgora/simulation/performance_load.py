@@ -28,8 +28,8 @@ from edgora.wire.application import Application, Applied, Outcome
 from edgora.wire.codec import encode
 from edgora.wire.genesis import ConsensusParams
 from edgora.wire.ledger import BlockContext, Kind, OrderedTx, Receipt, Tx, max_faulty, quorum
-from edgora.wire.market import MarketParams
 from edgora.wire.market_events import ResultFiled, TaskEnded
+from edgora.wire.market_params import MarketParams
 from edgora.wire.units import Millis
 from edgora.wire.versions import NEWEST_VERSION
 

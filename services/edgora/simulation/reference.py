@@ -136,8 +136,6 @@ class Reference:
         """Return the next expected sequence number in the transaction's lane."""
         return self._next_seq.get(tx.sender, {}).get(tx.lane, 0)
 
-    due = expected_seq  # backward compatibility
-
     def check_root(self) -> None:
         if state_root_of(self._state) != self.roots[-1]:
             raise Violation("P2", f"the state root after block {self.height} is not that of its pairs")
@@ -335,3 +333,5 @@ class Reference:
             return LedgerCode.DUPLICATE if tx.seq < next_seq else LedgerCode.SEQ_GAP
         self._next_seq.setdefault(tx.sender, {})[tx.lane] = next_seq + 1
         return LedgerCode.OK
+
+    due = expected_seq  # backward compatibility

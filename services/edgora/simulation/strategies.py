@@ -19,8 +19,9 @@ from edgora.simulation.market_actors import Consortium, DevChain, Seller, make_o
 from edgora.simulation.market_load import head_fact
 from edgora.wire.hashing import keccak
 from edgora.wire.ledger import BlockContext, Kind, OrderedTx, max_faulty
-from edgora.wire.market import MarketParams, Offer, ResultCode, ResultHash, SettlementPayload, audit_digest
+from edgora.wire.market import Offer, ResultCode, ResultHash, SettlementPayload, audit_digest
 from edgora.wire.market_events import Verdict
+from edgora.wire.market_params import MarketParams
 from edgora.wire.settlement import BURN, Payload, decode_payload, line_amount, split
 from edgora.wire.units import cost_wei
 from edgora.wire.versions import NEWEST_VERSION

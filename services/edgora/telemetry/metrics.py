@@ -114,8 +114,6 @@ class NodeMetrics:
         """
         self._work_seconds.labels(stage).observe(elapsed_ms / 1000)
 
-    work = observe_work  # backward compatibility
-
     def observe_block(self, stored: StoredBlock, events: Sequence[tuple[int, msgspec.Struct]]) -> None:
         """Count an applied block with its receipts and events. `events` holds (header time in ms, event) pairs."""
         self._count(self._blocks)
@@ -127,8 +125,6 @@ class NodeMetrics:
             self._count(self._events, type(event).__name__)
             self._observe_stage(time_ms, event)
             self._count_event(time_ms, event)
-
-    block = observe_block  # backward compatibility
 
     def _count(self, counter: Counter, *labels: str, by: int = 1) -> None:
         self._pending_counts[counter, labels] += by
@@ -177,8 +173,6 @@ class NodeMetrics:
         for name, value in figures.items():
             self._gauges[name].set(value)
 
-    standing = set_gauges  # backward compatibility
-
     def set_status(self, status: ConsensusStatus, *, running: int, streams: int) -> None:
         """Set the gauges of the consensus half. Call it before each scrape.
 
@@ -199,8 +193,6 @@ class NodeMetrics:
             }
         )
 
-    status = set_status  # backward compatibility
-
     def exposition(self) -> bytes:
         """Return all metrics in the Prometheus text format 0.0.4."""
         for (counter, labels), count in self._pending_counts.items():
@@ -209,3 +201,8 @@ class NodeMetrics:
         self._gauges["height"].set(self._height)
         text: bytes = generate_latest(self.registry)
         return text
+
+    work = observe_work  # backward compatibility
+    block = observe_block  # backward compatibility
+    standing = set_gauges  # backward compatibility
+    status = set_status  # backward compatibility

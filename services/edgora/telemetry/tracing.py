@@ -221,8 +221,6 @@ class LedgerSpans:
             for time_ms, event in events:
                 self._on_event(time_ms, event)
 
-    block = observe_block  # backward compatibility
-
     def _on_event(self, time_ms: int, event: msgspec.Struct) -> None:
         match event:
             case market_events.TaskOpened() if event.offer.source == self._server:
@@ -286,6 +284,8 @@ class LedgerSpans:
     def _report(self, span: Span) -> None:
         if self._now_ms() - span.end_ms <= STALE_MS:
             self._sink.span(span)
+
+    block = observe_block  # backward compatibility
 
 
 def _put_bounded(table: "OrderedDict[K, V]", key: K, value: V) -> None:

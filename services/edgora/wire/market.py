@@ -174,6 +174,7 @@ class OfferFlag(IntFlag):
     AUDITABLE = 1
     BY_LOCK = 2
     """The task is paid by lock. Without this flag, it is paid by voucher."""
+
     LOCK_LANE = BY_LOCK  # backward compatibility
 
 

@@ -12,7 +12,7 @@ from edgora.adapters.durable import describe_durability
 from edgora.adapters.wal_files import WalFiles
 from edgora.ports.blobs import StorageArea
 from edgora.wire.errors import Broken
-from edgora.wire.pbft import WalAccepted
+from edgora.wire.wal_records import WalAccepted
 
 SEGMENT = 4096
 RECORD = WalAccepted(0, 0, 1, bytes(32), b"\x1b" * 65)

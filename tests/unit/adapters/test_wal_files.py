@@ -13,7 +13,7 @@ from edgora.adapters.wal_files import DataDirectory, WalFiles, write_file
 from edgora.wire.errors import Broken, Conflict
 from edgora.wire.hashing import EMPTY_ROOT, keccak
 from edgora.wire.ledger import Block, Header
-from edgora.wire.pbft import WalAccepted, WalBlock, WalRecord
+from edgora.wire.wal_records import WalAccepted, WalBlock, WalRecord
 
 SEGMENT = 4096
 

@@ -42,7 +42,7 @@ from edgora.ports.bus import (
 )
 from edgora.wire.codec import decode, encode, from_u128
 from edgora.wire.errors import Refused, Unavailable
-from edgora.wire.market import LiveServer, OpenTask, RoundInstance
+from edgora.wire.round_instance import LiveServer, OpenTask, RoundInstance
 from edgora.wire.work import GrantsInstance, WorkParams
 
 NOW = 1_800_000_000_000

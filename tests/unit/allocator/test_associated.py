@@ -9,7 +9,8 @@ from edgora.allocator.mta.solvers import TABLE_SOLVERS
 from edgora.allocator.registry import policy
 from edgora.allocator.solvers import Search
 from edgora.allocator.table import Table
-from edgora.wire.market import Allocation, LiveServer, OpenTask, RoundInstance
+from edgora.wire.market import Allocation
+from edgora.wire.round_instance import LiveServer, OpenTask, RoundInstance
 
 NOW = 1_800_000_000_000
 ASSOCIATED = policy("mta", "associated")

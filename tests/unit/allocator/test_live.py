@@ -14,7 +14,8 @@ from edgora.allocator.solvers import Found
 from edgora.market import rules
 from edgora.wire.codec import decode, encode, from_u128
 from edgora.wire.errors import Refused
-from edgora.wire.market import Allocation, LiveServer, OpenTask, Reason, RoundInstance
+from edgora.wire.market import Allocation, Reason
+from edgora.wire.round_instance import LiveServer, OpenTask, RoundInstance
 
 NOW = 1_800_000_000_000
 

@@ -21,7 +21,8 @@ from edgora.market import rules
 from edgora.ports.bus import Answer, Proposed, RoundRequest, answers_topic, rounds_topic
 from edgora.wire.codec import decode, encode, from_u128
 from edgora.wire.errors import NotFound, Refused
-from edgora.wire.market import Allocation, LiveServer, OpenTask, Reason, RoundInstance
+from edgora.wire.market import Allocation, Reason
+from edgora.wire.round_instance import LiveServer, OpenTask, RoundInstance
 
 NOW = 1_800_000_000_000
 SHIPPED = ("exact", "priced", "greedy", "random", "ga", "pair-q", "struct-ddqn")

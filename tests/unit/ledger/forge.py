@@ -7,16 +7,8 @@ import msgspec
 from edgora.ledger.state_tree import StateTree
 from edgora.wire.hashing import EMPTY_ROOT, merkle_root
 from edgora.wire.ledger import Certificate, Header, Phase, SignedTx, Vote, quorum
-from edgora.wire.pbft import (
-    Commit,
-    NewView,
-    NewViewBody,
-    Prepare,
-    PrePrepare,
-    ViewChange,
-    ViewChangeBody,
-    view_changes_hash,
-)
+from edgora.wire.pbft import Commit, Prepare, PrePrepare
+from edgora.wire.view_change import NewView, NewViewBody, ViewChange, ViewChangeBody, view_changes_hash
 from unit.ledger.machine import CLIENTS, DOMAIN, KEYS, Registers
 
 

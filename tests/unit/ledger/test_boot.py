@@ -7,20 +7,9 @@ from edgora.ledger.replica import Replica
 from edgora.ledger.wal import HEADER_OCTETS, frame, scan
 from edgora.wire.errors import Broken
 from edgora.wire.ledger import Block, Phase
-from edgora.wire.pbft import (
-    CheckpointVote,
-    Commit,
-    NewView,
-    Prepare,
-    PrePrepare,
-    PutCertificate,
-    Status,
-    ViewChange,
-    WalAccepted,
-    WalBlock,
-    WalCommit,
-    WalTip,
-)
+from edgora.wire.pbft import CheckpointVote, Commit, Prepare, PrePrepare, PutCertificate, Status
+from edgora.wire.view_change import NewView, ViewChange
+from edgora.wire.wal_records import WalAccepted, WalBlock, WalCommit, WalTip
 from unit.ledger.harness import CLIENTS, KEYS, Cluster, Disk, Registers, Solo, sent
 
 SIGNED = (PrePrepare, Prepare, Commit, ViewChange, NewView, CheckpointVote)

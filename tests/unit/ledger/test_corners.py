@@ -5,12 +5,11 @@ import msgspec
 from edgora.crypto.sign import recover
 from edgora.ledger.effects import Boot, DurableState, Recv
 from edgora.ledger.quorum import CertificateCheck
+from edgora.wire.evidence import Evidence
 from edgora.wire.ledger import Block, Phase
 from edgora.wire.pbft import (
     CheckpointVote,
-    Evidence,
     GetBlocks,
-    NewView,
     Prepare,
     PrePrepare,
     PutBlocks,
@@ -18,9 +17,9 @@ from edgora.wire.pbft import (
     PutCertificate,
     SnapshotOffer,
     TxGossip,
-    WalEvidence,
-    WalStable,
 )
+from edgora.wire.view_change import NewView
+from edgora.wire.wal_records import WalEvidence, WalStable
 from unit.ledger.harness import DOMAIN, KEYS, START, Cluster, Solo, peer_status, sent
 
 

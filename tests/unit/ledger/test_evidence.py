@@ -4,8 +4,9 @@ import pytest
 from msgspec.structs import replace
 
 from edgora.ledger.effects import Effects
+from edgora.wire.evidence import Evidence
 from edgora.wire.ledger import Phase
-from edgora.wire.pbft import Evidence, PrimaryVote, PutCertificate
+from edgora.wire.pbft import PrimaryVote, PutCertificate
 from unit.ledger.harness import START, Solo, peer_status, sent
 
 

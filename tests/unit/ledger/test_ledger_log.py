@@ -12,7 +12,7 @@ from edgora.ledger.snapshot import decode_snapshot, encode_snapshot
 from edgora.ledger.wal import HEADER_OCTETS, LogCursor, frame, scan
 from edgora.wire.errors import Broken
 from edgora.wire.ledger import Block
-from edgora.wire.pbft import WalAccepted, WalBlock, WalLinks, encode_record
+from edgora.wire.wal_records import WalAccepted, WalBlock, WalLinks, encode_record
 from unit.ledger.harness import GENESIS_ID, Cluster, genesis_header
 
 SEGMENT = 4_096

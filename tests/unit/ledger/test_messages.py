@@ -10,13 +10,13 @@ from hypothesis import strategies as st
 
 from edgora.ledger.effects import Recv
 from edgora.wire.errors import WireError
+from edgora.wire.evidence import Evidence, SignedViewChange, SignedVote
 from edgora.wire.ledger import Block, CheckpointBody, Phase
 from edgora.wire.members import Handover, Member
 from edgora.wire.pbft import (
     MAX_FRAME,
     CheckpointCertificate,
     CheckpointVote,
-    Evidence,
     GetBlocks,
     GetBody,
     GetChunk,
@@ -27,20 +27,15 @@ from edgora.wire.pbft import (
     PutCertificate,
     PutChunk,
     PutHandovers,
-    SignedViewChange,
-    SignedVote,
     SnapshotOffer,
     Status,
     TrafficClass,
     TxGossip,
-    WalCommit,
-    WalRecord,
     decode_message,
-    decode_record,
     encode_message,
-    encode_record,
     traffic_class,
 )
+from edgora.wire.wal_records import WalCommit, WalRecord, decode_record, encode_record
 from unit.ledger.harness import KEYS, Cluster, Solo
 
 SOLO = Solo(1)

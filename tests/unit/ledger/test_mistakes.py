@@ -6,19 +6,9 @@ import pytest
 
 from edgora.ledger.effects import Boot, TimerFired
 from edgora.wire.ledger import Phase
-from edgora.wire.pbft import (
-    Commit,
-    GetBlocks,
-    NewView,
-    Prepare,
-    PrePrepare,
-    PutBlocks,
-    PutCertificate,
-    Status,
-    TxGossip,
-    ViewChange,
-    WalAccepted,
-)
+from edgora.wire.pbft import Commit, GetBlocks, Prepare, PrePrepare, PutBlocks, PutCertificate, Status, TxGossip
+from edgora.wire.view_change import NewView, ViewChange
+from edgora.wire.wal_records import WalAccepted
 from unit.ledger.harness import KEYS, START, Cluster, Solo, peer_status, sent
 
 

@@ -10,19 +10,9 @@ from edgora.crypto.proof import check_certificate, check_receipt_proof
 from edgora.ledger.effects import ALL
 from edgora.ledger.proofs import prove_receipt
 from edgora.wire.ledger import Phase, max_faulty, quorum
-from edgora.wire.pbft import (
-    Commit,
-    NewView,
-    Prepare,
-    PrePrepare,
-    TxGossip,
-    ViewChange,
-    WalAccepted,
-    WalBlock,
-    WalNewView,
-    WalTip,
-    WalView,
-)
+from edgora.wire.pbft import Commit, Prepare, PrePrepare, TxGossip
+from edgora.wire.view_change import NewView, ViewChange
+from edgora.wire.wal_records import WalAccepted, WalBlock, WalNewView, WalTip, WalView
 from unit.ledger.harness import DOMAIN, KEYS, Cluster, Solo, persisted, sent
 
 SIZES = pytest.mark.parametrize("n", [4, 5, 7])

@@ -6,7 +6,9 @@ from edgora.crypto.sign import SigningKey
 from edgora.ledger.config import LedgerConfig, Params
 from edgora.wire.hashing import EMPTY_ROOT, merkle_root
 from edgora.wire.ledger import Block, Kind, Phase, SignedTx
-from edgora.wire.pbft import Commit, GetBlocks, Prepare, PrePrepare, PutBlocks, PutCertificate, ViewChange, WalTip
+from edgora.wire.pbft import Commit, GetBlocks, Prepare, PrePrepare, PutBlocks, PutCertificate
+from edgora.wire.view_change import ViewChange
+from edgora.wire.wal_records import WalTip
 from unit.ledger.harness import CLIENTS, DOMAIN, KEYS, START, Cluster, Solo, peer_status, persisted, sent
 
 

@@ -19,18 +19,8 @@ from edgora.ledger.executor import Executor
 from edgora.ledger.state_tree import StateTree
 from edgora.wire.codec import encode
 from edgora.wire.ledger import Phase
-from edgora.wire.pbft import (
-    CheckpointVote,
-    Commit,
-    GetBlocks,
-    NewView,
-    Prepare,
-    PrePrepare,
-    PutBlocks,
-    PutCertificate,
-    TxGossip,
-    ViewChange,
-)
+from edgora.wire.pbft import CheckpointVote, Commit, GetBlocks, Prepare, PrePrepare, PutBlocks, PutCertificate, TxGossip
+from edgora.wire.view_change import NewView, ViewChange
 from unit.ledger.harness import CLIENTS, DOMAIN, KEYS, START, Cluster, Registers, Solo, peer_status, sent
 
 VALIDATORS = [key.address for key in KEYS[:4]]

@@ -19,10 +19,9 @@ from edgora.wire.pbft import (
     PutCertificate,
     PutChunk,
     SnapshotOffer,
-    WalCommit,
-    WalStable,
     encode_message,
 )
+from edgora.wire.wal_records import WalCommit, WalStable
 from unit.ledger.harness import KEYS, Cluster, Disk, Solo, peer_status, persisted
 
 

@@ -6,20 +6,11 @@ import pytest
 from edgora.ledger.effects import Recv
 from edgora.ledger.pool import Admission
 from edgora.ledger.views import base_of
+from edgora.wire.evidence import Evidence
 from edgora.wire.ledger import Block, Kind, Phase, max_faulty
-from edgora.wire.pbft import (
-    Commit,
-    Evidence,
-    GetBody,
-    NewView,
-    Prepare,
-    PrePrepare,
-    PutBody,
-    PutCertificate,
-    Status,
-    ViewChange,
-    WalNewView,
-)
+from edgora.wire.pbft import Commit, GetBody, Prepare, PrePrepare, PutBody, PutCertificate, Status
+from edgora.wire.view_change import NewView, ViewChange
+from edgora.wire.wal_records import WalNewView
 from unit.ledger.harness import KEYS, START, Cluster, Solo, peer_status, persisted, sent
 
 # ---- what a VIEW_CHANGE must be --------------------------------------------------------------------------------------

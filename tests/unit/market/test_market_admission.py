@@ -10,6 +10,7 @@ from edgora.market.state import account_key, lock_record_key, server_key, task_k
 from edgora.simulation.market_actors import make_ordered_tx
 from edgora.wire.codec import decode, encode, to_u96
 from edgora.wire.errors import Broken
+from edgora.wire.evidence import Evidence, Offence, SignedVote
 from edgora.wire.hashing import keccak
 from edgora.wire.ledger import Kind, LedgerCode, Phase, Vote
 from edgora.wire.market import (
@@ -17,7 +18,6 @@ from edgora.wire.market import (
     ChainFact,
     Code,
     Head,
-    MarketParams,
     OfferFlag,
     TaskPayload,
     TaskState,
@@ -26,7 +26,7 @@ from edgora.wire.market import (
     refusal_numbers,
     refusal_sentence,
 )
-from edgora.wire.pbft import Evidence, Offence, SignedVote
+from edgora.wire.market_params import MarketParams
 from edgora.wire.settlement import lock_key
 from unit.market.world import START_MS, TEST_PARAMS, WAITING, World
 

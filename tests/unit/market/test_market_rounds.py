@@ -7,7 +7,8 @@ from edgora.market.reasons import explain_winner, reason_sentence
 from edgora.wire.codec import decode, encode, from_u128, to_u128
 from edgora.wire.ledger import Kind
 from edgora.wire.market import Allocation, Cancel, Code, TaskState, code_name
-from edgora.wire.market_events import Event, ProposalRefused, RoundClosed, RoundOpened
+from edgora.wire.market_events import Event
+from edgora.wire.round_events import ProposalRefused, RoundClosed, RoundOpened
 from unit.market.world import TEST_PARAMS, WAITING, World
 
 

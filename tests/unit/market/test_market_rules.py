@@ -19,7 +19,8 @@ from edgora.market.rules import (
     round_table,
 )
 from edgora.wire.codec import to_u128
-from edgora.wire.market import Allocation, Code, LiveServer, OpenTask, RoundInstance
+from edgora.wire.market import Allocation, Code
+from edgora.wire.round_instance import LiveServer, OpenTask, RoundInstance
 
 NOW = 1_700_000_000_150
 

@@ -24,7 +24,6 @@ from edgora.wire.ledger import BlockContext, Kind, OrderedTx
 from edgora.wire.market import (
     ChainFact,
     Head,
-    MarketParams,
     Offer,
     OfferFlag,
     ResultCode,
@@ -33,6 +32,7 @@ from edgora.wire.market import (
     refusal_numbers,
     refusal_sentence,
 )
+from edgora.wire.market_params import MarketParams
 from edgora.wire.versions import NEWEST_VERSION
 from edgora.wire.work import WorkParams
 

@@ -15,7 +15,8 @@ from edgora.ports.transport import LinkView, Receiver
 from edgora.wire.errors import Unavailable
 from edgora.wire.hashing import EMPTY_ROOT
 from edgora.wire.ledger import Block, Header, SignedTx, Tx
-from edgora.wire.pbft import Commit, TrafficClass, WalAccepted, WalRecord, decode_message, encode_message
+from edgora.wire.pbft import Commit, TrafficClass, decode_message, encode_message
+from edgora.wire.wal_records import WalAccepted, WalRecord
 
 STATE = DurableState(None, (), 5)
 TX = SignedTx(Tx(9, bytes(20), 0, 0, 99, b""), bytes(65))

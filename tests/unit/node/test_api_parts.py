@@ -34,7 +34,8 @@ from edgora.wire.errors import Refused, WireError
 from edgora.wire.hashing import keccak
 from edgora.wire.ledger import Block, Header, Kind, Receipt, SignedTx, Tx
 from edgora.wire.market import Advert, Code, Reason, TaskState
-from edgora.wire.market_events import AccountChanged, RoundClosed, TaskSettled
+from edgora.wire.market_events import AccountChanged, TaskSettled
+from edgora.wire.round_events import RoundClosed
 
 KEY_A, KEY_B = bytes(32), b"\1" * 32
 

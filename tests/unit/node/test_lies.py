@@ -20,8 +20,9 @@ from edgora.wire.eip712 import Domain
 from edgora.wire.errors import Refused
 from edgora.wire.hashing import merkle_root
 from edgora.wire.ledger import Header
-from edgora.wire.market import Code, LiveServer, OpenTask, ResultCode, RoundInstance
+from edgora.wire.market import Code, ResultCode
 from edgora.wire.pbft import Commit, Message, PrePrepare, TrafficClass, decode_message, encode_message
+from edgora.wire.round_instance import LiveServer, OpenTask, RoundInstance
 from edgora.wire.units import Fuel, Millis, ModuleDigest, Octets
 
 KEY = SigningKey.derived("liar")

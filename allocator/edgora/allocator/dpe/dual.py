@@ -93,8 +93,6 @@ class LagrangianDual:
         surplus = self.probed[WORTH] - lam * self.probed[TAKEN_B] - mu * self.probed[TAKEN_F]
         return Evaluation(surplus.reshape(pairs.N, pairs.M), float((self.prices * pairs.budgets).sum()))
 
-    look = evaluate  # backward compatibility
-
     def move(self, step: Floats) -> None:
         """Add `step` (2, M) to the multipliers, and move every pair's point by one Newton step. Call `evaluate` first."""
         # The state of the damping (trust radius and previous step) keeps its initial value, because damping is off.
@@ -137,8 +135,6 @@ class LagrangianDual:
         table = upper.reshape(pairs.N, pairs.M)
         return table, current.resources + float(table.max(axis=1).sum())
 
-    certified = certify  # backward compatibility
-
     def _tangent_bounds(self, columns: Ints, points: Floats, probed: Floats) -> Floats:
         """Bound U for the pairs in `columns`: maximise the surplus of V's tangent within the server's budgets."""
         gains = probed[GAIN_B : GAIN_2 + 1]
@@ -148,6 +144,9 @@ class LagrangianDual:
         upper = probed[WORTH] - gains.sum(axis=0) + B * np.maximum(gains[0] / probed[TAKEN_B] - lam, 0.0)
         upper += (clocks * np.maximum(gains[1:] / points[1:] - mu, 0.0)).sum(axis=0)
         return np.where(np.isfinite(upper), upper, np.inf)
+
+    look = evaluate  # backward compatibility
+    certified = certify  # backward compatibility
 
 
 @np.errstate(all="ignore")  # the multiplier of a slack budget tends to 0

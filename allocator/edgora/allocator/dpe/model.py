@@ -330,11 +330,11 @@ class Model:
             inst.fs_max[assoc] / users_on_server,
         )
 
-    average = equal_shares  # backward compatibility
-
     def gucaa(self) -> Ints:
         """Return the greedy baseline's association: each user in turn takes the least loaded server (dpe.md 3)."""
         return balanced_association(self.instance.gain)
+
+    average = equal_shares  # backward compatibility
 
 
 def _best_clock(w_t: float, w_e: float, kappa: Floats) -> Floats:

@@ -140,8 +140,6 @@ class Run:
             self._write_checkpoint(save)
         return stopped
 
-    over = should_stop  # backward compatibility
-
     def finish(
         self, done: int, updates: int, arrays: Arrays, header: Mapping[str, object], save: StateGetter
     ) -> Trained:
@@ -179,6 +177,8 @@ class Run:
         info = {"identity": self._identity, "finished": self.finished, "log": self._log.tell(), "cpu_s": self._cpu_s()}
         write(self._out / "checkpoint.npz", arrays, {**state, "run": {**self._record, **info}})
         self._last_save_s = time.process_time()
+
+    over = should_stop  # backward compatibility
 
 
 class _TensorBoardLog:

@@ -206,14 +206,10 @@ class Model:
         """Return the work already queued at the server when the slot starts, cycles (B,)."""
         return self._background_work[state.level] + state.backlog
 
-    waiting = queued_work  # backward compatibility
-
     def buffer_after(self, kb: Floats) -> Floats:
         """Return the data that stay in the buffer if the device processes a stream of `kb` itself, kb."""
         c = self.constants
         return kb - np.maximum(np.minimum(kb, c.C), kb - c.B)
-
-    left = buffer_after  # backward compatibility
 
     def slot(self, state: State, x: Bits | Ints) -> SlotResult:
         """Compute the result of offloading the streams where x is 1."""
@@ -244,8 +240,6 @@ class Model:
         cost: Floats = 0.5 * self.wait_price * own_work * sum_of_others(offloaded.sum(axis=2), 1)
         return cost
 
-    caused = imposed_cost  # backward compatibility
-
     def privacy(self, state: State, off: Bits) -> Floats:
         """Return each miner's privacy (B,N): usage privacy on a good channel, location privacy on a bad one.
 
@@ -258,6 +252,10 @@ class Model:
         location = (off & (kb > 0.0)).sum(axis=2) / self.instance.M
         privacy: Floats = np.where(state.g == 1, usage, c.lambda_ * location)
         return privacy
+
+    waiting = queued_work  # backward compatibility
+    left = buffer_after  # backward compatibility
+    caused = imposed_cost  # backward compatibility
 
 
 MAX_STREAMS = 100_000

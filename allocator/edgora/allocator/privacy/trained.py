@@ -136,11 +136,11 @@ class QTablePolicy:
         level = state.level if self.Q.shape[3] == 3 else np.zeros_like(state.level)  # the table may ignore the level
         return c.grid_steps(state.D1 - c.D1_lo), c.grid_steps(state.D0), state.g[:, :, None], level[:, None, None]
 
-    places = indices  # backward compatibility
-
     def act(self, state: State) -> Bits:
         values = self.Q[self.indices(state)]
         return values[..., 1] > values[..., 0]
+
+    places = indices  # backward compatibility
 
 
 class AfterstatePolicy:
@@ -225,7 +225,7 @@ def encode_policy(arrays: Arrays, head: Mapping[str, object]) -> str:
 
 
 def decode_policy(text: str, instance: Instance) -> Policy:
-    """Decode the output of `packed` into a policy. Raises Refused."""
+    """Decode the output of `encode_policy` into a policy. Raises Refused."""
     return build_policy(*network.decode_npz(text, "info.weights"), instance)
 
 

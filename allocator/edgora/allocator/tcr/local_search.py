@@ -110,8 +110,6 @@ class LocalSearch:
                 break
         return concat_fields(results, 0)
 
-    settled = optimise  # backward compatibility
-
     def initial_association(self) -> Ints:
         """Return an initial association: assign users greedily by gain, with a cap on the users per server."""
         inst = self.instance
@@ -126,8 +124,6 @@ class LocalSearch:
                 break
             point = better
         return point
-
-    climb = improve  # backward compatibility
 
     def _improvement(self, point: Points, others: Points) -> Points | None:
         """Return the best of `others` if it improves on `point`, and None otherwise."""
@@ -210,8 +206,6 @@ class LocalSearch:
             point = better
         return point
 
-    modes = try_power_modes  # backward compatibility
-
     def _mode_starts(self, point: Points) -> Floats:
         """Return strictly feasible starts (A, 7, N). Each gives most of one server's power to a different user."""
         assoc = point.assoc[0]
@@ -230,6 +224,10 @@ class LocalSearch:
     def finish(self, point: Points) -> None:
         """Solve `point` to full accuracy by a warm start."""
         self.optimise(point.assoc, pull_inside(point.x), mu=_TRIAL_MU, final_mu=FINAL_MU)
+
+    settled = optimise  # backward compatibility
+    climb = improve  # backward compatibility
+    modes = try_power_modes  # backward compatibility
 
 
 def _top_entries(table: Floats, count: int) -> list[tuple[int, int]]:

@@ -116,8 +116,6 @@ class Powers:
                 break
         return ResourceResult(decision, surrogate, objectives, results)
 
-    climb = optimise  # backward compatibility
-
     def _parameters_at(self, at: Decision, y: float) -> dict[str, Any]:
         """Return the parameters of the surrogate at the iterate `at`. `y` is already divided by the trust factor v1."""
         inst = self.instance
@@ -181,6 +179,8 @@ class Powers:
         for name, cap in (("pu", inst.pu_max), ("fu", inst.fu_max)):
             amounts[name] = np.clip(solved.values[name] * getattr(at, name), cap * _MIN_SHARE, cap)
         return replace(at, **amounts)
+
+    climb = optimise  # backward compatibility
 
 
 class _Parameters(dict[str, Any]):

@@ -11,7 +11,8 @@ from edgora.allocator.live import propose
 from edgora.allocator.policies import live_policy
 from edgora.market import rounds, rules
 from edgora.wire.hashing import keccak
-from edgora.wire.market import LiveServer, MarketParams, OpenTask, RoundInstance
+from edgora.wire.market_params import MarketParams
+from edgora.wire.round_instance import LiveServer, OpenTask, RoundInstance
 from edgora.wire.settlement import Line, Payload, Section, ServerRow, fits, payload_gas
 
 __all__ = ["ScalingCurve", "allocation_scaling", "fit_exponent", "gas_scaling"]

@@ -15,8 +15,9 @@ from edgora.ports.store import BlockReader
 from edgora.wire.codec import decode, from_u128
 from edgora.wire.errors import Refused
 from edgora.wire.ledger import Kind
-from edgora.wire.market import Allocation, Code, RoundInstance
-from edgora.wire.market_events import RoundClosed, RoundOpened
+from edgora.wire.market import Allocation, Code
+from edgora.wire.round_events import RoundClosed, RoundOpened
+from edgora.wire.round_instance import RoundInstance
 
 __all__ = ["RoundLine", "count_late_proposals", "round_lines"]
 

@@ -18,10 +18,10 @@ from edgora.ports.consensus import Consensus, EvidenceView, ViewStep
 from edgora.wire import rest
 from edgora.wire.codec import encode
 from edgora.wire.errors import NotFound, Refused, Unavailable
+from edgora.wire.evidence import Offence
 from edgora.wire.genesis import Genesis
 from edgora.wire.ledger import Epoch, quorum, validators_hash
 from edgora.wire.members import Handover, members_hash
-from edgora.wire.pbft import Offence
 from edgora.wire.units import Digest
 
 __all__ = ["router"]

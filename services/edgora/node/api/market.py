@@ -28,7 +28,7 @@ from edgora.wire.codec import decode, encode
 from edgora.wire.errors import NotFound
 from edgora.wire.ledger import quorum
 from edgora.wire.market import TaskState
-from edgora.wire.market_events import ProposalAccepted, ProposalRefused
+from edgora.wire.round_events import ProposalAccepted, ProposalRefused
 from edgora.wire.state_records import server_key
 from edgora.wire.versions import NEWEST_VERSION
 

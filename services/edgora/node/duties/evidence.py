@@ -15,10 +15,9 @@ from edgora.ports.chain import Chain
 from edgora.ports.consensus import Consensus
 from edgora.wire.codec import decode
 from edgora.wire.errors import RuleRefused
-from edgora.wire.evidence import find_offender
+from edgora.wire.evidence import Evidence, Offence, SignedVote, find_offender
 from edgora.wire.ledger import Kind
 from edgora.wire.market import code_name
-from edgora.wire.pbft import Evidence, Offence, SignedVote
 
 __all__ = ["EvidenceDuty"]
 

@@ -20,8 +20,9 @@ from edgora.ports.bus import Answer, Bus, Proposed, RoundRequest, Skipped, answe
 from edgora.wire.codec import encode
 from edgora.wire.errors import Unavailable
 from edgora.wire.ledger import Kind
-from edgora.wire.market import Allocation, Reason, RoundInstance, code_name, refusal_numbers, refusal_sentence
-from edgora.wire.market_events import RoundClosed, RoundOpened
+from edgora.wire.market import Allocation, Reason, code_name, refusal_numbers, refusal_sentence
+from edgora.wire.round_events import RoundClosed, RoundOpened
+from edgora.wire.round_instance import RoundInstance
 
 __all__ = ["Rounds"]
 

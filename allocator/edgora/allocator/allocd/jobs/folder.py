@@ -123,8 +123,6 @@ class Folder:
             return lines[-1][:300] if lines else ""
         return ""
 
-    complaint = last_log_line  # backward compatibility
-
     def remove(self) -> None:
         shutil.rmtree(self.path)
 
@@ -134,6 +132,8 @@ class Folder:
         if self._events.exists() and self._events.stat().st_size != end:
             os.truncate(self._events, end)
         return events
+
+    complaint = last_log_line  # backward compatibility
 
 
 def folders(root: Path) -> Iterator[Folder]:

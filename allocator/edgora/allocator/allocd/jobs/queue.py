@@ -222,8 +222,6 @@ class Jobs:
         entry = self._find(name)
         return entry.job.state in ENDED and entry.job.event <= after
 
-    over = is_drained  # backward compatibility
-
     def admit_stream(self, name: str) -> None:
         """Check that another event stream may be opened. Raises NotFound, TooMany."""
         self._find(name)
@@ -368,6 +366,8 @@ class Jobs:
         async with entry.changed:
             entry.update(event=event.id)
             entry.changed.notify_all()
+
+    over = is_drained  # backward compatibility
 
 
 def _summary(job: Job) -> str:
