@@ -72,11 +72,11 @@ _OPENCELLID_COLUMNS = _OPENCELLID_HEADING.split(",")
 """The column names of OpenCelliD. Its per-country files have the same columns, but no heading line."""
 _RADIOS = {"GSM", "UMTS", "LTE", "NR", "CDMA"}  # the values of its first column, by which such a file is recognised
 LAYOUTS = (
-    Layout("stations", _position_columns("latitude", "longitude"), "site_id"),
-    Layout("stations", _position_columns("lat", "lon"), "radio"),
-    Layout("users", _position_columns("latitude", "longitude")),
-    Layout("arrivals", (_Column("timestamp", _parse_time),), "contexttokens"),
-    Layout("arrivals", (_Column("end_timestamp", _parse_time), _Column("duration", float))),
+    Layout("stations", _position_columns("latitude", "longitude"), "site_id"),  # EUA datasets
+    Layout("stations", _position_columns("lat", "lon"), "radio"),  # OpenCelliD
+    Layout("users", _position_columns("latitude", "longitude")),  # EUA datasets
+    Layout("arrivals", (_Column("timestamp", _parse_time),), "contexttokens"),  # Azure LLM inference traces
+    Layout("arrivals", (_Column("end_timestamp", _parse_time), _Column("duration", float))),  # Azure Functions
 )
 
 
@@ -112,7 +112,7 @@ def read_trace(path: Path, field: str = "--data") -> Trace:
     return Trace(TraceSource(file=str(path), sha256=digest, kind=layout.kind, rows=len(values)), values)
 
 
-def _read_values(file: BinaryIO, what: str, field: str) -> tuple[Layout, Floats]:
+def _read_values(file: BinaryIO, file_name: str, field: str) -> tuple[Layout, Floats]:
     """Return the file's layout and the values of the layout's columns, with shape (rows, columns)."""
     gzipped = file.read(2) == b"\x1f\x8b"  # gzip's magic number
     file.seek(0)
@@ -125,7 +125,7 @@ def _read_values(file: BinaryIO, what: str, field: str) -> tuple[Layout, Floats]
     head = list(islice(lines, _HEAD_LINES))
     separator = detect_separator("".join(head))
     rows = csv.reader(chain(head, lines), delimiter=separator)
-    layout, indices = _detect_layout(head, separator, rows, what, field)
+    layout, indices = _detect_layout(head, separator, rows, file_name, field)
     values = array("d")
     count = 0
     for cells in rows:
@@ -133,18 +133,18 @@ def _read_values(file: BinaryIO, what: str, field: str) -> tuple[Layout, Floats]
         if not any(selected):
             continue
         if count == MAX_ROWS:
-            detail = f"{what} has more than {MAX_ROWS:,} rows"
+            detail = f"{file_name} has more than {MAX_ROWS:,} rows"
             raise Refused(detail, field=field, fix=f"cut it: head -n {MAX_ROWS} FILE")
         for column, cell in zip(layout.columns, selected, strict=True):
-            values.append(_parse_cell(column, cell, separator, f"{what}, line {rows.line_num}", field))
+            values.append(_parse_cell(column, cell, separator, f"{file_name}, line {rows.line_num}", field))
         count += 1
     if not count:
-        raise Refused(f"{what} has names of columns and no row", field=field, fix="download it again")
+        raise Refused(f"{file_name} has names of columns and no row", field=field, fix="download it again")
     return layout, np.frombuffer(values, dtype=np.float64).reshape(count, len(layout.columns))
 
 
 def _detect_layout(
-    head: Sequence[str], separator: str, rows: Iterator[list[str]], what: str, field: str
+    head: Sequence[str], separator: str, rows: Iterator[list[str]], file_name: str, field: str
 ) -> tuple[Layout, list[int]]:
     """Detect the layout and return it with its column indices. Advances `rows` past any title and heading lines."""
     for index, cells in enumerate(csv.reader(head, delimiter=separator)):
@@ -161,7 +161,7 @@ def _detect_layout(
         for layout in LAYOUTS
     )
     fix = f"name them in one of the first {_HEAD_LINES} lines, as published: {layouts}"
-    raise Refused(f"{what} matches no known trace layout", field=field, fix=fix)
+    raise Refused(f"{file_name} matches no known trace layout", field=field, fix=fix)
 
 
 def _parse_cell(column: _Column, cell: str, separator: str, where: str, field: str) -> float:

@@ -42,7 +42,7 @@ def chaos(
     from edgora.deploy.chaos.run import CHAOS_SETTINGS, run_chaos
     from edgora.deploy.scenario import load
 
-    overrides = [] if scenario is not None else [*CHAOS_SETTINGS]
+    overrides = [] if scenario is not None else [*CHAOS_SETTINGS]  # short deadlines, so that every task ends in time
     overrides += settings or []
     if minutes is not None:
         seconds = 60 * minutes
@@ -50,7 +50,7 @@ def chaos(
         if value is not None:
             overrides.append(f"{name}={value}")
     result = run_chaos(load(scenario, overrides), folder, progress)
-    checked = result.proof
+    checked = result.proof  # what the checks after healing found
     equal_sums = sum(by_ledger == on_chain for by_ledger, on_chain in checked.money.checks.values())
     rows = [
         ("faults", len(result.faults)),

@@ -1,4 +1,6 @@
 // `connect`, and the client that it returns. A client acts for one key.
+// A ticket is one submission: one task, or one per strip of a large picture. The journal stores an entry for each
+// ticket and a record for each of its tasks.
 
 import { hex0x } from "./bytes.js";
 import { leave, exitStatus, withdraw } from "./exits.js";
@@ -167,7 +169,7 @@ class UE {
     return exitStatus(this.session);
   }
 
-  /** @param {Interface} [into] */
+  /** @param {Interface} [into] the client of another region, to move the deposit there */
   leave(into) {
     return leave(this.session, MAX_WAIT_MS, this.report, /** @type {UE | undefined} */ (into)?.session.trust);
   }

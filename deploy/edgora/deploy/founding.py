@@ -4,8 +4,8 @@
     <genesis folder>/members/<i>.json      the member documents that the genesis document was made from
     <genesis folder>/agreed/<i>.txt        each member's signature of the genesis document, in hex
 
-<home> is the folder of one node's keys and data. A node whose home has a member document starts only with a genesis
-document that all its members have signed.
+<home> is the folder of one node's keys and data. A founder's node starts only once all founders have signed the genesis
+document.
 """
 
 import os
@@ -68,7 +68,8 @@ class GenesisSignatures(NamedTuple):
 def generate_member(home: Path, endpoint: Endpoint, links: str = "") -> MemberDocument:
     """Generate a node's keys and its public member document in `home`. Raises Refused if `home` has keys already.
 
-    `links` is the link address as host:port. It defaults to port 7000 on the host of the endpoint's network URL.
+    `links` is the link address: the host:port at which the other nodes connect to this one. It defaults to port 7000 on
+    the host of the endpoint's network URL.
     """
     default_links = default_link_address(endpoint.network_url)  # also validates the URL
     links = links or default_links
@@ -126,7 +127,7 @@ def _parse_member(octets: bytes, path: Path) -> MemberDocument:
 
 
 def found_consortium(scenario: Scenario, documents: Sequence[Path], folder: Path, homes: Path, time_ms: int) -> Genesis:
-    """Create the genesis document in `folder` and the deployer's key in `homes`.
+    """Create the genesis document in `folder`, and the key that deploys the contract in `homes`/deployer.
 
     Members are numbered in the order of `documents`. Raises Refused if a genesis document or a deployer's key exists
     already, or if two members share a key or a link address.

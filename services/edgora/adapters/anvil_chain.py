@@ -102,7 +102,7 @@ def start_anvil(
         if state is not None:
             command = ["/bin/sh", str(_KEEP_STATE_SCRIPT), str(state), *command]
         options = (group or default_group()).popen_options
-        stdout = subprocess.DEVNULL if state is None else subprocess.PIPE
+        stdout = subprocess.DEVNULL if state is None else subprocess.PIPE  # `Anvil.stop` waits for this pipe to close
         try:
             process = subprocess.Popen(command, stdout=stdout, stderr=subprocess.PIPE, **options)
         except OSError as error:  # EDGORA_ANVIL may name anything

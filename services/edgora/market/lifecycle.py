@@ -1,7 +1,10 @@
 """The state transitions of a task, and their effects on money, servers and reputation (market.md 2 and 5).
 
-A task reserves money from OPEN until it is SETTLED or REFUNDED. It occupies room on its executor while ASSIGNED, and on
-its auditors while DONE. A server's credit limits its room: it grows with paid work, and a fault halves it.
+A task is paid by a voucher on its UE's deposit, or from a lock: money locked on the chain for this task alone. The task
+reserves money from OPEN until it is SETTLED or REFUNDED.
+
+A server's room is the fuel that it can still take on. A task occupies `weight` of it on its executor while ASSIGNED,
+and on its auditors while DONE. A server's credit limits its room. Credit grows with paid work, and a fault halves it.
 
     OPEN -> ASSIGNED -> DONE -> FINAL -> CERTIFIED -> SETTLED
     OPEN -> EXPIRED | CANCELLED           ASSIGNED -> OPEN | LATE | FAILED        DONE -> DISPUTED
@@ -66,7 +69,7 @@ _U32_MAX = 2**32 - 1
 def mark_not_live(core: Execution, server_id: int, reason: str, subject: str = "") -> None:
     """Give this server no new work until it files a new ADVERT."""
     server = core.state.servers[server_id]
-    if server.fit:
+    if server.fit:  # no failure since its newest advert
         core.state.put_server(replace(server, fit=False))
         core.emit(events.ServerNotLive(server_id, Reason(reason, subject)))
 
@@ -82,7 +85,7 @@ def _halve_credit(core: Execution, server: Server) -> Server:
 
 
 def recover_credits(core: Execution) -> None:
-    """Restore a reduced credit to `credit0` for each server whose credit has not been halved for `FORGIVE_MS`."""
+    """Restore a reduced credit to `credit0`, that of a new server, once it has not been halved for `FORGIVE_MS`."""
     for server in core.state.servers.values():
         if server.fault_ms and server.fault_ms + FORGIVE_MS <= core.now_ms:
             forgiven = replace(server, fault_ms=0)
@@ -103,7 +106,7 @@ def update_reputation(
 ) -> None:
     """Add an ended task to a server's reputation sums, and queue the same update for the contract.
 
-    If `line` is true, the batch that carries the update also pays the task.
+    If `line` is true, the batch that carries the update also gets a payment line for the task.
     """
     server = core.state.servers[server_id]
     desired_ms = task.offer.desired_ms
@@ -134,7 +137,7 @@ def count_late(core: Execution, task: Task, server_id: int, reason: str) -> None
 
 
 def lose_dispute(core: Execution, server_id: int) -> None:
-    """Halve the credit of a server whose filing lost an audit, and count the lost dispute."""
+    """Halve the credit of a server whose filed result lost an audit, and count the lost dispute."""
     server = core.state.servers[server_id]
     _store_credit(core, _halve_credit(core, replace(server, disputed=server.disputed + 1)), "LOST_DISPUTE")
 
@@ -159,7 +162,10 @@ def _reserve(core: Execution, offer: Offer, voucher: VoucherPart) -> None:
 
 
 def _release(core: Execution, offer: Offer, paid: int = 0) -> None:
-    """Release the reservation of a finished voucher task, and deduct `paid` wei from the deposit."""
+    """Release the reservation of a finished voucher task, and deduct `paid` wei from the deposit.
+
+    A payment can be attested before the deposit that funded it. The missing amount is kept as `shortfall`.
+    """
     account = core.state.accounts[offer.ue]
     balance = account.balance - paid
     core.put_account(
@@ -302,7 +308,7 @@ def pay_auditors(core: Execution, task: Task, auditors: Sequence[int]) -> None:
     """Charge the UE for disputing a correct result: each auditor gets the price of its run.
 
     The total is capped at the unused part of the task's fuel limit. A task paid by lock pays no auditors, because the
-    contract pays only one line from a lock.
+    contract accepts only one payment line per lock.
     """
     assert task.result is not None
     fuel_used = task.result.filing.fuel_used
@@ -323,7 +329,10 @@ def task_cost(core: Execution, task: Task) -> Wei:
 
 
 def payment_shares(core: Execution, task: Task) -> tuple[Wei, Wei]:
-    """Return the source's and the executor's share of the payment. A source that withheld the input gets nothing."""
+    """Return the source's and the executor's share of the payment.
+
+    The source is the server that the UE uploaded the input to. It gets nothing if it withheld the input.
+    """
     assert task.result is not None
     source_share, executor_share = split(price_of(task.offer, task.result.filing.fuel_used), core.params.lambda_bps)
     return (Wei(0), Wei(source_share + executor_share)) if task.input_withheld else (source_share, executor_share)

@@ -41,7 +41,7 @@ class Queries:
     """Answers queries about tasks. Each answer includes the height at which it was read."""
 
     def __init__(self, member: Member, progress: Mapping[bytes, Reason]) -> None:
-        """`progress` says, by offer id, what each task that this node is running waits for."""
+        """`progress` says, by offer id, what a task waits for while this node runs it."""
         self._member, self._follower, self._progress = member, member.follower, progress
 
     def state(self, record: TaskRecord) -> TaskState:
@@ -57,9 +57,9 @@ class Queries:
             id=record.offer_id,
             offer=resources.offer_body(record.offer),
             state=self.state(record),
-            maximum=str(record.maximum),
+            maximum=str(record.maximum),  # the most that the task can cost
             amount=str(record.amount if record.cause is None else 0),  # only an unpaid task has a cause
-            settling=str(record.settling),
+            settling=str(record.settling),  # the task's share of the settlement gas
             result=filed and resources.build(rest.Result, filed, code=ResultCode(filed.code)),
             batch=task.batch if task is not None and task.batch else record.batch,
             why=self._sentence(record),

@@ -1,6 +1,7 @@
 """Events on the chain that validators attest to the market (contracts.md 9).
 
-`id` is a server's id, `meta_hash` the hash of its key document, and `ue` a user's address. Amounts are in wei.
+`id` is a server's id, `meta_hash` the hash of its key document (its URLs and public keys), and `ue` a user's address.
+Amounts are in wei.
 """
 
 from edgora.wire.codec import B20, B32, U16, U32, U40, U64, U96, WireStruct
@@ -52,11 +53,13 @@ class ServerUnbonding(WireStruct, frozen=True, tag=3):
 class ServerSlashed(WireStruct, frozen=True, tag=4):
     id: U16
     stake: U96
+    """The amount that the server lost, which is its whole stake."""
 
 
 class EpochAdvanced(WireStruct, frozen=True, tag=5):
     epoch: U64
     first_height: U64
+    """The ledger height from which the new epoch's validators decide."""
 
 
 class Deposited(WireStruct, frozen=True, tag=6):
@@ -93,7 +96,10 @@ class Exited(WireStruct, frozen=True, tag=10):
 
 
 class BatchSettled(WireStruct, frozen=True, tag=11):
-    """The contract settled a batch. `skipped_ues` and `skipped_locks` identify the unpaid sections and lock lines."""
+    """The contract settled a batch.
+
+    It paid no voucher task of the UEs in `skipped_ues`, and no task whose lock's key is in `skipped_locks`.
+    """
 
     batch_id: U64
     task_root: B32

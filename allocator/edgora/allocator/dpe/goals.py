@@ -1,11 +1,11 @@
-"""Measure the DPE goals G1 to G7 of benchmarks.md. A size is users x servers.
+"""Measure the DPE (data processing efficiency) goals G1 to G7 of benchmarks.md. A size is users x servers.
 
 Times are the CPU seconds that solutions report. A timed solver is the first to run on its instance, and uses default
 options unless the goal says otherwise. Only imports and compiled convex programs carry over between runs. All goals
 exclude imports and G6 excludes compilation, so an untimed solve of another instance comes first.
 
-A gap is the distance from the optimum, relative to the optimal server part of the objective. The best known values are
-the constants in `_scale`.
+The objective is a user part, which is the same for every association of users with servers, plus a server part. A gap
+is the distance from the optimum, relative to the optimal server part. In `_scale`, best known values replace optima.
 
 The solvers: `priced` is the platform's own, whose fast mode is proof=0; `exact` tries every set of users on every
 server; `daur` is the paper's algorithm and `aauco` its first step; `rucaa`, `gucaa` and `gucro` are its baselines.
@@ -141,6 +141,7 @@ def _continuous() -> Iterator[Measured]:
                 optimise_resources(inst.model, assoc)
                 for assoc in (inst.model.gucaa(), random_assoc, inst.gain.argmax(axis=1))
             ]
+    # A certificate is the relative distance from the server part that was reached (`worth`) to its proven bound.
     certificates = [(result.bound - result.worth) / result.worth for result in solved]
     residual = max(result.residual for result in solved)
     yield _at_most("G5", "greatest relative KKT residual, 90 associations", residual, "", 1e-8)
@@ -167,6 +168,7 @@ def _daur() -> Iterator[Measured]:
         daur, best = ([_solve(solver, inst) for inst in instances] for solver in ("daur", "priced"))
         yield _at_most(goal, "mean gap of daur, 10 instances", mean(_gaps(instances, daur, best)), "%", max_gap)
         yield _at_most(goal, "mean CPU time of daur, compiled before", _mean_cpu_s(daur), "s", limit_s)
+    # The full lift relaxes with one semidefinite matrix for all users. The default, blocks, has one per user.
     instance = draw(0)
     full = [_solve("daur", instance, settings={"lift": "full"}) for _ in range(2)][1]  # the first compiles
     deviation = abs(_relaxed_value(full) / _relaxed_value(_solve("daur", instance)) - 1.0)

@@ -9,6 +9,9 @@ plan. The search only uses candidate pairs, which are those with the lowest redu
 
 `nu` holds the servers' dual prices. The reduced profit of task j on server i is its value minus nu_i times its weight,
 and its reduced cost is the distance to the task's best reduced profit. Array shapes count n servers and c tasks.
+
+`core` is the problem restricted to the tasks that a good plan may contain. Its `weight` has one row per server, or a
+single row that all servers share; `weight[i % len(weight)]` reads both forms.
 """
 
 from collections.abc import Callable
@@ -109,7 +112,7 @@ def _fill_server(i: int, core: CoreProblem, opportunity: Floats, plan: Ints, wor
         if plan[j] == REJECTED and value[j] > opportunity[j]:
             work.item[count], work.profit[count], work.weight[count] = j, value[j] - opportunity[j], weight[j]
             count += 1
-    solve_knapsack(count, core.room[i], core.integer_weights, True, work)  # True: quick
+    solve_knapsack(count, core.room[i], core.integer_weights, True, work)  # True: speed over proof
     for t in range(count):
         if work.take[t]:
             plan[work.item[t]] = i
@@ -197,7 +200,7 @@ def _choose_servers(freed: Ints, pairs: Candidates, plan: Ints, rng: np.random.G
 def _iterate(
     rounds: int,
     temperature: float,
-    noise: float,
+    shake: float,
     core: CoreProblem,
     nu: Floats,
     pairs: Candidates,
@@ -219,7 +222,7 @@ def _iterate(
     for _ in range(rounds):
         count = _choose_servers(freed, pairs, plan, rng)
         for k in range(count):
-            price[k] = nu[freed[k]] * (1.0 + noise * (2.0 * rng.random() - 1.0))
+            price[k] = nu[freed[k]] * (1.0 + shake * (2.0 * rng.random() - 1.0))
         if rng.random() < 0.5:  # half of the time, refill in order of decreasing price
             for k in range(1, count):
                 at = k
@@ -258,7 +261,7 @@ def _iterate(
                 if profit > 0.0:
                     work.item[item_count], work.profit[item_count], work.weight[item_count] = j, profit, weight[j]
                     item_count += 1
-            solve_knapsack(item_count, core.room[i], core.integer_weights, True, work)  # True: quick
+            solve_knapsack(item_count, core.room[i], core.integer_weights, True, work)  # True: speed over proof
             for t in range(item_count):
                 if work.take[t]:
                     plan[work.item[t]] = i

@@ -1,5 +1,7 @@
 """The messages between the consensus half and the API half of a node, and their framing.
 
+The consensus half orders and stores blocks; the API half follows them and serves clients.
+
 A frame is a big-endian u32 length followed by a tagged MessagePack array.
 """
 
@@ -74,7 +76,7 @@ class Serve(msgspec.Struct, frozen=True, array_like=True, tag=5):
 
 
 class Stored(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """Announces that all blocks up to this height can be read from the store."""
+    """Tells the API half that the consensus half has stored all blocks up to this height."""
 
     height: U64
 

@@ -2,6 +2,8 @@
 
 The naive solvers ignore how full a server is, so their plans usually exceed capacities. The others take the tasks in
 arrival order and choose among the servers that can still take the task.
+
+`on_paper` solves the paper's own instance, of n servers and m tasks. `on_table` solves any assignment table.
 """
 
 import numpy as np
@@ -23,7 +25,7 @@ class RandomNaive(SolverOptions, frozen=True):
 
 
 class GreedyNaive(SolverOptions, frozen=True):
-    """Assigns each task to the server with the largest reward, or rejects the task if that reward is 0.
+    """Assigns each task to the server with the largest Q-learning reward, or rejects the task if that reward is 0.
 
     On default instances, most tasks go to the few servers that bill the most cycles, so only a few tasks fit.
     """
