@@ -66,7 +66,7 @@ _SUBMIT_PATH = f"/v1/tasks?timeout_ms={_EXECUTE_WAIT_MS}"
 _STALE_OFFER_RULES = frozenset(
     ("DEADLINE_TOO_FAR", "DEADLINE_TOO_SOON", "FUEL_TOO_LARGE", "NOT_AUDITABLE", "PRICE_TOO_LOW", "VOUCHER_TOO_LATE")
 )
-"""Refusals which suggest that the offer was based on stale adverts, or on a node's wrong clock."""
+"""Refusals which suggest that the offer was based on servers' stale adverts, or on a node's wrong clock."""
 _TRANSIENT_RULES = frozenset(("LOCK_UNKNOWN", "CHAIN_NOT_SEEN", "UNKNOWN_SENDER", "VOUCHER_SHORT"))
 """Refusals that may pass: the transaction was signed from stale account data, or the refusing node is behind."""
 _RETRY_PAUSE_MS = 250
@@ -90,7 +90,7 @@ def submit(
     patience_ms: The timeout for each of these waits: live servers, a quorum of validators, a deposit, the transaction.
     """
     began_ms = yield UnixTime()
-    yield AcquireMutex()
+    yield AcquireMutex()  # only one flow signs at a time; released when this flow ends
     ticket = yield from _submit(session, order, agreed, remark or {}, patience_ms)
     session.last_accepted_ms = yield UnixTime()
     yield Done("submit", ticket.task, began_ms, session.last_accepted_ms)
@@ -118,14 +118,14 @@ def _submit(
     except EdgoraError as error:
         source_failed = isinstance(error, SourceFailed)
         if is_retry or not (use_cache or source_failed):
-            cause = error.__cause__ if source_failed else None  # BadSource only wraps the real error
+            cause = error.__cause__ if source_failed else None  # SourceFailed only wraps the real error
             raise (cause or error) from None
         session.clear_cache()
         return (yield from _submit(session, order, agreed, remark, patience_ms, earlier, is_retry=source_failed))
     funds = prepared.funds or (yield from account(session))
     funds = yield from ensure_funds(session, order, prepared.quote, funds, patience_ms)
     retry_until_ms = (yield Now()) + patience_ms
-    if order.lock:
+    if order.lock:  # paid from money locked on the chain for this task, not by a voucher on the deposit
         lock_lag_ms = yield from _lock_funds(session, prepared)
         retry_until_ms += lock_lag_ms
     for attempt in count():
@@ -182,7 +182,7 @@ def _lock_funds(session: Session, prepared: PreparedOffer) -> Flow[int]:
             fix="pay from a deposit, or give the task more time",
         )
     params = trust.genesis.market
-    audits_ms = 2 * (params.draw_ms + params.audit_max_ms)
+    audits_ms = 2 * (params.draw_ms + params.audit_max_ms)  # auditors are drawn at most twice
     # After the deadline, the result may still be filed, then audited, and then wait for a batch of payments.
     latest_payment_ms = prepared.offer.deadline_ms + params.file_ms + audits_ms + params.batch_ms
     end_s = -(-latest_payment_ms // 1000) + -(-params.margin_ms // 1000) + CLOCK_SLACK_S  # both rounded up

@@ -4,6 +4,7 @@
 //   deliver   wait for the result, verify it, decrypt it (delivery.js)
 //   finish    wait until the task is paid or refunded (watch.js)
 //
+// The source is the server that receives the input. The journal is the client's durable store of tasks.
 // The client believes a node only after `trust` has verified the answer. Anything that must survive a page reload is
 // written to the journal before it is sent. A request that got no answer may still have arrived, so the client resends
 // the same bytes, which the ledger executes only once.
@@ -49,7 +50,7 @@ const TRANSIENT_RULES = ["LOCK_UNKNOWN", "CHAIN_NOT_SEEN", "UNKNOWN_SENDER", "VO
 
 /**
  * Put an order on the ledger. Only one submission per key may run at a time: each transaction takes the next sequence
- * number, and each voucher includes the amount of the previous one.
+ * number, and each voucher (a signed running total to pay) builds on the previous one.
  *
  * The first attempt may use the session's cached data. If that fails, the cache is cleared and the order is submitted
  * once more.
@@ -70,7 +71,7 @@ export async function submit(session, order, preferences, save, report, maxWaitM
     return submit(session, order, preferences, save, report, maxWaitMs, refusedRecord, hasSourceFailed);
   };
   let prepared;
-  const uploading = { source: "" }; // the URL of the source while an upload to it is in progress
+  const uploading = { source: "" }; // prepareOffer keeps the source's URL here while it uploads
   try {
     prepared = await prepareOffer(session, order, preferences, report, maxWaitMs, useCache, sourceFailed, uploading);
   } catch (error) {

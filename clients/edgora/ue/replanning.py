@@ -36,7 +36,7 @@ ServerPositions = Mapping[int, tuple[float, float]]
 _TIMEOUT_MARGIN_S = 30.0
 """Added to the solver's budget to give the timeout of a request to the allocator service."""
 HISTORY = 0.5
-"""The highest history score, for a server whose tasks met their desired time (`q` in tcr.md 1)."""
+"""The highest `PlanServer.score` (`q` in tcr.md 1). A server gets it if its past tasks met their desired time."""
 
 
 class Planner(Protocol):
@@ -134,7 +134,7 @@ class Waves:
     _attempted_at_s: float = 0.0
     """The monotonic time of the latest attempt at a wave."""
     _first_arrival: int = 0
-    """The number of the first arrival that this attempt covers."""
+    """The number of the first arrival that the latest attempt covers."""
     _attempts: int = 0
     """The number of waves attempted. It selects the next policy, so a refused policy does not block the others."""
     _making: asyncio.Task[None] | None = None
@@ -195,7 +195,7 @@ class Waves:
                 self.tuned(ue, share)
 
     async def build_request(self, number: int) -> PlanRequest | None:
-        """Build the request for a plan from arrival `number` on. Return None if no task that is to be paid remains."""
+        """Build the request for a plan from arrival `number` on. Return None if `_upcoming` finds no arrivals."""
         fleet, planning = self.fleet, self.fleet.planning
         servers = tuple(
             PlanServer(
@@ -234,9 +234,9 @@ class Waves:
         )
 
     def _upcoming(self, number: int) -> dict[int, list[int]]:
-        """Return each UE's arrivals that are to be paid, within the look-ahead from `number`.
+        """Return each UE's arrivals within the look-ahead from `number`, except those meant to be cancelled or expire.
 
-        A UE with no such arrival in the look-ahead gets its first later one.
+        A UE with no arrival left in the look-ahead gets its first later one that is meant to be paid.
         """
         by_ue: dict[int, list[int]] = {}
         for i in range(number, len(self.arrivals)):

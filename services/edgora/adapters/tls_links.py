@@ -103,6 +103,7 @@ class TlsCarrier:
         return port
 
     def admit(self, peer: int, link_key: bytes, endpoint: str) -> None:
+        """Trust `link_key` from now on. Dial `peer` at `endpoint` (host:port), unless that is empty."""
         for context in (self._server_context, self._client_context):
             context.load_verify_locations(cadata=anchor_pem(link_key).decode())
         if endpoint:
@@ -115,7 +116,7 @@ class TlsCarrier:
         reader, writer = await asyncio.open_connection(
             sock=await connect(endpoint.host, endpoint.port, attempt),
             ssl=self._client_context,
-            server_hostname="",
+            server_hostname="",  # asyncio requires it with `sock`; empty means no name to check
             ssl_handshake_timeout=_HANDSHAKE_TIMEOUT_S,
             ssl_shutdown_timeout=_SHUTDOWN_TIMEOUT_S,
         )

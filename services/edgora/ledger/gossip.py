@@ -52,7 +52,8 @@ def flush(core: ReplicaState) -> None:
 def resend_waiting(core: ReplicaState) -> None:
     """Resend transactions that have waited for a timeout: our own, and the oldest ready one of any origin.
 
-    If no other replica knew that oldest transaction, we alone would suspect the primary, forever.
+    Our own came from our API. A transaction is ready if it has the next sequence number of its lane. If no other
+    replica knew the oldest ready one, we alone would suspect the primary, forever.
     """
     cutoff_ms = core.now - core.params.timeout_ms
     oldest, _ = core.pool.oldest_ready() or (None, 0)
@@ -91,7 +92,7 @@ def on_gossip(core: ReplicaState, peer: int, message: pbft.TxGossip) -> None:
         if core.pool.find_identical(signed) is None and core.pool.refusal(signed, octets=0, next_height=height) is None
     )
     if new_txs:
-        core.request_verification(new_txs, work=(peer, new_txs))
+        core.request_verification(new_txs, work=(peer, new_txs))  # `work` is passed on to `on_gossip_verified`
 
 
 def on_gossip_verified(

@@ -5,7 +5,9 @@ effect per place. If a validator attests two different facts for one place, the 
 event is emitted.
 
 Byzantine validators can change the order in which facts take effect. A payment may thus come before its deposit, which
-leaves the account with a shortfall. A `Head` needs no quorum: the state keeps each validator's newest one.
+leaves the account with a shortfall: a debt that the next deposit repays.
+
+A `Head` reports the number and time of a chain block. It needs no quorum: the state keeps each validator's newest one.
 """
 
 from msgspec.structs import replace
@@ -96,7 +98,7 @@ def attest(core: Execution, server: Server, fact: ChainFact) -> None:
 
 def _limit_pending(core: Execution, server: Server) -> None:
     """Drop the validator's oldest attestation if more than MAX_PENDING wait for a quorum."""
-    pending = core.state.pending[server.id]
+    pending = core.state.pending[server.id]  # fact keys, by order of attestation
     if len(pending) > MAX_PENDING:
         oldest_key = pending[min(pending)]
         record = core.state.facts[oldest_key]
@@ -175,6 +177,7 @@ def _apply_registration(core: Execution, fact: ServerRegistered) -> None:
     """Add or update a server that registered on the chain. A known server must register with its known signer."""
     server = core.state.servers.get(fact.id)
     if server is None:
+        # Only version 1 of the market's rules limits the server id.
         if (core.version < 2 and fact.id >= MAX_SERVERS) or fact.signer in core.state.signers:
             raise Refusal(Code.FACT_UNFIT)
         server = Server(fact.id, fact.signer, fact.meta_hash, credit=core.params.credit0)

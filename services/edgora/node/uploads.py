@@ -1,8 +1,8 @@
 """Validates and stores uploads of sealed inputs.
 
-A node accepts the input of a task if it is the task's source. It also accepts the input of a task that it must run, in
-case the source does not forward it. An upload is never decrypted: the node receives and stores only ciphertext
-(security.md).
+A node accepts a task's input if the node is the source, the server that the offer names for the upload. It also accepts
+the input of a task that it must run, in case the source does not forward it. An upload is never decrypted: the node
+receives and stores only ciphertext (security.md).
 """
 
 from collections.abc import Callable
@@ -157,7 +157,7 @@ class Uploads:
         return stored, is_new
 
     async def _check_key(self, record: InputRecord) -> None:
-        """Check that the content key is sealed to this server and matches the offer. The input stays encrypted."""
+        """Check that the content key, which encrypts the input, is sealed to this server and matches the offer."""
         try:
             await self._keys.unwrap(record)
         except SealError as error:

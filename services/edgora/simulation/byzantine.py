@@ -95,7 +95,7 @@ class Byzantine:
     # ---- hooks that `Transport` calls --------------------------------------------------------------------------------
 
     def rewrite(self, send: Send) -> list[Letter]:
-        """Return the letters that the machine sends in place of `send`."""
+        """Return the letters to send in place of `send`, the message of the real replica."""
         targets = self._others if send.dest == ALL else [send.dest]
         for name, kinds in _REWRITE_RULES:
             if name in self._behaviours and isinstance(send.message, kinds):
@@ -114,7 +114,7 @@ class Byzantine:
         return []
 
     def tick(self, host: Host) -> list[Letter]:
-        """Return the unsolicited letters to send now, including replays of received messages."""
+        """Return the unsolicited letters to send now, including replays. `host` is the machine of this replica."""
         if not host.up:
             return []
         status = host.status()
@@ -202,7 +202,7 @@ class Byzantine:
             flaw = self._favourite_flaw
         else:
             flaw = rng.choice(_BLOCK_FLAWS)
-        stays_honest = roll < 0.3
+        stays_honest = roll < 0.3  # half of the rolls for "old_tx"
         lacks_txs = (flaw in {"signature", "double_tx"} and not txs) or (flaw == "old_tx" and not old_txs)
         if stays_honest or lacks_txs:
             return None
@@ -223,7 +223,7 @@ class Byzantine:
             case "time":
                 leap_ms = rng.choice((10_000, 10**9))
                 header = replace(header, time_ms=header.time_ms + leap_ms)
-            case "exec":  # claims to state its own result
+            case "exec":  # claims that this very block has already been executed
                 header = replace(header, exec_height=header.height)
             case _:  # "epoch"
                 header = replace(header, next_epoch=rng.randbytes(32))

@@ -41,7 +41,7 @@ class StateProof(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fi
     path: tuple[B32, ...]
     """Sibling hashes from the bucket up to the root."""
     headers: tuple[Header, ...]
-    """A chain of headers. The first holds the state root, and the certificate signs the last."""
+    """A chain of headers. The first, a later block's, holds the root of that state. The certificate signs the last."""
     certificate: Certificate
 
     @property

@@ -1,6 +1,6 @@
 """Convert a live fleet into a dpe instance, and a solution into the resources of each UE.
 
-DPE, the data processing efficiency, is the preference c times the bits processed per unit of cost. The cost is w_t
+DPE, the data processing efficiency, is a weight c times the bits processed per unit of cost. The cost is w_t
 times the delay plus w_e times the energy. phi is the offloaded share of a UE's data, and eta the cycles per bit.
 `model.Instance` and `model.Decision` explain the other symbols.
 """
@@ -58,24 +58,25 @@ class DpePlans:
         return Resources(assoc=assoc, pu=np.asarray(solution.p), ps=power[assoc] / sharer_counts(assoc), **arrays)
 
     def reached(self, request: PlanRequest, ran: Sequence[TaskMeans]) -> float:
-        """Return the DPE that a run achieved: the sum of the local and the offloaded ratio of every UE.
+        """Return the DPE that a run achieved: the sum of every UE's local and offloaded ratio of bits to cost.
 
+        `ran` holds the mean task of each UE.
         The blockchain delay is the planned one, because a task's wait for its block is not measured separately.
         """
         costs = request.costs
         eta = PlanArrays(request).eta
         total = 0.0
         for means in ran:
-            share = means.share
+            planned = means.share
             bits = means.user.fuel / eta
-            delay = means.seconds("upload") + means.seconds("run") + share.chain_us / 1e6
+            delay = means.seconds("upload") + means.seconds("run") + planned.chain_us / 1e6
             total += means.phi * bits / (costs.w_t * delay + costs.w_e * means.joules("upload", "run"))
             if "local" in means.delays_ms and means.phi < 1.0:
                 local_cost = costs.w_t * means.seconds("local") + costs.w_e * means.joules("local")
                 total += (1.0 - means.phi) * bits / local_cost
             else:  # nothing ran locally: use the ratio's limit, which depends only on the UE's CPU
-                watts = means.user.compute_w * (share.local_speed / means.user.clock) ** 3  # cubic in the speed
-                total += share.local_speed / eta / (costs.w_t + costs.w_e * watts)
+                watts = means.user.compute_w * (planned.local_speed / means.user.clock) ** 3  # cubic in the speed
+                total += planned.local_speed / eta / (costs.w_t + costs.w_e * watts)
         return costs.c * total
 
 

@@ -1,7 +1,7 @@
 """The arrays of one time slot: the state before it, the offload decisions, and the result. `model` has the formulas.
 
-A batch has B independent systems, each of N miners with M streams. Arrays are (B,N,M) per stream, (B,N) per miner and
-(B,) per system.
+A batch has B independent systems, each of one edge server and N miners. A miner is a device with M streams of data.
+Arrays are (B,N,M) per stream, (B,N) per miner and (B,) per system.
 """
 
 from dataclasses import dataclass
@@ -52,15 +52,15 @@ class SlotResult:
     L: Floats
     """Latency of each stream, s (B,N,M)."""
     P: Floats
-    """Privacy of each miner (B,N)."""
+    """Privacy score of each miner (B,N)."""
     cost: Floats
-    """Cost of each miner (B,N)."""
+    """Cost of each miner: a weighted sum of its energy and latency (B,N)."""
     reward: Floats
-    """Reward of each miner (B,N)."""
+    """Reward of each miner: its weighted privacy less its cost (B,N)."""
     D0: Floats
     """Data buffered on the device after the slot, kb (B,N,M)."""
     backlog: Floats
-    """Work that the server did not finish in this slot, cycle (B,)."""
+    """Work that the server did not finish in this slot, cycles (B,)."""
     late: Ints
     """Number of streams that missed the deadline (B,)."""
 

@@ -34,7 +34,7 @@ class EtcdCluster:
     """The member processes. A member can be killed and restarted with its data."""
 
     def __init__(self, folder: Path, stack: ExitStack) -> None:
-        """Raises Refused if etcd is not installed."""
+        """Closing `stack` stops the members. Raises Refused if etcd is not installed."""
         executable = shutil.which("etcd")
         if executable is None:
             raise Refused("etcd is not installed", field="against", fix="apt-get install etcd-server")
@@ -120,7 +120,7 @@ async def etcd_cluster() -> AsyncIterator[EtcdCluster]:
 class EtcdPuts(WriteLoad):
     """Writes to etcd. Each put has a new key, and key and value together are `octets` bytes long."""
 
-    goal_per_s = None
+    goal_per_s = None  # a baseline has no throughput to reach
 
     def __init__(self, etcd: EtcdCluster, connections: int, octets: int) -> None:
         self.label = "etcd: one put a POST"

@@ -16,9 +16,9 @@ export function mount(root, platform) {
   const cards = new Map();
   const list = h("section", { class: "slips", "aria-label": "Your tasks" });
   const account = new AccountPanel(platform, client);
-  const form = new TaskForm(platform, client, account, (id) => {
-    cards.get(id)?.element.focus({ preventScroll: true });
-    cards.get(id)?.element.scrollIntoView();
+  const form = new TaskForm(platform, client, account, (sentId) => {
+    cards.get(sentId)?.element.focus({ preventScroll: true });
+    cards.get(sentId)?.element.scrollIntoView();
   });
   const onDrag = (event) => {
     event.preventDefault();
@@ -43,7 +43,7 @@ export function mount(root, platform) {
       list.insertBefore(card.element, olderCard ?? null);
     });
   });
-  const onVisibilityChange = () => { if (!document.hidden) client.loadSubmissions(); };
+  const onVisibilityChange = () => { if (!document.hidden) client.loadSubmissions(); }; // another tab may have added some
   document.addEventListener("visibilitychange", onVisibilityChange);
   return () => {
     unmounted = true;
