@@ -1,9 +1,9 @@
 """Commands for allocation problems: generate an instance, solve it, and score a solution.
 
-Each command works on any problem in the registry, and uses JSON files. On Ctrl-C, `solve` writes the best plan so far
-and exits with 0.
+Each command works on any problem in the registry, and uses JSON files. On Ctrl-C, `solve` writes the best solution so
+far and exits with 0.
 
-Exit codes: 0 ok, 1 the solution is invalid (score) or the policy failed (solve), 2 bad usage or a refused file.
+Exit codes: 0 ok, 1 the solution is invalid (score) or the solver failed (solve), 2 bad usage or a refused file.
 """
 
 import math
@@ -203,7 +203,7 @@ def _read_file(path: Path, option: str) -> bytes:
 def interruptible(*, stoppable: bool) -> Iterator[threading.Event]:
     """Yield an event that the first Ctrl-C sets. A second Ctrl-C raises KeyboardInterrupt.
 
-    If `stoppable` is false, the policy never checks the event, so the first Ctrl-C raises as well.
+    If `stoppable` is false, the solver never checks the event, so the first Ctrl-C raises as well.
     """
     stop = threading.Event()
 

@@ -34,7 +34,7 @@ Fate = Literal["settle", "cancel", "expire"]
 """How a task is meant to end: paid, cancelled by its UE, or expired."""
 
 _POLICY_PATTERN = "[^:,]{1,100}:[^,]{1,190}"
-"""Matches `PAPER:SOLVER`."""
+"""Matches `PAPER:SOLVER`: the names of a paper's problem and of one of its solvers."""
 MAX_PER_MINUTE = 600
 MAX_MINUTES = 1_440
 """The longest run is one day, so that a fleet always ends by itself."""
@@ -77,7 +77,7 @@ class Mining(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tr
     """The mining policy: a solver of the privacy paper, `PAPER:SOLVER` or `module:object`. If empty, no UE mines."""
     ues: PositiveInt = 1
     """Number of UEs that mine. They are the first UEs that send a hash puzzle."""
-    slots: Annotated[int, msgspec.Meta(ge=1, le=MAX_SLOTS)] = 10
+    slots: Annotated[int, msgspec.Meta(ge=1, le=MAX_SLOTS)] = 10  # time slots in which a UE mines
     slot_ms: Annotated[int, msgspec.Meta(ge=10, le=3_600_000)] = 1_000
     beta: UnitInterval = 0.5
     """Weight of energy against latency."""
@@ -105,12 +105,12 @@ class Fleet(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tru
     """Relative share of the tasks for each kernel. Given enough tasks, each kernel with a share runs at least once."""
     margin: tuple[PositiveInt, PositiveInt] = (2, 40)
     """Range of the margin that a UE bids above the highest ask of a live server, in gwei/Mfuel. Drawn uniformly."""
-    desired_ms: PositiveInt = 8_000
+    desired_ms: PositiveInt = 8_000  # how long a UE wants a task to take; it affects the server's reputation
     patience_ms: PositiveInt = 90_000
     """Time from an offer to its deadline, in milliseconds."""
-    deposit_gwei: PositiveInt = 300_000_000
+    deposit_gwei: PositiveInt = 300_000_000  # of each UE
     bandwidth_hz: PositiveFloat = 20e6
-    power_w: PositiveFloat = 0.2
+    power_w: PositiveFloat = 0.2  # a UE's transmit power
     fading: Literal["none", "rayleigh"] = "none"
     """Random variation of a link's received power, on top of path loss. It is drawn once for each UE and server."""
     allocation: Annotated[str, msgspec.Meta(pattern=f"^({_POLICY_PATTERN}(, *{_POLICY_PATTERN})*)?$")] = ""

@@ -119,7 +119,7 @@ class ContractChain(ABC):
         return min(self._intervals_ms) if len(self._intervals_ms) > 1 else 0
 
     def _record_interval(self, latest: ChainBlock) -> ChainBlock:
-        """Record the block interval since the last call, for `block_ms`. Return `latest`."""
+        """Record the block interval since the last call, for `block_ms`. Subclasses pass each `latest` through it."""
         previous, self._last_block = self._last_block, latest
         if previous is not None and latest.number > previous.number:
             elapsed_ms = 1000 * max(0, latest.time_s - previous.time_s)
@@ -157,7 +157,7 @@ class ContractChain(ABC):
     async def code_hash(self, address: bytes) -> bytes | None:
         code = await self._code(address)
         shared = shared_contract_of(code)
-        if shared is not None:  # a region: its hash also covers the shared contract that it delegates to
+        if shared is not None:  # the code only delegates to a contract that regions share, so hash that too
             code += await self._code(shared)
         return keccak(code) if code else None
 
@@ -205,7 +205,7 @@ class ContractChain(ABC):
     async def settle(
         self, key: SigningKey, batch_id: int, task_root: bytes, payload: bytes, proof: ReceiptProof
     ) -> Mined:
-        quorum = exact_quorum(proof.certificate, len(await self.validators()))
+        quorum = exact_quorum(proof.certificate, len(await self.validators()))  # the contract refuses extra signatures
         quorum_proof = msgspec.structs.replace(proof, certificate=quorum)
         return await self.transact(key, "settle", batch_id, task_root, payload, certificate_arguments(quorum_proof))
 
@@ -219,7 +219,7 @@ class ContractChain(ABC):
         vote_a: tuple[bytes, bytes],
         vote_b: tuple[bytes, bytes],
     ) -> Mined:
-        """`vote_a` and `vote_b` are (block hash, signature)."""
+        """`slash` with the arguments of earlier releases. `vote_a` and `vote_b` are (block hash, signature)."""
         return await self.transact(key, "slash", phase, epoch, view, height, *vote_a, *vote_b)
 
     @released_call(_slash)
@@ -231,6 +231,7 @@ class ContractChain(ABC):
     async def _advance_epoch(
         self, key: SigningKey, header: Header, certificate: Certificate, validators: Sequence[bytes], params_hash: bytes
     ) -> Mined:
+        """`advance_epoch` with the arguments of earlier releases."""
         quorum = exact_quorum(certificate, len(await self.validators()))
         return await self.transact(key, "advanceEpoch", *epoch_arguments(header, quorum, validators, params_hash))
 
@@ -276,6 +277,7 @@ class ContractChain(ABC):
         return id_plus_one - 1 if id_plus_one else None
 
     async def offered_id(self, signer: bytes, stake: int) -> int:
+        """Return the server id that `signer` would get if it registered now."""
         call = interface().call("register", signer, bytes(32))  # the key document's hash does not affect the id
         (server,) = interface().result("register", await self._call(call, signer, stake))  # a dry run
         return int(server)
@@ -284,7 +286,7 @@ class ContractChain(ABC):
         _server_count, burnt_wei = await self._call_view("counters")
         return int(burnt_wei)
 
-    # ---- released names: today's callers use `transact`
+    # ---- kept for callers of earlier releases
 
     async def transfer(self, key: SigningKey, to: bytes, wei: int) -> Mined:
         return await self._send(key, to, b"", wei)

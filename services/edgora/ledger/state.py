@@ -2,7 +2,8 @@
 
 `ReplicaState` holds all of this state, and collects the effects of the current step. The protocol is implemented in the
 sibling modules, as functions that take a ReplicaState named `core`. After a crash, `boot` rebuilds the durable part
-from the log: the chain, the view, and everything that this replica has signed.
+from the log: the chain, the view, and everything that this replica has signed. The driver is the code around the
+replica that feeds it inputs and performs its effects.
 """
 
 from collections.abc import Iterable, Sequence
@@ -42,7 +43,7 @@ __all__ = [
 ]
 
 GUEST_OFFSET = 64
-"""A node that is not a validator of this epoch has this + its server id as peer number. It may fetch, but not vote."""
+"""A node that is not a validator of this epoch has the peer number GUEST_OFFSET + server id. It may fetch, not vote."""
 
 
 class Base(NamedTuple):
@@ -95,7 +96,7 @@ class ViewState:
     last_hash: bytes = b""
     accepted: dict[int, Accepted] = field(default_factory=dict)
     commits: dict[int, tuple[pbft.WalTip, pbft.Commit, int]] = field(default_factory=dict)
-    """Our COMMITs of this view by height, with the time at which each was first sent."""
+    """Our COMMITs of this view by height, each with its log record and the time at which it was first sent."""
     in_flight: set[bytes] = field(default_factory=set)
     """The transaction hashes of accepted but uncommitted blocks. Nothing may depend on the order of this set."""
     proposals: dict[tuple[int, int], Proposal] = field(default_factory=dict)
@@ -171,6 +172,7 @@ class Fetch(NamedTuple):
 class SnapshotFetch:
     offer: pbft.SnapshotOffer
     buckets: dict[int, tuple[tuple[bytes, bytes], ...]] = field(default_factory=dict)
+    """The (key, value) pairs received so far, by bucket (leaf) of the state tree."""
 
 
 @dataclass(slots=True)
@@ -223,13 +225,13 @@ class ReplicaState:
         self.checkpoints = CheckpointState()
         self.timers = TimerState()
         self.handovers: dict[int, Handover] = {}
-        """The handover of each finished epoch, by epoch number."""
+        """For each finished epoch, by its number: the proof of how it ended and of who validates next."""
         self.evidence: list[pbft.Evidence] = []
         self.voting_status = VotingStatus.VOTES if config.voting else VotingStatus.OBSERVES
         self.held_txs: list[ClientTx] = []
         """Transactions of our own key, held back until we know whether we may vote."""
         self.halted: str | None = None  # why we stopped voting for good, if we did
-        self.boot_nonce = 0
+        self.boot_nonce = 0  # random at each boot and sent in STATUS, so that peers can notice a copied key
         self.booted = False
         self.gossip: list[bytes] = []  # the hashes of the transactions that the next TX_GOSSIP carries
         self.gossiped_ms = 0
@@ -295,7 +297,7 @@ class ReplicaState:
     @property
     def timeout_ms(self) -> int:
         """T: how long pending work may wait for a commit in this view."""
-        doublings = min(self.view.failures, 16)  # only keeps the number small: the cap limits the timeout
+        doublings = min(self.view.failures, 16)  # only keeps the number small: `timeout_cap_ms` limits the timeout
         return min(self.params.timeout_ms << doublings, self.params.timeout_cap_ms)
 
     @property

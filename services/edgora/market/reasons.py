@@ -39,7 +39,7 @@ def explain_winner(closed: events.RoundClosed, late: int, prefer: str) -> Reason
         if from_u128(closed.value) > from_u128(closed.greedy):
             return Reason("WORTH_MORE", closed.policy, (value_gwei, greedy_gwei))
         return Reason("AS_GOOD", closed.policy, (greedy_gwei,))
-    if closed.bound is not None and not closed.accepted:  # the market itself proved the bound
+    if closed.bound is not None and not closed.accepted:  # no proposal claimed this bound: the market proved it
         return Reason("UNBEATABLE", closed.policy, (greedy_gwei,))
     if closed.accepted:
         return Reason("EQUAL_TO_GREEDY", closed.policy, (len(closed.accepted), greedy_gwei))
@@ -93,7 +93,7 @@ def _explain_unseen_chain(market: Market, subject: str) -> Iterator[Reason]:
 def _explain_open(market: Market, task: Task, subject: str, now_ms: int) -> Iterator[Reason]:
     round_ = market.round_state()
     if round_ is not None and any(t.offer_id == task.offer_id for t in round_.instance.tasks):
-        proposals = sum(voter.pairs is not None for voter in round_.voters)
+        proposals = sum(voter.pairs is not None for voter in round_.voters)  # `pairs` is an accepted plan
         yield Reason("ROUND_OPEN", subject, (round_.instance.round, max(0, now_ms - round_.opened_ms), proposals))
         return
     core = market.core
@@ -134,7 +134,7 @@ def _explain_open(market: Market, task: Task, subject: str, now_ms: int) -> Iter
 
 
 def _first_room_ms(market: Market) -> int | None:
-    """The earliest time at which a running task is expected to finish and free its room; None if no task runs."""
+    """The earliest time at which a running task is expected to finish and free capacity; None if no task runs."""
     running = (task.assigned_ms + task.expected_ms for task in market.tasks(TaskState.ASSIGNED))
     return min(running, default=None)
 
@@ -142,12 +142,12 @@ def _first_room_ms(market: Market) -> int | None:
 def _explain_audit(task: Task, subject: str) -> Reason:
     audit = task.audit
     assert audit is not None
-    if audit.number:  # auditors were drawn
+    if audit.number:  # auditors were drawn at least once
         waiting = tuple(a.server for a in audit.auditors if not a.closed)
         return Reason("AUDIT" if waiting else "AUDIT_ENDS", subject, (audit.ends_ms, *waiting))
-    if audit.is_spared:
+    if audit.is_spared:  # the draw chose no audit; `draw_by_ms` is now the deadline for a dispute
         return Reason("DISPUTABLE", subject, (audit.draw_by_ms,))
-    if audit.witness is None:
+    if audit.witness is None:  # the witness is the server that draws whether to audit; without one, a block hash does
         return Reason("DRAW_BY_BLOCK", subject, (audit.draw_by_ms,))
     return Reason("DRAW_AWAITED", subject, (audit.witness, audit.draw_by_ms))
 

@@ -1,4 +1,4 @@
-"""Helpers for both processes of a node: reading key files, stopping on a signal, and reporting fatal errors."""
+"""Helpers for a node's consensus and API processes: reading keys, stopping on a signal, reporting fatal errors."""
 
 import asyncio
 import re
@@ -36,7 +36,7 @@ def read_file(path: Path, setting: str) -> bytes:
 
 
 def retired_key_files(sealing_key_file: Path) -> Sequence[Path]:
-    """Return the files of the retired sealing keys, newest first.
+    """Return the files of the retired sealing (RSA encryption) keys, newest first.
 
     They are next to `sealing_key_file` and numbered: sealing.1.pem, sealing.2.pem and so on. The highest number is the
     newest.

@@ -1,4 +1,4 @@
-"""Checks that all correct machines publish the same chain (ledger.md 19: P1, P2, P6, P7).
+"""Checks that all correct machines (`Host`, one replica each) publish the same chain (ledger.md 19: P1, P2, P6, P7).
 
 The first machine that publishes a height determines the expected block and state root. All other machines must publish
 the same. `Reference` re-executes each block to check the receipts and, periodically, the state root.
@@ -79,7 +79,10 @@ class Agreement:
         host.height = max(host.height, image.height)
 
     def results_certified(self) -> bool:
-        """Whether every receipt so far is covered by a header that has a commit certificate."""
+        """Whether every receipt so far is covered by a header that has a commit certificate.
+
+        A header covers the receipts up to its `exec_height`, which is below its own height.
+        """
         reference = self._reference
         # The highest block that has receipts, or 0 if none has.
         receipt_height = next((h for h in range(reference.height, 0, -1) if reference.receipts[h]), 0)

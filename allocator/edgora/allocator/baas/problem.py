@@ -29,8 +29,8 @@ __all__ = ["BAAS", "BaasProblem", "UserPolicy", "write_trace"]
 class UserPolicy:
     """Adapts a user's policy to `policies.Policy`.
 
-    The policy is called once per copy and slot. It gets a one-slot instance with the reputation history that its own
-    earlier decisions produced.
+    `Slots` holds one slot of several independent copies of the environment. The policy is called once per copy and
+    slot. It gets a one-slot instance with the reputation history that its own earlier decisions produced.
     """
 
     policy: Proposer
@@ -58,7 +58,7 @@ class BaasProblem(TracedProblem):
     def search(self, solver: Traced, instance: object, search: Search) -> Found:
         """Decide the slots in order, carrying reputation over. If time runs out, the remaining slots stay idle."""
         baas: Instance = self.require_instance(instance)
-        policy = solver.solver.policy(search.seed)
+        policy = solver.solver.policy(search.seed)  # `Traced` pairs the solver with its trace file
         plan = _idle_plan(baas)
         status: Status = "done"
         for played, _ in enumerate(_play_and_record(baas, plan, policy.decide), start=1):
@@ -84,7 +84,7 @@ class BaasProblem(TracedProblem):
     def ask(self, policy: Proposer, instance: object, budget_s: float) -> object:
         """Run a user's policy one slot at a time. Each slot has the reputation history of its earlier decisions."""
         baas: Instance = self.require_instance(instance)
-        if not baas.listed:
+        if not baas.listed:  # the instance is a single slot, not a list of slots
             return policy.propose(baas, budget_s)
 
         plan = _idle_plan(baas)
@@ -114,7 +114,7 @@ def _play_and_record(instance: Instance, plan: Plan, decide: Callable[[Slots], C
 
     def decide_and_record(t: int, slots: Slots) -> Choice:
         choice = decide(slots)
-        plan.assign[t] = choice.assign[0]
+        plan.assign[t] = choice.assign[0]  # an instance is played as one copy
         plan.request[t] = choice.request[0]
         return choice
 

@@ -1,4 +1,7 @@
-"""The privacy problem for the registry. It runs fixed rules, learners and users' policies on an instance."""
+"""The privacy problem for the registry. It runs fixed rules, learners and users' policies on an instance.
+
+An instance is a system of miners. Each miner has M streams of data, and decides for each whether to offload it.
+"""
 
 from collections.abc import Mapping
 from contextlib import suppress
@@ -40,7 +43,7 @@ class PrivacyProblem(TracedProblem):
 
     def search(self, solver: Traced, instance: object, search: Search) -> Found:
         system: Instance = self.require_instance(instance)
-        found: Found = solver.solver.solve(system, search)
+        found: Found = solver.solver.solve(system, search)  # `Traced` pairs the solver with its trace file
         if solver.trace is None:
             return found
         trace(policy_of(found), system, system.seed or 0, system.slots, solver.trace)
@@ -69,7 +72,7 @@ class PrivacyProblem(TracedProblem):
         if isinstance(answer, Policy):
             checked_action(answer, Simulation(system, batch=1, seed=0).state)
             return Found(Plan(answer))
-        if system.M == 1:  # one stream per miner
+        if system.M == 1:  # one stream: a table by new data (D1), buffered data (D0), channel (g) and server load
             with suppress(Refused):
                 return Found(Plan(Table.of(answer, system)))
         detail = "must answer something with act(state), or for one stream a table of chances by D1, D0, g, level"

@@ -1,4 +1,4 @@
-"""The format of ITEM.live.json, which holds a paper's figure as measured on a running platform.
+"""The format of ITEM.live.json, which holds an item (a paper's figure or table) as measured on a running platform.
 
 `edgora reproduce ITEM --live` writes the file (`deploy.live_figures`). `reproduce.page` shows the measurements next to
 the simulated figure.

@@ -1,4 +1,4 @@
-"""The registry entry of the tcr problem: its instances, solvers and solutions."""
+"""The registry entry of the tcr (trust-cost ratio) problem: its instances, solvers and solutions."""
 
 from collections.abc import Mapping
 
@@ -29,7 +29,7 @@ class TcrProblem(DecisionProblem):
     decision_type = Decision
     instances = instances
     solutions = solutions
-    mapped = True
+    mapped = True  # `draw` accepts the positions of real stations and users
 
     def nothing(self, instance: object) -> Found:
         """Return the fallback answer: the paper's greedy baseline GUCAA, with equal shares."""

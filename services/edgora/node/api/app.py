@@ -26,8 +26,9 @@ from edgora.wire.market import MAX_MODULE
 __all__ = ["build_app", "prepare_schemas"]
 
 _HEX = "0x[0-9a-f]*"
+# Large bodies beyond `max_in_memory` wait on disk. An input has up to 16 MiB in base64url, plus its keys and offer.
 _BODY_RULES = (
-    BodyRule(re.compile(f"/v1/inputs/{_HEX}"), 23 * 1024 * 1024, max_in_memory=1),  # 16 MiB in base64url, keys, offer
+    BodyRule(re.compile(f"/v1/inputs/{_HEX}"), 23 * 1024 * 1024, max_in_memory=1),
     BodyRule(re.compile(f"/v1/modules/{_HEX}"), MAX_MODULE, max_in_memory=1),
     BodyRule(re.compile("/v1/tx"), 64 * 1024),
     BodyRule(re.compile("/v1/txs"), 8 * 1024 * 1024),
@@ -63,7 +64,8 @@ def build_app(
 
     `request_limit` applies to each client address. `origins` are the web origins that CORS allows. `upload_folder`
     holds large uploads until they are complete. `client_header` is the header in which a trusted proxy passes the
-    client's address.
+    client's address. `fast_path` answers a task's typical requests without FastAPI. `uploaders` identifies who sends an
+    upload before its body is read.
     """
     app = FastAPI(
         title="Edgora node",
@@ -79,7 +81,7 @@ def build_app(
         app.include_router(router)
     install(app)
     # Middleware is added from the inside out: a request passes the last one first.
-    app.add_middleware(
+    app.add_middleware(  # FastAPI may wrap an included router as one entry of `app.routes`, so its routes are added too
         HttpMethodsMiddleware, routes=[*app.routes, *(route for router in routers for route in router.routes)]
     )
     app.add_middleware(FastPathMiddleware, fast_path=fast_path)
@@ -118,5 +120,5 @@ def _correct_statuses(path: str, method: str, operation: dict[str, Any]) -> None
     if method in {"post", "put"}:
         for status, response in errors(*_BODY_ERRORS).items():
             responses[str(status)] = response
-    if path in {"/healthz", "/readyz", "/metrics"}:
+    if path in {"/healthz", "/readyz", "/metrics"}:  # they take no input that could be invalid
         responses.pop("400", None)
