@@ -99,6 +99,7 @@ def sim(
         outcomes = _run_parallel(work, jobs or os.cpu_count() or 1)
     seconds = time.monotonic() - started
     failures = [outcome for outcome in outcomes if outcome.rule]  # `rule` names the violated property, if any
+    # A scenario has no options to shrink: only the other generators draw them.
     if shrink and failures and failures[0].job.generator != "scenario":
         minimal = campaign.shrink(failures[0].job, failures[0].rule, lambda line: progress.print(f"shrunk to {line}"))
         progress.print(f"smallest options that still break {failures[0].rule}: {campaign.to_json(minimal)}")
@@ -106,7 +107,7 @@ def sim(
 
 
 def _compare_strategies(seeds: Iterable[int]) -> CommandResult:
-    """Simulate the same market once per cheating strategy. Exit with 1 if a strategy earns more than honest work."""
+    """Simulate the same market once per cheating strategy of server 0. Exit with 1 if one earns more than honesty."""
     from edgora.simulation.strategies import compare_strategies
 
     outcomes = [outcome for seed in seeds for outcome in compare_strategies(seed)]
@@ -122,7 +123,7 @@ def _compare_strategies(seeds: Iterable[int]) -> CommandResult:
 
 
 def _simulate_reputation(seeds: Iterable[int]) -> CommandResult:
-    """Simulate 10,000 tasks for each server behaviour.
+    """Simulate 10,000 tasks for each behaviour (`conduct`) of server 0.
 
     Exit with 1 if a behaviour earns more rewards than honest work without working proportionally longer.
     """

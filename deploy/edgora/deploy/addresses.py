@@ -1,5 +1,7 @@
 """Addresses of members that run on separate hosts: checks of member documents, and default listen addresses.
 
+Each member of the consortium runs a node, and publishes its keys and addresses in a member document.
+
 A node has two addresses: the URL of its REST API, and its link address (`links`), at which other validators connect.
 """
 

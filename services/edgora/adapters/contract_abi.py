@@ -92,7 +92,7 @@ def _address_to_bytes(kind: str, value: Any) -> Any:
 
 @cache
 def interface() -> Interface:
-    """Return the shared contract's ABI. It covers all functions of a standalone contract, and those of regions."""
+    """Return the ABI of Regions, the contract that many consortia share. It covers a standalone contract too."""
     return Interface(regions().abi)
 
 
@@ -114,8 +114,9 @@ def _build_fact(name: str, values: Sequence[Any]) -> Fact | None:
 def facts_from_logs(logs: Sequence[Log]) -> list[FoundFact]:
     """Return the facts in `logs`, which must cover whole transactions in chain order.
 
-    A batch charges sections (a UE's deposit) and locks (money locked for one task). The contract emits an event for
-    each one that it could not charge, and then BatchSettled. These events are merged into one fact.
+    A fact is an event of the contract that the ledger records. A batch pays for many tasks: each section charges one
+    UE's deposit, and each lock is money locked for one task. The contract emits an event for each section or lock that
+    it could not charge, and then BatchSettled. These events are merged into one fact.
     """
     found_facts = []
     skipped_ues: list[bytes] = []

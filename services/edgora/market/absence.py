@@ -1,9 +1,9 @@
 """Reassigns the tasks of a server that has become unreachable (market.md 2).
 
-A server's time for a task is based on its speed with the slowest modules, so the normal timeout may take minutes. If
-f+1 validators report the server as unreachable, at least one of them is honest, and the server's tasks are reopened at
-once. The server loses no credit, because it may only have lost its network connection. f is the number of faulty
-validators that the ledger tolerates.
+The time allowed for a task assumes the server's speed on the slowest WASM modules, so the normal timeout may take
+minutes. If f+1 validators report the server as unreachable, at least one of them is honest, and the server's tasks are
+reopened at once. The server keeps its credit, the limit on the work that it may take on, because it may only have lost
+its network connection. f is the number of faulty validators that the ledger tolerates.
 """
 
 from edgora.market import lifecycle
@@ -19,7 +19,7 @@ REPORT_TTL_MS = 30_000
 
 
 def movable_tasks(core: Execution, server: int) -> list[Task]:
-    """The tasks of a server that others could take now."""
+    """The tasks of a server that others could take now. A task is reopened at most once."""
     tasks = (core.state.tasks[offer_id] for offer_id in core.state.assigned)
     server_tasks = [task for task in tasks if task.executor == server and not task.reopened]
     server_tasks.sort(key=lambda task: task.order)

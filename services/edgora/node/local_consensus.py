@@ -14,10 +14,10 @@ __all__ = ["LocalConsensus"]
 
 
 class LocalConsensus:
-    """The interface of the consensus half, as the API half uses it."""
+    """The node's consensus half, which orders and stores blocks, as seen by its API half, which serves clients."""
 
     def __init__(self, driver: Driver, transport: Transport, index: int) -> None:
-        """`index` is this node's server id."""
+        """`driver` runs the PBFT replica, and `transport` has the links to peers. `index` is this node's server id."""
         self._driver, self._transport, self._index = driver, transport, index
 
     async def submit(self, tx: SignedTx, tx_hash: bytes) -> Admission:
@@ -78,6 +78,7 @@ class LocalConsensus:
             stable_checkpoint=replica.checkpoint,
             pool_txs=replica.pool,
             waiting=waiting,
+            # A duration, not a timestamp. Time in which the pool was idle does not count once a transaction waits.
             waiting_since_ms=min(quiet_ms, replica.oldest_wait_ms) if replica.pool else quiet_ms,
             next_height=replica.votes.height,
             votes=replica.waiting.numbers["have"] if waiting == "VIEW_CHANGE" else len(voted),

@@ -1,7 +1,8 @@
 """The market's inputs: offers, signed statements and transaction payloads, with their limits (market.md 2 to 6).
 
 A UE (a user's device) uploads a task's input to a server, the source. The executor computes the task, and auditors may
-compute it again. f is the number of faulty validators that the ledger tolerates.
+compute it again. Inputs and results are sealed, that is, encrypted. f is the number of faulty validators that the
+ledger tolerates.
 
 `market_events` has the market's outputs. Integers wider than 64 bits are fixed-length byte strings.
 """
@@ -133,7 +134,7 @@ class ResultCode(IntEnum):
     UNAVAILABLE = 8
     """The server could not run the task, e.g. because it could not fetch the input or the module."""
     NO_KEY = 9
-    """Only auditors file this code. It means that the executor did not give the auditor a matching key."""
+    """Only auditors file this code. It means that the executor did not give the auditor the input's key."""
 
 
 PAID_CODES = frozenset((ResultCode.OK, ResultCode.TRAP, ResultCode.OUT_OF_FUEL, ResultCode.MEMORY, ResultCode.OUTPUT))
@@ -149,7 +150,8 @@ EXECUTOR_CODES = AUDITOR_CODES - {ResultCode.NO_KEY}
 class TaskState(IntEnum):
     """The state of a task. SETTLED and REFUNDED are the two terminal states.
 
-    A paid task goes from OPEN to SETTLED in order. EXPIRED to UNPAYABLE end it without pay, and lead to REFUNDED.
+    A paid task goes from OPEN to SETTLED in order. The states from EXPIRED to UNPAYABLE end a task without pay, and
+    lead to REFUNDED.
     """
 
     OPEN = 0
@@ -173,7 +175,7 @@ class TaskState(IntEnum):
 class OfferFlag(IntFlag):
     AUDITABLE = 1
     BY_LOCK = 2
-    """The task is paid by lock. Without this flag, it is paid by voucher."""
+    """The task is paid from money locked for it alone. Otherwise a signed voucher pays it from the UE's deposit."""
 
     LOCK_LANE = BY_LOCK  # backward compatibility
 
@@ -227,7 +229,9 @@ class Held(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
     offer_id: B32
     result_digest: B32
     cipher_digest: B32
+    """The digest of the sealed result."""
     seen_ms: U64
+    """When the server received the sealed result, in Unix time."""
 
 
 class Computed(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -266,7 +270,7 @@ class Advert(WireStruct, frozen=True):
     """Wei per KiB forwarded."""
     until_ms: U48
     tip: B32 | None = None
-    """The tip of a new audit hash chain, if the server starts one."""
+    """The tip of a new audit hash chain (see `Draw`), if the server starts one."""
 
 
 class TaskPayload(WireStruct, frozen=True):
@@ -287,11 +291,11 @@ class VoucherPart(WireStruct, frozen=True):
 
 
 class Allocation(WireStruct, frozen=True):
-    """A proposal for the open round."""
+    """A proposal for the open round: a plan that assigns its tasks to servers."""
 
     round: U64
     digest: B32
-    """The hash of the round's instance."""
+    """The hash of the round's `RoundInstance`, which lists its tasks and servers."""
     pairs: tuple[tuple[U16, U16], ...]
     """Pairs of (task index in the instance, server id), in ascending order."""
     value: U128
@@ -338,7 +342,7 @@ class HeldPart(WireStruct, frozen=True):
 
 
 class SettlementPayload(WireStruct, frozen=True):
-    """The payload of SETTLEMENT, which identifies the frozen batch."""
+    """The payload of SETTLEMENT, which identifies the frozen batch: the closed set of tasks to be paid together."""
 
     batch_id: U64
     batch_hash: B32

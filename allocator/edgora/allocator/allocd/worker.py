@@ -1,5 +1,7 @@
 """The worker that reads rounds from the bus, runs one policy on them, and publishes an answer within the time budget.
 
+A round is one allocation of open tasks to servers. The engine runs the policy outside the event loop.
+
 Each round gets one answer: `Proposed` with a plan, or `Skipped` with a reason. A reason's first number is the round
 number; the numbers after it are shown in parentheses:
 
@@ -13,8 +15,8 @@ The budget starts when the node sends the round. A plan that the policy finishes
 closed. The bus entry is acknowledged after the answer is published. A crash between the two causes a duplicate answer,
 which is harmless, because the node identifies rounds by number.
 
-The same topic carries work rounds, the servers' races by proof of work. For these the policy proposes grants: the hash
-power of each server. If it has none, nothing is published.
+The topic of the rounds also carries work rounds, the servers' races by proof of work. For these the policy
+proposes grants: the hash power of each server. If the policy has no grants, nothing is published.
 """
 
 import asyncio

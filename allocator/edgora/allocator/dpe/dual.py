@@ -1,22 +1,25 @@
 """The Lagrangian dual: an upper bound over all associations of users with servers, and its minimisation (dpe.md F7).
 
-Server m has the bandwidth B_m and the CPU frequency F_m. `prices` are the Lagrange multipliers lam_m and mu_m of these
-two budgets. V is the value of user n on server m, given the bandwidth b and the CPU frequencies g1 for data and g2 for
-the block (see `pairs`). The pair's surplus U_nm and the dual function D are
+There are N users and M servers. Server m has the bandwidth B_m and the CPU frequency F_m. `prices` are the Lagrange
+multipliers lam_m and mu_m of these two budgets. V is the value of user n on server m, given the bandwidth b and the CPU
+frequencies g1 for processing the data and g2 for building its block (see `pairs`). This pair's point is (l, g1, g2),
+where l = ln(1 + SNR) determines b. The pair's surplus U_nm and the dual function D are
 
     U_nm = max over (b, g1, g2) of V - lam b - mu (g1 + g2)
     D(lam, mu) = sum_m (lam_m B_m + mu_m F_m) + sum_n max_m U_nm
 
 D is an upper bound on the server part of the objective. V is concave, so its tangent at any point bounds U_nm.
 
-`minimise_dual` minimises D. D is nonsmooth wherever a user is indifferent between servers, and at the minimum many users are.
-The maximum over servers is therefore smoothed to heat * log sum exp(U / heat), and Newton's method minimises the result
-while the temperature `heat` decreases. The gradient is the unused part of each budget when every user is split among
-the servers by its softmax. The Hessian follows from the pairs' own Newton systems. The pairs' points are updated
-together with the multipliers, so each step needs one evaluation of all pairs (`LagrangianDual.evaluate`). About a dozen evaluations
-suffice at any size.
+`minimise_dual` minimises D. D is nonsmooth wherever a user is indifferent between servers, and at the minimum many
+users are. The maximum over servers is therefore smoothed to heat * log sum exp(U / heat), and Newton's method minimises
+the result while the temperature `heat` decreases. The gradient is the unused part of each budget when every user is
+split among the servers by its softmax. The Hessian follows from the pairs' own Newton systems. The pairs' points are
+updated together with the multipliers, so each step needs one evaluation of all pairs (`LagrangianDual.evaluate`). About
+a dozen evaluations suffice at any size.
 
-The upper-case indices select rows: of the pairs' constants (`pairs`), and of the result of `probe` (`newton`).
+Upper-case indices select rows. ETA (cycles per bit) and G_STAR (g*, the CPU frequency of least cost) are rows of
+the pairs' constants. The others are rows of the result of `probe` (see `newton`): WORTH is V,
+TAKEN_B is b, TAKEN_F is g1 + g2, and GAIN_B to GAIN_2 are the derivatives of V in ln b, ln g1 and ln g2.
 """
 
 from collections.abc import Callable
@@ -65,7 +68,7 @@ class LagrangianDual:
     """The multipliers, and every pair's current estimate of its optimal point at these multipliers."""
 
     probed: Floats
-    """The output of `probe` in the last evaluation. `routines` names its rows."""
+    """The output of `probe` in the last evaluation. The module `newton` names its rows."""
 
     def __init__(self, pairs: Pairs) -> None:
         self.pairs = pairs
@@ -94,7 +97,7 @@ class LagrangianDual:
         return Evaluation(surplus.reshape(pairs.N, pairs.M), float((self.prices * pairs.budgets).sum()))
 
     def move(self, step: Floats) -> None:
-        """Add `step` (2, M) to the multipliers, and move every pair's point by one Newton step. Call `evaluate` first."""
+        """Add `step` (2, M) to the multipliers, and move each pair's point by one Newton step. Call `evaluate` first."""
         # The state of the damping (trust radius and previous step) keeps its initial value, because damping is off.
         radius = np.ones(len(self.server))
         trend = np.zeros(len(self.server))

@@ -1,7 +1,7 @@
 """The budget of a search, and how much of it is spent.
 
-A budget is either a time or a number of ruin-and-recreate iterations (`rounds`). With an iteration budget, the same
-seed gives bit-identical results.
+A budget is either a time or a number of iterations (`rounds`) of the local search, ruin and recreate. With an iteration
+budget, the same seed gives bit-identical results.
 """
 
 import dataclasses
@@ -43,7 +43,7 @@ class Budget:
         return min(1.0, (self._search.clock() - self._began) / max(self.horizon_s, 1e-9))
 
     def fraction_after(self, share: float) -> float:
-        """Return the fraction of the whole budget that will be spent after using the fraction `fraction_spent` of the rest."""
+        """Return the fraction of the whole budget that will be spent after using `share` of the rest."""
         spent = min(1.0, self.fraction_spent())
         return spent + share * (1.0 - spent)
 

@@ -1,13 +1,15 @@
 """Training and evaluation, as called by `edgora train privacy` and `edgora evaluate privacy` (privacy.md 6).
 
-The settings of the instance and the options of the algorithm share one namespace. In training, `slots` is the length of
-the run. In evaluation, it is the number of counted slots per simulated system.
+The instance is a system of N miners, each with M streams of data. Its settings and the options of the algorithm share
+one namespace. A slot is a step of time. In training, `slots` is the length of the run. In evaluation, it is the number
+of slots per simulated system after the warm-up.
 
 One miner with one stream is evaluated exactly, so seeds make no difference and confidence intervals are null. Otherwise
 each seed simulates `copies` systems, and the reference policies (random and lookahead) get the same random numbers.
+The score scales a policy's reward so that random gets 0 and lookahead gets 1.
 
 If the policy is the name of a learner rather than a file, evaluation uses the weights that ship with the package. If
-there are none for this number of miners (N) and streams (M), the learner is first trained for the instance's `slots`.
+there are none for this N and M, the learner is first trained for the instance's `slots`.
 """
 
 import time
@@ -84,7 +86,7 @@ class PrivacyLearning:
         slots = requested_slots or evaluation.SLOTS
         size = {"copies": copies, "slots": slots, "settling": options.settling}
         rows = []
-        references = []  # per seed, the rewards of score 0 and score 1; empty if lookahead cannot be computed
+        references = []  # per seed, the rewards of random and lookahead; empty if lookahead cannot be computed
         exact = is_exact(instance)
         for seed in seeds[:1] if exact else seeds:
             averages, simulated = evaluate_policy(player, instance, seed, **size)
@@ -95,7 +97,7 @@ class PrivacyLearning:
         metrics = {key: [row[key] for row in rows] for key in rows[0]}
         initial_state = Simulation(instance, 1, seeds[0]).state
         low, high = np.array(references).reshape(-1, 2).T
-        high_name = "best" if exact else "lookahead"
+        high_name = "best" if exact else "lookahead"  # lookahead is optimal for a single miner
         if trace is not None:
             evaluation.trace(player, instance, seeds[0], requested_slots or 1000, trace)
         return Evaluation(
@@ -118,7 +120,7 @@ class PrivacyLearning:
             _resolve_policy(policy, instance)
 
     def trial(self, settings: Settings) -> Trial:
-        """Describe a short evaluation of a trained policy against `myopic`: its data, seeds and settings."""
+        """Describe a short evaluation of a trained policy against the baseline `myopic`."""
         instance_settings, _ = _split_settings(settings)
         instance_settings.pop("slots", None)  # the length of the training does not apply to the trial
         instance = draw(0, instance_settings)

@@ -1,4 +1,4 @@
-"""Summarises each paper's contribution to a run, in one sentence with numbers."""
+"""Summarises what each source paper (`mta`, `baas`, ...) contributed to a run, in one sentence with numbers."""
 
 from collections.abc import Sequence
 
@@ -17,11 +17,14 @@ _BUILT_IN_POLICIES = {"greedy", "greedy-global", "associated"}
 def paper_summaries(
     run: FleetRun, mining_policy: str, rounds: Sequence[RoundLine], miners: Sequence[MinerLine]
 ) -> dict[str, str]:
-    """Return a summary for each paper that took part in the run."""
+    """Return a summary for each paper that took part in the run.
+
+    `mining_policy` is the policy of the UEs that mine. `miners` are the servers in the work rounds of the paper `baas`.
+    """
     sentences = {part.paper: [part.says] for part in summarize_papers(run.waves, run.records, run.mined, mining_policy)}
     rounds_won: dict[str, list[RoundLine]] = {}
     for line in rounds:
-        if line.winner not in _BUILT_IN_POLICIES:
+        if line.winner not in _BUILT_IN_POLICIES:  # the winner is the policy whose plan was chosen
             paper, _ = papers.split_policy_name(line.winner, default_paper="mta")
             rounds_won.setdefault(paper, []).append(line)
     for paper, lines in rounds_won.items():

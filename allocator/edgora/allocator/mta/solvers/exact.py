@@ -1,15 +1,15 @@
 """The solver `exact`: a proven optimal plan, or the incumbent and an upper bound at the time limit (mta.md 4).
 
-1. The steps of `priced` find an incumbent and the Lagrangian bound, and eliminate the pairs that are in no better plan.
+1. The steps of `Anytime` find an incumbent and the Lagrangian bound, and eliminate pairs that are in no better plan.
 2. HiGHS solves a mixed-integer program over the remaining pairs:
 
     maximise sum W_ij x_ij,  sum_i x_ij <= 1 for each task,  sum_j w_ij x_ij <= room_i for each server,  x binary
 
-A pair is a server i and a task j, with value W_ij and weight w_ij; room_i is the capacity. The incumbent is the best
-plan so far.
+A pair is a server i and a task j, with value W_ij and weight w_ij; room_i is the capacity. A `Table` holds these
+numbers. The incumbent is the best plan so far, and `worth` is a plan's total value.
 
 The program also has integer variables for sums of x, such as the number of tasks on a server. Branching on these cuts
-a proof at 20 x 50 from thousands of nodes to a few hundred.
+a proof for 20 servers and 50 tasks from thousands of nodes to a few hundred.
 
 HiGHS computes in doubles and tolerates small violations. Therefore every plan from HiGHS is checked exactly against the
 table and repaired if needed, and the reported bound is never below the value of the incumbent.
@@ -37,7 +37,7 @@ _log = logging.getLogger(__name__)
 _FIRST_PLAN_UNTIL = 0.1
 """Fraction of the time limit at which the initial `refine_and_rebuild` and `tighten_bound` steps must stop."""
 _TURNS = 2
-"""How many times ruin and recreate and the Lagrangian bound alternate before HiGHS starts."""
+"""How often ruin and recreate (the local search, `improve`) and `tighten_bound` alternate before HiGHS starts."""
 _TURN_S = 0.1
 """Duration of one turn of ruin and recreate, in seconds per 1,000 pairs. A Lagrangian turn may take four times that."""
 _MAX_TURN_FRACTION = 0.08
@@ -284,7 +284,7 @@ class Exact(SolverOptions, frozen=True):
         precompile()
 
     def on_table(self, table: Table, search: Search) -> Found:
-        anytime = Anytime(table, search, None)
+        anytime = Anytime(table, search, None)  # None: the budget counts seconds, not iterations
         self._prepare(anytime)
         if anytime.over():
             return anytime.found()
@@ -308,7 +308,7 @@ class Exact(SolverOptions, frozen=True):
         anytime.refine_and_rebuild(_FIRST_PLAN_UNTIL)
         if anytime.scarce:  # servers hold few tasks
             anytime.tighten_bound(_FIRST_PLAN_UNTIL)
-            anytime.dive()
+            anytime.dive()  # round the Lagrangian solution to a plan
         turn_fraction = min(_MAX_TURN_FRACTION, _TURN_S * anytime.pair_count / 1_000.0 / max(budget.horizon_s, 1e-9))
         for _ in range(_TURNS):
             anytime.improve(budget.fraction_spent() + turn_fraction)
