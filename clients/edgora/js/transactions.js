@@ -14,7 +14,7 @@ export const TASK_LANE = 0;
 const CANCEL_LANE = 1;
 const DISPUTE_LANE = 2;
 
-export const RETRY_PAUSE_MS = 250; // before signing again with another node's account data
+export const RETRY_PAUSE_MS = 250; // before asking another node for the sequence number
 const VALID_BLOCKS = 2_000n; // how many ledger blocks a transaction stays valid
 const MAX_RETRIES = 10; // how often to retry when another process has taken the sequence number
 
@@ -31,7 +31,7 @@ export const isSeqConflict = (error) =>
  * @param {number} kind
  * @param {number} lane
  * @param {Octets} payload
- * @param {any} account
+ * @param {any} account from `session.account()`: our lanes and the ledger's height
  * @param {number} [seq] the sequence number; by default the lane's next one
  */
 export async function signNextTx(session, kind, lane, payload, account, seq) {

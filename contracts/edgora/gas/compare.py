@@ -39,8 +39,9 @@ _OTHER_SYSTEMS = (
 def compare_trades(table: Mapping[str, int], paper_trading: tuple[int, int]) -> list[Trade]:
     """Return all trades, the most expensive first.
 
-    `table` comes from `measure_gas`, and `paper_trading` from `measure_paper_trading`. Deposits are not counted,
-    because a UE makes one deposit for many tasks. Opening a lock is counted, because each task needs its own lock.
+    `table` comes from `measure_gas`, and `paper_trading` from `measure_paper_trading`: the gas of the paper's two
+    functions, CreationTrade and Trading. Deposits are not counted, because a UE makes one deposit for many tasks.
+    Opening a lock is counted, because each task needs its own lock.
     """
     edgora_trades = (
         Trade("Edgora", "voucher, a task alone in its batch", table["settle_1"], "measured"),

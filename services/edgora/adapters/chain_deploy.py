@@ -1,8 +1,8 @@
 """Deploys the contract once, and recognises it later (contracts.md 13, ledger.md 22).
 
-The deployer's address determines the contract's address, and the parameters determine its code. The code hash therefore
-tells whether the contract at that address is ours. The deploy command checks the hash when it runs again, and every
-node checks it at every start.
+The contract is the deployer's first transaction, so the deployer determines its address. The parameters determine its
+code. The code hash therefore tells whether the contract at that address is ours. The deploy command checks the hash
+when it runs again, and every node checks it at every start.
 """
 
 from collections.abc import Sequence
@@ -40,7 +40,7 @@ class Deployment(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     consortium_id: int
     genesis_id: str
     lambda_bps: int
-    """The share of a payment that the task's source gets, in 1/10,000."""
+    """The share of a payment that goes to the task's source (the server that its UE uploaded to), in 1/10,000."""
     exit_delay_s: int
     min_stake: str
     """In wei, as a decimal string, because many JSON readers keep only 53 bits of a number."""
@@ -48,7 +48,7 @@ class Deployment(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     @property
     def market(self) -> bytes:
-        """The contract's address as bytes."""
+        """The address of the contract, the task market, as bytes."""
         return bytes.fromhex(self.address[2:])
 
 

@@ -9,6 +9,7 @@ them.
 
 `core` is the replica's state, and `core.f` the number of faulty validators tolerated. The head is the last block
 committed and executed here. `chain.best` is our highest commit certificate, whose block we may lack.
+`params.buffer` is the number of heights above the head for which a replica keeps messages.
 """
 
 from edgora.ledger import chain, evidence, transfer
@@ -75,6 +76,7 @@ def resend_missing(core: ReplicaState, peer: int, status: pbft.Status) -> bool:
     sent_before = len(core.out.send)
     cutoff_ms = core.now - core.params.status_interval_ms
     head = core.chain.head.height
+    # The peer lags if our last commit is too old to be still under way, or lies beyond the peer's buffer.
     peer_lags = core.chain.committed_ms <= cutoff_ms or status.height + core.params.buffer < head
     if status.height < head and peer_lags and core.chain.best is not None:
         core.send(peer, pbft.PutCertificate(core.config.epoch, core.chain.best))
@@ -146,7 +148,7 @@ def _find_missing_body(core: ReplicaState) -> tuple[bytes, list[int]] | None:
     missing = chain.lowest_missing_block(core, base.hash)
     if missing is None:
         return None
-    prepare_certificates = [
+    prepare_certificates = [  # a view change's `tip` is the prepare certificate of the block that it names
         c.tip for c in view.new_view.view_changes if c.tip is not None and c.body.tip_hash == base.hash
     ]
     return missing, [signer for signer in prepare_certificates[0].signers() if signer != core.me]
@@ -262,6 +264,7 @@ def on_put_blocks(core: ReplicaState, peer: int, message: pbft.PutBlocks) -> Non
         return  # the peer has none of the blocks: we ask the next peer after the timeout
     head = core.chain.head.height
     blocks = [b for b in message.blocks if b.header.height > head]
+    # `links` holds the headers from the last block sent up to the certified one.
     new_headers = [header for header in (*(b.header for b in blocks), *message.links) if header.height > head]
     top_hash = chain_end_hash(new_headers, core.chain.head_hash, head)
     if new_headers and top_hash != message.certificate.vote.block_hash:

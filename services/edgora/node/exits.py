@@ -1,7 +1,7 @@
 """Relays exits for users who have no coins for gas, such as phone users.
 
-An exit is a user's request for their deposit, which is paid after a delay. A move is an exit into another region.
-The user signs the exit. This node sends the chain transaction and pays the gas.
+An exit is a user's request for their deposit, which is paid after a delay. A move is an exit into another region,
+a consortium that shares the contract. The user signs the exit. This node sends the chain transaction and pays the gas.
 """
 
 from collections.abc import Callable
@@ -85,7 +85,7 @@ class ExitRelay:
     async def _checked_status(self, address: str) -> rest.Exit:
         """Like `status`, but enforce the minimum deposit (Refused) and the rate limit (TooMany)."""
         status = await self.status(address)
-        min_wei = max(1, self._min_wei)
+        min_wei = max(1, self._min_wei)  # an empty deposit is refused even without a minimum
         if int(status.deposit) < min_wei:
             raise Refused(
                 f"the deposit of {status.deposit} wei is less than {min_wei}, the minimum for which a node pays the gas",

@@ -1,7 +1,8 @@
 """Injects faults into the machines of a simulation (ledger.md 19).
 
 Most faults start at a fixed time. A nemesis instead waits for a protocol event, such as a COMMIT vote or the gap
-between persisting and sending. It then crashes or cuts off the correct machine on which that event occurs.
+between persisting and sending. It then crashes or cuts off the machine on which that event occurs, if that machine
+is correct (not Byzantine). A mask is a set of machines: bit i stands for the machine with index i.
 """
 
 from edgora.ledger.effects import Effects
@@ -87,11 +88,11 @@ class FaultInjector:
             case "slow_disk":
                 for host in hosts:
                     host.slow_until = until
-            case "half_merged":  # the store stays busy, so snapshots are still unwritten when the machine crashes
+            case "half_merged":  # the block store stays busy, so snapshots are still unwritten at the crash
                 for host in hosts:
                     host.disk.is_merging = host.up
                     world.at(until, self._crash_if_merging, host)
-            case "few_commits":
+            case "few_commits":  # COMMIT votes reach one validator fewer than a quorum
                 receivers = world.rng.sample(range(world.options.n), quorum(world.options.n) - 1)
                 world.network.few_commits(sum(1 << i for i in receivers), until)
             case _:  # "nemesis:..."

@@ -58,6 +58,7 @@ class LedgerCode(_ReceiptCode):
 class Code(_ReceiptCode):
     """Why the market refused an operation: 16 and above."""
 
+    # Servers and their adverts. The tip is the last revealed number of a server's hash chain for audit draws.
     NOT_A_SERVER = 16, "only a registered server may send this; use the server's signer key"
     NOT_A_VALIDATOR = 17, "only a validator may send this; use the validator's signer key"
     SERVER_UNREGISTERED = 18, "server {0} is not registered on the chain yet; register it and wait for the validators"
@@ -72,6 +73,7 @@ class Code(_ReceiptCode):
         "{0} other servers sell already, and the rest of the 64 places is reserved for validators; try again later",
     )
 
+    # Offers and their payment. A Stored is a server's signed statement that it has the input.
     WRONG_UE = 32, "the offer names another UE than the sender; sign the transaction with the offer's ue key"
     OFFER_SEEN = 33, "this very offer is on the ledger already; use a new nonce for a new task"
     FUEL_LIMIT = 34, "fuelLimit {0} is not within 1..{1}; choose one that is"
@@ -112,6 +114,7 @@ class Code(_ReceiptCode):
     )
     LOCK_UNPRICED = 64, "users pay for settling here, and a lock cannot; pay from a deposit, and clear flag 2"
 
+    # Proposals in a round, which allocates the open tasks to servers.
     NO_ROUND = 80, "no round is open; wait for the next one"
     WRONG_ROUND = 81, "the proposal is for round {0}, open is round {1}; propose for that one"
     WRONG_DIGEST = 82, "the proposal names another instance than that of the open round; take it from RoundOpened"
@@ -128,6 +131,7 @@ class Code(_ReceiptCode):
     BELOW_FLOOR = 93, "the plan's value {0} gwei is below the floor of {1} gwei that greedy sets"
     DUPLICATE_PLAN = 94, "an equal plan was accepted from server {0}; nothing to do"
 
+    # Results and audits. A Held is another server's signed statement that it has the sealed result.
     TASK_UNKNOWN = 112, "no task of this offer id is on the ledger, or it has left the state"
     NOT_YOURS = 113, "server {0} is neither this task's executor nor drawn to audit it"
     RESULT_GIVEN = 114, "server {0} has filed for this task already; nothing to do"
@@ -141,10 +145,12 @@ class Code(_ReceiptCode):
     FILING_CLOSED = 119, "filing for this task closed at {0}"
     AUDIT_CLOSED = 120, "the audit of this task is over, or this server's deadline for it has passed"
 
+    # Settlement of a batch of finished tasks. A batch is frozen once its tasks are fixed.
     NO_BATCH = 128, "no batch is frozen; wait for one"
     WRONG_BATCH = 129, "the frozen batch is {0} and has another hash or number; recompute it from the state"
     BATCH_CERTIFIED = 130, "batch {0} is certified in this epoch already; settle it on the chain"
 
+    # Chain facts: events of the contract, which validators attest.
     FACT_GIVEN = 136, "this validator has attested this fact already; nothing to do"
     FACT_CONFLICT = (
         137,
@@ -152,6 +158,7 @@ class Code(_ReceiptCode):
     )
     FACT_UNFIT = 138, "the fact does not fit the state: it names an unknown, closed or out-of-range thing"
 
+    # DRAW: a server reveals the next number of its hash chain, which decides the audits of results up to `up_to`.
     BAD_PREIMAGE = 144, "the preimage does not open this server's audit tip; use the next one of its chain"
     UP_TO = 145, "up_to {0} is not below this block's height {1}; use the executed height"
 
@@ -172,6 +179,7 @@ class Code(_ReceiptCode):
 
     KIND_UNSUPPORTED = 160, "kind {0} is not executed by this version"
 
+    # Work rounds: races by proof of work for the first turn to publish a batch. A grant is a server's hash power.
     NO_WORK_ROUND = 168, "no work round is open; the next one opens when a batch freezes"
     WRONG_WORK_ROUND = 169, "the proof is for another work round than {0}, or names another batch or winner before it"
     NO_GRANT = 170, "server {0} has no hash power in work round {1}; wait for the next one"

@@ -1,10 +1,11 @@
-"""BaaS instances: one slot or the slots of one episode, drawn at random or read from a file.
+"""BaaS (blockchain as a service) instances: one time slot or the slots of an episode, drawn or read from a file.
 
 Random numbers are drawn in the fixed order of baas.md 2, so a seed gives the same slots everywhere. An `Instance` is
 immutable. `draw` and `load` validate it, so models and solvers need no checks of their own.
 
-In an instance with several slots, reputation carries over from slot to slot, starting from the history of slot 0. Each
-slot has its own speeds and rates, though they may all be equal.
+In an instance with several slots, reputation carries over from slot to slot, starting from the history before slot 0.
+Each slot has its own speeds and rates, though they may all be equal. Profile `paper` has equal servers and no radio;
+profile `hetero` draws speeds and distances.
 
 Array shapes use B for copies of the environment, T for slots, U for UEs and M for servers. The arrays have the
 paper's symbols as names; `Instance` explains each. As fields, A and B are the two sums of the reputation history.
@@ -362,7 +363,7 @@ def dump(instance: Instance) -> bytes:
     names = [name for name in (*SLOT_ARRAYS, "rate") if getattr(instance, name) is not None]
     rows = [{name: getattr(instance, name)[t].tolist() for name in names} for t in range(instance.T)]
     rows[0] |= {"A": instance.A.tolist(), "B": instance.B.tolist()}
-    params = msgspec.structs.replace(instance.params, profile="hetero")  # omitted: the file has its own field
+    params = msgspec.structs.replace(instance.params, profile="hetero")  # the default, so not written twice
     body = {"slots": [_SlotFile(**row) for row in rows]} if instance.listed else rows[0]
     return write_json(_InstanceFile("baas", 1, instance.seed, instance.params.profile, params, **body))
 

@@ -1,8 +1,8 @@
-"""Drives a relaxation towards rank one by difference-of-convex iterations (dpe.md 3, "keep").
+"""Drives a relaxation towards rank one by difference-of-convex iterations (dpe.md 3, `rank=keep`).
 
 The relaxation maximises f(S) over positive semidefinite matrices S. Such a matrix has rank one exactly when its trace
 equals its largest eigenvalue. So the rank constraint that the relaxation drops can be restored as a penalty on the rank
-gap, with the weight tau:
+gap, with the weight tau. S may be given as several blocks, one matrix per user (see `lift`):
 
     gap(S) = sum over blocks of tr S - lambda_max(S) >= 0,        maximise  f(S) - tau gap(S)
 
@@ -94,7 +94,7 @@ def alternate(
     for _ in range(rounds):
         if gaps[-1] < closed:
             break
-        if len(gaps) > 2 and abs(gaps[-1] - gaps[-2]) < still:
+        if len(gaps) > 2 and abs(gaps[-1] - gaps[-2]) < still:  # compare only gaps of penalised solves
             ended = "still"
             break
         if over():

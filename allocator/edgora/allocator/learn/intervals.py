@@ -1,7 +1,8 @@
 """Means with 95 % confidence intervals over independent seeds.
 
-The time slots of one seed share a layout, so they are not independent. The sample size is therefore the number of
-seeds, not of slots. Intervals use Student's t, and the delta method for a ratio of two means.
+The time slots of one seed share a layout (such as the positions of servers and UEs), so they are not independent. The
+sample size is therefore the number of seeds, not of slots. Intervals use Student's t, and the delta method for a ratio
+of two means.
 """
 
 import math

@@ -39,7 +39,7 @@ __all__ = [
 ]
 
 Seed = int | Sequence[int]
-"""A seed for `default_rng`. Learners train on the seed (seed, 2), which no evaluation uses."""
+"""A seed for `default_rng`. Learners train on the pair (seed, 2), so that they never see an evaluation's numbers."""
 
 _UP_TO_LEVEL_0, _UP_TO_LEVEL_1 = np.cumsum(LOAD_TRANSITIONS, axis=1)[:, :2].T.copy()
 """Cumulative transition probabilities, indexed by the current load level.
@@ -91,8 +91,9 @@ class Simulation:
 class TableSimulation:
     """A fast `Simulation` for one miner with one stream, with the same random numbers and the same results.
 
-    The state of a system is an index into the tables of `exact.MinerTables`. A slot then costs a few lookups instead of about
-    sixty array operations. The index is the sum of three parts: new data * afterstates, buffer * 6, and 3 g + level.
+    The state of a system is an index into `exact.MinerTables`. A slot then costs a few lookups instead of about sixty
+    array operations. An afterstate is (buffer, g, level) after the decision; its index is 6 buffer + 3 g + level, for
+    2 channel states and 3 levels. A state's index adds the new data's size index times the number of afterstates.
     """
 
     def __init__(self, tables: MinerTables, batch: int, seed: int) -> None:
@@ -133,7 +134,7 @@ class SimulationResult:
 
     averages: Averages
     power: float
-    """Power of the whole system, W: its energy per slot divided by the reference busy time of 47.5 ms."""
+    """Power of the whole system, W: its energy per slot over L_0, a device's time for the reference load (47.5 ms)."""
     late: int
     """Number of missed deadlines, summed over all streams, copies and counted slots."""
     copies: Floats
@@ -214,7 +215,7 @@ def play(
         late += int(result.late.sum())
         backlogged_slots += float((result.backlog > 0.0).mean())
     averages = Averages(**{name: float(np.mean([row[name] for row in rows])) for name in rows[0]})
-    power = averages.energy * instance.N / instance.constants.L_0  # L_0 is the reference busy time
+    power = averages.energy * instance.N / instance.constants.L_0
     table_cost = instance.beta * power + (1.0 - instance.beta) * 1e3 * averages.latency
     copy_rewards = np.mean([row["reward"] for row in rows], axis=0)
     return SimulationResult(averages, power, late, copy_rewards, backlogged_slots / slots, table_cost)
@@ -223,7 +224,8 @@ def play(
 def reference_rewards(instance: Instance, seed: int, **size: int) -> tuple[float, float]:
     """Return the average rewards that count as score 0 (random policy) and score 1 (lookahead), for the same seed.
 
-    `size` holds `copies`, `slots` or `settling`. Raises Refused if lookahead cannot be computed for the instance.
+    Lookahead decides by the exact afterstate values of a single miner. `size` holds `copies`, `slots` or `settling`.
+    Raises Refused if lookahead cannot be computed for the instance.
     """
     references = Uniform(seed), lookahead(instance)
     low, high = (evaluate_policy(policy, instance, seed, **size)[0].reward for policy in references)
@@ -259,7 +261,7 @@ def verify_trace(path: Path, instance: Instance) -> float:
 
 
 def _trace_columns(decide: Callable[[State], Bits], instance: Instance, seed: int, count: int) -> dict[str, Floats]:
-    """Play `count` slots of one system and return the columns of the trace."""
+    """Play `count` slots of one system and return the columns of the trace. Column "q" is the load level."""
     simulation = Simulation(instance, 1, seed)
     rows = []
     for _ in range(count):

@@ -1,4 +1,7 @@
-"""Routes for bulk data: inputs, WASM modules, results and logs. All but the modules are sealed (encrypted)."""
+"""Routes for bulk data: inputs, WASM modules, results and logs. All but the modules are sealed (encrypted).
+
+An upload is charged to its owner: the account that signed its digest, or else the sender's network address.
+"""
 
 from typing import Any
 

@@ -3,9 +3,9 @@
 A batch is first frozen (its tasks are fixed), then certified by a SETTLEMENT, and then paid. A lock is money that a UE
 has put aside on the chain for one task.
 
-Validators take turns. The ledger state determines the first validator, and each further one follows two chain blocks
-later. A dead validator therefore only delays the payment. If another validator was faster, the contract reverts with
-SettlementOutOfOrder, which means that the batch is settled.
+Validators take turns. The ledger state determines the first validator (`duty.first`), and each further one follows two
+chain blocks later. A dead validator therefore only delays the payment. If another validator was faster, the contract
+reverts with SettlementOutOfOrder, which means that the batch is settled.
 
 If users pay for gas, their payment goes to the validator whose turn is first. While gas costs more than users pay, the
 batch waits. It waits at most half of `margin_ms`, the safety margin between ledger time and chain time, because a
@@ -55,6 +55,7 @@ class Settle:
     def __init__(self, member: Member, chain: Chain, proofs: Proofs, chain_facts: ChainFacts) -> None:
         self._member, self._chain, self._proofs, self._chain_facts = member, chain, proofs, chain_facts
         self.says = "no batch waits"
+        """What this duty is doing, for the node's health report."""
         self._alarm = member.follower.wakeup_on(BatchFrozen, BatchCertified, BatchClosed)
         self.gas_used = BoundedMap[int, int](CACHED_RECORDS)
         """The gas used by each recent settlement that this node sent, by batch id."""
@@ -98,7 +99,7 @@ class Settle:
 
     async def _settle(self, duty: SettlementDuty) -> None:
         member, record = self._member, duty.batch.record
-        if self._chain_facts.memory.trouble:
+        if self._chain_facts.memory.trouble:  # the chain was rolled back
             self.says = f"batch {record.id} is not paid: {self._chain_facts.memory.trouble}"
             return
         self.says = f"batch {record.id} is certified and waits for the chain"
@@ -165,7 +166,7 @@ class Settle:
     # ---- refunds
 
     async def _refund_expired(self) -> None:
-        """Refund expired locks that can no longer pay for a task. Users who pay for gas must do this themselves."""
+        """Refund expired locks that can no longer pay for a task. If users pay for gas, they refund their own."""
         latest = self._chain_facts.latest  # the chain's newest block
         if latest is None or self._member.genesis.market.gas_price:
             return
