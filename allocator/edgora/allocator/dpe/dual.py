@@ -97,7 +97,7 @@ class LagrangianDual:
         return Evaluation(surplus.reshape(pairs.N, pairs.M), float((self.prices * pairs.budgets).sum()))
 
     def move(self, step: Floats) -> None:
-        """Add `step` (2, M) to the multipliers, and move each pair's point by one Newton step. Call `evaluate` first."""
+        """Add `step` (2, M) to the multipliers and move each pair's point by one Newton step. Call `evaluate` first."""
         # The state of the damping (trust radius and previous step) keeps its initial value, because damping is off.
         radius = np.ones(len(self.server))
         trend = np.zeros(len(self.server))
