@@ -1,6 +1,7 @@
 """`edgora gas` and `edgora bench`: the measurements for docs/benchmarks.md.
 
 The "spine" is a task's whole path through the platform. `causes` is a profile: CPU time or gas, split by what it is for.
+A result's `checks` is CPU time in units of one signature check, which makes it independent of the CPU's speed.
 """
 
 from collections.abc import Iterable, Mapping
@@ -255,6 +256,7 @@ def bench_ledger(
         seconds = 1.0
         runs = 1
     result = measure(connections, seconds, runs, progress, against_etcd=against is not None, causes=causes)
+    # The `half_` latencies are measured at half of the throughput `per_s`.
     rates = [
         (
             rate.what,
@@ -340,8 +342,9 @@ def bench_growth(
         )
         for run in runs
     ]
-    # `one` is the result for a single consortium. The other values cover all consortia.
-    hosts = [
+    # `hosts` simulates a single consortium, and `many` splits the servers into several. `scale.one` is the result for
+    # one consortium; the other values cover all of them.
+    scale_rows = [
         (
             *(scale.consortia, scale.one.servers, f"{scale.phones:,}", f"{scale.delivered_per_s:,.0f}"),
             *(scale.one.p50_ms or "", scale.one.block_ms, scale.one.messages, scale.one.kib, f"{scale.busy:.0%}"),
@@ -361,7 +364,7 @@ def bench_growth(
         build_table(
             "simulated, a host for each server",
             "consortia | servers in each | phones | tasks/s | median ms | block ms | messages a block | KiB | cores in use",
-            hosts,
+            scale_rows,
         ),
         build_table("growth", "what | against | measured | exponent", growth_rows),
         *(f"{part.what}, by {part.against}: {part.gives_out}" for part in result.growth),

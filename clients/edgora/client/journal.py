@@ -5,8 +5,8 @@ The stages are "signed", "accepted", "delivered", and one of `FINAL_STAGES`.
 After a crash the client reads the journal and resends the same signed bytes, which the ledger executes only once. It
 can then still verify and open the result.
 
-The journal holds no input and no key to an input, but anyone who reads it can open the results. The file's mode is
-therefore 0600.
+The journal holds no input and no key to an input, but it does hold the secrets that open the results. The file's mode
+is therefore 0600.
 """
 
 import os

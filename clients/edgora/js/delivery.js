@@ -2,7 +2,7 @@
 //
 // A node holds the request open until the result is certified (long polling), so a delivery usually takes one request.
 // If no result comes within about a second, the client asks another node, so that no single node can withhold a result.
-// If only one node knows the task, the client sends the task to more nodes.
+// If too few nodes know the task, the client sends the task to more nodes.
 
 import { hex0x, bytesEqual, unhex } from "./bytes.js";
 import { EdgoraError, isRefusal, untrusted } from "./errors.js";
@@ -37,8 +37,8 @@ class ExecutorLied extends EdgoraError {
 /**
  * Wait for the result, verify it against the quorum's certificate, and decrypt it. Dispute it if decryption fails.
  *
- * If the task ended without a result, return `why` (the reason) and `mayRetry` (whether to submit a new task). That is
- * true only if more nodes report the end than may be Byzantine. A new task after a false report could pay twice.
+ * If the task ended without a result, return `why` (the reason) and `mayRetry` (whether to submit a new task).
+ * A retry needs more nodes to report the end than may be Byzantine: after a false report, the UE could pay twice.
  * @param {Session} session
  * @param {TaskRecord} record
  * @param {boolean} isOwnModule whether the module is the user's own; if so, the run's log is fetched too
@@ -50,18 +50,18 @@ export async function deliver(session, record, isOwnModule, wantsEvents, report,
   const { task } = record;
   const start = monotonicMs();
   const endReports = new EndReports(session);
-  let mayDispute = Boolean(record.secret); // without the secret we cannot tell who is at fault, so we never dispute
+  let mayDispute = Boolean(record.secret); // older records lack the result's secret, so we cannot tell who is at fault
   let lastWhy = wantsEvents ? (await watch(session, task, PAST_ASSIGNED, QUIET_MS, maxWaitMs, report)).why : "";
   let resubmitted = false;
   let polls = 0;
   const informedNodes = new Set();
-  // Fetch the task. If at most one node knows it, resend it to several nodes (only once) and fetch it again.
+  // Fetch the task. If it is not found, or a node answers twice before f + 1 have answered, resend it (only once).
   const poll = async () => {
     try {
       const answer = await pollDelivery(session, task, polls);
-      const onlyOneKnows = informedNodes.has(session.firstNode) && informedNodes.size < session.weakQuorumSize;
+      const tooFewKnow = informedNodes.has(session.firstNode) && informedNodes.size < session.weakQuorumSize;
       informedNodes.add(session.firstNode);
-      if (resubmitted || answer.result || !onlyOneKnows) return answer;
+      if (resubmitted || answer.result || !tooFewKnow) return answer;
     } catch (error) {
       if (resubmitted || !(error instanceof EdgoraError) || error.code !== "not_found") throw error;
     }

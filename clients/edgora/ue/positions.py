@@ -1,7 +1,7 @@
-"""Reports the UEs' positions and each paper's activity to development nodes, for the web page.
+"""Reports simulated UEs' positions, and what each research paper's method did, to development nodes.
 
-Nodes keep this data only in memory, so the report is repeated. A node that is down, or does not accept reports, causes
-no error.
+The web page shows this data. Nodes keep it only in memory, so the report is repeated. A node that is down, or does not
+accept reports, causes no error.
 """
 
 import asyncio
@@ -31,7 +31,8 @@ async def tell_positions(
 ) -> None:
     """Report to every node every REPORT_INTERVAL_S seconds, or only once. Return early if no node accepts reports.
 
-    `parts` returns a summary of what each paper's policy has done so far.
+    `addresses` are the UEs' accounts, and `places_m` their (x, y) in metres. `urls` are the nodes' URLs. `parts`
+    returns a summary of what each paper's method has done so far.
     """
     positions = [rest.Position(ue=ue, x_m=x, y_m=y) for ue, (x, y) in zip(addresses, places_m, strict=True)]
     chunks = [positions[i : i + _POSITIONS_PER_REPORT] for i in range(0, len(positions), _POSITIONS_PER_REPORT)]

@@ -68,7 +68,7 @@ def _reserve(port: int) -> bool:
 def is_port_free(port: int) -> bool:
     """Return whether no process is listening on this port."""
     with socket.socket() as probe:
-        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # so that connections in TIME_WAIT do not count
         try:
             probe.bind(("127.0.0.1", port))
         except OSError as error:

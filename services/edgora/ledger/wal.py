@@ -8,7 +8,7 @@ and a record, all integers big endian,
 
     payload length (u32) | crc32c of all that follows (u32) | type (u8) | epoch (u64) | index (u64) | payload
 
-The index grows by one from record to record, so a missing record is detected.
+The index grows by one from record to record, so a missing record is detected. The epoch names the validator set.
 
 After a crash the last records may be torn. They are cut off, which is safe, because nothing that depends on them was
 sent. A valid record after the damage, a gap, or damage in an older segment means that a vote may be lost. Then the log
@@ -127,7 +127,7 @@ def _find_later_record(data: bytes, offset: int, expected: int) -> int | None:
     # The upper five bytes of a later index equal those of the expected index, or are greater by one.
     index_prefixes = [(expected >> 24) + carry for carry in (0, 1)]
     prefix_pattern = b"|".join(re.escape(value.to_bytes(5, "big")) for value in index_prefixes)
-    # Match a type byte, any epoch, and such an index.
+    # Match a type byte (1 to 127), any epoch, and such an index. The lookahead lets matches overlap.
     candidates = re.compile(b"(?s)(?=[\\x01-\\x7f].{8}(?:" + prefix_pattern + b"))")
     for match in candidates.finditer(data, offset + 1 + _TYPE_OFFSET):
         parsed = _record_at(data, match.start() - _TYPE_OFFSET)

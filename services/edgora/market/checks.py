@@ -4,7 +4,8 @@ A check never changes the state. It raises Refusal for the first broken rule. Si
 is the most expensive step. The checks of a TASK are in `offer_checks`.
 
 Each check is named after its transaction kind and returns what the execution needs. A filing is a server's report of
-its run of a task. `core.f` is the number of faulty validators that the ledger tolerates.
+its run of a task. The task's executor files first. Then its witness, a server, reveals a random number in a DRAW. That
+decides whether auditors run the task again. `core.f` is the number of faulty validators that the ledger tolerates.
 """
 
 from typing import NamedTuple
@@ -70,7 +71,7 @@ class ExecutorFiling(NamedTuple):
     holders: tuple[int, ...]
     """The other servers that signed that they hold the sealed result."""
     run_key: bytes | None = None
-    """The address of the key that proves the executor's run; None under rules version 1 or for an unpaid code."""
+    """The address of a key that only running the task yields; None under rules version 1 or for an unpaid code."""
 
 
 class AuditFiling(NamedTuple):
@@ -125,7 +126,7 @@ def advert(core: Execution, sender: bytes, advert: Advert) -> Server:
     )
     if server.advert is not None and core.now_ms - server.advert_ms < ADVERT_GAP_MS:
         raise Refusal(Code.ADVERT_TOO_SOON, core.now_ms - server.advert_ms)
-    # The first advert must commit to a hash chain (`draws`). A later one may replace it if no result awaits a DRAW.
+    # The first advert must commit to a hash chain's tip (`draws`). A later one may replace it if no DRAW is awaited.
     if advert.tip is None:
         if server.tip is None:
             raise Refusal(Code.TIP_MISSING)
@@ -212,7 +213,7 @@ def _holder_times(core: Execution, executor: Server, filing: ResultHash, cipher_
 def _check_audit_filing(core: Execution, server: Server, task: Task, filing: ResultHash) -> AuditFiling:
     drawn = [a for a in task.audit.auditors if a.server == server.id] if task.audit is not None else []
     require(bool(drawn), Code.NOT_YOURS, server.id)
-    require(drawn[-1].filing is None, Code.RESULT_GIVEN, server.id)  # a server may be in both draws
+    require(drawn[-1].filing is None, Code.RESULT_GIVEN, server.id)  # a second draw may pick it again
     require(filing.code in AUDITOR_CODES, Code.RESULT_CODE, filing.code)
     needs_proof = filing.code in PAID_CODES and task.offer_id in core.state.run_proofs
     run_key = _recover_run_key(core, server, filing) if needs_proof else None
@@ -237,6 +238,7 @@ def draw(core: Execution, sender: bytes, payload: Draw, height: int) -> Server:
     """Check a DRAW: the preimage must hash to the sender's tip, the last known number of its hash chain (`draws`).
 
     A DRAW is accepted even if no result waits for it, because its number is now public and must not be used later.
+    It covers the results filed up to the block `up_to`, which must precede the DRAW's own block, at `height`.
     """
     server = sender_server(core, sender)
     if server.tip is None or keccak(payload.preimage) != server.tip:
@@ -252,7 +254,7 @@ def cancel(core: Execution, sender: bytes, payload: Cancel) -> Task:
 
 
 def dispute(core: Execution, sender: bytes, payload: Dispute) -> Task:
-    """Check a DISPUTE. It is refused while the state holds an earlier one for which the UE underpaid the auditors."""
+    """Check a DISPUTE. It is refused while the state holds an earlier dispute in which this UE underpaid auditors."""
     task = _sender_task(core, sender, payload.offer_id)
     require(task.state == TaskState.DONE, Code.NOT_DISPUTABLE, task.state)
     disputed_tasks = (core.state.tasks[offer_id] for offer_id in core.state.disputes.ordered())
@@ -262,7 +264,10 @@ def dispute(core: Execution, sender: bytes, payload: Dispute) -> Task:
 
 
 def _has_underpaid_auditors(core: Execution, task: Task) -> bool:
-    """Whether auditors upheld a disputed result and got less than the price of their runs."""
+    """Whether auditors upheld a disputed result and got less than the price of their runs.
+
+    The UE pays them only from the unused part of the task's fuel limit (`lifecycle.pay_auditors`).
+    """
     if task.state not in {TaskState.FINAL, TaskState.CERTIFIED, TaskState.SETTLED} or task.result is None:
         return False
     paid_fuel = core.state.disputes[task.offer_id].auditor_fuel
@@ -278,7 +283,7 @@ def _sender_task(core: Execution, sender: bytes, offer_id: bytes) -> Task:
 
 
 def settlement(core: Execution, sender: bytes, payload: SettlementPayload) -> None:
-    """Check a SETTLEMENT: it must name the frozen batch, which is certified at most once per epoch of the contract."""
+    """Check a SETTLEMENT: it must name the batch that awaits payment. It is certified only once per contract epoch."""
     sender_validator(core, sender)
     batch = core.state.batch
     if batch is None:

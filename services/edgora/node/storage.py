@@ -4,6 +4,9 @@ An account is authenticated by its signature on an upload, or by its task on the
 stranger. Each storage area (modules, inputs, results, logs) has a quota, and all strangers share a small part of it.
 When a quota is full, the least recently used blobs are evicted, except those that an unfinished task needs. An evicted
 module is fetched again from a server that has it.
+
+A module's key is its digest; any other blob's key is its task's offer id. An owner is an account's address (bytes) or a
+stranger's network address (str).
 """
 
 import asyncio
@@ -85,10 +88,8 @@ class Storage:
                 self._drop(area, key)
                 raise
             self._evicted -= evicted
-            if (
-                key not in self._account_quotas[area] and key not in self._stranger_quotas[area]
-            ):  # evicted during the write
-                self._evicted.add((area, key))
+            if key not in self._account_quotas[area] and key not in self._stranger_quotas[area]:
+                self._evicted.add((area, key))  # it was evicted during the write
 
     def _write(
         self, evicted: set[tuple[StorageArea, bytes]], area: StorageArea, key: bytes, data: bytes, durable: bool

@@ -48,7 +48,7 @@ class ProposalRefused(WireEvent, frozen=True):
 
 
 class ProposalPart(msgspec.Struct, frozen=True, array_like=True):
-    """An accepted proposal at the close of its round. `dropped` counts its pairs that were no longer feasible."""
+    """An accepted proposal at the close of its round. `dropped` counts its assignments that became infeasible."""
 
     server: U16
     policy: str
@@ -95,8 +95,8 @@ class RoundClosed(WireEvent, frozen=True):
     bound: U128 | None
     """The lowest claimed bound, ignoring bounds below the winner's value.
 
-    If the round closed in the block that opened it, the bound is 0.1% above the winner's value. The ledger has then
-    proved that no plan can be worth more.
+    A round closes in the block that opened it if the ledger proves that no plan beats the greedy one by over 0.1%. The
+    bound is then 0.1% above the winner's value.
     """
     bounds_dropped: U16
     """The number of claimed bounds that were ignored because they were below the winner's value."""

@@ -1,10 +1,10 @@
-"""`edgora/BaaSFlat-v0`: BaaS with a Discrete action space, for any reinforcement learning library.
+"""`edgora/BaaSFlat-v0`: BaaS (blockchain as a service) with a Discrete action space, for any RL library.
 
 An episode is one instance, which has one or more time slots. A slot takes one step per user. The action assigns that
 user to a free server or leaves the user unserved.
 
-The agent does not choose hash power. Hash power has no effect on later slots, so the environment computes the optimal
-split for each slot (`solvers.split_power`).
+Servers also mine, but the agent does not choose their hash power. It has no effect on later slots, so the environment
+computes the optimal split for each slot (`solvers.split_power`).
 
 The reward of a step is the worth of the assignment (revenue minus latency penalty) plus an equal share of the slot's
 mining income. That sum is divided by the number of slots.
@@ -40,7 +40,7 @@ class _BaaSEpisode(Episode):
         shape = (instance.T, self.servers)
         self._plan = Plan(np.full(shape, IDLE), np.zeros(shape))
         self._slot_index = 0
-        self._history = (instance.A, instance.B)  # the two sums from which each server's reputation is computed
+        self._history = (instance.A, instance.B)  # sums of desired and of actual times, which give the reputation
         self._start_slot()
 
     def _start_slot(self) -> None:
@@ -71,7 +71,7 @@ class _BaaSEpisode(Episode):
 
         - the worth of serving the user there, divided by the highest worth in the slot (0 if the server is taken);
         - the user's slack there, (desired time - latency) / (desired time + latency) (0 if the server is taken);
-        - the server's reputation, divided by 2;
+        - the server's reputation, divided by 2 (0.5 if its tasks took exactly their desired time);
         - 1 if the server is free, else 0.
 
         The second array has the fraction of users already decided and the fraction of servers still free.

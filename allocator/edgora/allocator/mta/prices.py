@@ -1,7 +1,8 @@
 """Dual prices of the server capacities, the upper bound that they give, and the choice of the core problem (mta.md 4).
 
 nu_i is the price of one unit of weight on server i. The reduced profit of a (server, task) pair is its value minus
-nu_i times its weight. Array shapes count n servers and m tasks; `room` holds the capacities.
+nu_i times its weight. Array shapes count n servers and m tasks; `room` holds the capacities. The core problem is
+the table cut down to the tasks that a good plan may contain; in it, an infeasible pair has the value -inf.
 
 A table with up to _MAX_UNSAMPLED_PAIRS pairs is priced directly (`smoothed_dual`). A larger table takes four steps:
 
@@ -61,7 +62,7 @@ _CORE_SLACK = 1e-3
 _NEGLIGIBLE = 1e-5
 """The core stops growing once the reduced profits outside it add up to at most this fraction of the bound."""
 _MARGINAL_TEMPERATURE = 0.01
-"""Initial smoothing temperature (see `smoothed_dual`) in `_price_sample`, if the sample does not fit."""
+"""Initial smoothing temperature (see `smoothed_dual`) in `_price_sample`, if the sample exceeds the capacities."""
 SAMPLED_TEMPERATURE = 4e-3
 """Initial smoothing temperature for refining prices that came from a sample."""
 _REPRICING_TEMPERATURE = 1e-3
@@ -87,7 +88,7 @@ class DualPrices:
 
 
 def compute_prices(table: Table, search: Search | None = None, cold: float = FINAL_TEMPERATURE) -> DualPrices:
-    """Compute prices that nearly minimise the dual bound, and their core problem. Stops early once `search` is over.
+    """Compute prices that nearly minimise the dual bound, and their core problem. Stops early if `search` says so.
 
     `cold` is the final smoothing temperature. It only applies to tables that are priced without a sample.
     """
@@ -106,6 +107,7 @@ def compute_prices(table: Table, search: Search | None = None, cold: float = FIN
     nu = _reprice_undersampled(table, sample, _price_sample(sample, search), room)
     in_core = _reduced_profits(table, nu) > -_CORE_SLACK * mean_best_value(sample)
     core = core_of(table, np.flatnonzero(in_core & (density > 0.0)), room)
+    # Starting at the final temperature leaves only a few steps (step 3 above).
     return _grow_core(table, core, minimise_dual(core, nu, FINAL_TEMPERATURE, search), search, sampled=True)
 
 

@@ -1,4 +1,4 @@
-"""CORS (WHATWG Fetch) for the board's origin and for the origins that the operator configures.
+"""CORS (WHATWG Fetch) for the origin of the board (the platform's web page) and those that the operator configures.
 
 Web pages from these origins may read all of /v1, and may write to the paths that a UE writes to (`wire.rest.cors`).
 Other origins get no CORS headers, so browsers hide the response from their pages.

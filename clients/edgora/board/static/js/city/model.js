@@ -1,4 +1,4 @@
-// The city's model of tasks. Ledger events are folded into one track per task, from which any instant can be shown.
+// The tasks on the city map. Ledger events are folded into one track per task, from which any instant can be shown.
 //
 // A track is a list of marks. A mark is a time and the phase that begins then. Most marks come from ledger events. The
 // page estimates three steps for which the ledger has no event: the upload of the sealed input (the UPLOAD_MS before
@@ -14,19 +14,19 @@ const RETURN_MS = 900;
 const MIN_FORWARD_MS = 500;
 const MAX_FORWARD_MS = 3_000;
 export const LINGER_MS = 6_000; // how long a paid or ended task stays visible
-const KEEP_MS = 5 * 60_000;
+const KEEP_MS = 5 * 60_000; // how far back the timeline reaches
 
 export class Track {
   constructor(id, offer) {
     this.id = id;
     this.ue = offer.ue;
-    this.source = offer.source;
+    this.source = offer.source; // the server to which the UE uploaded the input
     this.kernel = offer.module_digest;
     this.octets = offer.input_octets;
     this.executor = null;
-    this.expectedMs = null;
+    this.expectedMs = null; // the run's expected duration
     this.endState = null; // the ledger's state name, if the task ended without pay
-    this.why = "";
+    this.why = ""; // a node's explanation of the task's state
     this.marks = [];
   }
 
@@ -159,7 +159,7 @@ export class CityModel {
   nearestChange(t, direction, matches) {
     let nearest = null;
     for (const track of this.tracks.values()) {
-      if (!matches(track, null)) continue;
+      if (!matches(track, null)) continue; // no pose: any phase matches
       for (const mark of track.marks) {
         const closer = direction < 0 ? mark.at < t && (nearest === null || mark.at > nearest) : mark.at > t && (nearest === null || mark.at < nearest);
         if (closer) nearest = mark.at;
@@ -234,7 +234,7 @@ const EVENT_HANDLERS = {
   TaskReopened(event, track) { track.markReopened(event.time_ms); },
   ResultFiled(event, track) { track.markFiled(event.time_ms); },
   TaskFinal(event, track) { track.markFinal(event.time_ms); },
-  TaskRequeued(event, track) { track.mark(event.time_ms, "final"); },
+  TaskRequeued(event, track) { track.mark(event.time_ms, "final"); }, // the chain skipped it; a later batch can pay
   TaskSettled(event, track) { track.markEnded(event.time_ms, "paid"); },
   TaskEnded(event, track) { track.markEnded(event.time_ms, "ended", TASK_STATES[event.data.state] ?? "ended"); },
   BatchCertified(event) { this.markCertified(event.data.batch_id, event.time_ms); },
