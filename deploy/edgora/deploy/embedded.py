@@ -115,7 +115,7 @@ class Cluster:
         self.chain: RunningChain
         self._bus = MemoryBus()
         self.planner = Planner(self._bus, solve_in_thread)
-        """Makes the plans of fleets that have an allocation policy."""
+        """Makes the radio plans of fleets (simulated UEs) that have an allocation policy. The demo uses it."""
         self._cleanup = AsyncExitStack()
         self.on_done: Callable[[Done], None] | None = None
         """A callback for a fleet's clients that records a trace span for each finished operation. Set by `start`."""
@@ -204,7 +204,7 @@ class Cluster:
         self.on_done = partial(client_span, self._open_tracing("client", "fleet"))
         if self._board_port is not None:
             await self._start_board(self._board_port)
-        if self.faults is not None:
+        if self.faults is not None:  # added last, so it runs first: paused nodes must resume before they stop
             self._cleanup.callback(self.faults.resume_all)
 
     async def start_node(self, index: int) -> EmbeddedNode:
@@ -225,7 +225,7 @@ class Cluster:
             await api.start()
             cleanup.push_async_callback(api.stop)
             port = int(setup.endpoints[index].public_url.rpartition(":")[2])
-            app = api.app if self.faults is None else self.faults.gate(index, api.app)
+            app = api.app if self.faults is None else self.faults.gate(index, api.app)  # can pause REST
             web = await WebServer.start(port, app)
             cleanup.pop_all()
         return EmbeddedNode(index, consensus, api, web.server, web.serving)

@@ -20,7 +20,7 @@ def sync(descriptor: int, *, only_data: bool = False) -> None:
         try:
             fcntl.fcntl(descriptor, full_fsync)
         except OSError as error:
-            if error.errno not in _UNSUPPORTED:  # a network drive, say
+            if error.errno not in _UNSUPPORTED:  # a network drive, say, lacks F_FULLFSYNC: fall back to fsync
                 raise
         else:
             return

@@ -25,7 +25,7 @@ from edgora.wire.units import Fuel, Millis, Octets
 __all__ = ["SlotSpeed", "calibrate", "calibrated_speed", "release_ms"]
 
 SlotSpeed = int
-"""The fuel per second of one slot. An advert's `speed` has this unit."""
+"""The fuel per second of one slot, which runs one task at a time. A server advertises its `speed` in this unit."""
 
 _ADVERTISED_FRACTION: Final = 4, 5
 """Only 4/5 of the measured speed is advertised, because other processes share the machine."""
@@ -34,7 +34,7 @@ _LIMITS: Final = Limits(Fuel(MAX_FUEL), MAX_MEMORY_PAGES, output_octets=Octets(1
 
 
 def release_ms(fuel_used: Fuel, speed: SlotSpeed, wall_ms: Millis) -> Millis:
-    """Return how long after its start a run that is paced to `speed` releases its result."""
+    """Return how long after its start a run paced to `speed` releases its result. The run really took `wall_ms`."""
     if speed <= 0:
         raise ValueError(f"speed is {speed} fuel/s; it must be positive")
     paced_ms = -(-1000 * fuel_used // speed)  # rounded up
@@ -69,7 +69,7 @@ def calibrate(
         for wasm in digests:
             # Both the short and the long run include the setup cost, so their difference excludes it.
             short_fuel, short_before_s = run(wasm, rounds=1)
-            long_fuel, long_s = run(wasm, rounds=steps // 64 + 2)  # a round has 64 steps
+            long_fuel, long_s = run(wasm, rounds=steps // 64 + 2)  # a round has 64 steps; + 2 ensures rounds > 1
             _, short_after_s = run(wasm, rounds=1)
             if long_fuel > short_fuel > 0:
                 extra_s = long_s - min(short_before_s, short_after_s)

@@ -62,18 +62,18 @@ def _view_reason(core: ReplicaState, head: int) -> WaitReason:
         }
         code = "new_view" if len(requesters) >= quorum else "view_change"
         return WaitReason(code, numbers, _silent_validators(core, requesters))
-    if view.pending_base is not None:
+    if view.pending_base is not None:  # a block prepared in an earlier view must be proposed again first
         return _vote_reason(core, "base", Phase.PREPARE, view.pending_base.height)
     height = head + 1
     if too_far_ahead(core, height):
         return WaitReason("checkpoint", {"height": height, "stable": core.checkpoints.stable_height})
     if height in view.accepted:
-        if height in view.commits:
+        if height in view.commits:  # we have sent our COMMIT
             return _vote_reason(core, "commit", Phase.COMMIT, height)
         return _vote_reason(core, "prepare", Phase.PREPARE, height)
     proposal = view.proposals.get((view.view, height))
     if proposal is not None:
-        awaits_signatures = proposal.token is not None
+        awaits_signatures = proposal.token is not None  # the token names a signature check that is still running
         if awaits_signatures:
             return WaitReason("signatures", {"height": height})
         header = proposal.message.header
@@ -85,7 +85,7 @@ def _view_reason(core: ReplicaState, head: int) -> WaitReason:
         return WaitReason("proposal", {"primary": core.config.primary(view.view), "height": height})
     if view.last_height >= head + core.params.window:
         return WaitReason("window", {"in_flight": view.last_height - head, "window": core.params.window})
-    if not core.pool.ready:
+    if not core.pool.ready:  # what is pending is a "seal": a block that only certifies earlier results
         return WaitReason("seal", {"height": core.chain.results_height})
     return WaitReason("batch", {"waiting": len(core.pool)})
 
@@ -113,7 +113,7 @@ def status(core: ReplicaState, now: int) -> ReplicaStatus:
         for i, peer in core.peers.items()
         if (report := peer.status) is not None
     )
-    tip = chain.tip
+    tip = chain.tip  # the highest prepare or commit certificate known here
     return ReplicaStatus(
         index=core.me,
         epoch=core.config.epoch,

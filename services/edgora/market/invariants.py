@@ -79,7 +79,7 @@ def check(market: Market) -> list[str]:
 
 
 def _check_rooms(tasks: Sequence[Task], servers: Mapping[int, Server]) -> Iterator[str]:
-    """J2: a server's used room equals the total weight of its tasks and audits."""
+    """J2: a server's used room, the fuel that it has taken on, equals the total weight of its tasks and audits."""
     used = dict.fromkeys(servers, 0)
     for task in tasks:
         if task.state == S.ASSIGNED and task.executor is not None:
@@ -109,7 +109,7 @@ def _check_reservations(market: Market, tasks: Sequence[Task]) -> Iterator[str]:
 
 
 def _check_task(market: Market, task: Task) -> Iterator[str]:
-    """J1, J6: a task's state is consistent with its fields and with the current time."""
+    """J1, J6: a task's state fits its fields and the time. `cause` is the state in which it ended unpaid, or 0."""
     params, now = market.params, market.now_ms
     f = max_faulty(market.core.validators)
     deadline = task.offer.deadline_ms
@@ -125,7 +125,7 @@ def _check_task(market: Market, task: Task) -> Iterator[str]:
         yield f"J1: still open, {deadline} cannot be met at {now}"
     if task.state == S.ASSIGNED and now > deadline + params.file_ms:
         yield f"J1: still assigned, filing closed at {deadline + params.file_ms}"
-    resolved_ms = deadline + params.file_ms + 2 * (params.draw_ms + params.audit_max_ms)
+    resolved_ms = deadline + params.file_ms + 2 * (params.draw_ms + params.audit_max_ms)  # two draws of auditors
     if task.state in {S.OPEN, S.ASSIGNED, S.DONE} and now >= resolved_ms:
         yield "J6: neither FINAL nor ended when it could become payable"
     if task.state in _PAYABLE_OR_PAID | {S.DONE}:
@@ -141,6 +141,7 @@ def _check_task(market: Market, task: Task) -> Iterator[str]:
         holders = set(task.result.holders) - {task.executor}
         if len(holders) < f + 1:
             yield f"J1: {len(holders)} other servers hold the result, {f + 1} must"
+    # `audit.number` counts the draws of auditors, so it is 0 if the task was not audited.
     if task.state in _PAYABLE_OR_PAID and task.audit is not None and task.audit.number and task.result is not None:
         agreeing = sum(a.filing == task.result.filing for a in task.audit.auditors) + 1  # + the executor
         if agreeing < f + 1:
@@ -150,22 +151,22 @@ def _check_task(market: Market, task: Task) -> Iterator[str]:
 
 
 def _check_queue(market: Market, tasks: Sequence[Task]) -> Iterator[str]:
-    """Every FINAL task is in the queue or in the batch, and a batch is frozen when it is time."""
-    waiting = [entry.offer_id for entry in market.queue() if entry.line]
+    """Every FINAL task is in the settlement queue or in the batch, and a batch is frozen (fixed) when it is time."""
+    waiting = [entry.offer_id for entry in market.queue() if entry.line]  # `line`: the task is to be paid
     batch = market.batch()
     frozen = list(batch.record.lines) if batch is not None else []
     pending = sorted(waiting + frozen)
     to_pay = sorted(task.offer_id for task in tasks if task.state in {S.FINAL, S.CERTIFIED})
     if pending != to_pay:
         yield f"J1: {len(pending)} lines wait or are frozen for {len(to_pay)} tasks that are to be paid"
-    priced = market.params.gas_price > 0
-    entries = [entry for entry in market.queue() if entry.line or not priced]
+    users_pay_gas = market.params.gas_price > 0
+    entries = [entry for entry in market.queue() if entry.line or not users_pay_gas]
     if batch is None and entries:
         if len(entries) >= 100:  # a full batch
             yield f"J6: {len(entries)} ended tasks wait and no batch is frozen"
         if market.now_ms - entries[0].queued_ms >= market.params.batch_ms:
             yield f"J6: an ended task has waited {market.now_ms - entries[0].queued_ms} ms and no batch is frozen"
-        if not priced and not any(task.state in {S.OPEN, S.ASSIGNED, S.DONE} for task in tasks):
+        if not users_pay_gas and not any(task.state in {S.OPEN, S.ASSIGNED, S.DONE} for task in tasks):
             yield "J6: nothing is under way, ended tasks wait, and no batch is frozen"
     if batch is not None:
         record = batch.record
@@ -173,14 +174,14 @@ def _check_queue(market: Market, tasks: Sequence[Task]) -> Iterator[str]:
         rebuilt = Batch(core.chain_id, core.market_address, record.id, record.task_root, keccak(record.payload))
         if rebuilt.struct_hash() != record.hash:
             yield f"J4: batch {record.id} is not what its hash says"
-        if priced:
+        if users_pay_gas:
             yield from _check_settler_pay(market, record.payload, len(record.lines))
 
 
 def _check_settler_pay(market: Market, data: bytes, tasks: int) -> Iterator[str]:
     """J4: users pay the settling server for the batch's gas, up to the cap per task."""
     payload = decode_payload(data, server_count=2**16)  # accept any server id
-    # The last line of each section pays for gas.
+    # A section holds one UE's payments, and its last line pays for gas.
     paid = sum(section.lines[-1].fuel * section.lines[-1].price * 1000 for section in payload.sections)
     gas_cost = payload_gas(payload, market.core.validators) * market.params.gas_price * 1000
     if paid < min(gas_cost, tasks * max_gas_cost(market)):
@@ -274,7 +275,7 @@ class Watch:
         source, executor = from_u96(event.source_share), from_u96(event.executor_share)
         if from_u96(event.amount) != amount or amount > max_fuel_cost(task):
             yield f"J4: {_label(task)} costs {from_u96(event.amount)} wei, fuel x price is {amount}"
-        withheld = len(task.excluded) > 1  # the source withheld the input, so it is excluded too
+        withheld = len(task.excluded) > 1  # a second server, the source, is excluded only if it withheld the input
         source_due = 0 if withheld else amount * self._market.params.lambda_bps // 10_000
         if source + executor != amount or source != source_due:
             yield f"J4: {_label(task)} splits {amount} wei into {source} and {executor}"
@@ -310,6 +311,7 @@ class Watch:
         for part in event.penalties:
             if part.server in event.agreeing:
                 yield "J4: a server is fined that agreed with the verdict"
+            # An auditor that filed nothing pays the price of the run. `to` is None for money that is burnt.
             run_price = event.fuel_used * task.offer.price * 1000 if task is not None else 0
             if part.server not in event.against and (part.to, from_u96(part.wei)) != (None, run_price):
                 yield f"J4: server {part.server} pays an amount other than the price of the run that it left to others"
@@ -347,11 +349,11 @@ class Watch:
         if max(value, 0) != winning_value:
             yield f"J5: round {event.round} says {winning_value} wei, its choices are worth {value}"
         prefer = self._market.params.prefer
-        if not (prefer and event.policy == prefer):
+        if not (prefer and event.policy == prefer):  # the consortium's preferred policy may win with a lower value
             best = max([from_u128(event.greedy), *(from_u128(part.value) for part in event.accepted)])
             if winning_value < best:
                 yield f"J5: round {event.round} took {winning_value} wei and had {best}"
-            if not any(part.dropped for part in event.accepted):
+            if not any(part.dropped for part in event.accepted):  # no plan lost pairs that went stale in the round
                 best_accepted = max(self._accepted_values.values(), default=0)
                 values_match = all(self._accepted_values.get(p.server) == from_u128(p.value) for p in event.accepted)
                 if winning_value < best_accepted and values_match:
@@ -361,7 +363,7 @@ class Watch:
     # ---- J8: accounts
 
     def _check_accounts(self, txs: Sequence[OrderedTx], applied: Applied) -> Iterator[str]:
-        """Only an account's owner can raise its reservation or change its voucher. Only chain facts move its money."""
+        """Only an account's owner can raise its reservation or change its voucher. Only contract events move money."""
         senders = set()
         for tx, outcome in zip(txs, applied.outcomes, strict=True):
             if tx.tx.kind in {Kind.TASK, Kind.POOL} and not outcome.code:

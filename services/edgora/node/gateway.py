@@ -34,7 +34,7 @@ __all__ = ["TX_OCTETS", "Gateway", "TxProgress", "rule_refused"]
 TX_OCTETS = 16 * 1024
 """The maximum size of an encoded transaction."""
 CATCH_UP_MS = 1_000
-"""The time that the API half is given to catch up with the consensus half when it looks for a receipt."""
+"""How long to wait for a receipt while the follower, the API's copy of the ledger, catches up with consensus."""
 Level = Literal["admitted", "committed", "certified"]
 """How far a client waits: until its transaction is in the pool, has a receipt, or a quorum has signed that receipt."""
 
@@ -156,7 +156,7 @@ class Gateway:
         return TxProgress(tx_hash, receipt, certified=level == "certified")
 
     async def _duplicate_receipt(self, signed: SignedTx, tx_hash: bytes, timeout_ms: int) -> Receipt:
-        """Handle a transaction whose sequence number is already used.
+        """Handle a transaction whose number in its lane, one of the sender's numbered sequences, is already used.
 
         If the same transaction used the number, its receipt arrives shortly and is returned. Otherwise raise
         RuleRefused.

@@ -1,7 +1,8 @@
 """Simulates reputation, hash power and rewards over many tasks, while one server deviates from honest behaviour.
 
-Reputation and grants are computed by the market's own code. Rewards are expected values: each server gets its share of
-the hash power, and no winners are drawn.
+Servers race by proof of work for the reward of publishing a batch, and are granted hash power by reputation. The
+market's own code computes reputation and grants. Rewards are expected values: each server gets its share of the hash
+power, and no winners are drawn.
 """
 
 import random
@@ -34,7 +35,7 @@ class Conduct(NamedTuple):
     outage: tuple[float, float] = (0.0, 0.0)
     """The start and end of an outage in which all its tasks are late, as fractions of the run."""
     orders_from_itself: bool = False
-    """Whether the server orders one task from itself per real task, with a long desired time and little work."""
+    """Whether the server orders one task from itself per real task, with a desired time that it easily meets."""
 
 
 CONDUCTS = (
@@ -48,7 +49,7 @@ CONDUCTS = (
 _AUDITED_SHARE = 0.05
 """The share of results that are audited."""
 _OWN_TASK_MS = reputation.MAX_WEIGHT_MS * 2 // 3
-"""The time that a server spends on a task ordered from itself. This value raises its reputation most."""
+"""The time that a server spends on a task of its own. It would be optimal if reputation were capped at 1.5."""
 _OWN_DESIRED_MS = 3_600_000
 """The desired time that the server states for such a task."""
 

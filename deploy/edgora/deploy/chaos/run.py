@@ -52,6 +52,7 @@ class ChaosResult(msgspec.Struct, kw_only=True):
     not_accepted: dict[str, int]
     """The tasks that were not accepted, counted by error. They are not losses, because nothing was promised."""
     proof: CheckResult
+    """What the check of the ledgers against each other, the clients' records and the chain found."""
     caught_up_s: float
     """The time from healing until all nodes had all blocks and every task had ended."""
     losses: list[str]
@@ -137,7 +138,7 @@ async def _run(scenario: Scenario, folder: Path, progress: Console) -> ChaosResu
             report("the clients are done")
             failures = await until_caught_up(nodes, _CATCH_UP_TIMEOUT_S)
             caught_up_s = round(time.monotonic() - healed_at, 1)
-            newcomer = Wallet.generate()
+            newcomer = Wallet.generate()  # sends the final test task; the check of the money must include it
             if not failures:
                 failures = await check_new_task(nodes.urls, newcomer)
             proof = await check_ledgers(nodes, replace(run, addresses=[*run.addresses, f"0x{newcomer.address.hex()}"]))

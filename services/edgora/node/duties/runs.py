@@ -51,7 +51,7 @@ class Runs:
 
     def __init__(self, member: Member, bulk: Bulk, runner: TaskRunner, pacing: Pacing) -> None:
         self._member, self._bulk, self._runner, self._pacing = member, bulk, runner, pacing
-        self.says = "nothing assigned"
+        self.says = "nothing assigned"  # this duty's line in GET /v1/status
         self.progress: dict[bytes, Reason] = {}
         """What each current task is waiting for, by offer id. GET /v1/tasks/{id}/why shows it."""
         self._alarm = member.follower.wakeup_on(TaskAssigned, TaskReopened, TaskEnded, concerns=self._is_relevant)
@@ -140,7 +140,7 @@ class Runs:
         outcome = await self._run_paced(duty, record, wasm)
         done_ms = now_ms()
         self._member.record_stage_ms("run", done_ms - fetched_ms)
-        if outcome.sealed_output is None:  # there is no result to keep
+        if outcome.sealed_output is None:  # only a paid run has a result to keep
             await self._file(duty, outcome)
             return _unpaid_reason(outcome)
 
@@ -178,6 +178,7 @@ class Runs:
         return record, wasm
 
     async def _run_paced(self, duty: RunDuty, record: InputRecord, wasm: bytes | None) -> RunOutcome:
+        """Run the task. If `Pacing` chooses a speed, the result is held back as if this server were that slow."""
         began_ms = self._member.clock.now_ms()
         pace = self._pacing.choose_pace(duty)
         self.progress.pop(duty.offer_id, None)
@@ -207,9 +208,9 @@ class Runs:
         began_ms = self._member.clock.now_ms()
         self._filing.add(duty.offer_id)
         member = self._member
-        if outcome.proof_key is not None:
+        if outcome.proof_key is not None:  # a paid run yields this key; signing with it proves that we ran the task
             proof = proof_of_run(outcome.proof_key, duty.offer_id, member.index, member.genesis.ledger_domain())
-            held = (*held, proof)  # the proof of our run travels with the holders' signatures
+            held = (*held, proof)  # the proof travels with the holders' signatures
         filing = ResultHash(duty.offer_id, int(outcome.code), outcome.digest, outcome.fuel_used, cipher_digest, held)
         receipt = await member.submit_tx(Kind.RESULT_HASH, filing, offer_id=duty.offer_id)
         rule = code_name(receipt.code)

@@ -1,8 +1,8 @@
-// The city's layout: converts positions in metres to picture coordinates, and places each task at a given time.
+// The layout of the city, the live map: converts metres to picture coordinates, and places each task at a given time.
 //
-// Servers and UEs are drawn at their reported positions. A task either rests at its UE, source or executor, or moves
-// between two of them. Resting tasks form small grids. Around a server, waiting tasks are on the left, running tasks on
-// the right and filed tasks below. Tasks that are back at their UE are below the UE.
+// Servers and UEs are drawn at their reported positions. A task either rests at its UE, source (the server that it
+// was uploaded to) or executor, or moves between two of them. Resting tasks form small grids: waiting tasks left of
+// a server, running tasks right of it, and those with a filed result below it. Tasks back at their UE are below the UE.
 // A task is a {track, pose} of model.js: its history, and its state at the time shown.
 
 import { LINGER_MS } from "./model.js";
@@ -27,7 +27,7 @@ export class Layout {
     this.size = { width: 800, height: 480 };
   }
 
-  // Set the positions of servers and UEs, in metres. `sources` maps each UE to the server that it uploads to.
+  // Set the positions of servers and UEs, in metres (null for a server without one). `sources` maps UEs to servers.
   setPositions({ servers, ues, sources }) {
     this.world = { servers, ues, sources };
     this.#layOut();
@@ -170,6 +170,7 @@ export class Layout {
     if (pose.progress < 1) {
       if (pose.phase === "sealed") return { from: ue, fromKey: ueKey, to: source, toKey: sourceKey };
       if (pose.phase === "forwarded") return { from: source, fromKey: sourceKey, to: executor, toKey: executorKey };
+      // A task that falls back from "certified" to "final" is at its UE already.
       if (pose.phase === "final" && pose.previousPhase !== "certified") return { from: executor, fromKey: executorKey, to: ue, toKey: ueKey };
     }
     switch (pose.phase) {

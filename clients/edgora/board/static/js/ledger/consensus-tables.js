@@ -1,4 +1,5 @@
-// Tables of the ledger's rare events: view changes with their reasons, checkpoints and evidence.
+// Tables of the ledger's rare events: view changes with their reasons, checkpoints, and evidence against validators.
+// Each `rest.X` is a reply type of wire/rest. `index` is the node that gave the reply.
 
 import { copyableHex, h, link, setChildren, setText, table, timeWithUtc } from "../dom.js";
 import { LiveTable } from "../live-table.js";

@@ -1,5 +1,5 @@
-// The market view: each round's winning value against greedy and the proven bound, refused proposals, UEs' spending and
-// settlement costs. This module also mounts the page of a single round.
+// The market view: each round's winning value against greedy and the proven bound, refused proposals, allocators that
+// skipped a round, races to publish a batch (work rounds), UEs' spending and settlement costs. Also one round's page.
 
 import { append, h, link } from "../dom.js";
 import { Poller } from "../requests.js";
