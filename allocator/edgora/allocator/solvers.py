@@ -2,6 +2,8 @@
 
 A solver checks `Search.should_stop` between steps, passes each better plan to `Search.keep`, and returns a `Found`. A
 caller that stops the search (on Ctrl-C, or when a round closes) still has the best plan so far.
+
+A problem is the model of one paper, such as mta, tcr or dpe. A user policy is a user's own solver (see `registry`).
 """
 
 import importlib
@@ -125,7 +127,7 @@ class PaperProblem(ABC):
     instances: Any  # a module with `Instance`, `draw`, `load` and `dump`
     solutions: Any  # a module with `build`, `load`, `dump` and `score`
     mapped: bool = False
-    """Whether `draw` takes places of real stations and users."""
+    """Whether `draw`, which generates a random instance, accepts the positions of real stations and users."""
 
     def __init__(self) -> None:
         self.solvers = tuple(sorted(self.solver_classes))

@@ -1,6 +1,7 @@
 """`edgora tasks` manages the user's submitted tasks. `edgora verify` checks the proof of a result offline.
 
-The journal is the client's local file of the tasks that a key has sent. `fields` is one task's entry in it.
+The journal is the client's local file of the tasks that a key has sent. `fields` is one task's entry in it. Its
+"stage" is the client's own progress, whereas a task's `state` comes from the ledger.
 """
 
 from collections.abc import Sequence
@@ -95,7 +96,7 @@ def tasks_show(task: TaskId, node: NodeUrls = None, key: KeyFile = None, genesis
         ("maximum", f"{record.maximum} wei"),
         ("amount", f"{record.amount} wei"),
     ]
-    if int(record.settling):
+    if int(record.settling):  # the task's share of the settlement's gas
         rows.append(("for gas", f"{record.settling} wei"))
     if why.choice is not None:
         rows += [(f"not server {other.server}", other.reason.sentence) for other in why.choice.alternatives]
@@ -215,6 +216,7 @@ def _readings(documents: Sequence[ProofDocument], content: bytes) -> Sequence[Se
     module = unhex(documents[0].offer.module_digest)
     with suppress(EdgoraError):
         candidates += [to_kernel_output(name, content) for name in names() if load(name).digest == module]
+    # A strip is the part of a large picture that one tile covers.
     strips = [document.strip for document in documents if document.strip is not None]
     if len(strips) < len(documents):  # not a picture in tiles
         return [[candidate] * len(documents) for candidate in candidates]

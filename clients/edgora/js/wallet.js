@@ -1,5 +1,5 @@
-// The keys of a UE: secp256k1 for signing and RSA-3072 for decrypting. The key file has the same format as the command
-// line's ~/.edgora/ue.key.
+// The keys of a UE: secp256k1 for signing and RSA-3072, the sealing key, for decrypting. The key file has the same
+// format as the command line's ~/.edgora/ue.key.
 
 import { base64, concat, fromBase64, fromBigEndian, hex0x, bytesEqual, unhex } from "./bytes.js";
 import { EdgoraError, refused } from "./errors.js";

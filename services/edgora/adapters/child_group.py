@@ -21,7 +21,7 @@ class ChildGroup:
     """A guarded process group. Pass `popen_options` when starting a process to put it into the group."""
 
     def __init__(self, *pass_fds: int) -> None:
-        """Every process of the group inherits the file descriptors `pass_fds` and keeps them open."""
+        """The children inherit the file descriptors `pass_fds`, so a file lock on one lasts while any child runs."""
         self._guard = subprocess.Popen(
             ["/bin/sh", "-c", _GUARD_SCRIPT],
             stdin=subprocess.PIPE,

@@ -8,6 +8,7 @@ we keep the buckets that did not change.
 
 `core` is the replica's state. The head is the last block committed and executed here. A bucket holds the state's (key,
 value) pairs under one leaf of its Merkle tree. `sync.blocks` is the pending request, for blocks or for a chunk.
+An offer also proves that its block is committed: the headers in `links` lead up from it to a commit `certificate`.
 """
 
 from edgora.ledger import chain, checkpoints, epochs
@@ -171,7 +172,7 @@ def _install(core: ReplicaState, fetch: SnapshotFetch) -> None:
     if offer.certificate.vote.epoch == core.config.epoch:
         chain.learn_valid_certificate(core, offer.certificate)
     core.report_dropped(core.pool.remove_stale(core.now, header.height))
-    core.view.selection = None
+    core.view.selection = None  # the primary's next batch was chosen for the old state
     core.forget_up_to(header.height)
     for height in [h for h in core.checkpoints.votes if h <= header.height]:
         del core.checkpoints.votes[height]

@@ -1,7 +1,9 @@
 """The checks that an offer must pass to become a task: limits, a possible executor, and money (market.md 3 and 8).
 
 As in `checks`, no check changes the state, and signatures are verified last. A seller is a live server with its
-advert, and `core.f` is the number of faulty validators that the ledger tolerates.
+advert, and `core.f` is the number of faulty validators that the ledger tolerates. The source is the server that stores
+the input, and signs `Stored` to say so. A UE pays by a voucher, a signed cap on all payments from its deposit, or by a
+lock, money set aside for one task. `margin_ms` allows for the difference between ledger time and chain time.
 """
 
 from typing import NamedTuple
@@ -89,7 +91,7 @@ def _check_limits(core: Execution, offer: Offer) -> None:
 
 
 def _check_settlement_lag(core: Execution) -> None:
-    """Refuse new tasks while some task has been FINAL for too long."""
+    """Refuse new tasks while some task has been FINAL, and so waiting to be paid, for too long."""
     oldest_final_ms = core.state.finals.next_ms()
     max_lag_ms = core.params.margin_ms // 2 + core.params.batch_ms
     if oldest_final_ms is not None and core.now_ms - oldest_final_ms > max_lag_ms:
@@ -167,6 +169,6 @@ def _check_voucher(core: Execution, offer: Offer, voucher: VoucherPart | None) -
     )
     min_expiry_ms = core.payable_by_ms(offer.deadline_ms) + core.params.margin_ms
     require(until_s * 1000 >= min_expiry_ms, Code.VOUCHER_TOO_EARLY, until_s, ceil_div(min_expiry_ms, 1000))
-    # The voucher must expire before an exit that is requested now could be paid.
+    # The voucher must expire before the UE could get its deposit back by an exit that it requests now.
     max_expiry_ms = core.now_ms + core.params.exit_delay_s * 1000 - core.params.margin_ms
     require(until_s * 1000 <= max_expiry_ms, Code.VOUCHER_TOO_LATE, until_s, max_expiry_ms // 1000)

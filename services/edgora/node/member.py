@@ -1,4 +1,4 @@
-"""The context that the parts of an API half share: server id, ledger state, outbox, clock and telemetry."""
+"""What the parts of a node's API half share: server id, ledger state, outbox of transactions, clock and telemetry."""
 
 import asyncio
 import contextlib
@@ -43,7 +43,10 @@ class Member:
     outbox: Outbox
     tracing: Tracing = NO_TRACING
     record_stage_ms: Callable[[str, int], None] = lambda _stage, _elapsed_ms: None
-    """Called with a stage of a task (`transfer`, `run` or `hold`) and the milliseconds that this server spent on it."""
+    """Called with a stage of a task (`transfer`, `run` or `hold`) and the milliseconds that this server spent on it.
+
+    `transfer` fetches the input, and `hold` copies the result to other servers.
+    """
 
     @property
     def market(self) -> Market:
@@ -65,7 +68,10 @@ class Member:
         return max(self.clock.now_ms(), self.follower.header_time_ms)
 
     async def submit_tx(self, kind: Kind, payload: msgspec.Struct, *, offer_id: bytes = b"") -> Receipt:
-        """Submit a transaction signed by this server, and wait for its receipt without a timeout."""
+        """Submit a transaction signed by this server, and wait for its receipt without a timeout.
+
+        `offer_id` matters only for a RESULT_HASH, where it picks one of the sender's sequences (`outbox.lane_of`).
+        """
         return await self.outbox.send(kind, encode(payload), offer_id=offer_id)
 
     def predict(self, kind: Kind, payload: msgspec.Struct) -> Outcome:

@@ -1,5 +1,7 @@
 """The message bus on which a node sends instances to its allocators and gets proposals back (market.md 4).
 
+An instance is the input of one round of allocation. An allocator runs policies, the algorithms that solve instances.
+
 A bus has named topics. A topic keeps a bounded number of entries, in order, for one minute, which is much longer than a
 round. Each consumer group of a topic sees every kept entry. Within a group, each entry goes to one consumer.
 
@@ -80,7 +82,7 @@ class RoundRequest(msgspec.Struct, frozen=True, array_like=True, tag=0, forbid_u
 
 
 class Proposed(msgspec.Struct, frozen=True, array_like=True, tag=1, forbid_unknown_fields=True):
-    """A proposal for the node to sign and order."""
+    """A proposal for the node to sign and submit to the ledger."""
 
     node: U16
     allocation: Allocation
@@ -108,7 +110,7 @@ class GrantsRequest(msgspec.Struct, frozen=True, array_like=True, tag=4, forbid_
 
 
 class GrantsAnswer(msgspec.Struct, frozen=True, array_like=True, tag=5, forbid_unknown_fields=True):
-    """Grants for the node to sign and order. A policy that grants no hash power does not answer."""
+    """Grants for the node to sign and submit. A policy that grants no hash power does not answer."""
 
     grants: GrantsPayload
 
@@ -122,7 +124,7 @@ class Share(NamedTuple):
 
 
 class Shares(msgspec.Struct, frozen=True, array_like=True, tag=3, forbid_unknown_fields=True):
-    """The computing shares that a plan sets on one server (market.md 4).
+    """The computing shares that a radio plan (`allocd.planner`) sets on one server (market.md 4).
 
     The newest message applies until its `until_ms`. After that no shares apply.
     """
@@ -134,7 +136,7 @@ class Shares(msgspec.Struct, frozen=True, array_like=True, tag=3, forbid_unknown
 
 
 def rounds_topic(node: int) -> str:
-    """The topic on which a node publishes its rounds. Each policy is a consumer group."""
+    """The topic on which a node publishes each `RoundRequest` and `GrantsRequest`. Each policy is a consumer group."""
     return f"node.{node}.rounds"
 
 

@@ -223,7 +223,7 @@ def _options(
     match solver:
         case "clarabel":
             options: dict[str, object] = {"max_threads": 1}
-            # There are no infinite bounds for presolve to remove, and `lift` does its own chordal decomposition.
+            # There are no infinite bounds for presolve to remove, and `conic.lift` does its own chordal decomposition.
             options |= {"presolve_enable": False, "chordal_decomposition_enable": False}
             if step:
                 options |= {"max_step_fraction": step, "linesearch_backtrack_step": 0.9, "equilibrate_enable": False}

@@ -11,9 +11,9 @@
 
 A step's `until` argument is the fraction of the whole budget (see `budget`) at which the step must stop.
 
-Terms: a pair is a server and a task. The core problem is the table without the tasks that no good plan contains. The
-incumbent is the best plan so far, and the gap is the bound minus its value (`worth`). `nu` holds the dual prices of the
-servers, `u` the Lagrange multipliers of the tasks. `rounds` counts ruin-and-recreate iterations.
+A pair is one of n servers and one of m tasks. The core problem is the table without the tasks that no good plan has.
+The incumbent is the best plan so far, and the gap is the bound minus its value (`worth`). `nu` holds the servers' dual
+prices of capacity (`room`), `u` the tasks' Lagrange multipliers. `rounds` counts ruin-and-recreate iterations.
 """
 
 from functools import cache, cached_property
@@ -282,7 +282,7 @@ class Anytime:
         self.budget.in_slices(until, _EVALUATION_COST, descend)
         if not self.over() and lagrangian.evaluations >= lagrangian.probe_after:
             lagrangian.probe(self.worth, self._search.should_stop)
-            # Probing solves about one knapsack per pair, and an evaluation one per server.
+            # Probing, which eliminates pairs, solves about one knapsack per pair. An evaluation solves one per server.
             self.budget.spend(_EVALUATION_COST * self.pair_count // max(1, self.table.n))
             self._restrict_local_search()
 
@@ -361,7 +361,7 @@ class Anytime:
         if worth > self.worth or self._search.best is None:
             self.plan, self.worth = plan, worth
             self.bound = max(self.bound, worth)
-            self._search.keep(Found(plan, self.bound, "interrupted"), worth)
+            self._search.keep(Found(plan, self.bound, "interrupted"), worth)  # returned only after an interrupt
 
     def adopt_bound(self, bound: float) -> None:
         """Tighten the upper bound.

@@ -1,4 +1,8 @@
-"""The API half's end of the Unix socket to the node's consensus process. It reconnects when that process restarts."""
+"""The API half's end of the Unix socket to the node's other half, the consensus process.
+
+It reconnects when that process restarts. The socket also carries calls to and from other nodes: `Serve` asks the
+consensus half to forward their calls to us.
+"""
 
 import asyncio
 import logging

@@ -1,5 +1,5 @@
 // The page's handle on the client, which runs in worker.js. It forwards calls to the worker and keeps the
-// submissions that the worker sends. One proxy exists for the lifetime of the page.
+// worker's submissions, the records of what the user has sent. One proxy exists for the lifetime of the page.
 
 import { connectRpc } from "./rpc.js";
 
@@ -23,7 +23,8 @@ class ClientProxy {
         return window.ethereum.request(request);
       },
     });
-    // Resolves to {address, development, checks} once a node has answered.
+    // Resolves to {address, development, checks} once a node has answered. `development` means that a faucet funds the
+    // key, and `checks` describes each check of a result.
     this.ready = this.call("start", platform.nodes);
     this.loadSubmissions();
   }
