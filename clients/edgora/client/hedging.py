@@ -1,7 +1,7 @@
 """The schedule of a hedged request: when to ask which node, and when to stop. It reads no clock and does no I/O.
 
 A node may refuse, hang, or send its answer byte by byte. So while an answer is late, the next node is asked as well,
-and the first good answers win.
+and the first `Race.enough` good answers win. An answer is good if its HTTP status is below 300.
 """
 
 import sys

@@ -78,7 +78,7 @@ const sliceRows = ({ width, channels, data }, top, bottom) => ({
 });
 
 /**
- * The split of a picture into horizontal strips, one task each. Each strip includes the neighbouring rows that the
+ * The split of a picture into horizontal strips, or tiles, one task each. Each includes the neighbouring rows that the
  * kernel reads, so the merged result is byte-identical to the result of a single call.
  * @typedef {{width: number, height: number, halo: number, count: number}} Strips `halo` is the number of rows that the
  *   kernel reads above and below a row
@@ -93,7 +93,7 @@ const sliceRows = ({ width, channels, data }, top, bottom) => ({
  * @returns {Strips}
  */
 export function chooseStrips(kernel, { width, height, channels }, options, maxFuel = MAX_STRIP_FUEL) {
-  const halo = Number(options.radius ?? 1n);
+  const halo = Number(options.radius ?? 1n); // sobel has no radius, and reads one row
   // Estimate the fuel per row from a short strip.
   const probeRows = Math.min(height, 2 * halo + 64);
   const values = { ...options, width: BigInt(width), height: BigInt(probeRows), channels: BigInt(channels) };
@@ -151,7 +151,7 @@ export function mergeStrips(strips, outputs) {
 }
 
 /**
- * Return what a strip's proof needs: its row count in the merged picture, and its halo rows above and below in base64.
+ * Return what ties a strip's certified output to the merged picture: its row count there, and its halo rows in base64.
  * @param {Strips} strips
  * @param {number} number
  * @param {Octets} output

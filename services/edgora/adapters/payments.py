@@ -2,7 +2,7 @@
 
 Each transaction is priced before it is signed, and saved to a file before it is sent. Repeating an interrupted request
 resumes the saved transaction. If that transaction never reached the chain, the next one reuses its nonce, so only one
-of the two can be mined. A stuck transaction is replaced by one with a higher fee, as a validator's is, but never above
+of the two can be mined. A stuck transaction is replaced by one with a higher fee (see `tx_sender`), but never above
 the fee that the person agreed to.
 """
 
@@ -131,7 +131,7 @@ class Payer:
         fields = decode_transaction(saved.raw)
         fee = int(saved.fee)
         if tx is None or tx["blockNumber"] is None:
-            with suppress(Unavailable):  # gas is above the cap: the transaction keeps waiting at its old fee
+            with suppress(Unavailable):  # the gas price is above `max_gas_price_wei`: keep waiting at the old fee
                 gas_price = (await self.chain.fee_fields())["maxFeePerGas"]
                 if fields["gas"] * gas_price > fee:
                     spendable = await self.chain.balance(self.address) - int(saved.wei)
@@ -139,7 +139,7 @@ class Payer:
         return Bill(saved.data, int(saved.wei), fee, int(saved.before), fields, saved)
 
     def _max_fee(self, gas: int, gas_price: int, spendable: int) -> int:
-        """Return the maximum gas fee: enough for twice `gas_price`, within the chain's cap and what is `spendable`."""
+        """Return the maximum gas fee: enough for twice `gas_price`, within `max_gas_price_wei` and `spendable`."""
         return min(gas * min(2 * gas_price, self.chain.max_gas_price_wei), spendable)
 
     async def pay(self, bill: Bill, *, keep_saved: bool = False) -> MinedPayment:
@@ -187,7 +187,7 @@ class Payer:
 
         def save(raw: bytes, fields: TxFields) -> None:
             amounts = (str(bill.wei), str(bill.max_fee), str(bill.balance_before))
-            earlier = tuple(sender.hashes)
+            earlier = tuple(sender.hashes)  # `sender`, made below, calls `save` before each send
             signed = _SavedTx(self.chain.market, bill.calldata, *amounts, fields["nonce"], raw, earlier)
             write_file(path, msgspec.json.encode(signed))
             if earlier:
@@ -230,7 +230,7 @@ class Payer:
             elif name == "Deposited":
                 ue, wei = values
                 if ue == self.address and int(log["address"], 16) != int.from_bytes(self.chain.market, "big"):
-                    received -= wei  # the exit moved the money into another region, not to this address
+                    received -= wei  # `Exited` counted this money, but it went into another region's contract
         return received
 
     def _check_balance(self, balance: int, wei: int, fee: int) -> None:

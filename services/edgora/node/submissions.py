@@ -129,7 +129,7 @@ class Submissions:
         )
 
     def _check_stored(self, offer: Offer, stored: bytes) -> None:
-        """Check `stored`, the signature with which the offer's source confirmed that it has the input."""
+        """Check `stored`, the signature with which the source (the server that took the upload) confirms the input."""
         source, genesis = self._member.market.server(offer.source), self._member.genesis
         if source is None:
             raise RuleRefused(
@@ -152,7 +152,7 @@ class Submissions:
         If the task only lacks a recent observation of the chain, file a Head fact and wait for the Heads of the other
         validators.
         """
-        by_voucher = not offer.flags & OfferFlag.BY_LOCK
+        by_voucher = not offer.flags & OfferFlag.BY_LOCK  # only payment by voucher needs that observation
         try:
             async with asyncio.timeout(timeout_ms / 1000) as timer:
                 while self._check_prediction(tx, tx_hash, may_wait=by_voucher) != LedgerCode.OK:

@@ -5,7 +5,7 @@ A message goes through four steps:
 1. If the sender is Byzantine, `Byzantine.rewrite` may replace the message.
 2. If one end is a twin (one of two machines with the same key), the message is dropped unless that twin talks to the
    other end.
-3. A scenario may withhold the message.
+3. A scripted scenario may withhold the message (`Environment.passes`).
 4. The network may drop, duplicate or delay it.
 """
 
@@ -78,6 +78,7 @@ class Transport:
         envelope = Envelope.from_bytes(pbft.encode_message(message))
         if not isinstance(message, pbft.Status | pbft.TxGossip):
             self.sent += options.n - 1 if send.dest == ALL else 1
+        # Spares, the machines outside the first validator set, are numbered from n.
         targets = range(options.n + options.spares) if send.dest == ALL else (send.dest,)
         for target in targets:
             self._send(host, target, envelope, extra_ms=0)
@@ -90,7 +91,7 @@ class Transport:
         if target == host.index:
             return
         world, message = self._world, envelope.message
-        world.trace.update(envelope.data)
+        world.trace.update(envelope.data)  # the hash that shows whether two runs of a seed were identical
         for receiver in world.machines[target]:
             if message is None:  # undecodable bytes bypass the filters, which need a message
                 world.at(world.now + 1, self.deliver, receiver, host.index, envelope)

@@ -69,7 +69,7 @@ __all__ = [
 MIN_VALIDATORS = 4
 MAX_VALIDATORS = 64
 MAX_LINKS = 64
-"""The most headers in one certificate."""
+"""The most block headers in one certificate. They link the receipt's block to the block that a quorum signed."""
 MAX_SERVERS = 255
 MAX_LINES = 255
 """The most lines in one section."""
@@ -140,12 +140,13 @@ class TaskLeaf(NamedTuple):
     offer: bytes
     ue: bytes
     receiver: int
-    """The id of the server that gets the source's share."""
+    """The id of the server that gets the source's share. The source is the server that the UE uploaded to."""
     executor: int
     fuel: int
     price: int
     desired_ms: int
     actual_ms: int
+    """The time from assignment to result. `desired_ms` is the time that the UE asked for."""
     result_digest: bytes
 
     def encoded(self) -> bytes:
@@ -178,7 +179,7 @@ class ServerRow(NamedTuple):
 
 
 class Line(NamedTuple):
-    """One task to pay."""
+    """One task to pay. `price` is in gwei per Mfuel."""
 
     receiver: int
     """The server that gets the source's share. Like `executor`, it is an index into the server table."""
@@ -353,8 +354,8 @@ def line_amount(line: Line) -> Wei:
 
 def split(wei: int, lambda_bps: int) -> tuple[Wei, Wei]:
     """Split a payment into the source's share and the executor's. `lambda_bps` is the source's, in 1/10,000."""
-    fee = wei * lambda_bps // BASIS_POINTS
-    return Wei(fee), Wei(wei - fee)
+    source_share = wei * lambda_bps // BASIS_POINTS
+    return Wei(source_share), Wei(wei - source_share)
 
 
 # ---- price in gas ----------------------------------------------------------------------------------------------------

@@ -1,7 +1,7 @@
 """The report of a run: task outcomes, the latency of each stage, rounds, gas and money.
 
 Tasks and rounds are read from the ledger, and money from the contract. `problems` has one sentence for each failed
-check. A run is good if there are none.
+check. A run is good if there are none. The fleet is the simulated UEs that submitted the tasks.
 """
 
 import statistics
@@ -83,19 +83,19 @@ class Report(msgspec.Struct, kw_only=True):
     policies: dict[str, int]
     """The number of rounds that each policy won. "greedy" is the nodes' built-in algorithm."""
     waves: list[WaveLine] = []
-    """The plans of the fleet's allocation policy, each with the tasks that followed it; empty without a policy."""
+    """A wave is one plan of the fleet's allocation policy, with the tasks that followed it. Empty without a policy."""
     plans: list[PlanLine] = []
     """The planned and measured values for each UE in each wave."""
     privacy: list[PolicyMeans] = []
-    """Per-slot means of the mining UEs' policy, then of other policies on the same data, channel and levels."""
+    """Means per time slot of the mining UEs' policy, then of its baselines on the same data, channel and load."""
     mined: list[MinedSlot] = []
-    """The time slots of the mining UEs."""
+    """The time slots of the mining UEs, which solve a puzzle in each slot or offload it (privacy.md)."""
     miners: list[MinerLine] = []
-    """The results of each server in work rounds; empty if there were none."""
+    """The results of each server in work rounds, the races by proof of work to publish a batch; may be empty."""
     predictions: list[PredictionCheck] = []
     """Measurements of the work rounds, compared with the simulation's predictions."""
     papers: dict[str, str] = {}
-    """A summary for each paper that took part."""
+    """A summary for each research paper whose method the run used."""
     records: list[TaskRecord]
     problems: list[str]
 

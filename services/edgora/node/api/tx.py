@@ -53,13 +53,13 @@ def _parse_wait(query: bytes) -> Wait:
     return _query_validator.validate_python({"query": {name: values[-1] for name, values in params.items()}})["query"]
 
 
-def _outcome(ordered: TxProgress) -> rest.TxOutcome:
-    tx_hash, receipt = resources.hex_of(ordered.tx_hash), ordered.receipt
+def _outcome(progress: TxProgress) -> rest.TxOutcome:
+    tx_hash, receipt = resources.hex_of(progress.tx_hash), progress.receipt
     if receipt is None:
         return rest.TxOutcome(tx_hash=tx_hash, level="ADMITTED", height=None, receipt=None)
     return rest.TxOutcome(
         tx_hash=tx_hash,
-        level="CERTIFIED" if ordered.certified else "COMMITTED",
+        level="CERTIFIED" if progress.certified else "COMMITTED",
         height=receipt.height,
         receipt=resources.receipt(receipt),
     )
@@ -101,9 +101,9 @@ class PostTx(_Handler):
         signed = decode(body, SignedTx) if _is_binary(request) else resources.tx_of(_tx_validator.validate_json(body))
         self._tx_limit.take(client_address(request.scope))
         tx_hash = self._gateway.check(signed)
-        ordered = await self._gateway.order(signed, tx_hash, wait.wait, wait.timeout_ms)
-        status = 200 if ordered.receipt is not None else 202
-        return Response(_encoder.encode(_outcome(ordered)), status, media_type="application/json")
+        progress = await self._gateway.order(signed, tx_hash, wait.wait, wait.timeout_ms)
+        status = 200 if progress.receipt is not None else 202
+        return Response(_encoder.encode(_outcome(progress)), status, media_type="application/json")
 
 
 class PostTxs(_Handler):
@@ -147,7 +147,7 @@ _ADMITTED_RESPONSE = extra_response(202, rest.TxOutcome, "admitted to this node'
 def router(gateway: Gateway, tx_limit: TokenBuckets) -> APIRouter:
     """Build the routes of PostTx and PostTxs. The functions below are never called: they exist for OpenAPI."""
     routes = APIRouter(tags=["ledger"])
-    routes.routes += [
+    routes.routes += [  # the first match wins, so these hide the functions below
         Route("/v1/tx", PostTx(gateway, tx_limit), methods=["POST"]),
         Route("/v1/txs", PostTxs(gateway, tx_limit), methods=["POST"]),
     ]

@@ -1,9 +1,9 @@
 """Pacing: how fast a task runs on this server (market.md 4).
 
-By default a task runs at full speed. An allocator (tcr, dpe) may give a UE a share of the server, in fuel/s, and send
-the shares over the bus. Shares are only advice, and a share is clamped to these limits:
+By default a task runs at full speed. An allocator may give a UE a share of the server, in fuel/s, and send the shares
+over the bus, as the policies of the papers tcr and dpe do. A share is only advice, and is clamped to these limits:
 
-    upper limit   the advertised speed, because one slot provides no more
+    upper limit   the advertised speed, because a task runs in one of the server's parallel slots, which gives no more
     lower limit   the slowest speed at which the result is still filed in time (market.md 5)
 
 A wrong, stale or forged share can therefore slow a task down, but cannot make it late. GET /v1/tasks/{id}/why shows
@@ -65,6 +65,7 @@ class Pacing:
         """`default_speed` is used while this server has no advert on the ledger."""
         self._member, self._bus, self._default_speed = member, bus, default_speed
         self.says = "no shares received: every task runs as fast as it can"
+        """The status line of this duty in /v1/status."""
         self.paces = BoundedMap[bytes, Pace](MAX_PACES)
         """The pace of each recent task, by offer id."""
         self._shares = Shares(node=member.index, issued_ms=0, until_ms=0, shares=())

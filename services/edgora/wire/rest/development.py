@@ -1,6 +1,6 @@
 """REST resources of development chains: UE positions, the papers in use, and the faucet. `wire.rest` lists the routes.
 
-A fleet of simulated UEs reports its positions and the research papers whose methods it uses to the nodes, so
+A fleet of simulated UEs tells the nodes its positions and, as `parts`, the research papers whose methods it uses, so
 that a web page can show them. Neither the ledger nor the offers carry this data, because in production it is private.
 The faucet gives an address a deposit, so that a first task needs no funded wallet.
 """
@@ -20,6 +20,7 @@ _MAX_POSITIONS = 256
 _MAX_PAPERS = 16
 _MAX_NAME_CHARS = 40
 _MAX_SUMMARY_CHARS = 200
+# Each limit is given twice: `Meta` is for msgspec, and `Shape` for pydantic.
 Metres = Annotated[
     float, msgspec.Meta(ge=-_MAX_METRES, le=_MAX_METRES), Shape(ge=-_MAX_METRES, le=_MAX_METRES, allow_inf_nan=False)
 ]

@@ -16,7 +16,7 @@ export class TaskForm {
   #quoteTimer = 0;
   #missingWei = 0n;
 
-  // `onSent` is called with the id of each submission.
+  // `client` calls worker.js, `account` is the AccountPanel, and `onSent` is called with the id of each submission.
   constructor(platform, client, account, onSent) {
     Object.assign(this, { platform, client, account, onSent });
     const priority = (name) => ["blur", "sobel"].indexOf(name); // sobel comes first, then blur, then the rest
@@ -144,6 +144,7 @@ export class TaskForm {
       if (!job.module) setChildren(this.commandBox, copyableCommand(this.#commandLine(job)));
       setText(this.priceLine, "Asking for the price");
       await this.client.ready;
+      // `here`: this device computes. `why` explains an advised place. `missing` is the wei that the deposit lacks.
       const { here, why, maximum, settling, expectedMs, missing = 0n } = await this.client.call("quote", job);
       if (revision !== this.#revision) return;
       this.#missingWei = missing;
@@ -180,7 +181,7 @@ export class TaskForm {
   async #send(event) {
     event.preventDefault();
     this.submitButton.disabled = true;
-    const id = await this.client.call("send");
+    const id = await this.client.call("send"); // sends the job that was quoted last
     this.setFile(null);
     this.onSent(id);
   }
