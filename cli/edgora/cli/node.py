@@ -19,6 +19,7 @@ from edgora.wire.errors import Unavailable
 
 __all__ = ["app_commands"]
 
+# A member document is a server's member.json. It holds the address of the server's peer link.
 _BIND_HELP = "Default: all addresses, at the port in its member document; 127.0.0.1 if it has no such document."
 
 node_app = typer.Typer(help="Run, back up and restore one edge server.", no_args_is_help=True)
@@ -77,7 +78,7 @@ def node_run(
         chain_rpc=rpc,
         redis_url=redis,
         faucet_key=faucet_key,
-        environment={
+        environment={  # the scenario's advert settings, which this process's environment overrides
             name: os.environ.get(name, default) for name, default in scenario.server(index).environment().items()
         },
         faults=scenario.faults.allowed,

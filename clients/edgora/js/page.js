@@ -67,7 +67,7 @@ export async function readPicture(file) {
   const data = new Uint8Array(width * height * channels);
   const canvas = new OffscreenCanvas(width, Math.min(height, BAND_ROWS));
   const context = /** @type {OffscreenCanvasRenderingContext2D} */ (canvas.getContext("2d", { willReadFrequently: true }));
-  context.fillStyle = "white";
+  context.fillStyle = "white"; // the background of transparent pixels
   for (let top = 0, to = 0; top < height; top += BAND_ROWS) {
     const rows = Math.min(BAND_ROWS, height - top);
     context.fillRect(0, 0, width, rows);

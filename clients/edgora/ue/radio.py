@@ -67,7 +67,7 @@ class RadioTransport(httpx2.AsyncBaseTransport):
         self.up_bits_s = up_bits_s
         self.down_bits_s = up_bits_s if down_bits_s is None else down_bits_s
         self.fading = 1.0
-        """A factor on both rates, which simulates a temporarily bad channel."""
+        """A factor on both rates, not on power as in `draw_fading`. A mining UE lowers it while its channel is bad."""
         self._uplink_lock = asyncio.Lock()
         self._downlink_lock = asyncio.Lock()
         self.sent = 0

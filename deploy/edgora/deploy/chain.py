@@ -47,7 +47,7 @@ EVM_CHAIN_ID = 131277322940537
 _VALIDATOR_BALANCE = Wei(100 * 10**18)
 """What a validator gets on a development chain, for its stake and for gas: 100 ether."""
 _DEPLOYER_BALANCE = Wei(10**6 * 10**18)
-"""What the deployer gets on a development chain. It is also the faucet for users."""
+"""What the deployer gets on a development chain. The faucet for users pays from this balance, too."""
 
 
 class GasMeter:
@@ -153,7 +153,10 @@ async def server_id_of(chain: RpcChain, genesis: Genesis, signer: bytes) -> int:
 
 
 async def deploy(chain: Chain, deployer: SigningKey, genesis: Genesis) -> Deployment:
-    """Deploy the contract, or create the region, at the address in the genesis document. Does nothing if it exists."""
+    """Deploy the contract at the address in the genesis document. Does nothing if it exists.
+
+    A consortium that shares a contract with others creates its region instead, which is its own part of that contract.
+    """
     if isinstance(genesis, RegionGenesis):
         return await ensure_region(chain, deployer, genesis.regions, genesis.contract_parameters)
     return await deploy_settlement(chain, deployer, *genesis.contract_parameters)

@@ -1,6 +1,6 @@
 """Back up and restore the home folder of a stopped node.
 
-The backup is one archive of mode 0600 with the keys, the log, the ledger and the sealed bulk data.
+The backup is one archive of mode 0600 with the keys, the log, the ledger and the encrypted bulk data.
 
 Rule 1: a running node cannot be backed up. Its log may change during the copy, and two running copies of a validator
         count as one faulty validator (ledger.md 12). The lock on the data directory shows whether the node runs.
@@ -31,6 +31,7 @@ OBSERVER = "observer"
 _OBSERVER_TEXT = "restored from a backup that may not be the newest; from an old log a validator votes twice\n"
 _MANIFEST = "edgora-backup.json"
 _SKIPPED_FILES = frozenset(("consensus.sock", "consensus.toml", "lock"))
+"""Files that a node creates anew at each start."""
 
 
 class _Manifest(msgspec.Struct, forbid_unknown_fields=True):
@@ -57,7 +58,7 @@ def export_node(home: Path, archive: Path | BinaryIO) -> int:
     """
     if not (home / "signer.key").exists():
         raise Refused(f"{home} is not a node's home: it has no signer.key", field="home")
-    lock = DataDirectory(home / "consensus")
+    lock = DataDirectory(home / "consensus")  # takes the lock, which fails while the node runs (rule 1)
     try:
         files = _list_files(home)  # list the files first, because the archive may be created inside the home
         if isinstance(archive, Path):

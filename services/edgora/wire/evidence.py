@@ -61,8 +61,9 @@ def _is_contradictory(offence: int, first: SignedItem, second: SignedItem) -> bo
             same_position = (a.phase, a.epoch, a.view, a.height) == (b.phase, b.epoch, b.view, b.height)
             return same_position and a.block_hash != b.block_hash
         case Offence.FORGOTTEN_TIP, SignedVote(vote), SignedViewChange(body):
-            # The validator voted to commit a block, and its later view change reports only lower (view, height) ranks.
-            # A view change need not name a committed block as its tip, even if the commit is from an older view.
+            # The validator voted to commit a block, so it held a prepare certificate of that rank, (view, height). Yet
+            # its later view change reports a lower rank for both its commit and its tip, its best prepare certificate.
+            # That is no offence if its commit has reached the block's height, even in an older view.
             reported_rank = max((body.tip_view, body.tip_height), (body.commit_view, body.commit_height))
             forgotten = reported_rank < vote.rank and body.commit_height < vote.height
             return vote.phase == Phase.COMMIT and vote.epoch == body.epoch and vote.view < body.new_view and forgotten

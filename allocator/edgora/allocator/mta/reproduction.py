@@ -1,11 +1,13 @@
-"""Reproduces the figures of the MTA paper (reproductions.md).
+"""Reproduces the figures of the paper on multi-task allocation, MTA (reproductions.md).
 
-The paper prints curves without numbers. The values quoted as "read off" come from the authors' notebook and are only a
-rough guide. Every plan is audited and evaluated by its settled utility. The reward sum, which the paper plots, is shown
-next to it. The points of a size sweep are nested instances of one draw (mta.md 2). All methods get the same instances.
+The paper prints curves without numbers. The values quoted as the paper's come from the authors' notebook and are only a
+rough guide. Every plan is audited and evaluated by its settled utility, the total earnings of all servers. The paper
+plots the reward sum, the total of the plan's Q-learning rewards, so that is shown too. A size sweep cuts all its
+instances from the largest one (mta.md 2). All methods get the same instances. "Printed" means as in the paper.
 
 Sizes are n servers x m tasks, and K is the number of Q-learning episodes. In the reports, C1 is the capacity
-constraint, and R3 to R10 name defects of the authors' program (mta.md 5).
+constraint, D_j is a task's data size, theta_i is a server's cycles per unit of data, and R3 to R10 name defects of the
+authors' program (mta.md 5).
 """
 
 import statistics
@@ -21,7 +23,10 @@ __all__ = ["fig2", "fig3", "fig4"]
 
 _SEED_COUNT = 24
 _PRICED_ROUNDS = 20_000
-"""Iteration budget of `priced`. It takes about 0.1 s at 20 x 50 and, unlike a time limit, is reproducible."""
+"""Iteration budget of `priced`, our near-optimal solver, which also proves an upper bound.
+
+The budget takes about 0.1 s at 20 x 50 and, unlike a time limit, is reproducible.
+"""
 _METHODS = (
     "random-naive",
     "random",
@@ -42,7 +47,10 @@ class Panel(NamedTuple):
     """The label of the x axis."""
     points: Sequence[float]
     curves: dict[tuple[str, str], list[Spread]]
-    """(method, "settled utility" or "reward sum") -> means over seeds, one for each point."""
+    """(method, "settled utility" or "reward sum") -> means over seeds, one for each point.
+
+    The extra method "bound" holds the upper bound that `priced` proves.
+    """
 
     def means(self, method: str, measure: str = "settled utility") -> list[Spread]:
         return self.curves[method, measure]
@@ -72,6 +80,7 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
         printed.append(Comparison(f"(b) {name}, reward sum", paper_b, _format_means(b.means(method, "reward sum"))))
     printed.append(Comparison("(a) optimum, settled utility (ours, within its bound)", "-", best_a))
     printed.append(Comparison("(b) optimum, settled utility (ours, within its bound)", "-", best_b))
+    # `qlearning-paper` is the paper's learner, whose plans may exceed capacity. `qlearning` is our repair of it.
     repaired_wins = [
         panel.count_above(("qlearning", "settled utility"), ("greedy", "settled utility")) for panel in (a, b)
     ]
@@ -206,7 +215,7 @@ def _sweep(name: str, label: str, points: Sequence[float], instances_at: Any, no
             note(f"{label} {point:g}: {method}")
             settings = {"rounds": _PRICED_ROUNDS} if method == "priced" else {}
             solutions = _solve_all(method, instances, settings)
-            metrics = {  # an infeasible plan has no objective, so its admissible part counts
+            metrics = {  # an infeasible plan has no objective, so only the tasks that fit count (`settlement`)
                 (method, "settled utility"): [s.settlement if s.objective is None else s.objective for s in solutions],
                 (method, "reward sum"): [s.reward_sum for s in solutions],
             }
@@ -257,11 +266,11 @@ def _format_points(points: Sequence[float]) -> str:
     return ", ".join(f"{point:g}" for point in points)
 
 
-def _max_gap(sweeps: Sequence[Panel]) -> float:
+def _max_gap(panels: Sequence[Panel]) -> float:
     """Return the largest gap, over all points, between the mean value and the mean bound of `priced`, in percent."""
     return max(
         100.0 * (bound.mean - plan.mean) / bound.mean
-        for panel in sweeps
+        for panel in panels
         for plan, bound in zip(panel.means("priced"), panel.means("bound"), strict=True)
     )
 

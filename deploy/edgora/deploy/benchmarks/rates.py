@@ -41,11 +41,11 @@ class WriteLoad(Protocol):
         ...
 
     def mark_answered(self, answered_counts: Sequence[int]) -> None:
-        """Record how many of the POSTs that were built last were answered on each connection."""
+        """Record how many POSTs of the last build each connection got answered, so the next build continues there."""
         ...
 
     def cpu_ms(self) -> Mapping[str, float]:
-        """Return the service's CPU milliseconds so far, by part."""
+        """Return the service's CPU milliseconds so far, by part: a kind of process, such as consensus or api."""
         ...
 
 
@@ -53,6 +53,7 @@ class WriteRates(msgspec.Struct, kw_only=True):
     """The results for one kind of writes, as medians over the runs."""
 
     what: str
+    """The `label` of the load."""
     connections: int
     per_s: float
     """Writes per second in a closed loop."""
@@ -65,7 +66,7 @@ class WriteRates(msgspec.Struct, kw_only=True):
     cpu_ms: dict[str, float]
     """CPU milliseconds per write in the closed loop, by part of the service. `generator` is this process."""
     checks: float
-    """The service's CPU time per write in signature checks (see `machine`), a unit independent of CPU speed."""
+    """The service's CPU time per write, divided by that of one signature check, so that CPU speed cancels out."""
     repeated: int
     """The total of POSTs that were retried after an unexpected reply or a lost connection."""
 

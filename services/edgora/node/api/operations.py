@@ -45,6 +45,7 @@ def router(
         """This node's metrics in the Prometheus text format."""
         return Response(await render_metrics(), headers={"Content-Type": _METRICS_MEDIA_TYPE})
 
+    # A fleet is a set of simulated UEs. They "follow" a research paper if they use its method.
     @routes.get("/v1/positions")
     async def list_positions() -> rest.PositionList:
         """The UEs' positions and the papers that they follow, as a fleet reported them. They are not on the ledger."""

@@ -29,6 +29,7 @@ class Alternative:
 
     server: int
     value: Wei
+    """What the task would have added to the plan's value on this server; 0 if that is negative."""
     reason: ReasonBody
 
 
@@ -78,6 +79,7 @@ class Allocation:
     closed_height: int | None
     closed_ms: int | None
     digest: Hex32
+    """The hash of the round's input, `instance`."""
     tasks: int
     servers: int
     instance: dict[str, Any] | None
@@ -89,6 +91,7 @@ class Allocation:
     value: Wei | None
     greedy_value: Wei | None
     bound: Wei | None
+    """The lowest upper bound on any plan's value that the winning plan does not refute."""
     verdict: ReasonBody | None
     """Why this plan won; null while the round is open."""
     pairs: list[Pair]
@@ -109,13 +112,16 @@ class AllocationPage:
 class Batch:
     id: int
     state: Literal["FROZEN", "CERTIFIED", "SETTLED"]
+    """FROZEN: its content is fixed. CERTIFIED: a quorum has signed it. SETTLED: the contract has paid it."""
     frozen_height: int
     frozen_ms: int
     batch_hash: Hex32
     task_root: Hex32
     payload_hash: Hex32 | None
+    """The hash of the payload, the packed payments that the contract reads."""
     payload_octets: int
     lines: int
+    """The number of tasks in the batch."""
     gas: int
     """The gas for settling the batch, as estimated by the model of contracts.md 10."""
     gas_used: int | None
@@ -127,7 +133,9 @@ class Batch:
     paid: Wei | None
     """The amount paid according to the contract's event. Null until the batch is settled."""
     skipped_ues: list[Hex20]
+    """The UEs whose voucher tasks the contract did not pay."""
     skipped_locks: list[Hex32]
+    """The keys of the locks that the contract did not pay from. A lock is money set aside for one task."""
     settlement_tx: Hex32 | None
     """Hash of the SETTLEMENT ledger transaction."""
     settled_ms: int | None

@@ -86,8 +86,9 @@ class _JobEntry:
     stop_state: JobState = "interrupted"
     """The state that the job enters if `stop` ends it."""
     changed: asyncio.Condition = field(default_factory=asyncio.Condition)
+    """Wakes the job's event streams after each event, and when the queue closes."""
     last_milestone: int = -1
-    """The progress step of the last progress event (see `Jobs._record_progress`)."""
+    """How far the job had come at its last progress event. The next event waits for a higher milestone."""
 
     def update(self, **fields: Any) -> None:
         self.job = msgspec.structs.replace(self.job, **fields)
@@ -236,7 +237,7 @@ class Jobs:
         entry = self._find(name)
         self._open_streams += 1
         try:
-            offset = last_id = 0
+            offset = last_id = 0  # `offset` is where the next read of the event log starts
             while name in self._entries:
                 events, offset = entry.folder.events(offset)
                 for event in events:

@@ -4,9 +4,10 @@ fig5   convergence of the convex programs, and the DPE of each method
 fig6   DPE against CPU time
 fig7   DPE against bandwidth, server and user CPU frequency, power, weights and preference
 
-DPE is the objective, data processing efficiency. DAUR, the paper's algorithm, alternates an association step (QCQP) and
-a resource step (FP). AAUCO is its first step; RUCAA, GUCAA and GUCRO are baselines. A network is a drawn instance, by
-default of 10 users and 2 servers. "Printed" values are the paper's.
+DPE is the objective, data processing efficiency: a constant user part plus a server part. DAUR, the paper's algorithm,
+alternates an association step (a relaxed QCQP) and a resource step (FP, fractional programming). AAUCO is its first
+step; RUCAA, GUCAA and GUCRO are baselines. A network is a drawn instance, by default of 10 users and 2 servers.
+"Printed" values are the paper's.
 """
 
 from collections.abc import Mapping, Sequence
@@ -36,7 +37,7 @@ __all__ = ["fig5", "fig6", "fig7"]
 
 
 def fig5(setting: Setting, note: Note) -> Reproduction:
-    warm(10, 2)
+    warm(10, 2)  # compiles the programs for 10 users and 2 servers, so that no timed run has to
     note("dpe.fig5 (a)(b): iterations of the solver")
     qcqp, resources = solver_traces(draw(0).model)
     table: Rows = []
@@ -85,8 +86,8 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
 def solver_traces(model: Model) -> tuple[Sequence[Step], Sequence[Step]]:
     """Return the solver's iterations for DAUR's first relaxation and for its first resource program."""
     inst = model.instance
-    run("aauco", model, rank="drop")
-    lifted = relaxation(inst.N, inst.M, inst.phi_min, inst.phi_max, "blocks", False)
+    run("aauco", model, rank="drop")  # solves only the plain relaxation, without the penalty on its rank
+    lifted = relaxation(inst.N, inst.M, inst.phi_min, inst.phi_max, "blocks", False)  # the default lift, no extra cuts
     qcqp = lifted.program.trace_iterations()  # the cached program still holds the parameters of that run
     run("daur", model, outer=1, fp_iters=1)
     return qcqp, fractional.program(inst.N, inst.M).trace_iterations()
@@ -165,8 +166,8 @@ def progress_curve(
 ) -> Floats:
     """Return rows of (CPU seconds, DPE): one for the start of a resource step, and one after each solve.
 
-    `start_s` and `start_dpe` are the time and the DPE at the end of the preceding step. Without a preceding step, the
-    curve starts from equal shares, which take too little time to measure.
+    `step` is the solver's record of the resource step. `start_s` and `start_dpe` are the time and the DPE at the end of
+    the preceding step. If none precedes, the curve starts from equal shares, which take too little time to measure.
     """
     seconds = start_s + np.cumsum([0.0, *(solve["cpu_s"] for solve in step["solves"])])
     dpe = model.user_part + np.array(step["server_parts"])
@@ -207,7 +208,7 @@ SWEEPS = (
         "e",
         "weight of delay w_t (w_e = 1 - w_t)",
         {f"{k / 10:g}": {"w_t": k / 10, "w_e": 1 - k / 10} for k in range(1, 10)},
-        {"0.2": "203.99", "0.5": "87.87", "0.6": "81.38 (weights lost)"},
+        {"0.2": "203.99", "0.5": "87.87", "0.6": "81.38 (weights lost)"},  # the paper omits the weights of 81.38
     ),
     Sweep(
         "f",

@@ -2,6 +2,7 @@
 //
 //   const list = new LiveTable("Blocks", ["Height", ...]);      // caption and headings as for dom.table
 //   list.show([{ key: 17, version: "17 certified", cells: () => [...] }, ...]);   // a new version rebuilds the row
+// A row may also have `attrs`, the attributes of its <tr>.
 
 import { h, setChildren, setText, table, tableRow } from "./dom.js";
 

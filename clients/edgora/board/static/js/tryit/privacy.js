@@ -1,7 +1,7 @@
 // Decides whether to compute a task on this device or to send it, by weighing privacy from a curious server against
 // cost.
 //
-// The model is that of docs/allocators/privacy.md, for one UE with one stream and no backlog. Sending over a good
+// The model is that of docs/allocators/privacy.md, for one UE with one task and no backlog. Sending over a good
 // connection reveals the user's usage pattern. Staying silent over a bad connection reveals the user's location.
 
 // A reference task's size, and its energy (mJ) and time on the device. Sizes and costs are measured in these units.
@@ -11,7 +11,7 @@ const REFERENCE_MS = 47.5;
 const DEVICE = { msPerBit: 4.75e-4, mjPerBit: 3.25e-4 };
 const SERVER = { cyclesPerBit: 2_250, cyclesPerMs: 1e7, watts: 1 };
 const RADIO = { good: 20_000, bad: 1_500, watts: 0.5 }; // rates in bits per ms
-// The model's weights.
+// A reward is weighted privacy minus cost. Hiding the location is worth LOCATION_WEIGHT hidden reference tasks.
 const PRIVACY_WEIGHT = 50;
 const LOCATION_WEIGHT = 0.35;
 const COST_WEIGHT = 20;
