@@ -1,6 +1,7 @@
 """The papers that are installed, and what each of them offers the platform.
 
-A paper is an entry point of the group `edgora.papers` that points to a `Paper` object. The bundled papers are
+A paper is the code for one research paper's allocation problem, and the problem goes by the paper's name. It is
+registered as an entry point of the group `edgora.papers` that points to a `Paper` object. The bundled papers are
 registered in Edgora's pyproject.toml. Your own package registers a paper in its pyproject.toml:
 
     [project.entry-points."edgora.papers"]
@@ -82,20 +83,20 @@ class EnvBenchmark(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True)
 class Paper:
-    """The parts that a paper offers. Each part is a `module:object` path, imported on demand, or "" if absent."""
+    """What a paper offers. Each `str` field is a part: a `module:object` path, imported on demand, or "" if absent."""
 
     problem: str
-    """`registry.Problem`: draws, reads, solves and scores instances."""
+    """`registry.Problem`: draws random instances, and reads, solves and scores instances."""
     rounds: str = ""
     """`registry.Solvers` that take a `live.LiveRound`: policies for live rounds."""
     plans: str = ""
-    """`radio_plan.PlanConverter`: converts a fleet's plan request to an instance, and the solution to shares."""
+    """`radio_plan.PlanConverter`: converts a fleet's plan request to an instance, and the solution to UE shares."""
     mining: str = ""
     """`mining.MinerFactory`: policies for UEs that mine."""
     learners: str = ""
     """`learn.Learning`: trains and evaluates policies."""
     goals: str = ""
-    """`goals.Measure`: yields the measured value of each goal."""
+    """`goals.Measure`: measures the paper's code against each of its speed and quality goals."""
     reproduction: str = ""
     """A module with one `reproduce.Reproducer` for each name in `items`."""
     items: tuple[str, ...] = ()

@@ -23,7 +23,7 @@ MAX_SAMPLES: Final = 16 * 1024 * 1024 - 1024
 """The most samples in one task: the largest input (market.md 8), less space for arguments and framing."""
 
 MAX_TILED_SAMPLES: Final = 3 * 80_000_000
-"""The most samples in a picture that is sent as tiles: 80 megapixels in colour."""
+"""The most samples in a picture that is cut into tiles, one task each: 80 megapixels in colour."""
 
 _FORMATS: Final = ("PNG", "JPEG", "GIF", "BMP", "TIFF", "WEBP", "PPM", "JPEG2000", "AVIF")
 _HEIC_BRANDS: Final = (b"heic", b"heix", b"hevc", b"heim", b"heis", b"mif1", b"msf1")
@@ -120,7 +120,7 @@ class Raster:
 class Strips:
     """A picture cut into horizontal strips. Each strip includes the neighbouring rows that the kernel reads.
 
-    The merged results are byte-identical to the result of a single call.
+    The merged results are byte-identical to the kernel's result for the whole picture.
     """
 
     def __init__(self, picture: Raster, cuts: Sequence[int], halo: int) -> None:
@@ -219,8 +219,8 @@ def _flat(image: Image.Image, gray: bool, *, signed: bool) -> Image.Image:
 def _to_eight_bits(image: Image.Image, *, signed: bool) -> Image.Image:
     """Scale 32-bit samples to 8 bits.
 
-    The source range is taken to be the smallest common range that holds all samples: 0 to 1 for floats, or 8, 16 or 32
-    bits.
+    The source range is guessed as the smallest of these that holds all samples: 0 to 1 (floats only), 8 bits, 16 bits,
+    or 32 bits (31 if `signed`).
     """
     low, high = (float(end) for end in image.getextrema())  # type: ignore[arg-type]
     if image.mode == "I" and low < 0 and not signed:  # unsigned: Pillow shows the upper half as negative

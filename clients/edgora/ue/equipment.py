@@ -1,7 +1,11 @@
 """One simulated UE: an SDK client behind its own radio link.
 
-Each task has an intended fate: it is paid, cancelled, or left to expire. A task that is to be paid offers a price that
-every server accepts. The others offer a price that only the cheapest server would accept.
+The UE belongs to a fleet, which draws each task in advance as an `Arrival` with an intended fate: to be paid
+("settle"), cancelled, or left to expire. A task that is to be paid offers a price that every server accepts. The others
+offer a price that only the cheapest server would accept.
+
+A fleet may follow a plan from an allocator. The plan gives each UE a share: a server, radio rates, and the part of each
+task to offload. The UE computes the rest of such a split task on its own processor.
 
 The UE retries after a transient refusal, for example when nodes are busy or down, or the chain is behind. Any other
 refusal ends the task, and the task's record holds the reason.
@@ -80,12 +84,12 @@ _active_task: ContextVar[_ActiveTask] = ContextVar("playing")
 
 
 class Equipment:
-    """One UE: its keys, radio and client, and a processor if the fleet splits tasks or mines.
+    """One UE: its keys, radio and client, and a processor (`device`) if the fleet splits tasks or mines.
 
     This class also implements `miner.MiningUe`.
     """
 
-    def _without_fleet(  # old signature: the fleet comes with each task
+    def _without_fleet(  # old signature of `__init__`: the fleet comes with each task
         self,
         index: int,
         wallet: Wallet,
@@ -181,7 +185,7 @@ class Equipment:
             active.record.ledger_ms.setdefault(progress.event.type, progress.event.time_ms)
             active.record_stage(progress.event.type)
 
-    async def _play_in(  # old signature
+    async def _play_in(  # old signature of `play`
         self,
         fleet: Fleet,
         arrival: Arrival,
@@ -211,8 +215,8 @@ class Equipment:
             drawn = await self._task_cache.get(record.number)
             order = drawn.order
             if planned is not None and arrival.fate == "settle":
-                wave, share = planned
-                split_task = follow(drawn, record, wave, share, self.device)
+                plan_number, share = planned
+                split_task = follow(drawn, record, plan_number, share, self.device)
                 order = split_task.order
             active.record_stage("sealing", "SEALING")
             ticket = await self._submit(arrival, order)
@@ -281,7 +285,7 @@ class Equipment:
             await asyncio.sleep(_RETRY_S)
 
     def _price_order(self, arrival: Arrival, order: Order, listed: Sequence[rest.Server]) -> Order:
-        """Return the order with a source, price and deadline that lead to the arrival's intended fate."""
+        """Return the order with a source (the server to upload to), price and deadline that lead to the task's fate."""
         fleet = self._fleet
         asks = {s.id: s.advert.ask for s in listed if s.live and s.advert is not None and s.keys is not None}
         if not asks:
@@ -295,7 +299,7 @@ class Equipment:
             return replace(
                 order, source=candidates[0], price=price, desired_ms=fleet.desired_ms, patience_ms=fleet.patience_ms
             )
-        # Only the cheapest server would accept this price, but the input goes to another server. Forwarding the input
+        # Only the cheapest server would accept this price, but the source is a dearer server. Forwarding the input
         # costs more than the task earns, so no server computes the task.
         cheapest = min(asks.values())
         sources = [s for s in candidates if asks[s] > cheapest]
@@ -334,7 +338,7 @@ class Equipment:
         return await self.run_order(self._fleet, arrival, puzzle.order)
 
     async def run_order(self, fleet: Fleet, bids: Arrival, order: Order) -> SolvedPuzzle:
-        """Send a task that has no record in the run, and follow it to its end. Raises EdgoraError.
+        """Send a mining puzzle as a task, outside the run's task records, and await its end. Raises EdgoraError.
 
         The arrival `bids` supplies only the kernel and the margin from which the offer's price is computed.
         """

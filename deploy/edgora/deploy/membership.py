@@ -23,7 +23,7 @@ from edgora.wire.members import MIN_MEMBERS, Member, NextMembers
 __all__ = ["ValidatorStatus", "approve", "fetch_validators", "next_validators"]
 
 _JOIN_TIMEOUT_S = 60.0
-"""How long to wait for joining nodes. A node registers within seconds, and validators attest that some blocks later."""
+"""How long to wait for joining nodes. A node registers at the contract in seconds; the ledger learns of it later."""
 
 
 class ValidatorStatus(msgspec.Struct, frozen=True):
@@ -57,7 +57,7 @@ def fetch_validators(url: str) -> ValidatorStatus:
 
 
 def approve(home: Path, joining: Sequence[MemberDocument], leaving: Sequence[int]) -> ValidatorStatus:
-    """Approve a change of validators as the node of `home`, and return the status afterwards.
+    """Approve a change of validators as the node whose folder is `home`, and return the status afterwards.
 
     `leaving` holds server ids. Raises Refused if the node is not a validator or the change is not allowed.
     """
@@ -77,7 +77,7 @@ def approve(home: Path, joining: Sequence[MemberDocument], leaving: Sequence[int
 
 
 def _wait_for_server_ids(url: str, joining: Sequence[MemberDocument]) -> Mapping[str, int]:
-    """Return the ledger's server ids by signer. Waits up to `_JOIN_TIMEOUT_S` for the joining members to appear."""
+    """Return the ledger's server ids by signer address. Waits up to `_JOIN_TIMEOUT_S` for `joining` to appear."""
     deadline = time.monotonic() + _JOIN_TIMEOUT_S
     with httpx2.Client(timeout=TIMEOUT_S) as http:
         while True:
@@ -94,8 +94,8 @@ def next_validators(
 ) -> NextMembers:
     """Compute the next validator set. Raises Refused if the change is not allowed.
 
-    `registered` maps signers to their server ids on the ledger. Newcomers take the positions of leaving validators, in
-    order of server id; any others are appended.
+    `registered` maps the nodes' signer addresses to their server ids on the ledger. Newcomers take the positions of
+    leaving validators, in order of server id; any others are appended.
     """
     if not status.can_change:
         raise Refused(

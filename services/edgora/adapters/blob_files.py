@@ -1,7 +1,7 @@
 """Blob storage on disk. Small blobs are rows of one SQLite file; larger ones are files, in one folder per kind of blob.
 
 A durable file costs two fsyncs and a millisecond of CPU time. A durable row costs one fsync and a third of that time.
-After a crash, a blob is either complete or absent.
+After a crash, a blob is either complete or absent. A kind of blob is a `StorageArea`, called `room` in the code.
 """
 
 import sqlite3
@@ -25,7 +25,7 @@ DEFAULT_QUOTA: Mapping[StorageArea, int] = {
     StorageArea.RESULTS: 4 * GIB,
     StorageArea.LOGS: GIB,
 }
-"""The disk quota for each kind of blob, in bytes."""
+"""The disk quota for each kind of blob, in bytes. A node divides its own disk limit in these proportions."""
 MAX_ROW_OCTETS = 64 * 1024
 """Blobs of up to this many bytes are stored as rows. Stores from earlier releases hold them as files."""
 
@@ -52,6 +52,7 @@ class _Connection:
         with self._lock:
             if durable is not self._durable:  # setting the pragmas every time would cost a third of a write
                 self._db.execute(f"PRAGMA synchronous = {'FULL' if durable else 'NORMAL'}")
+                # A checkpoint waits for the disk, so writes that are not durable trigger one far less often.
                 self._db.execute(f"PRAGMA wal_autocheckpoint = {1_000 if durable else 16_000}")  # in pages
                 self._durable = durable
             self._db.execute(query, values)
@@ -67,7 +68,7 @@ class BlobFiles:
     def __init__(self, folder: Path, quota: Mapping[StorageArea, int] | None = None) -> None:
         """`quota` limits the bytes of each kind of blob: above it, `put` raises TooMany.
 
-        It is kept for backward compatibility. A node passes none, and counts its own quota.
+        The parameter is kept for backward compatibility. A node omits it, and enforces its quota itself.
         """
         self._folder, self._quota = folder, quota
         for room in StorageArea:

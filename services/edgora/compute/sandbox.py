@@ -1,7 +1,7 @@
-"""Runs modules, counts their fuel and enforces their limits.
+"""Runs WebAssembly modules, counts their fuel and enforces their limits.
 
-Whatever a module does, `run` returns a RunResult by the wall time limit. `execution` lists how a run can end and what
-it is charged.
+Whatever a module does, `run` returns a RunResult within the wall time limit. The file `execution.py` lists how a run
+can end and what it is charged.
 """
 
 import time
@@ -61,15 +61,15 @@ class Sandbox:
         """Whether the module is in the cache, so that `run` needs only its digest."""
         try:
             return self._cache.get(digest) is not None
-        except BadModule:
+        except BadModule:  # the cache also remembers bad modules
             return False
 
     def run(
         self, wasm: bytes | None, plaintext: bytes, limits: Limits, *, digest: ModuleDigest, stop: Stop | None = None
     ) -> RunResult:
-        """Run a module on a task's plaintext, in the calling thread. Raises only Stopped.
+        """Run a module on a task's plaintext, its decrypted input, in the calling thread.
 
-        `wasm` may be None if `knows(digest)`.
+        `wasm` may be None if `knows(digest)`. The only exception raised is Stopped, when `stop` cancels the run.
         """
         start = self._clock()
         try:
@@ -93,7 +93,7 @@ class Sandbox:
                 raise Unavailable("the module is not on this server")
             info = self.check(wasm)
             is_bundled = digest.hex() in self._bundled_digests
-            # Our own kernels are trusted, so they skip the limits of `_compiler` and the cost of its child process.
+            # Bundled modules are trusted, so they skip the limits of `_compiler` and the cost of its child process.
             code = compile_module(wasm) if is_bundled else self._compiler(wasm)
             return Artifact(info.form is Form.WASI, info.has_start, info.memory_pages, code)
 

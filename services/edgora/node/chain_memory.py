@@ -1,10 +1,11 @@
 """Remembers block hashes of the chain, to detect that the chain was replaced or rolled back.
 
-The node keeps the hashes of three blocks: the first block of the chain, the last block that it read, and the newest
+The node keeps the hashes of three blocks: block 0 of the chain, the last block that it read, and the newest
 block with a fact that it attested. As long as the third is still on the chain, all facts reported to the ledger hold.
 Otherwise `node.chain_rollback` determines which facts were lost.
 
-"The chain" is the blockchain with the market contract, not the ledger. A fact is an event of that contract.
+"The chain" is the blockchain with the market contract, not the ledger. A fact is an event of that contract. A node
+attests a fact by reporting it to the ledger.
 """
 
 from collections.abc import Sequence
@@ -19,7 +20,7 @@ __all__ = ["ChainMemory"]
 _READ_KEY = "chain.cursor"
 """The journal key of the last block that was read."""
 _FIRST_KEY = "chain.first"
-"""The journal key of the hash of the chain's first block."""
+"""The journal key of the hash of the chain's block 0."""
 _FACT_KEY = "chain.fact"
 """The journal key of the newest block with an attested fact."""
 

@@ -1,7 +1,8 @@
 """Environments for problems whose plan gives each user a server and resource shares.
 
-The agent chooses a server for each user, in order of decreasing data size. What remains is a continuous problem, for
-which the paper's solver finds the best shares. So the last step yields the whole reward, which is the objective.
+The agent chooses a server for each user, in order of decreasing data size. Each user counts as one task of the base
+class. What remains is a continuous problem, for which a subclass finds the best shares with its paper's solver. So the
+last step yields the whole reward, which is the objective.
 
 Array shapes use N for users and M for servers.
 """
@@ -56,7 +57,8 @@ class _AssociationEpisode(Episode):
         """Return the features of each server and of the current user.
 
         Per server: the link's spectral efficiency, the shares of all users and of all data assigned to it so far, its
-        bandwidth, clock rate and trust. For the user: its relative data size, and the share of users already assigned.
+        bandwidth, clock rate and trust. For the user: its relative data size, squashed into 0..1, and the share of
+        users already assigned.
         """
         user = self._order[self._position]
         assigned = self._order[: self._position]
@@ -93,7 +95,7 @@ class AssociationEnv(AllocationEnv):
 
     @abstractmethod
     def optimise_shares(self, instance: Any, assoc: Ints) -> tuple[Any, float]:
-        """Optimise the resource shares for the association `assoc`. Return the decision and its objective."""
+        """Optimise the resource shares for `assoc`, the server of each user. Return the plan and its objective."""
 
     def new_episode(self, instance: Any) -> _AssociationEpisode:
         return _AssociationEpisode(self, instance)

@@ -1,5 +1,7 @@
 """The tabular learners that the paper compares: RLO, RL-privacy and CMDP.
 
+Each miner has M streams of data. In every time slot it offloads each stream to the server (x = 1) or keeps it (x = 0).
+
 RLO is the paper's Q-learning (algorithm 1, eq. 15). The state s of a stream is its new data D1, its buffered data D0
 and the channel state g. With action a, reward r, next state s', learning rate alpha and discount factor gamma:
 
@@ -19,11 +21,11 @@ The target for Q is then r + gamma U(D0',g). Second, both tables are pretrained 
 
 CMDP (constrained MDP), the paper's reference [28], minimises the average cost subject to a floor on the average privacy
 P. It is Q-learning with the reward multiplier * P - cost. The Lagrange multiplier rises after each slot below the floor
-and falls after each slot above it. For one miner with one stream, a linear program (`min_cost_policy`) replaces learning. The
-floor is meant to be 0.88 of DRLO's privacy (privacy.md 3). Its default is 0.88 of the privacy of the policy that DRLO
-approximates: the optimal discounted policy of a single miner.
+and falls after each slot above it. For one miner with one stream, a linear program (`min_cost_policy`) replaces
+learning. The floor is meant to be 0.88 of the privacy of DRLO, the paper's deep learner (privacy.md 3). Its default is
+0.88 of the privacy of the policy that DRLO approximates: the optimal discounted policy of a single miner.
 
-Array shapes use B for systems and N for miners.
+Array shapes use B for independent systems that are simulated together, and N for the miners of each.
 """
 
 from dataclasses import replace
@@ -53,7 +55,7 @@ class QAgent(Agent):
         levels = 3 if self.options.level else 1
         # The axes are D1, D0, g, level and the action: keep or offload.
         self.table = QTablePolicy(self.instance, np.zeros((c.K, c.fill_count, 2, levels, 2)))
-        self.tables["Q"] = self.table.Q
+        self.tables["Q"] = self.table.Q  # checkpoints save and restore the arrays in `tables`
 
     def step(self, slot: int) -> None:
         c = self.instance.constants
@@ -91,7 +93,7 @@ class QAgent(Agent):
 class QLearner(EpsilonGreedyLearner, frozen=True):
     """Options of Q-learning."""
 
-    kind = "streams"
+    kind = "streams"  # the kind of policy file to write: one Q table, applied to each stream
 
     alpha: Share = 0.1
     """Learning rate."""
@@ -119,7 +121,7 @@ class _RlPrivacyAgent(QAgent):
     def step(self, slot: int) -> None:
         self.simulation.instance = self._past_instance if slot < 0 else self.instance
         if slot == 0 and self.first_slot:  # pretraining is over
-            self.simulation.reset((self.seed, 4))  # fresh random numbers: `Agent` uses 2 and 3
+            self.simulation.reset((self.seed, 4))  # fresh random numbers: `Agent` uses the seed suffixes 2 and 3
             self.generators = (self.simulation.rng, self.rng)
             self.log_sums.clear()
         super().step(slot)
@@ -208,7 +210,7 @@ def min_cost_policy(tables: MinerTables, floor: float) -> tuple[Floats, float, f
     Return its probabilities of offloading by (D1, D0, g, level), its cost, and the Lagrange multiplier of the floor.
 
     The variables of the linear program are o(s,x), the fraction of slots in state s with action x, and y(u), the
-    fraction of slots that end in afterstate u. With cost c and privacy P:
+    fraction of slots that end in afterstate (post-decision state) u. With cost c and privacy P:
 
         minimise     sum o c
         subject to   sum o P >= floor,   sum o = 1

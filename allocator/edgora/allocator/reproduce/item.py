@@ -95,7 +95,7 @@ class Reproduction:
     """A paragraph on which of the paper's claims hold, which do not, and why."""
     figure: Any
     """A matplotlib Figure whose axis labels include units."""
-    printed: Sequence[Comparison] = ()
+    printed: Sequence[Comparison] = ()  # the numbers printed in the paper, each next to ours
 
 
 Reproducer = Callable[[Setting, Note], Reproduction]
@@ -225,7 +225,7 @@ def save_figure(out: Path, name: str, figure: Any) -> list[str]:
     return [png, svg]
 
 
-if not TYPE_CHECKING:
+if not TYPE_CHECKING:  # with a module `__getattr__`, type checkers would accept any misspelt name
 
     def __getattr__(name: str) -> object:
         if name == "ITEMS":  # backward compatibility
@@ -244,7 +244,7 @@ COLORS: Mapping[str, str] = {
     "optimum": "#2e7d32",
     "printed": "#000000",
 }
-"""The plot colour of each solver. The best known result is always green, and the paper's own numbers are black."""
+"""Plot colours by solver name. The best known result is green, and the paper's own numbers ("printed") are black."""
 
 SIZES = ((10, 2), (20, 3), (30, 4))
 """The (users, servers) sizes in the papers' timing tables."""
@@ -280,7 +280,10 @@ def spread(values: Sequence[float], digits: tuple[str, str] = (".2f", ".2f")) ->
 def learning_curve(
     learning: Learning, algo: str, settings: Settings, logged: str, seeds: range, note: Note, label: str
 ) -> list[tuple[int, float, float]]:
-    """Train once per seed. Return each slot whose log has the value `logged`, with its mean and deviation over seeds."""
+    """Train once per seed, and return the curve of the logged quantity named `logged`, such as "reward".
+
+    Each point is (time slots played, mean over seeds, standard deviation). `label` begins each progress message.
+    """
     by_slot: dict[int, list[float]] = {}
 
     def record(progress: Progress) -> None:

@@ -31,6 +31,7 @@ class RoundLine(msgspec.Struct, kw_only=True):
     round: int
     tasks: int
     winner: str
+    """The policy that made the winning plan, or "greedy" if no proposal won. `winner_server` is then None."""
     winner_server: int | None
     value: int
     """The value of the winning plan."""
@@ -62,9 +63,10 @@ def _optimum(instance: RoundInstance) -> tuple[int, bool]:
     try:
         solution = live_policy("exact").propose(live, _SOLVER_LIMIT_S)
     except Refused:  # the solver is not installed
-        bound_at_zero_prices = live.table.priced_bound(np.zeros(live.table.n))
-        return live.bound(bound_at_zero_prices, value=0), False
-    value = live.value(live.complete(solution.plan))
+        # With a Lagrange multiplier of 0 for each server, the bound ignores the servers' capacities.
+        loose_bound = live.table.priced_bound(np.zeros(live.table.n))
+        return live.bound(loose_bound, value=0), False
+    value = live.value(live.complete(solution.plan))  # `complete` greedily adds rejected tasks that still fit
     if solution.bound is None:
         return value, False
     bound = live.bound(solution.bound, value)
@@ -74,7 +76,7 @@ def _optimum(instance: RoundInstance) -> tuple[int, bool]:
 
 
 def count_late_proposals(store: BlockReader) -> Counter[int]:
-    """Count, by round, the proposals ordered after it had closed. They emit no event, so this scans the blocks."""
+    """Count, by round, the proposals ordered after the round closed. They emit no event, so this scans the blocks."""
     late: Counter[int] = Counter()
     for height in range(1, store.height() + 1):
         stored = store.block(height)
@@ -92,7 +94,7 @@ def round_lines(
     skipped: Mapping[int, Sequence[Skipped]],
     preferred_policy: str,
 ) -> list[RoundLine]:
-    """Return one line for each closed round. `late` and `skipped` are by round."""
+    """Return one line for each closed round. `late` and `skipped` are keyed by round number."""
     instances = {e.instance.round: e.instance for _, e in of_kind(events, RoundOpened)}
     lines = []
     for _, closed in of_kind(events, RoundClosed):

@@ -1,7 +1,7 @@
 """The Duty protocol, and the loops that restart a duty and feed it bus messages.
 
-A duty derives its pending work from the ledger state, so a node restart loses no work. A duty that fails is restarted
-with exponential backoff.
+A duty is a background job that a node performs for the market. It derives its pending work from the ledger state, so a
+node restart loses no work. A duty that fails is restarted with exponential backoff.
 """
 
 import asyncio
@@ -63,7 +63,10 @@ async def supervise(duty: Duty) -> None:
 
 
 async def consume(duty: Duty, bus: Bus, topic: str, node: int, on_message: Callable[[bytes], None]) -> None:
-    """Call `on_message` with every message of `topic`, until cancelled. Report an unreachable bus in `duty.says`."""
+    """Call `on_message` with every message of `topic`, until cancelled. Report an unreachable bus in `duty.says`.
+
+    `node` is this node's number, which serves as its consumer name on the bus.
+    """
     while True:
         try:
             deliveries = await bus.take(topic, BUS_GROUP, str(node), limit=BUS_BATCH_SIZE, wait_ms=BUS_WAIT_MS)

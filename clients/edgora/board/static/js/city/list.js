@@ -1,4 +1,4 @@
-// The table of the tasks in view: the text equivalent of the city's picture.
+// The table of the tasks in view: the text equivalent of the animated city map.
 
 import { formatDuration, h, setText, shortHex, taskLink } from "../dom.js";
 import { PHASE_BY_NAME } from "./phases.js";
@@ -17,8 +17,8 @@ export class TaskList {
       h("table", { id: "city-tasks" }, this.caption, h("thead", {}, h("tr", {}, HEADINGS.map((text) => h("th", { scope: "col" }, text)))), this.body));
   }
 
-  // Show `tasks`, each a {track, pose} of model.js, as of time `t`. A task's own reason for waiting is known only for
-  // the present, so it is shown only if `isLive`. Rows are updated in place, so a row keeps the reader's cursor.
+  // Show `tasks`, each a {track, pose}: a task's history and its state at time `t`. Its reason for waiting is known
+  // only for the present, so it is shown only if `isLive`. Rows are updated in place, to keep the reader's cursor.
   show(tasks, t, isLive) {
     const newestFirst = [...tasks].sort((a, b) => b.track.startsAt - a.track.startsAt);
     const shown = newestFirst.slice(0, MAX_ROWS);
