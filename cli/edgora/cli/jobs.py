@@ -366,6 +366,7 @@ def _format_metrics(update: Document) -> str:
 
 
 def _format_progress(update: Document | None) -> str:
+    """Return the progress as a percentage, or as a count if the total is unknown (0)."""
     if not update:
         return ""
     return f"{100.0 * update['done'] / update['total']:5.1f} %" if update["total"] else f"{update['done']}"

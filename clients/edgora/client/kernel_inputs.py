@@ -1,4 +1,7 @@
-"""Build inputs for the bundled kernels, from files and options or from a seed. `kernels` lists what each one takes."""
+"""Build inputs for the bundled kernels, from files and options or from a seed.
+
+The module `client.kernels` lists the file and the options that each kernel takes.
+"""
 
 import hashlib
 import math
@@ -116,7 +119,7 @@ def _random_matrices(manifest: Manifest, options: Mapping[str, int]) -> _Input:
 
 def _puzzle_input(manifest: Manifest, file: bytes, options: Mapping[str, int]) -> _Input:
     bits = options.get("bits", 12)
-    expected_tries = 2 ** max(0, min(bits, 37))  # clamped, because `bits` is not validated yet
+    expected_tries = 2 ** max(0, min(bits, 37))  # `bits` is not validated yet; max_tries is at most 8 * 2**37
     # Allow eight times the expected tries. That leaves e^-8 of the puzzles unsolved, or one in 3,000.
     tries = 8 * expected_tries
     return manifest.pack({"max_tries": tries, **options}), file

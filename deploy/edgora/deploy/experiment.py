@@ -57,7 +57,7 @@ def _mean(values: Iterable[float | None]) -> float | None:
 def report_metrics(report: Report) -> dict[str, Cell]:
     """Flatten a report into named values. `problems` counts the report's problems, and `why` lists them.
 
-    In the names, "met" means measured, as opposed to planned.
+    In the names, "met" means measured, as opposed to planned. A wave is one plan and the tasks that follow it.
     """
     metrics: dict[str, Cell] = {
         "problems": len(report.problems),
@@ -77,7 +77,7 @@ def report_metrics(report: Report) -> dict[str, Cell]:
         metrics |= {f"{stage.stage}_p50_ms": stage.p50, f"{stage.stage}_p99_ms": stage.p99}
     metrics |= {f"gas_{name}": value for name, value in report.gas.items()}
     if report.privacy:
-        means = report.privacy[0]  # the run's own policy comes first
+        means = report.privacy[0]  # per-slot means of the mining UEs; the run's own policy comes first
         names = ("reward", "privacy", "cost", "energy_mj", "latency_ms", "sent")
         metrics |= {f"mining_{name}": getattr(means, name) for name in names}
     if report.mined:

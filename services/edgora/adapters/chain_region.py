@@ -1,6 +1,7 @@
 """Creates a consortium as a region of a shared contract (contracts.md 15).
 
-The first consortium also deploys the shared contract. Any key may create a region: the region's address is derived from
+A region is a small proxy contract that holds one consortium's parameters and delegates to the shared contract. The
+first consortium also deploys the shared contract. Any key may create a region: the region's address is derived from
 all of its parameters, so the result does not depend on the sender.
 """
 
@@ -26,6 +27,7 @@ async def ensure_region(chain: Chain, key: SigningKey, shared: bytes, parameters
     contract rejects the parameters.
     """
     address = region_address(shared, parameters)
+    # For a region, `Chain.code_hash` covers the proxy's code and then the shared contract's.
     code_hash = keccak(region_code(shared, parameters) + regions().runtime)
     deployment = describe_deployment(parameters, await chain.chain_id(), address, code_hash)
     if await chain.code_hash(address) is None:

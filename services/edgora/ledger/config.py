@@ -49,7 +49,7 @@ class Params(msgspec.Struct, frozen=True, kw_only=True):
     block_gap_ms: int = 25
     """The minimum time between two blocks that are not full, except under light load."""
     seal_delay_ms: int = 50
-    """How long results wait for the next block before the primary proposes an empty one to certify them."""
+    """How long the primary waits before it proposes an empty block, only to certify earlier blocks' results."""
     clock_tolerance_ms: int = 2_000
     """How far the time in a proposed header may be ahead of a replica's clock."""
     status_interval_ms: int = 500
@@ -109,6 +109,7 @@ class LedgerConfig(msgspec.Struct, frozen=True, kw_only=True):
     genesis: Header
     """The header of height 0, from `genesis_header`."""
     epoch: int = 0
+    """The number of the period in which `validators` are in charge."""
     params: Params = Params()
     version: int = 1
     """The initial version of the rules, from the genesis document."""

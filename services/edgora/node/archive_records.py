@@ -35,12 +35,14 @@ class TaskRecord:
     tx_hash: bytes | None = None
     """The hash of the TASK transaction."""
     result_tx: bytes | None = None
-    """The hash of the RESULT_HASH transaction that filed a sealed result."""
+    """The hash of the RESULT_HASH transaction that filed an encrypted result."""
     executor: int | None = None
     round: int | None = None
     assigned_ms: int | None = None
     expected_ms: int | None = None
+    """The expected duration, not a point in time."""
     file_by_ms: int | None = None
+    """The task is reopened if its executor has filed no result by then; 0 means never."""
     done_ms: int | None = None
     reopened: int = 0
     """How often the task went back to OPEN."""
@@ -51,7 +53,7 @@ class TaskRecord:
     amount: int = 0
     """The price in wei, plus the pay of `auditors`. It does not include `settling`."""
     shares: tuple[int, int] = (0, 0)
-    """The shares of the source and of the executor, in wei."""
+    """The wei paid to the source (the server that the UE uploaded to) and to the executor."""
     auditors: dict[int, int] = field(default_factory=dict)
     """Wei by server id that the UE pays to auditors because it disputed a correct result."""
     settling: int = 0
@@ -83,6 +85,7 @@ class RoundRecord:
 
     instance: RoundInstance
     digest: bytes
+    """The hash of `instance`."""
     opened_height: int
     opened_ms: int
     proposals: list[ProposalAccepted | ProposalRefused] = field(default_factory=list)
@@ -103,7 +106,7 @@ class BatchRecord:
     certified: bool = False
     settlement_tx: bytes | None = None
     fact: BatchSettled | None = None
-    """The chain fact that reports the payment."""
+    """The contract's event that reports the payment."""
     settled_ms: int | None = None
     payload_hash: bytes | None = None
     """None unless this node saw the batch while it was frozen."""
@@ -121,18 +124,19 @@ class WorkRoundRecord:
     proposals: list[GrantsProposed] = field(default_factory=list)
     """The grants proposed for this work round."""
     later: list[GrantsProposed] = field(default_factory=list)
-    """The grants proposed for the next work round."""
+    """The grants proposed during this work round for the next one."""
     won: WorkWon | None = None
     orphans: list[int] = field(default_factory=list)
     """The servers whose valid proof came after the winner's."""
     published: BatchPublisher | None = None
+    """The event that gave the winner the first turn to publish a batch."""
 
 
 @dataclass(slots=True)
 class EvidenceRecord:
     """Evidence against a validator: an EVIDENCE transaction, or two contradictory CHAIN_FACTs.
 
-    For an EVIDENCE transaction, `accused` is None and the payload names the validator.
+    For an EVIDENCE transaction, `kind` is LEDGER, `accused` is None and the payload names the validator.
     """
 
     kind: Literal["LEDGER", "CHAIN_FACT"]

@@ -20,7 +20,7 @@ _PADDING_OCTETS = 64
 """The number of zero bytes after the content of a segment, as in a preallocated file."""
 
 _MAX_LOST_RECORDS = 30
-"""The maximum number of synced records that a lying disk loses in one crash."""
+"""The maximum number of synced records that a disk with `loses_synced` loses in one crash."""
 
 
 class _Segment(NamedTuple):
@@ -61,7 +61,7 @@ class Disk:
         self._compactions: list[tuple[int, int]] = []
         """The pending compactions, as (log index that must be durable first, first log index to keep)."""
         self.is_merging = False
-        """Whether the store is busy merging blocks. Meanwhile snapshots stay unwritten and the log is not compacted."""
+        """Set by fault injection: the node's block store is busy, so snapshots and compactions have to wait."""
         self._delayed_snapshots: list[_Snapshot] = []
 
     @property
@@ -75,7 +75,7 @@ class Disk:
         return self._synced_index
 
     def append(self, records: Sequence[pbft.WalRecord], snapshot: SnapshotImage | None, *, compacted: bool) -> None:
-        """Write the records and the snapshot of one step, without syncing them.
+        """Write the records and the snapshot of one replica step, without syncing them.
 
         If `compacted` is true, the records start a new segment, which replaces the older ones once it is durable.
         """
@@ -104,7 +104,7 @@ class Disk:
         return synced_records
 
     def finish_merge(self) -> None:
-        """End the store's busy period and write the snapshots that waited."""
+        """End the block store's busy period and write the snapshots that waited."""
         self.is_merging = False
         self._snapshots += self._delayed_snapshots
         self._delayed_snapshots.clear()
@@ -133,7 +133,7 @@ class Disk:
         synced = self._synced_index
         next_index = scanned.cursor.next_index if survivors else synced
         if next_index < synced:
-            raise Violation("P3", f"the log scan lost synced records {next_index}..{synced - 1}")
+            raise Violation("P3", f"the log scan lost synced records {next_index}..{synced - 1}")  # P3: durability
         self._compactions.clear()
         self._unsynced.clear()
         self._delayed_snapshots.clear()

@@ -18,7 +18,7 @@ from edgora.wire.units import Digest
 __all__ = ["NewView", "NewViewBody", "ViewChange", "ViewChangeBody", "view_changes_hash"]
 
 _MAX_UNCOMMITTED = 64
-"""The most headers between a commit and a tip: three windows of 16 blocks, plus a margin."""
+"""The most headers in a `ViewChange`. A replica keeps at most 48 uncommitted blocks (`Params.buffer`)."""
 
 
 class ViewChangeBody(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):

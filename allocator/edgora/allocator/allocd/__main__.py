@@ -3,8 +3,8 @@
     python -m edgora.allocator.allocd --redis URL --node I --policy NAME [--solve-ms N] [--jobs DIR]
     python -m edgora.allocator.allocd --jobs DIR
 
-The second form needs no bus. The exit code is 0 after SIGINT or SIGTERM, 1 after a failure, and 2 for bad usage or a
-policy that cannot be served.
+The first form talks to the node over a bus of Redis streams. The exit code is 0 after SIGINT or SIGTERM, 1 after a
+failure, and 2 for bad usage or a policy that cannot be served.
 """
 
 import argparse

@@ -9,8 +9,8 @@ rather than search. Two networks are fitted:
     block    predicts a block's value: income * total hash power / granted hash power. The label is standardised,
              because the knapsack needs only the ranking.
 
-The policy turns the predictions into a choice in the way that `exact` does with the true values. Like `priced`, it adds
-a bonus of theta for each second that a task finishes before its desired time.
+The policy turns the predictions into a choice in the way that the solver `exact` does with the true values. Like the
+solver `priced`, it adds a bonus of `Params.theta` for each second that a task finishes before its desired time.
 """
 
 from functools import partial
@@ -41,7 +41,7 @@ LABEL_SCALES = np.array([1.0, 5.0], np.float32)
 
 class Arguments(TrainingOptions, frozen=True):
     slots: Count = 1_000
-    copies: Count = 50
+    copies: Count = 50  # parallel environments
     log_slots: Count = 100
     units: HiddenUnits = 16
     """Number of hidden ReLU units in each network. Each network also has a linear skip connection."""
@@ -62,6 +62,7 @@ class PairQ(Learner):
         require_full_obs(self.algo, self.params)
         self.header = {"form": "pair", "algo": self.algo, "theta": self.params.theta}
         options = self.options
+        # A checkpoint saves whatever is entered in `self.parts` and `self.tables`.
         self._networks: dict[str, TrainableNetwork] = {}
         self._examples: dict[str, Replay] = {}
         for name, inputs, outputs in (("pair", PAIR_FEATURES, 2), ("block", BLOCK_FEATURES, 1)):
@@ -76,7 +77,7 @@ class PairQ(Learner):
 
     def policy_arrays(self) -> Arrays:
         pair, block = (network.weights for network in self._networks.values())
-        # Undo LABEL_SCALES, so that the saved network predicts token and seconds.
+        # Undo LABEL_SCALES, so that the saved network predicts worth in tokens and latency in seconds.
         output_layer = {name: (pair[name].T * LABEL_SCALES).T for name in ("1.weight", "1.bias", "skip")}
         return with_prefix("pair", {**pair, **output_layer}) | with_prefix("block", block)
 
@@ -103,7 +104,7 @@ class PairQ(Learner):
         served_features = pair_features(slots)[copies, result.assign[copies, servers], servers]
         labels = np.stack((result.worth, result.seconds), axis=-1)[copies, servers] / LABEL_SCALES
         self._examples["pair"].add(x=served_features, y=labels)
-        block_values = (result.income * slots.params.H / result.hash).reshape(-1, 1)
+        block_values = (result.income * slots.params.H / result.hash).reshape(-1, 1)  # H: total hash power
         if not self._block_stats.any():  # the first step
             self._block_stats[:] = block_values.mean(), max(float(block_values.std()), 1e-9)
         blocks = block_features(slots).reshape(-1, BLOCK_FEATURES)

@@ -1,7 +1,7 @@
-"""Measure the TCR goals of benchmarks.md.
+"""Measure the goals that benchmarks.md sets for the TCR (trust-cost ratio) problem.
 
 Instances use the profile `delegate` unless a goal says otherwise. A size is users x servers. Objective values come from
-the model's audit. Times are CPU seconds of one thread, without imports. The first solve in a process is not timed.
+the model's audit, which also checks the constraints. Times are CPU seconds of one thread, without imports.
 
 `priced` and `exact` are our solvers. `dashf` is the paper's algorithm, and `aauco`, `gucro`, `rucaa` and `gucaa` are
 its baselines.
@@ -69,7 +69,7 @@ _LOCAL_ONLY_OPTIMUM = 4.877042704904
 
 def measure(note: Note) -> Iterator[Measured]:
     """Yield every measurement, in the order of benchmarks.md."""
-    # Two untimed solves warm up the process.
+    # The first solves in a process are slow, so two untimed ones warm it up.
     _solve("gucaa", draw(0))
     _solve("priced", _draw(4, 2))
     baselines: dict[str, dict[Size, list[float]]] = {}
@@ -117,7 +117,7 @@ def _improvements(instance: Instance, limit_s: float) -> list[tuple[float, float
 
 
 def _worked_example() -> float:
-    """Return the TCR of a fixed example decision with 3 users and 2 servers."""
+    """Return the TCR of a fixed example decision with 3 users and 2 servers. tcr.md 1 defines the symbols."""
     base = _draw(3, 2, N0=4e-21, wire=1.6e7, eta_u=300, eta_r=300, eta_s=300, eta_b=700)
     gain = [[2.4e-13, 1e-14], [2e-13, 1.4e-12], [3e-14, 4e-14]]
     instance = _with_arrays(base, d=[8e6, 12e6, 16e6], score=[0.1, 0.4], gain=gain)
@@ -177,6 +177,7 @@ def _baseline_goals(note: Note, baselines: dict[str, dict[Size, list[float]]]) -
                 yield _at_most(f"2 {size[0]}x{size[1]}", what, median(times), "s", dashf_limit_s)
     ratio = min(_ratios(baselines["dashf"], _DASHF))
     yield _at_least("2", "least value of dashf in parts of the known ones, 15 instances", ratio, "", 0.99)
+    # A lift is a form of DASHF's semidefinite relaxation: one matrix (full) or one per user (blocks). Both must agree.
     differences = []
     for instance in (_draw(6, 2), _draw(10, 2)):
         pairs = PairResources.nominal(instance)
@@ -268,7 +269,7 @@ def _warm_goals() -> Iterator[Measured]:
         increased = np.random.default_rng(seed).random(instance.gain.shape) < 0.5
         changed = _with_arrays(instance, gain=instance.gain * np.where(increased, 1.05, 0.95))
         times += [cpu_timed(reoptimise, changed, before)[1] for _ in range(3)]
-        cold = float(optimise_resources(changed, before.assoc[None]).value[0])
+        cold = float(optimise_resources(changed, before.assoc[None]).value[0])  # a batch of one association
         errors.append(1.0 - changed.model.terms(reoptimise(changed, before)).tcr / cold)
     yield _at_most("9", "median CPU time of a warm solve", 1e3 * median(times), "ms", 20.0)
     yield _at_most("9", "greatest relative loss against a cold solve", max(errors), "", 1e-5)

@@ -51,7 +51,7 @@ _SYNCS = 20
 _MAX_IN_FLIGHT = 2
 """The most timed messages in flight at once. It is small because real votes arrive a few at a time."""
 _WARM_UP_MS = 300
-"""Virtual milliseconds that a simulation runs before anything is counted."""
+"""Virtual milliseconds that a simulation runs before anything is counted. `_step_us` also measures for this long."""
 _DELIVERED_TASKS = 24
 """A simulated load runs until this many tasks are delivered."""
 _MAX_RUN_MS = 60_000
@@ -61,7 +61,7 @@ _ITERATIONS = 2
 _TASK_WEIGHTS = {"request": 1.0, "run": 1.0, "phone": 1.0, "ask": 0.25}
 """The relative CPU cost of a task's operations, taken from a profile of the platform (benchmarks.md).
 
-They are: answering a phone, running the task, the phone's own work, and answering another server.
+They are: answering a phone (a UE), running the task, the phone's own work, and answering another server.
 """
 
 
@@ -82,8 +82,8 @@ class MeasuredCosts(NamedTuple):
 def measure_cpu_costs() -> MeasuredCosts:
     """Measure the CPU costs of the operations that can run in isolation.
 
-    All costs but `check` and `sign` start as guesses, because `_step_us` needs costs to run its simulation. Those
-    for `block`, `request`, `ask`, `run` and `phone` remain until `fit_cpu_costs` replaces them.
+    All costs but those of signatures (`check`, `sign`) start as guesses, because `_step_us` needs costs to simulate.
+    Those for `block`, `request`, `ask`, `run` and `phone` remain until `fit_cpu_costs` replaces them.
     """
     key = SigningKey.derived("growth")
     digests = [keccak(b"%d" % i) for i in range(_SIGNATURES)]
@@ -145,7 +145,7 @@ def fit_cpu_costs(cpu_costs: CpuCosts, idle_us: int, one_phone: LoadMetrics, man
             counts = measured.operation_counts
             tasks = max(1, measured.delivered)
             known_us = sum(counts.get(kind, 0) * us for kind, us in asdict(known_costs).items()) / tasks
-            remainder_us = 1000 * (live.cpu_ms or 0) - known_us
+            remainder_us = 1000 * (live.cpu_ms or 0) - known_us  # `cpu_ms` is per task too
             units = sum(counts.get(kind, 0) * weight for kind, weight in _TASK_WEIGHTS.items()) / tasks
             equations.append((counts.get("block", 0) / tasks, units, remainder_us))
         block, unit = _solve_block_and_unit(equations)
@@ -170,7 +170,7 @@ def _cpu_us_each(action: Callable[[], object], count: int) -> int:
 
 
 def _transaction_us() -> tuple[int, int]:
-    """Return the CPU microseconds per transaction in the consensus half (execute, store) and in the API half."""
+    """Return the CPU microseconds per transaction in a node's two halves: consensus (execute, store), API (follow)."""
     with tempfile.TemporaryDirectory(prefix="edgora-growth-") as name, closing(LedgerWriter(Path(name))) as writer:
         while len(writer.offer_ids) < _TASKS // 4:
             writer.write_block()

@@ -39,7 +39,7 @@ class Uploader(NamedTuple):
 
     @property
     def owner(self) -> Owner:
-        """The account or network address that is charged while the body arrives."""
+        """The account or network address whose quota is charged while the body arrives."""
         return self.address if self.account is None else self.account
 
     def owner_of(self, digest: bytes) -> Owner:
