@@ -1,4 +1,4 @@
-"""Recomputes a paper's objective from the delays that tasks had under a fleet plan.
+"""Recomputes a paper's objective from the delays that tasks had under a plan for a fleet of simulated UEs.
 
 The same formulas accept planned and measured delays, so that the two can be compared. In both cases the energy is
 modelled: the power draw of radios and processors at the planned powers and clock rates, times their busy time.
@@ -19,9 +19,9 @@ class TaskMeans(NamedTuple):
 
     user: PlanUser
     server: PlanServer
-    share: UeShare
+    share: UeShare  # the resources that the plan gives the UE
     phi: float
-    """Share of the work that the server did."""
+    """The fraction of the work that the server did."""
     delays_ms: Mapping[str, float]
     """Milliseconds by part: upload, run, download, local and total. A part that did not occur is omitted."""
 
@@ -43,8 +43,8 @@ class TaskMeans(NamedTuple):
 def achieved_objective(request: PlanRequest, task_means: Sequence[TaskMeans]) -> float | None:
     """Return the objective that the tasks achieved, or None if there are none or the paper cannot compute it."""
     try:
-        plans = papers.load_part(request.policy.partition(":")[0], "plans", "policy")
-    except EdgoraError:  # the plan was then a fallback, which already reports the error
+        plans = papers.load_part(request.policy.partition(":")[0], "plans", "policy")  # a policy is PAPER:SOLVER
+    except EdgoraError:  # planning failed in the same way, and its fallback plan already reports the error
         return None
     compute_objective = getattr(plans, "reached", None)  # an optional method of `radio_plan.PlanConverter`
     return None if compute_objective is None or not task_means else float(compute_objective(request, task_means))

@@ -1,4 +1,4 @@
-"""A UE's two keys: one signs, and one opens results. Both stay on the device, in one file of mode 0600."""
+"""A UE's two keys: one signs, and one decrypts results. Both stay on the device, in one file of mode 0600."""
 
 import os
 from pathlib import Path
@@ -51,7 +51,7 @@ class _KeyFile(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class Wallet:
-    """A UE's signing key (secp256k1) and sealing key (RSA-3072)."""
+    """A UE's signing key (secp256k1) and sealing key (RSA-3072), which decrypts its results."""
 
     __slots__ = ("sealing", "signing")
 
@@ -66,8 +66,8 @@ class Wallet:
     def upload_query(self, domain: Domain, content: bytes) -> str:
         """Return a URL query parameter with a signature that identifies the uploader.
 
-        `content` is the digest of the uploaded module, or the id of the offer whose input is uploaded. Nodes store more
-        for known accounts than for strangers.
+        `content` is the digest of the uploaded module, or the id of the offer whose input is uploaded. Nodes accept
+        more bytes from an account that the ledger knows than from other uploaders.
         """
         return f"signature=0x{self.signing.sign(Upload(content).digest(domain)).hex()}"
 

@@ -3,7 +3,7 @@
 // The root of trust is the genesis id. The user pins it, or the client takes it from the first node that answers. The
 // genesis document hashes to that id and names the first validators. The validators of each epoch certify those of the
 // next. The client believes a statement about the ledger only if a quorum of its epoch signed it. This includes each
-// server's ask and the hash of its key document.
+// server's terms, such as its price and the hash of its key document (its URLs and public keys).
 
 import { bigEndian, concat, hex0x, bytesEqual, unhex, utf8 } from "./bytes.js";
 import { handoverError, receiptError, stateError, transactionError } from "./certificates.js";
@@ -97,9 +97,9 @@ export class Trust {
     // The EIP-712 domain separators: `domain` for what the ledger checks, `market` for what the contract checks.
     this.domain = domainSeparator("EdgeLedger", genesis.consortiumId, this.digest);
     this.market = domainSeparator("EdgoraMarket", genesis.chainId, this.digest, this.contract);
-    const [marginMs, exitDelayS, gasPrice = 0] = genesis.market.slice(17); // the tail of edgora.wire.gas.PricedParams
+    const [marginMs, exitDelayS, gasPrice = 0] = genesis.market.slice(17); // the last fields of edgora.wire.gas.PricedParams
     this.marginMs = Number(marginMs); // safety margin for the difference between ledger time and chain time
-    this.exitDelayS = Number(exitDelayS); // how long a user waits for a requested deposit
+    this.exitDelayS = Number(exitDelayS); // how long a user waits to withdraw a deposit
     this.gasPrice = Number(gasPrice); // gwei per million gas; 0 means that settling is free
   }
 
@@ -175,7 +175,7 @@ export class Trust {
     const failure = stateError(decoded, ...this.#verifyingContext(decoded.certificate));
     if (failure) throw untrusted(`state proof: ${failure}`, { field: "proof" });
     return decoded.values.map(({ key, pairs }) => {
-      const pair = pairs.find(([pairKey]) => bytesEqual(pairKey, key));
+      const pair = pairs.find(([pairKey]) => bytesEqual(pairKey, key)); // `pairs` is the key's whole hash bucket
       return { key: hex0x(key), height: decoded.height, value: pair ? pair[1] : null };
     });
   }
@@ -200,7 +200,7 @@ export class Trust {
   }
 
   /**
-   * Throw unless `stored` is the source's signature that it keeps the offer's input.
+   * Throw unless `stored` is the signature of the source, the server that took the upload, that it keeps the input.
    * @param {OfferFields} offer
    * @param {Uint8Array} stored
    */

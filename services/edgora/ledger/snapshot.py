@@ -1,6 +1,8 @@
-"""The file format of a snapshot (ledger.md 9 and 12).
+"""The file format of a snapshot, the ledger's key-value state at a checkpoint (ledger.md 9 and 12).
 
 magic (8) | MessagePack of [header, state root, installed, pairs by ascending key] | keccak of all before (32)
+
+Sizes are in bytes. `installed` is true if the state came from peers, not from executing the blocks.
 """
 
 import msgspec
@@ -21,7 +23,6 @@ class _SnapshotFile(msgspec.Struct, frozen=True, array_like=True, forbid_unknown
     header: Header
     state_root: B32
     installed: bool
-    """True if the state came from peers."""
     pairs: tuple[tuple[bytes, bytes], ...]
 
 

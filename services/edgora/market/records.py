@@ -60,7 +60,7 @@ class _Record(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
 
 class Server(ServerTerms, frozen=True, forbid_unknown_fields=True):
     fault_ms: U48 = 0
-    """The time when the server's credit was last halved; 0 if it never was, or if `FORGIVE_MS` has passed since."""
+    """When the server's credit (the fuel it may hold at once) was last halved; 0 if never, or `FORGIVE_MS` later."""
     used: U64 = 0
     """The room, in fuel, that the server's tasks and audits occupy."""
     desired_ms: U56 = 0
@@ -188,7 +188,7 @@ class Result(_Record, frozen=True):
     filing: Filing
     cipher_digest: B32 | None
     done_ms: U48
-    """The time when the last holder received the result, capped at the time of filing."""
+    """The time when the last of `holders` received the result, capped at the time of filing."""
     holders: tuple[U16, ...]
     """The other servers that signed that they hold the sealed result."""
     filed_ms: U48
@@ -198,7 +198,7 @@ class Result(_Record, frozen=True):
 
 
 class RunProof(_Record, frozen=True):
-    """The key with which the executor proved its run (since rules version 2). Auditors must use the same key."""
+    """The executor's run key, which only running the task yields (since rules version 2). Auditors must match it."""
 
     address: B20
 
@@ -206,9 +206,9 @@ class RunProof(_Record, frozen=True):
 class Auditor(_Record, frozen=True):
     server: U16
     number: U8
-    """The draw that selected this auditor: 1 or 2."""
-    by_ms: U48
-    weight: U48
+    """The draw that selected this auditor: 1, or 2 if the first draw gave no verdict."""
+    by_ms: U48  # the deadline for its filing
+    weight: U48  # the room that the audit occupies on the auditor
     filing: Filing | None = None
     closed: bool = False
     """Whether the auditor has filed, has missed its deadline, or is no longer needed."""
@@ -218,7 +218,7 @@ class Audit(_Record, frozen=True):
     """The audit state of a DONE task: whether it is run again, and by which servers."""
 
     witness: U16 | None
-    """The server whose DRAW decides on the audit. If no server was eligible it is None, and a block hash decides."""
+    """The server whose random number (a DRAW) decides on the audit. None if none was eligible: a block hash decides."""
     draw_by_ms: U48
     """The deadline for the DRAW. Once `is_spared` is true, the deadline for a dispute."""
     number: U8 = 0
@@ -247,11 +247,11 @@ class Task(_Record, frozen=True):
     assigned_ms: U48 = 0
     file_by_ms: U64 = 0
     """The time after which the task goes to another server if nothing is filed; 0 if it will not be reassigned."""
-    expected_ms: U64 = 0
+    expected_ms: U64 = 0  # a duration, counted from `assigned_ms`
     weight: U48 = 0
     """The room that the task occupies on its executor."""
-    reopened: bool = False
-    excluded: tuple[U16, ...] = ()
+    reopened: bool = False  # whether the task was taken from its first executor
+    excluded: tuple[U16, ...] = ()  # barred from the task: that executor, and the source if it withheld the input
     accused: U16 | None = None
     """The first executor, if it filed BAD_INPUT or BAD_MODULE. It counts as late if the second one can run the task."""
     result: Result | None = None
@@ -271,7 +271,7 @@ class Task(_Record, frozen=True):
 
     @property
     def receiver(self) -> int:
-        """The server that gets the source's share: the source, or the executor if the source withheld the input."""
+        """The server that gets the source's share of the pay: the source, or the executor if the input was withheld."""
         assert self.executor is not None
         return self.executor if self.input_withheld else self.offer.source
 
@@ -304,7 +304,7 @@ class Entry(_Record, frozen=True):
 
 
 class BatchRecord(_Record, frozen=True):
-    """The one batch that is frozen and not settled."""
+    """The one batch that is frozen (its contents are fixed) and not yet settled on the chain."""
 
     id: U64
     payload: bytes
@@ -329,7 +329,7 @@ class Settler(_Record, frozen=True):
 
 
 class RoundRecord(_Record, frozen=True):
-    """The open round."""
+    """The open allocation round."""
 
     instance: RoundInstance
     opened_ms: U48
@@ -345,8 +345,8 @@ class Voter(_Record, frozen=True):
     """The ledger order of the accepted proposal."""
     pairs: tuple[tuple[U16, U16], ...] | None = None
     """The accepted plan, as (task index, server id); None if no proposal was accepted."""
-    value: U128 = bytes(16)
-    bound: U128 | None = None
+    value: U128 = bytes(16)  # the accepted plan's value, in wei
+    bound: U128 | None = None  # the upper bound that the validator claims for the value of any plan
     policy: str = ""
     solver_ms: U32 = 0
     refused: tuple[events.RefusedPart, ...] = ()
@@ -357,7 +357,7 @@ class Voter(_Record, frozen=True):
 
 class Attestation(_Record, frozen=True):
     server: U16
-    content: B32
+    content: B32  # the digest of the fact that this validator saw on the chain
     order: U64
 
 

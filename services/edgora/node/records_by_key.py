@@ -1,4 +1,4 @@
-"""Records of one kind, kept in the archive's store, with a write-back cache of the most recently used ones."""
+"""A node's archived records of one kind, such as tasks, with a write-back cache of the most recently used ones."""
 
 from collections import OrderedDict
 from collections.abc import Callable, Iterator, Mapping
@@ -20,7 +20,8 @@ class RecordsByKey(Generic[K, V]):
     """A mapping from keys to mutable records.
 
     A caller may modify a record that it looked up, until the next call of `mark_saved`. `changed` therefore yields every
-    record that was looked up or set since the last save.
+    record that was looked up or set since the last save. To save, the caller writes those records to the store and
+    then calls `mark_saved`.
     """
 
     def __init__(

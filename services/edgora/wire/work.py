@@ -1,11 +1,11 @@
 """Parameters, payloads and events of work rounds (market.md 11).
 
-A work round is a proof-of-work race for the first turn to publish a batch. The allocators grant each server its hash
-power in the race. A consortium enables work rounds by including their parameters in its genesis document
-(`genesis.WorkGenesis`).
+A work round is a proof-of-work race for the first turn to publish a batch. Each server in the race, a miner, is
+granted a hash power, which multiplies its target. The validators propose the grants, which their allocators compute. A
+consortium enables work rounds by including their parameters in its genesis document (`genesis.WorkGenesis`).
 
-"Trust" in a name means a server's reputation, in millionths (ppm). The `score` of a set of grants is the sum of hash
-power x reputation.
+"Trust" in a name means a server's reputation, in millionths (ppm): the time that UEs desired for its tasks over the time
+that they took. The `score` of a set of grants is the sum of hash power x reputation.
 """
 
 from edgora.wire.codec import B32, U16, U32, U48, U64, U96, U128, WireEvent, WireStruct
@@ -167,7 +167,7 @@ class BatchPublisher(WireEvent, frozen=True):
     batch_id: U64
     server: U16
     round: U64
-    reward: U96
+    reward: U96  # in wei
 
 
 class RewardPaid(WireEvent, frozen=True):

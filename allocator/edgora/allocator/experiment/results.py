@@ -1,7 +1,8 @@
 """An experiment's results: `results.parquet` with one row per piece, and a plot of means with confidence intervals.
 
-The Parquet metadata describes the experiment as JSON, under the key `edgora`. The settings, the result values
-("figures"), and the version and machine of each piece are columns, so that rows of several files can be combined.
+A piece is one combination of settings with one seed. Its settings, result values ("figures"), version and machine are
+columns, so that rows of several files can be combined. The Parquet metadata describes the experiment as JSON, under the
+key `edgora`.
 """
 
 import json
@@ -43,7 +44,7 @@ class FigureMean(msgspec.Struct, frozen=True, kw_only=True):
     figure: str
     value: Statistic
     seeds: int
-    """The number of seeds that produced this figure. For example, an infeasible plan has no objective."""
+    """The number of seeds that produced this figure. Some may not: an infeasible plan has no objective."""
 
     def __str__(self) -> str:
         settings = " ".join(f"{name}={value}" for name, value in self.settings.items())
@@ -70,7 +71,7 @@ class Results:
         for name in shown:
             if self._pieces and name not in available:
                 raise Refused(f"no piece has a figure {name}", field="--show", fix=f"there are {', '.join(available)}")
-        by_point: dict[str, list[Piece]] = {}
+        by_point: dict[str, list[Piece]] = {}  # a point of the grid is one combination of settings
         for piece in self._pieces:
             by_point.setdefault(json.dumps(piece.settings), []).append(piece)
         lines = []
@@ -111,7 +112,7 @@ class Results:
         """
         x_setting = self._x_setting()
         points = []
-        for line in lines:
+        for line in lines:  # each mean becomes (panel, curve, (x, y, half-width of the interval))
             low = line.value.mean if line.value.low is None else line.value.low
             label = _legend_label({key: value for key, value in line.settings.items() if key != x_setting})
             # Without a numeric setting, the labels go on the x axis and there is one curve.

@@ -22,11 +22,11 @@ __all__ = ["ModelCard", "PolicyResult", "read_card", "train_with_card"]
 
 
 class PolicyResult(msgspec.Struct, frozen=True, kw_only=True):
-    """The evaluation result of a policy on layouts not seen in training."""
+    """The evaluation result of a policy on layouts (such as positions of servers and UEs) not seen in training."""
 
     policy: str
     score: Statistic | None
-    """As `Evaluation.score`."""
+    """The problem's metric, scaled so that its floor is 0 and its bound is 1 (`Evaluation.score`)."""
     metrics: Mapping[str, float]
     """The mean of each metric."""
     command: str
@@ -43,8 +43,8 @@ class ModelCard(StrictStruct, frozen=True, kw_only=True):
     data: str
     """A description of the training data. `settings` has the details."""
     seed: int
-    slots: int
-    updates: int
+    slots: int  # the environment steps that the training took
+    updates: int  # its gradient steps or table updates
     settings: Settings
     """The settings of the environment and the algorithm, including defaults."""
     command: str
@@ -61,7 +61,8 @@ def train_with_card(
 ) -> tuple[Trained, ModelCard | None]:
     """Run `Learning.train` and write the policy's card. The returned card is None if the training is unfinished."""
     trained = learning.train(algo, out, seed, settings, note, stopped)
-    if trained.policy is None or not hasattr(learning, "trial"):  # release 398c6e2 had no `trial`
+    # `trial` describes the evaluation for the card. A `Learning` written for release 398c6e2 lacks it and gets no card.
+    if trained.policy is None or not hasattr(learning, "trial"):
         return trained, None
     policy = Path(trained.policy)
     with suppress(Refused):  # a missing or invalid card is written anew

@@ -1,8 +1,10 @@
 """Part 1 of DASHF: choose each user's server and offloaded share phi, with all resources fixed (tcr.md 3).
 
+DASHF, the paper's algorithm, alternates this part with part 2 (`powers`), which chooses the resources.
+
 The objective is V - y C: trust minus the Dinkelbach parameter y times the cost. x[n, m] is 1 if user n is on server m.
 Every user-server pair has fixed resources, whether it is connected or not (`PairResources`). The server's CPU is split
-equally between data and block (gamma = 1/2).
+equally between processing the data and building its block (gamma = 1/2). There are N users and M servers.
 
 What remains is a quadratically constrained quadratic program (QCQP) in phi, x and the system delay T. Its semidefinite
 relaxation (`conic.lift`) is solved, and x is rounded by the Hungarian method. With x fixed, the QCQP is a linear
@@ -125,9 +127,12 @@ class Coefficients:
             + pairs.ps * download
             + e.kappa_s * d * (e.eta_s * fs_data**2 + block_cycles * fs_block**2)
         )
+        # Two 0/1 switches add to the server's delay: the upload, unless it counts for the user (`ut_on_user`), and the
+        # user's processing of the result (`fin_on_server`).
         server_extra = (1 - p.ut_on_user) * upload + p.fin_on_server * (p.omega_r * e.d * e.eta_r / fu)[:, None]
         c0 = e.d * e.eta_u / fu
         c1 = e.d * (e.eta_u - p.omega_r * e.eta_r) / fu
+        # Trust grows with the pair's shares of the server's three budgets, and with the server's history score.
         share = pairs.b / e.B + pairs.ps / e.ps_max + pairs.fs / e.fs_max + e.score
         return cls(
             e=energy,
@@ -155,7 +160,7 @@ class Placed:
 
 
 class Association:
-    """Part 1 of one instance."""
+    """Part 1 of one instance. `lift` and `tight` choose the form and tightness of the relaxation (`conic.lift`)."""
 
     def __init__(self, instance: Instance, lift: Kind = "blocks", tight: Tight = 1) -> None:
         check_compilable(instance.N, instance.M)
@@ -215,7 +220,7 @@ def _build_program(
     saved, c0, c1 = (cp.Parameter(users, name=name) for name in ("saved", "c0", "c1"))
     shares = [cp.Parameter(shape, name=name) for name in ("b", "ps", "fs")]
     weight = cp.Parameter(name="delay", nonneg=True)
-    t_chain = cp.Parameter(servers, name="t_chain")
+    t_chain = cp.Parameter(servers, name="t_chain")  # the time to propagate and verify each server's block
     phi, x, product = lift.phi, lift.x, lift.product  # `product` stands for phi[n] x[n, m]
     objective = cp.sum(cp.multiply(trust, x)) - cp.sum(cp.multiply(energy, product)) + saved @ phi - weight * delay
     local_delay = c0 - cp.multiply(c1, phi)

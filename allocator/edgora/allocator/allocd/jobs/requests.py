@@ -159,7 +159,7 @@ class JobList(msgspec.Struct, frozen=True):
     running: int
     queued: int
     most_running: int
-    most_kept: int
+    most_kept: int  # the limit on stored jobs, in any state
 
 
 class JobEvent(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -185,6 +185,7 @@ def read_job(data: bytes) -> JobRequest:
         raise Refused(error.detail, field=field) from None
     if request.problem not in papers.names():
         raise Refused(f"problem is {request.problem!r}: use one of {', '.join(papers.names())}", field="problem")
+    # On the command line, two settings take a path: `trace` to write a trace, and `file` to read a trained policy.
     for key, value in request.settings.items():
         if key == "trace" or (key == "file" and referenced_job_id(value) is None):
             raise Refused(

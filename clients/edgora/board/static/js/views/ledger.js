@@ -64,7 +64,7 @@ class ConsensusSection {
       "Node", "Answers this page", "Heard by the others", { text: "Height", class: "num" }, { text: "View", class: "num" }, "Part in the next block", "What it says",
     ], { class: "voters" });
     this.element = h("section", { class: "consensus", "aria-label": "Consensus now" }, this.summary, this.table.element);
-    this.silentKey = "";
+    this.silentKey = ""; // the silent nodes last announced to screen readers
   }
 
   update(statuses) {
@@ -75,7 +75,7 @@ class ConsensusSection {
   paint() {
     const now = Date.now();
     const quorum = this.tracker.quorum(this.platform.statuses, now);
-    if (quorum === null) {
+    if (quorum === null) { // no node has a recent status
       const statuses = [...this.platform.statuses.values()];
       const unreachable = statuses.filter(({ ok }) => ok === false);
       this.summary.dataset.kind = unreachable.length ? "bad" : "wait";
