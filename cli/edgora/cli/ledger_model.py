@@ -18,12 +18,13 @@ class ValidatorRow(msgspec.Struct, frozen=True, kw_only=True):
     """One validator's state, from its own status or, if it does not answer, from the other validators' statuses."""
 
     index: int
+    """The validator's index, which is also its node's server number."""
     url: str | None
     votes: bool
     """Whether the validator can vote.
 
-    One that answers can vote unless it only observes, has lost its log, or has raised an alarm. One that does not
-    answer counts as voting if another validator is connected to it.
+    One that answers can vote unless it only observes, has lost its log, or has halted with an alarm. One that does
+    not answer counts as voting if another validator is connected to it.
     """
     links: int | None
     """The number of validators that it is connected to, including itself. None if it does not answer."""
@@ -45,7 +46,7 @@ class Diagnosis(msgspec.Struct, frozen=True, kw_only=True):
     quorum: int
     validators: Sequence[ValidatorRow]
     chain: Sequence[str] = ()
-    """The chain problems that nodes report: a chain that they no longer trust, or deposits lost in a rollback."""
+    """Problems with the Ethereum chain: nodes no longer trust it, or deposits were lost in a rollback."""
 
 
 def validator_rows(nodes: Iterable[StatusProbe]) -> list[ValidatorRow]:

@@ -1,7 +1,7 @@
 """Key files protected by a passphrase, in the Web3 Secret Storage format (version 3) of geth and `cast wallet`.
 
 Such a keystore file holds the signing key, which owns the money. Files written here also hold the sealing key, which
-opens results, in a field that other programs ignore.
+decrypts task results, in a field that other programs ignore.
 """
 
 from collections.abc import Callable
@@ -22,7 +22,7 @@ _SEALING_FIELD = "edgora_sealing_key"
 
 def export_wallet(wallet: Wallet, path: Path, passphrase: str) -> None:
     """Write a wallet to a new keystore file, encrypted with the passphrase."""
-    from eth_keyfile.keyfile import create_keyfile_json
+    from eth_keyfile.keyfile import create_keyfile_json  # imported late, because it is slow to load
 
     document = create_keyfile_json(wallet.signing.secret, passphrase.encode(), kdf="scrypt")
     document[_SEALING_FIELD] = wallet.sealing.to_pem(passphrase.encode()).decode()

@@ -21,7 +21,7 @@ export function folderStorage(path) {
       }
     },
     async set(key, value) {
-      const file = await open(`${fileOf(key)}~`, "w", 0o600); // a crash leaves the old value or the new one
+      const file = await open(`${fileOf(key)}~`, "w", 0o600); // a temporary file, so a crash leaves no half value
       try {
         await file.writeFile(serialize(value));
         await file.sync();

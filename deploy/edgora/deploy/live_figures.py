@@ -1,7 +1,8 @@
 """`edgora reproduce ITEM --live`: measures a paper's figure on an embedded platform.
 
 Each point of a figure is a scenario with its own settings (`deploy.live_points`), run as by `edgora experiment`.
-Finished runs are cached in the output folder, so an interrupted figure resumes, and figures share identical runs.
+A piece is one finished run of a point, with one seed. Its `figures` are its results by name, not figures of a paper.
+Pieces are cached in the output folder, so an interrupted figure resumes, and figures share identical runs.
 """
 
 from collections.abc import Callable
@@ -26,8 +27,9 @@ def measure_figure(
 ) -> LiveFigure:
     """Run the item's points and write ITEM.live.json into `out`.
 
-    `item` names a figure or table, such as "tcr.fig6". `note` receives progress messages. `make_work` builds the
-    experiment's work from a scenario name. Raises Unavailable if a run fails, and KeyboardInterrupt on Ctrl-C.
+    `item` names a figure or table, such as "tcr.fig6". `setting` selects a quick or a full run. `note` receives
+    progress messages. `make_work` takes a scenario name and returns what runs its pieces. Raises Unavailable if a run
+    fails, and KeyboardInterrupt on Ctrl-C.
     """
     make_folder(out)
     spec = LIVE.get(item, "none: its paper does not say how a platform could show it")
@@ -42,7 +44,7 @@ def measure_figure(
 def _measure_points(
     item: str, spec: FigureRuns, out: Path, setting: Setting, note: Note, make_work: Callable[[str], Work]
 ) -> LiveFigure:
-    platform = make_work(spec.scenario)
+    work = make_work(spec.scenario)
     seeds = setting.seeds(spec.seed_count, quick=1)
     names = list(spec.points)
     if setting.quick:
@@ -50,8 +52,8 @@ def _measure_points(
     pieces: dict[str, list[Piece]] = {}
     for name in names:
         note(f"{spec.x_label} {name}")
-        outcome = run_pieces(platform, SweepGrid(fixed={**spec.fixed, **spec.points[name]}, swept={}, seeds=seeds), out)
-        if not outcome.finished:
+        outcome = run_pieces(work, SweepGrid(fixed={**spec.fixed, **spec.points[name]}, swept={}, seeds=seeds), out)
+        if not outcome.finished:  # Ctrl-C stopped it
             raise KeyboardInterrupt
         if outcome.failed:
             _, seed, reason = outcome.failed[0]

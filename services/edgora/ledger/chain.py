@@ -7,7 +7,8 @@ A header also states the execution results of earlier blocks. If a certified hea
 replica has diverged. It then stops voting for good and attempts no repair.
 
 `core` is the replica's state. The head is the last block committed and executed here. Of our commit certificates,
-`chain.best` is the highest, and `chain.heard` holds those of blocks above the head.
+`chain.best` is the highest, and `chain.heard` holds those of blocks above the head. `chain.tip` is the prepare or
+commit certificate with the highest (view, height). A header's `exec_height` is the last block whose results it states.
 """
 
 from edgora.ledger import checkpoints, evidence
@@ -215,7 +216,7 @@ def _commit_along(core: ReplicaState, path: list[bytes], certificate: Certificat
         known = chain.known.get(block_hash)
         if known is None or core.halted is not None:
             break
-        chain.proof = certificate
+        chain.proof = certificate  # the certificate that commits the head, perhaps through a block above it
         own_certificate = certificate if block_hash == certificate.vote.block_hash else chain.heard.get(block_hash)
         _commit(core, known, own_certificate)
         commit_count += 1
@@ -260,10 +261,10 @@ def _commit(core: ReplicaState, known: KnownBlock, certificate: Certificate | No
         chain.certificates[header.height] = certificate
     chain.committed_ms = core.timers.progress_since = core.now
     accepted = core.view.accepted.get(header.height)
-    if accepted is not None:  # `proposing` paces blocks by the latency; `timers` expects spare space to be used
+    if accepted is not None:  # `proposing` paces blocks by this latency
         chain.commit_latency_ms = core.now - accepted.at_ms
         had_space = len(known.hashes) < params.block_txs and known.octets + params.tx_octets <= params.block_octets
-        if had_space:
+        if had_space:  # `timers` then suspects a primary that left a ready transaction out
             chain.unfilled_block_ms = accepted.at_ms
     chain.wake_at = core.application.wake_at()
     if result.substantial:  # a later header must certify these results

@@ -5,8 +5,9 @@ closes at once if no proposal could beat greedy by more than 0.1%. Otherwise it 
 validator has an accepted proposal. The next round that takes proposals then opens `round_ms` later at the earliest.
 Proposals are checked against the round's instance, which is fixed when the round opens.
 
-In a round's `rules.Table`, j is a task's index and i a server's; `T` holds durations and `W` values. A voter is a
-validator that has made a proposal. A seller is a live server with its advert.
+`book` is a `RoundCache`, `outlook` a `PlacementCache`. In a `rules.Table`, j is a task's index and i a server's; `T`
+holds durations and `W` values. A voter is a validator that has proposed; a seller, a live server with its advert. Room
+is the fuel that a server can still take on; a task uses up its weight of it. The source is the server with the input.
 """
 
 from collections.abc import Sequence
@@ -138,7 +139,7 @@ def open_round(core: Execution, outlook: PlacementCache) -> RoundCache | None:
     """
     params = core.params
     is_due = core.now_ms >= core.state.meta.last_close_ms + params.round_ms
-    always_propose = core.version < 2 or bool(params.prefer)  # whether every round takes proposals
+    always_propose = core.version < 2 or bool(params.prefer)  # `prefer` names a policy whose proposals always win
     while (is_due or not always_propose) and (instance := _next_instance(core, outlook)) is not None:
         book = build_round_cache(instance)
         takes_proposals = always_propose or not rules.is_unbeatable(book.table, book.greedy)
@@ -154,12 +155,12 @@ def open_round(core: Execution, outlook: PlacementCache) -> RoundCache | None:
 
 
 def _next_instance(core: Execution, outlook: PlacementCache) -> RoundInstance | None:
-    """The instance of a round that opens now; None if a round is already open or no task can be placed."""
+    """The instance of a round that opens now (its `now_ms` is the close); None if a round is open or no task fits."""
     state, params = core.state, core.params
     if state.round is not None or not state.open or not state.placement_dirty:
         return None
     tasks, sellers = placeable(core, outlook, core.now_ms)
-    state.placement_dirty = bool(tasks)
+    state.placement_dirty = bool(tasks)  # False skips this search until a change could allow a placement
     if not tasks:
         return None
     return RoundInstance(

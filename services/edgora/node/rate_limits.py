@@ -28,7 +28,7 @@ class TokenBuckets:
         A `count` above `burst` needs a full bucket, and leaves the bucket negative.
         """
         now = self._clock()
-        tokens, updated_s = self._buckets.pop(key, (float(self._burst), now))
+        tokens, updated_s = self._buckets.pop(key, (float(self._burst), now))  # put back below, as the newest entry
         tokens = min(float(self._burst), tokens + (now - updated_s) * self._rate)
         required = min(count, self._burst)
         self._buckets[key] = (tokens - count if tokens >= required else tokens, now)

@@ -1,4 +1,4 @@
-"""Checks the answers that clients received (ledger.md 8 and 19: P6, P7).
+"""Checks two properties, P6 and P7, of the answers that clients received (ledger.md 8 and 19).
 
 P6: the history must be linearizable (Herlihy and Wing, 1990). The chain already puts all operations in a total
 order, so two checks suffice. Each answer must equal the receipt on the chain. An operation that was answered before
@@ -6,6 +6,8 @@ another was invoked must precede it on the chain. An unanswered operation may or
 
 P7: answers must be provable offline. Proofs are built from the blocks and certificates that the replicas published.
 The production verifier must accept each proof, and must reject it after one bit is flipped.
+
+`world.agreement` holds what the replicas published. `world.reference` holds the expected chain, executed separately.
 """
 
 import math

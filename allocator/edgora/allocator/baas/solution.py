@@ -1,4 +1,4 @@
-"""Builds, parses and scores BaaS solutions. Array shapes use T for slots, U for UEs and M for servers.
+"""Builds, parses and scores BaaS solutions. Array shapes use T for time slots, U for UEs and M for servers.
 
 Fields of a slot: `assign` is the UE of each server, `request` and `hash` are its requested and its granted hash power,
 `rep` is its reputation, and `ecl` is the sum of the latencies of the served tasks.
@@ -91,7 +91,10 @@ class Score(claims.Score, frozen=True, kw_only=True):
 
 
 def play(instance: Instance, plan: Plan) -> list[SlotResult]:
-    """Play the plan and return the result of each slot."""
+    """Play the plan and return the result of each slot.
+
+    The model plays batches of copies. Here a batch has one copy, so each array of a result has a first axis of size 1.
+    """
     return list(instance.play(lambda t, _: Choice(plan.assign[t : t + 1], plan.request[t : t + 1])))
 
 
@@ -104,7 +107,7 @@ def read_plan(source: object, instance: Instance) -> Plan:
     shape = "TM" if instance.listed or isinstance(source, Plan) else "M"
     rules = {
         "assign": FieldRule(shape, IDLE, instance.params.U - 1, is_integer=True),
-        "request": FieldRule(shape, -LARGEST, LARGEST),
+        "request": FieldRule(shape, -LARGEST, LARGEST),  # outside P_MIN..P_MAX it is infeasible, but not malformed
     }
     assign, request = (
         checked_array(name, get_field(source, name), rule, {"T": T, "M": M}).reshape(T, M)
@@ -149,6 +152,7 @@ def score(instance: Instance, solution: Solution) -> Score:
     names = ("assign", "hash", "rep", "reward", "revenue", "mining", "ecl", "served")
     columns = {name: np.concatenate([getattr(result, name) for result in slot_results]) for name in names}
     slack = {
+        # The model makes a server idle if an earlier one chose its UE, so the played `assign` then differs.
         "once": np.where(columns["assign"] == stored_plan.assign, 0.0, -1.0),
         "request": np.minimum(stored_plan.request - P_MIN, P_MAX - stored_plan.request),
         "cap": caps(params, columns["rep"]) - columns["hash"],

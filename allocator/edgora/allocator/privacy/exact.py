@@ -14,11 +14,12 @@ The expectation is a mean over the new data D1, followed by the 2x2 transition m
 of the level. A policy's long-run averages follow from its stationary distribution, starting from empty buffers and
 level 0.
 
-The tables are exact only if every buffer fill lies on the grid (`Instance.tabular`) and the server finishes each slot's
-work, so that it never has a backlog. `MinerTables` checks both conditions.
+The tables are exact only if every buffer fill is a multiple of the step `grid` (`Instance.tabular`) and the server
+finishes each slot's work, so that it never has a backlog. `MinerTables` checks both conditions.
 
 Array shapes use S for states, A for actions and U for afterstates. M is the number of streams. Of the constants, K is
-the number of sizes of new data, and sigma the probability that the channel keeps its state.
+the number of sizes of new data, `fill_count` that of buffer fills, B a buffer's capacity in kb, X the server's cycles
+per bit, F its cycles per second, and sigma the probability that the channel keeps its state.
 """
 
 from dataclasses import dataclass, replace
@@ -84,7 +85,7 @@ class MinerTables:
         if 6 * per_stream**M > max_states:  # in integers, because a float would overflow with many streams
             detail = f"M is {M}: exact tables would have 6 x {per_stream}^{M} states; the limit is {max_states:.3g}"
             raise Refused(detail, field="M")
-        if M * 1000.0 * (c.D1_hi + c.B) * c.X > c.F:  # a slot's most cycles, against the server's speed
+        if M * 1000.0 * (c.D1_hi + c.B) * c.X > c.F:  # the most cycles that one slot can bring; 1000 bits per kb
             detail = f"F is {c.F:g}: the exact solver needs a server that finishes the work of every slot"
             raise Refused(detail, field="F")
         self.buffers = c.fill_count
@@ -97,7 +98,7 @@ class MinerTables:
         # Both have the shape (S, 1, M). D1 is counted from its minimum, D1_lo.
         D1, D0 = c.grid * axes[:-2].astype(np.float64).reshape(2, M, -1).transpose(0, 2, 1)[:, :, None]
         g, level = axes[-2:]
-        self.states = State(c.D1_lo + D1, D0, g[:, None], level, np.zeros(len(level)))
+        self.states = State(c.D1_lo + D1, D0, g[:, None], level, np.zeros(len(level)))  # zeros: no backlog
         metrics, after = [], []
         for x in self.bits:
             result = instance.model.slot(self.states, np.broadcast_to(x, D1.shape))

@@ -28,7 +28,10 @@ _DRAIN_TIMEOUT_S = 120.0
 
 
 class ExpectedReply(NamedTuple):
-    """Defines a good reply: it has status 200, and contains `marker` once for each write in the request."""
+    """Defines a good reply: it has status 200, and contains `marker` once for each write in the request.
+
+    A write is one operation on the system under test, such as a transaction. A request may carry several.
+    """
 
     marker: bytes
     writes_per_post: int
@@ -96,7 +99,7 @@ async def _run_connections(
     finally:
         for connection in connections:
             connection.close()
-    return GeneratorResult(scheduler.answers, scheduler.retries, [connection.answered for connection in connections])
+    return GeneratorResult(scheduler.replies, scheduler.retries, [connection.answered for connection in connections])
 
 
 class _Scheduler:
@@ -107,7 +110,7 @@ class _Scheduler:
         self._send_on_reply = closed_loop
         """Whether each reply triggers the next request. True in a closed loop until its time is up."""
         self.free_connections: deque[_Connection] = deque()
-        self.answers: list[tuple[float, float]] = []
+        self.replies: list[tuple[float, float]] = []
         self.retries = 0
         self._backlog: deque[float] = deque()
         """The due times of the requests that wait for a free connection."""
@@ -161,7 +164,7 @@ class _Scheduler:
     def on_reply(self, connection: "_Connection", due: float) -> None:
         """Record a good reply, and give its connection the next request if one is due."""
         now = asyncio.get_running_loop().time()
-        self.answers.append((now - self._start, now - due))
+        self.replies.append((now - self._start, now - due))
         self._in_flight -= 1
         if not connection.requests_left:
             self._out_of_requests.set()

@@ -1,4 +1,4 @@
-"""One end of a connection between the halves of a node. Each end both sends and answers requests."""
+"""One end of a connection between a node's consensus half and its API half. Each end sends and answers requests."""
 
 import asyncio
 import logging
@@ -44,7 +44,7 @@ class Connection:
         return msgspec.msgpack.decode(reply.answer, type=answer_type)
 
     async def read_messages(self, reader: asyncio.StreamReader) -> AsyncIterator[Serve | Stored]:
-        """Read until the connection ends. Handle requests and answers, and yield all other messages."""
+        """Read until the connection ends. Handle requests and answers, and yield the one-way messages."""
         while True:
             message = await read_frame(reader)
             match message:

@@ -4,6 +4,8 @@ import { factList, formatFuel, formatGwei, formatInteger, formatWei, h } from ".
 
 export const WEI_PER_PRICE_UNIT = 1000n; // a price of 1 gwei per Mfuel is 1000 wei per fuel
 
+// `round` allocated the task, and `info` describes the platform; either may be missing. The source, the server that
+// took the upload, gets `lambda_bps` basis points of the cost.
 export function drawMoney({ task, events, round, info }) {
   const { offer } = task;
   const final = events.find((event) => event.type === "TaskFinal")?.data;
