@@ -2,6 +2,8 @@
 
 All values come from the nodes' responses. Ages use the answering node's clock, because ledger time does not advance
 while the ledger is idle. Untrusted text is sanitised, because terminals interpret control characters.
+
+A node is two processes. Its API half can still answer while its consensus half, which knows the status, is down.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -74,6 +76,7 @@ class Picture(msgspec.Struct, frozen=True, kw_only=True):
     rounds: Sequence[rest.Allocation]
     """The most recent allocation rounds, newest first."""
     batches: Sequence[rest.Batch]
+    """Batches of finished tasks that are paid together on the chain."""
     nodes: Sequence[StatusProbe]
     says: Sequence[str]
     """Messages about each switch to another node and its cause, oldest first."""
@@ -149,6 +152,7 @@ class TaskRow(msgspec.Struct, frozen=True, kw_only=True):
     maximum_wei: str
     amount_wei: str
     why: str
+    """What the task is waiting for, or how it ended."""
 
 
 def task_rows(tasks: Iterable[rest.Task], now_ms: int) -> list[TaskRow]:
@@ -184,6 +188,7 @@ class RoundRow(msgspec.Struct, frozen=True, kw_only=True):
     """The name of the winning policy. "greedy" is the built-in policy."""
     winner_validator: int | None
     value_wei: str | None
+    """The winning plan's value: its bids above the asks, less forwarding fees. `greedy_wei` is the built-in plan's."""
     greedy_wei: str | None
     bound_wei: str | None
     """A proven upper bound on the value of any plan, or None if no bound was proven."""
@@ -229,6 +234,7 @@ class VoterRow(msgspec.Struct, frozen=True, kw_only=True):
     primary: bool
     connected: bool
     voted: bool
+    """Whether its vote for the next height has arrived, in the phase that still lacks a quorum."""
     heard_ms: int | None
     """Milliseconds since its last message. None for the answering node itself, or if no message ever arrived."""
     height: int
@@ -278,13 +284,14 @@ class ServerRow(msgspec.Struct, frozen=True, kw_only=True):
     used: int
     """The fuel that the server's current tasks take up."""
     room: int | None
-    """The smaller of the server's capacity and credit, in fuel, before subtracting `used`. None without an advert."""
+    """The most fuel that the server can hold at once, including `used`. None if it has advertised no capacity."""
     ask: int | None
     """The asking price in gwei per Mfuel."""
     speed: int | None
     """Fuel per second for each slot."""
     earned_wei: str
     score: float | None
+    """The reputation: desired time over actual time. None before the first task."""
     done: int
     late: int
     failed: int

@@ -1,4 +1,4 @@
-"""The board's startup settings."""
+"""The startup settings of the board, the live web page of a platform."""
 
 import re
 from dataclasses import dataclass
@@ -49,7 +49,7 @@ class BoardSettings:
     phones_url: str = ""
     """The URL at which phones open the page, shown as a QR code. If empty, no code is shown."""
     certificate: Path | None = None
-    """A PEM file with key and certificate. If set, the board uses TLS and proxies the nodes, as phones need."""
+    """A PEM file with key and certificate. If set, the board uses TLS and is the phones' proxy to the nodes."""
 
     def __post_init__(self) -> None:
         if not self.nodes:

@@ -27,8 +27,8 @@ def leave(session: Session, patience_ms: int = 120_000, region: Genesis | None =
     The result's `exit_at_s` is the chain time from which `withdraw` works. If an exit is already announced, nothing
     changes. Raises Refused if you have no deposit.
 
-    region: The genesis document of another consortium in the same contract, to move the deposit there. With None, the
-    deposit goes to the wallet's address.
+    region: The genesis document of another region (a consortium in the same contract), to move the deposit there. With
+    None, the deposit goes to the wallet's address.
     """
     status = yield from get(session, _account_path(session, "exit"), rest.Exit)
     trust, _ = session.known()
@@ -38,7 +38,7 @@ def leave(session: Session, patience_ms: int = 120_000, region: Genesis | None =
     if not int(status.deposit):
         raise Refused(f"{status.address} has no deposit", field="deposit")
     now_s = (yield UnixTime()) // 1000
-    valid_until_s = max(status.chain_time_s, now_s) + _ORDER_VALIDITY_S
+    valid_until_s = max(status.chain_time_s, now_s) + _ORDER_VALIDITY_S  # either clock may be behind
     sign = session.wallet.signing.sign
     yield Tell("exit", "a node brings the signed exit to the chain")
     if destination is None:
@@ -82,7 +82,7 @@ def _post(session: Session, action: str, body: bytes | None, patience_ms: int) -
             body,
             node=session.first_node,
             timeout_ms=_POST_TIMEOUT_MS,
-            once=True,
+            once=True,  # `retry_unavailable` does the retrying
         )
         return decode_reply(reply, rest.Exit)
 

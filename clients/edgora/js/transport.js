@@ -22,6 +22,7 @@ export const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 export async function sendRequest(method, url, timeoutMs, body, headers, cancelled) {
   const timeout = AbortSignal.timeout(Math.ceil(timeoutMs));
   try {
+    // A browser without AbortSignal.any ignores `cancelled`.
     const signal = cancelled && "any" in AbortSignal ? AbortSignal.any([timeout, cancelled]) : timeout;
     const reply = await fetch(url, { method, body, headers, signal });
     if (reply.status === 502) return { reason: "the proxy says that the node does not answer" };

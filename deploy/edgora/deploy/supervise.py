@@ -42,7 +42,7 @@ __all__ = [
 T = TypeVar("T")
 
 _STOP_GRACE_S = 35.0
-"""The time from SIGTERM to SIGKILL. It covers the 30 s that a long run gets to write its checkpoint."""
+"""The time from SIGTERM to SIGKILL. It covers the 30 s that an allocator's job gets to write its checkpoint."""
 PAUSE_S = 1.0
 """The step of the linear restart backoff: each further quick exit adds this much delay."""
 _QUICK_EXIT_S = 120.0
@@ -73,7 +73,7 @@ class LaunchConfig:
     """Folder with genesis.bin and deployment.json."""
     index: int
     links: Sequence[str]
-    """The link address of each validator, as host:port."""
+    """The host:port of each validator for links, the connections that carry consensus messages."""
     link_bind: str
     """The listen address for links: host:port, or :port for all addresses of the machine."""
     listen: str
@@ -85,7 +85,7 @@ class LaunchConfig:
     """The deployer's key file, if this node is to hand out ether to users."""
     environment: Mapping[str, str] = field(default_factory=dict)
     faults: bool = False
-    """Whether the node can be made to lie (`node.lies`)."""
+    """Whether the node can be made to lie: to act as a Byzantine node on request (`node.lies`)."""
 
 
 def lie_file(home: Path) -> Path:
@@ -155,7 +155,7 @@ def allocator_children(
 ) -> list[Child]:
     """Return one allocator process per node, with that server's policy. Each allocator also makes plans for UEs.
 
-    If `jobs` is given, the first allocator accepts jobs and keeps them in that folder.
+    If `jobs` is given, the first allocator accepts jobs (long computations) and keeps them in that folder.
     """
     params = scenario.market_params()
     return [

@@ -73,7 +73,7 @@ class RpcChain(ContractChain):
         self._log_window = _MAX_LOG_WINDOW
         """The number of blocks in the next eth_getLogs request."""
         self.awaited_txs: set[tuple[bytes, int]] = set()
-        """The sender and nonce of each transaction whose receipt is being awaited."""
+        """The sender and nonce of each transaction being awaited. `TxSender` records them so as not to cancel them."""
         self._background = BackgroundTasks()
 
     async def close(self) -> None:
@@ -121,7 +121,8 @@ class RpcChain(ContractChain):
             except Refused:
                 return False
 
-        return await can_run(_TRANSIENT_PROBE) or not await can_run(_MEMORY_PROBE)  # if neither runs, assume support
+        # If neither probe runs, the Ethereum node refuses such calls altogether, and support is assumed.
+        return await can_run(_TRANSIENT_PROBE) or not await can_run(_MEMORY_PROBE)
 
     async def next_nonce(self, address: bytes, tag: str) -> int:
         """Return the next nonce. `tag` is "latest" to count mined transactions, "pending" to count unmined too."""
@@ -229,7 +230,7 @@ class RpcChain(ContractChain):
         tx_hash = keccak(raw)
         try:
             await self.rpc("eth_sendRawTransaction", _hex(raw))
-        except NonceTaken:
+        except NonceTaken:  # a kind of Unavailable, but here the outcome is known
             raise
         except Unavailable as error:
             raise Unknown(f"transaction {tx_hash.hex()} was sent, but its arrival was not confirmed") from error

@@ -2,6 +2,7 @@
 
 The `audit` module describes the whole procedure. A filing is a server's report of its run, and f is the number of
 faulty validators that the ledger tolerates. An auditor files NO_KEY if the executor did not give it the input's key.
+A draw is a random choice of auditors. `core.version` is the version of the market's rules.
 """
 
 from msgspec.structs import replace
@@ -28,7 +29,7 @@ def file_audit(core: Execution, given: AuditFiling) -> None:
     assert result is not None
     digest = payload.result_digest
     if given.run_key is not None:
-        # Two filings agree only if both their digests and their run keys are equal.
+        # A run key is one that only running the task yields. Filings agree only if digests and run keys are equal.
         expected_digest = audit_digest(result.filing.result_digest, result.cipher_digest or b"")
         executor_key = core.state.run_proofs[task.offer_id].address
         agrees = digest == expected_digest and given.run_key == executor_key
@@ -41,7 +42,7 @@ def file_audit(core: Execution, given: AuditFiling) -> None:
 
 
 def close_auditors(core: Execution, task: Task, servers: set[int], filing: Filing | None = None) -> Task:
-    """Close the audits of `servers`: free their room and store `filing`, if there is one. Return the updated task."""
+    """Close the audits of `servers`: free their reserved fuel, store `filing` if given, and return the updated task."""
     audit = task.audit
     assert audit is not None
     auditors = []
@@ -158,7 +159,7 @@ def _apply_verdict(core: Execution, task: Task, filing: Filing, agreeing: list[i
     )
     if upheld:
         lifecycle.finalise(core, task, tuple(penalties))
-        if task.offer_id in core.state.disputes:
+        if task.offer_id in core.state.disputes:  # the UE asked for this audit, so it pays
             lifecycle.pay_auditors(core, task, auditors)
     else:
         counted_ms = _WRONG_RESULT_FACTOR * task.offer.desired_ms

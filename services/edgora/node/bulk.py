@@ -1,7 +1,7 @@
 """Access to bulk data (modules, sealed inputs and sealed results), stored locally or fetched from other servers.
 
-Data from another server is verified against a digest on the ledger, and then cached in the local store. If the quota
-is full (TooMany), it is returned without being cached.
+Sealed means encrypted for its recipients. Data from another server is verified against a digest on the ledger, and then
+cached in the local store. If the quota is full (TooMany), the data is returned without being cached.
 """
 
 import asyncio
@@ -82,7 +82,7 @@ class Bulk:
         is_new = not self.has(area, key)
         if is_new:
             await self._storage.put(area, key, data, owner)
-        elif isinstance(owner, bytes):  # an account, not a stranger
+        elif isinstance(owner, bytes):  # an account takes over an anonymous upload; a str is an anonymous uploader
             self._storage.claim(area, key, owner)
         return is_new
 
@@ -114,7 +114,10 @@ class Bulk:
     async def sealed_result(
         self, offer_id: bytes, code: int, cipher_digest: bytes, servers: Sequence[int]
     ) -> tuple[Envelope, int]:
-        """Return a task's sealed result and the id of the server that supplied it. Raises Unavailable."""
+        """Return a task's sealed result and the id of the server that supplied it. Raises Unavailable.
+
+        `code`, the run's ResultCode, is only stored with a fetched copy. `cipher_digest` identifies the ciphertext.
+        """
         local = await self.read_record(StorageArea.RESULTS, offer_id, ResultRecord)
         if local is not None and local.envelope.cipher_digest == cipher_digest:
             return local.envelope, self._member.index
@@ -221,8 +224,8 @@ class Bulk:
     def _candidate_holders(self, offer_id: bytes) -> list[int]:
         """Return the other registered servers, in the order in which they are asked to hold a result.
 
-        The task's source comes first, because the UE asks there. The rest are rotated by the offer id to spread the
-        load.
+        The task's source, the server that the UE uploaded to, comes first, because the UE asks there. The rest are
+        rotated by the offer id to spread the load.
         """
         servers = self._other_servers([server.id for server in self._member.market.servers() if server.registered])
         start = int.from_bytes(offer_id[:4], "big") % len(servers) if servers else 0

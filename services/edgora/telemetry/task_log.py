@@ -26,7 +26,10 @@ class TaskLog:
         """The offer ids of this source's unfinished tasks, as an ordered set."""
 
     def observe_block(self, timed_events: Iterable[tuple[int, msgspec.Struct]]) -> None:
-        """Log the events of an applied block. `timed_events` holds (header time in ms, event) pairs."""
+        """Log the events of an applied block. `timed_events` holds (header time in ms, event) pairs.
+
+        Events older than STALE_MS are not logged, because a starting node replays old blocks.
+        """
         for time_ms, event in timed_events:
             if isinstance(event, events.TaskOpened) and event.offer.source == self._server:
                 self._own_tasks[event.offer_id] = None
@@ -45,7 +48,7 @@ class TaskLog:
                 self._log_stage(
                     "task computed", event.offer_id, executor=event.executor, result=ResultCode(event.code).name
                 )
-            case events.TaskEnded():
+            case events.TaskEnded():  # the task stays tracked until its refund
                 state = TaskState(event.state).name
                 self._log_stage("task ended unpaid", event.offer_id, state=state, reason=event.reason.code)
             case events.TaskRefunded():

@@ -38,7 +38,7 @@ _HEADER_KEY = "header"
 
 
 def encode_npz(arrays: Arrays, header: Mapping[str, object]) -> bytes:
-    """Encode arrays and header as .npz. The header is JSON, which can hold the huge integers of generator states."""
+    """Encode arrays and header as .npz. The header is JSON, which can hold the huge integers of an RNG's state."""
     file = io.BytesIO()
     text = np.frombuffer(json.dumps(header, sort_keys=True).encode(), dtype=np.uint8)
     np.savez(file, allow_pickle=False, **{_HEADER_KEY: text, **arrays})
@@ -46,7 +46,10 @@ def encode_npz(arrays: Arrays, header: Mapping[str, object]) -> bytes:
 
 
 def decode_npz(data: bytes | str, what: str, field: str = "policy") -> tuple[dict[str, NDArray[Any]], dict[str, Any]]:
-    """Decode the arrays and the header from .npz bytes or their base64. `what` names the data in error messages."""
+    """Decode the arrays and the header from .npz bytes or their base64.
+
+    If that fails, the Refused error calls the data `what` and blames the user's input `field`.
+    """
     try:
         with np.load(io.BytesIO(b64decode(data) if isinstance(data, str) else data), allow_pickle=False) as file:
             arrays = {name: file[name] for name in file.files}
@@ -65,7 +68,7 @@ def write(path: Path, arrays: Arrays, header: Mapping[str, object]) -> None:
 
 
 def read(path: Path, what: str, field: str = "policy") -> tuple[dict[str, NDArray[Any]], dict[str, Any]]:
-    """Read the arrays and the header of an .npz file. `what` names the file in error messages."""
+    """Read the arrays and the header of an .npz file. `what` and `field` are as in `decode_npz`."""
     try:
         return decode_npz(path.read_bytes(), f"{what} {path}", field)
     except OSError as error:
@@ -180,7 +183,7 @@ class TrainableNetwork(Perceptron):
         self._mean, self._square = ({name: np.zeros_like(w) for name, w in weights.items()} for _ in range(2))
 
     def adam_step(self, x: Floats, loss_gradient: Floats, rate: float) -> None:
-        """Take one Adam step at learning rate `rate`, and update the target. See `gradient` for `x` and `loss_gradient`."""
+        """Take one Adam step at learning rate `rate` and update the target. See `gradient` for the other arguments."""
         self._steps += 1
         # The decays 0.9 and 0.999 and the 1e-8 below are Adam's usual beta1, beta2 and epsilon.
         mean_correction, square_correction = (1.0 - decay ** int(self._steps) for decay in (0.9, 0.999))

@@ -1,11 +1,11 @@
-"""Measures the goals of the privacy paper.
+"""Measures the goals of the privacy paper, in which miners learn when to offload their data streams to a server.
 
 All measurements use the privacy weight w_P = 50 and both values of the energy weight beta. A system of N > 1 miners has
 M = 2 streams per miner. A learner's result is the worst of five training seeds.
 
-A single miner is evaluated exactly. Several miners are simulated for at least 160,000 miner-slots, with the same random
-numbers as the policies random, myopic and lookahead. Times are CPU seconds of training only, without imports. The cheap
-measurements come first.
+A single miner is evaluated exactly. Several miners are simulated for at least 160,000 miner-slots (a slot is a time
+step), with the same random numbers as the policies random, myopic and lookahead. Times are CPU seconds of training
+only, without imports. The cheap measurements come first.
 
 A score is the average reward, scaled so that the random policy has 0 and lookahead has 1. Lookahead is optimal for one
 miner. `_figure` takes a goal's name, a description, the measured value, its unit and its limit.
@@ -52,7 +52,7 @@ def measure(note: Note) -> Iterator[Measured]:
     """Measure every goal of this paper."""
     yield from planners()
     yield from best_of_environment(note)
-    # After each goal's name come its minimum score and its limit on the training time in seconds.
+    # The arguments: learner, training slots, goal's name, minimum score, and limit on the training time in seconds.
     yield from one_miner("afterstate", 10_000, "afterstate at 10,000 slots", 0.90, 5.0, note)
     yield from one_miner("ddqn-vec", 50_000, "ddqn-vec at 50,000 slots", 0.98, 20.0, note)
     yield from measure_many_miners(note)
@@ -67,6 +67,7 @@ def planners() -> Iterator[Measured]:
         reward = exact_averages(offload_probabilities(solve_policy("RVI", instance), instance), instance).reward
         errors += [best_average(instance) - average, reward - average]
     tables = miner_tables(make())
+    # 0.85 is the paper's discount factor.
     values = tables.discounted(0.85)[0].reshape(tables.shape)  # by new data, buffer, channel and load level
     errors += (values[5, 0, :, 0] - DISCOUNTED_VALUES).tolist()  # index 5 is 100 kb of new data
     yield _figure("VI and RVI exact", "greatest error of six exact values", max(map(abs, errors)), "", 1e-6)

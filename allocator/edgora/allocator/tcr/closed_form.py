@@ -1,14 +1,15 @@
 """The closed-form optimum when nothing is offloaded (phi = 0) and servers only contribute trust (tcr.md F6).
 
-Each server shares its three budgets equally. With k users, a server of history score q then yields the trust
+Each server shares its three budgets (bandwidth, power, CPU) equally. With k users, a server of history score q then
+yields the trust
 
     k v1 ln(1 + v2 (3/k + q))      v1 and v2 are constants
 
 This is concave in k, so the best loads for N users follow from the N largest increments over all servers.
 
 A user with W cycles of work runs its CPU at W / T, where T is the system delay. The best T is the stationary point of
-the cost, or the lower bound on T if that is larger. The block propagation time of every server in use is such a lower
-bound, so each distinct propagation time is tried as the largest allowed.
+the cost, or the lower bound on T if that is larger. The block propagation time (`t_chain`) of every server in use is
+such a lower bound, so each distinct propagation time is tried as the largest allowed.
 """
 
 from dataclasses import replace
@@ -44,10 +45,13 @@ def _best_loads(inst: Instance, servers: Ints) -> Ints:
 
 
 def _local_decision(inst: Instance, assoc: Ints, chain_s: float) -> Decision:
-    """Return the decision with phi = 0 and the cheapest delay that is at least `chain_s` seconds."""
-    work = inst.d * inst.eta_u
+    """Return the decision with phi = 0 and the cheapest delay that is at least `chain_s` seconds.
+
+    `assoc` holds each user's server.
+    """
+    work = inst.d * inst.eta_u  # each user's W, in cycles
     w_t = delay_weight(inst)
-    # The cost is w_t T + w_e sum(kappa_u work^3) / T^2.
+    # The cost is w_t T + w_e sum(kappa_u work^3) / T^2: weighted delay plus weighted CPU energy.
     stationary = np.cbrt(2.0 * inst.params.w_e * float((inst.kappa_u * work**3).sum()) / w_t)
     T = max(chain_s, float((work / inst.fu_max).max()), float(stationary))
     return replace(inst.model.even(assoc, np.zeros(inst.N)), fu=work / T)

@@ -43,7 +43,7 @@ class Money(msgspec.Struct, kw_only=True):
     stakes: int
     contract_balance: int
     checks: dict[str, tuple[int, int]]
-    """Named pairs of (amount according to the ledger, amount on the chain). The two must be equal."""
+    """Named pairs of amounts that must be equal. Most are (amount according to the ledger, amount on the chain)."""
 
     def mismatches(self) -> list[str]:
         """Return one sentence for each check whose two amounts differ."""
@@ -88,7 +88,7 @@ async def reconcile_money(
     for _, reward in of_kind(events, RewardPaid):
         credited[reward.server] += from_u96(reward.wei)
         rewards += from_u96(reward.wei)
-    charged[genesis.deployer] += rewards  # the deployer's deposit is the pool for rewards
+    charged[genesis.deployer] += rewards  # the deployer's deposit is the pool for proof-of-work rewards
     if deposits[genesis.deployer]:
         addresses = [*addresses, genesis.deployer]
     # The earnings of servers that receive part of a fine cannot be checked one by one. The amount depends on how much
@@ -111,7 +111,7 @@ async def reconcile_money(
         in_earnings += earnings.balance
         if registered is not None and registered.stake:
             stakes += registered.stake
-            fined += genesis.min_stake_gwei * 10**9 - registered.stake
+            fined += genesis.min_stake_gwei * 10**9 - registered.stake  # fines are taken from the stake
         else:
             server_left = True  # the server withdrew its stake, so its fines are unknown
         if server.id not in fine_recipients:
