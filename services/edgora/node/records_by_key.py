@@ -19,9 +19,9 @@ _encoder = msgspec.msgpack.Encoder()
 class RecordsByKey(Generic[K, V]):
     """A mapping from keys to mutable records.
 
-    A caller may modify a record that it looked up, until the next call of `mark_saved`. `changed` therefore yields every
-    record that was looked up or set since the last save. To save, the caller writes those records to the store and
-    then calls `mark_saved`.
+    A caller may modify a record that it looked up, until the next call of `mark_saved`. `changed` therefore yields
+    every record that was looked up or set since the last save. To save, the caller writes those records to the store
+    and then calls `mark_saved`.
     """
 
     def __init__(
@@ -33,7 +33,7 @@ class RecordsByKey(Generic[K, V]):
         cache_size: int,
         labels_of: Callable[[V], Mapping[str, int | bytes | None]] = lambda _: {},
     ) -> None:
-        """`number_of` returns a record's sort key in listings. `cache_size` is the number of records cached after a save.
+        """`number_of` returns a record's sort key in listings. `cache_size` records stay cached after a save.
 
         `labels_of` returns the values of a record by which listings can be filtered.
         """

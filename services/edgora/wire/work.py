@@ -4,8 +4,8 @@ A work round is a proof-of-work race for the first turn to publish a batch. Each
 granted a hash power, which multiplies its target. The validators propose the grants, which their allocators compute. A
 consortium enables work rounds by including their parameters in its genesis document (`genesis.WorkGenesis`).
 
-"Trust" in a name means a server's reputation, in millionths (ppm): the time that UEs desired for its tasks over the time
-that they took. The `score` of a set of grants is the sum of hash power x reputation.
+"Trust" in a name means a server's reputation, in millionths (ppm): the time that UEs desired for its tasks over the
+time that they took. The `score` of a set of grants is the sum of hash power x reputation.
 """
 
 from edgora.wire.codec import B32, U16, U32, U48, U64, U96, U128, WireEvent, WireStruct
