@@ -1,6 +1,7 @@
-"""Upload sealed inputs: to the source, and directly to the executor if the source does not forward them.
+"""Upload sealed (encrypted) inputs: to the source, and directly to the executor if the source does not forward them.
 
-The source is the server that the UE uploads to. The executor is the server that computes the task.
+The source is the server that the UE uploads to. The executor is the server that computes the task. A `Flow` is a
+generator that yields its I/O steps for the caller to perform.
 """
 
 import msgspec
@@ -28,7 +29,7 @@ def upload_input(
     body = rest.InputUpload(
         offer=offer_body(offer), envelope=envelope.to_jwe(), result_key=hex0x(session.wallet.sealing.public.spki)
     )
-    trust, _ = session.known()
+    trust, _ = session.known()  # the consortium's identity, which gives the signing domains
     offer_id = offer.digest(trust.market)
     query = f"offer={hex0x(offer_id)}&{session.wallet.upload_query(trust.domain, offer_id)}"
     path = f"/v1/inputs/{hex0x(offer.input_digest)}?{query}"
@@ -48,7 +49,7 @@ def cache_input(session: Session, offer: Offer, envelope: Envelope, key: Content
 def upload_to_executor(session: Session, state: rest.Task) -> Flow[None]:
     """Upload the input directly to the executor, if an earlier executor could not get it from the source.
 
-    A failure is reported as progress, not raised.
+    Success and failure are both reported as progress, in the stage "brought". A failure is not raised.
     """
     cached = session.sealed_inputs.get(unhex(state.id))
     executor = state.executor

@@ -42,7 +42,7 @@ _BUNDLED_FOLDERS = (Path(__file__).with_name("scenarios"), Path(__file__).parent
 """The folder of the bundled scenarios: first its location in a wheel, then in a source checkout."""
 
 _AUDIT_MAX_MS = 720_000
-"""Long enough for two of `_CITY_SERVERS` to audit a task of two billion fuel, the credit of a new server."""
+"""Long enough for two of `_CITY_SERVERS` to audit a task of two billion fuel, the most that a new server may hold."""
 
 _MAX_U64 = 2**64 - 1
 """The largest number that a genesis document can hold."""
@@ -80,10 +80,10 @@ class Ports(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tru
     """The first port of each kind; 0 picks free ports. Outside containers, all ports are on 127.0.0.1."""
 
     api: Annotated[int, msgspec.Meta(ge=0, le=65_000)] = 8100
-    api_step: Positive = 10
-    links: Annotated[int, msgspec.Meta(ge=0, le=65_000)] = 0
+    api_step: Positive = 10  # from one node's REST port to the next node's
+    links: Annotated[int, msgspec.Meta(ge=0, le=65_000)] = 0  # the connections between nodes
     chain: Annotated[int, msgspec.Meta(ge=0, le=65_000)] = 0
-    board: Annotated[int, msgspec.Meta(ge=0, le=65_000)] = 8080
+    board: Annotated[int, msgspec.Meta(ge=0, le=65_000)] = 8080  # the platform's web page
 
 
 class Faults(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
@@ -128,8 +128,8 @@ class Server(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tr
 
     speed: Positive = 2_000_000
     """Fuel per second of each slot. A node advertises at most the speed that it measures at startup."""
-    capacity: Positive = 2_000_000_000
-    slots: Positive = 2
+    capacity: Positive = 2_000_000_000  # the most fuel that the server takes on at once
+    slots: Positive = 2  # the tasks that it runs in parallel
     ask: Positive = 20
     """Asking price, in gwei per Mfuel."""
     uplink: Positive = 12_500_000
@@ -138,7 +138,7 @@ class Server(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tr
     """Forwarding fee, in wei per KiB."""
     x_m: float = 0.0
     y_m: float = 0.0
-    policy: str = "greedy-global"
+    policy: str = "greedy-global"  # how its allocator assigns tasks to servers
 
     def advert_settings(self) -> dict[str, Any]:
         """Return the keyword arguments for `node.settings.AdvertSettings`."""
@@ -160,8 +160,8 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
     chaos: Chaos = Chaos()
     servers: tuple[Server, ...] = ()
     """One entry for each node. If empty, the servers of the built-in city are used."""
-    fleet: Fleet = Fleet()
-    plan: Refunds = Refunds()
+    fleet: Fleet = Fleet()  # the simulated UEs
+    plan: Refunds = Refunds()  # the tasks that are meant to end in a refund
     market: dict[str, int | str] = {}
     """Parameters of the market that differ from their defaults (market.md 9)."""
     consensus: dict[str, int | str] = {}

@@ -39,7 +39,7 @@ def certify_checkpoint(
 
 
 class CertificateCheck:
-    """Verifies each certificate against the validators of its own epoch, and caches the valid ones."""
+    """Verifies certificates and caches the valid ones. Each epoch, a period with one validator set, signs its own."""
 
     def __init__(self, domain: Domain, epochs: dict[int, tuple[bytes, ...]], recover: Recover) -> None:
         self._domain = domain
@@ -52,7 +52,7 @@ class CertificateCheck:
         """The cache of valid certificates, oldest first."""
 
     def add_handover(self, handover: Handover) -> None:
-        """Add the next epoch's validators from a handover. The old epoch can certify nothing above its last block."""
+        """Add the next epoch's validators from a handover, the proof of how an epoch ended and of who came next."""
         last_header = handover.header
         self._last_heights[last_header.epoch] = last_header.height
         self._epochs[last_header.epoch + 1] = tuple(member.address for member in handover.members)

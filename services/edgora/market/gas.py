@@ -1,8 +1,8 @@
 """Charges UEs for the gas of settlement, in a consortium that has a gas price (market.md 6).
 
-The tasks of a batch share its gas equally. The money goes to the winner of the work round, or else to the validator
-whose turn it is to settle. It is paid through ordinary lines of the batch, like auditors' pay, so the contract needs no
-rule for it. Where gas is free, nothing is charged.
+The tasks of a batch share its gas equally. The money goes to the settler: the winner of the work round (a race by proof
+of work), or else the validator whose turn it is. It is paid through ordinary lines of the batch, like auditors' pay, so
+the contract needs no rule for it. Where gas is free, nothing is charged.
 """
 
 from collections.abc import Sequence
@@ -43,7 +43,10 @@ def max_task_cost(core: Execution, offer: Offer) -> Wei:
 
 
 def check_offer(core: Execution, offer: Offer) -> None:
-    """Where gas has a price, raise Refusal for an offer that is paid by lock or is not worth its gas."""
+    """Where gas has a price, raise Refusal for an offer that is not worth its gas or is paid by lock.
+
+    A lock, money set aside for one task, cannot pay for gas.
+    """
     if not is_priced(core):
         return
     require(not is_paid_by_lock(offer), Code.LOCK_UNPRICED)
@@ -69,11 +72,12 @@ def add_gas_lines(
 ) -> tuple[Payload, Settler]:
     """Append a line to each UE's section that pays `server` the UE's share of the gas.
 
-    `task_counts` gives the number of tasks in each section. `server` must be in the payload's server table.
+    A section holds one UE's payments, and `task_counts` gives the number of tasks in each. `server` must be in the
+    payload's server table.
     """
     total_tasks = sum(task_counts)
     batch_gas = payload_gas(payload, core.validators, links=_CERTIFICATE_LINKS) + GAS_LINE * len(task_counts)
-    reserved_gas = task_gas(tasks=1, validators=core.genesis_validators)
+    reserved_gas = task_gas(tasks=1, validators=core.genesis_validators)  # the gas in `max_task_cost`
     gas_per_task = min(ceil_div(batch_gas, total_tasks), reserved_gas)
     row = next(index for index, server_row in enumerate(payload.servers) if server_row.id == server)
     # In these lines `server` is both source and executor, and gas takes the place of fuel.
@@ -85,7 +89,7 @@ def add_gas_lines(
 
 
 def fee_per_task(core: Execution) -> Wei:
-    """The wei that each task of the frozen batch pays for gas."""
+    """The wei that each task pays for gas in the frozen batch, the one that is being settled."""
     settling = core.state.settler
     return Wei(0) if settling is None else cost_wei(settling.gas_per_task, core.params.gas_price)
 

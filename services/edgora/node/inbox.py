@@ -1,8 +1,8 @@
 """The replica's input queues and their priorities (ledger.md 16).
 
-The replica's own events (timers, verified signatures) come first. Consensus messages come next, then sync messages, and
-last gossip together with client transactions. For every eighth input the order of the traffic classes is reversed, so
-that a flood in one class cannot starve another.
+The replica's own events (timers, verified signatures) come first. Consensus messages come next, then sync (catch-up)
+messages, and last gossip together with client transactions. For every eighth input the order of these three traffic
+classes is reversed, so that a flood in one class cannot starve another.
 
 Each peer has its own buffer limit in each traffic class. While a buffer is full, its connection is not read.
 """

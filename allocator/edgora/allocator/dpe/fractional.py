@@ -1,8 +1,9 @@
 """The resource step of DAUR, the paper's algorithm: fractional programming (dpe.md 3, Lemma 3).
 
-It optimises bandwidths, powers and server CPU frequencies. The association, the offloaded shares phi and the CPU splits
-gamma (the part for the data; the rest builds the block) are fixed. The objective is the sum of A/B over all users.
-A = c D is the preference c times the D offloaded bits. B = cost_s is w_t times their delay plus w_e times their energy.
+It optimises bandwidths, powers and server CPU frequencies. Fixed are each user's server (the association), offloaded
+share phi and CPU split gamma (the part that processes the data; the rest builds a blockchain block of it). It maximises
+the sum of A/B over all users, the server part of the paper's objective. A = c D is the preference c, a weight per bit,
+times the D offloaded bits. B = cost_s is w_t times their delay plus w_e times their energy.
 
 A/B is convex in B, so it lies above its tangent. Each iteration therefore minimises sum omega B, with omega = A/B^2 at
 the previous iterate (the paper's alpha beta). The only non-convex term of B is the transfer energy p D / r, at power p
@@ -10,7 +11,7 @@ and rate r. It is replaced by the upper bound
 
     z (p D)^2 + 1/(4 z r^2),   z = 1/(2 p D r) at the previous iterate
 
-which is tight at that iterate. So the sum of A/B never decreases (Lemma 3).
+which is tight at that iterate. The resulting convex program is the surrogate. The sum of A/B never decreases (Lemma 3).
 
 The variables are dimensionless, so the program's scaling does not depend on units. As in the paper, bandwidth b, power
 p and server CPU frequency f are fractions of their limits B_m, P_n and F_m. y is the rate divided by the previous rate.
@@ -50,7 +51,7 @@ class ResourceResult:
     decision: Decision
     """The best iterate. It is the last one, unless rounding errors on a very weak channel made that one worse."""
     server_parts: list[float]
-    """The sum of A/B at the start and after every solve. It never decreases."""
+    """The sum of A/B at the start and after every solve. It never decreases, except by rounding errors."""
     surrogates: list[float]
     """The minimum of each surrogate, relative to its value at the previous iterate. It is never above 1."""
     solves: list[SolveResult]
@@ -63,6 +64,7 @@ def program(users: int, servers: int) -> ConvexProgram:
     b, p, f, y, inv_y, inv_f = (cp.Variable(users, name=name) for name in ("b", "p", "f", "y", "slower", "longer"))
     # rate is the previous r ln 2 / B_m; entropy, noise and signal are ln s, 1/s and k/s (see the module docstring).
     # The costs are air_* for the upload and clock_* for the server's CPU; *_t is delay and *_e energy.
+    # air_e and power_e weigh the two terms of the bound on the upload's energy, in r and in p.
     names = ("rate", "entropy", "noise", "signal", "air_t", "air_e", "power_e", "clock_t", "clock_e")
     rate, entropy, noise, signal, air_t, air_e, power_e, clock_t, clock_e = (
         cp.Parameter(users, name=name, nonneg=True) for name in names
@@ -84,6 +86,7 @@ def program(users: int, servers: int) -> ConvexProgram:
         served @ b <= 1,  # C6: bandwidth budget
         served @ f <= 1,  # C8: CPU budget
     ]
+    # `careful` has the solver take shorter steps and retry, because it can stall in the cones of rel_entr.
     return ConvexProgram(cp.Problem(cp.Minimize(cost), constraints), careful=True)
 
 
@@ -112,8 +115,8 @@ def allocate(
     users_on_server = sharer_counts(m)
     B, P, F = inst.B[m], inst.p_max, inst.fs_max[m]  # the limits; from here on B is the bandwidth B_m, not the cost
     current = replace(start, b=B / users_on_server, p=_START_POWER * P, fs=F / users_on_server)
-    snr = model.snr_hz[users, m] * P / B
-    scale = np.maximum(snr, 1.0)
+    snr = model.snr_hz[users, m] * P / B  # k in the module docstring
+    scale = np.maximum(snr, 1.0)  # s
     offloaded = start.phi * inst.d
     numerators = inst.c_s[users, m] * offloaded  # A of each ratio A/B
     gamma = start.gamma
@@ -128,7 +131,8 @@ def allocate(
     for _ in range(rounds):
         terms = model.terms(current)
         omega = numerators / terms.cost_s**2
-        omega /= math.fsum(omega * (terms.cost_s - inst.w_t * inst.t_chain[m]))  # now the surrogate is 1 at `current`
+        # Scale the surrogate to 1 at `current`. It omits t_chain, the constant delay of spreading and checking a block.
+        omega /= math.fsum(omega * (terms.cost_s - inst.w_t * inst.t_chain[m]))
         half_energy = 0.5 * inst.w_e * omega * terms.e_ut  # each term of the bound is half the upload's energy
         solved = surrogate.solve(
             solver,

@@ -5,6 +5,8 @@ For task multipliers u >= 0, the problem splits into one knapsack per server:
     L(u) = sum_j u_j + sum_i max { sum_j (W_ij - u_j) x_ij : sum_j w_ij x_ij <= room_i, x binary }
 
 Task j has value W_ij and weight w_ij on server i, whose capacity is room_i. Array shapes count n servers and c tasks.
+These tasks form the core problem: those of the whole instance that a good plan may contain. A pair is a task and a
+server. If all servers have the same weights, `weight` has one row, so server i reads row i % len(weight).
 The incumbent is the best plan so far, and the gap is the bound minus its value (`worth`).
 
 L(u) is an upper bound on the value of every plan. Its minimum equals the bound of column generation over the servers'
@@ -52,7 +54,7 @@ class Lagrangian:
     """Minimises L(u). It keeps its own copy of the core problem, in which eliminated pairs have the value -inf."""
 
     def __init__(self, core: CoreProblem, nu: Floats, least_worth: float, lp_bound: float) -> None:
-        """Start from the dual prices `nu`, and eliminate every pair whose reduced cost exceeds the gap.
+        """Start from the capacities' dual prices `nu`, and eliminate every pair whose reduced cost exceeds the gap.
 
         `lp_bound` must be the dual bound of exactly these prices. `least_worth` is the value of the incumbent.
         """
@@ -233,6 +235,7 @@ def evaluate(core: CoreProblem, u: Floats, knapsacks: Floats, taken: Bools, work
     taken[:] = False
     for i in range(len(knapsacks)):
         count = _load_items(core, i, u, work)
+        # False turns `quick` off, because L(u) needs a tight bound.
         _, knapsacks[i] = solve_knapsack(count, core.room[i], core.integer_weights, False, work)
         total += knapsacks[i]
         for t in range(count):
@@ -255,16 +258,16 @@ def _descend(
 ) -> Any:
     """The loop of `Lagrangian.run`. `knapsacks` and `taken` receive the outputs of `evaluate`."""
     u = np.empty(taken.shape[1])
-    worth = np.empty(len(knapsacks))
+    set_values = np.empty(len(knapsacks))
     for _ in range(evaluations):
         propose_multipliers(models, u)
         dual_value = evaluate(core, u, knapsacks, taken, work)
         for i in range(len(knapsacks)):
-            worth[i] = 0.0
+            set_values[i] = 0.0
             for j in range(len(u)):
                 if taken[i, j]:
-                    worth[i] += core.value[i, j]
-        if update_models(models, dual_value, taken, worth, u):  # converged
+                    set_values[i] += core.value[i, j]
+        if update_models(models, dual_value, taken, set_values, u):  # converged
             return True
         if dual_value <= target:
             break
@@ -298,7 +301,7 @@ def _probe_server(
     count = _load_items(core, i, u, work)
     item_profit = work.profit
     item_weight = work.weight
-    price_bound = price * room
+    price_bound = price * room  # becomes the knapsack's dual bound at this price
     for t in range(count):
         price_bound += max(0.0, item_profit[t] - price * item_weight[t])
     next_item = 0  # items are in task order, so this is the index in `work` of task j, if it is an item
@@ -349,7 +352,7 @@ def dive(lagrangian: Lagrangian, over: Callable[[], bool]) -> Ints:
     while len(open_servers) and not last_pass:
         last_pass = over()
         models = remaining.bundle.models
-        top_share = models.share[open_servers].max(axis=1)
+        top_share = models.share[open_servers].max(axis=1)  # a set's share is its coefficient
         order = np.argsort(-top_share, kind="stable")
         wanted = len(open_servers)
         if not last_pass:

@@ -1,7 +1,8 @@
 """Builds, parses and scores solutions of the privacy problem (privacy.md 2).
 
-The numbers in a solution are computed here from the policy, never taken from the solver. One miner with one stream is
-evaluated exactly. Any other system is simulated with the instance's seed.
+The numbers in a solution are computed here from the policy, never taken from the solver. A system is a server and
+miners that may offload their streams of data to it. One miner with one stream is evaluated exactly. Any other system
+is simulated with the instance's seed.
 
 Scoring repeats that evaluation, so it has to restore the policy from the solution. For one miner with one stream the
 file holds a table of decisions. Otherwise it holds the weights of a learned policy in `info.weights`. A policy that
@@ -32,7 +33,7 @@ _TOLERANCE = 1e-6
 
 
 class Solution(claims.Solution[Literal["privacy"]], frozen=True, kw_only=True):
-    """The JSON document of a solution. Its objective is the average reward per slot and miner.
+    """The JSON document of a solution. Its objective is the average reward per time slot and miner.
 
     The bound is the best average reward of a single miner, or null if that cannot be computed.
     """
@@ -51,7 +52,7 @@ class Solution(claims.Solution[Literal["privacy"]], frozen=True, kw_only=True):
 
     The axes are new data D1, buffered data D0, channel state g and the server's load level.
     """
-    trace: str | None = None
+    trace: str | None = None  # the path of a file of recorded slots, which scoring replays
 
 
 class Score(claims.Score, frozen=True, kw_only=True):
@@ -64,7 +65,7 @@ class Score(claims.Score, frozen=True, kw_only=True):
 
 
 def copies_of(instance: Instance) -> int:
-    """Return how many systems an evaluation simulates. Beyond ten miners, fewer systems give as many samples."""
+    """Return how many copies of the system to simulate. Each miner is a sample, so beyond ten, fewer copies do."""
     return max(4, min(evaluation.COPIES, evaluation.COPIES * 10 // instance.N))
 
 
@@ -152,7 +153,7 @@ def _evaluate(instance: Instance, policy: Policy) -> tuple[dict[str, float | Non
             "late": simulation.late,
         }
     normalised = None
-    with suppress(Refused):
+    with suppress(Refused):  # the reference for score 1 cannot be computed for every instance
         random_reward, best_reward = evaluation.reference_rewards(instance, seed, copies=copies)
         normalised = (
             (averages.reward - random_reward) / (best_reward - random_reward) if best_reward > random_reward else None
@@ -161,7 +162,7 @@ def _evaluate(instance: Instance, policy: Policy) -> tuple[dict[str, float | Non
 
 
 def _bound(instance: Instance) -> float | None:
-    with suppress(Refused):  # no exact optimum: sizes off the grid, too many streams, or a constant channel
+    with suppress(Refused):  # no exact optimum: data sizes off `grid`, too many streams, or a constant channel
         return best_average(instance)
     return None
 

@@ -1,9 +1,9 @@
 """Live consortia for `edgora bench growth`, which measure the platform with a given number of servers and phones.
 
 All nodes run in this process over in-memory links, so that one machine can hold many. As separate processes, each node
-would need ten times the memory and half a minute of CPU time to start. There are no allocators: rounds use the nodes'
-own greedy plan. The ledgers are kept in /dev/shm if possible, because one node that waits for the disk would block all
-nodes in the process.
+would need ten times the memory and half a minute of CPU time to start. No allocators run, so the nodes' own greedy
+plan assigns the tasks. Every task is a Sobel filter on one sample picture. The ledgers are kept in /dev/shm if
+possible, because one node that waits for the disk would block all nodes in the process.
 """
 
 import asyncio
@@ -41,7 +41,7 @@ __all__ = ["LiveConsortium", "LoadMetrics", "live_consortium", "uniform_scenario
 
 _DEPOSIT_WEI = 10**15
 _DEPOSIT_TRIES = 3
-"""How often missing deposits are sent."""
+"""The most times that a phone's deposit is sent."""
 _DEPOSIT_TIMEOUT_S = 60
 """How long each try waits for the deposits to reach the ledger."""
 _PATIENCE_MS = 120_000
@@ -70,7 +70,7 @@ class LoadMetrics(msgspec.Struct, kw_only=True):
     kib: float
     """KiB sent between servers per block, including gossip."""
     cpu_ms: float | None
-    """CPU milliseconds per delivered task, summed over all servers and the phone."""
+    """CPU milliseconds per delivered task, summed over all servers and phones."""
     views: int
     """The number of view changes, each of which replaces the primary."""
 
@@ -98,7 +98,7 @@ class _CountingNetwork(MemoryNetwork):
 
 def uniform_scenario(servers: int) -> Scenario:
     """Return a scenario with `servers` identical servers."""
-    # The time to file a result. The market requires at least 10 s times (f + 1), where f validators may fail.
+    # How long after the deadline a result may be filed. The market requires 10 s times (f + 1); f validators may fail.
     file_ms = max(20_000, 10_000 * (max_faulty(servers) + 1))
     scenario = load(
         None, ["name=bench", "market.batch_ms=3000", f"market.file_ms={file_ms}", f"consortium.nodes={servers}"]
@@ -210,7 +210,7 @@ def _ledger_folder(servers: int) -> TemporaryDirectory[str]:
 
 
 async def _fund(cluster: Cluster, phones: Sequence[bytes]) -> None:
-    """Make a deposit for each phone and wait until all nodes know them. Raises Unavailable on timeout."""
+    """Make a deposit for each phone's address and wait until all nodes see it. Raises Unavailable on timeout."""
     followers = [node.api.follower for node in cluster.nodes]
     for _ in range(_DEPOSIT_TRIES):
         if missing := [phone for phone in phones if not followers[0].market.knows(phone)]:

@@ -28,7 +28,7 @@ class EpochDuty:
 
     def __init__(self, member: Member, chain: Chain) -> None:
         self._member, self._chain = member, chain
-        self.says = "the contract has the ledger's validators"
+        self.says = "the contract has the ledger's validators"  # the duty's line in /v1/status
         self._turns = Turns(member, TURN_MS)
 
     async def run(self) -> None:
@@ -48,7 +48,7 @@ class EpochDuty:
         handover = member.follower.handover(epoch)
         if not self._turns.is_our_turn(epoch, block_ms=self._chain.block_ms) or handover is None:
             return
-        self._turns.postpone(epoch)
+        self._turns.postpone(epoch)  # the ledger sees the effect only later, so do not send again at once
         try:
             if (await self._chain.head()).epoch == epoch:
                 await self._chain.advance_epoch(member.signer, handover)

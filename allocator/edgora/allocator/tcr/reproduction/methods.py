@@ -1,4 +1,4 @@
-"""The methods that the TCR figures compare, and helpers to run, time and tabulate them.
+"""The methods that the figures on the trust-cost ratio (TCR) compare, and helpers to run, time and tabulate them.
 
 A run's CPU time includes compiling its convex programs. It excludes imports, which `warm_up` does beforehand. Runs
 are cached by instance, because three figures share the default settings.
@@ -52,8 +52,8 @@ METHODS = ("rucaa", "gucaa", "aauco", "gucro", "dashf", "priced")
 LABELS: Mapping[str, str] = {name: "priced (ours)" if name == "priced" else name.upper() for name in METHODS}
 PAPER_ORDER = ("dashf", "gucro", "aauco", "gucaa", "rucaa")
 """The paper's ranking of the methods by TCR, best first."""
-PROFILES = ("delegate", "paper")
-Settings = tuple[tuple[str, object], ...]  # draw settings as (name, value) pairs, so that a cache can hash them
+PROFILES = ("delegate", "paper")  # variants of the model: a user offloads at least half of its task, or any share
+Settings = tuple[tuple[str, object], ...]  # the settings of `draw` as (name, value) pairs, which a cache can hash
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +89,7 @@ def sized_instance(users: int, servers: int, seed: int = 0) -> Instance:
 
 
 def run(name: str, e: Instance, **options: object) -> Run:
-    """Run and time the solver `name` on the instance `e`, then audit and evaluate its decision."""
+    """Run and time the solver `name` on the instance `e`, then check the constraints and evaluate its decision."""
     solver = TCR.solver(name, options)
     wall, cpu = time.perf_counter(), time.process_time()
     found = TCR.search(solver, e, Search())
@@ -113,7 +113,7 @@ def run_with_bound(seed: int, settings: Settings) -> Run:
 
 
 def warm_up() -> None:
-    """Import every solver's libraries."""
+    """Import every solver's libraries, by solving a tiny instance."""
     compare(0, (("N", 3), ("M", 2)))
 
 
@@ -126,7 +126,7 @@ def profiles(setting: Setting) -> tuple[str, ...]:
 
 
 def rows(item: str, profile: str, x: Cell, seed: int, runs: Mapping[str, Run]) -> Iterator[tuple[Cell, ...]]:
-    """Yield one CSV row per method."""
+    """Yield one CSV row per method. `item` names the figure or table, and `x` is the point on its x-axis."""
     for name, r in runs.items():
         yield item, profile, x, name, seed, r.tcr, r.T, r.E, r.trust, r.cost, r.found.bound, r.cpu_s, r.wall_s
 
