@@ -2,8 +2,8 @@
 
 Papers that give the gain as a number (mta) use only `shannon`. Models with positions on a map (the UE fleet, tcr, dpe,
 baas) combine `Channel(path_loss, fading)` with `shannon`. With powers in watts, bandwidth in hertz and gains as power
-ratios, rates are in bits per second; `octets_per_s` converts them to the unit of adverts. In mta's abstract units, the
-same formula gives data units per time unit.
+ratios, rates are in bits per second; `octets_per_s` converts them to bytes per second, which servers advertise. In
+mta's abstract units, the same formula gives data units per time unit.
 
 All functions are vectorised: they take scalars or arrays of matching shapes, and return arrays.
 """

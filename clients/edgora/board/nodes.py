@@ -1,8 +1,8 @@
 """Discovers the URLs at which a browser can reach the nodes.
 
-The board starts with at least one node URL and asks for the list of servers. Each server's certified key document holds
-its public URL, which may differ from its URL inside the deployment's network. Until the list arrives, the board uses
-the configured URLs, unless they are internal.
+The board starts with at least one node URL and asks for the list of servers. Each server's key document (`keys`), which
+the ledger certifies, holds its public URL. That may differ from its URL inside the deployment's network. Until the list
+arrives, the board uses the configured URLs, unless they are internal (`settings.inside`).
 
 The URLs go into the Content-Security-Policy header, so each must be a bare origin and their number is limited.
 """
@@ -46,8 +46,8 @@ class ServerListing:
 def server_fetcher(settings: BoardSettings) -> Callable[[], Awaitable[ServerListing]]:
     """Return a function that fetches the list of servers from any of the configured nodes.
 
-    A client pins the first genesis that it sees. Each call creates a new client, so the board still works after the
-    platform was set up again.
+    A client trusts only the first genesis document that it sees. Each call creates a new client, so the board still
+    works after the platform was set up again.
     """
     wallet: Wallet | None = None  # a throwaway; generating it is slow, so the first call does that in a thread
 

@@ -1,4 +1,4 @@
-// Turns an order into an offer and uploads its input to a source. No offer or voucher is signed here.
+// Turns an order into an offer and uploads its input to a server, the task's source. No offer or voucher is signed here.
 
 import { fromBigEndian, hex0x, unhex } from "./bytes.js";
 import { deposit } from "./funding.js";
@@ -28,7 +28,7 @@ const TOP_UP_TASKS = 10n; // an automatic deposit covers at least this many task
  * @param {number} maxWaitMs
  * @param {boolean} useCache whether to use the session's cached data
  * @param {boolean} sourceFailed whether another source has failed already
- * @param {{source: string}} uploading its `source` is set to the source's URL while an upload is in progress
+ * @param {{source: string}} uploading holds the source's URL during an upload, so that the caller knows which server failed
  */
 export async function prepareOffer(session, order, preferences, report, maxWaitMs, useCache, sourceFailed, uploading) {
   if (!useCache) {
@@ -38,7 +38,7 @@ export async function prepareOffer(session, order, preferences, report, maxWaitM
   const [quote] = useCache
     ? await quoteOrders(session, [order], preferences, CACHE_TTL_MS)
     : await session.retryUnavailable(() => quoteOrders(session, [order], preferences), maxWaitMs, report);
-  // The first source gets a short timeout, because another source can be tried.
+  // The first source gets a short timeout and no retry (`singlePass`), because another source can be tried.
   const uploadOptions = (/** @type {number} */ octets) => ({
     timeoutMs: sourceFailed ? UPLOAD_TIMEOUT_MS : FIRST_UPLOAD_TIMEOUT_MS + 2 * session.latencyMs + Math.ceil(octets / 1_000),
     singlePass: !sourceFailed,
@@ -47,6 +47,7 @@ export async function prepareOffer(session, order, preferences, report, maxWaitM
   // Upload the module before any deposit is made, because the source refuses invalid modules.
   await uploadModule(session, order.module, quote.sourceUrl, uploadOptions(order.module.length));
   uploading.source = "";
+  // With `useCache`, the caller checks the funds later, mostly with the account from the source's answer.
   const fundedAccount = useCache ? null : await ensureFunds(session, quote.maximum, await session.account(), maxWaitMs, report);
   const { offer, envelope, contentKey, secrets } = await sealOffer(session, order, quote);
   uploading.source = quote.sourceUrl;
@@ -59,7 +60,7 @@ export async function prepareOffer(session, order, preferences, report, maxWaitM
   uploading.source = "";
   cacheInput(session, { offer, envelope, contentKey });
   report("stored", `server ${offer.source} keeps the sealed input, ${offer.inputOctets} octets`);
-  // The source's answer may include the account. Take whichever is newer; null if neither is known.
+  // The source's answer may include the account. Take the newer of that and `fundedAccount`; null if neither is known.
   const account = reply.account && reply.account.height >= (fundedAccount?.height ?? 0) ? reply.account : fundedAccount;
   return { quote, offer, secrets, sourceSignature, account };
 }

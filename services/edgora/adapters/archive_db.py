@@ -16,7 +16,7 @@ from edgora.wire.errors import Broken
 __all__ = ["ArchiveDb"]
 
 _FILTER_LABELS = ("ue", "kernel", "state", "server")
-"""The labels that a query can filter by, most selective first."""
+"""The labels that a query can filter by, most selective first. `server` matches a task's source or executor."""
 _SCHEMA = """
 CREATE TABLE IF NOT EXISTS tasks (
     number INTEGER PRIMARY KEY, key BLOB NOT NULL UNIQUE, data BLOB NOT NULL,
@@ -30,7 +30,7 @@ CREATE TABLE IF NOT EXISTS batches (number INTEGER PRIMARY KEY, key BLOB NOT NUL
 CREATE TABLE IF NOT EXISTS work_rounds (number INTEGER PRIMARY KEY, key BLOB NOT NULL UNIQUE, data BLOB NOT NULL);
 CREATE TABLE IF NOT EXISTS standing (one INTEGER PRIMARY KEY CHECK (one = 1), data BLOB NOT NULL);
 """
-"""One table for each kind of record. The only row of `standing` holds the summary that was saved with the records."""
+"""One table for each kind of record. The only row of `standing` holds the caller's summary of all saved records."""
 _MAX_NUMBER = 2**63 - 1
 """SQLite's largest integer."""
 
@@ -55,8 +55,8 @@ def _group_by_statement(
 ) -> Mapping[tuple[RecordKind, tuple[str, ...]], Sequence[_Row]]:
     """Group the records by table and label names, so that each group needs one SQL statement."""
     groups = defaultdict[tuple[RecordKind, tuple[str, ...]], list[_Row]](list)
-    for room, record in records:
-        groups[room, tuple(record.labels)].append((record.number, record.key, record.data, *record.labels.values()))
+    for kind, record in records:
+        groups[kind, tuple(record.labels)].append((record.number, record.key, record.data, *record.labels.values()))
     return groups
 
 
@@ -105,11 +105,11 @@ class ArchiveDb:
     def _save(self, records: Iterable[tuple[RecordKind, ArchiveRecord]], summary: bytes) -> None:
         with self._db:
             self._db.execute("BEGIN")
-            for (room, labels), rows in _group_by_statement(records).items():
+            for (kind, labels), rows in _group_by_statement(records).items():
                 names = ("number", "key", "data", *labels)
                 assignments = ", ".join(f"{name} = excluded.{name}" for name in names)
                 self._db.executemany(  # REPLACE would rewrite every index entry and take twice as long
-                    f"INSERT INTO {room} ({', '.join(names)}) VALUES ({', '.join('?' * len(names))})"
+                    f"INSERT INTO {kind} ({', '.join(names)}) VALUES ({', '.join('?' * len(names))})"
                     f" ON CONFLICT (number) DO UPDATE SET {assignments} ON CONFLICT (key) DO UPDATE SET {assignments}",
                     rows,
                 )

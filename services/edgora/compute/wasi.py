@@ -123,11 +123,11 @@ class WasiHost:
         """Set once stdout would exceed the output limit."""
 
     def served(self) -> dict[str, tuple[str, Callable[..., int]]]:
-        """Map each host function's name to its parameter types and its method. Each method takes the memory first."""
+        """Map each host function's name to its parameter types and its method `_<name>`, which takes memory first."""
         return {name: (parameters, getattr(self, f"_{name}")) for name, parameters in IMPLEMENTED_FUNCTIONS.items()}
 
     def call(self, function: Callable[..., int], memory: GuestMemory, arguments: tuple[int, ...]) -> int:
-        """Charge for a host call and perform it. Without enough fuel, skip the call; the module then stops."""
+        """Charge for a host call and perform it. Without enough fuel, return NOTSUP; the module then stops."""
         return function(memory, *arguments) if self._meter.charge(HOST_CALL) else _NOTSUP
 
     # ---- arguments and environment

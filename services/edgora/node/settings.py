@@ -43,7 +43,7 @@ class AdvertSettings(BaseModel):
     """Fee for forwarding an input, in wei per KiB."""
     valid_ms: Annotated[int, Field(ge=10_000, le=3_600_000)] = 600_000
     """How long each advert is valid. The node renews it after half of this time."""
-    position_m: tuple[float, float] | None = None
+    position_m: tuple[float, float] | None = None  # where the server stands on the map, in metres
 
     @property
     def position_mm(self) -> tuple[int, int] | None:
@@ -63,6 +63,7 @@ class LimitSettings(BaseModel):
     request_burst: Annotated[int, Field(ge=1)] = 800
     streams: Annotated[int, Field(ge=1)] = 256
     """Maximum number of open event streams. One client address can hold at most half of them."""
+    # A stranger is whoever uploads without the signature of an account that the ledger knows.
     disk_octets: Annotated[int, Field(ge=2**30)] = 10 * 2**30
     """Disk quota for user data, in bytes: 40 % for inputs, 40 % for results, 10 % for modules and 10 % for logs.
     Compiled modules do not count: they take up to another 10 %. At the minimum of 1 GiB, the share of strangers still
@@ -84,6 +85,7 @@ class _TomlFile(TomlConfigSettingsSource):
         return parse_toml(file_path.read_bytes(), str(file_path), "file")
 
 
+# A node has two processes: the consensus half orders and stores blocks, and the API half follows them and serves REST.
 class NodeSettings(BaseSettings):
     """The settings of a node's API half. The defaults suit a developer's machine, with everything on 127.0.0.1."""
 
@@ -215,4 +217,5 @@ def read_settings(file: Path | None = None, secrets_dir: Path | None = None, **o
         elif isinstance(first["input"], (str, int, float)):
             message += f", not {first['input']!r}"
         raise Refused(f"setting {path}: {message}", field=path, fix=fix) from None
+    # Return a plain NodeSettings, not the local subclass. `model_construct` does not read the sources again.
     return NodeSettings.model_construct(**{name: getattr(settings, name) for name in NodeSettings.model_fields})

@@ -1,10 +1,11 @@
 """Generates the transactions that UEs and servers would send to a market in its current state (market.md 10).
 
-Duties are derived from the state, so a lost or refused transaction is generated again. At most f servers lie in every
-way they can. UEs cancel, dispute, run out of money and make invalid offers.
+Duties are derived from the state, so a lost or refused transaction is generated again. The liars, at most
+f = `max_faulty(n)` of the n servers, lie in every way they can. UEs cancel, dispute, run out of money and make invalid
+offers.
 
-The caller signs each `Order` with the next sequence number of its lane, and keeps at most one transaction per lane
-pending. Of n servers, the ledger tolerates f = `max_faulty(n)` faulty ones.
+A lane is a numbered sequence of one sender's transactions. The caller signs each `Order` with the next number of its
+lane, and keeps at most one transaction per lane pending. A lock is money set aside on the chain for one task.
 """
 
 import random
@@ -111,7 +112,7 @@ class MarketLoad:
         rng = self._rng
         now_s = now_ms // 1000
         duty = duties.settlement_duty(market)
-        if duty is not None and not duty.certify and rng.random() < 0.3:
+        if duty is not None and not duty.certify and rng.random() < 0.3:  # the batch is already certified
             record = duty.batch.record
             self.chain.settle(record.id, record.task_root, record.payload, now_s)
         for lock in duties.refundable_locks(market, now_s):
@@ -126,13 +127,13 @@ class MarketLoad:
             self.chain.advance_epoch(market.meta.chain_epoch + 1, market.height)
 
     def _attest_facts(self, market: Market, seller: Seller, now_ms: int) -> Iterator[Order]:
-        """Attest the validator's next unattested fact, and the chain head if due. A liar often holds the fact back."""
+        """Attest the server's next unattested fact, and the chain head if due. A liar often holds the fact back."""
         for fact in self.chain.facts:
             if not market.has_fact(fact, seller.id):
                 if seller.id not in self.liars or self._rng.random() < 0.5:
                     yield _order(seller, Kind.CHAIN_FACT, fact)
                 break
-        if duties.head_due(market, seller.id, now_ms, posted_ms=now_ms):
+        if duties.head_due(market, seller.id, now_ms, posted_ms=now_ms):  # as if a task had just arrived: never idle
             yield _order(seller, Kind.CHAIN_FACT, head_fact(number=now_ms // 1000, time_s=now_ms // 1000))
 
     # ---- users -----------------------------------------------------------------------------------------------------------
@@ -147,6 +148,7 @@ class MarketLoad:
             ue = rng.choice(self._ues)
             offer = self._draw_offer(ue, market, now_ms)
             if is_paid_by_lock(offer):
+                # The earliest expiry that the market accepts, rounded down: adding 0 below usually gets a refusal.
                 ends_s = (market.core.payable_by_ms(offer.deadline_ms) + market.params.margin_ms) // 1000
                 self.chain.open(ue.address, ue.offer_id(offer), max_fuel_cost(offer), ends_s + rng.choice((0, 1, 60)))
                 self._pending_locks.append((ue, offer))
@@ -207,6 +209,7 @@ class MarketLoad:
         if server is None:
             return
         if duties.advert_due(market, seller.id, now_ms, lead_ms=60_000) and rng.random() < 0.3:
+            # `seller.chain` is the hash chain that the server reveals in its audit draws. The ledger stores its tip.
             chain_used_up = server.tip is not None and not seller.chain.draws_left(server.tip)
             if chain_used_up:
                 seller.renew_chain()
@@ -250,7 +253,7 @@ class MarketLoad:
         rng = self._rng
         code, fuel = self.honest_outcome(offer_id, offer)
         others = [s.id for s in self.consortium.sellers if s.id != seller.id]
-        holder_count = max_faulty(len(self.consortium.sellers)) + 1
+        holder_count = max_faulty(len(self.consortium.sellers)) + 1  # f + 1 others must sign that they hold the result
         if rng.random() < 0.05:
             failure_code = rng.choice(
                 (ResultCode.WALL, ResultCode.BAD_INPUT, ResultCode.BAD_MODULE, ResultCode.UNAVAILABLE)

@@ -13,13 +13,14 @@ delay must both be at most a given T. There are several local optima in ps, so t
    error of a box's bound therefore shrinks with the square of the box's size.
 3. Boxes are split until their bounds are within the tolerance, for all users and servers at once.
 
-The server's CPU budget is imposed on the data and the block separately, not on their sum. This relaxation keeps the
-bound valid.
+The server's CPU processes the offloaded data and generates a block for the chain. Its budget is imposed on these two
+shares separately, not on their sum. This relaxation keeps the bound valid.
 
 A box's bound is affine in T, with slope zu + zs, so boxes computed for one T also give bounds for other T. In array
 shapes, L is the number of boxes or points. In `LinkConstants.airtime`, `snr` and `weighted_power`, row 0 is the upload
 and row 1 the download. b and ps are shares of the server's budgets, fu is the user's CPU frequency relative to its cap,
-and g holds the shares of the server's CPU.
+and g holds the shares of the server's CPU. V = v1 ln(`trust_offset` + v2 (b + ps + sum of g)). N is the number of
+users, and M the number of servers.
 """
 
 from collections.abc import Callable
@@ -130,7 +131,7 @@ class Subproblems:
 
         `prices` has shape (3, M). The leaves' bounds are valid for all delays up to `upto`, which must be at least T.
         Points that cannot meet `upto` are pruned. If `over` returns True, branching stops and the bounds are valid but
-        looser. phi_min, omega_r, w_t and w_e must be positive.
+        looser; the default, `bool`, returns False. The instance's phi_min, omega_r, w_t and w_e must be positive.
         """
         pair_prices = prices[:, self.servers]
         boxes = self._initial_boxes(upto, y)
@@ -185,7 +186,7 @@ class Subproblems:
     ) -> _BoxBounds:
         """Bound each box. Updates the boxes' zu, zs and s in place.
 
-        `pair_prices` (3, pairs) holds the multipliers of the budgets of b, ps and fs on each pair's server.
+        `pair_prices` (3, pairs) holds the multipliers of the budgets of b, ps and g on each pair's server.
         """
         p = self.instance.params
         z = boxes.z
@@ -226,7 +227,7 @@ class Subproblems:
         fit_b = np.where(late, b_max, b)
         fit_ps = np.where(late, ps_max, ps)
         fit_download_s = np.where(late, min_download_s, download_s)
-        max_z = 1.5 * y * delay_weight(self.instance)  # at the best T, zu + zs of all users add up to y w_t
+        max_z = 1.5 * y * delay_weight(self.instance)  # at the best T, all users' zu + zs sum to y * delay_weight
         for _ in range(iterations):
             nats, fu, g, _ = optimum(phi_low, fit_b)
             upload_s = links.airtime[0] / (fit_b * nats)

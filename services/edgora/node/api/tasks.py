@@ -30,7 +30,7 @@ async def handle_submission(
     idempotency_key: str | None,
     timeout_ms: int,
 ) -> rest.TaskAccepted:
-    """Handle POST /v1/tasks, for the route below and for the fast path."""
+    """Handle POST /v1/tasks, for the route below and for `fast_path`, which bypasses FastAPI."""
     tx_limit.take(client)
     return await submissions.open_task(body, timeout_ms, idempotency_key)
 
@@ -129,6 +129,7 @@ def router(
         tx_limit.take(client_address(request.scope))
         return await submissions.cancel(id, order, timeout_ms)
 
+    # A dispute has the same fields as a cancellation, hence `CancelOrder`.
     @routes.post("/tasks/{id}/dispute", responses=errors(401, 404, 409, 413, 422, 504))
     async def dispute_task(
         id: Hash, order: rest.CancelOrder, request: Request, timeout_ms: TimeoutMs = DEFAULT_TIMEOUT_MS

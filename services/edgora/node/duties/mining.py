@@ -56,14 +56,15 @@ class MiningDuty:
     def __init__(self, member: Member, bus: Bus, params: WorkParams) -> None:
         self._member, self._bus, self._params = member, bus, params
         self.says = "no work round yet"
+        """The duty's status line in /v1/status."""
         self._alarm = member.follower.wakeup_on(WorkRoundOpened, WorkWon)
         self._opened_rounds: asyncio.Queue[WorkRoundOpened] = asyncio.Queue(maxsize=4)
         self._proposals: asyncio.Queue[GrantsPayload] = asyncio.Queue(maxsize=4)
-        member.follower.listen(self._on_step)
+        member.follower.listen(self._on_block)
 
-    def _on_step(self, step: AppliedBlock) -> None:
+    def _on_block(self, block: AppliedBlock) -> None:
         """Queue the work rounds that a new block opens."""
-        for item in step.events:
+        for item in block.events:
             if isinstance(item.event, WorkRoundOpened):
                 _put_evicting(self._opened_rounds, item.event)
 
@@ -135,7 +136,7 @@ class MiningDuty:
         """Whenever a work round opens, ask the allocators to propose the grants for the next one."""
         while True:
             opened = await self._opened_rounds.get()
-            instance = GrantsInstance(opened.round + 1, self._params, opened.trusted)
+            instance = GrantsInstance(opened.round + 1, self._params, opened.trusted)  # `trusted`: the reputations
             message = GrantsRequest(instance, self._member.genesis.market.solve_ms)
             try:
                 await self._bus.publish(rounds_topic(self._member.index), encode(message))

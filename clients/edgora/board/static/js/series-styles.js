@@ -45,6 +45,7 @@ function shapesAt(shape, positions) {
 }
 
 // Return the markers of a line as paths for uPlot. Of points with the same x, the last one counts.
+// Thinning starts at the end, so that the last point always has a marker.
 export function markers(plot, points, shape) {
   const stride = Math.ceil(points.length / MAX_MARKERS);
   const markedPoints = [...new Map(points)].reverse().filter((_, index) => index % stride === 0);

@@ -1,4 +1,6 @@
 // The market view's allocation rounds: a cache of recent rounds, and the plots and tables that show them.
+// In a round, each node's allocator proposes plans, each made by a policy (an algorithm). A plan's value is its utility.
+// `bound` is an upper bound on any plan's value. The ledger's own greedy plan wins unless a proposal beats it.
 
 import { formatGwei, h, link, timeWithUtc } from "../dom.js";
 import { getFromAllNodes } from "../requests.js";
