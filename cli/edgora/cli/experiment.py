@@ -76,7 +76,7 @@ def experiment(
 
     After Ctrl-C, run the same command again to resume.
     """
-    limit_to_one_thread()
+    limit_to_one_thread()  # before the imports: numeric libraries read their thread count once
     from edgora.adapters.workers import open_workers
     from edgora.allocator.experiment import Results, SweepGrid, run_pieces
     from edgora.allocator.experiment.pieces import git_commit
@@ -91,30 +91,30 @@ def experiment(
     is_scenario = name not in papers.names()
     if traces and is_scenario:
         fixed |= {"fleet.arrivals": _arrivals_file(traces)}
-    plan = SweepGrid(fixed, _parse_sweep(sweep), seed_range(seeds))
-    work = _select_work(name, plan, out, traces)
-    with open_workers(on) as pool, progress.status(f"0 of {len(plan):,} pieces") as status:
-        outcome = run_pieces(work, plan, out, _progress_reporter(status), pool)
-    results = Results(plan, outcome.pieces)
+    grid = SweepGrid(fixed, _parse_sweep(sweep), seed_range(seeds))
+    work = _select_work(name, grid, out, traces)
+    with open_workers(on) as pool, progress.status(f"0 of {len(grid):,} pieces") as status:
+        outcome = run_pieces(work, grid, out, _progress_reporter(status), pool)
+    results = Results(grid, outcome.pieces)
     metadata = {
         "name": name,
         "command": _command_line(name, out, seeds, settings, sweep, show, data, on),
         "data": [trace.source for trace in traces],
-        "set": plan.fixed,
-        "sweep": plan.swept,
-        "seeds": (plan.seeds[0], plan.seeds[-1]),
+        "set": grid.fixed,
+        "sweep": grid.swept,
+        "seeds": (grid.seeds[0], grid.seeds[-1]),
         "version": __version__,
         "commit": git_commit(),
         "machine": describe_machine(),
         "pieces": len(outcome.pieces),
-        "of": len(plan),
+        "of": len(grid),
     }
     files = [results.write(out, metadata)]
     metrics = show or [figure for figure in work.default_figures if figure in results.numeric_figures()]
-    lines = results.lines(metrics)  # one for each metric and combination of settings
+    lines = results.lines(metrics)  # one mean for each metric (a "figure") and combination of settings
     files += results.save_plot(out, name, lines)
     reused = len(outcome.pieces) - outcome.added_count
-    summary = f"{len(outcome.pieces)} of {len(plan)} pieces" + (f", {reused} of them from earlier" if reused else "")
+    summary = f"{len(outcome.pieces)} of {len(grid)} pieces" + (f", {reused} of them from earlier" if reused else "")
     if not outcome.finished:
         summary += "; the same command goes on from here"
     failed = [{"settings": point, "seed": seed, "why": why} for point, seed, why in outcome.failed]
@@ -174,17 +174,17 @@ def _arrivals_file(traces: "Sequence[Trace]") -> str:
     return traces[0].source.file
 
 
-def _select_work(name: str, plan: "SweepGrid", out: Path, traces: "Sequence[Trace]") -> "Work":
+def _select_work(name: str, grid: "SweepGrid", out: Path, traces: "Sequence[Trace]") -> "Work":
     """Return the work that `name` stands for.
 
-    A problem's name means solving that problem, or training its learners if the plan sets `algo`. Any other name is a
-    scenario.
+    A problem's name means solving that problem, or training a learner if the setting `algo` names one. Any other name
+    is a scenario.
     """
     if name in papers.names():
         from edgora.allocator.experiment import ProblemWork, TrainingWork
         from edgora.allocator.neighbourhoods import positions_from_traces
 
-        if "algo" not in {*plan.fixed, *plan.swept}:
+        if "algo" not in {*grid.fixed, *grid.swept}:
             return ProblemWork(name, positions_from_traces(traces) if traces else None)
         if traces:
             raise Refused("learners learn from drawn slots", field="--data", fix="leave --data out")

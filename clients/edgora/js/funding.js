@@ -102,14 +102,15 @@ export async function signVoucher(session, offer, account, nodeTimeMs) {
   const owedBefore = await verifiedOwed(session, BigInt(account.spent) + BigInt(account.reserved));
   const cap = owedBefore + costWei(offer.fuelLimit, offer.price) + maxSettlementFee(session.trust);
   const latestExpiry = Math.floor((nodeTimeMs + 1000 * exitDelayS - marginMs) / 1000);
+  // Leave slack for clock skew, unless the voucher would then expire before the account's current one.
   const validUntil = Math.max(latestExpiry - CLOCK_SLACK_S, Math.min(latestExpiry, account.voucher?.valid_until_s ?? 0));
   const signature = await session.wallet.sign(Voucher.digest({ cap, validUntil }, market));
   return { cap: bigEndian(cap, 12), validUntil, signature };
 }
 
 /**
- * Return what the account has spent and reserved. `claimed` is a node's claim; if it exceeds our own total, a state
- * proof decides.
+ * Return what the account has spent and reserved. `claimed` is a node's claim, which could inflate the voucher's cap.
+ * If it exceeds our own upper bound, a state proof decides.
  * @param {Session} session
  * @param {bigint} claimed
  */

@@ -58,7 +58,8 @@ class SplitTask:
 def follow(work: DrawnTask, record: TaskRecord, wave: int, share: UeShare, device: "Device | None") -> SplitTask:
     """Split the task as the plan says, start the UE's part, and write the planned times into `record`.
 
-    `wave` is the plan's number in the run, and `share` is what that plan gives this UE.
+    `wave` is the plan's number in the fleet's run, and `share` is what that plan gives this UE. `device` computes the
+    UE's part, so it may be None only if the task is not split.
     """
     followed = record.followed = FollowedPlan(
         wave=wave, server=share.server, speed=share.speed, local_speed=share.local_speed, phi=share.phi, met_ms={}
@@ -87,13 +88,13 @@ def follow(work: DrawnTask, record: TaskRecord, wave: int, share: UeShare, devic
 
 
 def record_measured_times(record: TaskRecord) -> None:
-    """Add the measured run time and total time to a planned task's record."""
+    """Add the server's measured run time and the total time to a planned task's record."""
     followed, ledger_ms = record.followed, record.ledger_ms
     if followed is None:
         return
     if {"TaskAssigned", "ResultFiled"} <= ledger_ms.keys():
         followed.met_ms["run"] = float(ledger_ms["ResultFiled"] - ledger_ms["TaskAssigned"])
-    if "delivered" in record.seen_ms:
+    if "delivered" in record.seen_ms:  # these times count from the task's arrival
         followed.met_ms["total"] = float(record.seen_ms["delivered"])
     followed.met_ms = {name: round(ms, 2) for name, ms in followed.met_ms.items()}
 

@@ -1,7 +1,7 @@
 """`ports.transport.Transport`: links between validators, over TLS or in memory (ledger.md 16, 17).
 
-Rule 1: two validators have one connection for each traffic class, so that bulk data never delays a vote. The
-        validator with the higher index dials. A newer connection replaces an older one of the same class.
+Rule 1: two validators have one connection for each traffic class (consensus, sync, gossip), so that bulk data never
+        delays a vote. The validator with the higher index dials. A newer connection replaces an older one of its class.
 Rule 2: each start of a node draws a boot nonce. While a validator is connected, a connection from it with
         another nonce is refused: its key or data directory was copied, and two voters with one key act as a Byzantine
         replica (ledger.md 12). A restarted node is accepted once its old connections are dead, which takes at most
@@ -179,7 +179,7 @@ class Links:
     # ---- sending -----------------------------------------------------------------------------------------------------
 
     def _enqueue(self, peer: Peer, traffic: TrafficClass, data: bytes) -> None:
-        fits = peer.queue.push(traffic, data)
+        fits = peer.queue.push(traffic, data)  # False if consensus frames alone overflow the queue
         connection = peer.connections.get(traffic)
         if not peer.connections:
             peer.queue.clear(keep=_OFFLINE_QUEUE_OCTETS)
@@ -207,14 +207,14 @@ class Links:
 
     async def _read_loop(self, peer: Peer, connection: Connection) -> None:
         traffic, stream = connection.traffic, connection.stream
-        pacer = Pacer(getattr(self._limits, traffic.name.lower()), self._now)  # each class has a limit of its name
+        pacer = Pacer(getattr(self._limits, traffic.name.lower()), self._now)  # LinkLimits has a field per class
         while True:
             length, kind = parse_header(await stream.readexactly(HEADER.size), traffic)
             if pause_s := pacer.take(HEADER.size + length):
                 await asyncio.sleep(pause_s)
             content = await stream.readexactly(length)
             connection.heard_at = peer.heard_at = self._now()
-            if kind == traffic:  # a data frame
+            if kind == traffic:  # a data frame: its kind is the number of its traffic class
                 # Suspend the silence timeout: no frames are read while the receiver is busy.
                 connection.heard_at = math.inf
                 await self._receiver.received(peer.index, traffic, content)

@@ -1,8 +1,9 @@
 """The reward for publishing a batch, in a consortium with work rounds (market.md 11).
 
 A reward has a fixed part and a part for each task that the batch pays. It comes from the pool, which is the deposit of
-the contract's deployer, with a voucher on it. A reward is thus an ordinary section of the batch, like a UE's, and the
-contract needs no rule for it. If the pool cannot cover the reward, the batch pays none.
+the contract's deployer, with a voucher on it. A batch has one section per paying UE. A reward is just one more section,
+so the contract needs no rule for it. It goes to the server that won the last work round, a race by proof of work. If
+the pool cannot cover the reward, the batch pays none.
 """
 
 from typing import NamedTuple
@@ -58,7 +59,7 @@ def set_pool_voucher(core: Execution, sender: bytes, voucher: VoucherPart, *, dr
 
 
 def next_reward(core: Execution, task_count: int) -> Reward | None:
-    """The reward for a batch that freezes now and pays `task_count` tasks; None if there is no winner or no money."""
+    """The reward for a batch of `task_count` tasks whose content is fixed now; None without a winner or money."""
     params = core.work_params
     winner = work_rounds.next_publisher(core)
     pool = _pool_account(core)
@@ -72,7 +73,7 @@ def next_reward(core: Execution, task_count: int) -> Reward | None:
 
 
 def pool_section(core: Execution, reward: Reward, row: int) -> Section:
-    """The batch section that pays the reward. `row` is the winner's index in the payload's server table."""
+    """The batch section that pays the reward. `row` is the winner's index in the batch's table of servers."""
     voucher = _pool_account(core).voucher
     if voucher is None:
         raise Refusal(Code.VOUCHER_MISSING)

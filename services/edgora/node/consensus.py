@@ -1,6 +1,7 @@
 """Runs the consensus half as its own process: `python -m edgora.node.consensus --config FILE`.
 
-The process serves the API half over a Unix socket. `consensus_node` assembles its parts.
+A node has two halves. This one orders and stores blocks, and serves the API half over a Unix socket. The module
+`consensus_node` assembles its parts.
 """
 
 import argparse
@@ -69,11 +70,15 @@ class ConsensusConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     bind: str = ""
     """The host:port to listen on. ":port" listens on all addresses. If empty, this node's entry in `endpoints`."""
     observer: bool = False
+    """If true, the node follows the ledger and does not vote."""
     require_log: bool = False
+    """If true, the node refuses to start without a write-ahead log."""
     segment_octets: int = SEGMENT_OCTETS
+    """The size of one file of the write-ahead log, in bytes."""
     check_threads: int = 2
+    """The number of threads that check signatures."""
     lie_file: str = ""
-    """The file that names the lie that this node tells (node.lies), if the scenario allows faults.
+    """The file that names a Byzantine fault for this node to act out (node.lies), if the scenario allows faults.
 
     If empty, the node cannot be made to lie.
     """

@@ -27,7 +27,10 @@ class ArchiveRecord(NamedTuple):
 
 
 class ArchiveStore(Protocol):
-    """One table for each kind of record, and one summary of them all. Records and summary are opaque bytes."""
+    """One table for each kind of record, and one summary. Records and summary are opaque bytes.
+
+    The archive keeps its totals in the summary, and the height of the last block that the records cover.
+    """
 
     def get(self, kind: RecordKind, key: bytes) -> bytes | None: ...
 
@@ -41,7 +44,7 @@ class ArchiveStore(Protocol):
         ...
 
     def save(self, records: Iterable[tuple[RecordKind, ArchiveRecord]], summary: bytes) -> None:
-        """Insert or replace records and store `summary`, in one atomic write. The summary describes all saved data."""
+        """Insert or replace records and store `summary`, in one atomic write. The previous summary is dropped."""
         ...
 
     def delete_below(self, kind: RecordKind, below: int) -> None:

@@ -38,7 +38,7 @@ class Describe(msgspec.Struct, frozen=True, array_like=True, tag=0, forbid_unkno
 
 
 class GetModule(msgspec.Struct, frozen=True, array_like=True, tag=1, forbid_unknown_fields=True):
-    """Answered by Chunk."""
+    """Asks for a kernel's WASM module. Answered by Chunk."""
 
     digest: B32
     offset: U32
@@ -52,12 +52,14 @@ class GetInput(msgspec.Struct, frozen=True, array_like=True, tag=2, forbid_unkno
 
 
 class HoldResult(msgspec.Struct, frozen=True, array_like=True, tag=3, forbid_unknown_fields=True):
-    """The executor asks a server to store a sealed result. Each request carries one chunk of the encoded envelope."""
+    """The executor asks a server to store a sealed result. Each request carries one chunk of it. Answered by Kept."""
 
     offer_id: B32
     code: U8
+    """The run's `ResultCode`."""
     result_digest: B32
     cipher_digest: B32
+    """The digest of the sealed result."""
     total: U32
     offset: U32
     data: bytes
@@ -84,7 +86,7 @@ Request = Describe | GetModule | GetInput | HoldResult | GetResult | GetInputSha
 
 class Description(msgspec.Struct, frozen=True, array_like=True, tag=0, forbid_unknown_fields=True):
     document: bytes
-    """The encoded key document (`ServerMetadata`). Its hash must match the certified one."""
+    """The encoded key document (`ServerMetadata`). Its hash must match the one that the ledger certifies."""
     position_mm: tuple[int, int] | None
     """The server's position, in millimetres."""
 
@@ -97,7 +99,7 @@ class Chunk(msgspec.Struct, frozen=True, array_like=True, tag=1, forbid_unknown_
 class InputAnswer(msgspec.Struct, frozen=True, array_like=True, tag=2, forbid_unknown_fields=True):
     """One chunk of an input that is sealed for the caller.
 
-    At offset 0, `head` is the envelope without its ciphertext. At other offsets, `head` is empty.
+    At offset 0, `head` is the sealed input's envelope without the ciphertext. At other offsets, `head` is empty.
     """
 
     head: bytes
@@ -113,10 +115,13 @@ class Kept(msgspec.Struct, frozen=True, array_like=True, tag=3, forbid_unknown_f
 
     server: U16
     seen_ms: U48
+    """When `server` received the sealed result, in Unix time."""
     signature: bytes | None
 
 
 class ResultAnswer(msgspec.Struct, frozen=True, array_like=True, tag=4, forbid_unknown_fields=True):
+    """One chunk of a sealed result. The fields are as in HoldResult."""
+
     total: U32
     data: bytes
     code: U8

@@ -1,8 +1,8 @@
 """BaaS policies in live rounds: `baas:SOLVER`, or a user's `baas:module:object` (market.md 4).
 
-A round is played as a sequence of BaaS slots. In each slot every server takes at most one open task. The sequence ends
-when a slot assigns nothing. An assignment is dropped if the market would refuse it or the server has no room left. The
-market's own rule (`live.propose`) assigns the remaining tasks.
+A round is played as a sequence of slots, the BaaS paper's steps of time. In each slot every server takes at most one
+open task. The sequence ends when a slot assigns nothing. An assignment is dropped if the market would refuse it or the
+server has no room left. The market's own rule (`live.propose`) assigns the remaining tasks.
 
     BaaS                          live round
     UE u, server m                open task j, live server i
@@ -12,13 +12,13 @@ market's own rule (`live.propose`) assigns the remaining tasks.
     block size b, history A, B    equal for all servers, because a round has no blocks and no history
     hash power                    ignored; it counts only in work rounds
 
-A pair that the market refuses appears to the policy as a very slow link. The policies ignore prices in wei. For their
-plans to win, a scenario must set `prefer` to the policy's name and set `floor_bps` low enough
-(docs/allocators/live.md).
+A pair of task and server that the market refuses appears to the policy as a very slow link. The policies ignore prices
+in wei. For their plans to win, a scenario must set `prefer` to the policy's name and set `floor_bps` low enough
+(docs/allocators/live.md). `floor_bps` is the least value that a plan needs, relative to that of the greedy plan.
 
-A work round (market.md 11) is one BaaS slot that serves no UE and only grants hash power:
+A work round, the servers' race by proof of work (market.md 11), is one slot that only grants hash power:
 
-    reputation Y_m                server m's reputation on the ledger; the caps follow from it as in the paper
+    reputation Y_m                server m's reputation on the ledger; it caps m's hash power as in the paper
     block size b_m                proportional to that reputation, since all servers would publish the same batch
     total H, 20..100 MHash/s      the ledger's budget, minimum and maximum of hash power, rescaled
 """
@@ -75,6 +75,7 @@ class BaasRounds:
         search.deadline = search.clock() + budget_s
         return _build_plan(instance, UserPolicy(policy, search.left_s), search).plan
 
+    # `answer` is what `ask` returned for a user's policy.
     def foreign(self, answer: object, instance: object) -> Found:  # noqa: ARG002  # `ask` has validated every slot
         return Found(answer)
 
@@ -124,7 +125,7 @@ def slot_of(live: LiveRound, tasks: Ints, fits: Bools) -> Slots:
     upload[~fits[:, tasks].T] = _REFUSED_UPLOAD_FACTOR * max(float(computing.mean()), _MIN_TIME_S)
     desired = time_scale * np.array([task.desired_ms / 1000.0 for task in open_tasks])
     A, B = np.zeros((2, 1, len(f)))
-    return Slots(
+    return Slots(  # `Slots` holds a batch of copies; [None] makes a batch of one
         params=Params(U=len(tasks), M=len(f)),
         d=d[None],
         xi=(work / d)[None],
@@ -140,7 +141,7 @@ def slot_of(live: LiveRound, tasks: Ints, fits: Bools) -> Slots:
 def work_round_slot(instance: GrantsInstance) -> Slots:
     """Convert a work round to a slot. The slot has one dummy UE, which no server would profit from serving."""
     limits = instance.params  # the ledger's hash power per server: `least`, `mean` and `greatest`
-    Y = np.array([[trust / PPM for _, trust in instance.trusted]])
+    Y = np.array([[trust / PPM for _, trust in instance.trusted]])  # each server's reputation
     mean_in_range = (limits.mean - limits.least) / max(limits.greatest - limits.least, 1)  # 0..1
     p_mean = P_MIN + (P_MAX - P_MIN) * mean_in_range
     # The huge latency penalty k_T makes the dummy task unprofitable. Its size and the speeds are placeholders.

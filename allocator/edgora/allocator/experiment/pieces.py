@@ -101,7 +101,7 @@ class Work(Protocol):
     """The names of the result values that are plotted by default."""
 
     def checked_inputs(self, settings: Settings) -> object:
-        """Return everything except the seed that determines the result, as JSON data. Raises Refused for a setting."""
+        """Return everything except the seed that determines the result, as JSON data. Raises Refused if invalid."""
         ...
 
     def run(self, settings: Settings, seed: int) -> Mapping[str, Cell]:
@@ -155,7 +155,7 @@ class _PendingPiece(NamedTuple):
     seed: int
     settings: Settings
     key: str
-    """The digest of the piece's settings, from `input_digest`."""
+    """The digest from `input_digest`. Unlike `Piece.key`, it has no seed."""
 
 
 def run_pieces(
@@ -165,7 +165,7 @@ def run_pieces(
     note: Callable[[SweepProgress], None] = lambda _: None,
     workers: Workers = IN_PROCESS,
 ) -> SweepResult:
-    """Run all pieces that `out` does not hold yet. Ctrl-C ends the run early.
+    """Run all pieces that the folder `out` does not hold yet, and call `note` after each. Ctrl-C ends the run early.
 
     All settings run with the first seed, then all with the second, and so on. So an interrupted run covers the settings
     evenly. The result does not depend on which workers ran the pieces, or in which order. Raises Refused before the
@@ -173,9 +173,9 @@ def run_pieces(
     """
     points = grid.points()
     keys = [input_digest(work.checked_inputs(point)) for point in points]
-    _verified_keys.update(keys)
+    _verified_keys.update(keys)  # spares a worker in this process the check in `_run_piece`
     store = _PieceStore(out)
-    completed = {  # a stored piece may spell equivalent settings differently, so it gets this run's
+    completed = {  # a stored piece may spell equivalent settings differently, so it takes this run's spelling
         (index, seed): msgspec.structs.replace(stored, settings=points[index])
         for index, key in enumerate(keys)
         for seed in grid.seeds
@@ -291,7 +291,7 @@ def _named_files(value: object) -> Iterator[Path]:
         with suppress(OSError, ValueError, ImportError):
             if Path(value).is_file():
                 yield Path(value)
-            for module in value.split(":")[:-1]:
+            for module in value.split(":")[:-1]:  # a prefix may come first, as in `baas:module:object`
                 spec = importlib.util.find_spec(module)
                 if spec is not None and spec.origin is not None and Path(spec.origin).is_file():
                     yield Path(spec.origin)

@@ -1,14 +1,15 @@
 """The TCR solvers that need no convex solver library: the paper's baselines (tcr.md 3) and our own (tcr.md 4).
 
     rucaa, gucaa    a random or greedy association, with every resource at its cap or shared equally
-    priced          local search guided by Lagrange multipliers, for any size
+    priced          local search guided by prices (Lagrange multipliers), for any size
     gucro-exact     GUCAA's association with optimised resources
     exact           enumeration of all associations, up to 4096
 
-TCR is the objective: the trust-cost ratio. An association gives each of the N users one of the M servers.
+TCR is the objective: the trust-cost ratio. An association gives each of the N users one of the M servers. A
+decision is an association with its offloaded shares and resources.
 
 Our solvers start from a decision with equal shares, so they have an answer at once. They replace it only with a better
-decision that passes the model's audit.
+decision that meets the model's constraints.
 """
 
 import importlib
@@ -29,7 +30,7 @@ MAX_ASSOCIATIONS = 4096
 _CHUNK_SIZE = 512
 """The number of associations that `exact` solves between two checks of the deadline."""
 _TOP_ASSOCIATIONS = 4
-"""The number of top associations for which `exact` also searches the local optima of server power."""
+"""The number of top associations for which `exact` also varies which user gets most of a server's power."""
 
 
 class Rucaa(SolverOptions, frozen=True):
@@ -41,7 +42,7 @@ class Rucaa(SolverOptions, frozen=True):
 
 
 class Gucaa(SolverOptions, frozen=True):
-    """Assign each user in turn to the server with the fewest users so far. The larger gain wins ties."""
+    """Assign each user in turn to the server with the fewest users so far. The larger channel gain wins ties."""
 
     def solve(self, instance: Instance, search: Search) -> Found:  # noqa: ARG002 - needs no seed and no deadline
         return Found(instance.model.baseline())

@@ -65,7 +65,7 @@ def _json(value: object, status: int = 200, headers: Mapping[str, str] | None = 
 
 
 async def read_body(request: Request, max_octets: int, what: str) -> bytes:
-    """Read the request body. Raises TooLarge as soon as it exceeds `max_octets` bytes."""
+    """Read the request body. Raises TooLarge as soon as it exceeds `max_octets`; `what` names it in the error."""
     body = bytearray()
     async for chunk in request.stream():
         body += chunk
@@ -131,7 +131,7 @@ def jobs_router(jobs: Jobs) -> APIRouter:
         start = resume_from(last_event_id, after) or 0
         if jobs.is_drained(job_id, start):
             return Response(status_code=204)
-        jobs.admit_stream(job_id)
+        jobs.admit_stream(job_id)  # refuses now, while an error status can still be sent
         headers = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}  # proxies must not hold events back
         return StreamingResponse(_sse_frames(jobs.events(job_id, start)), media_type=SSE_MEDIA_TYPE, headers=headers)
 

@@ -1,8 +1,8 @@
 // The "Papers at work" list: the recent activity of each paper's algorithms, with a link to the view that shows it.
 //
-// There are two sources. A fleet reports to the nodes what the papers used by its UEs did. The ledger records the
-// winners of allocation rounds and work rounds. The winners are fetched at the start, and again after a new win, at
-// most once per REFRESH_MS.
+// There are two sources. A fleet of simulated UEs tells the nodes what each paper did for it. The ledger records the
+// winners of allocation rounds and of work rounds (proof of work, from baas). They are fetched at the start, and again
+// after a new win, at most once per REFRESH_MS.
 
 import { h, link, setChildren } from "../dom.js";
 
@@ -59,7 +59,7 @@ function ledgerActivity(rounds, miners) {
   const winCounts = new Map();
   const closed = rounds.filter((round) => round.closed_ms !== null);
   for (const { winner } of closed) {
-    const [prefix, solver] = winner.split(":", 2);
+    const [prefix, solver] = winner.split(":", 2); // a policy's name: "paper:solver"
     const paper = solver ? prefix : "mta"; // the names of mta's solvers have no prefix
     if (PAPERS.includes(paper) && !BUILT_IN_POLICIES.has(winner)) winCounts.set(paper, (winCounts.get(paper) ?? 0) + 1);
   }

@@ -20,8 +20,8 @@ export function resultName(kernel, path) {
   return `${path ? stem : "result"}-${kernel}${suffix}`;
 }
 
-// Return the command line. `kernel` is an entry from /board.json. `path` is the input file, or "" for none. `options`
-// is {name: value}. `nodes` are base URLs, the nearest first.
+// Return the command line. `kernel` is an entry from /board.json; its `file` is the kind of input that it takes.
+// `path` is the input file, or "" for none. `options` is {name: value}. `nodes` are base URLs, the nearest first.
 export function submitCommand({ kernel, path, options, nodes, out }) {
   const words = ["edgora", "submit"];
   if (kernel.file !== "nothing" && path) words.push(asPath(path));
