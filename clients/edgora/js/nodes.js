@@ -31,7 +31,7 @@ const BACKOFF_MS = 300;
 const MIN_HEDGE_MS = 300;
 const MAX_HEDGE_MS = 10_000;
 const DEMOTION_MS = 30_000; // how long a node that did not answer is asked last
-// The least timeout of a GET's first attempt. After it the user is told, and the retry gets the full timeout.
+// The least timeout of a GET's first attempt; retries get the full timeout. A silence this long is reported to the user.
 const SILENCE_MS = 4_000;
 const MAX_BUSY_MS = 60_000; // how long to keep retrying a request that nodes refuse because they are busy
 const BUSY_RETRY_MS = 5_000; // the longest wait for a busy node if other nodes refused for another reason
@@ -42,7 +42,7 @@ export const SILENCE_MESSAGE = "no node answers; it goes on by itself once one d
 /** Validate the node URLs and strip trailing slashes. @param {string | string[]} nodes */
 export function nodeUrls(nodes) {
   const urls = [nodes].flat().map((url) => url.replace(/\/+$/, ""));
-  const invalid = urls.length ? urls.find((url) => !/^https?:\/\//.test(url)) : "";
+  const invalid = urls.length ? urls.find((url) => !/^https?:\/\//.test(url)) : ""; // an empty list is invalid too
   if (invalid !== undefined) throw refused(`node '${invalid}' is not a URL`, { field: "node", fix: "give it as http://127.0.0.1:8100" });
   return urls;
 }
@@ -69,7 +69,7 @@ export class Nodes {
   #preferred = 0; // index of the node that answered last; it is asked first
   // Moving average of recent latency. Under load all nodes are slow, so asking more of them early would not help.
   latencyMs = 0;
-  /** @type {Set<string>} nodes that answered their latest request */
+  /** @type {Set<string>} nodes that gave a good answer and were not demoted since */
   responsive = new Set();
   development = false; // whether the node runs in development mode, with a faucet
   silenceReported = false; // whether the user was told that no node answers
@@ -163,9 +163,9 @@ export class Nodes {
       const refusals = problems.filter(isRefusal);
       // Throw the most telling error: a refusal before an outage, and not_found last among the refusals.
       const bestError = refusals.find(({ code }) => code !== "not_found") ?? refusals[0] ?? problems[0];
-      const noAnswer = bestError.field === "node";
+      const noAnswer = bestError.field === "node"; // #runPass marks a missing or invalid answer so
       const busy = problems.find(({ code }) => code === "too_many");
-      // A busy node may accept what the others refused, so even after a refusal it is waited for, but only once.
+      // A busy node may accept what the others refused, so after a refusal it gets one wait (while busyMs is 0).
       if (busy && busyMs < (isRefusal(bestError) ? 1 : MAX_BUSY_MS)) {
         const waitMs = Math.min((busy.retryAfterS ?? 1) * 1000, isRefusal(bestError) ? BUSY_RETRY_MS : MAX_BUSY_MS / 2);
         busyMs += waitMs;
@@ -253,7 +253,7 @@ export class Nodes {
   }
 
   /**
-   * Fetch and verify the handovers up to `epoch`. The validators of each epoch certify those of the next.
+   * Fetch and verify the handovers up to `epoch`. In a handover, an epoch's validators certify those of the next.
    * @param {bigint} epoch
    * @param {string} [firstNode] the node to ask first
    */

@@ -1,7 +1,7 @@
 """Submits a validator's approval of new rules or new validators, and the voucher that funds the reward pool.
 
-An approval is signed with the key in the node's folder (`home`), so only its operator can approve. The voucher, which
-pays the rewards for publishing batches, is signed with the deployer's key.
+An approval is signed with the key in the node's folder (`home`), so only its operator can approve. The pool pays
+the rewards for publishing batches. Its voucher is signed by the deployer, the account that deployed the contract.
 """
 
 from pathlib import Path
@@ -54,7 +54,7 @@ def submit_approval(home: Path, change: Upgrade | NextMembers) -> None:
 def fund_reward_pool(homes: Path, url: str, cap_wei: int) -> None:
     """Allow rewards to draw up to `cap_wei` in total from the deployer's deposit (market.md 11).
 
-    `homes` is the folder that holds the deployer's key. Raises RuleRefused if the ledger rejects the voucher.
+    The deployer's key is read from `homes`/deployer. Raises RuleRefused if the ledger rejects the voucher.
     """
     with httpx2.Client(timeout=TIMEOUT_S) as http:
         info = request_json(http, f"{url}/v1/info", rest.Info)
@@ -70,7 +70,7 @@ def _submit(url: str, key: SigningKey, kind: Kind, payload: msgspec.Struct) -> N
     with httpx2.Client(timeout=TIMEOUT_S) as http:
         info = request_json(http, f"{url}/v1/info", rest.Info)
         account = request_json(http, f"{url}/v1/accounts/0x{key.address.hex()}", rest.Account)
-        lane = lane_of(kind)
+        lane = lane_of(kind)  # a sender numbers its transactions separately in each lane
         seq = next((entry.next_seq for entry in account.lanes if entry.lane == lane), 0)
         tx = Tx(kind, key.address, lane, seq, info.height + VALID_BLOCKS, encode(payload))
         domain = Genesis.from_bytes(bytes.fromhex(info.genesis[2:])).ledger_domain()

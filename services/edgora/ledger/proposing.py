@@ -4,8 +4,8 @@ A block is proposed when it is full, or after a delay. Under light load the dela
 it is longer, because many small blocks waste CPU time.
 
 Without transactions, the primary proposes an empty block to certify results (a "seal"), to advance ledger time to the
-application's `wake_at`, or to reach the height of a decided validator change. Under light load a seal is as urgent as a
-transaction, because a client may be waiting for the certificate.
+application's next deadline (`wake_at`), or to reach the height of a decided validator change. Under light load a seal
+is as urgent as a transaction, because a client may be waiting for the certificate.
 
 `core` is the replica's state. The head is the last block committed and executed here. A header certifies the execution
 results of all blocks up to its `exec_height`.
@@ -157,14 +157,14 @@ def _build_block(core: ReplicaState, selection: Selection, parent: Header) -> Kn
 
 
 def build_pre_prepare(core: ReplicaState, known: KnownBlock, signature: bytes) -> pbft.PrePrepare:
-    """Build our PRE_PREPARE for a block. Its commit certificate lets backups execute up to `exec_height`."""
+    """Build our PRE_PREPARE for a block. It carries a commit certificate, so backups can execute to `exec_height`."""
     certificate = core.chain.certificates.get(known.header.exec_height) or core.chain.best
     return pbft.PrePrepare(
         core.config.epoch,
         core.view.view,
         known.header,
         known.block.txs,
-        hashes=(),
+        hashes=(),  # a reserved field, always empty
         signature=signature,
         executed=certificate,
     )
@@ -176,6 +176,6 @@ def _propose(core: ReplicaState, known: KnownBlock) -> None:
     message = build_pre_prepare(core, known, signature)
     normal_case.accept_block(core, known, message, signature)
     core.send(ALL, message)
-    view.proposed_ms = core.timers.heartbeat_ms = core.now
+    view.proposed_ms = core.timers.heartbeat_ms = core.now  # a proposal also serves as a heartbeat
     if known.hashes:
         view.last_batch_size, view.last_batch_ms = len(known.hashes), core.now

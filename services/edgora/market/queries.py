@@ -28,7 +28,7 @@ class RoundView(NamedTuple):
 
 
 class BatchView(NamedTuple):
-    """The batch that is frozen and not settled, with the Merkle leaves that the contract's `verifyTask` takes."""
+    """The batch of payments that is fixed but not settled, with the Merkle leaves for the contract's `verifyTask`."""
 
     record: BatchRecord
     leaves: tuple[TaskLeaf, ...]
@@ -83,7 +83,7 @@ class MarketView:
         return gas.max_task_cost(self.core, offer)
 
     def payment_shares(self, task: Task) -> tuple[int, int]:
-        """The source's and the executor's share of the payment for a task with a result."""
+        """Split the payment for a task with a result: (the server that the UE uploaded to, the executor)."""
         return lifecycle.payment_shares(self.core, task)
 
     def conviction(self, signer: bytes) -> Conviction | None:
@@ -97,6 +97,7 @@ class MarketView:
         return self.core.state.accounts.values()
 
     def lock(self, ue: bytes, offer_id: bytes) -> Lock | None:
+        """The money that the UE locked for this one task; None if there is none."""
         return self.core.state.locks.get(lock_key(ue, offer_id))
 
     def locks(self) -> Iterator[Lock]:
@@ -123,6 +124,7 @@ class MarketView:
         return RoundView(round_.instance, self._round_cache.digest, round_.opened_ms, round_.closes_ms, voters)
 
     def book(self) -> rounds.RoundCache | None:
+        """The data derived from the open round's instance; None if no round is open."""
         return self._round_cache
 
     def batch(self, batch_id: int | None = None) -> BatchView | None:
@@ -133,7 +135,7 @@ class MarketView:
         return BatchView(record, tuple(settlement.batch_leaves(self.core, record)))
 
     def queue(self) -> Iterator[Entry]:
-        """The entries that wait for a batch, in queue order."""
+        """The payments and reputation updates that wait for a batch, in queue order."""
         return (self.core.state.entries[order] for order in self.core.state.queue)
 
     def heads(self) -> Mapping[int, HeadSeen]:
@@ -142,9 +144,11 @@ class MarketView:
         return {server: heads[server] for server in heads.ordered()}
 
     def chain_seen_ms(self) -> int:
+        """The latest time since which a quorum of validators has reported a chain head; 0 if no quorum ever has."""
         return self.core.chain_seen_ms()
 
     def chain_seen(self) -> bool:
+        """Whether a quorum has reported a chain head recently."""
         return self.core.chain_seen()
 
     def has_fact(self, fact: ChainFact, server_id: int) -> bool:

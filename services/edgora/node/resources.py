@@ -158,7 +158,7 @@ def tx(signed: SignedTx, digest: bytes) -> rest.Tx:
 
 
 def receipt(found: Receipt) -> rest.Receipt:
-    numbers = refusal_numbers(found.output[2:]) if found.code else ()  # the output starts with the 2-byte kind
+    numbers = refusal_numbers(found.output[2:]) if found.code else ()  # skip the transaction's kind, 2 bytes
     return build(
         rest.Receipt,
         found,
@@ -177,7 +177,7 @@ def header(found: Header) -> rest.Header:
 
 
 def block(stored: StoredBlock, *, certified: bool) -> rest.Block:
-    certificate = stored.certificate
+    certificate = stored.certificate  # may be None even if `certified`: a later block's certificate covers this one
     return build(
         rest.Block,
         stored,
@@ -192,7 +192,7 @@ def block(stored: StoredBlock, *, certified: bool) -> rest.Block:
 
 
 def reason(found: Reason, words: str | None = None) -> rest.ReasonBody:
-    """Convert a reason. `words` replaces the market's sentence, for reasons that the market does not know."""
+    """Convert a reason. `words` replaces the market's sentence, for a reason from elsewhere, such as an allocator."""
     return build(rest.ReasonBody, found, sentence=words or reason_sentence(found))
 
 

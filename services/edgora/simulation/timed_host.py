@@ -1,4 +1,6 @@
-"""A simulated machine whose work takes CPU time, in both the consensus half and the API half.
+"""A simulated machine whose work takes CPU time.
+
+Its node has two halves: the consensus half runs the replica, and the API half follows the ledger and serves requests.
 
 Like a real node, the replica processes its queued inputs in batches, called turns. The messages of a turn are sent
 after the turn ends and its writes are synced.
@@ -23,7 +25,7 @@ _SIGNED_MESSAGES = (pbft.PrePrepare, pbft.Prepare, pbft.Commit, pbft.CheckpointV
 _SHARE_PER_END = 0.5
 """The part of `CpuCosts.message` that the sender pays. The receiver pays the same."""
 _INCLUDED_SIGNATURES = 3
-"""The number of signatures in a result when there are four servers. `CpuCosts.execute` already includes them."""
+"""The signatures in a task's result when there are four servers. `CpuCosts.execute` includes checking them."""
 
 
 class TimedHost(Host):
@@ -112,5 +114,6 @@ def _extra_signatures(executed: Executed) -> int:
 
 @lru_cache(maxsize=1_024)
 def _extra_in_result(result: bytes) -> int:
-    signatures = decode(result, ResultHash).held  # one from each server that holds a copy, and the proof of the run
+    # Each server that stores a copy of the result signs. One more signature proves that the sender ran the task.
+    signatures = decode(result, ResultHash).held
     return max(0, len(signatures) - _INCLUDED_SIGNATURES)

@@ -9,6 +9,7 @@ Array shapes use B for copies, U for UEs and M for servers. A pair is one UE and
 
 Symbols: a task has data size d, work per Mbit xi (so its work, or demand, is d xi) and desired time tau. A server has
 speed f, block size b and reputation Y. H is the total hash power, and `LEVELS` are the discrete hash power requests.
+`cap` is the most hash power that a server's reputation allows. Only the profile `hetero` has an uplink rate per pair.
 """
 
 from collections.abc import Callable, Mapping
@@ -96,7 +97,7 @@ def flat_input_size(params: Params) -> int:
 
 
 def flat_features(slots: Slots) -> Floats32:
-    """Return the observation as one vector for the paper's networks, scaled to about -1..1 (B, flat_size)."""
+    """Return the observation as one vector for `FlatPolicy`, scaled to about -1..1 (B, flat_input_size)."""
     params = slots.params
 
     def centred(name: str) -> Floats:
@@ -138,7 +139,7 @@ def load_policy(path: Path, seed: int = 0) -> LearnedPolicy:
 
 
 def require_full_obs(algo: str, params: Params) -> None:
-    """Raise Refused for `obs=paper`. Only the flat networks can work with that reduced observation."""
+    """Raise Refused for `obs=paper`. Only `FlatPolicy` can work with that observation, which has just xi and Y."""
     if params.obs != "full":
         raise Refused(f"{algo} needs obs=full: it looks at demands", field="obs")
 
@@ -147,10 +148,10 @@ def require_full_obs(algo: str, params: Params) -> None:
 
 
 class PairPolicy:
-    """Scores pairs and blocks with two networks, then solves a matching and a knapsack as `exact` does.
+    """Scores pairs and blocks with two networks, then solves a matching and a knapsack like the solver `exact`.
 
-    For pair-q the pair network predicts worth (revenue minus latency penalty) and latency. As in `priced`, a bonus of
-    theta is added for each second that a task finishes early. For struct-ddqn the network predicts the pair's
+    For pair-q the pair network predicts worth (revenue minus latency penalty) and latency. As in the solver `priced`, a
+    bonus of theta is added for each second that a task finishes early. For struct-ddqn the network predicts the pair's
     contribution to the return, including its effect on reputation.
     """
 
@@ -169,7 +170,7 @@ class PairPolicy:
         worth = scores[..., 0]
         if scores.shape[-1] == 2 and self.theta:  # the second output is the latency
             worth = worth + self.theta * (slots.tau[:, :, None] - scores[..., 1])
-        value = self.blocks(block_features(slots))[..., 0]
+        value = self.blocks(block_features(slots))[..., 0]  # per unit of each server's hash power
         return Choice(match_pairs(worth), split_power(value.astype(np.float64), slots.cap, slots.params.H))
 
 

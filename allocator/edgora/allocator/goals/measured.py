@@ -26,8 +26,9 @@ class Measured(msgspec.Struct, frozen=True, kw_only=True):
     """A measured value and the limit that it must meet."""
 
     problem: str
+    """The name of the paper."""
     goal: str
-    """A label that groups related measurements, as in "G6 10x2" or "priced 20x50, 30 ms"."""
+    """A label that groups related measurements, as in "G6 10x2": the goal G6 at the instance size 10x2."""
     what: str
     """A description of the value, for example "mean gap to the proven optimum, 24 instances"."""
     value: float
@@ -72,6 +73,7 @@ class GoalsResult(msgspec.Struct, kw_only=True):
 
 def run_goals(problems: Sequence[str], note: Note) -> GoalsResult:
     """Measure the goals of these papers. Raises NotFound for an unknown paper, and Refused for one without goals."""
+    # "--only" is the command's option that an error names as its field.
     measures: list[Measure] = [papers.load_part(name, "goals", "--only") for name in problems]
     began = time.process_time()
     rows = []

@@ -1,7 +1,8 @@
 """Two deep Q-learning algorithms: the paper's DRLO, and our ddqn-vec.
 
-All miners share one network, and each miner acts on its own observation. A system has N miners with M streams each.
-In each time slot, x says which streams are offloaded. D1 is a stream's new data and D0 its buffered data.
+All miners share one network, and each miner acts on its own observation. A system has one edge server, and N miners
+with M streams of data each. In each time slot, x says which streams are offloaded to the server. D1 is a stream's new
+data and D0 its buffered data, in kb.
 
 DRLO (algorithm 2, eq. 17) has hidden layers of 300 and 200 units and makes one update per slot, on a batch of 128. It
 has a target network: theta' in eq. 17, which the paper's listing omits. The target uses the plain maximum, as printed;
@@ -59,7 +60,7 @@ class DeepAgent(Agent):
         self.network = TrainableNetwork(weights, self.options.polyak)
         max_transitions = (self.slots + self.copies) * self.instance.N
         self.memory = Replay(min(self.options.replay, max_transitions), fields)
-        self.parts |= {"network": self.network, "memory": self.memory}
+        self.parts |= {"network": self.network, "memory": self.memory}  # checkpoints store the parts
 
     def epsilon_greedy(self, values: Floats, slot: int) -> Ints:
         """Choose actions epsilon-greedily from their Q-values."""
@@ -135,14 +136,14 @@ class DeepLearner(EpsilonGreedyLearner, frozen=True):
     lr: Rate = 1e-3
     polyak: Rate = 0.005
     """Polyak averaging: the fraction by which the target network moves towards the online network per update."""
-    reward_scale: Positive = 0.02
+    reward_scale: Positive = 0.02  # rewards are multiplied by this before the network learns them
 
 
 class Drlo(DeepLearner, frozen=True):
     """Options of DRLO."""
 
     agent = _Drlo
-    kind = "network"
+    kind = "network"  # the kind of policy file; see `trained`
     algo = "DRLO"
 
     epsilon_last: Share = 0.02
@@ -166,7 +167,7 @@ class _DdqnVec(DeepAgent):
             known=((actions, actions), np.float32),
         )
         self._centre = self.tables["centre"] = np.zeros((), np.float32)
-        """Moving average of the scaled reward. It is subtracted from the targets."""
+        """Moving average of the scaled reward. It is subtracted from the targets. Checkpoints store `tables`."""
 
     def step(self, slot: int) -> None:
         # Act epsilon-greedily in all copies, and store the transitions.
@@ -210,6 +211,7 @@ class _DdqnVec(DeepAgent):
             waits = other_work * bits.sum()
             if not self.options.own:
                 waits = waits + other_streams * (work * bits).sum(axis=2)  # the waiting that this miner causes
+            # The server works in random order, so on average a stream waits for half of the others' work.
             wait_rewards.append(-0.5 * scale * model.wait_price * waits)
             next_state = replace(after, D0=np.where(bits, 0.0, buffered))
             next_obs.append(self._features(next_state, after))
@@ -223,7 +225,7 @@ class _DdqnVec(DeepAgent):
         self.memory.add(**{name: array.reshape(-1, *array.shape[2:]) for name, array in rows.items()})
 
     def _features(self, state: State, real_state: State) -> Floats32:
-        """Return the observation of `state`, whose buffers were changed. The mean fill comes from `real_state`."""
+        """Return the observation of `state`, whose buffers were changed. All miners' mean fill is from `real_state`."""
         observation = features(state, self.instance)
         if self.instance.N > 1:  # only then is there a mean fill, as the last feature
             observation[:, :, -1] = features(real_state, self.instance)[:, :, -1]
@@ -245,9 +247,9 @@ class DdqnVec(DeepLearner, frozen=True):
     """Options of ddqn-vec."""
 
     agent = _DdqnVec
-    kind = "residual"
+    kind = "residual"  # the policy adds the known reward to the network's outputs
     algo = "ddqn-vec"
-    default_slots = (50_000, 40_000)
+    default_slots = (50_000, 40_000)  # the length of training for one miner, and for several
 
     hidden: tuple[Count, Count] = (128, 64)
     discount: Discount = 0.95

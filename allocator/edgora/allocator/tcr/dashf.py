@@ -3,9 +3,10 @@
 DASHF maximises TCR = V / C, trust over cost, by Dinkelbach's method. It starts from the decision of GUCAA, the greedy
 baseline, with the Dinkelbach parameter y set to its TCR. Each iteration works on V - y C in two parts:
 
-1. `association` chooses the servers and the offloaded shares phi at fixed resources. It uses a semidefinite relaxation,
-   Hungarian rounding and a linear program.
-2. `powers` chooses the resources at a fixed association and phi, by fractional programming.
+1. `Association` chooses each user's server and offloaded share phi at fixed resources. It uses a semidefinite
+   relaxation, Hungarian rounding and a linear program.
+2. `Powers` chooses the resources at a fixed association and phi. It uses fractional programming, which solves a series
+   of convex surrogates.
 
 Let v be the TCR of the result. The loop stops if |v - y| <= tol |v|, and otherwise continues with y = max(y, v).
 
@@ -13,7 +14,7 @@ AAUCO runs only part 1. It shares resources equally and takes phi from the linea
 only part 2, and keeps GUCAA's association, phi and CPU split gamma.
 
 V - y C never decreases within part 2. TCR can decrease between iterations, because the rounding in part 1 ignores the
-objective, so the best decision is kept. `info["rounds"]` records both values for every iteration.
+objective, so the best decision is kept. `info["rounds"]` records TCR and V - y C ("worth") for every iteration.
 """
 
 from collections.abc import Callable, Mapping
@@ -146,6 +147,7 @@ class Aauco(_Loop, frozen=True):
 
         def iterate(y: float) -> tuple[Decision, dict[str, Any]]:
             placed = association.place(y, nominal, self.solver)
+            # `model.even` splits each server's resources equally among its users.
             coefficients = Coefficients.of(instance, nominal.with_connected(model.even(placed.assoc)))
             phi = optimal_phi(instance, y, coefficients, placed.assoc, association.low)
             return model.even(placed.assoc, phi), {"part1": place_record(placed)}
@@ -166,6 +168,7 @@ class Gucro(_Loop, frozen=True):
         best = Incumbent(instance, search, baseline)
         resource_step = Powers(instance)
         nominal = pairs = PairResources.nominal(instance)
+        # Keep phi above 0, where a user's transfers would vanish from part 2.
         phi = np.maximum(baseline.phi, min(LEAST_PHI, instance.params.phi_max))
 
         def iterate(y: float) -> tuple[Decision, dict[str, Any]]:

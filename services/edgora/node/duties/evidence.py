@@ -1,6 +1,6 @@
 """Files EVIDENCE against a validator that contradicted itself, and has its stake slashed (ledger.md 14).
 
-Replicas detect evidence and share it, so every node has it. The validators take turns, as with settlements: usually one
+Replicas detect evidence and share it, so every node has it. The validators take turns: usually one of them
 files the evidence, and the others see that it is filed. The contract slashes a stake only for a double vote.
 """
 
@@ -38,6 +38,7 @@ class EvidenceDuty:
     def __init__(self, member: Member, consensus: Consensus, chain: Chain) -> None:
         self._member, self._consensus, self._chain = member, consensus, chain
         self.says = "no evidence is known"
+        """The duty's status line in /v1/status."""
         self._turns = Turns(member, TURN_MS)
         self._slashed: set[bytes] = set()
         """The addresses of the offenders that have no stake left."""
@@ -61,7 +62,7 @@ class EvidenceDuty:
     async def _file_or_slash(self, evidence: Evidence, accused: bytes) -> None:
         """File the evidence if the ledger has not convicted the accused yet. Otherwise slash for a double vote."""
         accused_hex = f"0x{accused.hex()}"
-        first_turn = accused[-1]  # any number will do on which all validators agree
+        first_turn = accused[-1]  # picks who goes first; any number will do on which all validators agree
         if self._member.market.conviction(accused) is None:
             if self._turns.is_our_turn((accused, "file"), first_turn):
                 receipt = await self._member.submit_tx(Kind.EVIDENCE, evidence)
@@ -80,7 +81,8 @@ class EvidenceDuty:
     def _validator_change_pending(self) -> bool:
         """Whether a change of validators is decided but has not reached the contract yet.
 
-        Slashing waits during that time, because the contract of release 398c6e2 rejects a validator without a stake.
+        Slashing waits during that time, because the contract of release 398c6e2 rejects the change if one of the new
+        set has no stake.
         """
         members = self._member.follower.executor.members
         return members.next_term is not None or members.epoch > self._member.market.meta.chain_epoch

@@ -1,4 +1,4 @@
-"""The convergence of DASHF: fig4 shows its two parts, and fig5 its outer iterations.
+"""The convergence of DASHF, the paper's algorithm: fig4 shows its two parts, and fig5 its outer iterations (rounds).
 
 Part 1 chooses servers by a semidefinite relaxation. Part 2 chooses resources by a series of convex surrogates.
 Both parts maximise V - y C: trust minus the Dinkelbach parameter y times the cost.
@@ -29,7 +29,7 @@ from edgora.allocator.tcr.reproduction.methods import run, seeds, sized_instance
 __all__ = ["fig4", "fig5"]
 
 MAX_SOLVES = 40
-"""The maximum number of solves of part 2 in fig4."""
+"""The maximum number of surrogates that part 2 solves in fig4."""
 PAPER_ITERATIONS = 9
 """The number of iterations within which the paper reports convergence."""
 
@@ -42,13 +42,13 @@ def first_round(inst: Instance) -> tuple[list[tuple[float, float]], Sequence[flo
     model = inst.model
     y = model.terms(model.baseline()).tcr
     pairs = PairResources.nominal(inst)
-    part1 = Association(inst)
-    # The relaxation's value omits the local energy without offloading.
+    association = Association(inst)
+    # The relaxation's value omits a constant: the cost of e0, the users' energy if they offload nothing.
     constant = y * inst.params.w_e * float(Coefficients.of(inst, pairs).e0.sum())
-    placed = part1.place(y, pairs)
-    steps = [(step.primal - constant, step.dual - constant) for step in part1.program.trace_iterations()]
-    climb = Powers(inst).optimise(pairs.to_decision(placed.assoc, placed.phi), y, MAX_SOLVES, tol=1e-9)
-    return steps, climb.surrogate
+    placed = association.place(y, pairs)
+    steps = [(step.primal - constant, step.dual - constant) for step in association.program.trace_iterations()]
+    optimised = Powers(inst).optimise(pairs.to_decision(placed.assoc, placed.phi), y, MAX_SOLVES, tol=1e-9)
+    return steps, optimised.surrogate
 
 
 def solves_to_converge(surrogate: Sequence[float]) -> str:
@@ -109,8 +109,8 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
     points: Points = []
     counts: dict[str, list[int]] = {}
     converged = 0
-    ratios = []
-    fell = []
+    ratios = []  # the TCR after three rounds, as a share of the run's best
+    fell = []  # the runs in which TCR fell from one round to the next
     for n, m in SIZES:
         size = f"{n} x {m}"
         counts[size] = []
