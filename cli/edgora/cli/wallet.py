@@ -31,7 +31,7 @@ __all__ = ["app_commands"]
 wallet_app = typer.Typer(help="Deposit money, check your balance, and withdraw.", no_args_is_help=True)
 
 _MIN_DEPOSIT_WAIT_S = 120
-"""How long `deposit` waits for the servers to see the money, in addition to twice the chain's lag."""
+"""How long `deposit` waits for the servers to see the money, in addition to twice the chain's confirmation time."""
 _RESUME_HINT = "run the same command again to go on waiting: nothing is paid twice"
 
 _ByNode = Annotated[
@@ -112,6 +112,7 @@ def wallet_deposit(
     wei = parse_wei(amount, "amount")
     with _open_client_and_contract(node, key, genesis_id, rpc) as (client, contract):
         ue = client.session.wallet.address if to is None else parse_address(to, "for")
+        # `remember`: if this command is interrupted, its next run finds this payment and does not pay again.
         payment = contract.transact(f"deposit for 0x{ue.hex()}", "depositFor", ue, wei=wei, yes=yes, remember=True)
         account = contract.run(contract.chain.account(ue))
         lag_s = client.get("/v1/info", rest.Info).chain_lag_s
@@ -183,6 +184,7 @@ def wallet_exit(
     Servers stop accepting tasks that the deposit would pay for. The deposit stays locked for a delay, during which
     finished tasks are paid. After the delay, run `edgora wallet withdraw`.
     """
+    # A region is a consortium that shares its contract with others. Its genesis document identifies it.
     region = None if into is None else _fetch_genesis(into, key)
     if by_node:
         with open_client(node, key, genesis_id) as client:

@@ -11,7 +11,7 @@ const NOT_FOUND_RETRY_MS = 20_000; // how long to keep retrying while nodes answ
 // The states after OPEN and ASSIGNED, in which the task no longer waits for an executor's result.
 export const PAST_ASSIGNED = ["DONE", "FINAL", "CERTIFIED", "SETTLED", "EXPIRED", "CANCELLED", "LATE", "FAILED", "DISPUTED", "UNPAYABLE", "REFUNDED"];
 export const NO_RESULT_STATES = ["LATE", "FAILED", "DISPUTED", "EXPIRED", "CANCELLED", "REFUNDED"];
-const FINAL_STATES = ["SETTLED", "REFUNDED"];
+const FINISHED_STATES = ["SETTLED", "REFUNDED"];
 const FINISH_QUIET_MS = 5_000; // how long `finish` waits for an event before it asks another node
 
 /** @param {any} state the task, as the REST API reports it */
@@ -82,7 +82,7 @@ export const timeoutError = (state, maxWaitMs) =>
  * @param {Report} report
  * @param {number} maxWaitMs
  */
-export const finish = (session, task, report, maxWaitMs) => watch(session, task, FINAL_STATES, FINISH_QUIET_MS, maxWaitMs, report);
+export const finish = (session, task, report, maxWaitMs) => watch(session, task, FINISHED_STATES, FINISH_QUIET_MS, maxWaitMs, report);
 
 /**
  * Poll a task on each of its events until its state is one of `untilStates`. `report` is told why the task waits.
@@ -121,7 +121,7 @@ export async function watch(session, task, untilStates, quietMs, maxWaitMs, repo
       }
       endReports.recordDenial();
       if (monotonicMs() - start > maxWaitMs) throw timeoutError(state, maxWaitMs);
-      await uploadToExecutor(session, state, report);
+      await uploadToExecutor(session, state, report); // only if a server failed to forward the input
       const nextEvent = new Promise((resolve) => {
         if (gotEvent) resolve(null);
         else wake = () => resolve(null);

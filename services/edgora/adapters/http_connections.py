@@ -26,7 +26,7 @@ def client_key(host: str) -> str:
     if ":" not in host:
         return host
     try:
-        address = IPv6Address(host.partition("%")[0])
+        address = IPv6Address(host.partition("%")[0])  # without a zone, such as %eth0
     except ValueError:
         return host
     if address.ipv4_mapped:
@@ -112,7 +112,7 @@ class HttpConnection(HttpToolsProtocol):
             self._start_write_timer()
 
     def timeout_keep_alive_handler(self) -> None:
-        super().timeout_keep_alive_handler()
+        super().timeout_keep_alive_handler()  # closes the transport, which may still hold an unread response
         self._start_write_timer()
 
     def _start_header_timer(self) -> None:

@@ -52,7 +52,7 @@ ALL = -1
 
 
 class Recv(NamedTuple):
-    """A message from an authenticated peer. `peer` is its server id, which in the first epoch equals its index."""
+    """A message from an authenticated peer. `peer` is its server id; in the first epoch, also its validator index."""
 
     peer: int
     message: pbft.Message
@@ -167,6 +167,7 @@ class DurableState(NamedTuple):
     snapshot: SnapshotImage | None
     records: tuple[pbft.WalRecord, ...]
     boot_nonce: int
+    """Random at each boot, so that peers can notice two replicas that run with the same key."""
     log_is_complete: bool = True
     """Whether the log is known to hold everything this validator signed. False until it may first vote on this disk."""
 
@@ -218,7 +219,7 @@ class Effects(msgspec.Struct):
     """Whether the log must be durable before this step sends anything."""
     compacted: bool = False
     """This step's records together with the newest snapshot replace all earlier records: once this step is durable,
-    older segments (and older snapshots) may be deleted."""
+    older log segments (and older snapshots) may be deleted."""
     send: list[Send] = []
     executed: list[Executed] = []
     answers: list[Answer] = []

@@ -1,5 +1,7 @@
 """Work rounds: a proof-of-work race for the first turn to publish the next batch (market.md 11).
 
+A batch of payments freezes when the ledger fixes its content. To publish it is to send it to the chain.
+
 A round opens when a batch freezes, unless a round is already open. It ends with the first valid proof in ledger order,
 and the winner may publish the next batch that freezes. No batch waits for a winner: without one, the validators take
 turns as usual. A proof is valid if both of these hold:
@@ -45,7 +47,7 @@ _MAX_RETARGET_FACTOR = 4
 
 
 def initial_base_target(params: WorkParams, miner_count: int) -> int:
-    """The base target with which a round takes `pace_ms` on average if the whole budget is granted and used."""
+    """The base target with which a round takes `pace_ms` on average if the whole hash power budget is in use."""
     tries = grants.power_budget(params, miner_count) * params.tries_per_s * params.pace_ms // 1_000
     return _MAX_TARGET // max(tries, params.greatest)  # base x the greatest grant must fit 256 bits
 

@@ -13,7 +13,7 @@ __all__ = ["membership"]
 
 def membership(executor: Executor, genesis: Genesis) -> rest.Membership:
     """Return the membership as of the last executed block."""
-    members = executor.members
+    members = executor.members  # its terms are epochs, each with its validators
     upcoming = members.next_term
     founders = [Member(founder.address, i, founder.link_key) for i, founder in enumerate(genesis.validators)]
     server_of = dict(zip(members.addresses, members.server_ids, strict=True))

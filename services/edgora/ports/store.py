@@ -1,4 +1,4 @@
-"""The block store, which the consensus half writes and the API half reads.
+"""The block store. A node's consensus half, which orders blocks, writes it. The API half, which serves them, reads it.
 
 It holds blocks, receipts, certificates, events and snapshots. The only writer is the driver, which runs the replica. It
 uses one database transaction per block. There may be any number of readers, including some in other processes.
@@ -23,7 +23,7 @@ class StoredBlock(NamedTuple):
     """None if only a later block's certificate covers this block."""
     receipts: tuple[Receipt, ...]
     state_root: bytes
-    """The state root after this block. The header holds an earlier one."""
+    """The state root after this block. The header holds the root after an earlier block, its `exec_height`."""
 
 
 class StoredEvent(NamedTuple):
@@ -75,7 +75,7 @@ class BlockReader(Protocol):
         ...
 
     def newest_snapshot(self) -> SnapshotImage | None:
-        """The snapshot from which a replica boots. A follower also starts from it, and applies the later blocks."""
+        """The snapshot from which a replica boots. The API half also starts from it, and applies the later blocks."""
         ...
 
 

@@ -22,7 +22,7 @@ TAKEOVER_TIMEOUTS = 10
 """After the primary crashes, two more blocks must commit within this multiple of T."""
 
 RESTARTS_MS = 150
-"""The time after healing by which all restarted machines have booted."""
+"""The time after healing, the end of all faults, by which all restarted machines have booted."""
 
 
 def check_progress(world: Environment) -> None:
@@ -52,7 +52,7 @@ def check_same_view(world: Environment) -> None:
 def _live_views(world: Environment) -> set[tuple[int, bool]]:
     """Return the distinct (view, active) pairs of the live validators."""
     statuses = [host.status() for host in world.live]
-    return {(status.view, status.active) for status in statuses if status.index >= 0}  # others have a negative index
+    return {(status.view, status.active) for status in statuses if status.index >= 0}  # a non-validator has index -1
 
 
 def check_takeover(world: Environment) -> None:
@@ -100,6 +100,7 @@ def check_caps(world: Environment) -> None:
 def _accused_index(world: Environment, evidence: Evidence) -> int:
     """Return the index of the machine that the evidence accuses."""
     address = world.reference.validator_sets[evidence.epoch][evidence.accused]
+    # `hosts` is one machine, or two that run with the same Byzantine key.
     return next(number for number, hosts in enumerate(world.machines) if hosts[0].address == address)
 
 

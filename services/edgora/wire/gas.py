@@ -10,13 +10,14 @@ from edgora.wire.units import Wei, cost_wei
 __all__ = ["FULL_BATCH_TASKS", "GAS_PRICE_UNIT", "PricedParams", "max_settlement_fee", "min_task_pay", "task_gas"]
 
 FULL_BATCH_TASKS = 100
-"""A batch is frozen as soon as this many ended tasks are waiting."""
+"""The ledger freezes a batch, the tasks that one settlement pays, as soon as this many ended tasks are waiting."""
 GAS_PRICE_UNIT = 10**6
 """The price at which a unit of gas costs 1 gwei."""
 _SERVERS_PER_TASK = 5
-"""The most servers that one task adds to its batch: source, executor, settling server, and two that were late."""
+"""The most servers that one task adds to its batch: the source (which took the upload), the executor, the settling
+server, and two that were late."""
 _LINES_PER_TASK = 4
-"""The payload lines that `task_gas` allows for each task."""
+"""The lines of a settlement's payload that `task_gas` budgets for each task."""
 
 
 class PricedParams(MarketParams, frozen=True):

@@ -3,7 +3,8 @@
 The UE is one miner with one stream of data, so each of the model's axes (systems, miners, streams) has length 1.
 
 Symbols: D1 is the new data, one of K sizes from D1_lo on in steps of `grid`. D0 is the buffered data and g the channel
-(0 bad, 1 good). E, L and P are energy, latency and privacy.
+(0 bad, 1 good). `level` is the server's background load, and `backlog` its unfinished work from earlier slots (steps
+of time). E, L and P are energy, latency and privacy.
 """
 
 import numpy as np
@@ -60,13 +61,13 @@ class PrivacyMiners:
     def create_miner(self, policy: str, beta: float) -> PrivacyMiner:
         """Create a miner with the named policy. `beta` is the weight of energy against latency.
 
-        `policy` is a solver's name or an import path, `module:object`. A learner uses the weights that ship with the
-        package, if there are any. Otherwise the policy is computed or trained during this call.
+        `policy` is a solver's name or an import path, `module:object`. A solver that learns uses the weights that ship
+        with the package, if there are any. Otherwise the policy is computed or trained during this call.
         """
-        instance = draw(0, {"beta": beta})
+        instance = draw(0, {"beta": beta})  # seed 0, and defaults for the other settings
         pretrained = load_shipped(policy, instance) if policy in LEARNERS else None
-        player = pretrained or policy_of(registry.policy("privacy", policy).propose(instance, _BUDGET_S))
-        return PrivacyMiner(instance, player)
+        chosen = pretrained or policy_of(registry.policy("privacy", policy).propose(instance, _BUDGET_S))
+        return PrivacyMiner(instance, chosen)
 
 
 def _to_state(observation: SlotObservation) -> State:
@@ -79,4 +80,4 @@ def _to_state(observation: SlotObservation) -> State:
     )
 
 
-MINERS = PrivacyMiners()
+MINERS = PrivacyMiners()  # `paper.py` registers it by its import path

@@ -1,9 +1,10 @@
 """The batched primal-dual interior-point method behind `resources` (tcr.md 4).
 
-Once each user has a server, the rest is a smooth problem in the variables x of `terms`. The objective is y = V / C,
-where V is the total trust and the cost C = w_t T + w_e E weighs the system delay T and the energy E. The method
-maximises V - y C with a log barrier of weight mu on all constraints, and updates y in every step (Dinkelbach). Every
-iterate is feasible, so an interrupted solve still has an answer.
+An association gives each user a server. The rest is a smooth problem in the variables x of `terms.py`, which are
+logarithms. The method solves it for many associations at once. The objective is y = V / C, where V is the total trust
+and the cost C = w_t T + w_e E weighs the system delay T and the energy E. T bounds each user's two delays: T_u on the
+user's side and T_s on the server's. The method maximises V - y C with a log barrier of weight mu on all constraints,
+and updates y in every step (Dinkelbach). Every iterate is feasible, so an interrupted solve still has an answer.
 
 Users are coupled only through T and their server's three budgets: bandwidth b, power ps and CPU frequency fs. `prices`
 are the Lagrange multipliers of these budgets. A Newton step first eliminates the seven variables of each user, then the
@@ -73,7 +74,7 @@ class FixedCoupling(NamedTuple):
 
 
 class _Iterate(NamedTuple):
-    """The function values at an iterate. The method maximises trust - y cost + mu barrier."""
+    """The function values at an iterate. The merit function is y cost - trust - mu barrier."""
 
     evaluation: Evaluation
     slack: Floats
@@ -128,7 +129,7 @@ class InteriorPoint:
         self.x = np.ascontiguousarray(x)
         self.fixed = fixed
         self.trust_unit = p.v1 * float(np.log1p(p.v2 * (inst.score.mean() + 3.0 * min(1.0, inst.M / inst.N))))
-        """The trust of a user with an equal share. The barrier weights are given relative to it."""
+        """The trust of a user with an equal share of all 3 budgets. The barrier weights are relative to it."""
         self.final_mu = final_mu * self.trust_unit
         self.w_t = delay_weight(inst)
         self.phi_range = log_phi_range(inst)
@@ -208,7 +209,7 @@ class InteriorPoint:
         shares = current.evaluation.shares
         p = self.model.instance.params
         weights = np.array((*(z[:2] / current.evaluation.delay), np.broadcast_to(y, shares.shape[1:])))
-        gradients, hessian = self.model.derivatives(current.evaluation, weights)
+        gradients, hessian = self.model.derivatives(current.evaluation, weights)  # of T_u, T_s and w_e E
         log_delay_grad = gradients[:2] / current.evaluation.delay[:, None]  # derivatives of log T_u and log T_s
         trust_grad = p.v1 * p.v2 * shares / (self.model.trust_offset + p.v2 * shares.sum(axis=0))
         fixed_prices = 0.0 if self.fixed is None else self.fixed.prices[_BUDGET_OF_SHARE]

@@ -43,10 +43,11 @@ class RewardPool:
     name = "pool"
 
     def __init__(self, member: Member, chain: Chain, outbox: Outbox, params: WorkParams) -> None:
-        """`outbox` sends transactions that are signed with the deployer's key."""
+        """`outbox` sends transactions that are signed with the key of the contract's deployer, who funds the pool."""
         self._member, self._chain, self._outbox = member, chain, outbox
+        # A publisher earns `fixed_gwei` per batch and `line_gwei` per task.
         self._refill_wei = REFILL_BATCHES * (params.fixed_gwei + TASKS_PER_BATCH * params.line_gwei) * WEI_PER_GWEI
-        self.says = "the pool is not filled yet"
+        self.says = "the pool is not filled yet"  # /v1/status shows this line under `name`
 
     async def run(self) -> None:
         """Refill the pool whenever less than half a refill is left, until cancelled."""

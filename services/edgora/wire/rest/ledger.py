@@ -42,16 +42,16 @@ class Receipt:
     code: int
     rule: str
     """The name of `code`; "OK" for 0."""
-    sentence: str
+    sentence: str  # the outcome in words; every `sentence` in this module is text for people
     output: Hex
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class TxOrder:
+class TxOrder:  # a signed transaction, as a client submits it
     __pydantic_config__ = STRICT
     kind: U16
     sender: Hex20
-    lane: U32
+    lane: U32  # one of the sender's independent sequences; `seq` counts within it
     seq: U64
     valid_until_height: U64
     payload: Hex
@@ -112,11 +112,11 @@ class Header:
     parent: Hex32
     tx_root: Hex32
     tx_count: int
-    exec_height: int
+    exec_height: int  # the highest block that the proposer had executed; `state_root` is the root after that block
     state_root: Hex32
     receipt_root: Hex32
     receipt_count: int
-    next_epoch: Hex32
+    next_epoch: Hex32  # in the last header of an epoch, the hash of the next epoch
     time_ms: int
     proposer: Hex20
 
@@ -191,9 +191,9 @@ class StateValue:
 
     key: Hex
     value: Hex | None
-    read: Literal["local", "certified", "linear"]
+    read: Literal["local", "certified", "linear"]  # linear: the node first caught up with a quorum
     height: int
-    age_ms: int
+    age_ms: int  # the age of the block header behind this value
     state_root: Hex32
     proof: Hex | None
 
@@ -337,7 +337,7 @@ class Status:
     """The current progress timeout, including backoff."""
     view_changes: int
     alarm: str | None
-    chain_seen: bool
+    chain_seen: bool  # whether a quorum has recently reported the head of the Ethereum chain
     chain_sentence: str
     chain_trouble: str = ""
     """Why this node no longer trusts its chain, and what to do. Empty if the node trusts the chain."""

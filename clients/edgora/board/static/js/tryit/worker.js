@@ -47,10 +47,10 @@ const callPage = connectRpc(self, {
   exitStatus: () => ue.standing(),
   requestExit: () => ue.leave(),
   withdraw: () => ue.withdraw(),
-  // Read the file and return a price quote. `send` submits the job that was quoted last.
+  // Read the file and return a price quote. `job.place` says who computes: "server", "here", or "advised" to let privacy.js choose.
   async quote(job) {
     quoteCount += 1;
-    const quoteNumber = quoteCount;
+    const quoteNumber = quoteCount; // quotes may overlap, and only the newest may set `lastQuoted`
     const input = await readInput(job);
     const options = { args: job.args, fuelLimit: job.fuelLimit };
     const advice = job.place === "advised" ? adviseOffloading(input?.data?.length ?? input?.size ?? 0, navigator.connection?.downlink) : { send: job.place !== "here", why: "" };
@@ -62,6 +62,7 @@ const callPage = connectRpc(self, {
     const agreed = await ue.quote(kernel, input, options);
     const { free } = await ue.balance();
     if (quoteNumber === quoteCount) lastQuoted = { job, kernel, input, options: { ...options, agreed } };
+    // `missing` is the wei that the deposit lacks. In development, a faucet supplies it.
     return { ...agreed, why: advice.why, missing: ue.development || free >= agreed.maximum ? 0n : agreed.maximum - free };
   },
   async send() {
