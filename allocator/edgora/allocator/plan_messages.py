@@ -4,7 +4,7 @@
     RadioPlan     each UE's server, offloaded share, radio resources and computing speeds, in integers (market.md 4)
 
 Every list and number in a request is bounded, so a service can safely decode untrusted input. 1 fuel corresponds to 1
-CPU cycle in the papers.
+CPU cycle in the two papers whose solvers make the plans, tcr and dpe.
 """
 
 from collections.abc import Sequence
@@ -122,7 +122,7 @@ class Costs(StrictStruct, frozen=True, kw_only=True):
 
 class PlanRequest(StrictStruct, frozen=True, kw_only=True):
     policy: Policy
-    """`PAPER:SOLVER`, for example `tcr:priced`. SOLVER may be a user's `module:object`."""
+    """`PAPER:SOLVER`, such as `tcr:priced` for tcr's solver named priced. SOLVER may be a user's `module:object`."""
     users: Annotated[tuple[PlanUser, ...], msgspec.Meta(min_length=1, max_length=MAX_USERS)]
     servers: Annotated[tuple[PlanServer, ...], msgspec.Meta(min_length=1, max_length=MAX_SERVERS)]
     radio: RadioLink = RadioLink()
@@ -178,13 +178,13 @@ class UeShare(StrictStruct, frozen=True, kw_only=True):
     """The uplink rate in bit/s. `rate_down` has the same unit."""
     rate_down: int
     speed: int
-    """The speed in fuel/s at which the server runs this UE's tasks: the data part of `clock`, at most one slot."""
+    """The speed in fuel/s of this UE's tasks: the part of `clock` not spent on blocks, at most one slot's speed."""
     local_speed: int
     """The speed in fuel/s at which the UE computes its own part."""
     chain_us: int
     """The modelled time to generate and propagate the block of the UE's mean task."""
     clock: int = 0
-    """The UE's total share of the server's speed in fuel/s, for data and blocks together."""
+    """The UE's total share of the server's speed in fuel/s, for its tasks and their blocks together."""
     expected_ms: Delays
     """The expected delays of the UE's mean task with these shares."""
     reasons: tuple[str, ...] = ()
@@ -220,7 +220,7 @@ class RadioPlan(StrictStruct, frozen=True, kw_only=True):
     fallback: str = ""
     """Why the fallback (nearest server, equal shares) replaced the policy's plan. Empty if it did not."""
     untold: str = ""
-    """Why the computing shares could not be sent to the servers, which then keep their old pacing. Empty if sent."""
+    """Why the computing shares could not be sent to the servers, which then keep their old speeds. Empty if sent."""
 
     def of(self, ue: str) -> UeShare | None:
         """Return the share of the UE with this address, or None."""

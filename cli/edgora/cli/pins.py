@@ -60,7 +60,7 @@ class Pins:
             self.write()
 
     def save_genesis(self, genesis: Genesis) -> None:
-        """Save a consortium's genesis document. It names the contract, so users can exit even if no node answers."""
+        """Save a genesis document. It names the contract, so users can reclaim deposits even if no node answers."""
         path = self._genesis_path(f"0x{genesis.id.hex()}")
         if not path.exists():
             path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -88,6 +88,7 @@ class Pins:
 def pins_list() -> CommandResult:
     """List the nodes that you have used, and the consortium pinned for each."""
     # A binding pin is enforced: the node is refused if it names another consortium.
+    # The table's last column says what happens to that other consortium.
     pins = [
         {"node": node, "genesis_id": pin, "binding": not is_loopback_url(node)}
         for node, pin in Pins().genesis_ids.items()

@@ -158,8 +158,8 @@ def ask_several(
 
     `request.url` is a path. `accept` converts a reply to a value, and raises EdgoraError if the reply is malformed or
     fails verification. `among` replaces the known nodes; its URLs are asked in the given order. `first_node` is asked
-    before them. `long_poll_ms` is how long a node may hold the request; it delays asking the next node as long.
-    `single_pass` is the `single_pass` of `ask`.
+    before them. `long_poll_ms` is how long a node may hold the request; the next node is asked that much later.
+    `single_pass` is the `once` of `ask`.
     """
     if nodes.trust is None and request.url != _INFO_PATH:
         yield from connect(nodes)
@@ -197,7 +197,7 @@ def ask_several(
         failed_passes += 1
         if single_pass or not transient or failed_passes == _ROUNDS:
             raise error
-        unreachable = error.field == "node"
+        unreachable = error.field == "node"  # `_run_pass` sets this field when a node does not answer
         if unreachable and not nodes.silence_reported and (yield Now()) - began_ms >= _SILENCE_MS:
             nodes.silence_reported = True
             yield Tell("waiting", SILENCE_MESSAGE)
@@ -215,7 +215,7 @@ def _run_pass(
         requests = [request._replace(url=base + request.url, headers=headers) for base in urls]
         began_ms = yield Now()
         hedge_delay_ms = min(long_poll_ms + max(_MIN_HEDGE_MS, 2 * nodes.latency_ms), _MAX_HEDGE_MS)
-        answers: Mapping[int, Reply | Unreachable | None]
+        answers: Mapping[int, Reply | Unreachable | None]  # by index in `urls`, only for the nodes that were asked
         answers = yield Race(requests, min(enough - len(accepted), len(urls)), hedge_delay_ms)
         took_ms = (yield Now()) - began_ms
         first_answered = isinstance(answers.get(0), Reply)
@@ -351,14 +351,14 @@ def connect(nodes: Nodes) -> Flow[rest.Info]:
 
 
 def weak_quorum_size(nodes: Nodes) -> int:
-    """Return f + 1, the number of nodes that include an honest one. A liar cannot then pass off an old proof."""
+    """Return f + 1, the fewest nodes sure to include an honest one. Ask as many, and an old proof is found out."""
     trust, _ = nodes.known()
     return max_faulty(len(trust.validators)) + 1
 
 
 @released_keywords(session="nodes")
 def is_reachable(nodes: Nodes, base: str) -> Flow[bool]:
-    """Return whether a node answers within `PROBE_TIMEOUT_MS`. A node that answered its latest request is not probed."""
+    """Return whether a node answers within `PROBE_TIMEOUT_MS`. A `responsive` node is not probed."""
     if base in nodes.responsive:
         return True
     reply = yield Http("GET", base + _INFO_PATH, None, headers=nodes.headers, timeout_ms=PROBE_TIMEOUT_MS)

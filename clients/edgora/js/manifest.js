@@ -1,4 +1,4 @@
-// How a shipped kernel is called, and what a call costs at most (edgora.wire.kernels).
+// How a kernel that ships with this client is called, and what a call costs at most (Python: edgora.wire.kernels).
 
 import { concat, fromBase64 } from "./bytes.js";
 import { EdgoraError, refused } from "./errors.js";
@@ -69,7 +69,7 @@ function withDefaults(manifest, args) {
 }
 
 /**
- * Pack the arguments in the kernel's binary layout.
+ * Pack the arguments in the kernel's binary layout: in the manifest's order, with integers little-endian.
  * @param {Manifest} manifest
  * @param {Values} args
  * @returns {Octets}
@@ -79,10 +79,10 @@ export function packArguments(manifest, args) {
   return concat(...manifest.arguments.map((argument) => packArgument(argument, values[argument.name])));
 }
 
-/** @param {Bound} bound @param {number} octets @param {Values} values */
-function evaluateBound({ base, per_octet, terms }, octets, values) {
+/** @param {Bound} bound @param {number} inputOctets @param {Values} values */
+function evaluateBound({ base, per_octet, terms }, inputOctets, values) {
   const termValues = terms.map(({ factor, of }) => of.reduce((product, name) => product * /** @type {bigint} */ (values[name]), BigInt(factor)));
-  return Number(termValues.reduce((sum, term) => sum + term, BigInt(base) + BigInt(per_octet) * BigInt(octets)));
+  return Number(termValues.reduce((sum, term) => sum + term, BigInt(base) + BigInt(per_octet) * BigInt(inputOctets)));
 }
 
 /**
@@ -93,11 +93,11 @@ function evaluateBound({ base, per_octet, terms }, octets, values) {
  */
 export function callLimits(manifest, args, dataOctets) {
   const values = withDefaults(manifest, args);
-  const octets = dataOctets + manifest.arguments.reduce((sum, { type }) => sum + TYPE_OCTETS[type], 0);
+  const inputOctets = dataOctets + manifest.arguments.reduce((sum, { type }) => sum + TYPE_OCTETS[type], 0);
   return {
-    fuelLimit: evaluateBound(manifest.fuel, octets, values),
-    outputOctets: evaluateBound(manifest.output, octets, values),
-    memoryPages: Math.ceil(evaluateBound(manifest.memory, octets, values) / PAGE_OCTETS),
+    fuelLimit: evaluateBound(manifest.fuel, inputOctets, values),
+    outputOctets: evaluateBound(manifest.output, inputOctets, values),
+    memoryPages: Math.ceil(evaluateBound(manifest.memory, inputOctets, values) / PAGE_OCTETS),
   };
 }
 

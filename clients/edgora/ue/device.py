@@ -33,9 +33,9 @@ class Device:
         self._runner = PoolRunner(sandbox, 1)
 
     async def run(self, kernel: str, plaintext: bytes, speed: int) -> LocalRun:
-        """Run a bundled kernel at `speed` fuel/s. Raises Unavailable if the run fails."""
+        """Run a bundled kernel on `plaintext`, its packed input, at `speed` fuel/s. Raises Unavailable on failure."""
         start = time.monotonic()
-        order = order_for_input(kernel, plaintext)
+        order = order_for_input(kernel, plaintext)  # nothing is ordered: only its limits are used
         module = load(kernel)
         limits = Limits(Fuel(order.fuel_limit), order.memory_pages, Octets(order.output_octets), Millis(MAX_WALL_MS))
         outcome = await self._runner.run(Job(module.digest, module.wasm, plaintext, limits, speed))

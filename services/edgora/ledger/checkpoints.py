@@ -6,8 +6,9 @@ checkpoint is stable once a quorum has signed the same state.
 The replica then drops older states, votes and blocks, and compacts its log: it appends all records that are still
 needed once more, so that they and the newest snapshot replace all earlier records.
 
-`core` is the replica's state, `core.me` its validator index, and `core.q` the size of a quorum. The head is the last
-block committed and executed here. The tip is our certificate with the highest (view, height).
+`core` is the replica's state, `core.me` its validator index, and `core.q` the size of a quorum. `core.out` collects
+the effects that the caller performs after this step. The head is the last block committed and executed here. The tip
+is our certificate with the highest (view, height).
 """
 
 from edgora.ledger import evidence
@@ -77,7 +78,7 @@ def _stabilize_on_quorum(core: ReplicaState, height: int) -> None:
         signatures = [(signer, vote.signature) for signer, vote in votes.items() if vote.body == body]
         if len(signatures) >= core.q:
             certificate = certify_checkpoint(body, signatures, core.q)
-            core.check.trust(certificate)
+            core.check.trust(certificate)  # its signatures are verified, so cache it as valid
             make_stable(core, certificate)
             return
 
@@ -141,9 +142,11 @@ def compact(core: ReplicaState) -> None:
     logged = [k for k in chain.known.values() if k.logged and k.header.height > stable_height]
     for known in sorted(logged, key=lambda k: (k.header.height, k.hash)):
         core.persist(pbft.WalBlock(epoch, known.block))
+    # The commit certificates: those above the head, the one that committed the head, and the highest.
     certificates = {c.vote.height: c for c in (*chain.heard.values(), chain.proof, chain.best) if c is not None}
     for height in sorted(certificates):
         core.persist(pbft.WalCommit(epoch, certificates[height]))
+    # `chain.headers` holds the headers above the head whose transactions we lack.
     by_height = sorted(chain.headers, key=lambda block_hash: (chain.headers[block_hash].height, block_hash))
     core.persist_links([chain.headers[block_hash] for block_hash in by_height])
     for height in sorted(view.accepted):

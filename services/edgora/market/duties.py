@@ -1,6 +1,7 @@
 """Derives from the state what a server has to do now, and what other servers may ask of it (market.md 5 and 6).
 
-These functions keep no state of their own, so a node has the same duties after a restart as before.
+These functions keep no state of their own, so a node has the same duties after a restart as before. A task's source
+is the server to which its UE uploaded the input.
 """
 
 from bisect import bisect_left
@@ -30,7 +31,7 @@ __all__ = [
 ]
 
 IDLE_MS = 600_000
-"""Validators keep reporting chain heads for this long after the last new task."""
+"""Validators keep reporting the chain's newest block, its head, for this long after the last new task."""
 
 
 class RunDuty(NamedTuple):
@@ -40,7 +41,7 @@ class RunDuty(NamedTuple):
     offer: Offer
     assigned_ms: int
     expected_ms: int
-    """The duration that the round computed for the run and its transfers."""
+    """The duration that the allocation round computed for the run and its transfers."""
     file_by_ms: int
     """The filing deadline. After it the server counts as late."""
     input_withheld: bool = False
@@ -56,11 +57,11 @@ class AuditDuty(NamedTuple):
     by_ms: int
     """The deadline for the auditor's filing."""
     needs_proof: bool
-    """Whether the executor proved its run. If so, the auditors must prove theirs."""
+    """Whether the executor signed with a key derived from its run. If so, the auditors must do so too."""
 
 
 class SettlementDuty(NamedTuple):
-    """A frozen batch that must be certified or sent to the chain."""
+    """A batch of payments, closed to further tasks, that must be certified or sent to the chain."""
 
     batch: BatchView
     payload: SettlementPayload
@@ -121,7 +122,7 @@ def reseals_owed(market: Market, server: int) -> list[tuple[bytes, int]]:
 
 
 def draw_due(market: Market, server: int) -> list[Task]:
-    """Results that wait for a DRAW of this server. One DRAW is enough for all."""
+    """Results that wait for this server's DRAW, the random number that decides on their audits. One serves all."""
     return [
         task
         for task in tasks_awaiting_draw(market.core, server)
@@ -166,6 +167,7 @@ def advert_due(market: Market, server: int, now_ms: int, lead_ms: int) -> bool:
     record = market.server(server)
     if record is None or not record.registered or record.leaving:
         return False
+    # A failure clears `fit`, and only a new ADVERT sets it again.
     return record.advert is None or record.advert.until_ms <= now_ms + lead_ms or not record.fit
 
 
@@ -206,7 +208,7 @@ def settlement_duty(market: Market) -> SettlementDuty | None:
 def _first_publisher(market: Market, batch_id: int) -> int:
     """The index of the validator that has the first turn to publish a batch.
 
-    This is the winner of the work round, or else the server that is paid for settling, or else the validators rotate.
+    This is the winner of the proof-of-work race, or else the server paid for settling. Otherwise the turn rotates.
     """
     state = market.core.state
     index = None

@@ -1,4 +1,4 @@
-"""Answers requests from the API halves of other nodes (wire.peer, ledger.md 17). `peers` is the client side.
+"""Answers other nodes' requests for modules, inputs and results (wire.peer, ledger.md 17). `node.peers` sends them.
 
 Rule 1: an input or result is handed out only if the ledger authorizes it, through an assignment, a drawn audit or a
         filed result. This node may be a few blocks behind the caller, so it waits briefly for the authorization.
@@ -119,7 +119,7 @@ class PeerAnswers:
     async def _reseal(self, caller: int, record: InputRecord, metadata: Envelope, *, shared: bool) -> Envelope:
         """Reseal the envelope for the caller only.
 
-        With `shared`, use a key that is shared with the caller. Otherwise use the caller's RSA key directly.
+        With `shared`, use an AES key that is shared with the caller, which is faster. Otherwise use its RSA key.
         """
         caller_key = await self._directory.sealing_key(caller)
         try:
@@ -168,12 +168,12 @@ class PeerAnswers:
         return bytes(partial)
 
     def _may_serve(self, offer_id: bytes) -> bool:
-        """Return whether the task's result may be handed out. The archive decides once the state has dropped it."""
+        """Return whether the result may be handed out. The archive decides once the market has dropped the task."""
         market = self._member.market
         record = self._member.follower.archive.tasks.get(offer_id)
         if market.task(offer_id) is not None or record is None:
             return duties.may_serve_result(market, offer_id)
-        # `cause` is None for a paid task. A task that ended unpaid keeps its result only if it was UNPAYABLE.
+        # `cause` is None for a paid task. Of the unpaid ones only UNPAYABLE is served: there just the payment failed.
         return record.result is not None and record.cause in {None, TaskState.UNPAYABLE}
 
     async def _serve_result(self, caller: int, request: peer.GetResult) -> peer.ResultAnswer:

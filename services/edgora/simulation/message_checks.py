@@ -5,7 +5,7 @@ these rules before a message leaves:
 
 - The log record behind the message must be durable.
 - The message must not contradict an earlier message of the same replica.
-- A VIEW_CHANGE must cover every block for which the replica voted COMMIT.
+- A VIEW_CHANGE must cover each COMMIT vote of the replica: report a (view, height) as high, or that height committed.
 - A VIEW_CHANGE may request at most one view beyond the highest that any correct replica has requested.
 
 The properties: P3 is durability, P4 persist before send, and P5 liveness. A tip is a replica's highest prepared block.
@@ -60,7 +60,7 @@ class SharedObservations:
 class MessageChecker:
     def __init__(self, index: int, frontier: SharedObservations) -> None:
         self.index = index
-        self._frontier = frontier
+        self._observations = frontier
         self._durable: set[_DurableKey] = set()
         self._votes: dict[tuple[int, int, int, int], bytes] = {}
         """The block hash that this replica voted for, by (phase, epoch, view, height)."""
@@ -107,7 +107,7 @@ class MessageChecker:
         if earlier_hash is None:
             self._votes[phase, epoch, view, height] = block_hash
             if phase == Phase.PREPARE:
-                self._frontier.note_prepared((epoch, view, height), block_hash)
+                self._observations.note_prepared((epoch, view, height), block_hash)
         elif earlier_hash != block_hash:
             raise Violation("P3", f"replica {self.index} signs two hashes: {description}")
         if earlier_hash is None and view < self._requested_view[epoch]:  # resending an identical old vote is allowed
@@ -121,7 +121,7 @@ class MessageChecker:
 
     def _check_view_change(self, message: pbft.ViewChange) -> None:
         body, epoch = message.body, message.epoch
-        requested_by_any = self._frontier.highest_view
+        requested_by_any = self._observations.highest_view
         self._require_durable(("requested", epoch, body.new_view), f"VIEW_CHANGE to {body.new_view}")
         self._requested_view[epoch] = max(self._requested_view[epoch], body.new_view)
         if body.new_view > requested_by_any[epoch] + 1:

@@ -47,7 +47,10 @@ class WalAccepted(EpochStruct, frozen=True, tag=2):
 
 
 class WalTip(EpochStruct, frozen=True, tag=3):
-    """Our new tip, which is a prepare certificate. `signature` is our COMMIT for it, or None if its view is over."""
+    """This prepare certificate is our new tip: our certificate with the highest (view, height).
+
+    `signature` is our COMMIT for it, or None if its view is over.
+    """
 
     certificate: Certificate
     signature: B65 | None
@@ -89,13 +92,13 @@ class WalEvidence(EpochStruct, frozen=True, tag=9):
 
 
 class WalLinks(EpochStruct, frozen=True, tag=10):
-    """Headers without bodies that link a block that we hold to a later block that a WalCommit certifies."""
+    """The headers that link a block that we hold to a later one, which a WalCommit certifies."""
 
     headers: LinkingHeaders
 
 
 class WalHandover(EpochStruct, frozen=True, tag=11):
-    """The handover that ended an epoch. The handover's header says which epoch that was."""
+    """The proof of how an epoch ended and who validates next. Its header says which epoch ended."""
 
     handover: Handover
 

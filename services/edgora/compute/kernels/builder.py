@@ -1,4 +1,4 @@
-"""Builds the committed kernel binaries from their WAT sources."""
+"""Builds the kernel binaries, which are committed to git, from their WebAssembly text (WAT) sources."""
 
 import re
 from importlib.resources import files

@@ -136,6 +136,7 @@ class Platform {
     const signals = [this.#stop.signal, AbortSignal.timeout(TIMEOUT_MS), ...(signal ? [signal] : [])];
     const response = await fetch(node.url + path, { signal: AbortSignal.any(signals), cache: "no-store" });
     // Phones reach the nodes through the board's proxy, which returns 502 for an unreachable node.
+    // Throw a TypeError then, as fetch itself does when a host does not answer.
     if (response.status === 502) throw new TypeError("it does not answer");
     const text = await response.text();
     if (response.ok) return parseLosslessJson(text);
@@ -174,7 +175,7 @@ class Platform {
       this.#updateStatus(entry, true, { status, error: null });
     } catch (error) {
       if (this.#stop.signal.aborted) return;
-      // An error response still counts as reachable: a node whose consensus half is down serves the data that it has.
+      // An error response still counts as reachable: a node's API serves what it has while its consensus half is down.
       if (error instanceof Problem) this.#updateStatus(entry, true, { status: null, error: error.message });
       else this.#updateStatus(entry, false, { status: null, error: "it does not answer" });
     }

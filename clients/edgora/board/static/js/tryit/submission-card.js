@@ -1,10 +1,11 @@
 // The card of one submission: its progress and status, then its result and the checks that the result passed.
 //
-// A submission comes from worker.js. Its fields:
+// A submission comes from worker.js. Its less obvious fields:
 //   before        the input picture, if the input is one
 //   done          the number of STEPS that are completed
 //   story         what has happened, as [{atMs, sentence}]
 //   parts, back   the number of tasks into which it was split, and how many of them have a verified result
+//   tasks         the ids of those tasks
 //   local         true if it is computed on this device
 //   ended         how it ended, such as "settled" or "refused"; unset while it is under way
 
@@ -15,7 +16,7 @@ const STEPS = ["seal", "order", "compute", "check", "pay"];
 
 export class SubmissionCard {
   #urls = [];
-  #shownKey = "";
+  #shownKey = ""; // names the outcome on display; pictures and outcome are redrawn only when it changes
 
   // `checks` maps each check's name to its description. `onRetry(file)` puts a submission's file back into the form.
   constructor(submission, checks, onRetry) {
