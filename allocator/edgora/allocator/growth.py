@@ -45,7 +45,7 @@ def measure_growth(problems: Sequence[str], note: Callable[[str], None]) -> list
     curves = []
     for problem in problems:
         growth = papers.paper(problem).growth
-        if growth is None:  # the times of learners are measured as goals instead
+        if growth is None:  # a paper about learned policies: its `goals` module times them instead
             continue
         curves += [_measure_curve(problem, growth, solver, note) for solver in registry.problem(problem).solvers]
         if growth.published_times is not None:

@@ -47,7 +47,7 @@ def doctor(
     members = read_founders(folder) if has_genesis and not node else []
     scenario = read_scenario(folder) if (folder / "scenario.json").exists() else None
     checks_deployment = bool(node or rpc or members)
-    default_ports = () if checks_deployment else _LOCAL_PORTS
+    default_ports = () if checks_deployment else _LOCAL_PORTS  # a running deployment may rightly occupy them
     top_speed = max(scenario.server(i).speed for i in range(scenario.consortium.nodes)) if scenario else 0
     with progress.status("examining"):
         findings = asyncio.run(

@@ -1,4 +1,7 @@
-"""The base class of the blocking and the asynchronous client: their settings, and the steps that they share."""
+"""The base class of the blocking and the asynchronous client: their settings, and the steps that both perform alike.
+
+A flow is a generator that holds the protocol's logic. It yields steps, such as a request, and a client performs them.
+"""
 
 import asyncio
 import inspect

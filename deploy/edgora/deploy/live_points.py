@@ -2,7 +2,7 @@
 
 Settings are dotted scenario keys. The papers: mta (who computes which task), tcr (trust-cost ratio), dpe (data
 processing efficiency), baas (servers that compute and mine), privacy (UEs that mine). Names such as gucaa, dashf and
-daur are their solvers. "Met" means measured, as opposed to planned.
+daur are their solvers; priced is our own. "Met" means measured, as opposed to planned.
 """
 
 from collections.abc import Mapping
@@ -25,7 +25,7 @@ class Column(NamedTuple):
     divisor: float = 1.0
     """The value is divided by this for display."""
     is_prediction: bool = False
-    """Whether this column is the prediction of the paper's model for the last column."""
+    """Whether this column holds what the paper's model predicts for the table's last column, which is measured."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,7 +51,7 @@ _Figures = Mapping[str, FigureRuns | str]
 """For each figure its runs, or a text "none: ..." that says why it has no runs."""
 
 _GWEI = 1e9
-_NO_REFUNDS: Settings = {"plan.cancelled": 0, "plan.expired": 0}
+_NO_REFUNDS: Settings = {"plan.cancelled": 0, "plan.expired": 0}  # no task is cancelled or expires on purpose
 _NO_MINING: Settings = {"fleet.mining.policy": ""}
 
 
@@ -272,13 +272,17 @@ _BAAS: _Figures = {
 
 
 def _mining_points(beta: float) -> FigureRuns:
-    """Return the runs that compare mining policies. `beta` is the weight of energy against latency."""
+    """Return the runs that compare mining policies. `beta` is the weight of energy against latency.
+
+    A slot is a step of time here. In each slot, a UE mines its stream of transaction data or sends it to a server.
+    """
     mining = {"fleet.mining.ues": 4, "fleet.mining.slots": 5, "fleet.mining.beta": beta}
     small_fleet = {"fleet.ues": 4, "fleet.tasks": 4, "fleet.rate_per_s": 4, "fleet.kernels": {"hashpuzzle": 1}}
     return FigureRuns(
         scenario="demo",
         fixed={**_NO_REFUNDS, **small_fleet, **mining},
         x_label="policy",
+        # EO offloads everything to a server, and NO offloads nothing.
         points={policy: {"fleet.mining.policy": policy} for policy in ("ddqn-vec", "EO", "NO")},
         columns=(
             Column("mining_sent", "share of slots sent"),
@@ -302,4 +306,4 @@ _PRIVACY: _Figures = {
 }
 
 LIVE: _Figures = {**_MTA, **_TCR, **_DPE, **_BAAS, **_PRIVACY}
-"""The runs for each item of `reproduce.every()`, or a text that says why the item has none."""
+"""The runs for each figure and table of the papers, or a text that says why it has none."""

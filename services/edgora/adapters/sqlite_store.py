@@ -8,7 +8,7 @@ newest snapshot and its peers. A snapshot does need an fsync, because the replic
 snapshot. This fsync of SQLite's write-ahead log (WAL) also covers all earlier blocks. The WAL is then copied into the
 database file. That copy is slow, so storing a block never triggers it.
 
-SQLite writes a 4 KiB page for every ledger transaction that it indexes, ten times the size of the blocks themselves.
+SQLite writes a 4 KiB page for every ledger transaction that it indexes: in all, ten times the size of the blocks.
 Flushing all those pages together with the snapshot would stall the replica's log, which is on the same disk.
 `sync_to_disk` is therefore called often, to flush them in small portions.
 """
@@ -201,7 +201,7 @@ class SqliteStore(SqliteReader):
             self._wal_descriptor = -1
 
     def append(self, stored: StoredBlock, events: Sequence[bytes], writes: Writes | None = None) -> None:
-        """Store a block. Raises Broken on failure; the process must then stop. The replica's log has the block."""
+        """Store a block. Raises Broken on failure; the process must then stop, and recovers the block from its log."""
         header = stored.block.header
         if len(events) > EVENTS_PER_BLOCK:
             raise Broken(f"block {header.height} has {len(events)} events; ids hold {EVENTS_PER_BLOCK}")
@@ -268,7 +268,7 @@ class SqliteStore(SqliteReader):
                     "DELETE FROM snapshots WHERE height NOT IN"
                     " (SELECT height FROM snapshots ORDER BY height DESC LIMIT 2)"
                 )
-                # A follower that is further behind starts from a snapshot, so older writes are not needed.
+                # The node's API half follows these writes. If it is further behind, it starts from a snapshot.
                 self._writer.execute("DELETE FROM writes WHERE height <= (SELECT min(height) FROM snapshots)")
             self._writer.execute("PRAGMA synchronous = NORMAL")
             self._writer.execute("PRAGMA wal_checkpoint")

@@ -5,13 +5,15 @@ on the iteration order of a dict or set, because `restore` changes that order.
 
     key = "m/" + table's letter + "/" + record's key;    value = canonical MessagePack of the record
 
-The tables by letter, with the record's key in parentheses:
+The tables by letter, with the record's key in parentheses (`records` and `work_records` describe the records):
 
     s server (id)    a account (ue)     k lock (lock key)    t task (offer id)    q entry (order)    b batch
     r round          v voter (id)       f fact (place)       h head (id)          x ban (source, executor)    m meta
     d dispute (offer id)    e validator set    g conviction (signer)    p proof of a run (offer id)    c settler
-    i absence (server id)
-    w work round    n proposed grants (id)    y miner (id)   u publisher
+    i absence (server id)   w work round    n proposed grants (id)    y miner (id)   u publisher
+
+An id is a server's. An order is a number from `next_order`. A fact is an event of the contract, and its place is its
+position in the chain's log.
 """
 
 from bisect import bisect_left, insort
@@ -41,7 +43,10 @@ def task_key(offer_id: bytes) -> bytes:
 
 
 def _awaited_witness(task: records.Task | None) -> int | None:
-    """The witness whose DRAW the task waits for; None if it waits for none, as after auditors were drawn."""
+    """The task's witness: the server whose random number (a DRAW) decides whether the task is audited.
+
+    None if the task has no witness, is not DONE, or has auditors already (`audit.number` counts their draws).
+    """
     if task is None or task.state != TaskState.DONE or task.audit is None or task.audit.number:
         return None
     return task.audit.witness
@@ -76,10 +81,10 @@ class State:
         self.convictions = bytes_keyed_table("g", records.Conviction)
         self.absences = int_keyed_table("i", 2, records.Absence)
         self._batch = bytes_keyed_table("b", records.BatchRecord)
-        self._settling = bytes_keyed_table("c", records.Settler)
+        self._settler = bytes_keyed_table("c", records.Settler)
         self._round = bytes_keyed_table("r", records.RoundRecord)
         self._meta = bytes_keyed_table("m", records.Meta)
-        self._electorate = bytes_keyed_table("e", records.ValidatorSet)
+        self._validator_set = bytes_keyed_table("e", records.ValidatorSet)
         self.grant_proposals = int_keyed_table("n", 2, work_records.ProposedGrants)
         self.miners: Table[int, work_records.Miner] = Table(
             "y",
@@ -107,7 +112,7 @@ class State:
         self.awaiting_draw: dict[int, set[bytes]] = {}
         """For each witness, the DONE tasks that wait for its DRAW."""
         self.queue: list[int] = []
-        """Keys of `entries`, ascending."""
+        """The settlement queue: the keys of `entries`, ascending."""
         self.timers = Timers()
         """The next timeout of each task."""
         self.ends = Timers()
@@ -146,11 +151,11 @@ class State:
     @property
     def settler(self) -> records.Settler | None:
         """The server that is paid for settling the frozen batch; None if no server is paid."""
-        return self._settling.get(b"")
+        return self._settler.get(b"")
 
     @settler.setter
-    def settler(self, settling: records.Settler | None) -> None:
-        self._settling.put(b"", settling)
+    def settler(self, settler: records.Settler | None) -> None:
+        self._settler.put(b"", settler)
 
     @property
     def round(self) -> records.RoundRecord | None:
@@ -162,11 +167,11 @@ class State:
 
     @property
     def validator_set(self) -> records.ValidatorSet | None:
-        return self._electorate.get(b"")
+        return self._validator_set.get(b"")
 
     @validator_set.setter
-    def validator_set(self, electorate: records.ValidatorSet) -> None:
-        self._electorate.put(b"", electorate)
+    def validator_set(self, validator_set: records.ValidatorSet) -> None:
+        self._validator_set.put(b"", validator_set)
 
     @property
     def work_round(self) -> work_records.WorkRound | None:
@@ -254,7 +259,7 @@ class State:
         return order
 
     def refresh_open(self) -> None:
-        """Recompute when the OPEN tasks expire. Call this after adverts have changed."""
+        """Recompute when the OPEN tasks expire. Call this after adverts change: expiry depends on servers' speeds."""
         for order, offer_id in self.open:
             self.timers.set(offer_id, order, self._next_timeout_ms(self.tasks[offer_id]))
 

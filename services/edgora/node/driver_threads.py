@@ -1,6 +1,6 @@
-"""The driver's worker threads, which verify signatures and write to the block store.
+"""The worker threads of the driver, which runs the replica. They verify signatures and write to the block store.
 
-The native code that verifies signatures releases the GIL.
+The native code that verifies signatures releases the GIL, so these threads really run in parallel.
 """
 
 import asyncio
@@ -80,7 +80,7 @@ def _verify_all(job: Sequence[Verify]) -> list[Verified]:
 
 
 _GROUP_JOBS = 32
-"""The maximum number of jobs handed to the thread in one call."""
+"""The maximum size of a group: the `StoreJob`s that the writer's thread gets in one call."""
 _INLINE_BLOCKS = 2
 """A group of at most this many blocks is stored on the event loop, without the thread."""
 _MAX_BACKLOG = 256
@@ -93,7 +93,7 @@ class StoreJob(NamedTuple):
     """One job for the `StoreWriter`.
 
     A job stores a block (`executed`), stores a `snapshot`, or deletes the log segments that a snapshot replaces
-    (`drop_before`). The messages in `send` are sent only after the snapshot is stored.
+    (those before the record `drop_before`). The driver sends the messages in `send` once the snapshot is stored.
     """
 
     executed: Executed | None = None

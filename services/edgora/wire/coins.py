@@ -10,7 +10,7 @@ from edgora.wire.units import ZERO_ADDRESS, Address, Wei
 __all__ = ["format_ether", "parse_address", "parse_wei"]
 
 _DECIMALS: Final = {"wei": 0, "gwei": 9, "ether": 18}
-_WEI_LIMIT: Final = 2**96
+_WEI_LIMIT: Final = 2**96  # the contracts hold amounts as uint96
 
 
 def parse_wei(text: str, field: str) -> Wei:

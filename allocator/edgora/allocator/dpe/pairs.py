@@ -1,10 +1,10 @@
 """The cost of a user on a server as a function of its resources: constants of all pairs, and the transmission cost.
 
-It is optimal to offload as much as allowed (dpe.md F2). User n on server m then has the value
+It is optimal to offload as much as allowed (fact F2 in dpe.md). User n on server m then has the value
 
     V = c_nm / K,   K = tau + A(b) + G1(g1) + G2(g2)
 
-    c_nm   the pair's preference
+    c_nm   the pair's preference, its weight in the objective
     K      the cost per offloaded bit: delay with weight w_t, plus energy with weight w_e
     tau    w_t t0_m / D_n: the server's block propagation time t0_m, spread over the D_n offloaded bits
     A      the cost of transmitting a bit over bandwidth b at the optimal power p (F4)
@@ -72,7 +72,7 @@ _MIN_BANDWIDTH = 1e-13
 _MAX_BANDWIDTH = 4.0
 """The maximum bandwidth of a pair, as a multiple of its server's."""
 _MIN_CLOCK = 1e-25
-"""The minimum CPU frequency of a pair, as a fraction of its server's. Even at minimum bandwidth, pairs want more."""
+"""A pair's minimum CPU frequency, as a fraction of its server's. Even at minimum bandwidth, its optimum is higher."""
 
 # The rows of `Pairs.rows`:
 #   CAP_B, CAP_A      the constant factors of b and A with the power at its cap
@@ -120,14 +120,14 @@ class Pairs:
     g_star: Floats
     """g* of each server (M,); `_HUGE` if energy is free."""
     wanted: Floats
-    """The true preference divided by row C, which has a positive floor (N M,). It is 1 for ordinary pairs."""
+    """The true preference divided by row C (N M,). It is 1 unless row C was raised to the minimum preference."""
     compiled: bool
     """Whether numba, where installed, compiles the Newton steps."""
 
     @classmethod
     def of(cls, model: Model, *, compiled: bool = False) -> "Pairs":
         inst = model.instance
-        snr_hz = model.snr_hz
+        snr_hz = model.snr_hz  # c in the formulas above
         power = inst.p_max[:, None]
         shape = (inst.N, inst.M)
         g_star = np.minimum(model.g_star, _HUGE)
@@ -141,8 +141,8 @@ class Pairs:
         tau = inst.w_t * inst.t_chain / (inst.phi_max * inst.d)[:, None]
         cap_b = snr_hz * power
         cap_a = (inst.w_t + inst.w_e * power) * _LN2
-        # The rows, in the order of their indices from CAP_B on.
         cpu = (inst.eta_s, inst.omega_b * inst.eta_b, inst.w_e * inst.kappa_s, g_star, inst.fs_max * _MIN_CLOCK)
+        # The rows CAP_B to LEAST_CLOCK, in the order of their indices.
         rows = (cap_b, free_b, cap_a, free_a, l_cap[:, None], tau, preference, *cpu)
         table = np.zeros((len(rows) + 2, inst.N * inst.M))  # the last two rows are computed from the others
         for row, values in enumerate(rows):
@@ -154,12 +154,12 @@ class Pairs:
 
 
 def any_true(condition: Any) -> bool:
-    """Return whether any entry of `condition` is true. In compiled loops, `condition` is a scalar."""
+    """Return whether any entry of `condition` is true. Compiled loops replace this with a scalar version."""
     return bool(condition.any())
 
 
 def choose(condition: Any, one: Any, other: Any) -> Any:
-    """Return `np.where(condition, one, other)`. In compiled loops, this is a scalar conditional."""
+    """Return `np.where(condition, one, other)`. Compiled loops replace this with a scalar conditional."""
     return np.where(condition, one, other)
 
 

@@ -51,6 +51,7 @@ def _hex_pattern(octets: int) -> str:
     return f"^0x[0-9a-f]{{{2 * octets}}}$"
 
 
+# Limits are stated twice: `Shape` for the node, which validates with pydantic, and `Meta` for the SDK's msgspec.
 _HEX_PATTERN = "^0x([0-9a-f]{2})*$"
 _WEI_PATTERN = "^(0|[1-9][0-9]{0,38})$"
 Hex = Annotated[str, msgspec.Meta(pattern=_HEX_PATTERN), Shape(pattern=_HEX_PATTERN)]

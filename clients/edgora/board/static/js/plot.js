@@ -5,8 +5,8 @@
 //   root.append(plot.element); plot.update({ series });
 //
 // With `time`, x values are times in ms. With `zero: false`, the y axis need not include 0. With `whole`, the y axis
-// has only integer ticks. With `step`, a value holds until the next one. A series may set `style`, so that it keeps its
-// look when other series come and go.
+// has only integer ticks. With `step`, a value holds until the next one. A series may set `style`, an index that fixes
+// its look when other series come and go. `empty` is the text for a plot without data.
 //
 // The drawing is an ARIA slider over the x values. Hovering does not move the keyboard's position.
 // A plot draws Numbers. Exact values (wei) belong in `csv`, which feeds both the table and the file:
@@ -41,6 +41,7 @@ class Plot {
     this.spec = { empty: "nothing yet", ...spec };
     plotCount += 1;
     const id = `plot${plotCount}`;
+    // On a resize, the readout may shrink again (see `select`).
     this.chart = new Chart(() => this.draw(), () => { this.readout.style.minHeight = ""; });
     this.slider = h("div", {
       class: "plot-canvas", role: "slider", tabindex: "0", "aria-describedby": `${id}-readout`, "aria-valuemin": "0",

@@ -1,5 +1,5 @@
 // The page of one round: the winner and why it won, all proposals, each task's server and the alternatives to it, and
-// the instance that the allocators were given.
+// the instance (tasks and servers) that the allocators were given. "Ordered" means included in a block.
 
 import { append, copyableHex, factList, formatDuration, formatFuel, formatGwei, formatInteger,
   formatOctets, formatWei, h, link, setChildren, table, taskLink, timeWithUtc } from "../dom.js";
@@ -31,6 +31,7 @@ export function mountRound(root, platform, params) {
       setChildren(body, h("p", {}, `${error.message}.`));
       return;
     }
+    // Each node knows only which of its own allocators made no proposal.
     const skipped = (await getFromAllNodes(platform, path, signal)).flatMap(({ index, value }) => value.skipped.map((item) => ({ node: index, ...item })));
     const key = JSON.stringify([round.closed_ms, round.proposals.length, skipped.length]);
     if (key === shownKey) return;
