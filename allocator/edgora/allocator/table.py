@@ -42,7 +42,10 @@ class Table:
     room: Weights
     feasible: Bools
     home: Plan | None = None
-    """The server that holds each task's input (m,), or REJECTED if it is not in the table. None if unknown."""
+    """The server that holds each task's input (m,), or REJECTED if the table lacks that server. None if unknown.
+
+    The solver `greedy.Associated` tries this server first.
+    """
 
     def __post_init__(self) -> None:
         n, m = self.value.shape

@@ -1,6 +1,7 @@
 """Orders, which describe a computation, and quotes, which estimate its cost and time. Nothing is signed here.
 
-Fuel is the unit of computing. An ask is a server's price, in gwei per Mfuel. Up to f servers may lie.
+Fuel is the unit of computing. A server's advert states its speed, its capacity and its ask, a price in gwei per Mfuel.
+The source is the server that the input is uploaded to. Up to f servers may lie.
 """
 
 from collections.abc import Sequence
@@ -104,7 +105,7 @@ class Quote:
 
 
 def server_url(session: Session, server: rest.Server) -> str | None:
-    """Return the URL at which this client reaches a server, or None if the server has published no key document."""
+    """Return the URL at which this client reaches a server, or None if it has not published its URLs and keys."""
     if server.keys is None:
         return None
     return (server.keys.network_url if session.inside else server.keys.public_url).rstrip("/")
@@ -115,7 +116,7 @@ def _ceil_div(a: int, b: int) -> int:
 
 
 def _expected_ms(server: rest.Server, source: rest.Server, order: Order) -> int:
-    """Return the time to forward the input, compute, and return the output (market.md 4, without the slack)."""
+    """Return the time to forward the input, compute, and return the output (market.md 4), without a safety margin."""
     assert server.advert is not None
     assert source.advert is not None
     run_ms = _ceil_div(1000 * order.fuel_limit, server.advert.speed)
@@ -285,7 +286,7 @@ def settlement_fee(order: Order, price: int, genesis: Genesis) -> Wei:
 
 
 def _room(server: rest.Server) -> int:
-    """Return the most fuel that one task may have on this server."""
+    """Return the most fuel that one task may have on this server. `credit` is the limit that its record earns."""
     return 0 if server.advert is None else min(server.advert.capacity, server.credit)
 
 
@@ -350,7 +351,7 @@ def _check_auditable(order: Order, listed: Sequence[rest.Server], info: rest.Inf
 def _choose_source(session: Session, live: Sequence[rest.Server], order: Order) -> Flow[rest.Server]:
     """Choose the source: the server that the order names, else the nearest one, else the least busy one.
 
-    A server that has just died is still listed, so the client's own choice is probed unless it answered recently.
+    A server that has just died is still listed, so the client probes its choice unless that server answered last time.
     """
     reachable = [s for s in live if server_url(session, s) is not None]
     if order.source is not None:

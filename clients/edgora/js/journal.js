@@ -3,7 +3,7 @@
 // After a reload or a crash the client reads the journal and resends the same signed bytes, which the ledger executes
 // only once. It can then still verify and decrypt the result. An input is kept until there is a result.
 //
-//   key, key/ADDRESS   the current key file, and every key file ever used: a lost key is a lost deposit
+//   key, key/ADDRESS   the current key file, and all ever used (client.js writes them): a lost key is a lost deposit
 //   ticket/ID          a TicketEntry; ticket/ID/N holds the ticket's Nth task as it was signed
 //   input/ID           the request with its file
 
@@ -19,7 +19,7 @@
  * @property {string} ue the user's address
  * @property {string} genesisId
  * @property {string} kernel
- * @property {string} remark
+ * @property {string} remark the caller's own note
  * @property {number} beganMs
  * @property {number} count the number of tasks
  * @property {Strips | null} strips the split of a picture that takes several tasks

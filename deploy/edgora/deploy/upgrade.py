@@ -91,9 +91,10 @@ def _node_rules(number: int, url: str, info: rest.Info | None, rules: rest.Rules
 
 
 def approve(home: Path, from_height: int = 0) -> RulesStatus:
-    """Approve the newest rules as the node of `home`, counting from `from_height`. Return the status afterwards.
+    """Approve the newest rules as the node whose folder is `home`. Return the status afterwards.
 
-    Raises Refused if a reachable validator runs a release that does not know these rules.
+    The approval counts from block `from_height` onwards. Raises Refused if a reachable validator runs a release that
+    does not know these rules.
     """
     url = read_endpoint(home).network_url
     status = fetch_rules_status(url)

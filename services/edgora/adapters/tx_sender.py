@@ -25,7 +25,7 @@ _FIRST_POLL_S = 0.02
 _MAX_POLL_S = 1.0
 """The interval between polls for a receipt doubles up to this limit."""
 MINING_TIMEOUT_S = 120
-"""How long to wait for a transaction to be mined."""
+"""How long to wait for a transaction to be mined: the default of `RpcChain.block_timeout_s`."""
 _STUCK_AFTER_S = 40
 """A transaction that is pending for this long is replaced by one with a higher fee."""
 MAX_NODE_LAG_S = 10
@@ -87,7 +87,7 @@ class TxSender:
         """Sign and send the first transaction. Raises NonceTaken, or Unknown if its arrival is not confirmed."""
         try:
             await self._sign_and_send(self.fields)
-        except Underpriced:  # this node's minimum tip is above the chain's median
+        except Underpriced:  # we offered the chain's median tip, and this Ethereum node demands more
             names = ("maxPriorityFeePerGas", "maxFeePerGas")
             higher_fees = {name: self.fields[name] + _EXTRA_TIP_WEI for name in names}
             if higher_fees["maxFeePerGas"] > self._max_gas_price_wei:

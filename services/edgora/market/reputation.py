@@ -1,14 +1,14 @@
 """Reputation as in the BaaS paper, computed from latencies that the ledger has certified (market.md 11).
 
     Y = (A + c) / (B + c)
-    A <- 0.9 A + min(desired, Y* taken),  B <- 0.9 B + taken       after each ended task, in ms
+    A <- 0.9 A + min(desired, Y* x actual),  B <- 0.9 B + actual   after each ended task, in ms
 
-Y is the reputation, A and B are decaying sums of desired and of actual time, and c is a prior. "BaaS" is blockchain as
-a service. A server's sums are kept in its `Miner` record.
+Y is the reputation, Y* the best possible one, and c a prior. A and B are decaying sums of the time that UEs desired and
+of the actual time. "BaaS" is blockchain as a service. A server's sums are kept in its `Miner` record.
 
-A late or wrong result counts as having taken four times the desired time. A server could inflate its reputation by
-ordering tasks from itself, with a long desired time for little work. Therefore a task's ratio is capped at the best
-reputation Y*, and its weight at ten seconds. Such tasks then raise the reputation no higher and no faster than good
+For a late or wrong result, callers pass four times the desired time as the actual one. A server could inflate its
+reputation by ordering tasks from itself, with a long desired time for little work. Therefore a task's desired / actual
+is capped at Y*, and its weight at ten seconds. Such tasks then raise the reputation no higher and no faster than good
 work does. The contract keeps separate, plain sums that never decay.
 """
 
@@ -48,7 +48,10 @@ def miner_of(core: Execution, server: int) -> Miner:
 
 
 def record_latency(core: Execution, server: int, sample: LatencySample) -> None:
-    """Add an ended task to a server's reputation. Does nothing in a consortium without work rounds."""
+    """Add an ended task to a server's reputation.
+
+    Does nothing in a consortium without work rounds, the races by proof of work for the first turn to publish a batch.
+    """
     if core.work_params is None or not core.has_work_rounds:
         return
     miner = add_latency(core.work_params, miner_of(core, server), sample.desired_ms, sample.actual_ms)

@@ -1,5 +1,7 @@
 """Finds the facts that a chain rollback removed, and the facts that cancel them on the ledger (contracts.md 9).
 
+A fact is an event of the contract. It enters the ledger once a quorum of validators has attested it.
+
 The ledger never retracts a fact. If a fact's block disappears, the validators attest the opposite fact, at a chain
 position derived from that of the lost fact. For example, a lost deposit is taken out of its user's account, so that the
 tasks of all other users can still be paid. A transaction that is mined again in another block is a new fact.

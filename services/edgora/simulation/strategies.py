@@ -3,6 +3,9 @@
 The other servers are honest, unless the strategy involves them. The market, its parameters and its fines are the real
 ones. A model of the contract tracks payments and fines to the wei. Computing costs money, so a server saves money if it
 files a result without computing it.
+
+A task's source is the server that the UE uploaded the sealed input and its key to. Its executor computes it. Auditors
+are servers drawn to compute it again; each signs a proof of its run, with a key that only running the task yields.
 """
 
 import random
@@ -62,7 +65,7 @@ class Strategy(NamedTuple):
     audit_refusal: ResultCode | None = None
     """The code that the server files as an auditor instead of computing. None means that it does not refuse."""
     has_accomplice: bool = False
-    """Whether server 1 is an accomplice: it gets the proof of each run from server 0 and confirms the result."""
+    """Whether server 1 is an accomplice: server 0 helps it to a proof of each run, and it confirms the result."""
     most_auditors_copy: bool = False
     """Whether servers 0 to 3 copy the executor's result when they audit."""
 
@@ -116,7 +119,7 @@ class _Contract:
         """Apply the payments and fines of a batch, assuming that no section is skipped."""
         ids = [row.id for row in payload.servers]  # lines and beneficiaries name a server by its position here
         for line in (line for section in payload.sections for line in section.lines):
-            source_wei, executor_wei = split(line_amount(line), self._lambda_bps)
+            source_wei, executor_wei = split(line_amount(line), self._lambda_bps)  # lambda is the source's share
             self.earned[ids[line.receiver]] += source_wei
             self.earned[ids[line.executor]] += executor_wei
             self.tasks[ids[line.executor]] += 1
@@ -176,7 +179,7 @@ class _MarketRun:
         """Yield the transactions of all servers and the UE for the next block."""
         market, now = self.market, self._now_ms
         duty = duties.settlement_duty(market)
-        if duty is not None and not duty.certify:
+        if duty is not None and not duty.certify:  # the ledger has certified the batch: send it to the chain
             record = duty.batch.record
             if self.chain.settle(record.id, record.task_root, record.payload, now // 1000) is not None:
                 self.contract.settle(decode_payload(record.payload, SERVERS))
@@ -188,6 +191,7 @@ class _MarketRun:
                 yield self._tx(seller, Kind.CHAIN_FACT, head_fact(number=self._height, time_s=now // 1000))
             if duties.advert_due(market, seller.id, now, lead_ms=60_000):
                 server = market.server(seller.id)
+                # The first advert announces the tip of the server's hash chain. DRAWs reveal its links to draw audits.
                 advert = seller.advert(until_ms=now + 3_000_000, tip=server is None or server.tip is None, ask=ASK)
                 yield self._tx(seller, Kind.ADVERT, advert)
             if duties.draw_due(market, seller.id) and (draw := seller.draw(market, market.height)) is not None:
@@ -292,6 +296,7 @@ def compare_strategies(
     strategies: Sequence[Strategy] = STRATEGIES,
 ) -> list[Earnings]:
     """Return the earnings of each strategy. `stake` is in wei per server; None uses a new consortium's minimum."""
+    # `file_ms`, the time to file a result after its deadline, is the least that the market allows for these servers.
     params = MarketParams(file_ms=10_000 * (max_faulty(SERVERS) + 1), auditors=2 * max_faulty(SERVERS))
     runs = {}
     honest = STRATEGIES[0]

@@ -22,9 +22,9 @@ class MemberDocument(Typed, frozen=True):
     signer: B20
     """The address that signs votes, transactions and this document. It is also the node's account on the chain."""
     link_key: bytes
-    """SPKI DER of the TLS key for the node's links."""
+    """SPKI DER of the TLS key for the node's links, its connections to the other nodes."""
     sealing_key: bytes
-    """SPKI DER of the RSA key that inputs are sealed to."""
+    """SPKI DER of the RSA key that UEs seal (encrypt) their inputs to."""
     links: str
     """The host:port at which the other nodes connect to this node."""
     network_url: str

@@ -1,9 +1,10 @@
-"""Training and evaluation for BaaS, as called by `edgora train baas` and `edgora evaluate baas`.
+"""Training and evaluation for BaaS (blockchain as a service): `edgora train baas` and `edgora evaluate baas`.
 
 Settings are split by name. Fields of `Params` go to the environment, and the rest go to the algorithm or the
 evaluation.
 
-U is the number of UEs and M the number of servers. A and B are the two sums of the servers' reputation history.
+U is the number of UEs and M the number of servers. A and B are the two sums of the servers' reputation history. A slot
+is a step of time. A `Batch` plays one copy of the environment per seed; its `slots` is the current state of all copies.
 """
 
 import importlib
@@ -42,7 +43,7 @@ __all__ = [
 ]
 
 SCORE_SEEDS = range(2000, 2064)
-"""The seeds on which the goals are scored. Each of the 64 seeds is one layout, played for 200 slots."""
+"""The seeds on which `goals.py` scores policies, usually for 200 slots. Each draws one layout of servers and UEs."""
 REPLAYS = 10
 """Number of runs of the random policy per seed. Their mean reward is score 0."""
 _MAX_GROUP_PAIRS = 400_000

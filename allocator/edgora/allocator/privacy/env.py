@@ -1,5 +1,7 @@
 """The reinforcement learning environments of the privacy problem.
 
+In every time slot, a miner either offloads each of its streams of data to the edge server or processes it itself.
+
 `PrivacyEnv` is one system of miners, `PrivacyVectorEnv` is a batch of systems, and `MinersEnv` has one agent per miner.
 All three follow `evaluation.Simulation`, and their observations are `trained.features`. Their settings are those of
 `edgora draw privacy --set`: N (miners), M (streams per miner), beta (weight of energy), w_P (weight of privacy), slots,
@@ -54,7 +56,7 @@ class PrivacyVectorEnv(VectorEnv[Floats32, Any, NDArray[Any]]):
         """Gymnasium passes `render_mode`, but nothing is rendered. Raises Refused for an invalid setting."""
         self.render_mode = render_mode
         self.num_envs = num_envs
-        self.instance = draw(0, settings)  # its seed is not used: `reset` seeds the simulation
+        self.instance = draw(0, settings)  # the seed 0, here and below, is a dummy: `reset` seeds the simulation
         self.single_observation_space, self.single_action_space = _spaces(self.instance)
         self.observation_space = batch_space(self.single_observation_space, num_envs)
         self.action_space = batch_space(self.single_action_space, num_envs)
@@ -83,7 +85,7 @@ class PrivacyVectorEnv(VectorEnv[Floats32, Any, NDArray[Any]]):
 
     def step(self, actions: Any) -> tuple[Floats32, NDArray[Any], Bools, Bools, dict[str, Any]]:
         if isinstance(self._simulation, TableSimulation):
-            cells = self._simulation.step(_checked_actions(actions, max_action=1))
+            cells = self._simulation.step(_checked_actions(actions, max_action=1))  # each is 2 * state + action
             info = dict(zip(self._metric_names, self._metrics.take(cells, axis=0).T, strict=True))
         else:
             info = self._simulation.step(_offload_bits(actions, self.instance)).means()

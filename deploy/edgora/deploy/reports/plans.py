@@ -1,8 +1,8 @@
 """Compares what a fleet's allocation policy planned for each UE with what was measured for that UE's tasks.
 
-A wave is one plan and the tasks that follow it. In field names, "met" means measured, and `phi` is the share of a task
-that the server computes. The UE measures radio times and its local computing time. Run times come from ledger time, and
-speeds from the executors.
+A fleet is a set of simulated UEs. A wave is one plan and the tasks that follow it. In field names, "met" means
+measured, and `phi` is the share of a task that the server computes. The UE measures radio times and its local computing
+time. Run times come from ledger time, and speeds from the executors, the servers that ran the tasks.
 """
 
 import statistics
@@ -45,7 +45,7 @@ class WaveLine(msgspec.Struct, kw_only=True):
     met: float | None = None
     """The same objective using the measured delays. Both values take energy from the model."""
     why: str
-    """Why a fallback plan was used, or why the servers were not told their shares; empty if neither happened."""
+    """Why a fallback plan was used, or why the servers were not told the planned speeds; empty if neither."""
 
 
 class PlanLine(msgspec.Struct, kw_only=True):
@@ -62,13 +62,13 @@ class PlanLine(msgspec.Struct, kw_only=True):
     bandwidth_hz: int
     power_up_uw: int
     power_down_uw: int
-    rate_up: int
+    rate_up: int  # in bit/s, like `rate_down`
     rate_down: int
     speed: int
     """The planned speed of the UE's tasks on the server, in fuel/s."""
     speed_met: float | None
     """The mean speed to which executors throttled the tasks, in fuel/s."""
-    local_speed: int
+    local_speed: int  # the planned speed of the UE's own part, in fuel/s
     expected_ms: dict[str, float]
     """The delays that the plan expected for the UE's average task."""
     planned_ms: dict[str, float]
@@ -150,7 +150,7 @@ def _wave_line(wave: Wave, records: Sequence[TaskRecord], ue_numbers: Mapping[st
 
 
 def plan_lines(run: FleetRun, paces: Mapping[bytes, Pace]) -> list[PlanLine]:
-    """Return one line for each UE of each wave, in order."""
+    """Return one line for each UE of each wave, in order. `paces` holds the tasks' speed limits, by offer id."""
     ue_numbers = {address: ue for ue, address in enumerate(run.addresses)}
     lines = []
     for wave in run.waves:
@@ -160,7 +160,7 @@ def plan_lines(run: FleetRun, paces: Mapping[bytes, Pace]) -> list[PlanLine]:
             outcomes = [r.followed for r in records if r.followed is not None]
             task_paces = (paces.get(bytes.fromhex(r.task[2:])) for r in records if r.task)
             speeds = [pace.speed for pace in task_paces if pace is not None and pace.speed is not None]
-            reasons_not_split = [f.split for f in outcomes if f.phi_met == 1.0]
+            reasons_not_split = [f.split for f in outcomes if f.phi_met == 1.0]  # `split` is a sentence
             lines.append(
                 PlanLine(
                     wave=wave.number,

@@ -1,10 +1,10 @@
-// The number of tasks that each server held over the last five minutes. It is reconstructed from the current counts by
-// undoing the ledger's events.
+// The number of tasks that each server held over time. It is reconstructed from the current counts by undoing the
+// ledger's recent events.
 
 const END_EVENTS = new Set(["ResultFiled", "TaskReopened", "TaskEnded"]);
 
 // Return [{id, points: [[ms, tasks], ...]}], one step function per server. `events` are in ledger order. `servers` is a
-// list of rest.Server as of block `height`. `now` is the ledger's time in ms.
+// list of rest.Server as of block `height`, so their `tasks` omit later events. `now` is the ledger's time in ms.
 export function taskCountHistory(events, servers, height, now) {
   const executors = new Map(); // task -> server
   const ended = new Set(); // count each task's end once: a rejected result is followed by a second end event
