@@ -28,7 +28,9 @@ class SlotPayoff(NamedTuple):
     """The data still queued after the slot."""
     privacy: float
     cost: float
+    """A weighted sum of energy and latency."""
     reward: float
+    """The weighted privacy minus the cost."""
     energy_mj: float
     latency_ms: float
 

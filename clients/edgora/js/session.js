@@ -47,14 +47,14 @@ export class Session extends Nodes {
   storedModules = new Set();
   /** @type {Map<string, {offer: OfferFields, envelope: Jwe, contentKey: Octets}>} sealed inputs by task, to re-upload */
   sealedInputs = new Map();
-  /** @type {Set<string>} "task executor" pairs for which `uploadToExecutor` has succeeded */
+  /** @type {Set<string>} "task executor" pairs: this executor has had the task's input directly from us */
   directUploads = new Set();
   reportsProgress = false; // whether the user has set `onEvent`, and so wants the ledger's events
 
   /**
    * @param {string[]} nodes
    * @param {Wallet} wallet
-   * @param {string | null} pinned the only genesis id to accept; null accepts the first
+   * @param {string | null} pinned the only genesis id to accept; null accepts the first one seen
    * @param {Record<number, string>} serverUrls URLs by server id, to use instead of the servers' public URLs
    */
   constructor(nodes, wallet, pinned, serverUrls) {
@@ -111,7 +111,7 @@ export class Session extends Nodes {
     }, { enough: this.weakQuorumSize });
     const { servers, isProven } = answers.map(([, answer]) => answer).reduce(newer);
     if (isProven) return servers;
-    const proofs = []; // nodes of release 398c6e2 prove one value at a time
+    const proofs = []; // older nodes (release 398c6e2) prove only one value per request
     for (const { id } of this.trust.genesis.servers) proofs.push(await this.fetchStateProof(serverStateKey(id)));
     return this.trust.verifyServers(servers, proofs, nowMs);
   }
@@ -183,7 +183,7 @@ export class Session extends Nodes {
   }
 
   /**
-   * Return a server's URL: the configured one, else its public one, else null (it has no key document yet).
+   * Return a server's URL: the configured one, else its public one, else null (it has published no keys and URL yet).
    * @param {any} server
    */
   serverUrl(server) {

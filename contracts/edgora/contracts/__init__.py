@@ -49,8 +49,8 @@ class Artifact(NamedTuple):
     storage: tuple[Mapping[str, object], ...]
     """The storage layout.
 
-    A state variable's row has its slot, name and type. A struct member's row has its name, word, byte offset (`octet`)
-    and size in bytes (`octets`).
+    A state variable's row has its slot, name and type. A struct member's row has its name, slot within the struct
+    (`word`), byte offset in that slot (`octet`) and size in bytes (`octets`).
     """
 
     @classmethod
@@ -74,13 +74,13 @@ def _read(name: str) -> Artifact:
 
 @cache
 def settlement() -> Artifact:
-    """The contract that a single consortium deploys for itself. A region has the same ABI."""
+    """The contract that a single consortium deploys for itself."""
     return _read("Settlement")
 
 
 @cache
 def regions() -> Artifact:
-    """The contract that many consortia share (contracts.md 15)."""
+    """The contract that many consortia share (contracts.md 15). Each gets a region, with the ABI of `settlement`."""
     return _read("Regions")
 
 
@@ -97,7 +97,7 @@ def gas_table() -> Mapping[str, int]:
 
 
 def constructor_arguments(parameters: ContractParameters) -> bytes:
-    """ABI-encode the arguments of the constructor or of `begin`: seven words, then the packed validators."""
+    """ABI-encode the arguments of Settlement's constructor or `Regions.begin`: seven words, then the validators."""
     packed = b"".join(parameters.validators)
     words = (
         7 * 32,  # the offset of the validators, which begin with their length

@@ -98,7 +98,7 @@ def rpc_exception(method: str, error: Mapping[str, Any], status: int = 200) -> E
         rate_limited.requested_wait_s = float(data.get("backoff_seconds", 0)) if isinstance(data, Mapping) else 0.0
         return rate_limited
     if (revert_data := _revert_data(code, message, data)) is not None:
-        return interface().refusal(revert_data)
+        return interface().refusal(revert_data)  # a RuleRefused, decoded with our contract's ABI
     detail = f"the chain refused {method}: {message}"
     if _NO_FUNDS.search(message):
         return Refused(detail, field="sender", fix="send ether to the account that pays")

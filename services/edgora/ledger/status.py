@@ -36,6 +36,8 @@ class VoteStatus(msgspec.Struct, frozen=True):
 
 
 class PeerStatus(msgspec.Struct, frozen=True):
+    """What a peer reported in its latest STATUS message. `age_ms` is the time since we last heard from the peer."""
+
     index: int
     view: int
     active: bool
@@ -49,6 +51,7 @@ class ReplicaStatus(msgspec.Struct, frozen=True):
     epoch: int
     view: int
     active: bool
+    """Whether `view` has started. False while we wait for its NEW_VIEW."""
     primary: int
     height: int
     """The height of the head: the last committed and executed block."""
@@ -61,16 +64,19 @@ class ReplicaStatus(msgspec.Struct, frozen=True):
     accepted: int
     """Last height accepted in this view."""
     tip_view: int
+    """The view of the tip, the highest prepare or commit certificate that we know; 0 if there is none."""
     tip_height: int
     checkpoint: int
     """The height of the last stable checkpoint."""
     pool: int
+    """The number of transactions in the pool."""
     pool_octets: int
     oldest_wait_ms: int
     """How long the oldest ready transaction has been ready; 0 if there is none."""
     timeout_ms: int
+    """How long pending work may wait for a commit in this view."""
     timers: dict[str, int]
-    """Armed timers and their deadlines."""
+    """Armed timers and their deadlines, in ms of the wall clock."""
     votes: VoteStatus
     peers: tuple[PeerStatus, ...]
     waiting: WaitReason
@@ -78,6 +84,7 @@ class ReplicaStatus(msgspec.Struct, frozen=True):
     """Why we left the previous view. Empty once the current view is active."""
     evidence: tuple[pbft.Evidence, ...]
     halted: str | None
+    """Why we stopped voting for good, if we did."""
     validators: tuple[bytes, ...] = ()
     """The validators' addresses, by index."""
     servers: tuple[int, ...] = ()

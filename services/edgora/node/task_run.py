@@ -1,4 +1,4 @@
-"""Runs a task, as its executor or as an auditor: decrypt the input, run the module and seal the output.
+"""Runs a task, as its executor or as an auditor: decrypt the input, run the WASM module and seal the output.
 
 Rule 1: the plaintext exists only in memory, and only until the run ends. This module never logs or stores it.
 Rule 2: if a task cannot be run, its result code says why (market.md 5). UNAVAILABLE means that this server cannot
@@ -30,7 +30,7 @@ NO_DIGEST = bytes(32)
 
 @dataclass(frozen=True, slots=True)
 class RunOutcome:
-    """The outcome of a run, as the server files it on the ledger."""
+    """The outcome of a run, as the server files it on the ledger. A run is paid if its code is in PAID_CODES."""
 
     code: ResultCode
     digest: bytes = NO_DIGEST
@@ -83,7 +83,7 @@ class TaskRunner:
         if outcome.code not in PAID_CODES:
             return RunOutcome(outcome.code, digest, detail=outcome.reason, log=outcome.log)
         sealed = await to_thread_if_large(len(output), self.seal_output, record, key, digest, output)
-        proof_key = run_key(key, outcome.trace)
+        proof_key = run_key(key, outcome.trace)  # `trace` is a digest of the final memory, which only a run reveals
         return RunOutcome(outcome.code, digest, outcome.fuel_used, sealed, outcome.reason, outcome.log, proof_key)
 
     def seal_output(self, record: InputRecord, key: ContentKey, digest: bytes, output: bytes) -> Envelope:

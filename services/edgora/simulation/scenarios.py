@@ -71,8 +71,10 @@ class Scenario(msgspec.Struct, frozen=True, kw_only=True):
     n: int
     """The number of validators."""
     window: int
+    """The maximum number of uncommitted blocks that a primary may have in flight."""
     stages: tuple[Stage, ...]
     byzantine: int | None
+    """The index of the validator that misbehaves as `behaviours` says, if any."""
     behaviours: tuple[str, ...]
     block_txs: int
     late: bool
@@ -91,8 +93,8 @@ def _draw_mask(rng: random.Random, n: int, victim: int) -> int:
 def _draw_stage(rng: random.Random, n: int, victim: int, was_alone: bool) -> Stage:
     """Draw a stage. `was_alone` says that some votes of the previous stage reached only the victim."""
     everyone = (1 << n) - 1
-    last_height = rng.choice((0, 0, 1)) if was_alone else rng.randrange(HEIGHTS)
-    # The top one to three heights are the critical ones. Votes for lower heights are delivered more often.
+    last_height = rng.choice((0, 0, 1)) if was_alone else rng.randrange(HEIGHTS)  # no votes pass above it
+    # The top one to three heights are critical: they share one pair of masks. Lower votes are delivered more often.
     first_critical = last_height + 1 - rng.choice((1, 1, 2, 2, 3))
     prepare_mask = everyone if was_alone and rng.random() < 0.6 else _draw_mask(rng, n, victim)
     commit_mask = _draw_mask(rng, n, victim) if rng.random() < 0.6 else 0
@@ -340,7 +342,7 @@ class ScenarioWorld(World):
     def start(self) -> None:
         for host in self.hosts:
             host.boot()
-        self.post.start(first_ms=50)
+        self.post.start(first_ms=50)  # the transport begins the Byzantine machine's unsolicited messages
         self._clients.attach(self)
 
     def heal(self) -> None:
@@ -354,7 +356,7 @@ class ScenarioWorld(World):
         self._withheld = []
 
     def _check_liveness(self) -> None:
-        """Check P5: every invoked operation must be answered, and all machines must catch up."""
+        """Check liveness (property P5): every invoked operation must be answered, and all machines must catch up."""
         self.run_until(self.now + 70)  # the withheld messages arrive within 60 ms of healing
         self._clients.invoke(count=1)
         timeout_ms = 20 * self.options.timeout_cap_ms

@@ -37,7 +37,7 @@ _log = logging.getLogger("edgora.trace")
 _TRACE_KINDS: Final = ("off", "otlp", "file")
 DEFAULT_ENDPOINT: Final = "http://127.0.0.1:4318"
 _MAX_TRACKED = 20_000
-"""The maximum number of tasks, and of rounds, that are tracked at once. Beyond it, the oldest is dropped."""
+"""The most tasks, and the most allocation rounds, that are tracked at once. Beyond it, the oldest is dropped."""
 _WEI_PER_GWEI = 10**9
 _NS_PER_MS = 1_000_000
 STALE_MS = 60_000
@@ -122,7 +122,7 @@ def _processor(settings: TraceSettings) -> "SpanProcessor":
 class Exporter:
     """Converts our spans to OpenTelemetry spans and passes them to a span processor."""
 
-    on = True
+    on = True  # tells callers that spans are collected
 
     def __init__(self, service: str, instance: str, processor: "SpanProcessor") -> None:
         from opentelemetry.sdk.resources import Resource
@@ -184,7 +184,7 @@ def client_span(sink: Tracing, done: tuple[str, bytes, int, int, str | None]) ->
 
 
 class _TaskTimes(msgspec.Struct):
-    """When a task whose source is this server began, and when it became final, in ms."""
+    """When a task that was uploaded to this server began, and when its result became final, in ms."""
 
     begin_ms: int
     final_ms: int | None = None
@@ -208,7 +208,7 @@ class LedgerSpans:
         return self._sink.on
 
     def span(self, span: Span) -> None:
-        """Forward a span. A successful STORE span also marks the start of its task."""
+        """Forward a span. A successful STORE span, for storing the uploaded input, also marks the start of its task."""
         if not self.on:
             return
         if span.stage is Stage.STORE and span.error is None:
@@ -258,14 +258,14 @@ class LedgerSpans:
             Stage.ROUND,
             opened_ms,
             time_ms,
-            (event.round,),
+            (event.round,),  # `which`: tells a task's ROUND spans apart
             {
                 "round": event.round,
                 "policy": event.policy,
                 "proposals": len(event.accepted),
                 "refused": len(event.refused),
                 "value_gwei": from_u128(event.value) // _WEI_PER_GWEI,
-                "greedy_gwei": from_u128(event.greedy) // _WEI_PER_GWEI,
+                "greedy_gwei": from_u128(event.greedy) // _WEI_PER_GWEI,  # the value of the built-in greedy plan
             },
         )
         for task in own_tasks:

@@ -1,8 +1,8 @@
 """PBFT messages between replicas: those of the normal case, and the encoding of all (ledger.md 4).
 
-A message is a MessagePack array of its kind, its epoch and its fields. Each value has one encoding, and decoding
-refuses any other. A vote does not name its signer, because the link identifies the sender. Items that third parties
-must verify later (view changes, checkpoint certificates, evidence) do name their signers.
+A message is a MessagePack array of its tag, its epoch (a period with one set of validators) and its fields. Each value
+has one encoding, and decoding refuses any other. A vote does not name its signer, because the link identifies the
+sender. Items that third parties must verify later (view changes, checkpoint certificates, evidence) name their signers.
 
 `view_change`, `evidence` and `transfer` (catching up) define the other messages. `wal_records` has the log's records.
 """
@@ -143,7 +143,7 @@ class PrePrepare(EpochStruct, frozen=True, tag=2):
     signature: B65
     """The primary's signature over the same vote that a PREPARE of this block signs."""
     executed: Certificate | None
-    """A commit certificate at or above `header.exec_height`. None if that height is the genesis."""
+    """A commit certificate at or above `header.exec_height`, the primary's last executed block. None at the genesis."""
 
     def vote(self, block_hash: bytes) -> Vote:
         return Vote(Phase.PREPARE, self.epoch, self.view, self.header.height, block_hash)
@@ -193,7 +193,7 @@ class Status(EpochStruct, frozen=True, tag=8):
     active: bool
     """Whether `view` has started. False while the sender waits for its NEW_VIEW."""
     accepted: U64
-    """Height of the last block accepted in this view, or of the view's base."""
+    """Height of the last block accepted in this view, or else of the block that the view builds on."""
     height: U64
     """The height of the last block that is committed and executed."""
     block_hash: B32
@@ -249,7 +249,7 @@ lane_of = traffic_class  # backward compatibility
 # ---- encoding --------------------------------------------------------------------------------------------------------
 
 _message_decoder: msgspec.msgpack.Decoder[Message] = msgspec.msgpack.Decoder(Message)
-encode_message = released_keywords(message="value")(encode)
+encode_message = released_keywords(message="value")(encode)  # `encode`, which also accepts `message=`
 
 
 def decode_message(data: bytes) -> Message:

@@ -1,8 +1,9 @@
-"""Computes plans for fleets (`radio_plan`) and sends each server its part.
+"""Computes plans (`radio_plan`) for fleets of simulated UEs and sends each server its part.
 
-Only one plan is computed at a time: in a thread on the embedded platform, or in a child process in the service. The
-fleet gets the plan in the response. Each server gets the computing shares of its UEs over the bus and paces their tasks
-accordingly. If the policy fails, a fallback plan gives each UE its nearest server and an equal share, and says why.
+Only one plan is computed at a time: in a thread if the whole platform runs in one process, else in a child process.
+The fleet gets the plan in the response. Each server gets its UEs' shares (their computing speeds) over the bus and
+paces their tasks accordingly. If the policy (the algorithm that a request names) fails, a fallback plan gives each UE
+its nearest server and an equal share, and says why.
 """
 
 import asyncio
@@ -23,7 +24,7 @@ __all__ = ["Planner", "Solve", "solve_in_child", "solve_in_thread"]
 Solve = Callable[[PlanRequest], Awaitable[RadioPlan]]
 
 GRACE_S = 10.0
-"""Seconds that the child process gets beyond the solver's budget, for startup, compilation and the plan's audit."""
+"""Seconds that the child process gets beyond the solver's budget, for startup, compilation and checking the plan."""
 
 
 async def solve_in_thread(request: PlanRequest) -> RadioPlan:
@@ -55,8 +56,9 @@ class Planner:
     ) -> None:
         """`own` lists the user-defined policies that requests may name; None allows any.
 
-        The format is that of `fleet.allocation`, such as `tcr:module:object`. Running such a policy imports its module,
-        so a service must take the allowed names from its operator, not from a request.
+        The format is that of the scenario setting `fleet.allocation`: PAPER:module:object, where PAPER names a problem
+        such as `tcr`. Running such a policy imports its module, so a service must take the allowed names from its
+        operator, not from a request.
         """
         self._bus = bus
         self._solve = solve

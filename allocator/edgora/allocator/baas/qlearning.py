@@ -8,7 +8,7 @@ observes only itself:
              the highest demand in that fifth
     reward   the worth of its task (revenue minus latency penalty) plus its mining income
 
-A UE is a user's device, and its demand is the work of its task.
+A UE's demand is the work of its task. `Slots` holds the state of one time slot in each copy of the environment.
 
 The servers choose in index order. When several servers or copies of the environment visit a cell in the same step,
 their targets are averaged before the update. So the step size is the same with 32 copies as with one.
@@ -44,7 +44,7 @@ class TableQ(Learner):
     def start(self) -> None:
         require_full_obs(self.algo, self.params)
         self.header = {"form": "table", "algo": self.algo}
-        self._table = self.tables["cells"] = np.zeros((STATES, ACTIONS))
+        self._table = self.tables["cells"] = np.zeros((STATES, ACTIONS))  # checkpoints save `tables`
 
     def policy_arrays(self) -> Arrays:
         return {"table": self._table.astype(np.float32)}

@@ -1,19 +1,20 @@
 """Learned policies and their file format, policy.npz.
 
-A system has N miners with M streams each; B is the number of systems in a batch. D1 is a stream's new data, D0 its
-buffered data, g the channel state (0 bad, 1 good), and level the server's background load. D1 has K
-possible sizes, and `buffers` stands for the number of possible sizes of D0.
+A system has N miners with M streams each; in array shapes, B is the number of systems in a batch. D1 is a stream's new
+data, D0 its buffered data, g the channel state (0 bad, 1 good), and level the server's background load. D1 has K
+possible sizes. D0 has `fill_count` possible sizes, up to the buffer's capacity `constants.B`.
 
 A file holds arrays and a header. The header has `problem`, `kind`, the system that the policy was trained for, and its
 `grid` of data sizes. A tabular policy works only on instances with the same grid. There are four kinds:
 
     network     A multi-layer perceptron over `features`. It outputs a Q-value for each of a miner's 2^M actions or,
-                for M > 4, two Q-values per stream.
-    residual    The same for M <= 4, but `scale` times the slot's known reward is added to each output.
-    streams     A Q-table (K, buffers, 2, 1 or 3, 2), indexed by a stream's D1, D0, g, level and action (keep or
+                for M > MAX_JOINT (4), two Q-values per stream.
+    residual    The same for M <= 4, but `scale` times the action's immediate reward (`known_rewards`) is added
+                to each output.
+    streams     A Q-table (K, fill_count, 2, 1 or 3, 2), indexed by a stream's D1, D0, g, level and action (keep or
                 offload). The level axis has size 1 if the policy ignores the level.
-    afterstate  A table W (buffers, 2, 3) with the discounted value of a stream's remaining buffer, by g and level. The
-                policy adds W to the slot's exact rewards.
+    afterstate  A table W (fill_count, 2, 3) with the discounted value of a stream's remaining buffer, by g and level.
+                The policy adds W to the slot's exact rewards.
 
 A network's observation of a miner is `features`. Data sizes in it are divided by the mean size of new data. It has, in
 order: the scaled D1 of each stream minus 1, the scaled D0 of each stream, 2 g - 1, and the level as a one-hot vector.

@@ -1,6 +1,6 @@
 """Signed transactions that put load on the ledger alone.
 
-Each transaction is a NOOP of a chosen size. Its sender has a deposit, because the pools would refuse it otherwise. All
+Each transaction is a NOOP of a chosen size. Its sender has a deposit, because the nodes would refuse it otherwise. All
 transactions of a run are signed before the run begins. A lane is one of a sender's independent sequences of
 transactions.
 """
@@ -57,6 +57,7 @@ class FundedSenders:
         per_key = _CONNECTIONS_PER_SENDER if count == 1 else 1  # the number of connections that share a key
         first_lane = self._next_lane
         self._next_lane += per_key * count
+        # Connections that share a key get consecutive ranges of `count` lanes.
         return [
             [(self._keys[i // per_key], first_lane + i % per_key * count + lane) for lane in range(count)]
             for i in range(connections)

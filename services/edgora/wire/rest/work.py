@@ -1,4 +1,8 @@
-"""REST resources of work rounds: /v1/work. `wire.rest` lists the routes."""
+"""REST resources of work rounds: /v1/work. `wire.rest` lists the routes.
+
+A work round is a proof-of-work race for the first turn to publish a batch, a set of tasks that the chain pays together.
+A grant is the hash power that a server has in the round.
+"""
 
 from dataclasses import dataclass
 
@@ -69,8 +73,9 @@ class WorkRound:
     proof: Hex32 | None
     took_ms: int | None
     orphans: list[int]
+    """The servers whose valid proofs arrived after the winner's."""
     published: int | None
-    """The batch for which the winner had the first turn to publish. Null until that batch is frozen."""
+    """The batch for which the winner had the first turn to publish. Null until that batch's tasks are fixed."""
     reward: Wei | None
 
 
