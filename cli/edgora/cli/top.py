@@ -70,7 +70,7 @@ def top(
             elif once or not is_terminal:
                 if not once:
                     progress.print("edgora top: output is not a terminal, so the screen is printed once")
-                screen = Screen(visible, whole=True)
+                screen = Screen(visible, whole=True)  # not cut to the terminal's height
                 screen.picture = await poller.poll()
                 console.print(screen, end="")
             else:

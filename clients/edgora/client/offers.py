@@ -1,7 +1,8 @@
 """Turn an order into an offer, and upload its sealed input to a source. No payment is signed here.
 
 An order is what the user wants computed; an offer is its priced form for the ledger. The source is the server that
-receives the input and forwards it to the server that computes.
+receives the input and forwards it to the server that computes. A `bid` is the quote chosen for an order: its price,
+source and deadline. An order with `lock` pays from money locked for that task alone, not from the UE's deposit.
 """
 
 from dataclasses import replace
@@ -54,6 +55,7 @@ def prepare_offer(
 ) -> Flow[PreparedOffer]:
     """Choose a price and a source, and upload the module and the sealed input.
 
+    `agreed` is a quote that the caller has already accepted, if any.
     `use_cache` means that the session's cached data is recent, so the checks of quorum and funds are skipped.
     `is_retry` means that another source has already failed.
     """
@@ -84,7 +86,7 @@ def prepare_offer(
 def _choose_quote(
     session: Session, order: Order, agreed: Quote | None, patience_ms: int, *, use_cache: bool
 ) -> Flow[Quote]:
-    """Return the agreed quote, with another source if its own does not answer. Without one, return a current quote."""
+    """Return the agreed quote, with another source if its own does not answer. If none is agreed, get a quote."""
     if agreed is None:
         if use_cache:
             return (yield from compute_quote(session, order, CACHE_TTL_MS))
@@ -92,7 +94,7 @@ def _choose_quote(
     trust, _ = session.known()
     # Called only to refuse a lock where gas has a price: the quote may be for an order without a lock.
     settlement_fee(order, agreed.price, trust.genesis)
-    yield from get_listing(session, CACHE_TTL_MS)  # a refresh clears `responsive`, so the source is probed again
+    yield from get_listing(session, CACHE_TTL_MS)  # after a refresh, `is_reachable` probes the source again
     if agreed.source_url not in session.demoted and (yield from is_reachable(session, agreed.source_url)):
         return agreed
     new_quote = yield from quote(session, replace(order, price=agreed.price), patience_ms)
@@ -150,7 +152,7 @@ def _seal_offer(session: Session, order: Order, bid: Quote) -> Flow[tuple[Offer,
         raise Refused(f"there is no server {bid.source}", field="source", fix="leave the choice to the client")
     source_key = trust.server_key(source)
     deadline_ms = bid.deadline_ms
-    if bid.patience_ms:  # the quote may be old, so count its time limit from now
+    if bid.patience_ms:  # the time allowed until the deadline; count it from now, because the quote may be old
         deadline_ms = platform.to_node_time((yield UnixTime())) + bid.patience_ms
     entropy = BytesIO((yield Entropy(8 + 32 + 12)))  # the nonce, the content key and its IV
     nonce = int.from_bytes(entropy.read(8), "big") >> 1  # REST integers have 63 bits

@@ -78,7 +78,8 @@ class Reader {
     return value <= Number.MAX_SAFE_INTEGER ? Number(value) : value;
   }
 
-  /** Read a length field. @param {number} sizeClass 0, 1 or 2 for a field of 1, 2 or 4 bytes @param {number} min */
+  /** Read a length field of 2 ** `sizeClass` bytes. `min` applies to 1 byte; a wider field must need its width.
+   * @param {number} sizeClass @param {number} min */
   length(sizeClass, min) {
     return Number(this.integer(1 << sizeClass, sizeClass ? 2 ** (8 << (sizeClass - 1)) : min));
   }

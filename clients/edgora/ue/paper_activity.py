@@ -1,7 +1,9 @@
-"""Summarises what each paper's policy has done in a fleet so far: the planners (tcr, dpe) and the mining policy.
+"""Summarises what each paper's policy has done so far in a fleet of simulated UEs.
 
-The final summary goes into the run's report. During the run, `positions` sends the summary to development nodes for the
-web page. A wave is one allocation plan of the run.
+The papers tcr and dpe plan where tasks run. The mining policy decides whether a UE sends a puzzle or solves it itself.
+
+The final summary goes into the run's report. During the run, `ue.positions` sends the summary to development nodes for
+the web page. A wave is one allocation plan of the run.
 """
 
 from collections.abc import Sequence
@@ -24,11 +26,11 @@ def summarize_papers(
         # A fallback plan is not the work of the paper's policy.
         wave_numbers = {wave.number for wave in waves if _paper_of(wave) == paper and not wave.plan.fallback}
         planned = [r for r in records if r.followed is not None and r.followed.wave in wave_numbers]
-        # `phi_met` is the share of a task that went to the server.
+        # `followed` is the plan that a task followed, and `phi_met` the share of the task that went to the server.
         split_count = sum(r.followed is not None and r.followed.phi_met < 1 for r in planned)
         text = f"{len(planned)} tasks planned, {split_count} split"
         summaries.append(rest.PaperPart(paper=paper, says=text, task=_newest_task([r.task for r in planned])))
-    puzzles = [slot for slot in mined if slot.puzzle_kb > 0]
+    puzzles = [slot for slot in mined if slot.puzzle_kb > 0]  # the time slots that had a puzzle
     if puzzles:
         paper, _ = papers.split_policy_name(mining_policy, "privacy")  # the paper of a policy without a `PAPER:` prefix
         text = f"{sum(slot.sent for slot in puzzles)} of {len(puzzles)} puzzles sent"

@@ -1,5 +1,7 @@
 """An executor that copies the results of another executor on the same machine (ledger.md 1).
 
+A node's API half uses it to follow the blocks that the consensus half has executed.
+
 Hashing the state would cost more than all other work of following a block. So the state tree is updated lazily, when a
 caller needs the state of a height.
 """
@@ -45,7 +47,7 @@ class MirrorExecutor(Executor):
                 self._load_lane(key, value)
             elif key.startswith(RESULT_PREFIX):
                 self._load_results(key, value, root)
-            else:  # an approval, an upgrade or a new epoch: all of them are rare
+            else:  # a version's approval, an upgrade or a new epoch: rare enough to reload from the full state
                 rules_changed = True
         if rules_changed:
             self._restore_rules(self._full_state())

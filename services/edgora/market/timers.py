@@ -1,4 +1,4 @@
-"""A priority queue of per-task timers."""
+"""A priority queue of per-task timers. A task is identified by the id of its offer."""
 
 from heapq import heappop, heappush
 

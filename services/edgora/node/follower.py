@@ -1,4 +1,4 @@
-"""The API half's copy of the ledger state. It follows the blocks that the consensus half stores (ledger.md 1, 8).
+"""The ledger state in a node's API half. It follows the blocks that the node's consensus half stores (ledger.md 1, 8).
 
 Rule 1: the follower applies, in block order, the state writes that the consensus half stored with each block. If a
         block's writes are no longer stored, the follower executes the block. If the state roots of the two halves
@@ -8,9 +8,9 @@ Rule 2: listeners are called once per block, after the block is applied. They mu
 Rule 3: a block is applied without yielding to the event loop, so readers need no lock.
 Rule 4: a header commits to the execution results of an earlier block, the one at its `exec_height`.
 
-A follower starts from the newest snapshot. The archive covers the history before the snapshot, and reads any events
-that it lacks from the store. After a state transfer, the consensus half never stores the skipped blocks, so the
-follower restarts from the newest snapshot.
+A follower starts from the newest snapshot. The archive, which keeps the records of tasks, rounds and batches, covers
+the history before the snapshot; events that it lacks are read from the block store. After a state transfer, the
+consensus half never stores the skipped blocks, so the follower restarts from the newest snapshot.
 """
 
 import asyncio
@@ -121,7 +121,7 @@ class Follower:
         return [(lane, self.next_seq(sender, lane)) for _, lane in self.executor.lanes(sender)]
 
     def chain_seen(self, now_ms: int) -> bool:
-        """Return whether a quorum has observed the chain recently, judged by the local time (contracts.md 9)."""
+        """Return whether a quorum has reported a recent Ethereum chain head, by the local time (contracts.md 9)."""
         seen_ms = self.market.chain_seen_ms()
         return seen_ms > 0 and max(now_ms, self.header_time_ms) - seen_ms <= self._genesis.market.margin_ms // 2
 
@@ -153,7 +153,7 @@ class Follower:
         self.market = Market.from_genesis(self._genesis)
         self.executor = MirrorExecutor(self.market, self._genesis.addresses, self._params, self._genesis.version)
         self.executor.restore(snapshot.header, dict(snapshot.state), snapshot.state_root)
-        self.market.core.version = self.executor.upgrades.version_at(height + 1)  # duties read it before the next block
+        self.market.core.version = self.executor.upgrades.version_at(height + 1)  # `market.duties` needs it at once
         self.header_time_ms, self.certified_height = snapshot.header.time_ms, snapshot.header.exec_height
         if self.archive.height < height:
             self._archive_stored_events(height)
@@ -240,7 +240,7 @@ class Follower:
         return [decode_event(data) for data in changes.events]
 
     def _archive_open_batch(self) -> None:
-        """Archive the open batch's payload hash and tasks, which the state drops once the batch is settled."""
+        """Archive the payload hash and tasks of the batch being settled, because the state drops them afterwards."""
         batch = self.market.batch()
         record = None if batch is None else self.archive.batches.get(batch.record.id)
         if batch is not None and record is not None and record.payload_hash is None:
@@ -251,6 +251,7 @@ class Follower:
         """Read the stored events of the blocks up to a height into the archive."""
         for block_height, events in groupby(self._events_upto(height), key=lambda item: item.height):
             folded = self.archive.fold_events(list(events))
+            # These events lack the hash of their transaction, so the block is read too.
             if any(isinstance(item.event, (TaskOpened, ResultFiled, BatchCertified)) for item in folded):
                 stored = self.store.block(block_height)
                 if stored is not None:
@@ -387,7 +388,7 @@ class Follower:
             )
 
     def value(self, key: bytes) -> bytes | None:
-        """Return the value of a state key as of `height`."""
+        """Return the value of a state key after the last applied block."""
         return self.executor.value(key)
 
     advise = predict  # backward compatibility

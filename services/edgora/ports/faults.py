@@ -47,7 +47,7 @@ class Lie(StrEnum):
     EQUIVOCATE = "equivocate"
     """As primary, send each backup a different block for the same height (ledger.md 19, equivocating primary)."""
     FALSE_ALLOCATION = "false_allocation"
-    """Propose a plan that overstates its value, and a plan with pairs that the rules forbid (market.md 4)."""
+    """Propose an allocation that overstates its value, and one with forbidden task-server pairs (market.md 4)."""
     FALSE_RESULT = "false_result"
     """As executor or auditor, report an output that the module did not compute (market.md 5)."""
     FALSE_SEAL = "false_seal"

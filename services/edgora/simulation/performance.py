@@ -32,7 +32,9 @@ class Measurement(msgspec.Struct, kw_only=True):
     """The latency of each of these tasks, in ascending order."""
     blocks: int
     messages: int
+    """The number of messages sent, once per receiver, excluding gossip and STATUS."""
     octets: int
+    """The total bytes of all messages that arrived, including gossip and STATUS."""
     busy_us: int
     """The total CPU time of the servers' cores."""
     operation_counts: dict[str, float]
@@ -78,11 +80,11 @@ class PerformanceSimulation(World):
         """Boot all servers and start the phones."""
         for host in self.timed_hosts:
             self.at(0, host.boot)
-            self.at(host.index % _BACKGROUND_MS, self._charge_background, host)
+            self.at(host.index % _BACKGROUND_MS, self._charge_background, host)  # staggered by 1 ms per server
         self.load.start(self)
 
     def _charge_background(self, host: TimedHost) -> None:
-        host.api_half.queue_work("second", count=_BACKGROUND_MS / 1_000)
+        host.api_half.queue_work("second", count=_BACKGROUND_MS / 1_000)  # a fraction of `CpuCosts.second`
         self.at(self.now + _BACKGROUND_MS, self._charge_background, host)
 
     def measure(self, span_ms: int, tasks: int | None = None) -> Measurement:

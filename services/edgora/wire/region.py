@@ -24,7 +24,7 @@ class Move(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
 
     TYPE = "Move(uint24 nonce,uint40 validUntil,address region)"
     nonce: int
-    """The account's exitNonce before the move."""
+    """The account's `exitNonce` in the contract before the move. It rises with each request to exit or move."""
     valid_until: U40
     region: B20
 
@@ -36,9 +36,9 @@ class ContractParameters(NamedTuple):
     consortium_id: int
     genesis_id: bytes
     lambda_bps: int
-    """The share of a payment that the task's source gets, in 1/10,000."""
+    """The share of a payment that goes to the task's source, the server that the UE uploaded to, in 1/10,000."""
     exit_delay_s: int
-    """How long a user waits for a requested deposit."""
+    """How long a user waits for their deposit after asking to withdraw it."""
     min_stake: int
     """In wei."""
     unbond_delay_s: int

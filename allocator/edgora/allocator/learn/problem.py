@@ -1,11 +1,11 @@
-"""The interface that a paper offers as `learners`: training and evaluation.
+"""The interface for training and evaluating policies. A paper's package offers it under the name `learners`.
 
 A training run is determined by its algorithm, seed and settings. If it is killed and restarted with the same `out`, it
 ends with bit-identical weights. Evaluation uses common random numbers: for a given seed, every policy, the floor and
 the bound see the same slots.
 
 A slot is one step of one copy of the environment. A layout is what stays fixed in an episode, such as the positions of
-users and servers.
+users and servers. The floor and the bound are the values of a problem's metric that score 0 and 1.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -108,11 +108,11 @@ class Evaluation(msgspec.Struct, frozen=True, kw_only=True):
     decision_ms: float
     """The mean CPU milliseconds to decide one slot."""
     cpu_s: float
-    trace: str | None = None
+    trace: str | None = None  # the path of the file that records every slot, if one was requested
 
 
 class Trial(NamedTuple):
-    """The evaluation that goes onto a trained policy's card."""
+    """The evaluation that goes onto a trained policy's model card (`learn.card`)."""
 
     data: str
     """A description of the training data."""
@@ -140,7 +140,7 @@ class Learning(Protocol):
 
     @property
     def weights(self) -> Path | None:
-        """Folder of the trained policies that come with the paper, each with its card."""
+        """Folder of the trained policies that come with the paper, each with its model card."""
         ...
 
     def train(self, algo: str, out: Path, seed: int, settings: Settings, note: Note, stopped: Stopped) -> Trained:

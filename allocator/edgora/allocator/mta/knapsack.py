@@ -5,7 +5,8 @@
 Item t has profit p_t and weight w_t, and `room` is the capacity.
 
 1. A greedy solution takes the items in order of decreasing efficiency p/w. The first item that does not fit, the break
-   item, gives Dantzig's upper bound. Items whose reduced cost exceeds the gap between the two are fixed.
+   item, gives Dantzig's upper bound. An item's reduced profit is p - w * (the break item's efficiency). If its
+   magnitude exceeds the gap between the bound and the greedy value, the item is fixed. The other items are free.
 2. Depth-first branch and bound decides the free items (Horowitz and Sahni 1974). This usually takes microseconds.
 3. If the search reaches its work limit, dynamic programming over the capacity takes over. It is exact for small integer
    weights. Other weights are rounded up to multiples of 1/2047 of the capacity if the caller only needs a good
@@ -106,7 +107,7 @@ def solve_knapsack(count: int, room: float, integer_weights: bool, quick: bool, 
     if bound <= value * (1.0 + _TOLERANCE):  # the greedy solution is optimal
         return value, max(value, bound)
 
-    # Fix the items whose reduced cost exceeds the gap: those before the break item are packed, the others are dropped.
+    # Fix the items whose |reduced profit| exceeds the gap: pack those before the break item, and drop the others.
     # The free items stay sorted by efficiency.
     free_items = work.ints[0]
     fixed_items = work.ints[1]
@@ -128,7 +129,7 @@ def solve_knapsack(count: int, room: float, integer_weights: bool, quick: bool, 
             free_items[free_count], free_profits[free_count], free_weights[free_count] = t, p[t], w[t]
             free_count += 1
 
-    cells = math.floor(room_left) + 1.0 if integer_weights else math.inf
+    cells = math.floor(room_left) + 1.0 if integer_weights else math.inf  # an exact table has one per capacity from 0
     table_fits = cells * free_count <= len(work.decisions) and cells <= work.floats.shape[1]
     packed_count = -1  # the number of free items in a solution that beats the greedy one; -1 if there is none
     proven = False
@@ -238,7 +239,7 @@ def _dynamic_program(count: int, cells: int, cell_weight: float, to_beat: float,
     profit = work.floats[0]
     weight = work.floats[1]
     best = work.ints[_BEST_ROW]
-    current, updated = work.floats[5], work.floats[6]
+    current, updated = work.floats[5], work.floats[6]  # the best profit for each capacity, before and after an item
     current[:cells] = 0.0
     for at in range(count):
         item_cells = math.ceil(weight[at] / cell_weight)

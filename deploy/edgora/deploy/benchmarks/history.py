@@ -4,6 +4,8 @@ One process writes the ledger of a whole consortium. It signs for all servers an
 block headers, so 100,000 tasks take minutes. Each block passes through a node's real components: the executor, the
 block store, and the follower with its archive. A snapshot is taken at each checkpoint. There is no network, and no WASM
 module runs.
+
+A node's consensus half executes and stores blocks; its API half follows them. A `Seller` is a simulated server.
 """
 
 import tempfile
@@ -105,7 +107,7 @@ class LedgerWriter:
         self.counts = Counter[str]()
         """The numbers of "transactions" and "snapshots" that those milliseconds were spent on."""
         self._facts_reported = 0
-        """The number of chain facts, from the first on, that every validator has reported."""
+        """The number of chain facts (events of the contract), from the first on, that every validator has reported."""
         self._next_seq = Counter[tuple[bytes, int]]()
         """The next sequence number, by sender and lane."""
 
@@ -223,11 +225,12 @@ class LedgerWriter:
         record = market.server(seller.id)
         if record is None:
             return
-        if duties.head_due(market, seller.id, now_ms, posted_ms=now_ms):
+        if duties.head_due(market, seller.id, now_ms, posted_ms=now_ms):  # as if a task had just arrived: never idle
             now_s = now_ms // 1000
             head = Head(number=now_s, time_s=now_s)  # as if the chain made one block per second
             yield self._signed(seller.key, Kind.CHAIN_FACT, ChainFact(bytes(32), tx_index=0, log_index=0, fact=head))
-        # `seller.chain` is the server's hash chain for draws, not the blockchain. An advert can announce a new tip.
+        # `seller.chain` is not the blockchain, but the hash chain with which the server draws auditors at random.
+        # Once it is used up, an advert announces the tip of a new one.
         exhausted = record.tip is not None and not seller.chain.draws_left(record.tip)
         if exhausted or duties.advert_due(market, seller.id, now_ms, lead_ms=60_000):
             if exhausted:
@@ -236,7 +239,8 @@ class LedgerWriter:
             advert = seller.advert(until_ms=now_ms + 600_000, tip=needs_tip, slots=64, speed=10**9)
             yield self._signed(seller.key, Kind.ADVERT, advert)
         for run in duties.runs_owed(market, seller.id):
-            filing = seller.result(run.offer_id, seen_ms=now_ms, holders=others[:2])  # f+1 of four servers
+            # The holders store the sealed result. Two are f+1 of four servers.
+            filing = seller.result(run.offer_id, seen_ms=now_ms, holders=others[:2])
             yield self._signed(seller.key, Kind.RESULT_HASH, filing)
         for audit in duties.audits_owed(market, seller.id):
             yield self._signed(seller.key, Kind.RESULT_HASH, seller.audit(audit.offer_id, proven=audit.needs_proof))
