@@ -1,5 +1,7 @@
 """Looks up a server's policy for live rounds by the name in its scenario.
 
+A live round allocates the open tasks of a running platform. A paper is the package of one research paper's solvers.
+
     greedy-global, associated    the built-in policies (`greedy`)
     SOLVER                       a solver of the paper mta
     PAPER:SOLVER                 a solver of another paper that supports live rounds, for example baas:pair-q
@@ -39,6 +41,7 @@ class _BuiltInSolvers:
         return found
 
     def foreign(self, answer: object, instance: object) -> Found:
+        # The answer comes from a user's policy.
         return read_table_answer(answer, table_of(instance))
 
 
@@ -63,6 +66,6 @@ def live_policy(name: str, *, seed: int = 0) -> LivePolicy:
     if paper not in papers.names():
         return _UnavailablePolicy(name, f"{paper} is not installed")
     try:
-        return policy(_DEFAULT_PAPER, name, seed=seed)
+        return policy(_DEFAULT_PAPER, name, seed=seed)  # a `PAPER:` prefix in `name` overrides the default
     except papers.UnusablePaper as error:
         return _UnavailablePolicy(name, error.detail)

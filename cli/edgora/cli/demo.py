@@ -39,7 +39,7 @@ def demo(
     from edgora.allocator import papers
     from edgora.deploy.demo import SERVED_PER_MINUTE, run_demo, run_serving
 
-    papers.add_cwd_to_path()
+    papers.add_cwd_to_path()  # a scenario may name a policy in the user's own module
     lan_host = lan_address(lan, address)
     if lan and not serve:
         raise Refused("--lan needs --serve", field="lan")

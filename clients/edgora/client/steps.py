@@ -1,10 +1,10 @@
 """The steps that a flow can yield, and the answer that it receives for each.
 
 A flow is a generator that yields a step and is sent the answer. It opens no socket, reads no clock, draws no random
-numbers and writes no file. So the task protocol is written once for both clients, and is tested without a server.
+numbers and writes no file. So one task protocol serves the `sync` and `aio` clients, and is tested without a server.
 
-A client (`sync`, `aio`) only performs the steps. It answers a failed request with `Unreachable`, and the flow decides
-whether to ask another node.
+A client only performs the steps. It answers a failed request with `Unreachable`, and the flow decides whether to ask
+another node.
 """
 
 from collections.abc import Generator, Mapping, Sequence
@@ -105,7 +105,7 @@ class Entropy(NamedTuple):
 
 
 class WriteJournal(NamedTuple):
-    """Write to the journal. Answer: None, once the entry would survive a crash of the process."""
+    """Record a task's stage in the write-ahead journal. Answer: None, once it would survive a process crash."""
 
     task: bytes
     stage: str
@@ -113,13 +113,14 @@ class WriteJournal(NamedTuple):
 
 
 class ReadJournal(NamedTuple):
-    """Read the journal. Answer: the noted fields of every task, oldest task first."""
+    """Read the journal. Answer: the fields written for every task, oldest task first."""
 
 
 class AcquireMutex(NamedTuple):
     """Acquire the client's signing mutex, and hold it until this flow ends. Answer: None.
 
-    Flows must sign one at a time, because each sequence number and each voucher total builds on the previous one.
+    Flows must sign one at a time, because each sequence number builds on the previous one. So does each voucher, the
+    signed running total that pays for tasks.
     """
 
 
@@ -142,9 +143,9 @@ class Tell(NamedTuple):
 
 
 class Done(NamedTuple):
-    """Reports that a submission or a delivery has ended, for metrics and tracing. Times are Unix milliseconds.
+    """Reports that submitting a task or fetching its result has ended, for metrics and tracing. Times are Unix ms.
 
-    The client passes it to `on_done`. As a step of a flow, its answer is None.
+    The client passes it to the user's `on_done` callback. As a step of a flow, its answer is None.
     """
 
     verb: Literal["submit", "deliver"]

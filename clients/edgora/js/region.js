@@ -1,4 +1,4 @@
-// Derives the address of a consortium's contract: its own, or its region of a shared one (edgora.wire.region).
+// Derives the address of a consortium's contract: its own, or a region, its proxy of a shared one (edgora.wire.region).
 
 import { bigEndian, concat, unhex } from "./bytes.js";
 import { keccak } from "./hashing.js";

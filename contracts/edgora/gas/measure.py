@@ -8,6 +8,7 @@ A `check_*` figure is metered inside an eth_call, because a transaction that onl
 price (EIP-7623) instead of the gas that it used.
 
 A UE is a user. It pays for a task by voucher (from its deposit) or by lock (from money locked for that task).
+The relayer is an account that sends transactions for others. A region is one consortium's part of a shared contract.
 
 The chain must mine each transaction at once. Its state is restored afterwards.
 """
@@ -60,7 +61,7 @@ class _SeededRandom:
         return int.from_bytes(keccak(self._seed + self._count.to_bytes(8, "big")), "big") % limit
 
     def line(self, servers: int) -> Line:
-        """Return a random task of 10^7 to 10^10 fuel, priced at 10^3 to 10^5 gwei/Mfuel."""
+        """Return a batch's line for a random task of 10^7 to 10^10 fuel, priced at 10^3 to 10^5 gwei/Mfuel."""
         fuel = 10 ** (7 + self.below(3)) * (1 + self.below(9)) + self.below(10**6)
         return Line(
             receiver=self.below(servers), executor=self.below(servers), fuel=fuel, price=1_000 + self.below(99_000)
@@ -126,7 +127,7 @@ async def _case_payload(testbed: Testbed, case: _Case) -> Payload:
         line = rng.line(servers)
         offer = keccak(b"gas offer" + bytes([number]))
         await testbed.advance_time()
-        # Without a remainder the lock is emptied, as when a task runs to its limit. Zeroing its word earns a refund.
+        # Without a remainder the lock is emptied, as when a task runs to its limit. Zeroing storage refunds gas.
         await testbed.chain.open(ue, offer, _VALID_UNTIL_S, line_amount(line) + case.remainder)
         locks.append(LockLine(lock_key(ue.address, offer), line))
     return Payload(rng.rows(servers), tuple(sections), tuple(locks))
@@ -139,6 +140,7 @@ async def _measure_settles(testbed: Testbed) -> None:
             await testbed.record_gas(case.name, await testbed.settle(payload))
     async with testbed.revert_afterwards():
         payload = await _case_payload(testbed, _SINGLE_TASK)
+        # A link is a further block header in the settlement's proof.
         gas_with_link = (await testbed.settle(payload, links=1)).gas_used
         testbed.table["more_link"] = gas_with_link - testbed.table["settle_1"]
 
@@ -264,7 +266,7 @@ async def _measure_check(testbed: Testbed) -> int:
 
 
 async def measure_gas(anvil_url: str, profile: dict[str, dict[str, int]] | None = None) -> dict[str, int]:
-    """Measure the whole table, which includes every name in BUDGETS. The chain's time must be before 2033.
+    """Measure the whole table, which includes every name in BUDGETS. The chain's time must precede START_TIME_S.
 
     If `profile` is given, it is filled with each transaction's gas by cause. anvil must then run with --steps-tracing.
     """
@@ -279,7 +281,7 @@ async def measure_gas(anvil_url: str, profile: dict[str, dict[str, int]] | None 
         await _measure_epoch(testbed, "advance_epoch_4")
         await _measure_slash(testbed)
     async with open_testbed(anvil_url, validators=4, region=True) as testbed:
-        table |= testbed.table  # the setup has measured "share"
+        table |= testbed.table  # the setup has measured "share", the deployment of the shared contract
         testbed.table, testbed.profile = table, profile
         await _measure_region(testbed)
     async with open_testbed(anvil_url, validators=13) as testbed:

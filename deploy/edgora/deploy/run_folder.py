@@ -76,7 +76,7 @@ _MAX_LISTED = 4
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:
-    """URLs of a node. They are part of its certified key document, so they are fixed before anything runs."""
+    """URLs of a node. Genesis holds the hash of its key document, which lists them, so they are fixed up front."""
 
     network_url: str
     """Where other nodes reach its REST API."""
@@ -164,10 +164,10 @@ def make_genesis(
         min_stake_gwei=required_stake_gwei(scenario),
         unbond_delay_s=scenario.chain.unbond_delay_s,
     )
-    work = scenario.work_params()
+    work = scenario.work_params()  # None unless servers race by proof of work for the turn to publish a batch
     if work is not None:
         genesis = with_work_rounds(genesis, work)
-    regions = scenario.chain.regions
+    regions = scenario.chain.regions  # a contract shared with other consortia: its address, NEW_CONTRACT or "" for none
     if not regions:
         return genesis
     shared_contract = market_address(deployer) if regions == NEW_CONTRACT else parse_address(regions, "chain.regions")

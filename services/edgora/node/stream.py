@@ -32,9 +32,10 @@ class EventStreams:
     """All open event streams of a node."""
 
     def __init__(self, follower: Follower, most: int) -> None:
-        """`most` is the maximum number of open streams."""
+        """`follower` is the node's copy of the ledger state. `most` is the maximum number of open streams."""
         self._follower = follower
         self.stream_limit = FairShare(most, "event streams")
+        """The route in `api.events` holds one place of this limit while its stream is open."""
         self._encoded = BoundedMap[int, bytes](CACHED_FRAMES)
         self._closed = asyncio.Event()
 
@@ -64,7 +65,7 @@ class EventStreams:
                     yield _KEEP_ALIVE
 
     async def of_task(self, offer_id: bytes, after: int) -> AsyncIterator[bytes]:
-        """Yield a task's events with an id above `after`, until the task is finished."""
+        """Yield a task's events with an id above `after`, until it is finished. `offer_id` is the task's id."""
         while not self._closed.is_set():
             task = self._follower.archive.tasks.get(offer_id)
             ids = [] if task is None else sorted({event_id for event_id in task.events if event_id > after})

@@ -30,13 +30,16 @@ __all__ = [
     "to_json",
 ]
 
-# The ids of the properties whose violations `Summary` counts separately.
+# A failed run's `rule` is the id of the property that it violated. `Summary` counts these three separately.
 _AGREEMENT = "P1"
 _DURABILITY = "P3"
 _LIVENESS = "P5"
 
 ScheduleKind = Literal["seed", "scenario", "members"]
-"""The method that turns a number into a schedule. In `members` schedules, the validator set changes."""
+"""The method that turns a number into a schedule.
+
+`seed` draws random faults. `scenario` drops the messages that make a view change hard. `members` changes validators.
+"""
 
 
 class Job(NamedTuple):
@@ -45,6 +48,7 @@ class Job(NamedTuple):
     generator: ScheduleKind
     number: int
     app: App = "counter"
+    """The application that the simulated ledger runs."""
     real_crypto: bool = False
 
     def command(self) -> str:
@@ -97,7 +101,7 @@ def jobs_of(
 
 
 def build_world(job: Job, options: Schedule | None = None) -> World:
-    """Build the world for a job. `options`, if given, replaces the schedule of the job's seed."""
+    """Build the simulation of a job. `options`, if given, is a schedule to run in place of the job's own."""
     registry = KeyRegistry() if job.real_crypto else StubRegistry()
     if job.generator == "scenario":
         return ScenarioWorld(draw_scenario(job.number), registry)
@@ -128,7 +132,7 @@ def campaign(jobs: Sequence[Job], workers: int) -> Iterator[SeedResult]:
     """Run the jobs and yield each result as it completes. With one worker, the results are in job order."""
     pool = IN_PROCESS if workers <= 1 else ProcessWorkers(workers)
     for _, result in pool.run(run_job, jobs):
-        if isinstance(result, PieceLost):
+        if isinstance(result, PieceLost):  # the job's worker process died
             raise result
         yield result
 

@@ -1,13 +1,14 @@
 """The Gymnasium environment `edgora/BaaS-v0`, in a single and a vectorised form.
 
     import gymnasium, edgora.allocator.envs                           # importing it registers the id
-    env = gymnasium.make("edgora/BaaS-v0", U=30, profile="paper")     # any key of `--set`
+    env = gymnasium.make("edgora/BaaS-v0", U=30, profile="paper")     # any field of `model.Params`
     envs = gymnasium.make_vec("edgora/BaaS-v0", num_envs=512, vectorization_mode="vector_entry_point")
 
-There are U UEs and M servers. With `obs=full` the observation has these arrays, in the units of `model.Slots`:
+There are U UEs and M servers. In each time slot, a server may compute one UE's task and asks for hash power to mine.
+With `obs=full` the observation has these arrays, in the units of `model.Slots`:
 
     per UE       data size d, work per Mbit xi, desired time tau
-    per server   reputation Y, hash power cap, block size b, speed f
+    per server   reputation Y, maximum hash power cap, block size b, speed f
     per pair     uplink rate (only in profile `hetero`)
 
 With `obs=paper` it has only xi and Y. A policy then sees neither the demand nor the block sizes, so it cannot match
@@ -21,7 +22,7 @@ which any library accepts.
 An episode is truncated after `horizon` slots (200 by default) and never terminates. The vectorised form resets in the
 same step and returns the observation to bootstrap from in `infos["final_obs"]`. An integer seed gives one random
 generator that all copies share (baas.md 2). `info` holds the slot's `revenue` from computing, its `mining` income, the
-summed task latency `ecl`, the number of tasks `served`, and the `assign` and `hash` that took effect.
+summed task latency `ecl`, the number of tasks `served`, and the `assign` and `hash` power that took effect.
 """
 
 from typing import Any, Literal
@@ -82,6 +83,7 @@ class BaaSVectorEnv(VectorEnv[Observation, Action, NDArray[Any]]):
             raise gymnasium.error.ResetNeeded("call reset before step")
         result = self._batch.step(self._parse_action(actions))
         info = {name: getattr(result, name) for name in ("revenue", "mining", "ecl", "served", "assign", "hash")}
+        # `final` is an episode's last state. It is set only in the step that ends the episode.
         truncated = np.full(self.num_envs, self._batch.final is not None)
         if self._batch.final is not None:
             final_obs = self._observe(self._batch.final)

@@ -1,7 +1,8 @@
 """Random generation, loading and validation of mta instances (mta.md 2).
 
 Every instance is validated here, whether it is drawn, loaded or built by hand. Models and solvers do not check again.
-An instance has n servers and m tasks. A task's origin is the server that submitted it.
+An instance has n servers and m tasks. A task's origin is the server that submitted it. `model.Instance` explains
+the other fields.
 """
 
 from collections.abc import Mapping
@@ -39,7 +40,7 @@ _DRAW_RANGES = {
     "power": (5, 10),
     "gain": (5, 10),
 }
-"""Inclusive range of each random field, in the order in which the reference generator draws them (mta.md 1, 2)."""
+"""Inclusive range of each random field, in the order of drawing. Another order would change every seed's instance."""
 
 _FIELDS: Mapping[str, FieldRule] = {
     "price": FieldRule("m", 0.0, LARGEST),
@@ -57,7 +58,7 @@ _FIELDS: Mapping[str, FieldRule] = {
     "noise": FieldRule("", SMALLEST, 1.0),
 }
 """Shape ("" for a scalar), minimum and maximum of each field, in the order of the JSON document (mta.md 2)."""
-_FORMAT = InstanceFormat("mta", Params, _FIELDS, n="capacity", m="price")
+_FORMAT = InstanceFormat("mta", Params, _FIELDS, n="capacity", m="price")  # the fields whose lengths give n and m
 
 
 def checked_instance(seed: int | None, params: Params, values: Mapping[str, Any]) -> Instance:
@@ -67,7 +68,7 @@ def checked_instance(seed: int | None, params: Params, values: Mapping[str, Any]
     fields: dict[str, Any] = {
         name: checked_array(name, values[name], rule, {"n": n, "m": m}) for name, rule in _FIELDS.items()
     }
-    fields["origin"] = checked_indices("origin", values["origin"], m, 0, n - 1)
+    fields["origin"] = checked_indices("origin", values["origin"], m, 0, n - 1)  # its rule cannot depend on n
     fields |= {name: float(fields[name]) for name in ("fee", "noise")}
     return Instance(seed=seed, params=params, **fields)
 
@@ -81,7 +82,7 @@ dump = _FORMAT.write
 
 
 def draw(seed: int, settings: Settings | None = None) -> Instance:
-    """Draw the reference instance of a seed (mta.md 2). Raises Refused for an unknown or out-of-range setting."""
+    """Draw the instance of a seed (mta.md 1, 2). Raises Refused for an unknown or out-of-range setting."""
     params = read_settings(settings or {}, DrawSettings, "mta draw")
     check_seed(seed)
     _check_size(params.n, params.m)

@@ -5,7 +5,7 @@ Faults may therefore overlap and end in any order. A node is two processes, its 
 
     kill       SIGKILL to both halves of the node; they start again when the fault ends
     pause      SIGSTOP to both halves, and SIGCONT when the fault ends
-    cut, slow  the relays between the nodes block or delay traffic
+    cut, slow  relays block or delay the traffic between the fault's `nodes` and its `peers`
     full_disk  the node's files are limited to the current size of its block store (RLIMIT_FSIZE)
     clock      an offset is written to a file that the node's clock reads (`node.lies`)
 """
@@ -116,7 +116,7 @@ class FaultInjector:
 
     def _apply_size_limit(self, node: int) -> None:
         """Set RLIMIT_FSIZE on both processes of a node, or lift the limit if its disk is not full."""
-        if sys.platform != "linux":  # `schedule.with_explicit_faults` refuses a full disk there
+        if sys.platform != "linux":  # `schedule.with_explicit_faults` refuses a full disk on other systems
             return
         import resource
 

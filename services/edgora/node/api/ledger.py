@@ -33,7 +33,10 @@ StateKey = Annotated[str, Path(pattern="^0x([0-9a-f]{2}){1,256}$", description="
 
 
 def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: Proofs, clock: Clock) -> APIRouter:
-    """Build the routes that read the stored ledger and the status of the consensus half."""
+    """Build the routes that read the stored ledger and the status of the consensus half, which orders the blocks.
+
+    `follower` is the API's copy of the ledger state. It applies the blocks that the consensus half stores.
+    """
     routes = APIRouter(prefix="/v1", tags=["ledger"])
     store = follower.store
 
@@ -49,7 +52,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
         receipt = stored.receipts[index]
         return resources.build(
             rest.TxStatus,
-            receipt,
+            receipt,  # supplies the fields that are not named below
             level="COMMITTED" if follower.certified_by(receipt.height) is None else "CERTIFIED",
             tx=resources.tx(stored.block.txs[index], receipt.tx_hash),
             receipt=resources.receipt(receipt),
@@ -77,7 +80,8 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
         certified = False
         for height in heights:
             if (stored := store.block(height)) is not None:
-                certified = certified or store.certificate_from(height) is not None  # then so are lower blocks
+                # A certificate also covers all lower blocks, which come later in this loop.
+                certified = certified or store.certificate_from(height) is not None
                 header, certificate = stored.block.header, stored.certificate
                 validators = follower.executor.members.addresses_in(header.epoch)
                 kinds = Counter(resources.kind_name(signed.tx.kind) for signed in stored.block.txs)
@@ -128,7 +132,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
         term = members.terms.get(epoch)  # the epoch's validators and its first height
         if term is None:
             raise NotFound(f"epoch {epoch} has not begun", field="epoch", fix=f"the present epoch is {members.epoch}")
-        handover = follower.handover(epoch - 1)
+        handover = follower.handover(epoch - 1)  # the proof that the previous epoch named these validators
         if handover is None:
             raise Unavailable(
                 f"the last block of epoch {epoch - 1} is not stored here", field="epoch", fix="ask another node"
