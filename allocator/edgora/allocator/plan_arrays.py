@@ -3,7 +3,7 @@
     user n    a UE
     d_n       `data_bits`, the UE's data in bits: the mean fuel of its next tasks / eta
     eta       total fuel / total bits of the UEs' next tasks; 1 fuel is 1 cycle
-    F_m       `server_clock`, the speed x slots of the server's advert
+    F_m       `server_clock` of server m: the speed x slots (parallel tasks) that it advertises
     kappa     the energy coefficient of a processor: power at full clock / clock^3
     gain      path loss over the distance, times the link's fading
 
@@ -26,6 +26,7 @@ class PlanArrays:
     """The request's numbers as arrays over n users and m servers, in the request's order.
 
     `server_*` and `bandwidth` belong to the servers (m,); `data_bits` and `user_*` belong to the users (n,).
+    `*_power` is the transmit power in watts.
     """
 
     def __init__(self, request: PlanRequest) -> None:
@@ -44,7 +45,7 @@ class PlanArrays:
         self.server_power = _column(servers, "power_w")
         self.server_kappa = _column(servers, "compute_w") / self.server_clock**3
         self.bandwidth = _column(servers, "bandwidth_hz")
-        uplink_bits = 8.0 * _column(servers, "uplink")
+        uplink_bits = 8.0 * _column(servers, "uplink")  # the request gives bytes/s
         self.link_rates: Floats = np.minimum(uplink_bits[:, None], uplink_bits[None, :])
         """The rate between two servers in bit/s, which is the slower of their uplinks (m,m). The diagonal is 0."""
         np.fill_diagonal(self.link_rates, 0.0)

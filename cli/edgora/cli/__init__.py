@@ -8,6 +8,8 @@ This is the top layer: it may import every other package, and none imports it. C
 packages and print the result. A new command goes into the module of its topic, into that module's `app_commands`, and
 into COMMAND_MODULES below. Its docstring is its --help text.
 
+The lists below name each module, then its commands or its purpose.
+
 Shared by the commands:
 
 options       common options, and parsers for their values

@@ -1,4 +1,4 @@
-// Reads from a user's own WebAssembly module what an offer needs to know. The source server validates the rest.
+// Reads the memory size that a task's offer needs from a WebAssembly module. The receiving server validates the rest.
 
 import { concat } from "./bytes.js";
 import { EdgoraError, refused } from "./errors.js";
@@ -55,7 +55,7 @@ export function prepareModule(wasm, memoryPages) {
   const keptSections = [wasm.slice(0, MAGIC.length)];
   for (const { kind, at, start, end } of sections(wasm)) {
     if (kind !== CUSTOM_SECTION) keptSections.push(wasm.slice(at, end));
-    // Skip the memory count and the first memory's flags.
+    // The section holds the number of memories, then the first one's flags and initial pages.
     if (kind === MEMORY_SECTION && wasm[start]) [initialPages] = readLeb128(wasm, start + 2);
   }
   if (memoryPages !== undefined && memoryPages < initialPages) {

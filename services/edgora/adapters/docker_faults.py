@@ -9,7 +9,7 @@ Rule 2: a node's state (running, paused, exited, on the network or not) is read 
     pause   POST /containers/{id}/pause               POST /containers/{id}/unpause
     cut     POST /networks/{id}/disconnect            POST /networks/{id}/connect, under the service's name again
     lie     `edgora node lie WORD` in the container: the command writes a file in the node's home (node.lies). It
-            refuses if the scenario does not allow faults
+            refuses if the scenario, the deployment's TOML file, does not allow faults
 
 A container that is off the network publishes no port, so the host cannot reach its REST API.
 """
@@ -67,7 +67,7 @@ class _ExecStatus(msgspec.Struct, rename="pascal"):
 
 
 class DockerFaults:
-    """Injects faults into the nodes' containers, one order at a time."""
+    """Injects faults into the nodes' containers, one `FaultOrder` at a time."""
 
     def __init__(
         self, socket: Path, project: str, clock: Clock, transport: httpx2.AsyncBaseTransport | None = None
@@ -182,6 +182,7 @@ class DockerFaults:
 
     async def _exec(self, container: _Container, command: Sequence[str]) -> tuple[int, str]:
         """Run a command in a container. Return its exit status, 1 if it has none, and its last line of output."""
+        # With a TTY, the engine returns plain output instead of framed streams.
         config = {"AttachStdout": True, "AttachStderr": True, "Tty": True, "Cmd": list(command)}
         created = _decode(await self._post(f"/containers/{container.id}/exec", config), _ExecCreated)
         output = await self._post(f"/exec/{created.id}/start", {"Detach": False, "Tty": True})

@@ -28,11 +28,11 @@ class Upgrades:
     """The decided upgrades, and the pending approvals."""
 
     def __init__(self, version: int, validators: Sequence[bytes]) -> None:
-        """`version_at` is the version of the rules with which the consortium began."""
+        """`version` is the version of the rules with which the consortium began."""
         self._initial_version = version
         self._validators = frozenset(validators)
         self.decided: tuple[Upgrade, ...] = ()
-        """The decided upgrades, in order of height."""
+        """The decided upgrades, sorted by `height`, which here is the first block under the new version."""
         self.approvals: dict[bytes, Upgrade] = {}
         """The pending approval of each validator, by address."""
 

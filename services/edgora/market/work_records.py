@@ -1,4 +1,7 @@
-"""The records of work rounds (market.md 11). A consortium without such rounds has none of them."""
+"""The records of work rounds (market.md 11). A consortium without such rounds has none of these records.
+
+In a work round, servers (the miners) race by proof of work for the first turn to publish a batch of task payments.
+"""
 
 from typing import NamedTuple
 
@@ -22,7 +25,7 @@ class WorkRound(_Record, frozen=True):
     previous: B32
     """The proof that won the round before; the genesis id in the first one."""
     batch: B32
-    """The hash of the batch whose freezing opened the round."""
+    """The hash of the batch whose freezing, the fixing of its content, opened the round."""
     base_target: B32
     """The proof-of-work target for a hash power of 1."""
     grants: tuple[Grant, ...]
@@ -41,9 +44,11 @@ class ProposedGrants(_Record, frozen=True):
     """The grants that a validator proposed for the next work round."""
 
     order: U64
+    """A sequence number that sorts the proposals by arrival."""
     grants: tuple[Grant, ...]
     policy: str
     score: U128
+    """The sum of hash power x reputation over the miners. The best score wins."""
 
 
 class Publisher(_Record, frozen=True):
@@ -52,6 +57,7 @@ class Publisher(_Record, frozen=True):
     batch: U64
     server: U16
     round: U64
+    """The number of the work round that the server won."""
     reward: U96
     """The reward in wei that the batch pays the publisher."""
 
@@ -61,6 +67,7 @@ class LatencySample(_Record, frozen=True):
 
     offer_id: B32
     desired_ms: U32
+    """The latency that the task's offer asked for."""
     actual_ms: U32
     paid: bool
 

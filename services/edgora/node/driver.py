@@ -1,11 +1,11 @@
 """Runs one replica, and performs the effects of its steps in the order that the replica relies on (ledger.md 1).
 
-Rule 1: only one asyncio task steps the replica. Frames, timers, verified signatures and client transactions queue in
-        the inbox.
-Rule 2: the driver works in turns. A turn feeds the queued inputs to the replica, one step each, and the replica acts on
-        them in the last step. The driver then fsyncs the log once, if any step requires it. Only after that does it
-        send messages, store blocks and answer clients, in step order. The fsync blocks the event loop: a thread would
-        cost more than the fsync itself, and all output has to wait for the fsync anyway.
+Rule 1: only one asyncio task steps the replica. Frames (encoded messages from peers), timers, verified signatures and
+        client transactions queue in the inbox.
+Rule 2: the driver works in turns. A turn feeds the queued inputs to the replica, one step each. The replica records
+        them, and advances the protocol in the last step. The driver then fsyncs the log once, if any step requires it.
+        Only after that does it send messages, store blocks and answer clients, in step order. The fsync blocks the
+        event loop: a thread would cost more than the fsync itself, and all output has to wait for the fsync anyway.
 Rule 3: a snapshot is stored after the blocks up to its height, and before the messages of its own step are sent. The
         log records that the snapshot replaces are deleted afterwards.
 Rule 4: after a failed write or fsync, the driver produces no more output. The process exits, and the next process
@@ -102,7 +102,7 @@ class Driver:
         self.failed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         """A future that raises the error that stopped the driver. `stop` cancels it."""
         self.handler: PeerHandler | None = None
-        """The handler through which this node's API half answers other nodes."""
+        """Answers other nodes. The API half, the part of this node that serves clients, provides it."""
         self.alarm: str | None = None
         """Why the replica has stopped voting for good, or None."""
         self.view_changes = 0
@@ -210,7 +210,7 @@ class Driver:
                 seen = self.stored_height
                 yield seen
             else:
-                await asyncio.shield(self._height_changed)
+                await asyncio.shield(self._height_changed)  # a cancelled reader must not cancel the shared future
 
     def ms_since_block(self) -> int:
         """Return the time since this node last stored a block."""
@@ -231,7 +231,7 @@ class Driver:
                     self._step(event, more=position < len(events))
                 events, budget = self._take_inputs(budget)  # new inputs, such as signatures that were verified inline
             self._release()
-            await asyncio.sleep(0)
+            await asyncio.sleep(0)  # let other tasks run, even if the inbox never empties
 
     def _take_inputs(self, budget: int) -> tuple[Sequence[Input], int]:
         """Take inputs from the inbox until `budget` is used up. Return them and the remaining budget."""

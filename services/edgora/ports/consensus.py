@@ -96,6 +96,7 @@ class ConsensusStatus(msgspec.Struct, frozen=True):
     epoch: int
     view: int
     view_active: bool
+    """False while the replica waits for the NEW_VIEW of `view`."""
     primary: int
     own_index: int
     validators: int
@@ -104,6 +105,7 @@ class ConsensusStatus(msgspec.Struct, frozen=True):
     committed_hash: bytes
     executed_height: int
     header_time_ms: int
+    """The time in the header of the newest committed and executed block."""
     stable_checkpoint: int
     pool_txs: int
     waiting: str
@@ -120,6 +122,7 @@ class ConsensusStatus(msgspec.Struct, frozen=True):
     """The current progress timeout, including backoff."""
     view_changes: int
     alarm: str | None
+    """Why the replica has stopped voting for good, or None. If set, transactions are refused with ALARM."""
     voters: tuple[VoterView, ...]
     steps: tuple[ViewStep, ...] = ()
     """The most recent view changes since this process started, oldest first."""

@@ -51,10 +51,12 @@ class Kind(IntEnum):
     RESULT_HASH = 4
     SETTLEMENT = 5
     CHAIN_FACT = 6
+    """An event of the contract, as one validator saw it."""
     RECONFIG = 7
     EVIDENCE = 8
     NOOP = 9
     DRAW = 10
+    """The random draw of whether results are audited, and by whom."""
     CANCEL = 11
     DISPUTE = 12
     """Added in version 2 of the rules, as were all kinds below."""
@@ -137,7 +139,7 @@ class Header(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
     """The root over the receipts of the blocks after the parent's `exec_height`, up to this header's."""
     receipt_count: U32
     next_epoch: B32
-    """In the last header of an epoch, the struct hash of the next `Epoch`."""
+    """In the last header of an epoch, the struct hash of the next `Epoch`. Zeros in all other headers."""
     time_ms: U64
     proposer: B20
 

@@ -1,4 +1,4 @@
-"""The mta entry of the problem registry: drawing instances, reading and writing files, solving and scoring."""
+"""The problem registry's entry for mta (multi-task allocation): random instances, files, solving and scoring."""
 
 from edgora.allocator.mta import instance as instances
 from edgora.allocator.mta import solution as solutions
@@ -14,10 +14,13 @@ Solver = TableSolver | PaperSolver
 
 class MtaProblem(PaperProblem):
     name, solver_classes = "mta", {**TABLE_SOLVERS, **PAPER_SOLVERS}
-    instances, solutions = instances, solutions
+    instances, solutions = instances, solutions  # the modules to which `PaperProblem` delegates
 
     def search(self, solver: Solver, instance: object, search: Search) -> Found:
-        """Run a solver on a paper instance, or on anything else that has an assignment table, such as a live round."""
+        """Run a solver on a paper instance, or on anything else that has an assignment table of tasks and servers.
+
+        A live round, in which the platform allocates its open tasks, has such a table.
+        """
         if isinstance(solver, PaperSolver) and isinstance(instance, Instance):
             return solver.on_paper(instance.model, search)
         if isinstance(solver, TableSolver):

@@ -1,7 +1,8 @@
 """Reproduces the figures and tables of the privacy paper (reproductions.md).
 
-N is the number of miners and M the number of streams per miner. beta is the weight of energy against latency, and w_P
-is the weight of privacy. RLO is the paper's Q-learning and DRLO its DQN. NO offloads nothing and EO everything.
+N is the number of miners and M the number of data streams per miner. In each slot, a step of time, a miner offloads a
+stream to the edge server or processes it itself. beta is the weight of energy against latency, and w_P is the weight of
+privacy. RLO is the paper's Q-learning and DRLO its DQN. NO offloads nothing and EO everything.
 
 The learning curves and the privacy figure (fig4, fig7) use one miner with w_P = 50, evaluated exactly. The results for
 cost, power and latency (fig5, fig6, table2, table3) use w_P = 0, so the agents minimise cost only. This is needed
@@ -83,12 +84,13 @@ class Row(NamedTuple):
 
 
 def _evaluate_algorithms(item: str, systems: Iterable[Instance], setting: Setting, note: Note) -> list[Row]:
-    """Evaluate every algorithm on every system. Learners are trained first."""
+    """Evaluate every algorithm on every system. Learners are trained first. `item` is a name such as "fig5"."""
     slots = 400 if setting.quick else 10_000
     rows = []
     for instance in systems:
         lookahead = ["lookahead"] if instance.M <= 2 else []  # with more streams its tables are too large
-        size = (32, 60, 60) if setting.quick else (128, 250 if instance.N > 1 else 800, 100)  # copies, slots, settling
+        # Independent copies of the system, measured slots, and unmeasured slots before those.
+        size = (32, 60, 60) if setting.quick else (128, 250 if instance.N > 1 else 800, 100)
         for name in ("DRLO", "RLO", "EO", "NO", "afterstate", *lookahead):
             note(f"privacy.{item}: N = {instance.N}, M = {instance.M}, {name}")
             options = {"slots": slots, "log_every": slots} if name in LEARNING.algorithms else {}
@@ -225,6 +227,7 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
         for name, pretraining in (("DRLO", {}), ("RL-privacy", {"past_slots": slots})):
             policy = solve_policy(name, instance, {"slots": slots, "log_every": slots, **pretraining})
             averages[name] = exact_averages(offload_probabilities(policy, instance), instance)
+        # CMDP is the cheapest policy that keeps FLOOR_SHARE of DRLO's privacy.
         averages["CMDP"] = exact_averages(min_cost_policy(tables, FLOOR_SHARE * averages["DRLO"].privacy)[0], instance)
         for name, result in averages.items():
             rows.append((kb, name, result.privacy, result.cost, result.reward))

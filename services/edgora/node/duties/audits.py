@@ -6,8 +6,9 @@ DRAW reveals the next value of the witness's audit chain, a hash chain whose tip
 As an auditor, this server gets the input's key from the executor, runs the task again and files its own result,
 whatever the executor filed. If it gets no key that opens the input, it files NO_KEY.
 
-The codes WALL and UNAVAILABLE only mean that this machine could not run the task, so they are not filed. After a missed
-audit this server only has to file a new advert, but a wrong result would cost its stake.
+The result codes WALL (out of wall-clock time) and UNAVAILABLE only mean that this machine could not run the task, so
+they are not filed. After a missed audit this server only has to file a new advert, but a wrong result would cost its
+stake.
 """
 
 import asyncio
@@ -46,11 +47,12 @@ class Draws:
 
     def __init__(self, member: Member, audit_chains: AuditChains) -> None:
         self._member, self._audit_chains = member, audit_chains
-        self.says = "no result waits for our draw"
+        self.says = "no result waits for our draw"  # the status line that /v1/status shows
         self._alarm = member.follower.wakeup_on(ResultFiled, AdvertFiled, concerns=self._is_relevant)
+        """An asyncio event that each relevant ledger event sets, to wake `run`."""
 
     async def run(self) -> None:
-        """File one DRAW for all waiting results. First wait up to an eighth of `draw_ms` for more results to arrive."""
+        """File one DRAW for all waiting results. First wait for more, up to an eighth of the time limit `draw_ms`."""
         member = self._member
         while True:
             if draw_due(member.market, member.index):
@@ -130,7 +132,8 @@ class Audits:
             _log.warning("audit not filed", extra={"task": offer_id, "detail": result.detail})
             return
         filing = ResultHash(offer_id, int(result.code), result.digest, result.fuel_used)
-        # If the executor proved its run, we prove ours, and our digest also covers the sealed result.
+        # A proof of a run is a signature by a key that only running the task reveals; it travels in `held`. If the
+        # executor gave one, so do we, and our digest also covers the sealed (encrypted) result.
         if duty.needs_proof and result.sealed_output is not None and result.proof_key is not None:
             proof = proof_of_run(result.proof_key, offer_id, index, self._member.genesis.ledger_domain())
             filing = replace(

@@ -53,19 +53,19 @@ def table2(setting: Setting, note: Note) -> Reproduction:
     networks = []
     times = []
     gaps = []
-    outer = 0.0
+    outer = 0.0  # DAUR's mean number of outer rounds; the text quotes that of the last size
     for users, servers in SIZES:
         size = f"{users} x {servers}"
         note(f"dpe.table2: blocks at {size}")
-        warm(users, servers)
-        costs, losses = [], []
+        warm(users, servers)  # keeps compilation out of the times
+        efforts, size_gaps = [], []
         for seed in setting.seeds(20 if users == 10 else 10):
             model = draw(seed, {"N": users, "M": servers}).model
             daur = run("daur", model)
             best = run_optimum(model)
             table += rows("table2", f"{users}x{servers}", seed, {"daur": daur, "optimum": best})
-            costs.append(summarise_effort(daur))
-            losses.append(daur.percent_below(best))
+            efforts.append(summarise_effort(daur))
+            size_gaps.append(daur.percent_below(best))
         full, full_s = "not run: quick", None
         if not setting.quick or users == 10:
             note(f"dpe.table2: full lift at {size}")
@@ -73,7 +73,7 @@ def table2(setting: Setting, note: Note) -> Reproduction:
             table.append(("table2 full", f"{users}x{servers}", "full", 0, None, None, full_s))
 
         fp_rounds, iterations, sdp_s, fp_s, total_s = PAPER_TABLE[users, servers]
-        mean = {field: float(np.mean([summary[field] for summary in costs])) for field in costs[0]}
+        mean = {field: float(np.mean([summary[field] for summary in efforts])) for field in efforts[0]}
         outer = mean["outer"]
         printed += [
             Comparison(
@@ -99,9 +99,9 @@ def table2(setting: Setting, note: Note) -> Reproduction:
             "one block a user": mean["cpu_s"],
         }
         points += [("", name, (size, took)) for name, took in seconds.items() if took is not None]
-        networks.append(str(len(costs)))
+        networks.append(str(len(efforts)))
         times.append(f"{mean['cpu_s']:.2f}")
-        gaps.append(f"{np.mean(losses):.2f}")
+        gaps.append(f"{np.mean(size_gaps):.2f}")
     return Reproduction(
         title="Iterations and times by size",
         how=f"Blocks: {', '.join(networks)} networks by size, CPU time, programs compiled before, Clarabel. "
@@ -126,7 +126,7 @@ def time_full_lift(users: int, servers: int) -> tuple[str, float | None]:
     """Time the full lift on network 0. Return a description and the CPU seconds."""
     model = draw(0, {"N": users, "M": servers}).model
     if users == 10:  # only the smallest size runs all of DAUR; the others solve one relaxation
-        run("aauco", model, lift="full", rank="drop")  # compile
+        run("aauco", model, lift="full", rank="drop")  # DAUR's first step, run only to compile the program
         daur = run("daur", model, lift="full")
         relaxations = summarise_effort(daur)["sdps"]
         return f"whole run {daur.cpu_s:.2f} s, {relaxations} relaxations; DPE {daur.dpe:.2f}", daur.cpu_s
@@ -135,8 +135,8 @@ def time_full_lift(users: int, servers: int) -> tuple[str, float | None]:
         value, cpu_s = time_relaxation(model, solver)
     except ProgramFailed as error:
         return f"not run to its end: {error.detail}, after at most {SCS_LIMIT_S:.0f} s", None
-    blocks, _ = time_relaxation(model, "clarabel", full=False)
-    return f"one relaxation by {solver} {cpu_s:.2f} s, value {value:.4f}; blocks {blocks:.4f}", cpu_s
+    blocks_value, _ = time_relaxation(model, "clarabel", full=False)
+    return f"one relaxation by {solver} {cpu_s:.2f} s, value {value:.4f}; blocks {blocks_value:.4f}", cpu_s
 
 
 def time_relaxation(model: Model, solver: Any, *, full: bool = True) -> tuple[float, float]:
@@ -144,7 +144,8 @@ def time_relaxation(model: Model, solver: Any, *, full: bool = True) -> tuple[fl
     inst = model.instance
     program = relaxation(inst.N, inst.M, inst.phi_min, inst.phi_max, "full" if full else "blocks", False)
     shares = nominal_shares(model, inst.p_max, model.gamma0)
-    pair_gains = gains(model, model.gucaa(), np.full(inst.N, 0.5), shares, "user")  # at DAUR's start
+    # The objective's coefficients at DAUR's start: the greedy association, with half of each user's data offloaded.
+    pair_gains = gains(model, model.gucaa(), np.full(inst.N, 0.5), shares, "user")
     limits = (1e-4, SCS_LIMIT_S) if solver == "scs" else ()  # tolerance and time limit
-    solved, _, value = program.solve(pair_gains, shares, model, None, solver, *limits)
+    solved, _, value = program.solve(pair_gains, shares, model, None, solver, *limits)  # None: no penalty on the rank
     return value, solved.cpu_s
