@@ -1,4 +1,4 @@
-"""The frame format of links, the send queue and the receive rate limits (ledger.md 16, 17).
+"""The frame format of links between nodes, the send queue and the receive rate limits (ledger.md 16, 17).
 
 A frame is u32 length (big endian) | u8 kind | content. The length is checked before the content is read, so an
 excessive length allocates no memory. A connection carries the frames of one traffic class (consensus, sync for catching
@@ -6,7 +6,7 @@ up, or gossip), and these control frames:
 
 - HELLO, once, as the first frame;
 - PING, after a second in which nothing else was sent;
-- REQUEST and ANSWER, between the API halves of two nodes, in the sync class only.
+- REQUEST and ANSWER, between the API halves (the parts that serve clients) of two nodes, in the sync class only.
 """
 
 import struct
@@ -54,7 +54,7 @@ class Hello(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=
     boot_nonce: U64
     """Drawn at each start of the sender, so that two instances with one key can be told apart."""
     statement: SignedStatement
-    """The validator's signature that this link key is its own."""
+    """The validator's signature that the key of its TLS certificate is its own."""
 
     @property
     def lane(self) -> int:  # backward compatibility
@@ -129,7 +129,7 @@ class EgressQueue:
     def clear(self, keep: int = 0) -> None:
         """Drop all frames except the newest `keep` bytes of consensus and the newest `keep` bytes of gossip.
 
-        All sync frames are dropped, because the peer that requested them has given up.
+        All sync frames are dropped, because this is called when a link is down or stuck, so the peer has given up.
         """
         for traffic, queue in self._queues.items():
             limit = 0 if traffic is TrafficClass.SYNC else keep

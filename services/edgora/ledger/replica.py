@@ -1,8 +1,8 @@
 """One PBFT replica as a sans-IO state machine (ledger.md 1; Castro and Liskov, OSDI 1999).
 
-Call `Replica.step` with the time and one input, then perform the returned effects in the order that `effects`
-describes. A step records the input, advances the protocol until nothing changes, and sets the timers. In a batch of
-inputs, only the last step advances the protocol. Equal inputs give equal effects.
+Call `Replica.step` with the time and one input, then perform the returned effects in the order that the module
+`effects` describes. A step records the input, advances the protocol until nothing changes, and sets the timers. In a
+batch of inputs, only the last step advances the protocol. Equal inputs give equal effects.
 """
 
 from edgora.crypto.sign import recover as recover_signer
@@ -75,8 +75,8 @@ class Replica:
             case TimerFired(name):
                 timers.on_timer(core, name)
             case ClientTx():
-                first_start.on_client_tx(core, event)
-            case Verified(token, ok):
+                first_start.on_client_tx(core, event)  # passes it to `gossip`, or holds it back at a first start
+            case Verified(token, ok):  # the answer to a Verify effect: whether each signature is valid
                 self._on_verified(token, ok)
         self._advance_deferred = more
         if not more:
@@ -91,6 +91,7 @@ class Replica:
     # ---- inputs -----------------------------------------------------------------------------------------------------
 
     def _receive(self, peer: int, message: pbft.Message) -> None:
+        """`peer` is a validator's index in this epoch, GUEST_OFFSET + id for another known server, or else -1."""
         core = self._core
         if peer not in core.peers or message.epoch != core.config.epoch:
             if peer >= GUEST_OFFSET or peer in core.peers:  # a validator of any epoch; unknown nodes are ignored

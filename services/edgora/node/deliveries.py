@@ -29,7 +29,7 @@ _UNFILED = frozenset((TaskState.OPEN, TaskState.ASSIGNED))
 
 
 class Deliveries:
-    """Gets results from the local store or from the servers that hold them."""
+    """Gets results through `bulk`, from this node's own copy or from the servers that hold one."""
 
     def __init__(self, follower: Follower, queries: Queries, proofs: Proofs, bulk: Bulk) -> None:
         self._follower, self._queries, self._proofs, self._bulk = follower, queries, proofs, bulk
@@ -107,6 +107,6 @@ class Deliveries:
         return self._queries.state(record) not in _UNFILED and (filed is None or filed.cipher_digest is None)
 
     def _is_certified(self, record: TaskRecord) -> bool:
-        """Return whether the transaction that filed the task's result is certified."""
+        """Return whether a quorum has certified the block in which the task's result was filed."""
         is_filed = record.result_tx is not None and self._queries.state(record) not in _UNFILED
         return is_filed and record.filed_height <= self._follower.certified_height

@@ -1,4 +1,4 @@
-"""A small application with registers, counters and alarms (ledger.md 19: P6).
+"""A small application of counters and alarms, to check that operations take effect exactly once (ledger.md 19: P6).
 
 Each answer contains the value after the operation, so the answers reveal the order in which operations took effect.
 
@@ -107,7 +107,7 @@ class CounterApp:
         self._state[key] = writes[key] = value
 
     def _execute(self, block: BlockContext, tx: OrderedTx, index: int, writes: dict[bytes, bytes | None]) -> Outcome:
-        if tx.tx.kind == Kind.EVIDENCE:
+        if tx.tx.kind == Kind.EVIDENCE:  # the ledger passes this kind on, but this application has no use for it
             return Outcome(LedgerCode.BAD_PAYLOAD)
         try:
             op = decode(tx.tx.payload, CounterOp)

@@ -1,7 +1,8 @@
 """The events that the market emits, in order, while it executes a block (market.md 2 to 7).
 
-The class names are the tags of the encoding. Timestamps are in header time. Integers wider than 64 bits are
-fixed-length byte strings. `round_events` and `work` define the events of allocation rounds and of work rounds.
+The class names are the tags of the encoding. Timestamps come from block headers. Integers wider than 64 bits are
+fixed-length byte strings. A `code` is a `market.ResultCode`. `round_events` and `work` define the events of allocation
+rounds and of work rounds (races by proof of work to publish a batch).
 """
 
 import msgspec
@@ -104,7 +105,7 @@ class CreditChanged(WireEvent, frozen=True):
 
 
 class AccountChanged(WireEvent, frozen=True):
-    """An account after a change. `cap` is 0 if there is no voucher, and `exit_at_s` is 0 if no exit is pending."""
+    """A changed account. `cap` is its voucher's spending limit, or 0. `exit_at_s` is 0 if no exit is pending."""
 
     ue: B20
     balance: U96
@@ -116,7 +117,7 @@ class AccountChanged(WireEvent, frozen=True):
 
 
 class LockChanged(WireEvent, frozen=True):
-    """A lock after a change. `wei` is 0 if the lock is gone. `deadline_s` is 0 if its remainder is refundable now."""
+    """The money locked for one task changed. `wei` is 0 if it is gone. `deadline_s` is 0 if it is refundable now."""
 
     offer: B32
     ue: B20
@@ -160,7 +161,7 @@ class TaskAssigned(WireEvent, frozen=True):
     """The expected duration, including the transfer of input and output."""
     file_by_ms: U64
     weight: U48
-    """The fuel that the task takes of the executor's room."""
+    """The fuel that the task counts against the executor's capacity and credit."""
 
 
 class TaskReopened(WireEvent, frozen=True):
@@ -184,7 +185,7 @@ class ResultFiled(WireEvent, frozen=True):
     holders: tuple[U16, ...]
     """The servers that store the sealed result."""
     witness: U16 | None
-    draw_by_ms: U48
+    draw_by_ms: U48  # the deadline of the witness's draw; 0 if there is no draw
 
 
 # ---- audits ----------------------------------------------------------------------------------------------------------
@@ -198,7 +199,7 @@ class AuditorDrawn(msgspec.Struct, frozen=True, array_like=True):
 
 
 class AuditDrawn(WireEvent, frozen=True):
-    """The first or second draw of auditors for a result took place."""
+    """Auditors were drawn for a result, or it was spared. A second draw follows if the first gives no verdict."""
 
     offer_id: B32
     number: U8
@@ -236,7 +237,7 @@ class PenaltyPart(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Verdict(WireEvent, frozen=True):
-    """An audit reached a verdict, because more filings agree than there can be faulty servers.
+    """An audit reached a verdict, because more reports of the run agree than there can be faulty servers.
 
     `upheld` is true if they agree with the executor. `agreeing` and `against` hold server ids.
     """
@@ -328,7 +329,7 @@ class BatchFrozen(WireEvent, frozen=True):
     batch_id: U64
     batch_hash: B32
     task_root: B32
-    lines: U16
+    lines: U16  # one per task
     octets: U32
     """The size of the packed payload."""
     gas: U32

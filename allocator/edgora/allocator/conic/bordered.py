@@ -1,8 +1,8 @@
 """Solves a penalised iteration of the full lift with one small matrix per user (dpe.md 3).
 
 Symbols, as in `lift` and `rank`: there are N users and M servers. User n has the offloading ratio phi_n and the
-association row x_n., and the matrix S relaxes y y' for y = (phi, x, 1). f is the objective, tau the weight of the rank
-penalty, and u the leading eigenvector of the previous S.
+association row x_n., and the full lift relaxes y y' to one matrix S, for y = (phi, x, 1). f is the objective, tau the
+weight of the rank penalty, and u the leading eigenvector of the previous S.
 
 An iteration of `rank.alternate` maximises f(S) - tau (tr S - u'Su) over the matrix S of all users. f and the
 constraints use only each user's own block, but u'Su uses every entry, so S does not decompose into blocks. It does
@@ -65,7 +65,8 @@ class BorderedLift(Lift):
         e = values["lifted"][-1]
         diagonal = np.empty_like(y)
         diagonal[self._block_rows] = blocks.diagonal(axis1=1, axis2=2)
-        # Between users, S = y y' + q q'. Near rank one the quotient for q is only solver noise, so q is clipped.
+        # Between users, the completion is S = y y' + q q', where q is the border's part that y does not explain.
+        # Near rank one the quotient for q is only solver noise, so q is clipped to what the diagonal allows.
         limit = np.sqrt(np.maximum(diagonal - y * y, 0.0))
         q = np.clip((z - z[-1] * y) / np.sqrt(max(e - z[-1] ** 2, 1e-300)), -limit, limit)
         matrix = np.outer(y, y) + np.outer(q, q)

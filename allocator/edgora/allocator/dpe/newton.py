@@ -1,9 +1,10 @@
 """One Newton step on the KKT conditions of many user-server pairs (dpe.md F4-F6).
 
 A pair's point is (l, g1, g2). l = ln(1 + SNR) determines its bandwidth b, and g1 and g2 are the server's CPU
-frequencies for the data and for the block. V is the pair's value and K its cost per bit (see `pairs`). `prices` are the
-Lagrange multipliers of the server's budgets: lam for bandwidth and mu for CPU. In the logarithms of b, g1 and g2, the
-surplus V - lam b - mu (g1 + g2) is maximal where
+frequencies for processing the user's data and for building a blockchain block. V is the pair's value and K its cost per
+bit. `rows` holds the constants, one column per pair (see `pairs`). `prices` are the Lagrange multipliers of the
+server's budgets: lam for bandwidth and mu for CPU. In the logarithms of b, g1 and g2, the surplus
+V - lam b - mu (g1 + g2) is maximal where
 
     b dV/db = lam b,   g1 dV/dg1 = mu g1,   g2 dV/dg2 = mu g2
 
@@ -187,7 +188,7 @@ def _advance_pair(
     return log_snr, g1, g2, radius, trend
 
 
-# The routines on whole NumPy arrays.
+# The routines on whole NumPy arrays. A group's columns are adjacent, and `start` holds the first column of each group.
 
 
 def _probe(rows: Floats, w_t: float, point: Floats, lam: Floats, mu: Floats) -> Floats:

@@ -1,6 +1,7 @@
 """Base classes for the learners of the privacy problem.
 
 Each algorithm has two classes: a `Learner`, which holds its options, and an `Agent`, which acts and learns.
+A slot is one step of time. In it, each miner offloads each of its data streams or processes it locally (see `model`).
 """
 
 import tempfile
@@ -39,8 +40,8 @@ class Agent(training.Agent):
         Raises Refused if the algorithm does not support the instance.
         """
         self.options, self.instance, self.seed, self.slots = options, instance, seed, slots
-        copies = min(getattr(options, "copies", 1), slots)
-        # The suffixes 2 and 3 keep these random numbers apart from each other and from those of any evaluation.
+        copies = min(getattr(options, "copies", 1), slots)  # systems simulated in parallel; only some learners set it
+        # The seed's suffixes 2 and 3 keep these random numbers apart from each other and from those of any evaluation.
         self.simulation = Simulation(instance, copies, (seed, 2))
         self.tables = CheckpointArrays()
         self.rng = np.random.default_rng([seed, 3])
@@ -59,7 +60,7 @@ class Agent(training.Agent):
 
     def epsilon(self, slot: int) -> float:
         """Return the probability of a random action in this slot, and log it."""
-        # Epsilon decays during the pretraining, whose slots have negative numbers, or else during the run.
+        # An agent that pretrains sets `first_slot` below 0. Epsilon then decays before slot 0, else during the run.
         phase_slots = -self.first_slot or self.slots
         schedule = LinearSchedule(
             self.options.epsilon_first, self.options.epsilon_last, self.options.explore * phase_slots

@@ -1,4 +1,4 @@
-"""Build, parse and score TCR solutions (tcr.md 2).
+"""Build, parse and score solutions of the problem that maximises TCR, the trust-cost ratio (tcr.md 2).
 
 A solution's objective is computed here from the audited decision, never taken from the solver. It is null if the
 decision violates a constraint. Scoring recomputes the objective and compares, so it catches false claims in a file that
@@ -39,7 +39,8 @@ class Solution(claims.Solution[Literal["tcr"]], frozen=True, kw_only=True):
 class Score(claims.Score, frozen=True, kw_only=True):
     """The output of `edgora score`.
 
-    In `slack`, C5, C7 and C9 have one entry per server. C3, C4, C6, C8, C10, C11 and `positive` have one per user.
+    The keys of `slack` name constraints (tcr.md 1). C5, C7 and C9 have one entry per server. C3, C4, C6, C8, C10, C11
+    and `positive` have one per user.
     """
 
     T: float | None

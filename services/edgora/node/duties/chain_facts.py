@@ -1,9 +1,9 @@
 """Files CHAIN_FACT transactions, which attest chain events and that this validator sees the chain (contracts.md 9).
 
-Rule 1: facts are attested in chain order and in one lane, once their block is deep enough. Deep enough means that
-        `confirmations` blocks follow it. Without that setting the block must be final, or 12 blocks deep if the chain
-        does not report finality. On a development chain the block must have been seen two seconds ago and still be
-        canonical.
+Rule 1: facts are attested in chain order and in one lane (a numbered sequence of our transactions), once their block is
+        deep enough. Deep enough means that `confirmations` blocks follow it. Without that setting the block must be
+        final, or 12 blocks deep if the chain does not report finality. On a development chain the block must have been
+        seen two seconds ago and still be canonical.
 Rule 2: the read cursor advances only after the attestations have their receipts. A fact that the ledger already has
         from us is not attested again.
 Rule 3: a Head is a heartbeat that says that we see the chain. We file one at once when a task waits for one, and
@@ -63,6 +63,7 @@ class ChainFacts:
         """`confirmations=None` selects the default of rule 1. The contract was deployed in `first_block`."""
         self._member, self._chain = member, chain
         self.says = "the chain was not looked at yet"
+        """The duty's status line in /v1/status."""
         self.latest: ChainBlock | None = None
         """The chain's newest block; None before the first poll, and while the chain is not trusted (rule 4)."""
         self._first_seen: dict[int, tuple[bytes, int]] = {}
@@ -101,7 +102,7 @@ class ChainFacts:
         await self.memory.check_chain(self._chain, latest)
         if self.memory.lost_fact_block:
             await self._retract(latest)
-        if self.memory.trouble:
+        if self.memory.trouble:  # a sentence that says why the chain is not trusted (rule 4)
             self.latest = None
             self.says = f"{self.memory.trouble}; {self.memory.fix}"
             return
@@ -135,6 +136,7 @@ class ChainFacts:
         own_head_ms = heads[member.index].filed_ms if member.index in heads else 0
         urgent = task_waits and not member.follower.chain_seen(now) and now - own_head_ms >= MIN_HEAD_GAP_MS
         if urgent or head_due(member.market, member.index, now, posted_ms=self._head_requested_ms):
+            # A Head is no event of the chain, so its two indices are placeholders.
             fact = ChainFact(latest.hash, tx_index=0, log_index=0, fact=Head(latest.number, latest.time_s))
             await member.submit_tx(Kind.CHAIN_FACT, fact)
 

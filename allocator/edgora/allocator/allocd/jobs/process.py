@@ -2,6 +2,8 @@
 
 A process either checks a request, by running only the job's setup, or runs the job. It has operating system limits on
 memory and file size. A job also runs at a lower priority, so that live rounds on the same cores come first.
+
+`root` is the folder that holds one folder per job, named by the job's id.
 """
 
 import asyncio
@@ -44,7 +46,7 @@ T = TypeVar("T")
 GRACE_S = 30.0
 """Seconds that a job gets to stop after it is asked to. Its process then exits by force."""
 _CHECK_TIMEOUT_S = 120.0
-"""Timeout of a check, in seconds. A check has to start Python, import libraries and draw an instance."""
+"""Timeout of a check, in seconds. A check has to start Python, import libraries and draw a random instance."""
 _MAX_FILE_OCTETS = 2**31
 """Maximum size, in bytes, of any file that a job writes."""
 _ONE_THREAD = {f"{library}_NUM_THREADS": "1" for library in ("OMP", "OPENBLAS", "MKL", "RAYON", "NUMBA")}
@@ -108,6 +110,7 @@ async def run_in_child(
 
 
 async def _start(name: str, log: IO[bytes] | None = None) -> ChildProcess:
+    # `name` only labels the child in process listings.
     return await ChildProcess.start(name, stderr=log, env={**os.environ, **_ONE_THREAD}, start_new_session=True)
 
 

@@ -8,7 +8,8 @@ import { WEI_PER_PRICE_UNIT } from "./money.js";
 
 const ceilDiv = (numerator, denominator) => (numerator + denominator - 1n) / denominator;
 
-// Return the time T in ms and the value W in wei of a task-server pair, as market.md 4 defines them.
+// Return the time T in ms and the value W in wei of a task-server pair (market.md 4). `source` is the server that the
+// UE uploaded to, which forwards the input.
 function evaluatePair(task, server, source) {
   const [fuelLimit, price, inputOctets, outputOctets] = [task.fuel_limit, task.price, task.input_octets, task.output_octets].map(BigInt);
   const isLocal = server.id === task.source;
@@ -24,6 +25,7 @@ function verdictText(round) {
   return `${winner} won the round: ${round.verdict.sentence}.`;
 }
 
+// `why` is the answer of /v1/tasks/{id}/why. It and `round` may be null.
 export function drawServerChoice({ task, why, round }) {
   const choice = why?.choice ?? round?.choices.find((entry) => entry.task === task.id) ?? null;
   if (!choice) return h("p", { class: "muted" }, task.round === null ? "No round has placed it yet." : "The round's choices are no longer known here.");

@@ -17,7 +17,8 @@ export function mount(root, platform) {
   return () => poller.stop();
 }
 
-// Return a server's load: its fuel in use, in percent of the smaller of its capacity and its credit (market.md 4).
+// Return a server's load: its fuel in use, in percent of the smaller of its advertised capacity and its credit, the
+// fuel that the market lets it hold at once (market.md 4).
 function loadPercent({ advert, credit, used }) {
   const limit = advert ? Math.min(advert.capacity, credit) : 0;
   if (limit > 0) return (100 * used) / limit;
