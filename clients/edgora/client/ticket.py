@@ -1,4 +1,4 @@
-"""The data that a UE keeps about a task between submission and delivery, in memory and in the journal."""
+"""The data that a UE keeps about a task until delivery: in memory, and in the journal, a file that survives a crash."""
 
 from dataclasses import dataclass
 from typing import Any
@@ -22,10 +22,11 @@ class Ticket:
     """The task's id."""
     offer: Offer
     salt: bytes
-    """The salt of the result digest, needed to check an output against it. An HMAC of the input's content key."""
+    """The salt needed to check an output against the result digest. Derived from the key that encrypts the input."""
     tx_hash: bytes
+    """The hash of the TASK transaction that submits the offer."""
     label: str
-    """The name of the bundled kernel. Empty for your own program."""
+    """The name of the bundled kernel that the task runs. Empty for your own program."""
     fields: dict[str, Any]
     """The ticket as it is stored in the journal."""
     secret: bytes | None = None

@@ -1,4 +1,4 @@
-"""`ports.workers` on local processes."""
+"""Computes independent pieces of work in local processes. `ports.workers.Workers` specifies `run`."""
 
 import multiprocessing
 import pickle

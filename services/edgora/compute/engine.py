@@ -70,6 +70,7 @@ _TARGET: Final = _TARGETS.get((platform.system(), platform.machine()))
 
 def _engine_id() -> str:
     target = f"{platform.system()}-{platform.machine()}-native" if _TARGET is None else _TARGET[0]
+    # HOST_CALL and HOST_VECTOR are the fuel charged for a host call and for each of its buffers.
     config_json = json.dumps([_SETTINGS, _TARGET, _METERING_VERSION, HOST_CALL, HOST_VECTOR], sort_keys=True)
     return f"wasmtime {version('wasmtime')} {target} {keccak(config_json.encode()).hex()[:16]}"
 

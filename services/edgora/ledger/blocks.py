@@ -52,15 +52,15 @@ class ChainState:
     tip: Certificate | None = None
     """The prepare or commit certificate with the highest (view, height)."""
     results_height: int = 0
-    """The height of the last executed block that produced results for a header to certify."""
+    """The height of the last executed block with results, such as receipts. Only a later header can certify them."""
     results_since: int = 0
-    """Since when results have been waiting for a header to certify them."""
+    """Since when results have been waiting for such a header, in ms on our clock."""
     wake_at: int | None = None
     """The ledger time at which the application next changes without any transaction."""
     committed_ms: int = 0
     """When the head was committed here."""
     unfilled_block_ms: int = -1
-    """When we accepted the latest committed block that had space for more transactions."""
+    """When we accepted the latest committed block with space left. A transaction ready by then was left out."""
     commit_latency_ms: int = 0
     """The commit latency of the last block that we accepted: the time from acceptance to commit."""
     retained_octets: int = 0

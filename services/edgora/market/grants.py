@@ -3,12 +3,15 @@
     cap_m = least + (greatest - least) min(Y_m / Y*, 1)          least <= p_m <= cap_m,  sum p_m <= mean x servers
     score = sum p_m Y_m
 
-Here p_m is miner m's hash power, Y_m its reputation, and Y* the best reputation (`best_ppm`). `least`, `mean` and
-`greatest` are the hash powers in `WorkParams`. A `Grant` is (server id, p_m), and a `ServerReputation` is (server id, Y_m).
+Here p_m is miner m's hash power, Y_m its reputation (`trust` in the code), and Y* the best reputation (`best_ppm`).
+`least`, `mean` and `greatest` are the hash powers in `WorkParams`. A `Grant` is (server id, p_m), and a
+`ServerReputation` is (server id, Y_m).
 
-All servers would publish the same batch, but they are not equally trusted with it. The score therefore measures the
-expected reputation of the winner. Any validator may propose grants, and the proposal with the highest score wins. The
-built-in grants, which are proportional to reputation, count as the first proposal.
+A work round is a race by proof of work for the first turn to publish a batch of payments. All servers would publish the
+same batch, but they are not equally trusted with it. The score therefore measures the winner's expected reputation.
+
+Any validator may propose grants. The highest score wins, unless a proposal uses the consortium's preferred policy. Ties
+go to the earlier proposal. The built-in grants, which are proportional to reputation, count as the first one.
 """
 
 from collections.abc import Sequence

@@ -135,8 +135,8 @@ class Archive:
     def list_records(
         self, records: RecordsByKey[K, V], cursor: str | None, labels: Mapping[str, int | bytes] = {}
     ) -> Iterator[tuple[int, V]]:
-        """Return (number, record) for the records below `cursor` that match `labels`, newest first."""
-        self.save()
+        """Return (serial number, record) for the records numbered below `cursor` that match `labels`, newest first."""
+        self.save()  # `newest` lists only saved records
         return records.newest(None if cursor is None else int(cursor), labels)
 
     def advance_to(self, height: int) -> None:
@@ -213,7 +213,7 @@ class Archive:
         elif tx.kind == Kind.RESULT_HASH:
             filing = msgspec.msgpack.decode(tx.payload, type=ResultHash)
             task = self.tasks.get(filing.offer_id)
-            if task is not None and filing.cipher_digest is not None:
+            if task is not None and filing.cipher_digest is not None:  # only the executor files it, not an auditor
                 task.result_tx = receipt.tx_hash
         elif tx.kind == Kind.SETTLEMENT:
             batch = self.batches.get(msgspec.msgpack.decode(tx.payload, type=SettlementPayload).batch_id)
@@ -339,7 +339,7 @@ class Archive:
     def adopt(self, market: Market) -> None:
         """Update the task records from a restored state, because the skipped blocks left no events here.
 
-        The rounds, choices and transactions of the skipped blocks stay unknown.
+        The skipped blocks' transactions and rounds stay unknown, and so does each task's `choice`.
         """
         for task in market.tasks():
             record = self.tasks.get(task.offer_id)

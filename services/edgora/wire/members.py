@@ -22,7 +22,7 @@ _MAX_MEMBERS = 64
 
 
 class Member(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """A validator of an epoch after the first."""
+    """A validator of an epoch after the first. The genesis document lists those of the first epoch, the founders."""
 
     address: B20
     server: U16
@@ -48,7 +48,10 @@ def epoch_hash(number: int, first_height: int, members: Sequence[Member]) -> Dig
 
 
 class NextMembers(msgspec.Struct, frozen=True, array_like=True, tag=True, forbid_unknown_fields=True):
-    """Payload of RECONFIG: a validator approves the whole set of the next epoch. The class's name is encoded."""
+    """Payload of RECONFIG: a validator approves the whole set of the next epoch.
+
+    The class's name is encoded, to tell this payload from `ledger.Upgrade`.
+    """
 
     epoch: U64
     """The number of the next epoch. It keeps an approval from counting towards a later change."""

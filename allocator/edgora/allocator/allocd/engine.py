@@ -1,10 +1,10 @@
-"""Engines, which run a policy outside the event loop.
+"""Engines, which run an allocation policy outside the event loop.
 
 An engine runs one computation at a time. If the caller stops waiting, the engine stays busy until the computation ends.
 A thread cannot be killed, so only the embedded platform uses `ThreadEngine`. The service uses `ProcessEngine`, which
 kills and replaces its child process when a computation takes too long.
 
-`floor_bps` is the least that the ledger accepts as a proposal's value, in basis points of its own greedy plan's value.
+`floor_bps` is the least value that the ledger accepts for a plan, in basis points of the built-in greedy plan's value.
 """
 
 import asyncio
@@ -40,7 +40,7 @@ WARM_UP_ROUND = RoundInstance(
     # Two idle servers with one slot, a capacity and a credit of 2, and asks of 1 and 2.
     servers=tuple(LiveServer(i, 1, 2, 1, 1 + i, 1, 0, 2, 0) for i in range(2)),
 )
-"""A tiny round for warming up a policy. Two tasks compete for a server that fits one, so even `exact` must search."""
+"""A tiny round for warming up. Two tasks compete for a server that fits one, so even the policy `exact` must search."""
 
 
 class Engine(Protocol):

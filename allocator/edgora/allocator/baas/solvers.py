@@ -1,20 +1,20 @@
 """Solvers that know the model (baas.md 3, 4).
 
-The worth w of a pair (a UE and a server) is its revenue minus its latency penalty. Worths are additive, and within a
-slot hash power does not depend on who is served. So the optimal choice is a maximum-weight matching plus the best split
-of hash power. Any policy that scores pairs, learned or not, turns its scores into a choice with `match_pairs` and
-`split_power`.
+In each time slot, a server serves at most one UE and also mines. The worth w of a pair (a UE and a server) is its
+revenue minus its latency penalty. Worths are additive, and within a slot hash power does not depend on who is served.
+So the optimal choice is a maximum-weight matching plus the best split of hash power. Any policy that scores pairs,
+learned or not, turns its scores into a choice with `match_pairs` and `split_power`.
 
 exact     the optimal choice for the slot
 priced    the same, with a bonus for tasks that finish early
 bound     an upper bound on the reward of a slot, whatever happened in earlier slots
 greedy    the servers choose one after another
 ga        the paper's genetic algorithm
-random    the baseline that has score 0
+random    the baseline: a policy is rated from 0 (`random`) to 1 (`bound`)
 
 Array shapes use B for copies of the environment, U for UEs and M for servers. P_MIN and P_MAX are the limits of a
 server's hash power, and `LEVELS` are five discrete steps between them. H is the total hash power of the chain, Y a
-server's reputation, and b its block size.
+server's reputation, and b its block size. A server's cap is the most hash power that its reputation allows.
 """
 
 from dataclasses import dataclass, replace
@@ -100,8 +100,9 @@ def optimum(slots: Slots) -> Floats:
 
 
 def reward_bound(slots: Slots) -> Floats:
-    """Return the maximum reward of the slot if every cap were 100 MHash/s (B,)."""
-    # Reputation is (A + c_r) / (B + c_r). This A and B = 0 put it above Y_star, which lifts every cap to P_MAX.
+    """Return the maximum reward of the slot if every cap were P_MAX (B,)."""
+    # Reputation is (slots.A + c_r) / (slots.B + c_r): a server's desired over its actual seconds, with a prior c_r.
+    # These values put it above Y_star, the reputation at which a cap reaches P_MAX.
     ample_history = np.full_like(slots.A, slots.params.Y_star * slots.params.c_r)
     return optimum(replace(slots, A=ample_history, B=np.zeros_like(slots.B)))
 
@@ -172,8 +173,8 @@ class Genetic:
     """The genetic algorithm `ga`. It starts from scratch in every slot and runs for all copies at once.
 
     A chromosome holds a UE and a hash power level for each server. If two servers choose the same UE, the second stays
-    idle. The fitness is the true utility of the slot, which the learners do not know. This is why the GA beats every
-    flat network, contrary to the paper's figures (baas.md 5).
+    idle. The fitness is the true reward of the slot, which the learners do not know. This is why the GA beats every
+    flat network (one that reads the whole state as one vector), contrary to the paper's figures (baas.md 5).
 
     It uses binary tournament selection, uniform crossover and per-gene mutation, and the best chromosome always
     survives. Arrays have the axes (copies, population, servers).

@@ -1,6 +1,6 @@
 """The base class of all learning agents, the training loop, and the folder of a training run.
 
-An algorithm is one file in its paper's folder, with its options and an `Agent`. The folder of a run contains
+An algorithm is one module, such as `baas.ddqn`, with its options and an `Agent`. The folder of a run contains
 
     policy.npz       the trained policy; written only when the run finishes
     log.jsonl        one line per log entry
@@ -85,7 +85,10 @@ class Run:
         self._checkpoint_s = checkpoint_s
         self._identity = {"problem": problem, "algo": algo, "seed": seed, "settings": dict(settings)}
         self._record: dict[str, Any] = {"done": 0, "updates": 0, "figures": {}, "log": 0, "cpu_s": 0.0}
-        """The progress that a checkpoint stores. `done` counts slots, and `log` is the log's length in bytes."""
+        """The progress that a checkpoint stores. `done` counts slots, and `log` is the log's length in bytes.
+
+        `updates` is `Agent.updates`. `figures` are the values of the last log entry, such as reward and loss.
+        """
         self.finished = False
         self.checkpoint: Checkpoint | None = None
         try:
@@ -251,7 +254,7 @@ class Agent(ABC):
 
     @abstractmethod
     def step(self, slot: int) -> None:
-        """Play a slot in every copy, and learn from it."""
+        """Play a slot in every copy of the environment, and learn from it. `slot` counts the slots of all copies."""
 
     @abstractmethod
     def policy_arrays(self) -> Arrays:

@@ -1,8 +1,8 @@
 """Limits on the request and response bytes in flight, for each client and for all clients together.
 
 A large upload is buffered on disk until it is complete, and then queues to be loaded into memory. A large response
-counts against the limits until the client has read it. Large means more than 64 KiB. A stranger is whoever uploads
-without the signature of an account that the ledger knows.
+counts against the limits until the client has read it. Large means more than `MAX_INLINE_OCTETS` (64 KiB). A stranger
+is whoever uploads without the signature of an account that the ledger knows.
 """
 
 import asyncio
@@ -95,6 +95,7 @@ class TrafficLimits:
         on_disk = rule.max_in_memory > 0 and octets > MAX_INLINE_OCTETS
         uploads = self._stranger_uploads if uploader.account is None else self._account_uploads
         budget = uploads.in_flight if on_disk else self._small_requests
+        # A large upload is charged to the account that signed it, if any; everything else to the network address.
         client = uploader.owner if on_disk else uploader.address
         with budget.hold(client, octets), TemporaryFile(dir=self._folder) if on_disk else BytesIO() as file:
             try:

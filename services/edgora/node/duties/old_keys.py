@@ -21,7 +21,7 @@ _log = logging.getLogger("edgora.duty.old_keys")
 
 
 class OldKeyCleanup:
-    """Deletes the files of retired keys, which are stored next to the current sealing key."""
+    """The `Duty` that deletes the files of retired keys, which are stored next to the current sealing key."""
 
     name = "old keys"
 
@@ -37,9 +37,10 @@ class OldKeyCleanup:
         self._last_used_ms = dict.fromkeys(keys.retired, member.clock.now_ms())
         """When each retired key was last used. The node's start counts as a use, because earlier uses are unknown."""
         self.says = f"{len(keys.retired)} old sealing keys are kept"
+        """The duty's line in /v1/status."""
 
     async def run(self) -> None:
-        """Check the retired keys ten times per retention time (`keep_ms`), until cancelled."""
+        """Check the retired keys ten times per `keep_ms`, the time for which inputs are kept, until cancelled."""
         while True:
             await asyncio.sleep(self._member.genesis.market.keep_ms / 10_000)  # a tenth, in seconds
             await self.delete_unused()
@@ -49,7 +50,7 @@ class OldKeyCleanup:
         keys = self._keys
         server = self._member.own_record
         now = self._member.clock.now_ms()
-        self._last_used_ms |= dict.fromkeys(keys.used_retired, now)
+        self._last_used_ms |= dict.fromkeys(keys.used_retired, now)  # `ContentKeys` adds each retired key that it uses
         keys.used_retired.clear()
         if not keys.retired or server is None or server.meta_hash != self._meta_hash:
             return  # nothing to delete, or the ledger has not certified the current key yet
