@@ -6,7 +6,8 @@ must have the method
     propose(instance, budget_s) -> solution
 
 A solution is a plan, or anything with `plan` and optionally `bound`. A policy that reads only `instance.table` runs
-unchanged on the mta paper's instances and in live rounds (`policies`).
+unchanged on instances of the problem `mta` and in live rounds, which allocate a running platform's tasks (`policies`).
+Each problem comes from a research paper and has that paper's short name, such as `mta` or `baas`.
 """
 
 import dataclasses
@@ -180,7 +181,7 @@ def solve(
     stopped: Callable[[], bool] | None = None,
     report: Callable[[float, float | None], None] | None = None,
 ) -> Any:
-    """Solve an instance and return the audited solution.
+    """Solve an instance and return the solution, checked against the problem's constraints.
 
     The solver polls `stopped`. Once it returns True, the best plan so far becomes the solution. If `stopped` is given,
     Ctrl-C ends the search in the same way. Otherwise KeyboardInterrupt propagates, so that a sweep does not record an
@@ -224,7 +225,7 @@ def draw(paper_problem: Problem, seed: int, settings: Settings, places: TracePos
 
 
 def learning(problem_name: str) -> Learning:
-    """Return the learners of a problem. Raises NotFound, or Refused if the problem has none."""
+    """Return a problem's learners, which train policies. Raises NotFound, or Refused if the problem has none."""
     learners: Learning = papers.load_part(problem_name, "learners")
     return learners
 
@@ -249,7 +250,10 @@ def evaluate(
     trace: Path | None = None,
     note: Note = ignore_progress,
 ) -> Evaluation:
-    """Evaluate a policy on one environment per seed. `name` is a file, a solver's name, or `module:object`."""
+    """Evaluate a policy on one environment per seed. `name` is a file, a solver's name, or `module:object`.
+
+    `trace` is a file that records every time slot. `note` receives the progress.
+    """
     learners = learning(problem_name)
     if trace is not None:
         check_writable(trace, "--trace")

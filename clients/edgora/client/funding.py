@@ -24,7 +24,7 @@ from edgora.wire.units import cost_wei
 __all__ = ["CLOCK_SLACK_S", "attested", "deposit", "fund", "sign_voucher"]
 
 CLOCK_SLACK_S = 5
-"""The allowance for clock skew in the expiry times of vouchers and locks."""
+"""The allowance for clock skew in the expiry times of vouchers, and of locks (money set aside for one task)."""
 _NOT_ATTESTED = "the deposit is on the chain, and a quorum has not attested it yet"
 
 
@@ -64,7 +64,7 @@ def deposit(
         funds = yield from account(session)
         if is_enough(funds):
             return funds
-        raise Unknown(_NOT_ATTESTED, field="balance")
+        raise Unknown(_NOT_ATTESTED, field="balance")  # a kind of Unavailable, so the poll is repeated
 
     return (yield from retry_unavailable(session, pay_and_poll, patience_ms))
 
@@ -129,7 +129,7 @@ def sign_voucher(session: Session, offer: Offer, funds: rest.Account, node_time_
     cap = owed + cost_wei(offer.fuel_limit, offer.price) + max_settlement_fee(params, len(trust.genesis.validators))
     max_valid_until_s = (node_time_ms + 1000 * params.exit_delay_s - params.margin_ms) // 1000
     valid_until_s = max_valid_until_s - CLOCK_SLACK_S
-    if funds.voucher is not None:
+    if funds.voucher is not None:  # the previous voucher
         valid_until_s = max(valid_until_s, min(funds.voucher.valid_until_s, max_valid_until_s))
     signature = session.wallet.signing.sign(Voucher(cap, valid_until_s).digest(trust.market))
     return VoucherPart(to_u96(cap), valid_until_s, signature)
@@ -138,7 +138,8 @@ def sign_voucher(session: Session, offer: Offer, funds: rest.Account, node_time_
 def _verify_owed(session: Session, claimed: int) -> Flow[int]:
     """Return the wei that the account has spent and reserved, given the amount that a node `claimed`.
 
-    A claim above the session's own bound is checked against a certified proof, and capped at the proven amount.
+    A claim above `session.max_owed_wei`, the client's own upper bound on that sum, is checked against a certified
+    proof, and capped at the proven amount.
     """
     if claimed > session.max_owed_wei:
         proof = yield from fetch_state_proof(session, account_key(session.wallet.address))

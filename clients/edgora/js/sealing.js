@@ -23,7 +23,7 @@ const PROTECTED_HEADER = base64url(utf8('{"enc":"A256GCM"}'));
 const badSeal = (detail) => new EdgoraError("bad_seal", detail);
 
 /**
- * Build the AAD that binds an envelope to its chain, consortium, UE, offer nonce and module.
+ * Build the AAD that binds an envelope to its chain, consortium, UE, offer nonce and module, as abi.encode does.
  * @param {Trust} trust
  * @param {{ue: Uint8Array, nonce: bigint, moduleDigest: Uint8Array}} offer
  */
@@ -121,8 +121,8 @@ export function decodeEnvelope(jwe) {
  * @param {Wallet} wallet
  * @param {Octets} context the expected AAD, from `sealContext`
  * @param {Uint8Array} digest the certified digest of the output
- * @param {string} task
- * @param {string} [secret] from `seal`; missing in older records
+ * @param {string} task the task's id, in hex
+ * @param {string} [secret] from `seal`; missing if an older client submitted the task
  */
 export async function openResult(jwe, wallet, context, digest, task, secret) {
   if (!secret) return openSealed(jwe, wallet, context);
@@ -131,7 +131,7 @@ export async function openResult(jwe, wallet, context, digest, task, secret) {
   // 352 bits: a key of 32 bytes, then an iv of 12.
   const derived = new Uint8Array(await subtleCrypto().deriveBits({ name: "HKDF", hash: "SHA-256", salt: unhex(task), info }, hkdfKey, 352));
   const parts = decodeEnvelope(jwe);
-  if (!bytesEqual(parts.iv, derived.subarray(32))) return openSealed(jwe, wallet, context);
+  if (!bytesEqual(parts.iv, derived.subarray(32))) return openSealed(jwe, wallet, context); // the server used a random key
   // Only iv, ciphertext and tag are certified. The node may have changed the other fields, so use our own AAD.
   return openWithKey({ ...parts, aad: context }, derived.slice(0, 32), context);
 }

@@ -41,7 +41,7 @@ DEMO_SETTINGS = (
 Proposals get more time than usual, because four nodes share one interpreter.
 """
 _MINING_SETTINGS = ("fleet.mining.policy=ddqn-vec",)
-"""Makes one UE mine, so that the report can show what its offloading reveals about it."""
+"""Makes one UE mine (solve puzzles or offload them), so that the report can show what its choices reveal about it."""
 _LIVE_S = 120.0
 """How long to wait for all servers to go live."""
 SERVED_PER_MINUTE = 30.0
@@ -145,9 +145,9 @@ async def run_scenario(scenario: Scenario, keep: Path | None, progress: Console)
     arrivals = draw_arrivals(scenario.fleet, scenario.plan, scenario.seed)
     async with Cluster(scenario, keep) as cluster:
         await _announce_when_live(cluster, progress)
-        table = _Progress(progress, len(arrivals))
-        with table.live if table.live is not None else nullcontext():
-            run = await _run_load(cluster, scenario.fleet, arrivals, table.update)
+        display = _Progress(progress, len(arrivals))
+        with display.live if display.live is not None else nullcontext():
+            run = await _run_load(cluster, scenario.fleet, arrivals, display.update)
         report = await report_run(
             cluster.setup.genesis,
             name=scenario.name,
@@ -181,7 +181,7 @@ def run_demo(scenario: Path | None, settings: Sequence[str], keep: Path | None, 
 async def serve(
     scenario: Scenario, keep: Path | None, progress: Console, per_minute: float, lan: str | None = None
 ) -> FleetRun:
-    """Run a scenario and its web page in this process until Ctrl-C. Tasks arrive at a mean rate of `per_minute`.
+    """Run a scenario and the board, its web page, in this process until Ctrl-C. `per_minute` is the mean task rate.
 
     `lan` is the address at which phones can open the page. "" chooses one automatically, and None disables phone
     access.

@@ -13,6 +13,7 @@ __all__ = ["INSTRUCTION_MIXES", "build_module"]
 _UNROLL: Final = 64
 """How many times a loop body repeats its slow instruction."""
 # Setup code that links cache lines in a pseudo-random cycle, so that following the links misses the cache.
+# The first link is at address 126, two bytes before the end of a cache line.
 _POINTER_CYCLE: Final = """
     ;; 2^19 lines of 64 octets. Each holds the address of another one, in one circle through all of them.
     ;; Each address lies across the border of two lines.
@@ -35,6 +36,7 @@ INSTRUCTION_MIXES: Final = {
     "references to functions": ("", "(drop (ref.func $none))" * _UNROLL),
     "growing the memory too far": ("", "(drop (memory.grow (i32.const -1)))" * _UNROLL),
     "filling nothing": ("", "(memory.fill (i32.const 0) (i32.const 0) (local.get $x))" * _UNROLL),
+    # 1e-310 is subnormal, and many CPUs multiply subnormal numbers slowly.
     "products of tiny numbers": ("(local.set $tiny (f64.const 1e-310))", _chain("f64.mul (f64.const 0.999)", "$tiny")),
 }
 """For each mix of instructions, its setup code and its loop body, in WAT."""
@@ -44,6 +46,7 @@ def build_module(mix: str) -> bytes:
     """Build the module for `mix`. The module's input is a u32: the number of loop iterations."""
     setup, loop_body = INSTRUCTION_MIXES[mix]
     output_location = 8 << 32 | 16  # what `run` returns: address 8, length 16
+    # The output holds $x and $tiny, so that the compiler cannot drop the work on them.
     return assemble(f"""(module
   (memory (export "memory") 1000)
   (elem declare func $none)

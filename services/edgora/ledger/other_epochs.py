@@ -1,11 +1,12 @@
 """Handle messages from other epochs, and from nodes that are not validators of this epoch (ledger.md 11 and 13).
 
+An epoch is the period with one set of validators. Its handover is the proof of how it ended, and of who came next.
+
 A STATUS names the sender's epoch. If that epoch is older than ours, we reply with the handovers of that epoch and of
 all later ones. The sender can then verify every block and snapshot up to the present, and fetches them as usual
 (`sync`, `transfer`). A new validator, which starts with only the genesis document, catches up in the same way.
 
-`core` is the replica's state. An epoch is the period with one set of validators. Its handover is the proof of how it
-ended, and of who came next.
+`core` is the replica's state.
 """
 
 from edgora.ledger import chain, epochs, gossip, sync, transfer
@@ -19,7 +20,7 @@ __all__ = ["on_message", "on_put_handovers"]
 
 def on_message(core: ReplicaState, peer: int, message: pbft.Message) -> None:
     """Handle a message from another epoch, or from a node that is not a current validator. Votes are ignored."""
-    same_epoch = message.epoch == core.config.epoch
+    same_epoch = message.epoch == core.config.epoch  # if so, the sender is not a validator
     match message:
         case pbft.TxGossip():
             gossip.on_gossip(core, peer, message)

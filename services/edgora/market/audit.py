@@ -1,8 +1,9 @@
 """Handles filed results, and the audits in which servers check each other's results (market.md 5).
 
-No single party can choose the auditors. The offer id selects a witness, which has earlier committed to a secret number.
-That number, the offer id and the hash of the result's block decide whether the task is audited, and by whom. A verdict
-needs f+1 equal filings (reports of a run), where f servers may be faulty, so at least one comes from an honest server.
+No single party can choose the auditors. The offer id selects a witness, a server that has earlier committed to a secret
+number and reveals it in a DRAW. That number, the offer id and the hash of the result's block decide whether the task is
+audited, and by whom. A verdict needs f+1 equal filings (reports of a run), where f servers may be faulty, so at least
+one comes from an honest server. A task's executor is the server that runs it; its source is the one its UE uploaded to.
 
 The cases, where k is the parameter `auditors`:
 
@@ -13,7 +14,7 @@ The cases, where k is the parameter `auditors`:
     DISPUTE by the task's UE        -> k auditors, whatever the draw said
     f+1 agree with the executor     -> FINAL; auditors that disagree are fined
     f+1 agree against the executor  -> DISPUTED; the executor is fined
-    f+1 auditors got no key         -> DISPUTED; the executor loses credit, and is fined since version 2
+    f+1 auditors got no input key   -> DISPUTED; the executor loses credit, and is fined since version 2
     all auditors done, no verdict   -> a second draw, then DISPUTED without a fine
     an auditor skipped its run      -> since version 2 it pays what its run would have cost
 
@@ -121,7 +122,7 @@ def _handle_unpaid_code(core: Execution, task: Task, executor: int, code: Result
     if code == ResultCode.WALL:  # the run exceeded its wall-clock limit
         lifecycle.count_late(core, task, executor, "WALL")
     elif code == ResultCode.UNAVAILABLE:  # the executor could not fetch the input
-        core.state.put_ban(task.offer.source, executor, core.now_ms + BAN_MS)
+        core.state.put_ban(task.offer.source, executor, core.now_ms + BAN_MS)  # it gets no tasks from this source
     elif core.now_ms > task.offer.deadline_ms:  # BAD_INPUT or BAD_MODULE, filed too late
         lifecycle.free_room(core, executor, task.weight)
         late_by_ms = core.now_ms - task.offer.deadline_ms
@@ -154,7 +155,7 @@ def end_late(core: Execution, task: Task, reason: Reason) -> None:
 
 def draw(core: Execution, witness: Server, payload: Draw) -> None:
     """Execute DRAW: the witness's revealed number decides which of the results that wait for it are audited."""
-    core.state.put_server(replace(witness, tip=payload.preimage))
+    core.state.put_server(replace(witness, tip=payload.preimage))  # the next number it reveals must hash to this one
     waiting = checks.tasks_awaiting_draw(core, witness.id)
     rates = stakes.audit_rates(core, waiting)
     for task in waiting:
@@ -162,7 +163,7 @@ def draw(core: Execution, witness: Server, payload: Draw) -> None:
         assert result is not None
         assert audit is not None
         assert task.executor is not None
-        # A later result is left out: its executor may have seen the revealed number.
+        # A result filed above height `up_to` is left out: its executor may have seen the revealed number.
         if result.height <= payload.up_to and core.now_ms <= audit.draw_by_ms:
             seed = keccak(payload.preimage + result.block_hash + task.offer_id)
             if hash_to_int(seed) % BASIS_POINTS < rates[task.executor]:

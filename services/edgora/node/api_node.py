@@ -1,5 +1,6 @@
 """Assembles the API half of a node, which follows the ledger, performs the duties and serves REST (ledger.md 1).
 
+A duty is a background job for the market. The node's other half, the consensus half, orders and stores blocks.
 `node.app` runs one API half in its own process. The embedded platform runs four in one process.
 """
 
@@ -151,7 +152,7 @@ class ApiNode:
         self.follower = follower = Follower(genesis, ports.store, ArchiveDb(settings.data_dir / "archive.sqlite"))
         self._outbox = _create_outbox(keys.signer, genesis, follower, ports.consensus)
         member = Member(genesis, index, clock, follower, self._outbox, self._ledger_spans, self._metrics.observe_work)
-        documents = keys.documents(settings.network_url, settings.public_url)
+        documents = keys.documents(settings.network_url, settings.public_url)  # our URLs and public keys
         newest_hash = documents[0].hash
         _check_documents(documents, member)
         follower.listen(self._observe_block)
@@ -180,7 +181,7 @@ class ApiNode:
         self._runs = Runs(member, bulk, runner, pacing)
         settle = Settle(member, ports.chain, proofs, facts)
         self.paces: Mapping[bytes, Pace] = pacing.paces
-        """By offer id: the pace of each task that this node ran, and the reason for it."""
+        """By offer id: the pace (throttled speed) of each task that this node ran, and the reason for it."""
         self.skipped: Mapping[int, Sequence[Skipped]] = rounds.skipped
         """By round: which of this node's allocators made no proposal, and why."""
 
@@ -259,7 +260,7 @@ class ApiNode:
         self._background = BackgroundTasks()
 
     def _work_duties(self, member: Member, deployer: SigningKey | None) -> Iterator[Duty]:
-        """Yield the duties for work rounds, if the consortium has work rounds.
+        """Yield the duties for work rounds, the servers' races by proof of work, if the consortium has them.
 
         `deployer` is the key that funds the reward pool on a development chain.
         """
@@ -267,7 +268,7 @@ class ApiNode:
         if params is None:
             return
         yield MiningDuty(member, self._ports.bus, params)
-        pays_rewards = params.fixed_gwei + params.line_gwei != 0
+        pays_rewards = params.fixed_gwei + params.line_gwei != 0  # per batch, and per task in it
         if deployer is not None and member.index == 0 and pays_rewards:  # one server funds the pool for all
             outbox = _create_outbox(deployer, member.genesis, member.follower, self._ports.consensus)
             yield RewardPool(member, self._ports.chain, outbox, params)
@@ -316,8 +317,9 @@ class ApiNode:
     async def _send_first_noop(self) -> None:
         """Send a NOOP transaction if this key has never sent one, or if this node has no certified state.
 
-        The first NOOP records on the ledger that this key has voted, even if the node later loses its log. A NOOP also
-        causes a new block: clients ask for certified state, and an idle ledger produces no blocks.
+        The first NOOP marks this key as used, so a node that later loses its log knows that it must not vote again
+        (`ledger.first_start`). A NOOP also causes a new block: clients ask for certified state, and an idle ledger
+        produces no blocks.
         """
         certified = True
         try:

@@ -1,10 +1,12 @@
 """The REST API of the allocation service.
 
+The service's worker reads rounds (allocations of open tasks to servers) from the bus, and its engine solves them.
+
 GET /healthz   200 while the process is alive
 GET /readyz    200 if the engine is ready and the bus is reachable; otherwise 503 with the state of both
 GET /status    counters and the last round
 GET /metrics   Prometheus metrics
-POST /plan     takes a PlanRequest, sends the servers their shares, and returns the RadioPlan
+POST /plan     takes a PlanRequest, sends each server its UEs' shares (computing speeds), and returns the RadioPlan
 /jobs          long-running jobs, if the service was started with a jobs folder (jobs.routes)
 """
 

@@ -36,7 +36,7 @@ class LedgerResult(msgspec.Struct, kw_only=True):
     runs: int
     rates: list[WriteRates]
     causes: dict[str, dict[str, float]] | None
-    """CPU milliseconds per unbatched transaction, by cause and node half. A separate profiling run finds them."""
+    """CPU milliseconds per unbatched transaction, by cause and node half (consensus, API), from a profiling run."""
 
 
 def bench_ledger(
@@ -75,16 +75,16 @@ async def _measure(
             batch_connections,
             octets=_WRITE_OCTETS,
             txs_per_post=_TXS_PER_POST,
-            lanes=8,
+            lanes=8,  # per connection; a lane is a numbered sequence of one sender's transactions
             goal_per_s=6_000,
         )
         rates = await measure_rates([unbatched, batched, *baselines], machine, seconds, runs, _GOAL_P99_MS, progress)
         by_cause = None
         if causes:
             progress.print("once more, to see where the time goes", highlight=False)
-            parts = {part: pids for part, pids in nodes.pids().items() if part in {"consensus", "api"}}
+            halves = {part: pids for part, pids in nodes.pids().items() if part in {"consensus", "api"}}
             unbatched_rates = rates[0]
-            async with profile_processes(parts) as profile:
+            async with profile_processes(halves) as profile:
                 await run_closed_loop(unbatched, seconds, unbatched_rates.per_s)
             by_cause = profile.split_by_cause(unbatched_rates.cpu_ms)
     return LedgerResult(machine=machine, seconds=seconds, runs=runs, rates=rates, causes=by_cause)

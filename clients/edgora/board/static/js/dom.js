@@ -1,4 +1,4 @@
-// Helpers that build DOM elements and format text. The board creates all its elements through this module.
+// Helpers that build DOM elements and format text. The board, the platform's web page, creates all its elements here.
 //
 // Rule 1: external data is never parsed as HTML. A child that is not a Node becomes a text node, and there is no way
 //   to pass markup. A task or policy with a script tag in its name is shown with the angle brackets.
@@ -76,7 +76,7 @@ export function table(caption, headings, rows, attrs) {
       body));
 }
 
-// Create one table row. `heads` are the headings as {text, class}; `row` is as for `table`.
+// Create one table row. `heads` are the headings as {text, class}; `row` is as for `table`. CSS selects cells by data-label.
 export function tableRow(heads, row) {
   return h("tr", {}, row.map((entry, column) => {
     const hasAttrs = entry !== null && typeof entry === "object" && !(entry instanceof Node) && !Array.isArray(entry);
@@ -223,7 +223,7 @@ export function formatClockSeconds(at) {
   return formatClock(at).slice(0, "hh:mm:ss".length);
 }
 
-// Format a ledger time in UTC, to the millisecond.
+// Format a ledger time (Unix ms) in UTC, to the millisecond.
 export function formatUtc(at) {
   return `${new Date(at).toISOString().slice(11, 23)} UTC`;
 }
