@@ -151,7 +151,8 @@ Cell = str | Text
 def _render_rows(columns: str, rows: Iterable[Sequence[Cell]], narrow: bool, right_aligned: str = "") -> RenderableType:
     """Render rows as a borderless table. If `narrow`, put each row's last column on a second line.
 
-    `columns` holds the column names, separated by " | ". `right_aligned` holds some of them, separated by spaces.
+    `columns` holds the column names, separated by " | ". `right_aligned` holds the names of the columns to align
+    right, separated by spaces.
     """
     names = columns.split(" | ")
     if narrow:
@@ -202,6 +203,7 @@ def _tasks_panel(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
 
 
 def _format_bound(row: RoundRow) -> str:
+    """Format the winning plan's value as a share of the proven upper bound on the value of any plan."""
     if row.value_wei is None or row.bound_wei is None:
         return "no bound"
     bound, value = int(row.bound_wei), int(row.value_wei)

@@ -1,4 +1,4 @@
-"""The records of a fleet's run: one for each task, and the plans that the UEs followed."""
+"""The records of a run of a fleet of simulated UEs: one for each task, and the plans that the UEs followed."""
 
 import msgspec
 
@@ -9,7 +9,7 @@ __all__ = ["FleetRun", "FollowedPlan", "TaskRecord"]
 
 
 class FollowedPlan(msgspec.Struct, kw_only=True):
-    """What the plan said about a task, and what was measured.
+    """What the allocation policy's plan said about a task, and what was measured.
 
     The keys of `planned_ms` and `met_ms` are upload, run, download, local (the UE's part) and total.
     """
@@ -25,7 +25,7 @@ class FollowedPlan(msgspec.Struct, kw_only=True):
     phi: float
     """Share of the work that the plan gives the server."""
     phi_met: float = 1.0
-    """The share that was actually sent. It differs from `phi` because rows are indivisible; 1 without a split."""
+    """The share that was actually sent: `phi` rounded to whole rows of the picture or matrix; 1 without a split."""
     split: str = ""
     """A sentence on how the task was split, or why it was not."""
     planned_ms: dict[str, float] = {}
@@ -54,7 +54,7 @@ class TaskRecord(msgspec.Struct, kw_only=True):
     task: str | None = None
     """The task's id in hex, once the ledger has accepted it."""
     state: str = "DRAWN"
-    """The task's state on the ledger; DRAWN and then SEALING before it gets there."""
+    """The task's state on the ledger; before it gets there, DRAWN (generated) and then SEALING (being submitted)."""
     executor: int | None = None
     code: str | None = None
     """The name of the run's `ResultCode`."""
@@ -66,7 +66,9 @@ class TaskRecord(msgspec.Struct, kw_only=True):
     amount: int = 0
     """Wei paid."""
     reason: str = ""
+    """The node's sentence on how the task ended."""
     error: str | None = None
+    """The message of an error that the UE met during the task."""
     seen_ms: dict[str, int] = {}
     """When the UE first saw each stage or event, in milliseconds since the task's arrival."""
     ledger_ms: dict[str, int] = {}
@@ -89,7 +91,7 @@ class FleetRun(msgspec.Struct, kw_only=True):
     waves: list[Wave] = []
     """The plans that the fleet followed; none without an allocation policy."""
     mined: list[MinedSlot] = []
-    """What mining UEs decided in each slot; none without a mining policy."""
+    """What mining UEs decided in each time slot; none without a mining policy."""
 
 
 Followed = FollowedPlan  # backward compatibility

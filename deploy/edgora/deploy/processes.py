@@ -140,9 +140,9 @@ async def prepare_chain(url: str, setup: Setup, folder: Path) -> None:
 def launch_configs(
     setup: Setup, folder: Path, links: Sequence[int], rpc: str, redis_url: str, origins: Sequence[str] = ()
 ) -> list[LaunchConfig]:
-    """Return the launch configuration of each node on this machine. `links` has one link port per node.
+    """Return the launch configuration of each node on this machine. `links` has each node's port for its peers.
 
-    Only node 0 is a faucet: two processes that send from the same chain account would use the same nonces.
+    Only node 0 is a faucet, which hands out the deployer's ether: two senders on one account would use the same nonces.
     """
     link_addresses = [f"127.0.0.1:{port}" for port in links]
     board_access = {"EDGORA_CORS_ORIGINS": msgspec.json.encode(origins).decode(), "EDGORA_CLIENT_HEADER": CLIENT_HEADER}
@@ -167,7 +167,7 @@ def launch_configs(
 def ensure_local_setup(scenario: Scenario, folder: Path) -> Setup:
     """Read the setup in `folder`, or create one for nodes on this machine. Raises Refused if a REST port is in use.
 
-    The REST ports are chosen only once, because the URLs are part of the certified key documents.
+    The REST ports are chosen only once, because the ledger certifies a hash of each server's URLs and public keys.
     """
     first_port = scenario.ports.api  # 0 picks free ports
     if not first_port and (folder / "genesis.bin").exists():
@@ -210,8 +210,8 @@ def start_services(
     anvil is skipped if the scenario names a chain by URL. Redis is skipped if it is not installed or
     `with_allocators` is False.
 
-    With `accept_jobs`, the first allocator accepts `edgora jobs`. anvil and Redis run in `group`, by default the group
-    that ends with this process. `reroute` may change each node's launch configuration.
+    With `accept_jobs`, the first allocator serves the command `edgora jobs`. anvil and Redis run in `group`, by default
+    the group that ends with this process. `reroute` may change each node's launch configuration.
     """
     group = group or default_group()
     launch_anvil = partial(
@@ -234,7 +234,7 @@ def start_services(
     configs = launch_configs(setup, folder, link_ports, chain_url, redis_url, cors_origins)
     if reroute is not None:
         configs = list(map(reroute, configs))
-    parts: dict[str, _ChildFactory] = {f"node {p.index}": partial(node_children, p) for p in configs}
+    parts: dict[str, _ChildFactory] = {f"node {config.index}": partial(node_children, config) for config in configs}
     if not redis_url:
         return Services(chain_url, None, parts, backing)
     allocator_ports = [free_port() for _ in setup.nodes]
@@ -255,8 +255,8 @@ def run_platform(
     """Run the platform. Return 0 after Ctrl-C, or a nonzero status if a process keeps exiting.
 
     Once the platform is up, `ready` is called with its URLs and its folder. If `ready` is None, they are printed to
-    `progress`. `lan` is the address at which phones can open the page. "" chooses one automatically, and None disables
-    phone access.
+    `progress`. `settings` are the `--set` overrides of the scenario. `lan` is the address at which phones can open the
+    board, the platform's web page. "" chooses an address automatically, and None disables phone access.
     """
 
     def print_line(line: str) -> None:

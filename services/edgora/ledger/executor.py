@@ -1,5 +1,7 @@
 """Execute committed blocks, and keep the results that later headers must state (ledger.md 3 and 8).
 
+A lane is one sender's numbered sequence of transactions. A sender may have several lanes.
+
 Each transaction runs at most once. Only the next sequence number of a lane runs, and that number is then consumed even
 if the transaction fails. Senders that the application does not know can store nothing.
 
@@ -7,8 +9,6 @@ Each receipt's output begins with the transaction's kind, so no kind can produce
 
 A block's results appear in a header some blocks later. Until then they are kept in the state, under keys that begin
 with LEDGER_KEY_PREFIX, so a replica that starts from a snapshot can check and build the next header.
-
-A lane is one sender's numbered sequence of transactions. A sender may have several lanes.
 """
 
 from collections.abc import Sequence
@@ -77,7 +77,7 @@ class Executor:
         """The next sequence number, by sender and then by lane number."""
         self._results_by_height: dict[int, _Results] = {0: _Results(self._tree.root, ())}
         """The results of recent blocks, by height."""
-        self._pending_heights: dict[int, None] = {}  # heights whose results are in no header yet, ascending
+        self._pending_heights: dict[int, None] = {}  # an ordered set: heights whose results are in no header yet
         self.height = 0
         """The height of the last executed block."""
 
@@ -138,7 +138,10 @@ class Executor:
     def execute(
         self, header: Header, block_hash: bytes, txs: Sequence[SignedTx], hashes: Sequence[bytes]
     ) -> BlockResult:
-        """Execute the next block. Raises Broken if the application violates its interface."""
+        """Execute the next block. `hashes` are those of `txs`.
+
+        Raises Broken if the application violates its interface.
+        """
         assert header.height == self.height + 1
         version = self.upgrades.version_at(header.height)
         check_version(version, header.height)
@@ -159,10 +162,10 @@ class Executor:
         )
         leaves = tuple(receipt.struct_hash() for receipt in receipts)
         writes.update(applied.writes)
-        for height in [h for h in self._pending_heights if h <= header.exec_height]:  # this header states them
+        for height in [h for h in self._pending_heights if h <= header.exec_height]:  # now in a header
             del self._pending_heights[height]
             writes[_result_key(height)] = None
-        root_before = self._tree.root  # the root after the block depends on this entry, so it cannot be in it
+        root_before = self._tree.root  # the entry below cannot hold the root after the block, which depends on it
         writes[_result_key(header.height)] = root_before + b"".join(leaves)
         self._pending_heights[header.height] = None
         self._tree.write(writes)
@@ -251,7 +254,10 @@ class Executor:
         self._lanes.setdefault(sender, {})[number] = int.from_bytes(value, "big")
 
     def _load_results(self, key: bytes, value: bytes | None, root_after: bytes) -> None:
-        """Load a state entry under RESULT_PREFIX. A `value` of None means that a header has stated these results."""
+        """Load a state entry under RESULT_PREFIX.
+
+        `MirrorExecutor` also passes deletions: a `value` of None means that a header has stated these results.
+        """
         height = int.from_bytes(key[len(RESULT_PREFIX) :], "big")
         if value is None:
             self._pending_heights.pop(height, None)

@@ -1,9 +1,9 @@
-"""An independent second implementation of the formulas in market.md 2 and 4, for `invariants`.
+"""An independent second implementation of the formulas in market.md 2 and 4, for the checks in `invariants`.
 
 It shares no code with `rules` and `costs`, so a mistake in those modules shows up as a mismatch.
 
 A pair is a task (index `j` in the round's instance) on a server. Its weight is the room that it occupies, in fuel, and
-its value is in wei. J2 and J5 are invariants of market.md 10.
+its value is in wei. A task's source is the server that its UE uploaded to. J2 and J5 are invariants of market.md 10.
 """
 
 from collections.abc import Iterable
@@ -21,9 +21,9 @@ def max_fuel_cost(task: Task) -> int:
 
 
 def max_gas_cost(market: Market) -> int:
-    """The wei that a task pays for gas if it is alone in its batch."""
-    batch_gas = 102_100  # with four validators, five servers and one section
-    lines_gas = 4 * 456  # four payload lines
+    """The wei that a task pays for gas if it is settled alone. Gas is priced like fuel, in gwei per million."""
+    batch_gas = 102_100  # with four validators, five servers and one user
+    lines_gas = 4 * 456  # the four lines of the settlement's payload that a task is charged for
     extra_validators_gas = 3_100 * max(market.core.genesis_validators - 4, 0)
     return (batch_gas + lines_gas + extra_validators_gas) * market.params.gas_price * 1000
 
@@ -50,7 +50,7 @@ def _ceil_div(a: int, b: int) -> int:
 def _pair_terms(instance: RoundInstance, task: OpenTask, server: LiveServer) -> tuple[int, int, bool]:
     """Return a pair's weight, its value, and whether the rules allow it."""
     max_fuel = min(server.capacity, server.credit)
-    weight = max(task.fuel_limit, _ceil_div(max_fuel, server.slots))
+    weight = max(task.fuel_limit, _ceil_div(max_fuel, server.slots))  # a small task still takes a whole slot
     duration_ms = _ceil_div(1000 * task.fuel_limit, server.speed) + _ceil_div(1000 * task.output_octets, server.uplink)
     value = 1000 * task.fuel_limit * task.price - 1000 * task.fuel_limit * server.ask
     source = next((s for s in instance.servers if s.id == task.source), None)
@@ -60,7 +60,7 @@ def _pair_terms(instance: RoundInstance, task: OpenTask, server: LiveServer) -> 
             ok = False
         else:
             duration_ms += _ceil_div(1000 * task.input_octets, source.uplink)
-            value -= source.forward * _ceil_div(task.input_octets, 1024)
+            value -= source.forward * _ceil_div(task.input_octets, 1024)  # `forward` is in wei per KiB
     ok = ok and task.price >= server.ask and weight <= max_fuel - server.used
     return weight, value, ok and instance.now_ms + duration_ms + instance.slack_ms <= task.deadline_ms
 

@@ -25,10 +25,13 @@ LEDGER_DOMAIN = Domain.ledger(7, GENESIS_ID)  # 7 is an arbitrary consortium id
 
 
 class Environment:
+    # The subclass `World` sets these attributes.
     params: Params
     validators: tuple[bytes, ...]
     reference: Reference
+    """The reference chain: the committed blocks, executed again by independent code."""
     agreement: Agreement
+    """Checks that all correct machines publish the same chain."""
     machines: list[list[Host]]
     """The machines by index. Each list holds one machine, or two for twins: a Byzantine validator that runs twice."""
     hosts: list[Host]
@@ -93,7 +96,10 @@ class Environment:
 
     @property
     def live(self) -> list[Host]:
-        """The correct machines that are up, except spares that were never validators: peers need not know those."""
+        """The correct machines that are up, except spares that were never validators: peers need not know those.
+
+        Spares are the machines from index `options.n` on. They can become validators in a later epoch.
+        """
         reference = self.reference
         return [
             host

@@ -2,6 +2,9 @@
 
 Its hash is part of the ledger's and the market's signing domains. The consensus parameters exist only in this document,
 so all nodes use the same ones.
+
+A document may also set a gas price that users pay, enable work rounds (proof-of-work races for the first turn to
+settle), or make the consortium a region: one of several that share a contract.
 """
 
 from typing import Self
@@ -112,7 +115,9 @@ class Genesis(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
     time_ms: U64 = 0
     """Header time of block 0."""
     min_stake_gwei: U32 = 0
+    """The least stake with which a server can register in the contract."""
     unbond_delay_s: U32 = 14_400
+    """How long a server that leaves must wait for its stake."""
 
     @classmethod
     def from_bytes(cls, document: bytes) -> "Genesis":
@@ -130,7 +135,7 @@ class Genesis(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
                 genesis = decode(document, priced_class)
             except WireError:
                 raise error from None
-        # The priced class serves only for decoding. The plain one holds the same `PricedParams`.
+        # The priced class serves only for decoding. The plain one keeps the gas price in its `market`.
         return plain_class(**msgspec.structs.asdict(genesis))
 
     @property

@@ -1,4 +1,4 @@
-"""`edgora bench env`: measures how fast the learners' environments step.
+"""`edgora bench env`: measures how fast the reinforcement learning environments step.
 
 One slot is one step of one copy of the environment, including its observation. Actions are sampled beforehand. The
 result is the best rate of several short bursts, in slots per CPU second on one thread, so that other load on the
@@ -29,7 +29,7 @@ class Speed(msgspec.Struct, frozen=True):
     env: str
     """The Gymnasium id."""
     settings: dict[str, object]
-    batch: int
+    batch: int  # the number of copies that step together
     slots_per_s: float
     goal: float | None
     """The target in slots per second, or null if there is none."""
@@ -37,7 +37,10 @@ class Speed(msgspec.Struct, frozen=True):
 
 
 def measure_environments(note: Callable[[str], None], only: str = "") -> Iterator[Speed]:
-    """Measure every paper's vectorised environments in this process. `only` restricts this to one Gymnasium id."""
+    """Measure the vectorised environments of every paper (an installed allocation problem) in this process.
+
+    `note` receives progress lines. `only` restricts the run to one Gymnasium id.
+    """
     import gymnasium
 
     cases = [case for name in papers.names_offering("environments") for case in papers.paper(name).environments]

@@ -3,7 +3,7 @@
 Tasks of equal weight can trade places without any capacity check: one moves from server t to u, another from u to v,
 and so on, until the last one moves to t or to a server with spare capacity. This helps when servers hold many tasks. A
 plan constructed from dual prices then fills each server well, but leaves many tasks on a server that is not their best.
-Ruin and recreate empties only a few servers at a time, so it would find such exchanges only by chance.
+The ruin-and-recreate search empties only a few servers at a time, so it would find such exchanges only by chance.
 
 Each weight has its own graph, with one node per server and a dummy node that holds the unassigned tasks. The cost of
 the edge from t to u is the smallest loss of value from moving one task from t to u. The edge to the dummy node costs
@@ -13,8 +13,8 @@ improves the plan by the magnitude of its cost.
 Bellman-Ford starts with the dual prices as node potentials. Near the optimum, few edges violate these potentials, so it
 quickly finds a cycle or shows that there is none.
 
-In the code, nodes 0..n-1 are the servers and node n is the dummy. `nu` holds the dual prices, and `plan[j]` is the
-server of task j, or -1.
+In the code, nodes 0..n-1 are the servers and node n is the dummy. `nu` holds each server's dual price per unit of
+weight. `value[t, j]` is the value of task j on server t, and `plan[j]` is the server of task j, or -1.
 """
 
 from collections.abc import Callable
@@ -38,7 +38,7 @@ def exchanges_help(core: CoreProblem) -> bool:
     Weights must be integers and the same on every server. On average, each distinct weight must have at least as many
     tasks as there are servers.
     """
-    if not core.integer_weights or len(core.weight) != 1:
+    if not core.integer_weights or len(core.weight) != 1:  # `weight` has one row if all servers share it
         return False
     return len(core.tasks) >= len(core.room) * len(np.unique(core.weight))
 

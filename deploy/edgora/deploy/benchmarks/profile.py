@@ -48,7 +48,10 @@ _PATTERNS = {cause: re.compile(pattern) for cause, pattern in _CAUSES.items()}
 
 
 class CpuProfile:
-    """CPU milliseconds by part of the platform and by cause. `profile_processes` fills it when its `with` block ends."""
+    """CPU milliseconds by part of the platform (such as "consensus" or "api") and by cause.
+
+    `profile_processes` fills it when its `with` block ends.
+    """
 
     def __init__(self) -> None:
         self._spent_ms = defaultdict[str, dict[str, float]](dict)
@@ -74,7 +77,10 @@ class CpuProfile:
                 self._spent_ms[part][cause] = self._spent_ms[part].get(cause, 0.0) + ms
 
     def split_by_cause(self, cpu_ms: Mapping[str, float]) -> dict[str, dict[str, float]]:
-        """Divide each part's time in `cpu_ms` in the sampled proportions. Key the result by cause, largest first."""
+        """Divide each part's time in the sampled proportions. Key the result by cause, largest first, then by part.
+
+        `cpu_ms` holds the parts' times from a run without the profiler.
+        """
         by_cause = defaultdict[str, dict[str, float]](dict)
         for part, spent in self._spent_ms.items():
             total = sum(spent.values()) or 1.0
@@ -97,7 +103,7 @@ async def profile_processes(parts: Mapping[str, Sequence[int]]) -> AsyncIterator
 
     Raises Refused if py-spy collected no samples, as when it lacks the permission to attach.
     """
-    causes = CpuProfile()
+    profile = CpuProfile()
     program = find_py_spy()
     options = (
         f"--format raw --threads --full-filenames --nonblocking --rate {_SAMPLES_PER_S} --duration unlimited".split()
@@ -112,7 +118,7 @@ async def profile_processes(parts: Mapping[str, Sequence[int]]) -> AsyncIterator
         ]
         before = {pid: _thread_ms(pid) for _, pid, _ in targets}
         try:
-            yield causes
+            yield profile
             after = {pid: _thread_ms(pid) for pid in before}
         finally:
             for spy in spies:
@@ -122,8 +128,8 @@ async def profile_processes(parts: Mapping[str, Sequence[int]]) -> AsyncIterator
         for part, pid, file in targets:
             if file.exists():
                 spent = {thread: ms - before[pid].get(thread, 0.0) for thread, ms in after[pid].items()}
-                causes.add_samples(part, file.read_text(), spent)
-    if not causes:
+                profile.add_samples(part, file.read_text(), spent)
+    if not profile:
         raise Refused(
             f"py-spy saw nothing: {outputs[0].strip()[-200:]}",
             field="causes",

@@ -1,15 +1,15 @@
 """The bundled kernels: WASM binaries, and manifests that say how to call them and what a call costs.
 
-This package holds only `NAME.wasm` and `NAME.json`, so that devices have the kernels too. The sources and the build
+Each kernel's `NAME.wasm` and `NAME.json` are in this package, so that UEs have them too. The sources and the build
 recipe are in compute/kernels/. CI rebuilds the binaries and checks that they are byte-identical.
 
-All kernels are bare modules (wire/module.py). Arguments have a fixed layout: the manifest's fields in order, little
-endian, without padding. Fuel, output size and memory each have an upper bound of the form
+No kernel uses WASI: all have the bare form of wire/module.py. A call's input is its arguments, then its data. Arguments
+are in the manifest's order, little endian, without padding. Fuel, output size and memory each have an upper bound
 
     base + per_octet * octets + sum of (factor * product of the named arguments)
 
-where `octets` is the total length of arguments and data. The bounds hold for every input that the kernel accepts, so an
-offer based on them never runs out of fuel. They are fitted to wasmtime's fuel (roughly one unit per instruction) and
+where `octets` is the total length of arguments and data. The bounds hold for every input that the kernel accepts, so a
+task sized by them never runs out of fuel. They are fitted to wasmtime's fuel (roughly one unit per instruction) and
 tested against it.
 """
 

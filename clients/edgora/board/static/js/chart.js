@@ -1,4 +1,5 @@
 // The drawing of a plot (plot.js): an element that configures uPlot and destroys it when it leaves the page.
+// `spec` holds the options that plot.js lists. `columns` is [x values or bar names, values of the first series, ...].
 
 import uPlot from "../vendor/uplot/uPlot.esm.js";
 import { h, setChildren } from "./dom.js";
@@ -15,7 +16,7 @@ const Y_STEPS = Array.from({ length: 30 }, (_, index) => [1, 2, 5].map((factor) 
 function yRange(min, max, includeZero) {
   if (!min && !max) return [0, 1];
   if (includeZero) return uPlot.rangeNum(Math.min(0, min), Math.max(0, max), 0.05, true);
-  // The ticks of a narrower range would need more digits than `formatNumber` prints.
+  // Widen a narrow range, or its ticks would need more digits than `formatNumber` prints.
   const margin = Math.abs(max) / (formatNumber(min) === formatNumber(max) ? 10 : 2000);
   return uPlot.rangeNum(min - margin, max + margin, 0.05, true);
 }
@@ -122,7 +123,7 @@ export class Chart extends HTMLElement {
   setCursor(index) {
     this.cursorIndex = index;
     const { plot } = this;
-    if (!plot?.status) return;
+    if (!plot?.status) return; // 0 until uPlot is ready
     const left = index === null ? CURSOR_HIDDEN : plot.valToPos(plot.data[0][index], "x");
     const width = index === null ? 0 : plot.over.clientWidth / plot.data[0].length;
     if (this.isBarChart) plot.setSelect({ left: left - width / 2, width, top: 0, height: plot.over.clientHeight });
