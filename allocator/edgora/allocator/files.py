@@ -2,8 +2,8 @@
 
 A reader returns a value of the requested type, or raises a one-line `Refused` that names the field with its index, the
 value found, and what was expected. msgspec does the parsing, and `arrays.checked_array` checks shape and range. In all
-problems, positive quantities must lie within 1e-15 .. 1e15. No product in a model can then overflow or underflow, so
-solvers need not guard against that.
+optimisation problems, positive quantities must lie within 1e-15 .. 1e15. No product in a model can then overflow or
+underflow, so solvers need not guard against that.
 """
 
 import os
@@ -150,7 +150,7 @@ def write_atomically(path: Path, data: bytes) -> None:
 
 
 def write_trace_arrays(trace: Path, **arrays: Any) -> None:
-    """Write the arrays of a trace as an .npz file. Raises Refused if the file cannot be written."""
+    """Write the arrays to the .npz file that the option `--trace` names. Raises Refused if it cannot be written."""
     try:
         with trace.open("wb") as file:
             np.savez(file, allow_pickle=False, **arrays)
@@ -186,6 +186,7 @@ def check_seed(seed: int) -> None:
 
 def checked_numbers(name: str, values: Sequence[float], length: int, *, zero: bool) -> Floats:
     """Return a read-only array of `length` floats within SMALLEST..LARGEST, or within 0..LARGEST if `zero` is set."""
+    # The shape "m" means one axis; the letter is arbitrary.
     return checked_array(name, values, FieldRule("m", 0.0 if zero else SMALLEST, LARGEST), {"m": length})
 
 

@@ -26,7 +26,7 @@ _MAX_TILE_FUEL = 300_000_000
 
 
 class TilePosition(msgspec.Struct, frozen=True):
-    """The position of a tile in its picture. Saved in the journal, it is enough to merge the results after a crash."""
+    """The position of a tile in its picture. A client that saves it can merge the results after a crash."""
 
     picture: str
     """An id that all tiles of this picture share, and that no other picture has."""

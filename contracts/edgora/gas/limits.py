@@ -43,8 +43,10 @@ BUDGETS: Mapping[str, int] = {
 """The gas budget of each measurement. A test fails if a measurement exceeds its budget.
 
 Unless its name says otherwise, a measurement uses 4 validators, 4 servers and blocks of 256 receipts. `settle_100x10`
-settles 100 tasks of 10 UEs. `more_*` is the extra gas over `settle_1`. The number in `check_*` and `advance_epoch_*`
-counts validators. `share` deploys the contract that regions share, and `begin` creates a region in it.
+settles 100 tasks of 10 UEs. `open` locks money for one task. `more_*` is the extra gas over `settle_1`; a link is a
+further block header in the settlement's proof. `check_*` verifies a task's certificate and receipt. The number in
+`check_*` and `advance_epoch_*` counts validators. `share` deploys a contract that several consortia share, and `begin`
+creates a region, one consortium's part of it. `*_move` moves a deposit to another region.
 """
 
 GOALS: Mapping[str, int] = {
@@ -76,7 +78,7 @@ def ratios(table: Mapping[str, int]) -> dict[str, tuple[float, float]]:
     tasks, and the deposit is not counted.
 
     This function was released, so it stays as it is: its keys say "lane" for the payment method, and the 251,440 gas of
-    the plain implementation is that release's figure. `compare` has the current figures.
+    the plain implementation is that release's figure. The module `compare` has the current figures.
     """
     plain_gas = 188_557 + 62_883  # CreationTrade + Trading
     trades = {

@@ -1,4 +1,4 @@
-"""The limits of a run, and its result (market.md 5 and 8).
+"""The limits of one run of a WASM module, and its result (market.md 5 and 8).
 
 Only the wall time limit depends on the machine. A run that hits this limit is therefore not paid.
 """
@@ -63,7 +63,7 @@ class Limits:
 
 @dataclass(frozen=True, slots=True)
 class RunResult:
-    """How a run ended. If its `code` is paid for, repeating the run gives the same code, output and fuel_used."""
+    """How a run ended. If `code` is in `PAID_CODES`, repeating the run gives the same code, output and fuel_used."""
 
     code: ResultCode
     output: bytes = field(default=b"", repr=False)
@@ -76,7 +76,7 @@ class RunResult:
     log: RunLog = field(default=RunLog(), repr=False)
     """The run's log. Only the task's owner may read it."""
     trace: bytes = field(default=b"", repr=False)
-    """A digest of the final memory. It is deterministic, and can only be learnt by running the module."""
+    """A deterministic digest of the final memory. Only a run reveals it, so it proves that a server ran the task."""
 
 
 Outcome = RunResult  # backward compatibility

@@ -2,10 +2,11 @@
 
 Each validator approves the whole next set with a transaction. The change is decided once a quorum has approved the same
 set. It takes effect at the first multiple of the checkpoint interval K that is more than W + 1 blocks ahead (W is
-`Params.window`), so every replica learns of it in time.
+`Params.window`, the most blocks in flight), so every replica learns of it in time.
 
 A set tolerates f faulty validators. At most f may join and at most f may leave at a time, so a correct validator with
-the last block remains. An epoch is the period with one set; a `EpochRecord` is the state's record of an epoch after the first.
+the last block remains. An epoch is the period with one set. The state has an `EpochRecord` for each epoch after the
+first; the code calls such a record a term.
 """
 
 from collections import Counter
@@ -69,7 +70,7 @@ class ValidatorSets:
 
     @property
     def elected_addresses(self) -> tuple[bytes, ...]:
-        """The addresses of the current validators; empty during the first epoch."""
+        """The addresses of the current validators; empty during the first epoch, as nobody elected the founders."""
         return () if self.term is None else self.addresses
 
     def next_epoch_hash(self, height: int) -> bytes:

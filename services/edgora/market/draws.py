@@ -1,7 +1,8 @@
-"""The hash chain of secret numbers with which a witness decides on audits (market.md 5).
+"""The hash chain of secret numbers with which a server draws whether a task is audited (market.md 5).
 
-Each number is the hash of the next. An ADVERT commits to the first number, the tip. Each DRAW reveals the preimage of
-the tip, which becomes the new tip. Only the server that knows the seed, the last number, can compute these preimages.
+Each number, or link, is the hash of the next. The server's ADVERT transaction commits to the first number, the tip.
+Each of its DRAW transactions reveals the preimage of the tip, which becomes the new tip. Only the server knows the
+seed, the last number, so nobody else can compute these preimages.
 """
 
 from edgora.wire.hashing import keccak

@@ -1,4 +1,7 @@
-"""The health of this node: /v1/status, /readyz and gauges for /metrics (ledger.md 18, market.md 7)."""
+"""The health of this node: /v1/status, /readyz and gauges for /metrics (ledger.md 18, market.md 7).
+
+A node has two halves. The consensus half orders blocks; the API half, where this code runs, follows them.
+"""
 
 from collections.abc import Callable, Iterator, Sequence
 
@@ -18,7 +21,7 @@ __all__ = ["Health", "Standing"]
 
 
 class Health:
-    """Combines the status of consensus, of the ledger state and of the duties."""
+    """Combines the status of consensus, of the ledger state and of the duties, the node's background jobs."""
 
     def __init__(
         self, member: Member, consensus: Consensus, duties: Sequence[Duty], running: Callable[[], int]
@@ -54,7 +57,7 @@ class Health:
         )
 
     def chain_lag_s(self) -> int:
-        """Return how long a fact is on the chain before this node attests it."""
+        """Return how long an event of the contract is on the chain before this node attests it."""
         return next((duty.lag_s for duty in self._duties if isinstance(duty, ChainFacts)), 0)
 
     def _chain_memories(self) -> Iterator[ChainMemory]:
@@ -65,10 +68,11 @@ class Health:
         return next((f"{memory.trouble}; {memory.fix}" for memory in self._chain_memories() if memory.trouble), "")
 
     def _missing_deposits(self) -> str:
+        """Return a message that lists the deposits still lost to a rollback of the chain, or "" if there are none."""
         return next((memory.fact_log.lost_deposits_message for memory in self._chain_memories()), "")
 
     def gauges(self) -> dict[str, float]:
-        """Return the market and chain gauges for /metrics. Ages are measured with this node's clock."""
+        """Return the market and chain gauges for /metrics. Ages run to the later of local and ledger time."""
         market, now = self._member.market, self._member.ledger_ms()
         unpaid_since = [task.ended_ms for task in market.tasks(TaskState.FINAL, TaskState.CERTIFIED)]
         round_ = market.round_state()

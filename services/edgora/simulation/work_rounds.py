@@ -1,5 +1,7 @@
 """Predicts the results of work rounds (market.md 11) by replaying them many times with their real grants.
 
+A work round is a race by proof of work for the first turn to publish a batch. A grant is a server's hash power in it.
+
 Nothing is hashed: the number of tries before a server's first valid proof is drawn from a geometric distribution. An
 orphan is a valid proof that is found while the winner's proof is being ordered.
 """
@@ -23,7 +25,7 @@ class RoundParams(NamedTuple):
     """The (server, hash power) pairs of the round."""
     tries_per_s: int
     reward_gwei: int
-    """The reward for the batch that the round's winner published first, in gwei."""
+    """The reward paid with the batch for which the round's winner had the first turn, in gwei."""
 
 
 class Prediction(NamedTuple):

@@ -8,7 +8,8 @@ Array shapes use B for the number of copies, U for UEs and M for servers. As in 
 
 `play_slot` computes only the pairs that are served. `latency` and `worth` compute all pairs, for use by policies.
 
-The other one-letter names are the paper's symbols. They are explained where `Params` and `Slots` define them.
+The other one-letter names are the paper's symbols. They are explained where `Params` and `Slots` define them. The
+field `Slots.B` is one of them, and is unrelated to the B in shapes.
 """
 
 from dataclasses import dataclass, replace
@@ -132,7 +133,7 @@ class Params(StrictStruct, frozen=True, omit_defaults=True):
     a: Annotated[float, msgspec.Meta(ge=0.0, le=10.0)] = 3.5
     """Path loss exponent."""
     theta: NotNegative = 0.015
-    """The bonus that `priced` gives a task for each second that it finishes before its desired time, token/s."""
+    """The bonus that the solver `priced` gives a task for each second that it beats its desired time, token/s."""
 
     @property
     def H(self) -> float:  # noqa: N802  # the paper's symbol
@@ -243,7 +244,7 @@ class SlotResult:
     mining: Floats
     """Total mining income, token (B,)."""
     ecl: Floats
-    """Sum of the latencies of the served tasks, s (B,)."""
+    """Sum of the latencies of the served tasks, s (B,). The paper calls it ECL."""
     served: Ints
     """Number of served tasks (B,)."""
     reward: Floats

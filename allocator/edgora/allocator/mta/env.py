@@ -1,8 +1,8 @@
 """The Gymnasium environment `edgora/MTA-v0`.
 
 Tasks come in order of decreasing value. Each step assigns one task to a server with enough capacity, or rejects it.
-Paper instances and live rounds have the same table form, and observations are dimensionless, so an agent trained on
-one can run on the other.
+The MTA paper's instances and the platform's live rounds both become a `Table` of n servers by m tasks, in which room is
+capacity and weight is demand. Observations are dimensionless, so an agent trained on one kind can run on the other.
 """
 
 from typing import Any

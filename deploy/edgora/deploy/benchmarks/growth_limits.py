@@ -51,11 +51,11 @@ def allocation_scaling() -> list[ScalingCurve]:
     policy = live_policy(_POLICY)
 
     def run_policy(instance: RoundInstance) -> None:
-        propose(instance, policy, params.solve_ms / 1000, floor_bps=0)
+        propose(instance, policy, params.solve_ms / 1000, floor_bps=0)  # 0: a plan worse than greedy is accepted too
 
     def run_greedy(instance: RoundInstance) -> None:
-        book = rounds.build_round_cache(instance)
-        rules.is_unbeatable(book.table, book.greedy)
+        cache = rounds.build_round_cache(instance)
+        rules.is_unbeatable(cache.table, cache.greedy)  # timed too: replicas run this check when a round opens
 
     return [
         _time_rounds("the ledger's own greedy plan, ms", run_greedy, params.proposal_ms, "a round takes proposals"),
