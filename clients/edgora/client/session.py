@@ -80,16 +80,16 @@ class Session(Nodes):
     inside: bool = False
     """Whether to use the nodes' addresses inside the deployment's own network."""
     reports_progress: bool = False
-    """Whether there is a progress callback. Without one, a delivery opens no event stream."""
+    """Whether there is a progress callback. Without one, `client.delivery` does not follow a task's events."""
     listing: Listing | None = None
     stored_modules: set[tuple[str, str]] = field(default_factory=set)
     """The modules that servers are known to hold, as pairs of server URL and module digest."""
     max_owed_wei: int = 0
-    """An upper bound on the wei spent and reserved: the last proven amount, plus each later task's maximum cost."""
+    """A cap on the wei that nodes may report as spent and reserved: the last proven sum plus later tasks' maxima."""
     sealed_inputs: dict[bytes, tuple[Offer, Envelope, ContentKey]] = field(default_factory=dict)
-    """Sealed inputs by task, oldest first, in case the source does not forward one (`client.inputs`)."""
+    """Sealed inputs by task, oldest first, in case the server that got one fails to forward it (`client.inputs`)."""
     direct_uploads: set[tuple[str, int]] = field(default_factory=set)
-    """The pairs of task and executor for which this client uploaded the input directly."""
+    """The pairs of task and executor (the server that computes it) for which we uploaded the input directly."""
     last_accepted_ms: int = 0
     """When the ledger last accepted one of our tasks, by this machine's clock, or 0. Quorum and funds existed then."""
 
@@ -133,7 +133,7 @@ class _ListedServers(NamedTuple):
 
 
 def _certified_servers(session: Session, now_ms: int) -> Flow[Sequence[rest.Server]]:
-    """Fetch the servers from up to f + 1 nodes, verify their terms, and return the newest list."""
+    """Fetch the servers from up to f + 1 nodes, verify them against state proofs, and return the newest list."""
     trust, _ = session.known()
 
     def check(reply: Reply) -> _ListedServers:

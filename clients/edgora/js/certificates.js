@@ -115,7 +115,7 @@ const STATE_DEPTH = 12; // levels of the state's Merkle tree above its buckets
 const BUCKET_PREFIX = Uint8Array.of(2); // sets a bucket's hash apart from an inner node's
 
 /**
- * Compute the state root from a bucket and its Merkle path.
+ * Compute the state root from a bucket (all key-value pairs in one leaf) and its Merkle path.
  * @param {StateProofsFields["values"][number]} value
  */
 function stateRoot({ key, pairs, path }) {

@@ -8,9 +8,9 @@ server, which adds the server that computes the task, which adds those that audi
     aad          = abi.encode(uint256 chainId, bytes32 genesisId, address ue, uint64 nonce, bytes32 moduleDigest)
     GCM's aad    = base64url(protected) || "." || base64url(aad)                              RFC 7516 5.1, step 14
     cipherDigest = H(iv || ciphertext || tag)                  an Offer's inputDigest, a ResultHash's cipherDigest
-    keyCommit    = HMAC-SHA256(content key, "edgora key")
+    keyCommit    = HMAC-SHA256(content key, "edgora key")      in the Offer, which the UE signs
     salt         = HMAC-SHA256(content key of the input, "edgora result")
-    resultDigest = H(salt || uint16 code, big endian || output)
+    resultDigest = H(salt || uint16 result code, big endian || output)
 
 AES-GCM is not key-committing: a crafted ciphertext can decrypt to two plaintexts under two keys. So every recipient
 checks the content key against keyCommit before using it. A result is sealed like an input, with its own key. The UE
@@ -349,8 +349,8 @@ def add_recipient(envelope: Envelope, own: SealingKey, recipient: SealingPublicK
 class SharedKey:
     """An AES key that two servers share to pass on content keys, in microseconds instead of RSA's milliseconds.
 
-    An envelope from `reseal` has two recipient entries. The first is the shared key, wrapped with the other server's
-    RSA key. The second is the content key, encrypted with the shared key.
+    `SharedKey.reseal` writes two recipient entries. The first is the shared key, wrapped with the other server's RSA
+    key. The second is the content key, encrypted with the shared key and padded to the length that `Recipient` needs.
     """
 
     __slots__ = ("_octets", "_recipient")

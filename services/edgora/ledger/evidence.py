@@ -158,7 +158,7 @@ def on_primary_vote(core: ReplicaState, peer: int, message: pbft.PrimaryVote) ->
 def find_double_votes(core: ReplicaState, certificate: Certificate) -> None:
     """Find double votes: signers of this valid certificate that sent us a different vote for the same slot."""
     vote = certificate.vote
-    slot: VoteSlot = (Phase(vote.phase), *vote.rank)
+    slot: VoteSlot = (Phase(vote.phase), *vote.rank)  # the rank is (view, height)
     received_votes = core.votes.votes(slot)
     if not received_votes:
         return
@@ -189,7 +189,10 @@ def halt_on_fork(core: ReplicaState, ours: Certificate, theirs: Certificate) -> 
 
 
 def report_forgotten_tip(core: ReplicaState, slot: VoteSlot, cast: ReceivedVote, change: pbft.ViewChange) -> None:
-    """Record and broadcast evidence that a validator sent a COMMIT for a block, then left it out of its VIEW_CHANGE."""
+    """Record and broadcast evidence that a validator sent a COMMIT for a block, then left it out of its VIEW_CHANGE.
+
+    The tip is a replica's highest prepare certificate, which its VIEW_CHANGE must report.
+    """
     second = pbft.SignedViewChange(change.body, change.signature)
     _report(core, pbft.Offence.FORGOTTEN_TIP, change.signer, _signed_vote(core, slot, *cast), second)
 

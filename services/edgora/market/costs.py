@@ -33,7 +33,7 @@ def price_of(offer: Offer, fuel_used: int) -> Wei:
 
 
 def penalty_shares(pay: int, agreeing: int) -> tuple[int, int]:
-    """Split `pay` equally among `agreeing` auditors. Return one auditor's share and the remainder, which is burnt."""
+    """Split `pay`, the auditors' part of a fine, among `agreeing` auditors. Return one share and the burnt rest."""
     share = pay // agreeing if agreeing else 0
     return share, pay - share * agreeing
 
@@ -43,7 +43,7 @@ def auditable(offer: Offer) -> bool:
 
 
 def is_paid_by_lock(offer: Offer) -> bool:
-    """Whether the task is paid from its own lock. Otherwise a voucher on the UE's deposit pays it."""
+    """Whether the task is paid from money locked for it alone. Otherwise a voucher on the UE's deposit pays it."""
     return bool(offer.flags & OfferFlag.BY_LOCK)
 
 

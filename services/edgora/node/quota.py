@@ -15,7 +15,7 @@ from edgora.wire.errors import TooMany
 __all__ = ["DISK_BLOCK_OCTETS", "Owner", "Quota"]
 
 Owner = str | bytes
-"""An authenticated account (bytes), or the network address of a stranger (str)."""
+"""An authenticated account (bytes), or the network address (str) of a stranger, who uses no known account."""
 DISK_BLOCK_OCTETS = 4_096
 """The minimum size in bytes that is charged for a blob, because even the smallest file occupies one disk block."""
 RETRY_AFTER_S = 5
@@ -74,7 +74,7 @@ class Quota:
             self._blobs[self._owner_by_key[key]].move_to_end(key)
 
     def _choose_victims(self, owner: Owner, octets: int) -> list[bytes]:
-        """Return the keys to evict so that `owner` can store `used_octets` more bytes. Raises TooMany."""
+        """Return the keys to evict so that `owner` can store `octets` more bytes. Raises TooMany."""
         owner_total = self._octets_by_owner[owner] + octets
         free = self._limit_octets - self.used_octets
         victims: list[bytes] = []

@@ -3,6 +3,9 @@
 A client that gets no answer resends the same signed transaction to a random machine. It signs a new transaction with
 the same sequence number only when the old one can no longer be executed. Misbehaving clients must not affect the
 answers that correct clients get.
+
+The world is the simulation: its clock and its machines (hosts). Its `reference` is the chain of committed blocks,
+executed again by independent code. An operation is a signed transaction as its client sees it.
 """
 
 import random
@@ -79,7 +82,7 @@ class Load:
     def send_approval(self, signer: Signer, change: Upgrade | NextMembers, lane: int = UPGRADE_LANE) -> None:
         """Send a validator's approval of an upgrade or a validator set to every machine.
 
-        The approval may be lost: no check requires an answer to it.
+        The approval may be lost, so it is not marked `honest`: no check requires an answer to it.
         """
         valid_until = self._world.height + VALID_BLOCKS
         tx = Tx(Kind.RECONFIG, signer.address, lane, seq=0, valid_until=valid_until, payload=encode(change))
@@ -180,6 +183,7 @@ class CounterLoad(Load):
         )[0]
         if action == CounterAction.ENROL:
             return encode(CounterOp(action, key=rng.randbytes(20), amount=0))  # the key is an address
+        # An ALARM's amount is a delay in ms.
         amount = rng.choice((10, 400, 2_500)) if action == CounterAction.ALARM else rng.randint(0, 400_000)
         return encode(CounterOp(action, rng.choice((b"x", b"y", b"zebra")), amount))
 
@@ -209,7 +213,7 @@ class CounterLoad(Load):
         super()._answer(operation, receipt)
         if operation.honest and receipt.code == LedgerCode.SEQ_GAP:
             # A faulty primary ordered the transaction too early, and its receipt is final. The sequence number is still
-            # unused and would block the lane, so sign a new transaction with it.
+            # unused and would block the lane, so sign a new transaction with it. `_retry` will send that.
             self._renew(operation)
 
     def _retry(self) -> None:

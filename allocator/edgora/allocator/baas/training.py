@@ -1,5 +1,6 @@
-"""The training loop that all BaaS learners share: play one slot in every copy of the environment, then learn from it.
+"""The training loop that all learners of the paper BaaS (blockchain as a service) share.
 
+Each step plays one time slot in every copy of the environment, then learns from it.
 Each algorithm is one file with two classes: `Arguments`, the options that `--set` accepts, and a `Learner`.
 
 U is the number of UEs and M the number of servers. d, xi, tau, b, f, A, B and rate are the arrays of `model.Slots`.
@@ -73,7 +74,7 @@ class Learner(Agent):
         stream = Stream(params, np.random.default_rng(seed), min(options.copies, options.slots))
         self._explore_rng, self.rng = (np.random.default_rng(part) for part in np.random.SeedSequence(seed).spawn(2))
         self._batch = Batch(stream)
-        self.tables = CheckpointArrays()
+        self.tables = CheckpointArrays()  # a subclass enters the arrays that checkpoints must save
         generators = (stream.rng, self._explore_rng, self.rng)
         super().__init__(stream.copies, *generators, environment=self._batch, tables=self.tables)
         self._epsilon = LinearSchedule(options.epsilon, options.epsilon_last, options.epsilon_share * options.slots)
@@ -125,7 +126,7 @@ class Transitions(NamedTuple):
     """A batch from the replay buffer: state, executed action, reward and next state."""
 
     slots: Slots
-    assign: Ints
+    assign: Ints  # the UE that each server served, or IDLE
     power: Floats
     """Hash power, MHash/s. Each learner decides whether to store the granted or the requested value."""
     reward: Floats
@@ -135,7 +136,8 @@ class Transitions(NamedTuple):
 class Memory(Replay):
     """A replay buffer of the latest `capacity` transitions.
 
-    Speeds and rates are fixed during an episode, so they are stored once for both the state and the next state.
+    The layout (server speeds `f` and uplink rates `rate`) is fixed during an episode, so it is stored once for both
+    the state and the next state.
     """
 
     def __init__(self, params: Params, capacity: int) -> None:

@@ -74,7 +74,7 @@ class AllocationEnv(gymnasium.Env[Floats32, Any], ABC):
         """
         self.render_mode = render_mode
         self._settings = settings
-        self._episode = self.new_episode(self.draw(0, settings))
+        self._episode = self.new_episode(self.draw(0, settings))  # a sample, from which the spaces get their sizes
         if self._episode.is_over:
             raise Refused("an instance without tasks leaves nothing to decide", field="settings")
         self.servers = self._episode.servers
@@ -114,7 +114,7 @@ class AllocationEnv(gymnasium.Env[Floats32, Any], ABC):
         return self._action_mask(self._episode)
 
     def plan(self, instance: Any, agent: Agent) -> Any:
-        """Run `agent` on an instance (drawn, read from a file, or a live round) and return its plan.
+        """Run `agent` on an instance (drawn, read from a file, or from a running platform) and return its plan.
 
         This does not affect the current episode, and several threads may call it at once.
         """

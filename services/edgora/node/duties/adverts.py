@@ -1,7 +1,7 @@
 """Files ADVERT transactions, which say what this server sells (market.md 2, 3, 5).
 
 A new advert is filed before the current one expires, when the settings differ from it, and whenever the ledger has
-marked this server as unfit for work.
+marked this server as not live: it then gets no work until it files an advert.
 
 An advert also commits to the tip of this server's audit chain: a hash chain, of which each DRAW (the transaction that
 picks auditors) uses up one value. When the chain is nearly used up, or its seed is lost, a new advert commits to a new
@@ -47,6 +47,7 @@ class Adverts:
         self._member, self._audit_chains, self._measure_speed = member, audit_chains, measure_speed
         self._settings = settings
         self.says = "not started"
+        """This duty's line in /v1/status."""
         self._backoff_s = FIRST_BACKOFF_S
         self._alarm = member.follower.wakeup_on(ServerNotLive, FactApplied, concerns=self._is_relevant)
 
@@ -66,7 +67,7 @@ class Adverts:
             self._settings = self._settings.model_copy(update={"speed": speed})
 
     def _is_relevant(self, event: Event) -> bool:
-        """Whether the event marks this server as not live, or applies a chain fact, which may be our registration."""
+        """Whether the event marks this server as not live, or applies a contract event, perhaps our registration."""
         if isinstance(event, ServerNotLive):
             return event.server == self._member.index
         return isinstance(event, FactApplied)

@@ -62,6 +62,7 @@ function blockSections(block, validators) {
       ["transactions", kindCountsText(counts)], ["hash", copyableHex(header.hash, "hash")],
       ["parent", [header.height > 1 ? [link(`#/block/${header.height - 1}`, String(header.height - 1)), " "] : null, copyableHex(header.parent, "hash")]],
       ["transaction root", copyableHex(header.tx_root, "transaction root")],
+      // Execution lags behind ordering, so a header carries the state root of an earlier block.
       ["results of height", String(header.exec_height)], ["their state root", copyableHex(header.state_root, "state root")],
       ["state root after it", copyableHex(block.state_root, "state root")], ["epoch", String(header.epoch)],
     ]),
