@@ -56,7 +56,7 @@ def reproduce(
     parts: list[str | Table] = []
     for document in documents:
         parts += ["", f"{document.item}: {document.title} ({document.cpu_s:g} s CPU)", document.how, document.paragraph]
-        if document.printed:
+        if document.printed:  # the numbers printed in the paper, each next to ours
             figures = [(figure.what, figure.paper, figure.ours) for figure in document.printed]
             parts.append(build_table("printed figures", " | the paper | here", figures))
     return CommandResult({"items": documents, "out": str(out)}, *parts, f"written to {out}")
@@ -77,7 +77,7 @@ def _reproduce_live(items: list[str], out: Path, setting: "Setting") -> CommandR
             (row.at, *("-" if value is None else format_number(value.mean) for value in row.values))
             for row in live.rows
         ]
-        if rows:
+        if rows:  # `across` names the varied parameter; `differs` says how the live setup differs from the paper's
             parts += [build_table(live.item, [live.across, *live.columns], rows), live.differs, *live.problems]
     return CommandResult({"items": results, "out": str(out)}, *parts, f"written to {out}")
 

@@ -1,6 +1,6 @@
 """The blocking client. It performs the steps of a flow in the calling thread.
 
-A flow is a generator that yields steps, such as "send this request", and is sent their answers (see `steps`).
+A flow is a generator that yields steps, such as "send this request", and is sent their answers (see `client.steps`).
 """
 
 import threading
@@ -38,6 +38,7 @@ def _client_method(steps: Callable[Concatenate[Session, P], Flow[T]]) -> Callabl
     return copy_signature(perform, steps)
 
 
+# `Shell` holds what this client shares with the asyncio one. None is the result type of the `open_lock` callback.
 class Client(Shell[httpx2.Client, threading.Lock, None]):
     __doc__ = Shell.__doc__
     _http_class = httpx2.Client
@@ -109,7 +110,7 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
                         time.sleep(ms / 1000)
                     case AcquireMutex():
                         holds_mutex = self._signing_mutex.acquire()
-                    case OpenLock():
+                    case OpenLock():  # locks money on the contract; unrelated to the mutex
                         self._open_lock(step)
                     case _:
                         answer = self._perform_common(step)
@@ -121,7 +122,10 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
                 events.close()
 
     def _race(self, race: Race) -> Mapping[int, Reply | Unreachable | None]:
-        """Send each request in its own thread. The thread of an abandoned request stops when more bytes arrive."""
+        """Send hedged requests, each in its own thread, and return the answers by request index.
+
+        The thread of an abandoned request stops when more bytes arrive.
+        """
         schedule = RaceSchedule(race, now_ms())
         race_over = threading.Event()
         answers = SimpleQueue[tuple[int, Reply | Unreachable | Exception]]()

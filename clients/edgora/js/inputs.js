@@ -1,4 +1,5 @@
-// Uploading sealed inputs: first to the source, and to the executor if the source does not forward them.
+// Uploading sealed inputs. An input goes to the source, the server that forwards it to the task's executor. If the
+// source fails to, the client uploads it to the executor itself.
 
 import { hex0x } from "./bytes.js";
 import { EdgoraError } from "./errors.js";
@@ -42,7 +43,8 @@ export async function uploadInput(session, offer, envelope, accept, options) {
 }
 
 /**
- * Keep a sealed input in memory until its result arrives. Beyond MAX_CACHED_OCTETS, the oldest inputs are evicted.
+ * Keep a sealed input in memory for `uploadToExecutor`, until its result arrives. Beyond MAX_CACHED_OCTETS, the oldest
+ * inputs are evicted.
  * @param {Session} session
  * @param {{offer: OfferFields, envelope: Jwe, contentKey: Octets}} input
  */

@@ -6,8 +6,8 @@ advertised load. Then a real puzzle over the data is solved in one of two ways:
     sent    all data goes to the platform as one `hashpuzzle` task, which is sealed, run, audited and paid as usual
     kept    the UE's own sandbox processes as much data as fits into one slot; the rest stays queued
 
-A slot's privacy, cost, energy and latency come from the paper's model (`allocator.mining`), because energy and an
-observer's guesses cannot be measured here. The measured time of the puzzle is recorded too.
+A slot's privacy, cost, energy and latency come from the paper's model (`allocator.mining`), because neither energy nor
+what an observer guesses about the UE can be measured here. The measured time of the puzzle is recorded too.
 """
 
 import asyncio
@@ -76,10 +76,10 @@ class MinedSlot(msgspec.Struct, kw_only=True):
     """The amount of data in the puzzle, whether it was sent or solved locally."""
     met_ms: float | None = None
     """The measured time from the decision to the solved puzzle; null if no puzzle ran or it failed."""
-    task: str | None = None
+    task: str | None = None  # the task's id, if the platform solved the puzzle
     amount: int = 0
     """Wei paid."""
-    verified: bool | None = None
+    verified: bool | None = None  # whether the solution passed the UE's own check; None without a solution
     error: str | None = None
 
 
@@ -141,7 +141,7 @@ def draw_puzzle(kb: float, bits: int, seed: int) -> Puzzle:
 
 
 def _find_miners(policy: str) -> tuple[MinerFactory, str]:
-    """Return the mining part of the policy's paper, and the policy's name in it. Raises Unusable or Refused."""
+    """Return the miner factory of the policy's paper, and the policy's name in it. Raises UnusablePaper or Refused."""
     paper, name = papers.split_policy_name(policy, _DEFAULT_PAPER)
     if paper not in papers.names():
         raise papers.UnusablePaper(f"{paper} is not installed", field="fleet.mining.policy")
@@ -152,7 +152,7 @@ def _find_miners(policy: str) -> tuple[MinerFactory, str]:
 def load_miner(mining: Mining) -> Miner:
     """Load the model and the policy that all mining UEs of a fleet share.
 
-    Raises Unusable if the policy's paper is not installed. May also raise NotFound or Refused.
+    Raises UnusablePaper if the policy's paper is not installed. May also raise NotFound or Refused.
     """
     miners, name = _find_miners(mining.policy)
     return miners.create_miner(name, mining.beta)

@@ -1,7 +1,7 @@
 """The key documents of all servers (protocol.md 2). A key document has a server's sealing key and its REST URLs.
 
-A document is valid only if its hash matches the one on the ledger. When that hash changes, the document is fetched
-again. Each server also reports its position, which cannot be verified.
+Only a certified document is used: one whose hash matches the server's `meta_hash` on the ledger. When that hash
+changes, the document is fetched again. Each server also reports its geographic position, which cannot be verified.
 """
 
 import asyncio
@@ -56,7 +56,7 @@ class Directory:
         return self._positions.get(server)
 
     async def sealing_key(self, server: int) -> SealingPublicKey:
-        """Return a server's RSA key, fetching its document if necessary. Raises Unavailable."""
+        """Return a server's RSA sealing key, fetching its document if necessary. Raises Unavailable."""
         document = self.get(server) or await self._fetch(server)
         try:
             return parse_public_key(document.rsa_spki)

@@ -4,7 +4,8 @@ Scores are defined in baas.md 6 and use its 64 layouts of 200 slots. A learner's
 seeds. A training time is the CPU time of the training call.
 
 U is the number of users and M the number of servers; "20 x 10" is U x M. `hetero` is the default profile of the model.
-Each goal is given as: label, description, measured value, unit, limit.
+The solver `exact` finds each slot's best matching; `priced` also rewards finishing early. `pair-q` and `struct-ddqn`
+are learners. Each goal is given as: label ("2" is the goal's number), description, measured value, unit, limit.
 """
 
 import tempfile
@@ -42,15 +43,15 @@ def measure(note: Note) -> Iterator[Measured]:
         ("struct-ddqn", 10_000, 0.92, 30.0),
     ):
         policies, cpu_s = _train_policies(algo, slots, note)
-        pair_q_policies = pair_q_policies or policies  # keeps those of the first row
-        label = f"score after {slots:,} slots, worst of 5 seeds"
-        yield _goal_result(f"2 {algo}", label, _worst_score(policies), "", min_score, at_least=True)
+        pair_q_policies = pair_q_policies or policies  # keeps the first row's, to run them at larger sizes below
+        description = f"score after {slots:,} slots, worst of 5 seeds"
+        yield _goal_result(f"2 {algo}", description, _worst_score(policies), "", min_score, at_least=True)
         yield _goal_result(f"2 {algo}", f"training CPU, {slots:,} slots, worst of 5 seeds", cpu_s, "s", max_cpu_s)
     for params, seeds, slots, min_score in ((_MEDIUM, SCORE_SEEDS, 200, 0.94), (_LARGE, SCORE_SEEDS[:4], 10, 0.98)):
         note(f"baas pair-q: the same weights at {params.U} x {params.M}")
-        label = f"score of the same weights, {len(seeds)} layouts of {slots} slots, worst of 5 seeds"
+        description = f"score of the same weights, {len(seeds)} layouts of {slots} slots, worst of 5 seeds"
         worst = _worst_score(pair_q_policies, params, seeds, slots)
-        yield _goal_result(f"2 pair-q {params.U} x {params.M}", label, worst, "", min_score, at_least=True)
+        yield _goal_result(f"2 pair-q {params.U} x {params.M}", description, worst, "", min_score, at_least=True)
     for params, limits_ms in ((_MEDIUM, (0.3, 2.0)), (_LARGE, (8.0, 15.0))):
         for name, policy, max_ms in zip(("exact", "learned"), (exact, pair_q_policies[0]), limits_ms, strict=True):
             took_ms = play(params, policy, range(1), slots=40).decision_ms

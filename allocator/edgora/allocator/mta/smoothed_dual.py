@@ -5,7 +5,8 @@ For dual prices nu >= 0 per unit of weight,
     L(nu) = sum_i nu_i room_i + sum_j max(0, max_i (W_ij - nu_i w_ij))
 
 is an upper bound on the value of every plan. Here task j has value W_ij and weight w_ij on server i, whose capacity is
-room_i, and W_ij - nu_i w_ij is called the reduced profit. Array shapes count n servers and c tasks.
+room_i, and W_ij - nu_i w_ij is called the reduced profit. Array shapes count n servers and c tasks. These are the
+tasks of `core`: those that a good plan may contain.
 
 L is convex and piecewise linear. Replacing every max by T log sum exp(. / T) makes it smooth, so projected Newton steps
 can minimise it. As the smoothing temperature T falls geometrically, the minimiser approaches that of L. Temperature
@@ -47,7 +48,7 @@ _BACKTRACK = 0.4
 _MIN_STEP_LENGTH = 1e-3
 """The line search gives up at this fraction of the full Newton step."""
 _MIN_EXPONENT = -20.0
-"""Softmax terms with an exponent at or below this are dropped. The exponent is minus reduced cost / temperature."""
+"""Softmax terms with an exponent at or below this are dropped. `_Point.term` gives the exponent."""
 _MIN_PROBABILITY = 2e-3
 """Softmax probabilities up to this are left out of the Hessian's off-diagonal entries, which are products of two."""
 _DENSE_FRACTION = 0.2
@@ -150,7 +151,7 @@ def _unsmoothed(core: CoreProblem, nu: Floats, best_profit: Floats) -> Any:
     for i in range(len(nu)):
         price = nu[i]
         value = core.value[i]
-        weight = core.weight[i % len(core.weight)]
+        weight = core.weight[i % len(core.weight)]  # there is only one row if all servers have the same weights
         for j in range(len(best_profit)):
             best_profit[j] = max(best_profit[j], value[j] - price * weight[j])
         total += price * core.room[i]
@@ -189,7 +190,7 @@ def _smoothed(core: CoreProblem, nu: Floats, temperature: float, point: _Point) 
 
 @compiled
 def _subtract(row: Floats, factor: float, other: Floats) -> None:
-    """Compute row -= factor * other. The zero-based loop lets the compiler vectorize it."""
+    """Compute row -= factor * other. Callers pass slices, because numba can vectorise a loop that starts at 0."""
     for t in range(len(row)):
         row[t] -= factor * other[t]
 

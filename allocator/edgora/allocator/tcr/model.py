@@ -1,8 +1,10 @@
 """The tcr instance and its formulas: rates, delays, energies, trust and constraints (tcr.md 1).
 
-The objective is the trust-cost ratio TCR = V / C. V is the users' total trust. The cost C = w_t T + w_e E weighs the
-system delay T and the total energy E. C1 to C11 are the constraints. T is the smallest delay that satisfies C10 and
-C11, which limit the user-side and the server-side delay of every user.
+Each user offloads a share of its task to a server, which processes the data and builds a blockchain block about it.
+
+The objective is the trust-cost ratio TCR = V / C. V is the users' total trust, which grows with the resources that they
+get. The cost C = w_t T + w_e E weighs the system delay T and the total energy E. C1 to C11 are the constraints. T is
+the smallest delay that satisfies C10 and C11, which limit the user-side and the server-side delay of every user.
 
 A decision gives each user:
 
@@ -16,7 +18,7 @@ A decision gives each user:
 GUCAA is the paper's greedy baseline: users spread evenly over the servers, and share each server equally.
 
 Users are n = 0..N-1 and servers m = 0..M-1. Units are SI: bit, hertz, watt, cycle per second. Every reported number
-comes from the audit and the formulas in this module, never from a solver's own calculation.
+comes from this module's formulas and its audit, the check of the constraints, never from a solver's own calculation.
 """
 
 from collections.abc import Mapping
@@ -152,7 +154,7 @@ class Instance:
     d: Floats
     """Task sizes, bit (N,)."""
     score: Floats
-    """q_m, history scores (M,)."""
+    """q_m, each server's history score, which raises its users' trust (M,)."""
     B: Floats
     """Bandwidth that each server's users share, Hz (M,)."""
     ps_max: Floats
@@ -318,7 +320,7 @@ class Model:
         x = decision
         a = x.assoc
         terms = self.terms(x)
-        slack, violations = audit_constraints(
+        slack, violations = audit_constraints(  # name, subject, slack, tolerance (None: the slack must be positive)
             ("C3", "phi of user", np.minimum(x.phi - p.phi_min, p.phi_max - x.phi), _PHI_TOLERANCE),
             ("C4", "gamma of user", np.minimum(x.gamma, 1.0 - x.gamma), None),
             ("C5", "bandwidth of server", inst.B - np.bincount(a, x.b, inst.M), _SHARE_TOLERANCE * inst.B),

@@ -105,22 +105,22 @@ class NodeProcesses:
         return self.open_store(0)
 
     def pids(self) -> Mapping[str, Sequence[int]]:
-        """Return the process ids, grouped by part: consensus, api, sandbox, allocators."""
-        by_part = defaultdict[str, list[int]](list)
+        """Return the process ids, grouped by kind: consensus, api, sandbox, allocators."""
+        by_kind = defaultdict[str, list[int]](list)
         for name, process in self._running.items():
-            part = name.partition(".")[2] or "allocators"  # "node0.api" gives "api"; "allocator0" has no dot
-            by_part[part].append(process.pid)
-            if part == "api":
-                by_part["sandbox"] += [child.pid for child in psutil.Process(process.pid).children(recursive=True)]
-        return by_part
+            kind = name.partition(".")[2] or "allocators"  # "node0.api" gives "api"; "allocator0" has no dot
+            by_kind[kind].append(process.pid)
+            if kind == "api":  # the sandboxes that run tasks are its child processes
+                by_kind["sandbox"] += [child.pid for child in psutil.Process(process.pid).children(recursive=True)]
+        return by_kind
 
     def cpu_ms(self) -> Mapping[str, float]:
-        """Return the CPU milliseconds used so far, by part (see `pids`)."""
-        return {part: sum(map(process_cpu_ms, pids)) for part, pids in self.pids().items()}
+        """Return the CPU milliseconds used so far, by kind of process (see `pids`)."""
+        return {kind: sum(map(process_cpu_ms, pids)) for kind, pids in self.pids().items()}
 
     def memory_mib(self) -> int:
         """Return the largest resident memory of any node process."""
-        pids = [pid for part, pids in self.pids().items() if part != "allocators" for pid in pids]
+        pids = [pid for kind, pids in self.pids().items() if kind != "allocators" for pid in pids]
         return max(int(psutil.Process(pid).memory_info().rss) for pid in pids) // 2**20
 
     async def primary(self) -> int:

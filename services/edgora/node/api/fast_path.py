@@ -1,7 +1,7 @@
 """A fast path for the three requests of a typical task: upload the input, submit the task, fetch the delivery.
 
-FastAPI's overhead would exceed the work itself. All other requests go to FastAPI. So do invalid ones, because FastAPI
-reports in detail what is wrong. Both paths call the same functions.
+These three bypass FastAPI, whose overhead would exceed the work itself. All other requests go to FastAPI. So do invalid
+ones, because FastAPI reports in detail what is wrong. Both paths call the same functions.
 """
 
 import asyncio
@@ -131,7 +131,7 @@ class FastPathMiddleware:
 async def _unless_disconnected(handler: Coroutine[Any, Any, Response], receive: Receive) -> Response | None:
     """Await `handler`. If the client disconnects first, cancel it and return None.
 
-    A client may disconnect because another node has already responded.
+    A client may ask several nodes for the same delivery, and disconnect once one has responded.
     """
 
     async def wait_for_disconnect() -> None:

@@ -1,7 +1,7 @@
 // Fetches all data about one task from the nodes, and keeps it current until the task is finished.
 //
 // An event on the task's stream triggers a refetch of the task and its related resources. The reason why the task waits
-// also changes without events (fuel used, votes, holders), so it is polled every second.
+// also changes without events (fuel used, votes, servers that store the result), so it is polled every second.
 
 import { readEventStream } from "../event-stream.js";
 import { isRequestFailure } from "../platform.js";
@@ -25,7 +25,7 @@ export class TaskLoader {
     this.tx = null;
     this.round = null;
     this.batch = null;
-    this.settlement = null; // {height, time_ms} of the SETTLEMENT transaction's block
+    this.settlement = null; // {height, time_ms, tx}: the SETTLEMENT transaction and its block
     this.proofs = null;
     this.events = [];
     this.notFoundMessage = null; // the node's error message if it does not know the task
@@ -124,6 +124,7 @@ export class TaskLoader {
     this.onChange();
   }
 
+  // Whether the task is finished and the proof of its last transaction has arrived. An unpaid task has no SETTLEMENT.
   #hasFinalProof() {
     const names = new Set(this.proofs?.items.map((item) => item.name));
     const finalProof = UNPAID_STATES.has(this.task.state) ? (this.task.result ? "RESULT_HASH" : "TASK") : "SETTLEMENT";
