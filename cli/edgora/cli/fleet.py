@@ -83,7 +83,7 @@ def fleet(
         with contextlib.closing(open_tracing("client", "fleet", from_environment(os.environ))) as spans:
             return await run_fleet(
                 fleet_settings,
-                draw_arrivals(fleet_settings, config.plan, config.seed),
+                draw_arrivals(fleet_settings, config.plan, config.seed),  # plan: the tasks meant to be refunded
                 config.seed,
                 urls,
                 positions,
@@ -91,6 +91,7 @@ def fleet(
                 inside=inside,
                 on_change=print_record,
                 planner=PlanService(allocator),
+                # Once the event `enough` is set, the fleet sends no new tasks.
                 enough=None if minutes is None else until_interrupted(progress.print),
                 on_done=partial(client_span, spans),
             )

@@ -1,8 +1,8 @@
 """A minimal HTTP/1.1 client with keep-alive, for the asynchronous client's small requests.
 
-httpx2 needs ten times the CPU time for such a request, which is more than the rest of a task costs the UE. httpx2 still
-handles everything else: TLS, proxies, passwords in URLs, event streams, and all requests if the user supplies an HTTP
-client.
+The library httpx2 needs ten times the CPU time for such a request: more than the UE spends on the rest of a task.
+httpx2 still handles everything else: TLS, proxies, passwords in URLs, event streams, and all requests if the user
+supplies an HTTP client.
 """
 
 import asyncio
@@ -42,7 +42,7 @@ class ConnectionPool:
         self._no_proxy = not getproxies()
 
     def can_send(self, step: Http) -> bool:
-        """Return whether `send` can handle this request."""
+        """Return whether `send` can handle the request that `step` describes."""
         return self._no_proxy and step.url.startswith("http://") and "@" not in step.url
 
     async def send(self, step: Http) -> Reply | Unreachable:

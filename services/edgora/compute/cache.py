@@ -1,4 +1,4 @@
-"""An LRU cache of compiled modules by digest, in memory and optionally in a folder on disk.
+"""An LRU cache of compiled WASM modules by digest, in memory and optionally in a folder on disk.
 
 An evicted module is compiled again when it is next needed.
 
@@ -45,7 +45,7 @@ class Artifact(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fiel
     has_start: bool
     """Whether it has a start function, which runs when it is instantiated."""
     memory_pages: U16
-    """The initial size of its memory."""
+    """The initial size of its memory, in pages of 64 KiB."""
     code: bytes
 
     def __repr__(self) -> str:

@@ -18,7 +18,8 @@ A replica leaves its view:
   alone in a later view, the others follow it when their "stranded" timer expires.
 
 `core` is the replica's state, and `core.me` its validator index. Of `core.n` validators at most `core.f` are faulty,
-and `core.q` form a quorum. `chain.best` is our highest commit certificate.
+and `core.q` form a quorum. `core.chain.best` is our highest commit certificate. `core.origin` is the block on which
+the epoch began. It stands in for the highest commit until there is one.
 """
 
 from collections.abc import Sequence
@@ -44,7 +45,7 @@ def leave(core: ReplicaState, new_view: int, why: str) -> None:
     highest_view = max([view.view, *certified_views])
     new_view = max(new_view, highest_view + 1)
     if not view.committed_here:
-        view.failures += 1
+        view.failures += 1  # doubles the timeout
     headers = _tip_headers(core)
     if headers is None:
         core.halt("our prepared tip does not extend our committed chain: more than f replicas are faulty")
@@ -59,8 +60,8 @@ def leave(core: ReplicaState, new_view: int, why: str) -> None:
     core.send(ALL, change)
     core.out.views.append(ViewLeft(view.view, new_view, core.config.primary(new_view), why))
     for peer in core.peers.values():
-        if peer.ahead_since is not None:
-            peer.times_followed += 1
+        if peer.ahead_since is not None:  # the peer waits in a later view
+            peer.times_followed += 1  # lengthens our "stranded" timer for this peer
     view.view = new_view
     view.active = False
     view.own_change = change
@@ -113,7 +114,7 @@ def _forget_view(core: ReplicaState) -> None:
     core.pool.on_ready = None
     core.timers.progress_since = None
     core.timers.overdue.clear()
-    core.timers.told = False
+    core.timers.told = False  # we have announced no suspicion in the new view
     core.timers.suspicion = 0, ""  # no deadline, no reason
 
 
@@ -245,7 +246,7 @@ def advance_views(core: ReplicaState) -> bool:
     if core.timers.new_view_since is None:
         request_count = sum(1 for c in view.changes.values() if c.body.new_view >= view.view)
         if request_count >= core.q:
-            core.timers.new_view_since = core.now
+            core.timers.new_view_since = core.now  # starts the timeout for the NEW_VIEW
     if not core.is_primary:
         return False
     matching = [view.changes[s] for s in sorted(view.changes) if view.changes[s].body.new_view == view.view]
@@ -323,4 +324,4 @@ def enter(core: ReplicaState, message: pbft.NewView) -> None:
         del view.changes[signer]
     core.timers.heartbeat_ms = core.now
     core.timers.new_view_since = None
-    view.proposed_ms = 0
+    view.proposed_ms = 0  # the first proposal need not wait for the minimum gap between blocks

@@ -16,8 +16,8 @@ __all__ = ["short_gc_pauses"]
 _THRESHOLDS = 10_000, 2, 3
 """The arguments of `gc.set_threshold`. With them, no collection takes much more than 10 ms of CPU time.
 
-A block allocates thousands of objects but hardly any cycles. With Python's default threshold of 700 new objects,
-collections take 4 % of a busy node's CPU time.
+Processing a ledger block allocates thousands of objects but hardly any cycles. With Python's default threshold of 700
+new objects, collections take 4 % of a busy node's CPU time.
 """
 _UNFREEZE_EVERY_S = 600.0
 

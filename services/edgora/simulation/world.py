@@ -3,8 +3,10 @@
 A run has two phases. In the safety phase, the faults of the schedule occur and the replicas must stay safe. Then all
 faults end, and the replicas must make progress and answer every client. The first `Violation` ends the run.
 
-`transport` and `network` carry messages, and `fault_injection` injects faults. `agreement`, `message_checks` and
-`liveness` hold the checks.
+`transport` (`World.post`) and `network` carry messages, and `fault_injection` (`World.misfortunes`) injects faults. A
+nemesis is a fault that waits for a moment of the protocol, such as a block's first commit. `agreement`,
+`message_checks` and `liveness` hold the checks. ledger.md 19 lists the properties that they check, with ids like "P8".
+A `Host` is one simulated machine.
 """
 
 import gc
@@ -53,7 +55,7 @@ MAX_SAFETY_MS = 90_000
 """The virtual time after which the safety phase is no longer extended."""
 
 _CAPS_CHECK_MS = 500
-"""The interval between two runs of `check_caps`."""
+"""The interval between two runs of `check_caps`, which checks the pools' limits and whom evidence accuses."""
 
 
 class Figures(msgspec.Struct, frozen=True, kw_only=True):
@@ -149,7 +151,7 @@ class World(Environment):
     def _counter_load(self) -> Load:
         options, key = self.options, self.registry.key
         clients = [key(f"client {i}") for i in range(options.clients)]
-        strangers = [key(f"stranger {i}") for i in range(3)] if options.stranger else []
+        strangers = [key(f"stranger {i}") for i in range(3)] if options.stranger else []  # misbehaving clients
         return CounterLoad(options.seed, clients, strangers, options.ops_per_s)
 
     # ---- callbacks from hosts ----------------------------------------------------------------------------------------
@@ -189,6 +191,7 @@ class World(Environment):
             raise Violation("HALT", f"replica {host.name} stops for good: {text}")
 
     def releasing(self, host: Host, effects: Effects) -> None:
+        """Let a nemesis strike a machine that has persisted a step and is about to send its messages."""
         self.misfortunes.releasing(host, effects)
 
     # ---- the run -----------------------------------------------------------------------------------------------------------
@@ -278,7 +281,7 @@ class World(Environment):
         for host in self.hosts:
             host.paused_until = min(host.paused_until, self.now)
             host.slow_until = 0
-            host.finish_merge()
+            host.finish_merge()  # a merge is a simulated busy period of the block store
             self.at(self.now, host.resume)
             if host.index in self.options.dead:
                 host.crash()

@@ -1,8 +1,8 @@
 """The paper's learners `dqn` and `ddqn` (double DQN), and their ablations (baas.md 3, reproductions.md).
 
 One network with hidden layers 64-32-32 reads the whole state s as one vector. An action a gives each server m a UE u_m
-and a hash power level. The network outputs a state value V, a head q for each UE and server, and a head h for each
-server and level:
+and one of 5 levels of hash power. The network outputs a state value V, a head q for each UE and server, and a head h
+for each server and level:
 
     Q(s, a) = V(s) + sum over servers q_m(s, u_m) + sum over servers h_m(s, level_m)
 
@@ -79,9 +79,11 @@ class DeepQ(Learner):
         self._is_double = self.algo.startswith("ddqn")
         self._ablation = self.algo.partition("dqn-")[2]  # "no-alloc", "no-select" or ""
         trained_for = {name: getattr(params, name) for name in ("U", "M", "profile", "obs")}
+        # The header of the policy file, from which `FlatPolicy` learns how to use the weights.
         self.header = {"form": "flat", "algo": self.algo, "ablation": self._ablation, **trained_for}
         self._network = TrainableNetwork(network(params, options.hidden, self.rng), options.polyak)
         self._memory = Memory(params, min(options.memory, options.slots + options.copies))
+        # A checkpoint saves whatever is in `parts` and `tables`.
         self.parts |= {"network": self._network, "memory": self._memory}
         self._warmup_stats = self.tables["warm"] = np.array([0.0, 0.0, np.inf, -np.inf])
         """The count, sum, minimum and maximum of the rewards during warm-up."""

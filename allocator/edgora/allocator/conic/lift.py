@@ -12,7 +12,7 @@ diagonal entries for x equal those in the last column. (phi - low)(phi - high) <
 Entries of S that must be equal, such as x on the diagonal and in the last column, share one variable. So the only large
 constraint is "S is PSD". There are two kinds of lift:
 
-- `full` lifts all users into one matrix of order N + N M + 1, as in the papers.
+- `full` lifts all users into one matrix of order N + N M + 1, as in the papers TCR and DPE.
 - `blocks` uses one matrix of order M + 2 per user, over (phi_n, x_n., 1). The objectives and constraints of both papers
   use no other entries. Such blocks can always be completed to one PSD matrix, because they share only the constant (the
   pattern is chordal). So this is the same relaxation with the same value, at a fraction of the cost.
@@ -71,7 +71,7 @@ class LiftSolution:
     product: Floats
     """The relaxed products phi_n x_nm (N,M)."""
     matrices: Floats
-    """The matrix S, or one block of S per user, with shape (blocks, k, k)."""
+    """The matrix S, or one block of S per user, with shape (blocks, k, k), where k is `Lift.order`."""
 
 
 class Lift:

@@ -1,14 +1,14 @@
 """The association step of DAUR, the paper's algorithm: choose each user's server and offloaded share phi (dpe.md 3).
 
-x_nm is 1 if user n is on server m. With the resources of every pair fixed, problem P3 (see `daur`) is a quadratic
-program in x and phi:
+x_nm is 1 if user n is on server m. The paper maximises a sum of ratios A/B by maximising sum alpha (A - beta B), its
+problem P3 (see `daur`). With the resources of every user-server pair fixed, P3 is a quadratic program in x and phi:
 
     maximise  sum_nm k_nm phi_n x_nm - k0_nm x_nm,   k = alpha (c d - beta (w_t tau + w_e e)),   k0 = alpha beta w_t t0
 
 c is the pair's preference, d the user's data in bits, and t0 the server's block propagation time. tau and e are the
-delay and the energy of offloading all d bits, and w_t and w_e their weights. alpha = 1/B and beta = A/B are the
-multipliers of the sum of ratios at the step's start point (Lemma 2), where A = c phi d and B = cost_s. The terms for
-local processing are omitted, because they do not depend on phi (F1).
+delay and the energy of offloading all d bits, and w_t and w_e their weights. alpha = 1/B and beta = A/B are taken
+at the step's start point (the paper's Lemma 2). A = c phi d is the value of the offloaded data, and B its cost. The
+terms for local processing are omitted, because they do not depend on phi (dpe.md F1).
 
 The step solves the semidefinite relaxation (`conic.lift`), optionally with a penalty that drives it towards rank one
 (`conic.rank`). It then rounds x to one server per user.
@@ -159,8 +159,8 @@ class Relaxation:
     ) -> tuple[SolveResult, LiftSolution, float]:
         """Maximise the objective minus the rank penalty <weights, S>, where S is the lifted matrix.
 
-        `used` is what each pair would take of its server's budgets. `weights` is None for no penalty. Return the
-        solver's result, the point, and its objective without the penalty.
+        `used` is what each pair would take of its server's budgets. `weights` is the penalty's matrix (unrelated to
+        `Weights`), or None for no penalty. Return the solver's result, the point, and the unpenalised objective.
         """
         if self.penalised and weights is not None and weights.any():
             return self.penalised.solve(gains, used, model, weights, solver, tolerance, time_limit_s)
@@ -192,8 +192,8 @@ def _relax(lift: Lift, penalised: Relaxation | None = None) -> Relaxation:
     band, clock = (cp.Parameter(lift.x.shape, name=name, nonneg=True) for name in ("band", "clock"))
     constraints = [
         *lift.constraints,
-        cp.sum(cp.multiply(band, lift.x), axis=0) <= 1,  # C6: bandwidth budget
-        cp.sum(cp.multiply(clock, lift.x), axis=0) <= 1,  # C8: CPU budget
+        cp.sum(cp.multiply(band, lift.x), axis=0) <= 1,  # the paper's C6: bandwidth budget
+        cp.sum(cp.multiply(clock, lift.x), axis=0) <= 1,  # the paper's C8: CPU budget
     ]
     return Relaxation(lift, ConvexProgram(cp.Problem(cp.Maximize(worth @ lift.entries), constraints)), penalised)
 
@@ -255,7 +255,7 @@ def associate(
     options: StepOptions | None = None,
     *,
     rng: np.random.Generator,
-    over: Callable[[], bool] = bool,  # bool() is False: never stop
+    over: Callable[[], bool] = bool,  # returns True to stop early; the default never does
     at: Shares | None = None,
     **fields: Any,
 ) -> AssociationResult:
@@ -312,7 +312,7 @@ def rounded(lifted: LiftSolution, how: Rounding, rng: np.random.Generator) -> In
 
 
 def clip_shares(phi: Floats, low: float, high: float) -> Floats:
-    """Clip the relaxed shares to their range and away from 0. Shares close to `high` are rounded up to it."""
+    """Clip the offloaded shares phi to their range and away from 0. Those close to `high` are rounded up to it."""
     minimum = min(high, max(low, _MIN_SHARE))
     return np.where(phi > _ROUND_UP_ABOVE * high, high, np.clip(phi, minimum, high))
 

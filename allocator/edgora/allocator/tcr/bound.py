@@ -1,11 +1,13 @@
 """A proven upper bound on TCR over all decisions, by Lagrangian relaxation of the servers' budgets (tcr.md F7).
 
-V is the total trust, C the cost, T the system delay and w_t its weight in C. `prices` are the Lagrange multipliers of
-the budgets. For any multipliers, any T and any ratio y, V - y C is at most the dual function
+TCR is the trust-cost ratio V / C. V is the total trust, C the cost, T the system delay and w_t its weight in C. There
+are N users and M servers. Each server has three budgets: bandwidth, power and CPU. `prices` (3,M) are their Lagrange
+multipliers. For any multipliers, any T and any ratio y, V - y C is at most the dual function
 
     D(T) = sum of multipliers + sum over users of the optimum of the user's subproblem - y w_t T
 
-`pairs` bounds the subproblems from above. If D(T) <= 0 for all T, no decision has a TCR above y.
+The module `pairs` bounds the subproblems from above, by branch and bound over boxes of their variables. If D(T) <= 0
+for all T, no decision has a TCR above y.
 
 1. Find multipliers that make D small at the incumbent's T and TCR. Column generation improves the incumbent's own
    multipliers. Each evaluation of D yields feasible points of the subproblems (`FeasiblePoints`), and a small linear
@@ -65,6 +67,7 @@ class _Proof:
         self.search = search
         N, M = instance.N, instance.M
         self.incumbent = instance.model.terms(incumbent)
+        # The first multipliers come from re-solving the incumbent's resources. `mu` is the initial barrier weight.
         self.prices = optimise_resources(
             instance, incumbent.assoc[None], warm_start(instance, incumbent), mu=7e-5
         ).prices[0]
@@ -120,14 +123,14 @@ class _Proof:
     def certify(self, gap: float) -> float | None:
         """Return a y at which every T is excluded, or None if time or evaluations run out.
 
-        y starts at the incumbent's TCR plus gap / C, and rises only as far as needed.
+        `gap` is the D from `seek_prices`. y starts at the incumbent's TCR plus gap / C, and rises only as needed.
         """
         inst = self.instance
         p = inst.params
         incumbent = self.incumbent
         y = incumbent.tcr + max(gap, 0.5 * self.tolerance) / incumbent.C
         # T is at least `shortest`, even if each user has the whole CPU of its fastest server. A decision with T above
-        # `longest` cannot beat the incumbent.
+        # `longest` cannot beat the incumbent, even if each user has the trust from all 3 budgets of the best server.
         min_cycles = p.phi_min * inst.d[:, None] * (inst.eta_s + p.omega_b * inst.eta_b)
         shortest = float((min_cycles / inst.fs_max + inst.model.t_chain).min(axis=1).max())
         longest = inst.N * p.v1 * float(np.log1p(p.v2 * (3.0 + inst.score.max()))) / (incumbent.tcr * p.w_t)
@@ -171,7 +174,7 @@ class _Proof:
 
 
 def _best_points(points: FeasiblePoints, prices: Floats, users: int) -> FeasiblePoints:
-    """Return each user's best points, with the cost of the multipliers added back to their values."""
+    """Return each user's best points, with what their shares cost at `prices` added back to their values."""
     order = np.lexsort((-points.value, points.user))
     first = np.searchsorted(points.user[order], np.arange(users))
     best = order[np.arange(len(order)) - first[points.user[order]] < _POINTS_PER_USER]

@@ -22,9 +22,9 @@ class Turns:
     def is_our_turn(self, job: Hashable, first: int = 0, block_ms: int = 0) -> bool:
         """Return whether our turn for `job` has come. The first call for a job starts its turns.
 
-        `first` is the position of the validator that goes first. For a job on the chain, pass the chain's block
-        interval as `block_ms`: a turn then lasts at least two blocks. A server that is not a validator never gets a
-        turn.
+        Validators take turns by validator index, starting at `first`. For a job on the Ethereum chain, pass the chain's
+        block interval as `block_ms`: a turn then lasts at least two blocks. A server that is not a validator never gets
+        a turn.
         """
         turn_ms = min(max(self._turn_ms, 2 * block_ms), MAX_TURN_MS)
         core = self._member.market.core
@@ -37,7 +37,7 @@ class Turns:
         return now - start_ms >= turns_before_ours * turn_ms
 
     def postpone(self, job: Hashable) -> None:
-        """Restart the turns for `job` after a delay of one turn per validator.
+        """Restart the turns for `job` after a delay of `turn_ms` per validator.
 
         Call this after doing the job, because the ledger may not show the effect yet.
         """

@@ -1,4 +1,5 @@
-// Work rounds: the race for the right to publish a batch. The section is hidden unless the consortium uses them.
+// Work rounds: races by proof of work for the first turn to publish a batch of payments. A grant is a server's hash power
+// in a round, and an orphan a valid proof that came after the winner's. Hidden unless the consortium uses work rounds.
 
 import { formatGwei, h } from "../dom.js";
 import { LiveTable } from "../live-table.js";

@@ -29,7 +29,7 @@ export async function mount(root, platform, params) {
   };
 }
 
-// Replace the Unix times in ms in a reason's sentence (market.reasons) with clock times in the viewer's time zone.
+// Replace the Unix times in ms in a status sentence from the node with clock times in the viewer's time zone.
 function withClockTimes(sentence) {
   return sentence.replace(/\b1\d{12}\b/g, (at) => formatClock(Number(at)));
 }
@@ -63,7 +63,7 @@ class TaskView {
 
   show() {
     const { loader } = this;
-    const { task, why } = loader;
+    const { task, why } = loader; // why: the node's answer on what the task waits for
     const state = why?.state ?? task?.state;
     if (state) {
       setText(this.state, state);
@@ -89,7 +89,7 @@ class TaskView {
     this.proof.show(loader);
   }
 
-  // Notify screen readers only when the state or the reason codes change. The sentence changes every second of a run.
+  // Notify screen readers only when the state or the reason codes change. The sentence changes every second while the task runs.
   #announceChange(why) {
     const key = why && [why.state, ...why.reasons.map(({ code }) => code)].join(" ");
     if (!why || key === this.announcedKey) return;
