@@ -1,4 +1,4 @@
-"""Keeps the calls of earlier releases working where arguments have changed. For module names, see `renamed`.
+"""Keeps the calls of earlier releases working where arguments have changed. `renamed.py` keeps module names.
 
 released_keywords  an argument was renamed
 released_order     positional arguments were reordered, or became keyword-only
@@ -209,7 +209,7 @@ def _subclass_with(cls: Any, overrides: tuple[tuple[str, object], ...]) -> Any:
 
 
 def _pickle_by_name(struct: Any) -> tuple[Callable[[], object], tuple[()]]:
-    """Serve as `__reduce__`. That of msgspec passes the fields by position in today's order, which would be misread."""
+    """Serve as `__reduce__`. msgspec's own passes fields by position, which `ReleasedFields` would misread."""
     cls = vars(type(struct)).get("_original_class", type(struct))  # pickle cannot import a `_subclass_with`
     names = (*struct.__struct_fields__, *struct._released)  # noqa: SLF001 - of this module's metaclass
     return functools.partial(cls, **{name: getattr(struct, name) for name in names}), ()

@@ -1,4 +1,4 @@
-"""Plans a fleet: each UE's server, offloaded share, bandwidth, transmit powers and clock rates.
+"""Plans a fleet of simulated UEs: each UE's server, offloaded share, bandwidth, transmit powers and clock rates.
 
 The request and the plan are plain data (`plan_messages`). The request names a policy as `PAPER:SOLVER`. The paper's
 `PlanConverter` makes an instance of it, the registry solves that, and the problem's `score` checks the solution.
@@ -40,7 +40,7 @@ class PlanConverter(Protocol):
         """Convert a solution of that instance to the resources of each UE."""
         ...
 
-    # An optional method `reached(request, task_means)` returns the objective that finished tasks achieved.
+    # `measured_objective` calls an optional method `reached`, which returns the objective that finished tasks achieved.
 
 
 def instance_of(request: PlanRequest) -> Any:
@@ -129,7 +129,7 @@ def _shares(request: PlanRequest, arrays: PlanArrays, resources: Resources) -> t
 
 
 def _share(request: PlanRequest, arrays: PlanArrays, plan: Resources, n: int) -> UeShare:
-    # User n is on server m.
+    # Round the resources of user n, who is on server m, to integer units. `reasons` says where they depart from `plan`.
     user = request.users[n]
     m = int(plan.assoc[n])
     server = request.servers[m]
@@ -161,6 +161,7 @@ def _share(request: PlanRequest, arrays: PlanArrays, plan: Resources, n: int) ->
         speed=speed,
         local_speed=max(1, int(plan.fu[n])),
         clock=int(plan.fs[n]),
+        # The time to propagate and verify the block, plus the time to make it.
         chain_us=round(_MICRO * (float(arrays.chain_s[m]) + bits * costs.omega_b * costs.eta_b / float(block_speed))),
         reasons=tuple(reasons),
         expected_ms=Delays(0.0, 0.0, 0.0, 0.0, 0.0),  # replaced below, once `share.delays` can be called

@@ -114,8 +114,9 @@ def consortium_reward(
 ) -> CommandResult:
     """Fund rewards for the servers that publish batches.
 
-    This applies to a consortium with work rounds. Rewards are paid from the deposit of the deployer's address. Add to
-    that deposit with `edgora wallet deposit --for ADDRESS`.
+    This applies to a consortium with work rounds, in which servers race by proof of work to publish a batch of
+    payments. Rewards are paid from the deposit of the deployer's address. Add to that deposit with
+    `edgora wallet deposit --for ADDRESS`.
     """
     from edgora.deploy.approvals import fund_reward_pool
     from edgora.wire.coins import format_ether, parse_wei
@@ -147,6 +148,7 @@ def _members_result(membership: "ValidatorStatus") -> CommandResult:
         next_servers = join_numbers(validator.server for validator in proposal.validators)
         approvers = join_numbers(proposal.approved_by)
         lines.append(f"servers {next_servers}: approved by {approvers}; {membership.quorum} approvals are needed")
+    # Without an endpoint, a validator's peers link to it at the address that they were started with.
     rows = [(member.server, member.address, member.endpoint or "as at the start") for member in membership.validators]
     return CommandResult(membership, *lines, build_table("validators", "server | signer | links", rows))
 

@@ -73,9 +73,9 @@ export const ResultHash = structure("ResultHash", {
   offerId: digest, code: uint(8), resultDigest: digest, fuelUsed: uint(48), cipherDigest: optional(digest), held: anything,
 });
 
-// ---- the ledger's state: the first fields of its records
+// ---- the ledger's state. A last argument `true` reads a record's first fields and ignores the rest.
 
-const pairs = list(list(octets()));
+const pairs = list(list(octets())); // every [key, value] in a key's hash bucket
 const certifiedChain = { headers: list(Header), certificate: Certificate };
 export const StateProof = structure("StateProof", { key: octets(), height: bigUint(64), pairs, path: list(digest), ...certifiedChain });
 

@@ -1,4 +1,4 @@
-"""Selects an implementation of `ports.workers` from the value of `--on`."""
+"""Selects the workers (`ports.workers`) for an experiment or a paper's runs, by the command-line option `--on`."""
 
 import os
 from collections.abc import Iterator

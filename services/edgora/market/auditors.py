@@ -1,4 +1,9 @@
-"""Selects a task's witness, whose DRAW decides whether there is an audit, and its auditors (market.md 5)."""
+"""Selects a task's witness, and the auditors that compute the task again (market.md 5).
+
+The witness is a server that reveals a random number in a DRAW transaction. That number decides whether there is an
+audit. A "draw" in lower case is one selection of auditors; a second draw follows if the first gives no verdict. The
+executor ran the task, and the source is the server that its UE uploaded to. "Version" is that of the ledger's rules.
+"""
 
 from msgspec.structs import replace
 
@@ -40,7 +45,7 @@ def _eligible_auditors(core: Execution, task: Task, audit: Audit, seed: bytes) -
     # predecessors in the list have left.
     servers = core.live() if core.version >= 2 else list(core.state.servers.values())
     first = hash_to_int(seed) % max(1, len(servers))
-    # Since version 2 an auditor that did not get the input's key may be drawn again.
+    # Since version 2 an auditor whose filing (its report) says that it got no key to the input may be drawn again.
     already_filed = {
         a.server
         for a in audit.auditors
@@ -57,7 +62,7 @@ def _eligible_auditors(core: Execution, task: Task, audit: Audit, seed: bytes) -
 
 
 def draw_auditors(core: Execution, task: Task, number: int, seed: bytes, witness: int | None) -> None:
-    """Assign the audit to the first eligible servers and reserve their room.
+    """Assign the audit to the first eligible servers and reserve capacity for it on each.
 
     `number` is the draw's number, 1 or 2. `witness` is the server whose DRAW gave `seed`; None if a block hash gave it.
     """

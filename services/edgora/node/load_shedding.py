@@ -4,12 +4,13 @@ An overloaded node refuses new work immediately, so that the latency of accepted
 of overload:
 
 - Many requests are in progress, and the oldest is slow. Slow consensus, a busy CPU and a slow disk all cause this.
-- Many tasks wait for a server. Only tasks that are newer than the oldest recently assigned task count. An older task
-  may be one that no server wants, so it says nothing about load. This keeps an attacker from using such tasks to make
-  the servers look busy.
+- Many tasks wait for a server. A waiting task counts only if it is newer than the oldest of the recently assigned
+  tasks. An older task may be one that no server wants, so it says nothing about load. This keeps an attacker from using
+  such tasks to make the servers look busy.
 
-While many tasks wait, a node accepts tasks at about the rate at which its own tasks are assigned. The servers then stay
-busy, and waiting times stay short. Refused clients are told when to retry.
+While many tasks wait, a node accepts tasks at about the rate at which its own tasks are assigned: those whose source
+it is, because their UEs uploaded to it. The servers then stay busy, and waiting times stay short. Refused clients are
+told when to retry.
 """
 
 from collections import deque

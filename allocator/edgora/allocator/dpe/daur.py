@@ -8,14 +8,16 @@ is weighted delay plus weighted energy. The paper transforms the problem twice, 
     P3   maximise sum alpha (A - beta B); at a KKT point alpha = 1/B, beta = A/B (Lemma 2)       (17)-(20)
 
 P3 is solved by alternating optimisation, by default for at most three iterations. The association step (`association`)
-fixes the resources, and the resource step (`fractional`) fixes the association. The terms for local processing are left out of
-P3: they vanish for every offloaded share, and alpha would be 1/0 for a user who offloads everything. The epigraph
-variables of the delays are replaced by the delays themselves.
+chooses each user's server and offloaded share. The resource step (`fractional`) holds those fixed, and chooses
+bandwidth, power and CPU. The terms for local processing are left out of P3: their A - beta B is 0 whatever share is
+offloaded, and alpha would be 1/0 for a user who offloads everything. The epigraph variables of the delays are replaced
+by the delays themselves.
 
 The resource step never lowers DPE. The association step can, because it assumes equally loaded servers and rounds its
 result. The best iterate is therefore returned.
 
-Symbols: phi is a user's offloaded share, p its transmit power and fu its own CPU frequency. `fp` is the resource step.
+Symbols: phi is a user's offloaded share, p its transmit power and fu its own CPU frequency. M counts the servers.
+`fp`, for fractional programming, is the resource step.
 """
 
 import time
@@ -45,7 +47,7 @@ class _Options(StepOptions, frozen=True):
     """The options and helpers that DAUR and AAUCO share."""
 
     gamma: Gamma = "gamma0"
-    """The fraction of a server's CPU that processes data: `gamma0` (minimises delay), `half`, or a number."""
+    """The fraction of a server's CPU for data, not blocks: `gamma0` (minimises delay), `half`, or a number."""
 
     default_limit_s: ClassVar[float | None] = None
 
@@ -56,7 +58,7 @@ class _Options(StepOptions, frozen=True):
     def associate(
         self, model: Model, at: Decision, p: Floats, search: Search, rng: np.random.Generator
     ) -> AssociationResult:
-        """Run the association step from `at`, with nominal resource shares and the transmit powers `p`."""
+        """Run the association step from `at`, with the resource shares of an even load and the transmit powers `p`."""
         shares = association.nominal_shares(model, p, cpu_split(model, self.gamma))
         return association.associate(model, at.assoc, at.phi, shares, self, rng=rng, over=search.should_stop)
 

@@ -1,4 +1,4 @@
-"""The core problem: a table restricted to the tasks that a good plan may contain. It keeps all servers.
+"""The core problem: an assignment table restricted to the tasks that a good plan may contain. It keeps all servers.
 
 The term comes from knapsack problems (Balas and Zemel 1980): most items are clearly in or clearly out, so a solver
 only needs to consider the rest. Array shapes count n servers and c tasks of the core.
@@ -25,9 +25,9 @@ class CoreProblem(NamedTuple):
     tasks: Ints
     """Index of each task in the table, ascending (c,)."""
     value: Floats
-    """Values W (n,c); -inf where the pair is infeasible or its value is not positive."""
+    """Value of each task on each server (n,c); -inf where the pair is infeasible or its value is not positive."""
     weight: Floats
-    """Weights w: (1,c) if they are the same on all servers, else (n,c). Server i uses row i % len(weight)."""
+    """Capacity that each task takes: (1,c) if the same on all servers, else (n,c). Row i % len(weight) fits both."""
     room: Floats
     """Capacity of each server (n,), possibly from `tightened_capacities`."""
     integer_weights: bool
@@ -52,8 +52,8 @@ def tightened_capacities(table: Table) -> Floats:
     """Return the capacities (n,), each tightened to the largest subset sum of feasible task weights that fits.
 
     For example, a server of capacity 27 whose feasible tasks weigh 10 and 11 can hold at most 22. Tightening excludes
-    no plan, but it lowers the dual bound by the price of the 5 unusable units. It is only done for small integer
-    weights that are the same on all servers, and only on servers that fit few tasks.
+    no plan, but it lowers the Lagrangian bound, which would put a price on the 5 unusable units. It is only done for
+    small integer weights that are the same on all servers, and only on servers that fit few tasks.
     """
     room = table.room.astype(np.float64)
     if table.weight.dtype.kind != "i" or not table.shared_weight or not table.m:

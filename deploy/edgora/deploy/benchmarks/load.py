@@ -1,6 +1,7 @@
 """`edgora bench spine --clients N`: the platform's throughput, latency and CPU time per task under a steady load.
 
-Each client has its own key, and submits its next small picture as soon as it has the previous result.
+The "spine" is a task's whole path through the platform. Here a task is a Sobel filter on a small picture. Each client
+has its own key, and submits its next task as soon as it has the previous result.
 
 CPU time is reported by part of the platform: consensus, api, sandbox, allocators, and the clients in this process.
 """
@@ -52,7 +53,7 @@ _DEPOSIT_WEI = 10**15
 _PATIENCE_MS = 60_000
 """The client timeout in the overload run."""
 _TURNS = 3
-"""How often the old and the new platform are measured alternately."""
+"""How often an old platform (one that has run many tasks) and a new one are measured alternately."""
 _WARM_UP_S = 15.0
 """The warm-up before each turn. After an idle period, the old platform first prunes thousands of ended tasks."""
 _SAMPLE_S = 0.5
@@ -92,7 +93,7 @@ class SteadyResult(msgspec.Struct, kw_only=True):
     cpu_ms: dict[str, float]
     """CPU milliseconds per delivered task, by part. `client` is this process."""
     checks: float
-    """The nodes' CPU time per task in signature checks, timed during the run: a unit independent of CPU speed."""
+    """The nodes' CPU time per task, divided by that of one signature check in the same run, to cancel CPU speed."""
 
 
 class OldVsNew(msgspec.Struct, kw_only=True):
@@ -118,7 +119,7 @@ class LoadResult(SteadyResult, kw_only=True):
     clients: int
     aged: OldVsNew | None
     causes: dict[str, dict[str, float]] | None
-    """The nodes' CPU milliseconds per task, by cause and part. A separate profiling run finds them."""
+    """The nodes' CPU milliseconds per task, by cause (such as hashing) and part, from a separate profiling run."""
     overload: OverloadResult | None
 
 

@@ -1,4 +1,7 @@
-"""The consensus half's end of the Unix socket that connects it to the node's API half, which is another process."""
+"""The consensus half's end of the Unix socket that connects it to the node's API half, which is another process.
+
+The consensus half orders and stores blocks; the API half follows them and serves clients.
+"""
 
 import asyncio
 import contextlib
@@ -53,7 +56,7 @@ class ConsensusSocket:
         height_sender = self._background.start(self._send_heights(connection))
         try:
             async for message in connection.read_messages(reader):
-                if isinstance(message, Serve):
+                if isinstance(message, Serve):  # this API process will answer the requests of other nodes
                     self._consensus.serve(partial(_forward_to_api, connection))
         except (OSError, EOFError):
             pass

@@ -8,7 +8,8 @@ SDK decodes them with msgspec, so one definition serves both ends. The JSON foll
 - Requests with unknown fields or wrong types are refused (no coercion). Responses may gain fields, so readers must
   ignore unknown ones.
 - Lists are paginated, with `items` and `cursor`. Pass `?cursor=` to get the next page. The last page has a null cursor.
-- Every error is a `Problem` (RFC 9457, application/problem+json). Its `code` is stable; `rule` names a receipt code.
+- Every error is a `Problem` (RFC 9457, application/problem+json). Its `code` is stable; `rule` names the ledger's rule
+  that refused a transaction, as a receipt code.
 
 platform.py: parameters, servers and accounts
 
@@ -19,7 +20,7 @@ platform.py: parameters, servers and accounts
     GET    /v1/accounts/{address}/exit    Exit
     POST   /v1/accounts/{address}/exit    ExitOrder -> Exit; the node pays the gas
     POST   /v1/accounts/{address}/move    MoveOrder -> Exit; like exit, but into another region
-    POST   /v1/accounts/{address}/withdraw    Exit; allowed once the exit delay is over
+    POST   /v1/accounts/{address}/withdraw    Exit; pays out the deposit once the exit delay is over
 
 tasks.py: a task from its sealed input to its proofs
 
@@ -27,7 +28,7 @@ tasks.py: a task from its sealed input to its proofs
     POST   /v1/tasks                      TaskSubmission -> TaskAccepted (202); Idempotency-Key honoured
     GET    /v1/tasks                      TaskPage; ?cursor&limit&ue&state&server&kernel (kernel = module digest)
     GET    /v1/tasks/{id}                 Task
-    GET    /v1/tasks/{id}/why             Why
+    GET    /v1/tasks/{id}/why             Why (the reasons for the task's state)
     GET    /v1/tasks/{id}/events          text/event-stream of Event; Last-Event-ID resumes; ends with the task
     GET    /v1/tasks/{id}/result          SealedResult
     GET    /v1/tasks/{id}/log             JweEnvelope; only from the server that ran the task
@@ -70,7 +71,8 @@ work.py: the race for the right to publish a batch
 
 development.py: resources for development chains
 
-    GET    /v1/positions                  PositionList (UE positions and papers; empty on production chains)
+    GET    /v1/positions                  PositionList (simulated UEs, and what each paper's method did for them;
+                                          empty on production chains)
     PUT    /v1/dev/positions              PositionReport -> PositionList (development chains only)
     POST   /v1/dev/faucet                 FaucetOrder -> FaucetReceipt (development chains only)
 

@@ -99,7 +99,10 @@ class Learner:
         return float(self._state.best_worth[0])
 
     def run_repaired(self, episodes: int, candidates: Bools, weight: Floats, room: Floats) -> None:
-        """Run episodes of `qlearning`: a task may choose any of its `candidates` (n,m) on which it still fits."""
+        """Run episodes of `qlearning`: a task may choose any of its `candidates` (n,m) on which it still fits.
+
+        A task takes its `weight` (n,m) out of the server's capacity, `room` (n,).
+        """
         self._run(_repaired_episodes, episodes, self._worth, _by_task(candidates), _by_task(weight), _container(room))
 
     def run_printed(self, episodes: int, cycles: Floats, capacity: Floats, freq: Floats, deadline: Floats) -> None:
@@ -258,7 +261,7 @@ def _printed_episodes(
 
 
 _BATCH_EPISODES = 10
-"""Number of episodes between two checks of the deadline."""
+"""Number of episodes between two checks of the solver's time limit."""
 
 
 class Learning(SolverOptions, frozen=True):
@@ -293,8 +296,9 @@ class QLearningPaper(Learning, frozen=True):
 class QLearning(Learning, frozen=True):
     """The repaired Q-learning: a task may only choose servers that can still take it at a profit.
 
-    Every plan is feasible, and the best episode is the one with the largest settled utility. On a paper instance, the
-    reward is the paper's table R. A live round has no such table, so the reward there is the pair's value.
+    Every plan is feasible, and the best episode is the one with the largest settled utility, the servers' total
+    earnings. On a paper instance (`on_paper`), the reward is the paper's R. A live round (`on_table`) has no R, so the
+    reward there is what the task earns on that server.
     """
 
     def on_paper(self, model: Model, search: Search) -> Found:
