@@ -1,6 +1,7 @@
 """Policies for live rounds that need no paper. Both are deterministic and fast enough to ignore the deadline.
 
-A table has n servers (index i) and m tasks (index j).
+A table has n servers (index i) and m tasks (index j). A task's weight is what it takes of a server's room.
+`table.rejected()` is the empty plan, and `table.fill` adds tasks to a plan in order of decreasing value.
 """
 
 from collections.abc import Callable
@@ -30,7 +31,7 @@ class Associated(SolverOptions, frozen=True):
     """
 
     def on_table(self, table: Table, search: Search) -> Found:  # noqa: ARG002  # ends at once and draws nothing
-        if table.home is None:
+        if table.home is None:  # `home` has each task's source, the server that it was uploaded to
             return Found(table.fill(table.rejected()))
         is_source = np.arange(table.n)[:, None] == table.home
         return Found(table.fill(assign_in_order(table, table.feasible & is_source, lambda _task, servers: servers[0])))

@@ -74,6 +74,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
 
     @cached_property
     def _connections(self) -> ConnectionPool:
+        """A minimal client for plain HTTP. It needs far less CPU time than `_http`, which sends everything else."""
         return ConnectionPool()
 
     async def aclose(self) -> None:
@@ -106,7 +107,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
                 match step:
                     case Http():  # a race of one request, which enforces its timeout
                         answer = (await self._race(Race((step,))))[0]
-                    case Race():
+                    case Race():  # several requests, with staggered starts
                         answer = await self._race(step)
                     case NextEvent(url, after, wait_ms):
                         if events is not None and events.url != url:
@@ -120,7 +121,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
                         await asyncio.sleep(ms / 1000)
                     case AcquireMutex():
                         holds_mutex = await self._signing_mutex.acquire()
-                    case OpenLock():
+                    case OpenLock():  # locks money on the chain for one task
                         await self._open_lock(step)
                     case _:
                         answer = self._perform_common(step)

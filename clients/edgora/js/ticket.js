@@ -1,7 +1,8 @@
 // A ticket tracks one submission. It provides the events and the result, and can be resumed after a reload.
 //
-// A submission is one task, or one per strip of a large picture; `number` counts them from 0. The orders are null if
-// the journal no longer has the user's file: signed tasks can then be finished, but no new one can be made.
+// A submission is one task, or one per strip of a large picture; `number` counts them from 0. An order describes a task
+// before it is signed. `orders` is null if the journal, which keeps tickets across reloads, has lost the user's file:
+// signed tasks can then be finished, but no new one can be made.
 
 import { isTransient, isRefusal, refused } from "./errors.js";
 import { deliver } from "./delivery.js";
@@ -31,7 +32,7 @@ export const CHECKS = {
   opened: "the result that was opened is the certified one",
 };
 
-const ORDER_WAIT_MS = 120_000; // how long to wait for the ledger
+const ORDER_WAIT_MS = 120_000; // for the ledger to accept a task
 const RESULT_WAIT_MS = 600_000;
 const RETRY_MS = 2_000;
 
@@ -74,7 +75,7 @@ export class Ticket {
   }
 
   get kernel() {
-    return this.entry.kernel;
+    return this.entry.kernel; // "" for the user's own module
   }
 
   get remark() {

@@ -21,11 +21,11 @@ __all__ = ["BLOCK_RECEIPTS", "EXIT_DELAY_S", "START_TIME_S", "Testbed", "contrac
 START_TIME_S = 2_000_000_000
 """The Unix time at which a testbed's clock starts."""
 BLOCK_RECEIPTS = 256
-"""The number of receipts in the block that holds a settlement's receipt."""
+"""The number of receipts in the ledger block that holds a settlement's receipt."""
 _SOURCE_SHARE_BPS = 1_000
-"""The share of a payment that goes to the task's source, in 1/10,000."""
+"""The share of a payment that goes to the task's source, the server that it was uploaded to, in 1/10,000."""
 EXIT_DELAY_S = 7_200
-"""How long a user waits for a requested deposit."""
+"""How long a user waits to get their deposit back after asking for it."""
 _STAKE_WEI = 10**18
 _GENESIS_ID = keccak(b"edgora gas table")
 _CONSORTIUM_ID = 7
@@ -75,7 +75,8 @@ class Testbed:
     async def settle(self, payload: Payload, *, links: int = 0) -> Mined:
         """Certify `payload` and settle it as batch 1.
 
-        Its receipt is the second to last of 256. `links` is the number of further headers in the proof.
+        Its receipt is the second to last of its ledger block. `links` is the number of headers in the proof that follow
+        the header that covers the receipt.
         """
         packed = encode_payload(payload)
         batch_id = 1
@@ -109,7 +110,7 @@ def contract_parameters(keys: Sequence[SigningKey], genesis: bytes = _GENESIS_ID
 async def open_testbed(url: str, validators: int, *, region: bool = False) -> AsyncIterator[Testbed]:
     """Deploy a contract with `validators` staked validators. The chain is reverted when the context exits.
 
-    With `region`, deploy the shared contract instead, and begin a region in it.
+    With `region`, deploy the contract that consortia share instead, and begin a region, one consortium's part of it.
     """
     deployer = SigningKey.derived(f"gas deployer {validators}")
     keys = tuple(SigningKey.derived(f"gas validator {index}") for index in range(validators))

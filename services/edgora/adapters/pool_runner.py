@@ -1,8 +1,8 @@
 """`ports.runner` on a thread pool.
 
 Threads suffice, because the sandbox releases the GIL while a module runs. A job holds a thread only while it computes.
-A job with a `speed` holds its slot for as long as the run would take at that speed. A cancelled job holds its slot
-until its thread has left the module, which happens quickly.
+It also holds a slot, one of the places for concurrent jobs. A job with a `speed`, in fuel/s, keeps its slot for as long
+as the run would take at that speed. A cancelled job keeps it until its thread has left the module, which is soon.
 """
 
 import asyncio

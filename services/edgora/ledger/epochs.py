@@ -4,8 +4,9 @@ The last header of an epoch names the next validators. Once its block is execute
 place of the genesis block. Votes, views and certificates of the old epoch are dropped, so they never mix with those of
 the new one. The state, the pool and the committed blocks in memory are kept.
 
-`core` is the replica's state. The head is the last block committed and executed here. A term is the state's record of
-an epoch after the first. A handover is the proof of how an epoch ended, and of who came next.
+`core` is the replica's state, and `core.check` verifies certificates. The head is the last block committed and executed
+here. A term is the state's record of an epoch after the first. A handover is the proof of how an epoch ended, and of
+who came next.
 """
 
 from msgspec.structs import replace
@@ -28,10 +29,11 @@ def advance_epoch(core: ReplicaState) -> bool:
         store_handover(core, Handover(chain.head, certificate, members.term.members))
     chain.end_epoch()
     core.checkpoints.votes.clear()
-    core.checkpoints.own = None
-    core.pool.on_ready = None
+    core.checkpoints.own = None  # our own CHECKPOINT vote
+    core.pool.on_ready = None  # stop feeding the batch that we may have been filling as primary
     index = members.addresses.index(core.address) if core.address in members.validators else -1  # -1: we only follow
     config = replace(core.config, validators=members.addresses, index=index, epoch=members.epoch)
+    # The new epoch builds on the old one's last block. `is_tip` is False because that block is committed.
     origin = Base(view=0, height=last_height, hash=members.term.parent, is_tip=False)
     core.check.add_epoch(config.epoch, config.validators, origin.height)
     core.enter_epoch(config, origin)

@@ -43,7 +43,8 @@ class Faucet:
 class Positions:
     """The latest position of each UE and the latest `PaperPart` of each paper, as reported by a fleet.
 
-    A fleet is a group of simulated UEs. Only the MAX_POSITIONS most recently reported UEs are kept.
+    A fleet is a group of simulated UEs that can apply the methods of research papers. A `PaperPart` sums up what one
+    paper's method has done there. Only the MAX_POSITIONS most recently reported UEs are kept.
     """
 
     def __init__(self) -> None:

@@ -10,6 +10,8 @@ Data sizes are in kb; results are in joules, seconds and cycles. The module `slo
 The server processes streams in random order, so on average a stream waits for half of every other stream's work. The
 same holds on the device. This waiting is the only coupling between streams.
 
+The server is curious. Usage privacy hides a miner's activity from it, and location privacy hides where the miner is.
+
 Symbols: D1 is a stream's new data, D0 its buffered data, and g the miner's channel (0 bad, 1 good). E, L and P are
 energy, latency and privacy. `Constants` explains the rest.
 """
@@ -58,7 +60,7 @@ class Constants(StrictStruct, metaclass=ReleasedFields, frozen=True, kw_only=Tru
     C: Positive
     """The amount of one stream's data that the device processes per slot, kb. Buffer overflow is processed on top."""
     B: NotNegative
-    """Buffer capacity of a stream, kb."""
+    """Buffer capacity of a stream, kb. The B in array shapes is unrelated."""
     D1_lo: NotNegative
     """Minimum new data of a stream per slot, kb."""
     D1_hi: NotNegative
@@ -104,7 +106,7 @@ class Constants(StrictStruct, metaclass=ReleasedFields, frozen=True, kw_only=Tru
     D_ref = 1e5
     """Reference load of a miner, bit."""
     tau = 15.0
-    """Deadline, s."""
+    """Deadline, s. Streams with a longer latency are counted as late, but cost nothing extra."""
     Q = (0.0, 0.5e8, 2e8)
     """Background work at the server for each of the three load levels, cycles."""
 
@@ -119,7 +121,7 @@ class Constants(StrictStruct, metaclass=ReleasedFields, frozen=True, kw_only=Tru
         return round(self.B / self.grid) + 1
 
     def grid_steps(self, kb: Floats) -> Ints:
-        """Convert sizes in kb to grid steps, which are the indices into tables."""
+        """Convert sizes in kb to grid steps, which are the indices into the solvers' tables."""
         return np.rint(kb / self.grid).astype(np.int64)
 
     @property
@@ -175,7 +177,7 @@ class Instance:
 
     @property
     def tabular(self) -> bool:
-        """Whether every reachable buffer fill is one of 0, grid, ..., B. Tables are exact only in that case."""
+        """Whether every reachable buffer fill is one of 0, grid, ..., B. Only then are the solvers' tables exact."""
         return all(is_multiple(getattr(self.constants, name), self.constants.grid) for name in ("C", "B", "D1_lo"))
 
 
@@ -230,7 +232,7 @@ class Model:
         P = self.privacy(state, offloaded)
         cost = self.energy_price * E.sum(axis=2) + self.latency_price * L.sum(axis=2)
         reward = self.instance.w_P * P - cost
-        backlog = np.maximum(0.0, state.backlog + work.sum(axis=(1, 2)) - c.F)  # the server does F cycles in a slot
+        backlog = np.maximum(0.0, state.backlog + work.sum(axis=(1, 2)) - c.F)  # a slot is 1 s, so F cycles
         return SlotResult(E, L, P, cost, reward, buffered, backlog, late=(c.tau < L).sum(axis=(1, 2)))
 
     def imposed_cost(self, state: State, x: Bits | Ints) -> Floats:

@@ -1,7 +1,8 @@
 """The route for work rounds: grants of hash power, winners, and the reasons for each server's reputation.
 
 A work round is a race by proof of work for the first turn to publish a batch. A grant is the hash power that a server
-has in it. The market calls the reputation trust, and counts it in parts per million (PPM).
+has in it. A miner is a server that takes part, and an orphan is a valid proof that came after the winner's. The market
+calls the reputation trust, and counts it in parts per million (PPM).
 """
 
 from fastapi import APIRouter
@@ -46,7 +47,7 @@ def router(member: Member) -> APIRouter:
                     orphans=miner.orphans,
                     published=miner.published,
                     reward=str(miner.reward),
-                    reasons=[resources.reason(_reason(mark)) for mark in miner.samples],
+                    reasons=[resources.reason(_reason(sample)) for sample in miner.samples],
                 )
             )
         return items
@@ -60,10 +61,10 @@ def router(member: Member) -> APIRouter:
     return routes
 
 
-def _reason(mark: LatencySample) -> Reason:
+def _reason(sample: LatencySample) -> Reason:
     """Say how one task affected the server's reputation."""
-    code = "TRUST_KEPT" if mark.paid else "TRUST_LOST"
-    return Reason(code, mark.offer_id.hex(), (mark.actual_ms, mark.desired_ms))
+    code = "TRUST_KEPT" if sample.paid else "TRUST_LOST"
+    return Reason(code, sample.offer_id.hex(), (sample.actual_ms, sample.desired_ms))
 
 
 def _work_round(record: WorkRoundRecord) -> rest.WorkRound:
@@ -74,7 +75,7 @@ def _work_round(record: WorkRoundRecord) -> rest.WorkRound:
         opened_height=record.opened_height,
         opened_ms=record.opened_ms,
         batch_hash=opened.batch,
-        target=opened.base,
+        target=opened.base,  # for a hash power of 1
         grants=[rest.Grant(server=server, power=power) for server, power in opened.grants],
         proposals=[resources.build(rest.GrantsProposal, item, validator=item.server) for item in record.proposals],
         winner=won and won.server,

@@ -5,6 +5,8 @@ penalty's weight affects the rank gap, and how much the penalty improves the obj
 
 DAUR is the paper's algorithm, and AAUCO its first association step. The objective is DPE, data processing efficiency.
 The rank gap is how far the relaxed matrix is from rank one. A network is a drawn instance; a size is (users, servers).
+GUCAA is the greedy association. phi is the share of its data that a user offloads, and gamma splits a server's CPU
+between the data and the block. DPE is a user part, which no association changes, plus a server part.
 """
 
 import dataclasses
@@ -39,7 +41,7 @@ STARTS = 25
 
 
 def fig2(setting: Setting, note: Note) -> Reproduction:
-    warm(10, 2)
+    warm(10, 2)  # keeps one-time compilation out of the CPU times
     networks = setting.seeds(20)
     starts = 5 if setting.quick else STARTS
     dpes: dict[tuple[Rank, Rounding], list[float]] = {key: [] for key in product(RANK_LABELS, ROUNDINGS)}
@@ -62,7 +64,7 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
                     is_rank_one.append(step.rounds.ended == "rank one")
                 for method in ROUNDINGS:
                     chosen, cpu_s = cpu_timed(rounded, step.lifted, method, rng)
-                    equal_shares = model.equal_shares(chosen, 0.0, model.gamma0)
+                    equal_shares = model.equal_shares(chosen, 0.0, model.gamma0)  # phi = 0 is replaced below
                     value = model.dpe(dataclasses.replace(equal_shares, phi=step.phi, p=initial.p, fu=model.best_fu))
                     dpes[rank, method].append(value)
                     cpu_ms[method].append(1e3 * cpu_s)

@@ -8,6 +8,7 @@ fig9   delay, energy, trust and TCR against the weights of delay and energy
 
 TCR is the trust-cost ratio. DASHF is the paper's algorithm, and GUCRO, AAUCO, GUCAA and RUCAA are its baselines.
 `priced` is our solver. In the profile `delegate`, each user offloads half of its task or more; `paper` has no minimum.
+PAPER_ORDER is the paper's ranking by TCR, best first. A `Spread` has a mean and `half`, its 95 % interval's half-width.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -76,7 +77,7 @@ def fig3(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - the ma
 PANELS = {"T": "delay T, s", "E": "energy E, J", "trust": "trust", "cost": "cost C", "tcr": "TCR"}
 
 Means = Mapping[tuple[str, str], Mapping[str, Spread]]
-"""(profile, field) -> a mean for each method."""
+"""(profile, field of `Run`) -> a mean for each method."""
 
 
 def fig6(setting: Setting, note: Note) -> Reproduction:

@@ -1,5 +1,5 @@
 // Plots of UEs' spending and of settlement gas, from the tasks and batches that the nodes still hold.
-// A batch's `lines` is the number of tasks that it pays.
+// A batch pays `lines` tasks, a set that was fixed at `frozen_ms`. Its `gas` is the gas model's estimate.
 
 import { shortHex } from "../dom.js";
 import { getFromAllNodes } from "../requests.js";

@@ -6,9 +6,9 @@
 import { copyableHex, formatDuration, formatFuel, formatGwei, formatInteger, formatWei, h, link } from "../dom.js";
 import { kernelName } from "../kernel-names.js";
 
-// Return the stages in order, as [{key, title, at, height, notes: [node or text], kind}]. `at` is null if the ledger
-// has no time for the stage. `rank` orders stages of the same time. `loader` is a TaskLoader, and `signed` comes from
-// `decodeSignatures`.
+// Return the stages in order, as [{key, title, at, height, notes: [node or text], kind, rank}]. `at` is null if the
+// ledger has no time for the stage. `kind` is "bad" for a setback. `rank` orders stages of the same time. `loader` is a
+// TaskLoader, and `signed` has the task's signatures, from `decodeSignatures`.
 export function buildStages(loader, signed) {
   const { task, events, round, batch, settlement } = loader;
   const stages = [];
@@ -81,6 +81,7 @@ const STAGE_BUILDERS = {
       ],
     });
   },
+  // The draw decides whether the result is audited. The witness is the server that draws.
   AuditDrawn(event, add) {
     const { audited, auditors, witness, number } = event.data;
     const drawnBy = witness === null ? "by a block's hash" : `by server ${witness}`;
