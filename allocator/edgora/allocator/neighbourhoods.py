@@ -25,7 +25,7 @@ _EARTH_RADIUS_M = 6_371_008.8
 class TracePositions:
     """Positions from traces, as (latitude, longitude) in degrees, shape (k,2).
 
-    If `users` is None, users are drawn uniformly within the square.
+    If `users` is None, users are drawn uniformly within the square. `sources` are the files that were read.
     """
 
     stations: Floats
@@ -35,7 +35,10 @@ class TracePositions:
     def sample_neighbourhood(
         self, rng: np.random.Generator, stations: int, users: int, side_m: float
     ) -> tuple[Floats, Floats]:
-        """Sample station and user positions, in metres, from one neighbourhood. Raises Refused if there are too few."""
+        """Sample station and user positions, in metres, from one neighbourhood.
+
+        `side_m` is the initial side of the square. Raises Refused if the traces have too few stations or users.
+        """
         _require_enough("stations", stations, self.stations)
         if self.users is not None:
             _require_enough("users", users, self.users)

@@ -4,7 +4,7 @@
 same command resumes from the checkpoint and produces the same policy as an uninterrupted run.
 
 `evaluate` runs a policy.npz, a solver or `module:object` in one environment per seed. It compares the result with the
-floor and the bound on the same time slots.
+floor and the bound on the same time slots: the values of the problem's metric that score 0 and 1.
 
 Exit codes: 0 ok (also when stopped by Ctrl-C), 1 failed, 2 bad usage or input.
 """
@@ -85,9 +85,9 @@ def evaluate(
         Path | None, typer.Option("--trace", metavar="FILE.npz", help="Write every time slot to this file.")
     ] = None,
 ) -> CommandResult:
-    """Evaluate a policy on layouts that were not used in training.
+    """Evaluate a policy on layouts of servers and users that were not used in training.
 
-    Shows means with 95 % confidence intervals, and the policy's score on a scale from the floor to the bound.
+    Shows means with 95 % confidence intervals, and the policy's score on a scale from the floor (0) to the bound (1).
     """
     limit_to_one_thread()
     from edgora.allocator import papers, registry

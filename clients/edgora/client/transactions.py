@@ -49,7 +49,7 @@ def post_task_action(session: Session, verb: str, kind: Kind, payload: Cancel | 
     for attempts_left in reversed(range(_MAX_ATTEMPTS)):
         funds = yield from account(session)
         tx = next_tx(session, kind, lane, next_seq(funds, lane), encode(payload), funds)
-        order = rest.CancelOrder(
+        order = rest.CancelOrder(  # a dispute has the same fields
             lane=lane,
             seq=tx.seq,
             valid_until_height=tx.valid_until,

@@ -77,7 +77,7 @@ function matmulCall(file, options) {
 /** @param {Octets} file @param {Options} options @returns {Call} */
 function hashpuzzleCall(file, options) {
   // Allow eight times the expected tries. One puzzle in 3,000 (e^-8) then stays unsolved. The cap is 2^40 tries.
-  const bits = options.bits ?? 12n;
+  const bits = options.bits ?? 12n; // the manifest's default; a puzzle takes 2^bits tries on average
   const tries = bits < 0n || bits > 37n ? 1n << 40n : 8n << bits;
   return { values: { max_tries: tries, ...options }, data: file };
 }

@@ -100,7 +100,7 @@ class WebServer:
         self._abort_connections()
 
     def kill(self) -> None:
-        """Abort all connections immediately. Open requests get no response."""
+        """Abort all connections immediately. Open requests get no response. The server listens until `stop`."""
         self.server.force_exit = True
         self._abort_connections()
 

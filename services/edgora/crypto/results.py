@@ -44,6 +44,7 @@ def run_key(input_key: ContentKey, trace: bytes) -> SigningKey:
 
 def proof_of_run(key: SigningKey, offer_id: bytes, server: int, domain: Domain) -> HeldPart:
     """Build the part of a RESULT_HASH that proves that the server ran the task. `key` comes from `run_key`."""
+    # The proof borrows the format of a HeldPart, but signs `Computed`, which has no time.
     return HeldPart(server, seen_ms=0, signature=key.sign(Computed(offer_id, server).digest(domain)))
 
 
@@ -76,7 +77,7 @@ def open_result(
     if secret is not None:
         key_and_iv = _derive_key_iv(secret, offer_id, result_digest)
         if envelope.iv == key_and_iv[_KEY_OCTETS:]:  # otherwise the server sealed it with a random key
-            # Only iv, ciphertext and tag are certified. Ignore the other fields: the serving node could change them.
+            # The ledger certifies only iv, ciphertext and tag. The serving node could change the other fields.
             certified = Envelope(context.aad(), envelope.iv, envelope.ciphertext, envelope.tag, recipients=())
             return open_with_key(certified, ContentKey(key_and_iv[:_KEY_OCTETS]), context).plaintext
     return open_sealed(envelope, rsa_key, context, commit=None).plaintext

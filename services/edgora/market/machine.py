@@ -1,11 +1,12 @@
 """The market as the ledger's application: it executes a block and returns receipts, writes and events (market.md).
 
 The same state and block give byte-identical results. A refused operation has no effect, except that some refusals are
-recorded, such as those of proposals and orphaned proofs. A timeout fires in the first block whose header time has
-reached it.
+recorded, such as those of proposals and of proofs of work that come after the winner's. A timeout fires in the first
+block whose header time has reached it.
 
 A block is executed in this order: restore credits and lift expired bans, execute the transactions, handle task
-timeouts, close the open round, open the next round, freeze a batch, delete old tasks.
+timeouts, close the open round, open the next round, freeze a batch, delete old tasks. A server's credit limits the fuel
+that it may take on. Freezing a batch fixes the set of finished tasks that are paid together.
 
 The read-only queries are in `queries`.
 """
@@ -137,7 +138,7 @@ class Market(MarketView):
         core.version = block.version
 
     def knows(self, sender: bytes) -> bool:
-        """Whether `sender` is a server's signer, has an account, or owns a lock."""
+        """Whether `sender` is a server's signer, has an account, or owns a lock (money locked for one task)."""
         state = self.core.state
         return sender in state.signers or sender in state.accounts or sender in state.lock_ues
 
@@ -204,9 +205,9 @@ class Market(MarketView):
             self.core.state.put_server(
                 replace(
                     server,
-                    advert=replace(advert, tip=None),  # the tip is stored once, in `Server.tip`
+                    advert=replace(advert, tip=None),  # the tip of the audit hash chain is stored only below
                     advert_ms=self.core.now_ms,
-                    fit=True,
+                    fit=True,  # a failure clears it, and only a new advert makes the server live again
                     tip=advert.tip if advert.tip is not None else server.tip,
                 )
             )
@@ -320,7 +321,7 @@ class Market(MarketView):
                 lifecycle.count_late(core, task, task.executor, "LATE")
                 lifecycle.reopen(core, task, "OVERDUE")
             else:  # no other server can take the task, so the executor keeps it until filing closes
-                core.state.put_task(replace(task, file_by_ms=0))
+                core.state.put_task(replace(task, file_by_ms=0))  # 0: never reassign
 
     def _next_wake_ms(self, freeze_ms: int | None) -> int:
         """The next time at which the state changes without a transaction; 0 if there is none.

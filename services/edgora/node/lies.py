@@ -1,11 +1,12 @@
 """Makes a node lie on purpose, so that users can watch how the other nodes react (ports.faults).
 
-Rule 1: this module is imported only if the scenario allows faults. Each lie wraps a port or adds a duty.
+Rule 1: this module is imported only if the scenario allows faults. Each lie wraps a port or adds a duty, one of
+        the node's background tasks.
 Rule 2: the replica, the market and the sandbox stay honest. A lie alters their output, which is then signed with the
         node's own key.
 Rule 3: the node checks at every opportunity whether to lie, so a lie can be switched on and off at run time.
 
-    equivocate        EquivocatingLinks wraps the transport: the primary sends each backup another block (ledger.md 19).
+    equivocate        EquivocatingLinks wraps the transport: each backup gets a different block (ledger.md 19).
     false_allocation  The duty FalseAllocations proposes a plan with an inflated value, and one that breaks the rules.
     false_result      FalsifyingRunner wraps the runner: one byte of the output is wrong, in both runs and audits.
     false_seal        FalseSeals replaces the task runner: the digest is correct, but the sealed output is not.
@@ -76,7 +77,7 @@ _REREAD_NS = 100_000_000
 
 
 class LieFile:
-    """The active lie, stored as a file in the node's home. It survives restarts until the node is healed.
+    """The active lie, stored as a file in the node's home. It survives restarts until the lie is cleared.
 
     No REST route sets the lie. Choosing one requires write access to the home.
     """
@@ -91,7 +92,7 @@ class LieFile:
             return None
 
     def choose(self, lie: Lie | None) -> None:
-        """Set or clear the lie. The update is atomic, because both halves of the node may read the file at any time."""
+        """Set or clear the lie. The update is atomic, because the node's two processes read the file at any time."""
         if lie is None:
             self._path.unlink(missing_ok=True)
             return
@@ -228,15 +229,17 @@ def false_plans(instance: RoundInstance, own: int) -> tuple[Allocation, Allocati
     value = plan_value(table, [(task, server) for task, server in pairs if server in table.place])
     proposal = partial(Allocation, instance.round, digest, bound=None, solver_ms=0)
     return (
-        proposal(
-            best.pairs, value=to_u128(2 * best.value + 1), policy="false-value"
-        ),  # + 1: false even for a value of 0
+        # The + 1 makes even a value of 0 false.
+        proposal(best.pairs, value=to_u128(2 * best.value + 1), policy="false-value"),
         proposal(pairs, value=to_u128(max(value, 0)), policy="false-pairs"),
     )
 
 
 class FalseAllocations:
-    """Submits false plans for each round that opens while the lie is active. Unlike `Rounds`, it skips validation."""
+    """Submits false plans for each round that opens while the lie is active.
+
+    Unlike `Rounds`, the duty that files honest plans, it skips validation. `says` is its line in /v1/status.
+    """
 
     name = "false allocations"
 

@@ -1,7 +1,8 @@
 """The messages with which replicas catch up: blocks, bodies, certificates and snapshots (ledger.md 11).
 
 `wire.pbft` encodes and decodes them, together with the consensus messages. A Get... is answered by the Put... of the
-same name.
+same name. STATUS is the message in which a replica reports its view and progress. An epoch is the period with one set
+of validators, and its handover proves who the next ones are.
 """
 
 from typing import Annotated

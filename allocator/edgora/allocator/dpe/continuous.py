@@ -1,10 +1,12 @@
 """Optimal bandwidths, powers and CPU frequencies for a fixed association, with a certificate (dpe.md F3-F6).
 
-Users compete only for the bandwidth and the CPU of their own server, so the problem separates by server. A *group* is a
-set of users on one server. Many groups are solved at once, in flat arrays with one entry per member: the groups of one
-association, of all candidates in a search, or all subsets of users on all servers.
+An association gives each user a server. Users compete only for the bandwidth and the CPU of their own server, so the
+problem separates by server. A *group* is a set of users on one server. Many groups are solved at once, in flat arrays
+with one entry per member: the groups of one association, of all candidates in a search, or all subsets of users on all
+servers.
 
-A member's value V is concave in its bandwidth b and its CPU frequencies g1 for data and g2 for the block (F5). `prices`
+A member's value V is its preference C, the weight of its user-server pair, divided by its cost per offloaded bit.
+V is concave in the bandwidth b and in the server's CPU frequencies, g1 for data and g2 for the block (F5). `prices`
 are the Lagrange multipliers of the budgets: lam for bandwidth and mu for CPU. The optimum is the unique KKT point,
 where every member's marginal values equal the multipliers and both budgets are used up. The exception is a server that
 can give every g1 and g2 the cost-minimising frequency g* (F6): then mu = 0 and the frequencies stay at g*. `newton`
@@ -260,7 +262,7 @@ def _finish(state: _Newton) -> GroupOptima:
     residuals = (gain_b - lam * b, gain_1 - mu * point[1], gain_2 - mu * point[2])
     per_member = (gain_b / b, np.maximum(gain_1 / point[1], gain_2 / point[2]), np.abs(residuals).max(axis=0), wanted)
     max_lam, max_mu, max_residual, max_wanted = np.maximum.reduceat(np.array(per_member), start, axis=1)
-    # Pairs with zero preference were given a tiny one so that they have an optimum. `wanted` removes it again.
+    # Pairs with zero preference were given a tiny one so that they have an optimum. `wanted` is 0 for them.
     corrected = wanted * (worth + gain_b * (scale_b - 1.0) + gain_f * (scale_f - 1.0))
     total, intercept = np.add.reduceat(np.array([corrected, worth - gain_b - gain_f]), start, axis=1)
     bound = max_lam * budgets[0] + np.maximum(max_mu, 0.0) * budgets[1] + intercept

@@ -29,7 +29,7 @@ _CLAIM_TOLERANCE = 1e-9
 
 
 class Solution(claims.Solution[Literal["mta"]], frozen=True, kw_only=True):
-    """The JSON document (mta.md 2). Its objective is the settled utility."""
+    """The JSON document (mta.md 2). Its objective is the settled utility: the total earnings of all servers."""
 
     plan: Sequence[int]
     """Executing server of each task, -1 if rejected."""
@@ -37,7 +37,7 @@ class Solution(claims.Solution[Literal["mta"]], frozen=True, kw_only=True):
     """Whether the plan is proven optimal."""
     gap: float | None
     """(bound - objective) / bound; 0 where bound is 0, null where bound or objective is null."""
-    reward_sum: float
+    reward_sum: float  # the Q-learning rewards of the plan, which the paper plots instead of the objective
     server_utility: Sequence[float]
     settlement: float | None = None
     """The value of the plan's admissible part. Set only if the objective is null."""
@@ -154,7 +154,7 @@ def _check_bound(instance: Instance, solution: Solution, objective: float | None
     if bound is None:
         return ["proven is claimed without a bound"] if solution.proven else []
     table = instance.table
-    best_known = max(table.worth(table.fill(table.rejected())), objective or 0.0)
+    best_known = max(table.worth(table.fill(table.rejected())), objective or 0.0)  # filling the empty plan is greedy
     if bound < best_known - _CLAIM_TOLERANCE * abs(best_known):
         return [f"bound is claimed {format_value(bound)}, but a plan is worth {format_value(best_known)}"]
     if solution.proven and (objective is None or bound - objective > _CLAIM_TOLERANCE * abs(bound)):

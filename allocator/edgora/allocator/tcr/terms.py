@@ -1,5 +1,8 @@
 """Delays, energies and trust of users on given servers, with the derivatives that the resource solvers need.
 
+A user offloads part of a task to a server, which processes the data and builds a blockchain block. The user's trust is
+v1 ln(1 + v2 (its shares of the server's budgets + the server's history score)), with constants v1 and v2.
+
 Each user has seven variables x. They are the logarithms of these quantities, in this order:
 
     PHI   phi                       the offloaded share of the task
@@ -195,7 +198,7 @@ class SmoothModel:
         parts[1, [3, 4, 5, 11]] = 1.0  # T_s
         parts[2, [6, 7, 8, 9, 12, 13]] = 1.0  # w_e E
         parts[0 if p.ut_on_user else 1, 10] = 1.0  # the upload counts in one of the two delays
-        parts[1, 2] = p.fin_on_server
+        parts[1, 2] = p.fin_on_server  # 1 if the user's processing of the result counts in T_s too
         coefficients = np.array((*times, *energies, *links.airtime, *(links.airtime * links.weighted_power)))
         return cls(instance, coefficients, links.snr, links.trust_offset, parts)
 
