@@ -66,7 +66,7 @@ class DecisionProblem(PaperProblem):
         return solver.solve(self.require_instance(instance), search)
 
     def foreign(self, answer: object, instance: object) -> Found:
-        """Convert a user policy's answer to a `Found`.
+        """Convert the answer of a custom policy, one from outside this package, to a `Found`: a plan with its bound.
 
         The answer may be a decision, a Solution, a mapping of arrays, or anything with `plan` and `bound`.
         """

@@ -133,7 +133,7 @@ def _quote_table(kernel: str | None, orders: Orders, total: Quote) -> Table:
         ("price", f"{total.price} gwei/Mfuel, never above {total.max_price}"),
         ("maximum cost", f"{total.maximum / 1e18:.9f} token ({total.maximum} wei)"),
     ]
-    if total.settling:
+    if total.settling:  # the highest fee for settling on the chain; 0 where gas is free
         rows.append(("of that for gas", f"{total.settling} wei; less if settled with other tasks"))
     rows += [
         ("expected time", f"{total.expected_ms / 1000:.1f} s at most, usually less; {total.servers} servers take it"),
@@ -198,9 +198,9 @@ def submit(
         wait_options = timeout_options(timeout)
         picture_id = token_hex(8)
         for number, order in enumerate(orders):
-            # A single task uses the quote that was shown. Tiles may have to wait, so they keep only its price.
+            # A single task uses the quote that was shown. Tiles may have to wait, so they keep only the quoted price.
             agreed_quote = quotes[0] if orders.tiles is None else None
-            # With these notes, `edgora tasks fetch` can finish the job after an interruption.
+            # The client's journal keeps these, so that `edgora tasks fetch` can finish the job after an interruption.
             journal_fields = {} if out is None else {"out": str(out.resolve())}
             if orders.tiles is not None:
                 journal_fields["tile"] = msgspec.json.encode(orders.tiles.position(picture_id, number)).decode()
@@ -275,7 +275,7 @@ def write_results(
                 trust,
                 tickets[number],
                 delivery,
-                with_salt=True,
+                with_salt=True,  # lets a reader check an output against the proof
                 strip=None if tiles is None or delivery.code else tiles.strip(number, delivery.output),
             )
             for number, delivery in enumerate(deliveries)

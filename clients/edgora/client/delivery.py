@@ -149,7 +149,7 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int) -> Flow[Deliver
             end_reports.record_denial()
             if (yield Now()) - start_ms > patience_ms:
                 raise timeout_error(state, patience_ms)
-            yield from upload_to_executor(session, state)
+            yield from upload_to_executor(session, state)  # only if an executor could not fetch the input
             if state.state in PAST_ASSIGNED:
                 yield Pause(100)  # this node cannot reach the servers that hold the result
         polls += 1
@@ -223,7 +223,7 @@ def _verify_and_open(
     if salted_digest(ticket.salt, certified.code, output) != certified.result_digest:
         raise _ExecutorLied(f"server {certified.executor} sealed another result than it filed", field="result")
     log = None
-    is_bundled = bool(ticket.label)
+    is_bundled = bool(ticket.label)  # the label is the kernel's name, and empty for the user's own program
     if certified.code is not ResultCode.OK or not is_bundled:  # bundled kernels log nothing on success
         log = yield from _fetch_log(session, ticket.task, certified.executor, context)
     return Delivery(
@@ -250,7 +250,7 @@ def _dispute(session: Session, task: OfferId, lie: _ExecutorLied, patience_ms: i
         if not isinstance(error, RuleRefused) or error.rule != "NOT_DISPUTABLE":
             raise _undisputable_error(lie, error.detail) from None
         refusal = error.detail  # another process with our key, or an auditor, may have disputed it already
-    state = yield from watch(session, task, PAST_ASSIGNED - {"DONE"}, patience_ms)
+    state = yield from watch(session, task, PAST_ASSIGNED - {"DONE"}, patience_ms)  # in DONE, the lie still stands
     if refusal is not None and state.state not in NO_RESULT_STATES:
         raise _undisputable_error(lie, refusal)
 

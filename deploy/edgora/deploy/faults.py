@@ -1,4 +1,4 @@
-"""Fault injection for the embedded platform. Implements `ports.faults`.
+"""Fault injection for the embedded platform, whose nodes all run in one process. Implements `ports.faults`.
 
     kill    the node stops as in a crash. Healing restarts it from its folder
     pause   link and REST traffic is held back. Unlike a suspended process, the node keeps running internally
@@ -57,7 +57,7 @@ class Gate:
 class EmbeddedFaults:
     """Injects and heals faults one at a time, in the cluster's event loop."""
 
-    def _from_cluster(self, cluster: Any, clock: Clock) -> None:  # old signature
+    def _from_cluster(self, cluster: Any, clock: Clock) -> None:  # old signature of __init__
         async def restart(index: int) -> None:
             cluster.nodes[index] = await cluster.start_node(index)
 

@@ -5,7 +5,8 @@ everything that this replica has signed. The replica resends its last votes exac
 again, so a restart never makes it vote for two different blocks.
 
 `core` is the replica's state, and `core.me` its validator index. The head is the last block committed and executed
-here. The tip is our certificate with the highest (view, height).
+here. The tip is our certificate with the highest (view, height). An epoch is the period with one set of validators, and
+a handover proves how it ended.
 """
 
 from edgora.ledger import chain, checkpoints, epochs, views
@@ -37,7 +38,7 @@ class _LogReplay:
         self.view_change: pbft.ViewChange | None = None
         self.new_view: pbft.NewView | None = None
         executed_height = core.chain.head.height
-        persisted_before = len(core.out.persist)
+        persisted_before = len(core.out.persist)  # `persist`: the records that wait to be logged
         for record in state.records:
             outlives_epoch = isinstance(record, pbft.WalStable | pbft.WalEvidence)
             if record.epoch != core.config.epoch and not outlives_epoch:
@@ -65,7 +66,7 @@ class _LogReplay:
                     if certificate.body.height <= executed_height:
                         core.checkpoints.stable = certificate
                 case pbft.WalEvidence(_, evidence):
-                    if evidence not in core.evidence:  # a compaction writes it again
+                    if evidence not in core.evidence:  # compacting the log writes evidence again
                         core.evidence.append(evidence)
         del core.out.persist[persisted_before:]  # the replay must not log the same records again
 

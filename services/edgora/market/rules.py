@@ -1,7 +1,7 @@
 """The formulas of a round, in integers, so that all replicas and allocators get identical results (market.md 4).
 
-A round decides which server i runs which task j. Below, o is the task's source and now is the round's scheduled closing
-time:
+A round decides which server i runs which task j. Its input, the instance, lists the open tasks and the live servers.
+Below, o is the task's source, the server that its UE uploaded to, and now is the round's scheduled closing time:
 
     weight_ij = max(fuelLimit_j, ceil(min(capacity_i, credit_i) / slots_i))
     room_i    = min(capacity_i, credit_i) - used_i
@@ -12,7 +12,9 @@ time:
     maximise sum W_ij x_ij,   sum_j weight_ij x_ij <= room_i,   sum_i x_ij <= 1
 
 T is a pair's duration, W its value, and weight the room that it occupies; x_ij is 1 if the plan contains the pair.
-Prices are in gwei per Mfuel, so 1000 x fuel x price is wei.
+Prices are in gwei per Mfuel, so 1000 x fuel x price is wei. A server advertises its capacity in fuel, its slots (tasks
+in parallel), its ask (lowest price) and forward (wei per KiB passed on). Its credit is the fuel that its record so far
+allows it to hold.
 
 A task may exclude servers. If a task's source is not in the instance, no other server can run the task.
 """
@@ -58,8 +60,8 @@ __all__ = [
 BASIS_POINTS = 10_000
 GWEI = 10**9
 MAX_ROUND_TASKS = 256
-MAX_ROUND_PER_UE = 32
-MAX_POLICY_OCTETS = 64
+MAX_ROUND_PER_UE = 32  # tasks of one UE in a round
+MAX_POLICY_OCTETS = 64  # of the policy's name in a proposal
 
 Pairs = tuple[tuple[int, int], ...]
 """Pairs of (task index in the instance, server id), sorted by task index."""
@@ -322,6 +324,7 @@ def check_proposal(
 ) -> int:
     """Return the value of a proposal. Raises Refusal if the round must not accept it.
 
+    `digest` is the instance's digest. `floor_bps` is the minimum value, in basis points of the greedy plan's value.
     `accepted` holds the plans that the round has accepted so far, by the proposer's server id.
     """
     require(allocation.round == table.instance.round, Code.WRONG_ROUND, allocation.round, table.instance.round)

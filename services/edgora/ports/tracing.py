@@ -10,12 +10,12 @@ end). The numbers in brackets distinguish spans of the same stage. The source no
 to, and f is the number of faulty nodes that the platform tolerates.
 
     task                            source node       first seen .. settled or refunded
-    |-- client.submit               client            quote, seal, upload, sign .. TASK has code 0
-    |-- source.store                source node       sealed input checked and kept, Stored signed
+    |-- client.submit               client            quote, seal, upload, sign .. TASK transaction accepted
+    |-- source.store                source node       sealed input checked and kept, acknowledgement signed
     |-- ledger.order [node]         the node asked    POST .. receipt
     |-- market.round [round]        source node       opened .. closed; names the winner
     |   `-- allocator.solve [round, node]   allocator  instance taken .. answer
-    |-- execute [server]            executor          assigned .. RESULT_HASH has a receipt
+    |-- execute [server]            executor          assigned .. RESULT_HASH transaction has a receipt
     |   |-- execute.fetch [server]                    module and sealed input
     |   |-- runner.run [server]                       run in the sandbox
     |   |-- execute.hold [server]                     sealed, kept by f+1 others

@@ -1,7 +1,7 @@
 """Turns a seed into a schedule: all the settings and faults of one simulated run (ledger.md 19).
 
-At most one replica is Byzantine. Any number of replicas may crash, pause or be partitioned for a while. After the
-safety phase, at most f = `max_faulty(n)` of the n replicas are Byzantine or dead.
+At most one replica is Byzantine. Any number of replicas may crash, pause or be partitioned for a while during the
+safety phase, the first part of a run. After it, at most f = `max_faulty(n)` of the n replicas are Byzantine or dead.
 """
 
 import random
@@ -55,6 +55,8 @@ FAULT_KINDS = (
 )
 """The faults that start at a fixed time. `FaultInjector` injects them, and `Network` implements the network faults.
 
+`starve` drops the block bodies sent to a validator, and `old_votes_last` delays the votes sent to it. With
+`few_commits`, COMMIT votes reach one validator fewer than a quorum.
 In `half_merged`, a machine's store is busy merging blocks, so snapshots stay unwritten until the machine crashes.
 """
 
@@ -63,7 +65,10 @@ NEMESES = ("first_commit", "first_prepare", "persist_send", "view_change", "new_
 
 
 class Fault(msgspec.Struct, frozen=True, array_like=True):
-    """One scheduled fault. `mask` is the bit set of the validator indices that it affects."""
+    """One scheduled fault. `mask` is the bit set of the validator indices that it affects.
+
+    A nemesis ignores `mask`: its victim is the correct validator at which its event occurs.
+    """
 
     at_ms: int
     kind: str
@@ -216,10 +221,10 @@ def draw_schedule(seed: int, app: App = "counter") -> Schedule:
 def draw_members_schedule(seed: int) -> Schedule:
     """Return a variant of the seed's schedule in which the validator set changes."""
     rng = random.Random(f"members:{seed}")
-    options = draw_schedule(seed)
-    until_ms = options.safety_ms
+    schedule = draw_schedule(seed)
+    until_ms = schedule.safety_ms
     return msgspec.structs.replace(
-        options,
+        schedule,
         checkpoint_every=rng.choice((4, 8, 16)),
         dead=(),
         version=NEWEST_VERSION,

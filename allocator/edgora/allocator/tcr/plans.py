@@ -1,6 +1,7 @@
 """Convert a live fleet into a tcr instance, and a solution into the resources of each UE.
 
-`model.Params` and `model.Instance` explain the symbols. Fuel takes the place of the model's CPU cycles.
+TCR is the trust-cost ratio, the objective of the tcr paper. `model.Params` and `model.Instance` explain the symbols.
+Fuel takes the place of the model's CPU cycles.
 """
 
 import math
@@ -23,11 +24,11 @@ _FUEL_PER_RESULT_BIT = 1e-6
 
 
 class TcrPlans:
-    """See `radio_plan.PlanConverter`."""
+    """The conversions that let the tcr solvers plan a fleet (`radio_plan.PlanConverter`)."""
 
     def instance(self, request: PlanRequest) -> Instance:
         costs = request.costs
-        profile = PROFILES["chain"]
+        profile = PROFILES["chain"]  # a variant of the model; it sets the two switches in `params`
         fleet = PlanArrays(request)
         users = len(request.users)
         servers = len(request.servers)
@@ -81,8 +82,8 @@ class TcrPlans:
         costs = request.costs
         trust = 0.0
         for _, server, share, *_ in ran:
-            radio = share.bandwidth_hz / server.bandwidth_hz + share.power_down_uw / 1e6 / server.power_w
-            trust += costs.v1 * math.log1p(costs.v2 * (radio + share.clock / server.clock + server.score))
+            radio_share = share.bandwidth_hz / server.bandwidth_hz + share.power_down_uw / 1e6 / server.power_w
+            trust += costs.v1 * math.log1p(costs.v2 * (radio_share + share.clock / server.clock + server.score))
         delay = max(means.seconds("total") for means in ran)
         energy = sum(means.joules("upload", "run", "download", "local") for means in ran)
         return trust / (costs.w_t * delay + costs.w_e * energy)

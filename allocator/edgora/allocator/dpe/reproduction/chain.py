@@ -1,6 +1,7 @@
 """fig4: a diagram of the sequence of problems that DAUR solves, labelled with the functions that solve them.
 
-DAUR is the paper's algorithm. P1 to P3 are the paper's forms of the problem; `dpe.daur` explains their symbols.
+DAUR is the dpe paper's algorithm. P1 to P3 are the paper's forms of the problem; `dpe.daur` explains their symbols.
+In the labels, x is the association of users with servers, and phi is a user's offloaded share.
 """
 
 from collections.abc import Callable, Sequence
@@ -102,7 +103,7 @@ def fig4(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - the di
             "and closer to rank one under the penalty."
         ),
         figure=drawing,
-        printed=(
+        printed=(  # what the paper prints, next to what the code does
             Comparison(
                 "first step of a round",
                 "resources (Algorithm 1), association (Fig. 6, Table II)",

@@ -15,6 +15,7 @@ const STALE_MS = 2_500; // older statuses are ignored
 export class QuorumTracker {
   #latest = new Map();
 
+  // `statuses` maps a node's index to the state of its poll. In it, `gone_ms` is when the node last stopped answering.
   update(statuses) {
     for (const { index, status } of statuses.values()) {
       const previous = this.#latest.get(index);
@@ -23,8 +24,8 @@ export class QuorumTracker {
     }
   }
 
-  // Return the current state of consensus, or null if no node has a recent status. A witness is a node that has
-  // one. In the result, `heard` and `validators` are counts, and `newest` is the status with the greatest height.
+  // Return the current state of consensus, or null if no node has a recent status. A witness is a node with such
+  // a status. In the result, `heard` and `validators` are counts, and `newest` is the status with the greatest height.
   quorum(statuses, now = Date.now()) {
     const witnesses = [...this.#latest].filter(([, { at }]) => now - at <= STALE_MS).map(([index, { status, at }]) => ({ index, status, age: now - at }));
     if (!witnesses.length) return null;
