@@ -1,4 +1,4 @@
-"""Instances as CSV or Parquet tables, for spreadsheets. Each field of the JSON document becomes a column.
+"""Instances of allocation problems as CSV or Parquet tables. Each field of an instance's JSON becomes a column.
 
     price,size,deadline,origin,capacity,freq,...,fee
     9,12,8,0,363,10,...,0.01
@@ -27,7 +27,7 @@ from edgora.wire.extras import install_command
 
 __all__ = ["detect_separator", "parquet_to_csv", "read_csv", "to_csv", "with_decimal_point"]
 
-_IMPLIED_FIELDS = ("problem", "version")
+_IMPLIED_FIELDS = ("problem", "version")  # each has only one allowed value, so it needs no column
 
 
 def to_csv(document: Mapping[str, Any]) -> str:
@@ -40,7 +40,7 @@ def to_csv(document: Mapping[str, Any]) -> str:
             columns |= {f"{name}.{key}": [entry] for key, entry in value.items()}
         elif isinstance(value, list) and value and isinstance(value[0], list):
             columns |= {f"{name}[{index}]": column for index, column in enumerate(zip(*value, strict=True))}
-        elif isinstance(value, list) and value and isinstance(value[0], Mapping):
+        elif isinstance(value, list) and value and isinstance(value[0], Mapping):  # one object per time slot
             raise Refused(f"{name} has several slots: a table holds one", field="--out", fix="write JSON")
         else:
             columns[name] = value if isinstance(value, list) else [value]
@@ -52,7 +52,10 @@ def to_csv(document: Mapping[str, Any]) -> str:
 
 
 def read_csv(text: str, kind: type[Any], what: str) -> dict[str, Any]:
-    """Convert CSV text to a JSON-like document for the Struct `kind`. Raises Refused naming line, column and fix."""
+    """Convert CSV text to a JSON-like document for the Struct `kind`.
+
+    `what` names the file in error messages. Raises Refused naming line, column and fix.
+    """
     separator, rows = _read_rows(text, what)
     field_types = {field.encode_name: msgspec.inspect.type_info(field.type) for field in msgspec.structs.fields(kind)}
     heading_row = next((index for index, (_, cells) in enumerate(rows) if _is_heading(cells, field_types)), None)

@@ -57,7 +57,7 @@ class Orders:
             )
 
     def total_quote(self, quotes: Sequence[Quote]) -> Quote:
-        """Combine the quotes of all orders into one."""
+        """Combine the quotes of all orders into one. `maximum` is the highest cost, `settling` the settlement fee."""
         return replace(
             quotes[0],
             fuel_limit=sum(quote.fuel_limit for quote in quotes),

@@ -36,7 +36,7 @@ def advance_first_start(core: ReplicaState) -> bool:
     needed_peers = core.q - 1 if is_validator else core.q  # a validator counts towards the quorum itself
     if peers_not_ahead < needed_peers or sync.target_height(core) > head:
         return False
-    has_filed = bool(core.executor.lanes(core.address))  # a sender's first transaction opens a lane
+    has_filed = bool(core.executor.lanes(core.address))  # a lane is a sequence of one sender's transactions
     core.voting_status = VotingStatus.LOST_LOG if has_filed else VotingStatus.VOTES
     core.out.voting_status = core.voting_status
     for event in core.held_txs:

@@ -1,8 +1,10 @@
-"""Fines for wrong filings, and the stake that backs them (market.md 5).
+"""Fines for wrong filings (the results that executors and auditors report), and the stake behind them (market.md 5).
 
 Only a fraction of the results, `audit_bps`, is audited. A fine is therefore twice the possible gain of the lie, divided
-by that fraction. In one batch the contract takes at most a tenth of a server's stake. If that does not cover the fine,
-more of the server's results are audited.
+by that fraction. In one settlement batch the contract takes at most a tenth of a server's stake. If that does not cover
+the fine, more of the server's results are audited.
+
+`core` is the market's state, and `core.version` the version of its rules.
 """
 
 from collections.abc import Sequence
@@ -35,7 +37,7 @@ _MAX_COUNTED_DISPUTES = 400
 
 
 def fine(core: Execution, task: Task) -> int:
-    """The fine in wei for a wrong filing about this task."""
+    """The fine in wei for a wrong filing about this task. It is at least `audit_pay`, the auditors' reward."""
     pay = core.params.audit_pay
     if core.version < 2:
         return pay
@@ -55,7 +57,7 @@ def split_fine(core: Execution, task: Task, server: int, auditors: Sequence[int]
 
 
 def idle_penalties(task: Task, fuel: int, idle: Sequence[int]) -> list[events.PenaltyPart]:
-    """Charge each idle auditor the price of the run that it skipped. The money is burnt.
+    """Charge each idle auditor the price of `fuel`, the run that it skipped. The money is burnt.
 
     Skipping an audit thus gains nothing, and a server that was merely offline loses little.
     """
@@ -66,7 +68,7 @@ def idle_penalties(task: Task, fuel: int, idle: Sequence[int]) -> list[events.Pe
 def min_remaining_stake(core: Execution, server: Server) -> int:
     """A lower bound on a server's remaining stake, in wei.
 
-    Each lost dispute costs at most a tenth of the stake. A leaving server may have no stake left.
+    Each lost dispute or audit costs at most a tenth of the stake. A leaving server may have no stake left.
     """
     if server.leaving:
         return 0
@@ -80,7 +82,7 @@ def audit_rates(core: Execution, drawn: Sequence[Task]) -> dict[int, int]:
     """The audit rate in basis points for each executor in `drawn`: `audit_bps`, or more if its stake is small.
 
     The rate times the largest fine that the next batch can collect must be twice the executor's possible gain. That
-    gain is the maximum cost of its tasks that are in `drawn` or under audit.
+    gain is the maximum cost of its tasks that are under audit or in `drawn`, the tasks from which audits are now drawn.
     """
     base_rate = core.params.audit_bps
     rates = {task.executor: base_rate for task in drawn if task.executor is not None}
@@ -105,6 +107,9 @@ def audit_rates(core: Execution, drawn: Sequence[Task]) -> dict[int, int]:
 
 
 def required_stake(params: MarketParams, price: int) -> int:
-    """The stake in wei with which one batch can collect the fines for a new server's credit in tasks at this price."""
+    """The stake in wei with which one batch can collect the fines for all tasks that a new server may hold at once.
+
+    Those tasks total `credit0` fuel. `price` is in gwei per Mfuel.
+    """
     max_gain = cost_wei(Fuel(params.credit0), GweiPerMfuel(price))
     return _STAKE_DIVISOR * DETERRENCE_FACTOR * max_gain * BASIS_POINTS // max(params.audit_bps, 1)

@@ -1,5 +1,7 @@
 """Assembles the consensus half of a node: one replica with a data directory, a transport and a clock (ledger.md 1).
 
+The consensus half orders and stores transactions; the other half of a node serves the API.
+
 The data directory holds a lock, the write-ahead log (`wal/`) and the block store (`blocks.sqlite`). If execution
 results diverge between nodes, it also gets a dump of the state (`alarm.bin`).
 
@@ -43,7 +45,7 @@ def ledger_config(genesis: Genesis, index: int, *, observer: bool = False) -> Le
     """Build the replica's configuration from the genesis document. `index` is this node's server id."""
     return LedgerConfig(
         validators=genesis.addresses,
-        index=index if index < len(genesis.validators) else -1,  # -1: it joined later, and starts by following
+        index=index if index < len(genesis.validators) else -1,  # -1: not a genesis validator, so no vote at first
         domain=genesis.ledger_domain(),
         genesis=genesis_header(genesis.id, genesis.time_ms),
         params=params_of(genesis.consensus),
@@ -58,7 +60,7 @@ class ConsensusNode:
     consensus: LocalConsensus
     store: SqliteStore
 
-    def _from_keys(  # old signature
+    def _from_keys(  # the old signature of `__init__`; `released_call` sends such calls here
         self,
         genesis: Genesis,
         index: int,
@@ -126,8 +128,8 @@ class ConsensusNode:
             self.store = SqliteStore(self._data_dir / "blocks.sqlite", self._genesis.id)
             stack.callback(self.store.close)
             snapshot = self.store.newest_snapshot()
-            log_begun = is_log_complete(self._data_dir)  # whether `_record_voting_status` has allowed it to vote
-            required_log_missing = self._require_log and not log_begun
+            log_is_complete = is_log_complete(self._data_dir)  # True once this validator may vote from this directory
+            required_log_missing = self._require_log and not log_is_complete
             if not log.records and (required_log_missing or snapshot is not None or self.store.height() > 0):
                 raise Broken(
                     f"{self._data_dir} has no log, but this validator has voted before",
@@ -145,8 +147,8 @@ class ConsensusNode:
             )
             self.consensus = LocalConsensus(driver, self._transport, self._index)
             try:
-                boot_nonce = secrets.randbits(63)
-                await driver.start(DurableState(snapshot, log.records, boot_nonce, log_begun))
+                boot_nonce = secrets.randbits(63)  # lets peers notice two replicas that run with the same key
+                await driver.start(DurableState(snapshot, log.records, boot_nonce, log_is_complete))
             except BaseException:
                 await driver.stop()
                 raise

@@ -108,7 +108,7 @@ class Consortium:
         return Ue(self, SigningKey.derived(f"{self.label} ue {number}"))
 
     def stored(self, offer: Offer, offer_id: bytes) -> bytes:
-        """Return the source's signature that it stores the input. Server 0 signs if the source does not exist."""
+        """Return the source server's signature that it stores the input. Server 0 signs if the source is unknown."""
         key = self.keys[offer.source if offer.source < len(self.keys) else 0]
         return key.sign(Stored(offer_id).digest(self.ledger_domain))
 
@@ -165,7 +165,7 @@ class Ue:
         account = market.account(self.address)
         spent, reserved = (account.spent, account.reserved) if account else (0, 0)
         params = market.params
-        # The voucher ends one margin before an exit that is requested now could be paid.
+        # The voucher ends one margin before the UE could get its deposit back, if it requested an exit now.
         until_s = (market.now_ms + params.exit_delay_s * 1000 - params.margin_ms) // 1000
         if account and account.voucher and account.unfinished:
             until_s = max(until_s, account.voucher.valid_until_s)
@@ -183,7 +183,7 @@ class Seller:
         self.renew_chain()
 
     def renew_chain(self) -> None:
-        """Start a new hash chain for audit draws."""
+        """Start a new hash chain. Its links, once revealed, are the randomness that picks the results to audit."""
         self._chain_count += 1
         seed = keccak(f"{self.consortium.label} audit {self.id} {self._chain_count}".encode())
         self.chain = AuditChain(seed, _CHAIN_LENGTH)
@@ -250,7 +250,7 @@ class Seller:
         return replace(filing, result_digest=digest, held=(self.run_proof(offer_id, output),))
 
     def run_proof(self, offer_id: bytes, output: bytes) -> HeldPart:
-        """Return this server's proof that it computed `output`."""
+        """Return this server's proof that it computed `output`: a signature by a key that only a run reveals."""
         key = SigningKey.derived(f"run {(offer_id + output).hex()}")
         return proof_of_run(key, offer_id, self.id, self.consortium.ledger_domain)
 
@@ -260,7 +260,10 @@ class Seller:
         return keccak(b"cipher" + offer_id + output)
 
     def draw(self, market: Market, up_to: int) -> Draw | None:
-        """Reveal the next link of the audit hash chain. Return None if the market has no tip, or no link is left."""
+        """Reveal the next link of the audit hash chain, for the results filed up to block height `up_to`.
+
+        Return None if the market knows no tip of this chain, or no link is left.
+        """
         server = market.server(self.id)
         preimage = self.chain.preimage(server.tip) if server is not None and server.tip is not None else None
         return Draw(preimage, up_to) if preimage is not None else None
@@ -268,7 +271,7 @@ class Seller:
     def proposal(
         self, market: Market, pairs: Sequence[tuple[int, int]], value: int, policy: str = "test"
     ) -> Allocation:
-        """Build a proposal for the open allocation round."""
+        """Build a proposal for the open allocation round. `pairs` are (task index, server id); `value` is in wei."""
         round_state = market.round_state()
         assert round_state is not None
         number, digest = round_state.instance.round, round_state.digest
@@ -291,7 +294,7 @@ class DevChain:
     facts: list[ChainFact] = field(default_factory=list)
     accounts: dict[bytes, _ChainAccount] = field(default_factory=dict)
     locks: dict[bytes, tuple[int, int]] = field(default_factory=dict)
-    """The open locks by lock key, as (wei, deadline in seconds)."""
+    """The open locks (money set aside for one task each) by lock key, as (wei, deadline in seconds)."""
     batch_id: int = 0
     """The id of the last settled batch."""
     earned: int = 0
@@ -347,7 +350,7 @@ class DevChain:
         return self._emit(Exited(ue, to_u96(wei)))
 
     def settle(self, batch_id: int, task_root: bytes, data: bytes, now_s: int) -> ChainFact | None:
-        """Pay or skip each section and lock of a batch, as the contract does. Return None if it would revert."""
+        """Pay or skip each lock and section (one UE's tasks) of a batch. Return None if the contract would revert."""
         if batch_id != self.batch_id + 1:
             return None
         payload = decode_payload(data, len(self.consortium.genesis.servers))

@@ -1,7 +1,7 @@
 """The plaintext of a sealed input (arguments and data) and of a sealed run log.
 
-A WASI command gets `args`, split at NUL bytes, as its command line, and `data` on standard input. A bare module gets
-both in one buffer and must know where its arguments end.
+A WASI command gets `args`, split at NUL bytes, as its command line, and `data` on standard input. A bare module, one
+without WASI, gets both in one buffer and must know where its arguments end.
 """
 
 import msgspec

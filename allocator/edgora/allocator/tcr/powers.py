@@ -1,6 +1,6 @@
-"""Part 2 of DASHF: bandwidths, powers and CPU frequencies by fractional programming (tcr.md 3).
+"""Part 2 of DASHF, the paper's algorithm: bandwidths, powers and CPU frequencies by fractional programming (tcr.md 3).
 
-The association, the offloaded shares phi and the CPU splits gamma are fixed. The objective is V - y C: trust minus the
+Each user's server, offloaded share phi and CPU split gamma are fixed. The objective is V - y C: trust minus the
 Dinkelbach parameter y times the cost. It is concave except for the transfer energies p D / R(b, p), where D bits are
 sent with power p over bandwidth b at rate R. With p0, R0 and e0 = p0 D / R0 from the previous iterate,
 
@@ -117,7 +117,10 @@ class Powers:
         return ResourceResult(decision, surrogate, objectives, results)
 
     def _parameters_at(self, at: Decision, y: float) -> dict[str, Any]:
-        """Return the parameters of the surrogate at the iterate `at`. `y` is already divided by the trust factor v1."""
+        """Return the parameters of the surrogate at the iterate `at`. `y` is already divided by the trust factor v1.
+
+        `tcr.model` explains the symbols of the instance, of its `params` and of `terms`.
+        """
         inst = self.instance
         p = inst.params
         a = at.assoc
@@ -131,6 +134,7 @@ class Powers:
         server_energy = inst.kappa_s[a] * bits * (inst.eta_s[a] * fs_data**2 + p.omega_b * inst.eta_b[a] * fs_block**2)
         shares = {"b": at.b / inst.B[a], "ps": at.ps / inst.ps_max[a], "fs": at.fs / inst.fs_max[a]}
         values: dict[str, Any] = {
+            # The cost of the system delay, weighted as in y C.
             "weight": y * p.w_t * system_delay,
             # The rate constraints: 1 / (1 + s), s / (1 + s) and ln(1 + s) at the SNR s.
             "noise_up": 1.0 / (1.0 + snr_up),
@@ -142,7 +146,7 @@ class Powers:
             # Delays, relative to the system delay.
             "t_local": local_cycles / at.fu / system_delay,
             "t_server": (terms.t_sp + terms.t_sg) / system_delay,
-            "t_up": terms.t_ut / system_delay,
+            "t_up": terms.t_ut / system_delay,  # the upload; `terms.t_up` is something else, the local computing
             "t_down": terms.t_st / system_delay,
             "t_chain": terms.t_chain / system_delay,
             # Energies, weighted as in y C.
@@ -198,7 +202,9 @@ class _Parameters(dict[str, Any]):
 def _build_program(users: int, servers: int, ut_on_user: bool, fin_on_server: bool) -> ConvexProgram:
     """Build the surrogate for one size. All instance data are parameters, so it is compiled only on its first solve.
 
-    `Powers._parameters_at` explains the parameters. The variables "up" and "down" are the two rates.
+    `Powers._parameters_at` explains the parameters. The variables "up" and "down" are the two rates. `ut_on_user`
+    counts the upload in the user's delay instead of the server's. `fin_on_server` counts the user's processing of the
+    result in the server's delay too.
     """
     given = _Parameters(users)
     shares = {name: cp.Parameter((servers, users), name=f"part_{name}", nonneg=True) for name in ("b", "ps", "fs")}
@@ -242,8 +248,8 @@ def _build_program(users: int, servers: int, ut_on_user: bool, fin_on_server: bo
         ("e_fs", scaled["fs"]),
     )
     energy = cp.sum([cp.sum(cp.multiply(given[name], cp.square(variable))) for name, variable in squares])
-    share = given["v"] + cp.sum([cp.multiply(given[f"v_{name}"], scaled[name]) for name in ("b", "ps", "fs")])
-    objective = cp.sum(cp.log(share)) - weight * delay - energy
+    trust_argument = given["v"] + cp.sum([cp.multiply(given[f"v_{name}"], scaled[name]) for name in ("b", "ps", "fs")])
+    objective = cp.sum(cp.log(trust_argument)) - weight * delay - energy
     return ConvexProgram(cp.Problem(cp.Maximize(_OBJECTIVE_SCALE * objective), constraints), careful=True)
 
 

@@ -66,7 +66,10 @@ class IngressMiddleware:
         uploaders: UploadAuthenticator,
         client_header: str = "",
     ) -> None:
-        """`client_header` is the header in which a trusted proxy passes the client's address; "" without a proxy."""
+        """`client_header` is the header in which a trusted proxy passes the client's address; "" without a proxy.
+
+        `traffic` limits the bytes of requests and responses in memory. `uploaders` identifies who sends an upload.
+        """
         self._app, self._traffic, self._request_limit, self._uploaders = app, traffic, request_limit, uploaders
         self._client_header = client_header.lower().encode()
 

@@ -3,7 +3,8 @@
 // Elements persist between frames and are changed only where they differ. A moving task follows its computed position.
 // A resting task whose position changes, because a neighbour left, glides to the new one. With reduced motion nothing
 // glides. Assistive technology sees a single image, and the table below the picture is its text equivalent. Servers,
-// UEs and tasks can be clicked. A token is the small shape that stands for a task.
+// UEs and tasks can be clicked. A token is the small shape that stands for a task. A task's track is its history, its
+// pose is its state at one instant (model.js), and its spot is where it belongs then (layout.js).
 
 import { formatFuel, h, setChildren, setText, shortHex, svg } from "../dom.js";
 import { NARROW_WIDTH } from "./layout.js";
@@ -21,7 +22,7 @@ export class Scene {
   #ues = new Map();
   #overflowLabels = [];
   #frame = 0;
-  #networkKey = "";
+  #networkKey = ""; // this and the next key describe what was last drawn
   #scaleKey = "";
 
   constructor(layout, { onPick, prefersReducedMotion }) {
@@ -211,7 +212,7 @@ export class Scene {
     for (const [id, marker] of this.#servers) setText(marker.load, running.has(id) ? `runs ${running.get(id)}` : "idle");
   }
 
-  // Draw the scale bar. The axes are scaled independently, so the bar shows the same distance along both.
+  // Draw the scale bar. The axes are scaled independently, so it has two arms that show the same distance.
   #drawScale() {
     if (!this.layout.scale) return;
     const { scale: { x, y }, size: { height } } = this.layout;

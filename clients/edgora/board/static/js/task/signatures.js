@@ -5,9 +5,10 @@
 import { decodeMsgpack } from "../msgpack.js";
 import { copyableHex, formatInteger, formatWei, h, link, table, timeWithUtc } from "../dom.js";
 
+// `tx` is a node's answer about the TASK transaction; `proofs` lists the task's proofs of inclusion. Either may be null.
 // Return {task, stored, voucher, result, held, settlement, certificates}. Parts that are not known yet are null or
-// empty. Signatures are 0x-hex. `stored` is the source's signature that it keeps the input. `held` has the signatures
-// of the servers that keep the result; an entry with `seen_ms` 0 is instead the executor's, that it computed the task.
+// empty. Signatures are 0x-hex. With `stored`, the server that the UE uploaded to says that it keeps the input. In
+// `held`, servers say that they keep the result; in an entry with `seen_ms` 0, the executor says that it ran the task.
 export function decodeSignatures({ tx, proofs }) {
   const signed = { task: null, stored: null, voucher: null, result: null, held: [], settlement: null, certificates: [] };
   if (tx?.tx) {
@@ -21,7 +22,7 @@ export function decodeSignatures({ tx, proofs }) {
       name: item.name, kind: item.kind, height: item.height, certified: item.certified_height, epoch: item.epoch,
       view, hash: blockHash, signers: signerIndexes(bitmap), signatures, headers: headers.length,
     });
-    if (item.kind !== "tx") continue;
+    if (item.kind !== "tx") continue; // a receipt's proof holds no signed transaction
     const [[, sender, , , , payload], signature] = signedTx;
     const record = { sender, hash: item.tx_hash, signature, height: item.height };
     if (item.name === "TASK") {

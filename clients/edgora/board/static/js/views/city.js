@@ -1,6 +1,6 @@
 // The city view: a map of servers and UEs, the links in use, and the tasks as they move from sealing to payment.
 //
-// city/model folds ledger events into tracks, city/timeline picks the time to show, and city/filters selects the tasks.
+// city/model folds ledger events into one track per task, city/timeline picks the time, and city/filters selects tasks.
 // city/layout places those tasks, city/scene draws them, and city/list shows them as a table. While the page is
 // visible, it draws at the screen's refresh rate if a task is moving, and at ten frames a second otherwise.
 
@@ -18,8 +18,8 @@ import { Timeline } from "../city/timeline.js";
 const LIST_REFRESH_MS = 500;
 const POSITIONS_POLL_MS = 5_000;
 const TASKS_POLL_MS = 3_000;
-const LISTED_TASKS = 60; // number of tasks whose "why" is fetched: as many as the table lists
-const REDUCED_MOTION_MS = 500; // frame interval with reduced motion
+const LISTED_TASKS = 60; // as many as the table lists; each task's `why`, a node's explanation of its state, is fetched
+const REDUCED_MOTION_MS = 500; // frame interval with reduced motion; #draw also uses it for two time limits
 const IDLE_FRAME_MS = 100; // frame interval while nothing moves
 const FRAME_MS = 17; // frame interval of a 60 Hz screen
 const ACTIVE_STATES = new Set(["OPEN", "ASSIGNED", "DONE", "FINAL", "CERTIFIED"]);
@@ -41,7 +41,7 @@ class CityView {
   #stopped = new AbortController();
   #servers = [];
   #positions = new Map();
-  #dirty = true;
+  #dirty = true; // whether a paused scene still needs redrawing
 
   constructor(root, platform, params) {
     this.platform = platform;
@@ -169,6 +169,7 @@ class CityView {
     if (!positions) return;
     this.#positions = new Map(positions.items.map(({ ue, x_m, y_m }) => [ue, [x_m, y_m]]));
     this.#updateMap();
+    // `parts` is the simulated UEs' report of what each research paper's algorithms did for them.
     await this.papers.refresh(positions.parts ?? [], (path) => this.#tryGet(path));
   }
 
