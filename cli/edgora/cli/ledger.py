@@ -1,4 +1,7 @@
-"""`edgora ledger`: show the ledger's status, blocks and work rounds, and diagnose why it orders no blocks."""
+"""`edgora ledger`: show the ledger's status, blocks and work rounds, and diagnose why it orders no blocks.
+
+A work round is a race by proof of work, in which the servers (`miners`) compete to publish a settlement batch first.
+"""
 
 from typing import Annotated
 

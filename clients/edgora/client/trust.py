@@ -2,9 +2,9 @@
 
 The root of trust is the genesis id. The user gives it, or the client takes it from the first node that answers. The
 genesis document hashes to this id and names the first validators. The validators of each epoch certify those of the
-next. The client accepts a statement about the ledger if a quorum of that epoch's validators signed it. This includes
-each server's ask and the hash of its key document. A dishonest node can therefore withhold such a statement, but cannot
-forge one.
+next, in a handover. The client accepts a statement about the ledger if a quorum of its epoch's validators signed it.
+This includes each server's terms, such as its ask (its price) and the hash of its key document (its URLs and public
+keys). A dishonest node can therefore withhold such a statement, but cannot forge one.
 """
 
 from collections.abc import Iterable, Sequence
@@ -207,7 +207,7 @@ class Trust:
         return [_as_certified(server, newest_terms[server.id], now_ms) for server in listed]
 
     def check_stored(self, offer: Offer, stored: bytes) -> None:
-        """Raise Untrusted unless `stored` is the source's signature that it keeps the offer's input."""
+        """Raise Untrusted unless `stored` is the signature of the source, the server that keeps the offer's input."""
         digest = Stored(offer.digest(self.market)).digest(self.domain)
         if recover(digest, stored) != self.signer(offer.source):
             raise Untrusted(f"Stored is not signed by server {offer.source}", field="stored")
@@ -278,7 +278,10 @@ def newest_epoch(proofs: Iterable[StatedProof]) -> int:
 
 
 def salted_digest(salt: bytes, code: ResultCode, output: bytes) -> bytes:
-    """Return the digest of a result, as its executor files it on the ledger."""
+    """Return the digest of a result, as its executor files it on the ledger.
+
+    The salt keeps readers of the ledger from finding a short output by guessing.
+    """
     return keccak(salt + code.to_bytes(2, "big") + output)
 
 

@@ -33,7 +33,7 @@ import { CACHE_TTL_MS } from "./session.js";
  * @property {bigint} maximum the highest possible cost in wei: fuel limit x price + `settling`
  * @property {bigint} settling the settlement cost in wei if the task is alone in its batch; 0 where gas is free
  * @property {number} expectedMs the expected time on the fastest server that would take the task
- * @property {number} desiredMs
+ * @property {number} desiredMs the time against which the server's reputation is measured
  * @property {number} timeToDeadlineMs the time from submission to the deadline
  * @property {number} fuelLimit
  * @property {number} servers how many servers would take the task
@@ -49,7 +49,7 @@ const DEADLINE_FACTOR = 4;
 /** @param {number} value @param {number} divisor */
 const ceilDiv = (value, divisor) => Math.ceil(value / divisor);
 
-/** The most fuel that this server can take in one task. @param {any} server */
+/** The most fuel for one task: the capacity that the server sells, capped by the ledger's `credit` for it. @param {any} server */
 const room = ({ advert, credit }) => (advert ? Math.min(advert.capacity, credit) : 0);
 
 /**
@@ -98,7 +98,7 @@ function liveServers(listed) {
  */
 function computeQuote(session, order, preferences, info, listed, live, source) {
   const { fuelLimit, plaintext, outputOctets } = order;
-  // time to forward the input, compute, and return the output (market.md 4, without the slack)
+  // time to forward the input, compute, and return the output (market.md 4); `slack_ms` is a safety margin on top
   const durationMs = (/** @type {any} */ { id, advert }) => {
     const forwardMs = id === source.id ? 0 : ceilDiv(1000 * plaintext.length, source.advert.uplink);
     return forwardMs + ceilDiv(1000 * fuelLimit, advert.speed) + ceilDiv(1000 * outputOctets, advert.uplink);
@@ -147,7 +147,7 @@ function computeQuote(session, order, preferences, info, listed, live, source) {
  */
 function choosePrice({ fuelLimit, plaintext }, preferences, live, inTime, source, minTakers) {
   if (preferences.price !== undefined) return { price: preferences.price, maxPrice: preferences.price };
-  // The ask plus the cost of forwarding the input, in gwei per Mfuel.
+  // The ask plus the cost of forwarding the input, in gwei per Mfuel (1 gwei/Mfuel = 1000 wei/fuel).
   const totalPrice = (/** @type {number} */ ask, /** @type {number} */ forward) =>
     ask + ceilDiv(forward * ceilDiv(plaintext.length, 1024), 1000 * fuelLimit);
   const median = (/** @type {number[]} */ values) => values.sort((a, b) => a - b)[(values.length - 1) >> 1];

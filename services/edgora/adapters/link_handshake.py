@@ -1,7 +1,7 @@
 """The HELLO handshake, in which two validators authenticate each other (ledger.md 17).
 
-The stream (TLS or memory) proves that the peer holds a link key. That key must be a validator's link key, and the HELLO
-must carry that validator's signed statement for the key.
+The stream (TLS or memory) proves that the peer holds a link key, the key for connections between validators. It must be
+a validator's, and the HELLO must carry a statement in which that validator's signing key vouches for it.
 """
 
 from typing import NoReturn, Protocol
@@ -59,7 +59,10 @@ class Stream(Protocol):
 
 
 class Handshake:
-    """Builds this validator's HELLOs and checks those of its peers. Each start of the node makes a new instance."""
+    """Builds this validator's HELLOs and checks those of its peers. Each start of the node makes a new instance.
+
+    `boot_nonce` is drawn at each start, so that peers can tell apart two nodes that run with the same key.
+    """
 
     def __init__(self, identity: Identity, clock: Clock, boot_nonce: int) -> None:
         self._identity, self._clock, self._boot_nonce = identity, clock, boot_nonce
@@ -98,7 +101,7 @@ class Handshake:
 
 async def read_hello(stream: Stream) -> Hello:
     """Read the peer's HELLO. Raises HandshakeError if it is too long, or if the peer refuses the connection."""
-    length, kind = parse_header(await stream.readexactly(HEADER.size), traffic=None)
+    length, kind = parse_header(await stream.readexactly(HEADER.size), traffic=None)  # None: HELLO or REFUSED only
     if length > _MAX_HELLO_OCTETS:
         raise HandshakeError("its HELLO is too long")
     content = await stream.readexactly(length)

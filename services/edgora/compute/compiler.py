@@ -40,6 +40,7 @@ def compile_bounded(wasm: bytes, cpu_ms: Millis = COMPILE_MS, memory: int = COMP
     Raises BadModule if the module is invalid or exceeds a limit, and Unavailable if the problem lies with this machine.
     """
     cpu_s = -(-cpu_ms // 1000)  # rounded up
+    # -P keeps the working directory off the child's import path.
     command = [sys.executable, "-P", "-m", "edgora.compute.compiler", str(memory), str(cpu_s)]
     try:
         with _CHILD_LIMIT:

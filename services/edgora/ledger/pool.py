@@ -75,7 +75,7 @@ class Entry:
     arrival: int
     """The entry's position in the order of arrival."""
     gossiped_ms: int
-    """When the transaction entered the pool, or when we last resent it."""
+    """When the transaction entered the pool, or when `gossip` last resent it to the peers."""
     own: bool
     """Whether the transaction came from our own API, which waits for an answer."""
 
@@ -104,9 +104,9 @@ class Pool:
         self.ready: dict[Lane, int] = {}
         """The time at which each ready lane became ready, oldest first."""
         self.last_executed_arrival = -1
-        """The highest `Entry.arrival` of any executed transaction."""
+        """The highest `Entry.arrival` of any executed transaction. It tells `timers` if an entry was passed over."""
         self.on_ready: Callable[[Entry], None] | None = None
-        """A callback that is called with each new entry, whether or not its lane is ready."""
+        """Called with each new entry, whether or not its lane is ready. The primary's `Selection` sets it."""
 
     def __len__(self) -> int:
         return len(self._by_hash)

@@ -52,7 +52,7 @@ class Proofs:
         return _proof_body(name, "receipt", proof, proof.receipt)
 
     def for_contract(self, tx_hash: bytes) -> ReceiptProof:
-        """Return the same proof as `of_receipt`, in the form that the contract accepts."""
+        """Return the same proof as `of_receipt`, in the form that the Ethereum contract accepts."""
         stored, index = self._locate(tx_hash)
         receipt = stored.receipts[index]
         signed = self.follower.certified_by(receipt.height)
@@ -63,7 +63,7 @@ class Proofs:
         return prove_receipt(receipts, position, headers, certificate)
 
     def _committed_receipts(self, header: Header, receipt: Receipt) -> tuple[list[Receipt], int]:
-        """Return all receipts that `header` commits to, and the index of `of_receipt` among them.
+        """Return all receipts that `header` commits to, and the index of `receipt` among them.
 
         A header commits to the receipts of the blocks after its parent's `exec_height`, up to its own `exec_height`.
         """
@@ -85,6 +85,7 @@ class Proofs:
         """
         archive = self.follower.archive
         task = archive.task(resources.unhex(task_id, "id"))
+        # The archive learns a task's batch only once it is settled. Until then, the market's state has it.
         live_task = self.follower.market.task(task.offer_id)
         live_batch = live_task.batch if live_task else 0
         batch = archive.batches.get(live_batch or task.batch or 0)  # 0 stands for no batch

@@ -28,9 +28,10 @@ class Stored(NamedTuple):
 
 class Blobs(Protocol):
     def put(self, room: StorageArea, key: bytes, data: bytes, *, durable: bool = True) -> None:
-        """Store `data` under a 32-byte key, replacing any old value. The blob is durable when the call returns.
+        """Store `data` under a 32-byte key in the area `room`, replacing any old value.
 
-        Pass `durable=False` for a copy of data that other nodes have too. A power failure may lose or damage that copy.
+        The blob is durable when the call returns. Pass `durable=False` for a copy of data that other nodes have too.
+        A power failure may lose or damage that copy.
         """
         ...
 

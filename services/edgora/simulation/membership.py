@@ -3,6 +3,9 @@
 Spare machines are not validators at first. They only follow the chain until a change adds them. The current validators
 approve each change, but a fault can lose their approvals. Some changes therefore never reach a quorum, which must be
 harmless.
+
+`world.reference` executes the committed blocks independently, so it knows the true validator set. Each entry of
+`world.machines` lists the hosts with one key: a single host, or two if a Byzantine validator runs twice.
 """
 
 from edgora.simulation.environment import Environment
@@ -14,7 +17,7 @@ from edgora.wire.members import MIN_MEMBERS, Member, NextMembers
 __all__ = ["Membership"]
 
 CHANGE_TIMEOUTS = 40
-"""After healing, a change must take effect within this multiple of T, the view timeout."""
+"""Once all faults have healed, a change must take effect within this many view timeouts."""
 
 _BASE_LANE = 1_000
 """The base lane for approvals. Each change uses a new lane, so that a lost approval does not block later ones."""
@@ -34,12 +37,12 @@ class Membership:
         """Propose a random change: add, remove or replace a validator, or rotate a validator's link key."""
         world, reference = self._world, self._world.reference
         if reference.upcoming_epoch is not None:
-            return
+            return  # an approved change has yet to take effect
         validators = list(reference.validators)
         candidates = [host for host in world.hosts if host.is_correct and host.address not in validators]
         kinds = ["key"]
         if candidates:
-            kinds += ["replace", "replace", "add"]
+            kinds += ["replace", "replace", "add"]  # a replacement is twice as likely
         if len(validators) > MIN_MEMBERS:
             kinds.append("remove")
         kind = world.rng.choice(kinds)
@@ -49,6 +52,7 @@ class Membership:
         def member(address: bytes, link_key: bytes) -> Member:
             return Member(address, server_numbers[address], link_key, f"machine{server_numbers[address]}:7000")
 
+        # The simulation has no real link keys, so any bytes will do.
         members = [member(address, link_key=address) for address in validators]
         match kind:
             case "key":

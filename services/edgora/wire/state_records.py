@@ -36,13 +36,13 @@ class ServerTerms(msgspec.Struct, frozen=True, array_like=True):
     leaving: bool = False
     """Whether the server's stake is unbonding or was slashed."""
     tip: B32 | None = None
-    """The tip of the server's audit hash chain (`market.draws`)."""
+    """The tip of the server's hash chain, whose links feed the random draws for audits (`market.draws`)."""
     advert: Advert | None = None
     """The newest advert, even if it has expired."""
     advert_ms: U48 = 0
     """When the newest advert was filed."""
     fit: bool = False
-    """Whether the server has had no failure since its newest advert."""
+    """False from a failure of the server until its next advert. Meanwhile it gets no new work."""
     credit: U48 = 0
     """The fuel that the server may hold at once."""
 

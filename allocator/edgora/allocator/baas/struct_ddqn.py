@@ -2,16 +2,16 @@
 
     Q(s, a) = V(s) + sum over served pairs q(u, m) + sum over servers v_m (p_m - 60) / 60
 
-V is the value of state s, q the value of serving UE u at server m, and v_m the value of server m's hash power p_m. q
-and v are small networks, shared by all pairs and by all servers. So one reward trains on one pair per server, and the
-weights do not depend on the number of UEs or servers.
+V is the value of state s, q the value of serving UE u at server m, and v_m the value of server m's hash power p_m,
+whose default mean is 60 MHash/s. All three are small networks. All pairs share q, and all servers share v. So each
+reward trains q on every served pair, and the weights do not depend on the number of UEs or servers.
 
 Q is a sum, so a matching and a knapsack give the best legal action, and the double-DQN target y is exact:
 
     a' = argmax Q(s', .),   y = r - centre + gamma (Q'(s', a') - Q'(s'_0, a'))
 
-Here r is the reward, centre the mean reward of the first step, gamma the discount factor and Q' the target network. s'
-is the next state, and s'_0 is s' with the servers' reputation history cleared.
+Here r is the reward, centre the mean reward of the first training step, gamma the discount factor and Q' the target
+network. s' is the next state, and s'_0 is s' with the servers' reputation history cleared.
 
 The random tasks and blocks of the next slot do not depend on the action, so their part of Q' is noise. Its standard
 deviation is about 1.5 token, more than the difference between actions. Subtracting Q'(s'_0, a') removes that noise and
@@ -74,7 +74,7 @@ ARGUMENTS = Arguments  # backward compatibility
 class StructQ(Learner):
     def start(self) -> None:
         require_full_obs(self.algo, self.params)
-        self.header = {"form": "pair", "algo": self.algo, "theta": 0.0}  # no bonus for finishing early: Q includes it
+        self.header = {"form": "pair", "algo": self.algo, "theta": 0.0}  # Q already holds this early-finish bonus
         options = self.options
         # The state network reads the mean and the standard deviation of each pair feature.
         self._online = {
@@ -86,7 +86,7 @@ class StructQ(Learner):
         self._memory = Memory(self.params, min(options.memory, options.slots + options.copies))
         self.parts |= {**self._online, "memory": self._memory}
         self._centre = self.tables["centre"] = np.zeros(())
-        """The mean reward of the first step. It is subtracted from every reward."""
+        """The mean reward of the first step, over the parallel environments. It is subtracted from every reward."""
 
     def policy_arrays(self) -> Arrays:
         return with_prefix("pair", self._target["pair"].weights) | with_prefix("block", self._target["block"].weights)
@@ -100,7 +100,7 @@ class StructQ(Learner):
 
     def learn(self, step: Step) -> None:
         options = self.options
-        self._memory.remember(step.slots, step.result, step.result.hash, step.next_slots)
+        self._memory.remember(step.slots, step.result, step.result.hash, step.next_slots)  # hash: the granted power
         if not self._centre:  # the first step
             self._centre[...] = step.result.reward.mean()
         if step.played_after < options.warm_slots:

@@ -86,6 +86,7 @@ async def _measure(kills: int, log_mib: int, missed: int, progress: Console, *, 
     async with AsyncExitStack() as stack:
         etcd = await stack.enter_async_context(etcd_cluster()) if against_etcd else None
         nodes = await stack.enter_async_context(
+            # `load` reads a scenario: here the default one, named "bench"
             node_processes(load(None, ["name=bench"]), progress, NO_RATE_LIMITS, allocators=False)
         )
         progress.print("the senders make their deposits", highlight=False)
@@ -122,7 +123,7 @@ async def _measure(kills: int, log_mib: int, missed: int, progress: Console, *, 
 async def _measure_gaps(
     nodes: NodeProcesses, senders: FundedSenders, etcd: EtcdCluster | None, kills: int, progress: Console
 ) -> list[CommitGaps]:
-    """Kill the primary and etcd's leader alternately, `kills` times each, and summarize the gaps."""
+    """Kill the primary and etcd's leader alternately, `kills` times each, and summarise the gaps."""
     if not kills:
         return []
     gaps_ms: dict[str, list[float]] = {}
@@ -148,16 +149,16 @@ async def _measure_gaps(
     ]
 
 
-async def _measure_gap(subject: WriteLoad, leader: int, kill: Callable[[int], Awaitable[None]]) -> float:
+async def _measure_gap(writes: WriteLoad, leader: int, kill: Callable[[int], Awaitable[None]]) -> float:
     """Kill `leader` under load, and return the longest time between two replies in milliseconds."""
-    survivors = [url for i, url in enumerate(subject.urls) if i != leader]
+    survivors = [url for i, url in enumerate(writes.urls) if i != leader]
     # Prepare more than twice the even share, because the load ends when any connection runs out of requests.
-    requests = subject.build_requests(2 + int(2 * _REQUESTS_PER_S * _LOAD_S / subject.connections))
-    load_task = asyncio.create_task(generate_load(survivors, requests, subject.expected, _LOAD_S, _REQUESTS_PER_S))
+    requests = writes.build_requests(2 + int(2 * _REQUESTS_PER_S * _LOAD_S / writes.connections))
+    load_task = asyncio.create_task(generate_load(survivors, requests, writes.expected, _LOAD_S, _REQUESTS_PER_S))
     await asyncio.sleep(_KILL_AT_S)
     await kill(leader)
     generated = await load_task
-    subject.mark_answered(generated.answered_counts)
+    writes.mark_answered(generated.answered_counts)
     # No request is due after _LOAD_S, so a pause between later replies is not a gap.
     reply_times = sorted(min(at, _LOAD_S) for at, _ in generated.replies)
     return 1000 * max(after - before for before, after in pairwise(reply_times))
@@ -166,25 +167,24 @@ async def _measure_gap(subject: WriteLoad, leader: int, kill: Callable[[int], Aw
 # ---- restarts
 
 
-async def _restart_backup(nodes: NodeProcesses, subject: NoopTransactions, missed: int) -> float:
+async def _restart_backup(nodes: NodeProcesses, writes: NoopTransactions, missed: int) -> float:
     """Kill a backup (a node that is not the primary), order `missed` transactions, and restart the backup.
 
     Return the seconds that it takes to catch up.
     """
     backup = (await nodes.primary() + 1) % len(nodes.urls)
     await nodes.kill(backup)
-    await _commit_txs(subject, missed, [url for i, url in nodes.urls.items() if i != backup])
+    await _commit_txs(writes, missed, [url for i, url in nodes.urls.items() if i != backup])
     return await nodes.restart(backup)
 
 
-async def _commit_txs(subject: NoopTransactions, count: int, urls: Sequence[str]) -> None:
+async def _commit_txs(writes: NoopTransactions, count: int, urls: Sequence[str]) -> None:
     """Send transactions until at least `count` are ordered."""
     while count > 0:
-        needed = -(
-            -count // subject.expected.writes_per_post // subject.connections
-        )  # POSTs per connection, rounded up
+        # POSTs per connection, rounded up
+        needed = -(-count // writes.expected.writes_per_post // writes.connections)
         generated = await generate_load(
-            urls, subject.build_requests(min(needed, _MAX_PRESIGNED)), subject.expected, _SEND_TIMEOUT_S
+            urls, writes.build_requests(min(needed, _MAX_PRESIGNED)), writes.expected, _SEND_TIMEOUT_S
         )
-        subject.mark_answered(generated.answered_counts)
-        count -= len(generated.replies) * subject.expected.writes_per_post
+        writes.mark_answered(generated.answered_counts)
+        count -= len(generated.replies) * writes.expected.writes_per_post

@@ -25,7 +25,7 @@ class Cleanup:
 
     def __init__(self, member: Member, storage: Storage) -> None:
         self._member, self._storage = member, storage
-        self.says = "nothing deleted yet"
+        self.says = "nothing deleted yet"  # this duty's line in /v1/status
 
     async def run(self) -> None:
         """Sweep ten times per `keep_ms`, until cancelled."""
@@ -36,18 +36,18 @@ class Cleanup:
     async def sweep(self) -> int:
         """Delete the expired files, and return their number."""
         deleted = 0
-        for room in (StorageArea.INPUTS, StorageArea.RESULTS, StorageArea.LOGS):
-            for stored in await asyncio.to_thread(self._list_blobs, room):
+        for area in (StorageArea.INPUTS, StorageArea.RESULTS, StorageArea.LOGS):
+            for stored in await asyncio.to_thread(self._list_blobs, area):
                 if self._is_expired(stored):
-                    await self._storage.delete(room, stored.key)
+                    await self._storage.delete(area, stored.key)
                     deleted += 1
         if deleted:
             self.says = f"{deleted} inputs and results deleted at the last look"
             _log.info("bulk deleted", extra={"count": deleted})
         return deleted
 
-    def _list_blobs(self, room: StorageArea) -> list[Stored]:
-        return list(self._storage.blobs.all(room))
+    def _list_blobs(self, area: StorageArea) -> list[Stored]:
+        return list(self._storage.blobs.all(area))
 
     def _is_expired(self, stored: Stored) -> bool:
         member = self._member
@@ -61,4 +61,4 @@ class Cleanup:
             return archived.ended_ms + keep_ms < now
         if archived is not None and task is not None:  # finished, but the archive has no time for its end
             return False
-        return stored.stored_ms + MAX_DEADLINE_MS + keep_ms < now
+        return stored.stored_ms + MAX_DEADLINE_MS + keep_ms < now  # no known end: count from the upload

@@ -80,14 +80,14 @@ class TaskSubmission:
 
     __pydantic_config__ = STRICT
     offer: OfferBody
-    stored: Hex65
+    stored: Hex65  # the source's signature, from `StoredInput`
     voucher: VoucherBody | None = None
     lane: U32
     seq: U64
     valid_until_height: U64
     signature: Hex65
     """The UE's signature over Tx(2, ue, lane, seq, validUntil, payload) in the ledger domain."""
-    result_key: Hex
+    result_key: Hex  # as in `InputUpload`
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -122,7 +122,7 @@ class Task:
     offer: OfferBody
     state: TaskStateName
     executor: int | None
-    round: int | None
+    round: int | None  # the allocation round that assigned the task
     opened_ms: int
     assigned_ms: int | None
     done_ms: int | None
@@ -138,7 +138,7 @@ class Task:
     settling: Wei = "0"
     """The task's share of the settlement gas, on top of `amount`. It is 0 until SETTLED, and if gas is free."""
     result: Result | None
-    batch: int | None
+    batch: int | None  # the settlement batch that pays for the task
     reason: ReasonBody | None
     """Why the task ended in this state."""
     why: str
