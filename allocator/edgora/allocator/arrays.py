@@ -63,7 +63,7 @@ class StrictStruct(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class FieldRule(NamedTuple):
-    """The allowed shape and range of one field of an instance."""
+    """The allowed shape and range of one field of an instance, the input of an allocation problem."""
 
     shape: str
     """One character per axis: N for users, M for servers, 2 for coordinates. "" means a scalar."""
@@ -71,7 +71,7 @@ class FieldRule(NamedTuple):
     high: float
     allow_zero: bool = False
     """Whether 0 is allowed even though it is below `low`."""
-    default: float | None = None
+    default: float | None = None  # fills a field that is not given; only `dpe.instance` reads it
     is_integer: bool = False
     """Whether the values must be integers."""
 

@@ -99,9 +99,10 @@ def _check_sobel(values: _Values, data: bytes, output: bytes) -> bool:
 
     def gradients(y: int) -> bytes:
         above, middle, below = luma(max(y - 1, 0)), luma(y), luma(min(y + 1, height - 1))
-        # Sobel's filters are separable: combine the rows first, then the columns. gx = q - p, gy = a + 2 b + c.
+        # Sobel's filters are separable: combine the rows first, then the columns.
         smooth = [a + 2 * b + c for a, b, c in zip(above, middle, below, strict=True)]
         vertical = [c - a for a, c in zip(above, below, strict=True)]
+        # Each window (p, q, a, b, c) gives one pixel's gradient: gx = q - p, gy = a + 2 b + c.
         windows = zip(smooth, smooth[2:], vertical, vertical[1:], vertical[2:], strict=False)
         return bytes([min(255, math.isqrt((q - p) ** 2 + (a + 2 * b + c) ** 2)) for p, q, a, b, c in windows])
 
@@ -211,8 +212,8 @@ def _check_nftcheck(values: _Values, data: bytes, output: bytes) -> bool:
     """Walk the Merkle path in `data` from the token's leaf to the root. The token's metadata follows the path."""
     levels, index, count = (_int_arg(values, name) for name in ("levels", "index", "count"))
     path = [data[i : i + 32] for i in range(0, 32 * levels, 32)]
-    metadata = keccak(data[32 * levels :])
-    leaf = merkle_leaf(_bytes_arg(values, "token") + _bytes_arg(values, "owner") + metadata)
+    metadata_hash = keccak(data[32 * levels :])
+    leaf = merkle_leaf(_bytes_arg(values, "token") + _bytes_arg(values, "owner") + metadata_hash)
     node = bytes(leaf)
     well_formed = index < count
     while well_formed and count > 1:
@@ -226,7 +227,7 @@ def _check_nftcheck(values: _Values, data: bytes, output: bytes) -> bool:
             node = keccak(b"\x01" + children)  # the prefix marks an inner node
         index, count = index // 2, (count + 1) // 2
     valid = well_formed and not path and node == _bytes_arg(values, "root")
-    return output == bytes((valid,)) + metadata + leaf + node
+    return output == bytes((valid,)) + metadata_hash + leaf + node
 
 
 # ---- synthetic loads -------------------------------------------------------------------------------------------------
@@ -252,6 +253,7 @@ def _check_cachemiss(values: _Values, _data: bytes, output: bytes) -> bool:
     lines = _int_arg(values, "pages") << 10  # a page has 1024 cache lines of 64 bytes
     for _ in range(_require_bounded("steps", _int_arg(values, "steps"))):
         line = (x >> 32) * lines >> 32  # the upper half of x, scaled to the number of lines
+        # The kernel loads the line, which it has filled with its own byte offset, 64 * line.
         x = ((x + 64 * line) * _LCG_MULTIPLIER + _LCG_INCREMENT) & _U64_MASK
     return output == struct.pack("<Q", x)
 

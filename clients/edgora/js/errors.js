@@ -48,7 +48,7 @@ export const tooLarge = (detail, details) => new EdgoraError("too_large", detail
 /** @type {MakeError} */
 export const unavailable = (detail, details) => new EdgoraError("unavailable", detail, details);
 
-/** @type {MakeError} Unproven claim of a node. */
+/** @type {MakeError} A node claimed something without valid proof. */
 export const untrusted = (detail, details) => new EdgoraError("untrusted", detail, details);
 
 /** @type {MakeError} Timeout; outcome unknown. */

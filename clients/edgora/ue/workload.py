@@ -1,4 +1,4 @@
-"""A fleet's tasks: a bundled kernel, an input drawn from a seed, and a check of the result."""
+"""The tasks of simulated UEs: a bundled WASM kernel, an input drawn from a seed, and a check of the result."""
 
 from collections.abc import Callable
 from typing import NamedTuple
@@ -10,7 +10,7 @@ from edgora.client.kernels import demo_input, order_for_input
 __all__ = ["DrawnTask", "Work", "air_bits", "draw_task"]
 
 _OVERHEAD_OCTETS = 2_048
-"""The bytes of overhead on a sealed input or result: keys, offer and header."""
+"""The bytes of overhead on a sealed (encrypted) input or result: keys, offer and header."""
 
 
 class DrawnTask(NamedTuple):

@@ -21,7 +21,7 @@ from edgora.wire.hashing import keccak
 __all__ = ["SOLC_VERSION", "artifact_text", "compile_sources", "find_solc", "main", "read_sources"]
 
 SOLC_VERSION = "0.8.37"
-_ROOT = Path(__file__).resolve().parents[2]
+_ROOT = Path(__file__).resolve().parents[2]  # contracts/ in the checkout
 _NODE_MODULES = _ROOT.parent / "node_modules"
 _ARTIFACTS = Path(__file__).resolve().parent / "artifacts"
 _IMPORT = re.compile(r'^import [^"]*"([^"]+)";', re.MULTILINE)
@@ -115,8 +115,8 @@ def _storage_rows(layout: Mapping[str, Any]) -> list[dict[str, object]]:
             rows.append(
                 {
                     "name": f"{variable['label']}.{member['label']}",
-                    "word": int(member["slot"]),
-                    "octet": member["offset"],
+                    "word": int(member["slot"]),  # the slot, counted from the start of the struct
+                    "octet": member["offset"],  # the byte offset within that slot
                     "octets": width,
                 }
             )
@@ -166,7 +166,7 @@ def artifact_text(output: Mapping[str, Any], source: str = "src/Settlement.sol",
 
 def build() -> dict[str, str]:
     """Compile all contracts, and return the text of each artifact by file name."""
-    baseline_source = "bench/PaperTrading.sol"
+    baseline_source = "bench/PaperTrading.sol"  # a paper's contract, built only to compare gas costs
     baseline = compile_sources({baseline_source: (_ROOT / baseline_source).read_text("utf-8")})
     compiled = compile_sources(read_sources())
     return {

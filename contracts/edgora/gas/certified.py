@@ -86,8 +86,8 @@ class Quorum:
     ) -> ReceiptProof:
         """Build a proof of a receipt with `output`.
 
-        The receipt is at index `leaf` among `receipts` receipts. The header that covers it is followed by `links` more
-        headers, and the last header is certified.
+        The receipt is at index `leaf` among `receipts` receipts. It is from the block at `height`, so the next header
+        covers it. That header is followed by `links` more, and the last header is certified.
         """
         receipt = Receipt(_placeholder_hash("tx", height), height, leaf, code, output)
         hashes = [_placeholder_hash("receipt", number) for number in range(receipts)]
@@ -101,7 +101,7 @@ class Quorum:
     def settlement(
         self, batch: Batch, *, height: int = 1_000, receipts: int = 1, leaf: int = 0, links: int = 0, view: int = 0
     ) -> ReceiptProof:
-        """Build a proof that a SETTLEMENT of `batch` was executed successfully (code 0)."""
+        """Build a proof that the ledger executed a SETTLEMENT transaction for `batch` successfully (code 0)."""
         output = settlement_output(batch.struct_hash())
         return self.receipt_proof(output, height=height, receipts=receipts, leaf=leaf, links=links, view=view)
 

@@ -30,9 +30,10 @@ def required_stake_gwei(scenario: Scenario) -> int:
                 fix="set it to 500, so that one result in 20 is computed again",
             )
         return chain.min_stake_gwei
-    max_ask = max(scenario.server(i).ask for i in range(scenario.consortium.nodes))
+    max_ask = max(scenario.server(i).ask for i in range(scenario.consortium.nodes))  # a price, in gwei per Mfuel
     needed = -(-required_stake(params, max_ask) // 10**9)  # in gwei, rounded up
     if needed > _MAX_STAKE_GWEI:
+        # The stake is inversely proportional to `audit_bps`.
         min_audit_bps = min(10_000, -(-params.audit_bps * needed // _MAX_STAKE_GWEI))
         raise Refused(
             f"market.audit_bps is {params.audit_bps}: fines for {params.credit0} fuel at {max_ask} gwei/Mfuel need a stake "

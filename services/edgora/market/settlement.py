@@ -1,9 +1,10 @@
 """Pays finished tasks: they queue, a batch is frozen and certified, and the chain settles it (market.md 6).
 
-No validator proposes a batch: it is derived from the state. A SETTLEMENT names the batch's hash, so all validators
-certify the same batch. Only one batch is unsettled at a time. It takes as much of the queue as the contract's limits
-allow. Its payload has a table of servers, a section for each UE that pays by voucher, and a line for each payment. A
-line names servers by their row in that table (`row_of`).
+No validator proposes a batch: it is derived from the state. To freeze it is to fix its content. A SETTLEMENT
+transaction names the batch's hash, so all validators certify the same batch. Only one batch is unsettled at a time. It
+takes as much of the queue as the contract's limits allow. Its payload has a table of servers, a section for each UE
+that pays by voucher (a signed running total), and a line for each payment. Other tasks are paid by a lock, money set
+aside for one task. A line names servers by their row in the table (`row_of`).
 
 A batch is frozen when 100 entries wait (FULL), when the oldest has waited for `batch_ms` (AGE), when a task's voucher
 or lock is about to expire (EXPIRY), or when no task is OPEN, ASSIGNED or DONE (IDLE). Where users pay for gas
@@ -52,7 +53,7 @@ __all__ = ["FULL_QUEUE", "batch_leaves", "certify_batch", "close_batch", "freeze
 
 FULL_QUEUE = FULL_BATCH_TASKS  # backward compatibility
 _LATENCY_LIMIT = 2**31
-"""In one payload, a server's sums of desired and of actual ms must stay below this."""
+"""In one payload, a server's sums of desired and of actual latency in ms, for its reputation, must stay below this."""
 _MAX_COUNT = 0xFFFF
 """The most UEs, and the most locks, in one payload."""
 _MAX_ENTRIES = 10_240
@@ -69,8 +70,9 @@ class BatchDraft(NamedTuple):
     tasks: tuple[Task, ...]
     """The tasks to pay, in the order of their Merkle leaves."""
     settler: Settler | None
+    """The server that UEs pay for the batch's gas; None if they pay for none."""
     reward_wei: int
-    """The publisher's reward in wei."""
+    """The reward for sending the batch to the chain (see `rewards`)."""
 
 
 def task_leaf(task: Task) -> TaskLeaf:
@@ -102,7 +104,7 @@ def _first_entries(core: Execution, count: int) -> list[Entry]:
 
 def _draft_batch(core: Execution, count: int) -> BatchDraft | None:
     """Draft a batch from the first `count` entries of the queue; None if they exceed the contract's limits."""
-    entries = _first_entries(core, count)
+    entries = _first_entries(core, count)  # each updates a reputation; one with `line` set also pays a task
     paid_tasks = [core.state.tasks[entry.offer_id] for entry in entries if entry.line]
     lock_tasks = [task for task in paid_tasks if is_paid_by_lock(task.offer)]
     tasks_by_ue: dict[bytes, list[Task]] = {}
@@ -130,15 +132,17 @@ def _draft_batch(core: Execution, count: int) -> BatchDraft | None:
             for penalty in penalties
         ),
     )
-    settling = None
+    settler_record = None
     if settler is not None:
-        payload, settling = gas.add_gas_lines(core, payload, [len(tasks) for tasks in tasks_by_ue.values()], settler)
+        payload, settler_record = gas.add_gas_lines(
+            core, payload, [len(tasks) for tasks in tasks_by_ue.values()], settler
+        )
     if reward is not None:
         pool_section = rewards.pool_section(core, reward, row_of[reward.server])
         payload = payload._replace(sections=(*payload.sections, pool_section))
     if any(len(section.lines) > MAX_LINES for section in payload.sections) or not fits(payload, core.validators):
         return None
-    return BatchDraft(payload, tuple(paid_tasks), settling, 0 if reward is None else reward.wei)
+    return BatchDraft(payload, tuple(paid_tasks), settler_record, 0 if reward is None else reward.wei)
 
 
 def _latency_sums(entries: Sequence[Entry], payees: Sequence[int | None]) -> dict[int, tuple[int, int]]:
@@ -151,7 +155,7 @@ def _latency_sums(entries: Sequence[Entry], payees: Sequence[int | None]) -> dic
 
 
 def _settler(core: Execution) -> int:
-    """The server that UEs pay for settling the next batch: the work round's winner, or else the validator in turn."""
+    """The server that UEs pay for settling the next batch: the proof-of-work winner, or else the validator in turn."""
     winner = work_rounds.next_publisher(core)
     return gas.settler_in_turn(core, core.state.meta.last_batch + 1) if winner is None else winner
 
@@ -206,7 +210,7 @@ def _freeze_timeouts(core: Execution) -> list[tuple[int, str]]:
     expiries = [
         _expiry_ms(core, core.state.tasks[e.offer_id]) for e in _first_entries(core, FULL_BATCH_TASKS) if e.line
     ]
-    if expiries:
+    if expiries:  # `margin_ms` allows for the difference between ledger time and chain time
         timeouts.append((min(expiries) - core.params.margin_ms // 2, "EXPIRY"))
     return timeouts
 
@@ -286,7 +290,7 @@ def certify_batch(core: Execution) -> bytes:
     """Execute SETTLEMENT. Return the frozen batch's hash: it becomes the receipt's output, which a quorum certifies."""
     batch = core.state.batch
     assert batch is not None
-    if batch.certified_epoch is None:
+    if batch.certified_epoch is None:  # a batch is certified again when the contract enters a new epoch
         for offer_id in batch.lines:
             lifecycle.certify(core, core.state.tasks[offer_id])
         core.emit(events.BatchCertified(batch.id))

@@ -1,6 +1,7 @@
 """The two processes of a node: `python -m edgora.node.app api [--config FILE]` and `... consensus --config FILE`.
 
-`api_node` assembles the API half, and `consensus_node` the consensus half. They communicate over a Unix socket.
+`consensus_node` assembles the consensus half, which orders and stores blocks. `api_node` assembles the API half, which
+follows those blocks and serves clients. The halves communicate over a Unix socket.
 """
 
 import argparse
@@ -78,7 +79,7 @@ def _open_bus(settings: NodeSettings) -> Bus:
 async def run_api(settings: NodeSettings) -> None:
     """Run an API half until SIGTERM or SIGINT. Raises any error that stops the node earlier."""
     genesis = read_genesis(settings.genesis_file)
-    faucet_file = settings.deployer_key_file
+    faucet_file = settings.deployer_key_file  # the development faucet pays from the contract deployer's account
     keys = NodeKeys(
         signer=read_signing_key(settings.signer_key_file, "signer_key_file"),
         sealing=read_sealing_key(settings.sealing_key_file, "sealing_key_file"),
@@ -103,10 +104,10 @@ async def run_api(settings: NodeSettings) -> None:
         # Compiled modules may take a tenth of the disk quota, on top of it.
         sandbox = Sandbox(cache_folder=settings.data_dir / "compiled", folder_octets=settings.limits.disk_octets // 10)
         runner: Runner = PoolRunner(sandbox, processes)
-        extra_duties: MoreDuties = no_extra_duties
+        extra_duties: MoreDuties = no_extra_duties  # a duty is a background task of the node
         task_runner: TaskRunnerFactory = TaskRunner
         clock = SystemClock()
-        if settings.lie_file is not None:  # the scenario allows faults
+        if settings.lie_file is not None:  # fault injection: the file says how this node misbehaves, if at all
             from edgora.node.lies import FalseAllocations, FalseSeals, FalsifyingRunner, LieFile, SkewedClock
 
             active_lie = LieFile(settings.lie_file)
@@ -140,7 +141,7 @@ async def _serve_http(node: ApiNode, settings: NodeSettings, stop: asyncio.Event
     )
     server = uvicorn.Server(config)
     serving = asyncio.ensure_future(server._serve())  # noqa: SLF001 - serve() would take over the signals
-    assert node.failed is not None
+    assert node.failed is not None  # `start` has made this future, which raises any error that stops the node
     try:
         await wait_until_stopped(stop, node.failed, serving)
     finally:

@@ -1,7 +1,8 @@
 """A slow reference implementation that re-executes each committed block (ledger.md 19: P2, P6).
 
 It follows ledger.md 3 and 8 and shares no execution code with the ledger, so a bug in the ledger shows as a mismatch.
-For the same reason it repeats the ledger's constants. P2 is the property that every committed block is valid.
+For the same reason it repeats the ledger's constants. P2 is the property that every committed block is valid, and P6
+that each transaction takes effect exactly once. `agreement` checks P6 against the receipts that are computed here.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -19,7 +20,7 @@ from edgora.wire.members import NextMembers
 __all__ = ["Reference", "state_root_of"]
 
 BUCKETS = 4096
-MAX_LANES = 16
+MAX_LANES = 16  # per sender; a lane is a numbered sequence of its transactions
 MAX_TX_OCTETS = 16 * 1024
 MAX_BLOCK_OCTETS = 512 * 1024
 UPGRADE_DELAY_BLOCKS = 16
@@ -90,7 +91,7 @@ class Reference:
         self.first_receipt: dict[bytes, Receipt] = {}
         """The first receipt of each transaction, by its hash."""
         self.ran: tuple[list[OrderedTx], Applied] = [], Applied((), {}, ())
-        """The transactions of the last block that the application executed, and their result."""
+        """The last block's transactions for the application, and their result. `world` checks them."""
         self.application = application
         self.validator_sets = [tuple(validators)]
         """The validators of each epoch, by index."""
@@ -148,6 +149,7 @@ class Reference:
         hashes = [bytes(signed.tx.digest(self.domain)) for signed in block.txs]
         leaves = [digest + signed.signature for digest, signed in zip(hashes, block.txs, strict=True)]
         # A header states the results of the blocks up to its `exec_height`, which is below its own height.
+        # The lag is at most `window` + 1, where `window` is the most blocks that a primary may have in flight.
         certified = [r for h in range(parent.exec_height + 1, header.exec_height + 1) for r in self.receipts[h]]
         octets = sum(len(encode(signed)) for signed in block.txs)
         rules: list[tuple[bool, str]] = [
@@ -222,7 +224,7 @@ class Reference:
         return tuple(receipts)
 
     def _write_ledger_keys(self, block: Block, codes: Sequence[int], receipts: Sequence[Receipt]) -> None:
-        """Store the lanes that advanced and the block's results. Delete the results that a header now states."""
+        """Store the lanes that advanced and the block's results. Delete results up to the header's `exec_height`."""
         header = block.header
         for signed, code in zip(block.txs, codes, strict=True):
             if code == OK:
@@ -230,7 +232,7 @@ class Reference:
                 self._state[_LANE_PREFIX + tx.sender + tx.lane.to_bytes(4, "big")] = (tx.seq + 1).to_bytes(8, "big")
         self._write({_result_key(h): None for h in range(header.exec_height + 1)})
         leaves = b"".join(receipt.struct_hash() for receipt in receipts)
-        root_before_block = self.roots[-1]
+        root_before_block = self.roots[-1]  # the state cannot hold its own root
         self._write({_result_key(header.height): root_before_block + leaves})
 
     def _approve_upgrade(self, tx: Tx) -> Outcome:
@@ -305,6 +307,7 @@ class Reference:
             return
         for next_set in set(self._set_approvals.values()):
             if sum(other == next_set for other in self._set_approvals.values()) >= _min_quorum(len(self.validators)):
+                # Execution lags, and replicas must know of the change when they check the epoch's last header.
                 first_height = height + self._params.window + 2
                 first_height += -first_height % self._params.checkpoint_interval  # round up to a multiple
                 self.upcoming_epoch = first_height, next_set

@@ -2,6 +2,8 @@
 
 Each node has its own registry, so several nodes can run in one process. Label values are names of event types, kinds,
 codes and states, so users cannot increase the label cardinality.
+
+A node has two halves. The consensus half commits blocks. The API half applies them and serves these metrics.
 """
 
 from collections import OrderedDict, defaultdict
@@ -140,7 +142,7 @@ class NodeMetrics:
             case market_events.TaskSettled():
                 self._count(self._ended_tasks, "SETTLED")
                 self._opened_ms.pop(event.offer_id, None)
-            case market_events.TaskEnded():
+            case market_events.TaskEnded():  # without pay; the task is timed until its refund
                 self._count(self._ended_tasks, TaskState(event.state).name)
             case market_events.TaskRefunded():
                 self._opened_ms.pop(event.offer_id, None)
@@ -184,8 +186,8 @@ class NodeMetrics:
         self.set_gauges(
             {name: getattr(status, name) for name in copied_fields}
             | {
-                "consensus_reached": 1,
-                "waiting_seconds": status.waiting_since_ms / 1000,
+                "consensus_reached": 1,  # the node sets 0 when it gets no status
+                "waiting_seconds": status.waiting_since_ms / 1000,  # a duration, despite its name
                 "connected_validators": sum(voter.connected for voter in status.voters),
                 "alarm": status.alarm is not None,
                 "running_tasks": running,

@@ -106,7 +106,7 @@ def score(instance: Instance, solution: Solution) -> Score:
                 f"bound is claimed {format_value(bound)}, but a decision is worth {format_value(best_known)}"
             )
         if objective is not None:
-            server_bound = bound - model.user_part
+            server_bound = bound - model.user_part  # the optimal user part, not this decision's
             gap = (bound - objective) / server_bound if server_bound > 0.0 else 0.0
     return Score(
         problem="dpe",
@@ -124,7 +124,7 @@ def score(instance: Instance, solution: Solution) -> Score:
 
 
 def _quick_objective(instance: Instance) -> float:
-    """Return the DPE of a quick run of `priced`. A claimed bound below this value is false."""
+    """Return the DPE of a quick run of `priced`, the platform's own solver. A claimed bound below it is false."""
     model = instance.model
     found = Priced(proof=False).solve(model, Search(deadline=time.monotonic() + 1.0))
     return model.dpe(found.plan)

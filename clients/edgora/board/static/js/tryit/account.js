@@ -7,7 +7,7 @@ const DEPOSIT_WEI = 10n ** 16n;
 
 export class AccountPanel {
   constructor(platform, client) {
-    this.client = client;
+    this.client = client; // calls the web worker that holds the key
     this.isDevelopment = platform.config.development;
     this.balanceText = h("span");
     this.address = h("span");
@@ -30,7 +30,7 @@ export class AccountPanel {
 
   async refresh() {
     const { address } = await this.client.ready;
-    // If the request fails, the banner reports it.
+    // If the request fails, the page's banner reports it.
     const { free } = await this.client.call("balance").catch(() => ({}));
     if (free === undefined) return;
     setText(this.balanceText, !this.isDevelopment ? formatPrice(free) : free ? `${formatPrice(free)} of play money` : "play money comes by itself");
@@ -38,7 +38,7 @@ export class AccountPanel {
     if (this.element.open) await this.#showWithdrawal();
   }
 
-  // Show the deposit on the chain and the next step to withdraw it.
+  // Show the deposit on the chain and the next step: request an exit, then withdraw from `freeAtMs` on.
   async #showWithdrawal() {
     const { deposit, freeAtMs } = await this.client.call("exitStatus").catch(() => ({ deposit: 0n, freeAtMs: null }));
     this.nextExitStep = freeAtMs === null ? "requestExit" : "withdraw";
