@@ -60,6 +60,7 @@ class ContractSession:
 
         self._runner = runner
         self.chain = chain
+        # The folder keeps a signed transaction until it is mined, so that an interrupted run can resume it.
         self._payer = Payer(chain, key, edgora_home() / "sending", _print_progress)
 
     def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
@@ -108,7 +109,10 @@ class ContractSession:
         self.run(self._payer.delete_saved(payment))
 
     def locked_error(self, what: str, until_s: int, field: str) -> Conflict:
-        """Return an error that says that `what` is locked, and for how much longer by the chain's clock."""
+        """Return an error that says that `what` is locked, and for how much longer by the chain's clock.
+
+        `field` names the user's input that the error blames.
+        """
         remaining = timedelta(seconds=max(1, until_s - self.run(self.chain.latest()).time_s))
         return Conflict(
             f"{what} is locked for another {remaining}, until {format_time(until_s)}",
@@ -151,7 +155,7 @@ class ContractSession:
 
 @contextmanager
 def open_contract(rpc: str, genesis: "Genesis", key: SigningKey) -> Iterator[ContractSession]:
-    """Yield a session with the consortium's contract. Raises Refused if `rpc` serves another chain, or one without it."""
+    """Yield a session with the consortium's contract. Raises Refused if `rpc` has another chain or no contract."""
     from edgora.adapters.rpc_chain import RpcChain
 
     contract = genesis.market_address

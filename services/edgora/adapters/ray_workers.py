@@ -2,6 +2,9 @@
 
 A cluster is installed separately on each machine, so it may run another version of Edgora. Tasks are therefore sent as
 pickles to a function that does not import Edgora, and that compares the versions before it unpickles a task.
+
+An item is one input of a task; for an experiment it is called a piece. Errors blame `--on`, the option of the command
+line that selects the cluster.
 """
 
 import logging
@@ -54,7 +57,7 @@ def ray_workers(address: str | None) -> Iterator[Workers]:
     except Exception as error:  # Ray has no specific exception for a version mismatch of Ray or Python
         raise Refused(f"Ray cannot be used: {error}", field="--on") from error
     try:
-        with redirect_stdout(sys.stderr):  # Ray prints workers' output and exits to stdout
+        with redirect_stdout(sys.stderr):  # Ray prints the workers' output, and notices of their exits, to stdout
             yield _Cluster()
     finally:
         ray.shutdown()

@@ -12,7 +12,8 @@ The `on_...` handlers only record their input. The `advance_...` functions act o
 until nothing changes.
 
 `core` is the replica's state, and `core.me` its validator index. The head is the last block committed and executed
-here. A vote slot is a (phase, view, height), in which each validator may vote once.
+here. A vote slot is a (phase, view, height), in which each validator may vote once. `core.chain.best` is the highest
+commit certificate, and `view.in_flight` holds the hashes of the transactions in accepted but uncommitted blocks.
 """
 
 from edgora.ledger import chain, evidence, views
@@ -79,9 +80,10 @@ def on_pre_prepare(core: ReplicaState, peer: int, message: pbft.PrePrepare) -> N
     if earlier_vote is not None:
         evidence.report_double_vote(core, peer, slot, earlier_vote, block_hash, message.signature)
         return
+    # Whoever voted for another block gets the primary's signed vote, which may expose an equivocation.
     for voter, cast in core.votes.votes(slot).items():
         evidence.send_primary_vote(core, voter, *key, cast.block_hash)
-    commit_certificate = message.executed
+    commit_certificate = message.executed  # it covers the primary's last executed block
     if commit_certificate is not None and commit_certificate.vote.height > core.chain.best_height:
         chain.learn_certificate(core, commit_certificate)
     core.view.proposals[key] = Proposal(message, block_hash, core.wall)
@@ -90,7 +92,7 @@ def on_pre_prepare(core: ReplicaState, peer: int, message: pbft.PrePrepare) -> N
 
 
 def on_vote(core: ReplicaState, peer: int, message: pbft.Prepare | pbft.Commit) -> None:
-    """Count a peer's vote."""
+    """Count a peer's vote. If it conflicts with the primary's proposal, send the peer the primary's signed vote."""
     evidence.send_primary_vote(core, peer, message.view, message.height, message.block_hash)
     is_stale = message.PHASE == Phase.PREPARE and message.view < core.view.view
     if is_stale or not _is_in_range(core, message.view, message.height):
@@ -266,6 +268,7 @@ def _check_proposal(core: ReplicaState, proposal: Proposal) -> KnownBlock | None
         _check_signatures(core, proposal, known)
     if not view.in_flight.isdisjoint(known.hashes):
         raise _InvalidProposal("a transaction is already in an uncommitted ancestor")
+    # A header states the results of an earlier block, at `exec_height`. We must have executed that block too.
     has_results = core.executor.root_after(known.header.exec_height) is not None
     if not has_results or not proposal.sound or not _is_timely(core, proposal, parent):
         return None

@@ -4,7 +4,8 @@ The only clock is `now_ms`, the time in the block's header. The other modules of
 take an `Execution`, which they call `core`. `machine` calls these functions in the right order.
 
 A server's credit limits the fuel that it may hold; it starts at the parameter `credit0`. A seller is a live server in
-the form that a round takes as input, a `LiveServer`.
+the form that a round takes as input, a `LiveServer`. A task's source is the server that its input was uploaded to. To
+file is to report to the ledger, and a draw decides whether a result is audited, and by whom.
 """
 
 import msgspec
@@ -83,7 +84,7 @@ class Execution:
         self.chain_id = genesis.chain_id
         self.market_address = genesis.market_address
         self.work_params = work_params(genesis)
-        """The parameters of work rounds; None in a consortium without them."""
+        """The parameters of work rounds, the races by proof of work to publish a batch; None if there are none."""
         if self.work_params is not None:
             check_work_params(self.work_params)
         self.genesis_id = genesis.id
@@ -211,7 +212,7 @@ class Execution:
         return self.resolved_ms(deadline_ms) + self.params.batch_ms
 
     def resolved_ms(self, deadline_ms: int) -> int:
-        """The time by which every task with this deadline is FINAL or has ended without pay."""
+        """The time by which every task with this deadline is FINAL (its result stands) or has ended without pay."""
         params = self.params
         return deadline_ms + params.file_ms + 2 * (params.draw_ms + params.audit_max_ms)  # up to two draws
 
@@ -234,7 +235,7 @@ class Execution:
         return None
 
     def chain_seen_ms(self) -> int:
-        """The latest time since which a quorum of validators has reported a chain head; 0 if no quorum ever has."""
+        """The latest time since which a quorum of validators has reported an Ethereum head; 0 if no quorum ever has."""
         heads = self.state.heads
         report_times = [
             heads[server].filed_ms for server in heads.ordered() if self.validator_index(server) is not None
@@ -243,7 +244,7 @@ class Execution:
         return report_times[self.q - 1] if len(report_times) >= self.q else 0
 
     def chain_seen(self) -> bool:
-        """Whether a quorum has reported a chain head recently. If not, offers paid by voucher are refused."""
+        """Whether a quorum has reported an Ethereum head recently. If not, offers paid by voucher are refused."""
         seen_ms = self.chain_seen_ms()
         return seen_ms > 0 and self.now_ms - seen_ms <= self.params.margin_ms // 2
 

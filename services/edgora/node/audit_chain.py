@@ -1,8 +1,9 @@
 """The audit hash chains of this server (market.md 5).
 
-An advert commits to the tip of a chain, and each audit draw reveals the next preimage. Only the seeds are stored. A
-seed is random, because an executor that guesses it can predict its audits. A seed is stored before its tip is
-published, because the server misses its draws if it loses the seed.
+In a draw, this server decides whether other servers' tasks are audited, that is, computed again. Its advert commits to
+the tip of a chain, and each draw reveals the next preimage as randomness. Only the chains' seeds are stored. A seed is
+random, because a server that guesses it can predict which of its tasks are audited. A seed is stored before its tip is
+published, because this server misses its draws if it loses the seed.
 
 The ledger state holds the last revealed value, which is the current tip. After a renewal, the old chain stays in use
 until the ledger has the new tip.

@@ -16,13 +16,16 @@ class OpenTask(msgspec.Struct, frozen=True, array_like=True):
     offer_id: B32
     ue: B20
     source: U16
+    """The server that the input was uploaded to."""
     fuel_limit: U48
     price: U32
     """Gwei per Mfuel."""
     input_octets: U32
     output_octets: U32
     desired_ms: U32
+    """How long the UE wants the task to take."""
     deadline_ms: U48
+    """Unix time."""
     excluded: tuple[U16, ...]
     """The servers that must not get this task."""
 

@@ -53,7 +53,7 @@ def random(fractions: Floats, rng: np.random.Generator) -> Servers:
 def nearest(fractions: Floats) -> Servers:
     """Solve a MILP for the 0/1 matrix x closest to X, with one server per user and at most L users per server.
 
-    Because x^2 = x, the objective ||x - X||^2 is linear, with weights 1 - 2 X ("secondary" in dpe.md 3).
+    Because x^2 = x, the objective ||x - X||^2 is linear, with weights 1 - 2 X (the rounding "secondary" in dpe.md 3).
     """
     users, servers = fractions.shape
     ones_n, ones_m = np.ones((1, users)), np.ones((1, servers))
@@ -84,14 +84,15 @@ def largest(fractions: Floats) -> Servers:
 def rank_one(matrices: Floats, users: int, servers: int) -> Floats:
     """Return fractions from the leading eigenvectors of a lift's matrices (dpe.md 3, `rank1`).
 
-    Each eigenvector is scaled so that its last entry is 1. A `blocks` lift has one eigenvector per user. If the last
-    entry is nearly 0, the eigenvector cannot be scaled, and its fractions are all zero.
+    The lift, a semidefinite relaxation, has one matrix per user or one in all. Each stands for y y^T, where y is
+    (offloading ratios, fractions, 1). So each eigenvector is scaled to end in 1. If its last entry is nearly 0, it
+    cannot be scaled, and its fractions are all zero.
     """
     _, vectors = np.linalg.eigh(matrices)
     leading = vectors[..., -1]
     last = leading[:, -1:]
     scaled = np.divide(leading, last, out=np.zeros_like(leading), where=np.abs(last) > 1e-12)
-    # Drop the offloading ratios phi (one in a block, N in the full matrix) and the constant.
+    # Drop the offloading ratios phi (one in a user's matrix, N in the full matrix) and the constant.
     phi_count = users // len(matrices)
     fractions: Floats = scaled[:, phi_count:-1].reshape(users, servers)
     return fractions

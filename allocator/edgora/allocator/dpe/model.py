@@ -1,16 +1,16 @@
 """An instance of data processing efficiency (DPE): its delays, energies, ratios and constraints (dpe.md 1).
 
 Each user has two ratios of processed bits to cost, where cost is weighted delay plus weighted energy. ratio_u is for
-the data that the user processes locally, and ratio_s for the data that it offloads. The preferences c_n and c_nm weigh
-the ratios:
+the data that the user processes locally, and ratio_s for the data that it offloads. The user's server processes that
+data and builds a blockchain block for it. The preferences c_n and c_nm weigh the ratios:
 
     user part     sum of c_n ratio_u,n; depends only on the users' CPU frequencies (F1)
     server part   sum of c_nm ratio_s,n; depends on the association, bandwidths, powers and server CPU frequencies
     DPE           the sum of both parts: the objective
 
 Users are n = 0..N-1 and servers m = 0..M-1. Every quantity is a double in SI units. C1 to C10 are the constraints, F1
-to F10 the facts of dpe.md 4, and numbers in parentheses the paper's equations. Every reported number comes from the
-audit and the formulas in this module, never from a solver's own calculation.
+to F10 the facts of dpe.md 4, and numbers in parentheses the paper's equations. Every reported number comes from this
+module's formulas and its audit, the check of the constraints, never from a solver's own calculation.
 """
 
 import math
@@ -250,7 +250,7 @@ class Model:
     # ---- value -------------------------------------------------------------------------------------------------------
 
     def user_terms(self, fu: Floats) -> Floats:
-        """Return c_n ratio_u,n at the CPU frequencies `fu` (N,). If a user offloads everything, this is the limit."""
+        """Return c_n ratio_u,n at the CPU frequencies `fu` (N,). The bits cancel, so this holds at phi = 1 too."""
         inst = self.instance
         return inst.c_u / (inst.eta_u * (inst.w_t / fu + inst.w_e * inst.kappa_u * fu**2))
 
@@ -298,6 +298,7 @@ class Model:
         """Check C3-C10 within `TOLERANCE`; NaN counts as a violation. C1 and C2 always hold by the form of `assoc`."""
         inst = self.instance
         x = decision
+        # A row is (constraint, what it limits, slack, tolerance). With None, the slack must be strictly positive.
         slack, violations = audit_constraints(
             ("C3", "phi of user", np.minimum(x.phi - inst.phi_min, inst.phi_max - x.phi), TOLERANCE),
             ("C4", "gamma of user", np.minimum(x.gamma, 1.0 - x.gamma), None),

@@ -1,16 +1,16 @@
-"""Local search over associations, guided by Lagrange multipliers (tcr.md 4, F8).
+"""Local search over associations of users to servers, guided by Lagrange multipliers (tcr.md 4, fact F8).
 
-Users are coupled only through the system delay T, the trust-cost ratio y, and the multipliers of each server's three
-budgets. With these fixed at the values of the incumbent (the best association so far), `solve_subproblems` solves each
-user's subproblem on its strongest servers. The differences between these values rank all moves almost as well as exact
-solves would. The top moves are then solved in one batch: single moves, swaps of two users, and bundles that move many
-users at once. The best result becomes the incumbent.
+Users are coupled only through the system delay T, the trust-cost ratio (TCR) y, and the multipliers (`prices`) of each
+server's bandwidth, power and CPU. With these fixed at the values of the incumbent (the best association so far),
+`solve_subproblems` solves each user's subproblem on its strongest servers. The differences between the subproblems'
+optima rank all moves almost as well as exact solves would. The top moves are then solved in one batch: single moves,
+swaps of two users, and bundles that move many users at once. The best result becomes the incumbent.
 
 The allocation of a server's power has many local optima, and in each of them one user takes almost all of the power
-(F5). `try_power_modes` tries the other users in that role.
+(F5). These optima are the power modes. `try_power_modes` gives that power to each other user in turn.
 
-x holds each user's resources as the logarithms that `terms` defines. mu is the barrier weight of the interior-point
-method that optimises them, and tau is log T.
+x holds each user's resources as the 7 logarithms that `tcr.terms` defines. mu is the barrier weight of the
+interior-point method that optimises them, and tau is log T. There are N users and M servers.
 """
 
 import numpy as np
@@ -34,7 +34,7 @@ __all__ = ["LocalSearch"]
 _MAX_LOAD = 1.3
 """The maximum number of users per server in the initial association, as a multiple of the mean."""
 _CANDIDATE_SERVERS = 5
-"""The number of candidate servers per user. The servers with the largest gains are taken."""
+"""The number of candidate servers per user. The servers with the largest channel gains are taken."""
 _SINGLE_MOVES = 12
 """The number of single moves that are tried per iteration."""
 _SWAPS = 12
@@ -207,7 +207,7 @@ class LocalSearch:
         return point
 
     def _mode_starts(self, point: Points) -> Floats:
-        """Return strictly feasible starts (A, 7, N). Each gives most of one server's power to a different user."""
+        """Return strictly feasible starts (starts, 7, N). Each gives most of one server's power to a different user."""
         assoc = point.assoc[0]
         interior = pull_inside(point.x, 0.02)[0]
         starts = []

@@ -71,7 +71,7 @@ async def until_caught_up(nodes: NodeProcesses, timeout_s: float) -> list[str]:
 
 
 def _describe_lag(node: int, status: rest.Status | None, height: int) -> str:
-    """Say why a node has not caught up with `height`; "" if it has."""
+    """Say why a node has not caught up with `height`; "" if it has. Its follower is the half that serves the API."""
     if status is None:
         return f"node {node} does not answer"
     if status.follower_height < height or not status.view_active or status.alarm:
@@ -92,7 +92,7 @@ async def check_new_task(urls: Mapping[int, str], wallet: Wallet) -> list[str]:
 
 
 async def check_ledgers(nodes: NodeProcesses, run: FleetRun) -> CheckResult:
-    """Check the nodes' ledgers against each other, against the clients' records, and against the chain."""
+    """Check the nodes' ledgers against each other, against the clients' records, and against the Ethereum chain."""
     with ExitStack() as stack:
         stores = {node: stack.enter_context(nodes.open_store(node)) for node in nodes.urls}
         return await _check_stores(nodes, stores, run)
@@ -170,7 +170,7 @@ def find_forks(stores: Mapping[int, SqliteReader]) -> Iterable[str]:
 
 
 async def find_evidence(urls: Mapping[int, str]) -> Iterable[str]:
-    """Return a loss for each piece of evidence against a validator, and for each node that cannot be asked."""
+    """Return a loss for each proof of a validator's misconduct, and for each node that cannot be asked."""
     losses = set()
     async with httpx2.AsyncClient(timeout=10, trust_env=False) as http:
         for node, url in urls.items():

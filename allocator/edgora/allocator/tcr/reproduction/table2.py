@@ -1,7 +1,7 @@
 """table2: run times by size of our solver `priced` and of the paper's DASHF.
 
 DASHF's semidefinite relaxation (the "lift") has two forms: one small block per user, or one full matrix over all users.
-Clarabel and SCS are the conic solvers.
+Clarabel and SCS are the conic solvers. In the instance profile `delegate`, each user offloads half of its task or more.
 """
 
 import statistics
@@ -27,11 +27,11 @@ SCS_TOLERANCE = 1e-4
 def table2(setting: Setting, note: Note) -> Reproduction:
     warm_up()
     table: Rows = []
-    printed: list[Comparison] = []
+    printed: list[Comparison] = []  # the times printed in the paper, next to ours
     points: Points = []
     cpu: dict[str, dict[tuple[int, int], float]] = {"dashf": {}, "priced": {}}
     full: dict[str, str] = {}  # a description of the full lift's run, by size
-    gains = []
+    gains = []  # by how much `priced` beats DASHF in the objective, the trust-cost ratio (TCR)
     for n, m in SIZES:
         size = f"{n} x {m}"
         runs = []
@@ -98,16 +98,16 @@ def time_full_lift(size: tuple[int, int]) -> tuple[str, float | None]:
         value, cpu_s = time_relaxation(size, "full", solver)
     except ProgramFailed as error:
         return f"not run to its end: {error.detail} (at most {SCS_LIMIT_S:.0f} s)", None
-    blocks, _ = time_relaxation(size, "blocks", "clarabel")
-    return f"one relaxation by {solver} {cpu_s:.1f} s, value {value:.4f} (blocks {blocks:.4f})", cpu_s
+    blocks_value, _ = time_relaxation(size, "blocks", "clarabel")
+    return f"one relaxation by {solver} {cpu_s:.1f} s, value {value:.4f} (blocks {blocks_value:.4f})", cpu_s
 
 
 def time_relaxation(size: tuple[int, int], lift: Kind, solver: Solver) -> tuple[float, float]:
     """Return the value and the CPU seconds of DASHF's first relaxation on seed 0."""
     inst = sized_instance(*size)
-    y = inst.model.terms(inst.model.baseline()).tcr
+    baseline_tcr = inst.model.terms(inst.model.baseline()).tcr
     pairs = PairResources.nominal(inst)
     coefficients = Coefficients.of(inst, pairs)
     limits = {"tolerance": SCS_TOLERANCE, "time_limit_s": SCS_LIMIT_S} if solver == "scs" else {}
-    solved = Association(inst, lift).relax(y, coefficients, pairs, solver, **limits)
+    solved = Association(inst, lift).relax(baseline_tcr, coefficients, pairs, solver, **limits)
     return solved.value, solved.cpu_s

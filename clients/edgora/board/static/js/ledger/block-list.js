@@ -20,7 +20,7 @@ export function kindCountsText(kinds) {
 
 export class BlockList {
   #blocks = new Map();
-  #cursor = null;
+  #cursor = null; // where the next page of older blocks starts; null if there is none
   #epochs = []; // the validators of each epoch; null where no node could tell them
   #newestHeight = -1;
   #paused = false;

@@ -9,7 +9,8 @@ const PROOF_NAMES = ["TASK", "RESULT_HASH", "SETTLEMENT"];
 
 // Return the proof file's JSON text, as clients/edgora/client/proofs.py reads it. Throw if there is no result yet.
 function proofDocument({ info, task, proofs, handovers }) {
-  // The 64-bit nonce may have been parsed as a string (lossless-json.js). Write it as a JSON integer again.
+  // The 64-bit nonce may have been parsed as a string (lossless-json.js). Write it as a JSON integer again,
+  // and put that text in place of "OFFER" below. `salt` is null because only the UE knows it.
   const offer = JSON.stringify(task.offer).replace(/"nonce":"(\d+)"/, '"nonce":$1');
   const items = proofs.items.filter((item) => PROOF_NAMES.includes(item.name)).map(({ name, kind, tx_hash, proof }) => ({ name, kind, tx_hash, proof }));
   const proofFile = { version: 1, genesis: info.genesis, task: task.id, offer: "OFFER",
@@ -17,7 +18,7 @@ function proofDocument({ info, task, proofs, handovers }) {
   return JSON.stringify(proofFile, null, 2).replace('"OFFER"', offer);
 }
 
-// Fetch the handover of every epoch before the newest epoch that certified one of `proofs`.
+// Fetch the handovers, which prove each epoch's validators, up to the newest epoch that certified one of `proofs`.
 async function fetchHandovers(platform, proofs) {
   const newestEpoch = Math.max(0, ...proofs.items.map(({ epoch }) => epoch));
   const epochs = await Promise.all(Array.from({ length: newestEpoch }, (_, endedEpoch) => getWithRetry(platform, `/v1/epochs/${endedEpoch + 1}`)));
