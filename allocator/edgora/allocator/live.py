@@ -1,7 +1,7 @@
 """Converts a market round to an assignment table, and a policy's plan to a proposal (market.md 4).
 
 Everything that the ledger will check is computed in integers, exactly as the ledger computes it. Below, i is a server,
-j is a task, and o is the task's source server:
+j is a task, and o is the task's source, the server that holds its input:
 
     weight_ij = max(fuelLimit_j, ceil(min(capacity_i, credit_i) / slots_i))     room_i = min(capacity_i, credit_i) - used_i
     T_ij      = ceil(1000 fuelLimit_j / speed_i) + (i != o) ceil(1000 inputOctets_j / uplink_o)
@@ -10,10 +10,12 @@ j is a task, and o is the task's source server:
                 o live where i != o, and i not excluded for j
     W_ij      = 1000 fuelLimit_j (price_j - ask_i) - (i != o) forward_o ceil(inputOctets_j / 1024)                 wei
 
-T is the task's duration, ok says whether the market accepts the pair, and W is the pair's value. Prices and asks are in
-gwei per Mfuel, hence the factor 1000 in W. `forward` is the source's price for passing on 1024 bytes of input.
+T is the task's duration, ok says whether the market accepts the pair, and W is the pair's value. A server offers
+`capacity` fuel at once, and the market allows it `credit`. Its room is what is left, and a task takes `weight` of it,
+at least the share of one of its parallel slots. Prices and asks are in gwei per Mfuel, hence the factor 1000 in W.
+`forward` is the source's price for passing on 1024 bytes of input.
 
-These are the formulas of `market.rules.round_table` as array operations. Without them, a full round of 256 tasks
+These are the formulas of `market.rules.round_table` as array operations. Without arrays, a full round of 256 tasks
 and 64 servers would use up the time budget. A test checks that both implementations agree.
 
 A policy sees W / max W in floats. Its plan is completed with the pairs that still fit, and valued in integers. If the
@@ -209,6 +211,7 @@ def _ceil_div(a: Ints, b: Ints) -> Ints:
 def propose_grants(instance: GrantsInstance, policy: LivePolicy, budget_s: float) -> GrantsPayload:
     """Return the policy's proposal of hash power grants for a work round.
 
+    A work round is a race by proof of work among the servers. A server's reputation, `trust`, limits its hash power.
     Raises Refused if the policy does not produce grants, or if the ledger would refuse them.
     """
     requested = policy.propose(instance, budget_s).plan

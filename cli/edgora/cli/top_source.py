@@ -24,13 +24,13 @@ __all__ = ["TIMEOUT_S", "NodePoller", "query_nodes"]
 
 T = TypeVar("T")
 TASKS_PER_STATE = 50
-"""The maximum number of tasks to fetch for each state in UNDER_WAY."""
+"""The maximum number of tasks to fetch for each state in UNDER_WAY, the states before a task ends."""
 RECENT_ROUNDS = 12
 """The number of recent allocation rounds to fetch."""
 RECENT_TASKS = 20
 """The number of recent tasks to fetch, in any state."""
 RECENT_BATCHES = 3
-"""The number of recent batches to fetch."""
+"""The number of recent batches to fetch. A batch is a set of finished tasks that are paid together."""
 MAX_NODES = 64
 """Discovery stops once this many nodes are known."""
 MAX_MESSAGES = 5
@@ -58,7 +58,7 @@ class NodePoller:
         return tuple(self._nodes)
 
     async def poll(self) -> Picture:
-        """Poll the nodes once. Raises Unavailable if none of them answers."""
+        """Fetch all data for one screen. Raises Unavailable if no node answers."""
         picture = await self._with_failover(self._fetch_picture)
         return msgspec.structs.replace(picture, says=tuple(self.says))  # includes a failover during this poll
 

@@ -1,4 +1,7 @@
-"""The bundled kernels as /board.json lists them. The page uses the list to name digests and to offer options."""
+"""The bundled kernels (WASM modules) as /board.json lists them.
+
+The board's web page uses the list to show a kernel's name in place of its digest, and to offer its options.
+"""
 
 from dataclasses import dataclass
 from typing import Final, Literal

@@ -58,7 +58,7 @@ class EndReports:
         """Record the report of the node that answered last, and return whether the reports now suffice."""
         trust, _ = self._session.known()
         node = self._session.preferred
-        unanimous = self._uncontested and node in self._reporters  # the nodes are asked in turn, and it has come round
+        unanimous = self._uncontested and node in self._reporters  # nodes are asked in turn, so all have been asked
         self._reporters.add(node)
         self._uncontested = True
         return unanimous or len(self._reporters) > max_faulty(len(trust.validators))
@@ -124,11 +124,11 @@ def watch(session: Session, task: bytes, until_states: frozenset[str], patience_
         end_reports.record_denial()
         if (yield Now()) - start_ms > patience_ms:
             raise timeout_error(state, patience_ms)
-        yield from upload_to_executor(session, state)
+        yield from upload_to_executor(session, state)  # acts only if an earlier executor could not get the input
         event = yield NextEvent(f"{event_node}{path}/events", last_event_id, wait_ms=1_000)
         if event is None or isinstance(event, Unreachable):
             session.prefer_next()
-            if isinstance(event, Unreachable) or event_node in session.demoted:
+            if isinstance(event, Unreachable) or event_node in session.demoted:  # a demoted node is asked last
                 event_node = session.first_node
                 yield Pause(200)
         else:

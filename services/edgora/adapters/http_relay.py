@@ -52,7 +52,7 @@ class HttpRelay:
     ) -> AsyncIterator[UpstreamResponse]:
         """Forward a request and yield the response. Raises NoAnswer if the server does not respond."""
         request_headers = {name: headers[name] for name in _REQUEST_HEADERS if name in headers}
-        request_headers["accept-encoding"] = "identity"
+        request_headers["accept-encoding"] = "identity"  # the body is passed on raw, without content-encoding
         request = self._http.build_request(method, url, headers=request_headers, content=body)
         try:
             response = await self._http.send(request, stream=True)

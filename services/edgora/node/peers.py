@@ -1,4 +1,4 @@
-"""Sends requests to the API halves of other nodes (wire.peer). `peer_answers` is the server side.
+"""Sends requests to other nodes (wire.peer). Their API halves, which serve data, answer in `peer_answers`.
 
 Rule 1: no peer is trusted. Its data is verified against a digest on the ledger.
 Rule 2: a peer's refusal is raised as Unavailable, because another server may have the same data.
@@ -54,7 +54,7 @@ class Peers:
 
     consensus: Consensus
     _legacy_servers: set[int] = field(default_factory=set)
-    """The servers that do not support `GetInputShared`."""
+    """The servers that lack `GetInputShared`, the faster `GetInput` that uses a shared AES key instead of RSA."""
 
     async def _call(self, server: int, request: peer.Request, kind: type[T]) -> T:
         answer = decode_answer(await self.consensus.call(server, encode(request), TIMEOUT_MS))
@@ -94,7 +94,7 @@ class Peers:
         return data
 
     async def sealed_input(self, server: int, offer_id: bytes, input_digest: bytes) -> tuple[Envelope, bytes]:
-        """Fetch an input, resealed to this server only. Return it and the SPKI of the key to seal the result to."""
+        """Fetch an input that `server` reseals for our node alone. Return it and the key (SPKI) for the result."""
         if server not in self._legacy_servers:
             try:
                 return await self._download_input(server, peer.GetInputShared, offer_id, input_digest)
@@ -117,7 +117,7 @@ class Peers:
         return envelope, first.result_key
 
     async def hold(self, server: int, result: ResultRecord) -> peer.Kept:
-        """Send a sealed result for `server` to hold. Return the answer to the last chunk, which has the signature."""
+        """Send a sealed result for `server` to hold. Return its last answer, which has its signed confirmation."""
         offer_id, code, digest, envelope = result.offer_id, result.code, result.result_digest, result.envelope
         data = encode(envelope)
         for offset in range(0, len(data), peer.CHUNK):
@@ -149,5 +149,5 @@ class Peers:
                 return await ask(server)
             except Unavailable as error:
                 errors.append(error.detail)
-                await asyncio.sleep(0)
+                await asyncio.sleep(0)  # `ask` may fail without suspending, so let other tasks run
         raise Unavailable("; ".join(errors) or "no server holds it")

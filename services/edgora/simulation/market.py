@@ -1,7 +1,7 @@
 """Runs the market and all its participants on a simulated ledger, and checks its invariants after every block.
 
 `market_load` decides which transactions to send. This module signs and sends them, with at most one pending transaction
-per lane.
+per lane, a numbered sequence of one sender's transactions.
 """
 
 import random
@@ -63,7 +63,7 @@ class MarketWorldLoad(Load):
 
     def start(self, world: Environment) -> None:
         self._world = world
-        market = world.reference.application
+        market = world.reference.application  # the reference executes the committed blocks again
         assert isinstance(market, Market)
         self._market = market
         self._invariants = Watch(market)
@@ -86,7 +86,7 @@ class MarketWorldLoad(Load):
                 continue
             expired = world.height > operation.tx.tx.valid_until
             if expired and operation.hash not in world.reference.first_receipt:
-                self._forget(operation)  # if the duty is still open, `MarketLoad` orders it again
+                self._forget(operation)  # if the transaction is still needed, `MarketLoad` orders it again
             else:
                 self._send(operation)
 
@@ -96,12 +96,13 @@ class MarketWorldLoad(Load):
         if needs_version_2 and self._market.core.version < 2:
             return
         sender = order.key.address
-        valid_until = self._world.height + self._rng.choice((60, 150, 250))
+        valid_until = self._world.height + self._rng.choice((60, 150, 250))  # in blocks
         tx = Tx(order.kind, sender, order.lane, self._next_seq[sender, order.lane], valid_until, order.payload)
-        honest = sender not in self._liars and self._market.knows(sender)
+        honest = sender not in self._liars and self._market.knows(sender)  # only such senders must get an answer
         self._send(self._open_operation(self._registry.wrap(order.key), tx, honest=honest))
 
     def _answer(self, operation: Operation, receipt: Receipt) -> None:
+        # A DUPLICATE is not executed, but an earlier transaction has used its sequence number.
         seq_is_used = receipt.code == LedgerCode.DUPLICATE or receipt.code not in NOT_EXECUTED
         if seq_is_used:
             tx = operation.tx.tx

@@ -10,8 +10,8 @@ resources; the user part is a constant. F3 to F9 are facts of dpe.md 4.
    enumerates them by increasing loss.
 3. `GroupCache` solves each association to optimality (F5). The problem separates into groups, the users of one server
    (F3). Similar associations share most of their groups, so `GroupCache` caches the optimum of every group.
-4. When no candidate is left, the best association is proven optimal. The reported bound is the largest certificate
-   among the enumerated associations.
+4. When no candidate is left, the best association is proven optimal. Step 3 gives each association a certificate,
+   a proven upper bound on its value. The reported bound is the largest of them.
 
 Every improvement is passed to `search.keep`. If the search is cut off, the bound also covers the associations that were
 not reached. The fast mode, `proof=0`, stops after 256 associations. The solver uses no random numbers.
@@ -107,7 +107,10 @@ class AssociationEnumerator:
 
 
 class _Group(NamedTuple):
-    """The optimum of a set of users on a server. `columns` are their pair indices; the rest is as in `GroupOptima`."""
+    """The optimum of a set of users on a server. `columns` are their pair indices, n M + m.
+
+    The rest is as in `continuous.GroupOptima`: `b` holds the users' bandwidths, and `point` their Newton variables.
+    """
 
     worth: float
     bound: float
@@ -121,7 +124,7 @@ class GroupCache:
     """A cache of the optima of groups, so that each group is solved only once."""
 
     def __init__(self, pairs: Pairs, points: Floats) -> None:
-        """`points` (3, N M) holds the start of Newton's method for every pair."""
+        """`points` (3, N M) holds the start of Newton's method for every pair: ln(1 + SNR) and two CPU frequencies."""
         self.pairs = pairs
         self._points = points
         self._optima: dict[tuple[int, bytes], _Group] = {}
@@ -237,8 +240,9 @@ class Priced(SolverOptions, frozen=True):
         cache = GroupCache(pairs, dual.points)
         ((assoc, worth, _),) = cache.value([evaluation.surplus.argmax(axis=1)])  # every user on its best server
         run = _Enumeration(model, search, cache, assoc, worth)
+        # The search returns a kept plan if it is interrupted, hence the status.
         search.keep(run.found("interrupted"), model.user_part + run.best_value)
-        upper, dual_bound = dual.certify(evaluation.bound - worth)
+        upper, dual_bound = dual.certify(evaluation.bound - worth)  # pairs that lose more need no tight bound
         run.bound = dual_bound
         status = run.solve_all(
             AssociationEnumerator(upper), dual_bound, self.associations if self.proof else _FAST_ASSOCIATIONS
@@ -246,7 +250,7 @@ class Priced(SolverOptions, frozen=True):
         proven = run.bound - run.best_value <= _PROOF_GAP * (model.user_part + run.best_value)
         info: dict[str, object] = {
             "dual_bound": model.user_part + dual_bound,
-            "looks": [model.user_part + estimate for estimate in estimates],
+            "looks": [model.user_part + estimate for estimate in estimates],  # the estimated bound at each Newton step
             "associations": run.solved_count,
             "groups": run.cache.groups,
             "curve": run.curve,

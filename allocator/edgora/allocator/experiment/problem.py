@@ -1,4 +1,7 @@
-"""The two kinds of experiment on a paper's problem: solving an instance, and training a learner."""
+"""The two kinds of experiment on a paper's problem: solving an instance, and training a learner.
+
+Each kind is a `pieces.Work`. An experiment runs in pieces: a piece is one combination of settings with one seed.
+"""
 
 import tempfile
 from collections.abc import Mapping, Sequence
@@ -57,7 +60,10 @@ class ProblemWork:
         return registry.problem(self.name)
 
     def checked_inputs(self, settings: Settings) -> object:
-        """Validate the settings before any long work, by building the solver and drawing one instance."""
+        """Validate the settings before any long work, by building the solver and drawing one instance.
+
+        Return the inputs that a stored piece is keyed by. `own` holds the solver's options.
+        """
         solver, options, limit_s, draw_settings = _split_solver_settings(self._problem, settings)
         registry.policy(self.name, solver, settings=options)
         registry.draw(self._problem, 0, draw_settings, self._places)
@@ -76,7 +82,7 @@ class ProblemWork:
         solution = registry.solve(self.name, solver, instance, seed=seed, time_limit_s=limit_s, settings=options)
         document = msgspec.to_builtins(solution)
         info = document.pop("info", None) or {}
-        fields = {"status": None, **info, **document}
+        fields = {"status": None, **info, **document}  # `info` holds the solver's own figures
         return {name: value for name, value in fields.items() if name not in _INPUT_FIELDS and _is_cell(name, value)}
 
 
@@ -111,6 +117,8 @@ _EVALUATION_PREFIX = "play."
 
 class TrainingWork:
     """Work that trains a learner with the piece's seed, and evaluates its policy on layouts not seen in training.
+
+    A layout is what stays fixed in an episode, such as positions.
 
     The setting `algo` names the learner, `algo.NAME` is an option of that learner, and `play.NAME` is an option of the
     evaluation. All other settings configure the environment, for both training and evaluation. An interrupted training

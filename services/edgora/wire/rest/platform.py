@@ -82,11 +82,13 @@ class Limits:
 
     fuel: int
     desired_ms: int
+    """The longest completion time that an offer may state as desired."""
     input_octets: int
     output_octets: int
     memory_pages: int
     module_octets: int
     deadline_ms: int
+    """How far in the future a deadline may be."""
     tasks_per_ue: int
     tx_octets: int
     txs_per_request: int
@@ -163,6 +165,7 @@ class Info:
     header_time_ms: int
     """Ledger time, which is the header time of block `height`."""
     epoch: int
+    """The number of the current epoch, a period with one set of validators."""
     server: int
     """The number of the answering server."""
     consortium_id: int
@@ -209,13 +212,15 @@ class Advert:
     speed: int
     """Fuel per second for each slot."""
     capacity: int
+    """The fuel that the server takes on at once."""
     slots: int
+    """The number of tasks that the server runs in parallel."""
     ask: int
-    """Gwei per Mfuel."""
+    """The lowest price that the server accepts, in gwei per Mfuel."""
     uplink: int
     """Bytes per second."""
     forward: Wei
-    """Wei per KiB forwarded."""
+    """Wei per KiB of input that the server forwards to the server that computes the task."""
     until_ms: int
 
 
@@ -275,6 +280,7 @@ class Lane:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Voucher:
     cap: Wei
+    """The user lets the contract pay its tasks from the deposit until `Account.spent` reaches this total."""
     valid_until_s: int
 
 
@@ -289,12 +295,14 @@ class Account:
     known: bool
     balance: Wei
     spent: Wei
+    """The total ever paid from the deposit."""
     reserved: Wei
+    """The maximum cost of the unfinished tasks that are paid by voucher."""
     free: Wei
     """`balance - reserved`. The maximum cost of the next task paid by voucher must not exceed this amount."""
     voucher: Voucher | None
     exit_at_ms: int | None
-    """Null if no exit is pending."""
+    """The time from which a requested exit, the withdrawal of the deposit, can be paid. Null if no exit is pending."""
     unfinished: int
     """The number of unfinished tasks that are paid by voucher."""
     lanes: list[Lane]

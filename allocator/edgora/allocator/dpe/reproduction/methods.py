@@ -1,11 +1,12 @@
 """The methods that the DPE figures compare, and helpers to run, time and tabulate them.
 
-A run's CPU time excludes compiling the convex programs. `warm` does that beforehand, because it is needed once per
-size, not once per network. AAUCO is the first step of DAUR, so its value and time come from DAUR's record.
-
 DPE is the objective, data processing efficiency: a constant user part plus a server part. A network is a drawn
 instance. DAUR is the paper's algorithm. RUCAA, GUCAA and GUCRO are its baselines: a random or a greedy association with
-equal resource shares, and the greedy one with optimised resources.
+equal resource shares, and the greedy one with optimised resources. AAUCO is the first step of DAUR, so its value and
+time come from DAUR's record.
+
+A run's CPU time excludes compiling the convex programs. `warm` does that beforehand, because it is needed once per
+size, not once per network.
 """
 
 from collections.abc import Iterator, Mapping
@@ -44,7 +45,7 @@ __all__ = [
 ]
 
 COLUMNS = ("item", "x", "method", "seed", "dpe", "server_part", "cpu_s")
-"""The columns of the CSV tables. `x` is the value on the figure's horizontal axis."""
+"""The columns of the CSV tables. `item` names the figure or table, and `x` is the value on the horizontal axis."""
 
 METHODS = ("rucaa", "gucaa", "aauco", "gucro", "daur", "optimum")
 LABELS: Mapping[str, str] = {name: name if name == "optimum" else name.upper() for name in METHODS}
@@ -72,7 +73,7 @@ class Run:
 
 
 def run(name: str, model: Model, **settings: object) -> Run:
-    """Run and time the solver `name`, then audit and evaluate its decision."""
+    """Run and time the solver `name`, then check its decision against the constraints and evaluate it."""
     found, cpu_s = cpu_timed(DPE.solver(name, settings).solve, model, Search())
     plan: Decision = found.plan
     audit = model.audit(plan)

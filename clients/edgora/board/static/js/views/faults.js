@@ -44,7 +44,7 @@ class FaultView {
     this.cards = new Map();
     this.rows = new Map();
     this.highestView = null;
-    this.problems = { act: null, reading: null };
+    this.problems = { act: null, reading: null }; // error messages, see #setProblem
     this.sentence = h("p", { class: "fault-sentence" }, "Reading what consensus waits for.");
     this.faultySummary = h("p", { class: "muted" }, "");
     this.grid = h("div", { class: "cards fault-cards" });
@@ -158,7 +158,7 @@ class FaultView {
     announce(`${ACTION_NAMES[act]} node ${index}: under way`);
     try {
       const updatedNode = await this.#requestFaults({
-        method: "POST", headers: { "Content-Type": "application/json", "X-Edgora-Board": "1" },
+        method: "POST", headers: { "Content-Type": "application/json", "X-Edgora-Board": "1" }, // required, against CSRF
         body: JSON.stringify({ node: index, act, ...(act === "lie" ? { lie } : {}) }),
       });
       this.faults = this.faults.map((node) => (node.index === index ? updatedNode : node));
@@ -184,7 +184,7 @@ class FaultView {
   }
 
   #showConsensus() {
-    const current = this.platform.statuses.get(this.platform.node.index);
+    const current = this.platform.statuses.get(this.platform.node.index); // the node that this page reads from
     const status = current.status ?? this.#latestStatus();
     if (!status) setText(this.sentence, "No node answers: nothing can be said, and nothing can be ordered.");
     else setText(this.sentence, `${dropShortWait(status.sentence)} (as node ${status.own_index ?? this.platform.node.index} sees it, view ${status.view})`);
@@ -304,6 +304,7 @@ function dropShortWait(sentence) {
   return sentence.replace(/; since \d{1,3} ms$/, "");
 }
 
+// `pollState` is the node's entry in `platform.statuses`: the outcome of the latest poll of its /v1/status.
 function apiStatusText(pollState) {
   if (!pollState) return "Its REST is not known to this page.";
   if (pollState.ok === null) return "Its REST was not asked yet.";
