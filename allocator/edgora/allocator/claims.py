@@ -1,4 +1,7 @@
-"""The solution and score documents that all papers share, and checks of a solution's claimed numbers."""
+"""The solution and score documents that all papers share, and checks of a solution's claimed numbers.
+
+A paper is the package for one research paper's allocation problem. A score is the result of rechecking a solution.
+"""
 
 import math
 from collections.abc import Mapping, Sequence
@@ -80,7 +83,7 @@ def checked_bound(found: Found, objective: float | None, tolerance: float) -> tu
     """Return the `bound` and `info` fields for a solution.
 
     An upper bound cannot be below the plan's objective. If it is below by no more than the relative `tolerance`, it is
-    raised to the objective. Otherwise it is wrong, as a user policy's bound may be: it is dropped and recorded in
+    raised to the objective. Otherwise it is wrong, as that of a user's own solver may be: it is dropped and recorded in
     `info["bound_dropped"]`.
     """
     bound = found.bound

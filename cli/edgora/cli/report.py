@@ -1,7 +1,9 @@
 """Formats the report of a run as tables.
 
-Terms: a wave is one allocation plan for the simulated UEs, with the tasks that follow it. "met" means measured, as
-opposed to planned. `phi` is the share of a task that the server computes.
+Terms: a wave is one allocation plan for the simulated UEs, with the tasks sent under it. "met" means measured, as
+opposed to planned. `phi` is the share of a task that the server computes. "at source" counts the tasks
+that ran on the planned server. A work round is the servers' race by proof of work to publish a batch; a grant is a
+server's hash power in it. Mining is unrelated: in each time slot, a UE sends a puzzle to a server or keeps its data.
 """
 
 from collections.abc import Iterator, Mapping

@@ -1,4 +1,5 @@
 // Withdrawing a deposit without owning coins for gas: the user signs, and a node sends the transaction and pays for it.
+// An exit is the request to withdraw. A region is one of several consortia that share a contract.
 
 import { hex0x, bytesEqual } from "./bytes.js";
 import { refused } from "./errors.js";
@@ -42,6 +43,7 @@ export async function leave(session, maxWaitMs, report, into) {
   const exit = await fetchExit(session);
   if (exit.exit_at_s !== null) return parseExit(exit);
   if (exit.deposit === "0") throw refused(`${session.address} has no deposit`, { field: "deposit" });
+  // The contract checks this against the chain's clock, which may be ahead of ours.
   const validUntil = Math.max(exit.chain_time_s, Math.floor(Date.now() / 1000)) + SIGNATURE_VALID_S;
   const { market } = session.trust;
   const order = { nonce: exit.nonce, validUntil };

@@ -36,14 +36,16 @@ class Peer:
 
     def __init__(self, index: int, address: bytes, link_key: bytes) -> None:
         self.index, self.address, self.link_key = index, address, link_key
+        """The validator's server id, its Ethereum address, and its public TLS key."""
         self.queue = EgressQueue()
         self.connections: dict[TrafficClass, Connection] = {}
         self.boot_nonce = 0
-        """The number that the peer drew at its start, as its current connections report it."""
+        """The random number that the peer drew at its start. It exposes a second node that runs with the same key."""
         self.heard_at: float | None = None
         self.failure_reason = ""
         """Why the latest connection failed or was cut. A new connection clears it."""
         self.banned_until = 0.0
+        """A peer that broke the protocol is neither dialled nor accepted before this time."""
         self.pending_requests = PendingRequests[bytes]()
         """Our requests that the peer has not answered yet."""
         self.requests_in_progress = 0

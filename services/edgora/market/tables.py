@@ -1,4 +1,7 @@
-"""In-memory tables of records that track their changes. The market's state consists of these tables."""
+"""In-memory tables of records that track their changes. The market's state consists of these tables.
+
+After each block, the market drains them: it collects their changes as writes to the ledger's key-value state.
+"""
 
 from collections.abc import Callable, Iterator, Sequence
 from typing import Generic, TypeVar
@@ -89,7 +92,7 @@ class Table(Generic[K, R]):
         return self._decode_key(key[len(self.prefix) :]), None if value is None else self._from_bytes(value)
 
     def load(self, key: bytes, value: bytes) -> None:
-        """Insert a record that `dump` wrote, without tracking it as a change."""
+        """Insert a record that `dump` wrote, without tracking it as a change. Call `clear` before the first one."""
         row_key, row = self.decode_write(key, value)
         assert row is not None
         self._rows[row_key] = row

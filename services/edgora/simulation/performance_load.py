@@ -5,6 +5,7 @@ the same steps as a real node, but runs no kernel: each step is only charged its
 
 The kinds of work are that class's field names: "phone" is a phone's own work, "request" answers a phone, "ask" answers
 another server, "check" verifies a signature, "run" computes a task, and "follow" applies a transaction in the API half.
+That half of a node serves requests; the consensus half runs the replica. A phone's source is the server it uploads to.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -42,7 +43,7 @@ _SETTLEMENT_MS = 2_000
 _VALID_BLOCKS = 1_000
 """The number of blocks for which a transaction stays valid."""
 _ADVERT_VALID_MS = 3_500_000
-"""How long the opening adverts stay valid. They are never renewed, so a run must be shorter."""
+"""How long the adverts of `_open_market` stay valid. They are never renewed, so a run must be shorter."""
 
 
 class PerformanceSettings(msgspec.Struct, frozen=True, kw_only=True):
@@ -107,7 +108,7 @@ class _ReplicaView:
         return True
 
     def snapshot(self) -> Mapping[bytes, bytes]:
-        return self._shared.initial_state
+        return self._shared.initial_state  # only read when a replica is set up; later states come from `apply`
 
     def restore(self, state: Mapping[bytes, bytes]) -> None:
         """Do nothing: the state is in the shared market."""
@@ -181,6 +182,7 @@ class PerformanceLoad(Load):
         until_ms = now_ms + _ADVERT_VALID_MS
         capacity = 2 * 10**9  # fuel
         slots = self._settings.slots
+        # `tip` announces the hash chain that decides on audits. `ask` is the price, in gwei per Mfuel.
         apply_block(
             make_tx(s, Kind.ADVERT, s.advert(until_ms=until_ms, tip=True, slots=slots, capacity=capacity, ask=20))
             for s in sellers
@@ -281,6 +283,7 @@ class PerformanceLoad(Load):
             if self._claim("audit", audit.offer_id, server):
                 filing = encode(seller.audit(audit.offer_id, proven=audit.needs_proof))
                 host.api_half.queue_work("run", partial(self._file_result, seller, audit.offer_id, filing))
+        # A DRAW reveals the next link of the server's hash chain, which decides on audits. One is sent for each tip.
         draw_due = duties.draw_due(market, server)
         if draw_due and self._claim("draw", server, market.server(server).tip):  # type: ignore[union-attr]
             draw = seller.draw(market, market.height)

@@ -12,6 +12,7 @@ on servers 0..m-1. That takes 3^N steps per server.
 
 Symbols: phi is a user's offloaded share, gamma the part of its server CPU that processes data (gamma0 minimises delay),
 and fu its own CPU frequency. The objective is a constant user part plus a server part, the sum of the groups' values.
+The code calls such a value `worth`. An association, `assoc`, gives each user's server.
 """
 
 import dataclasses
@@ -32,8 +33,8 @@ __all__ = ["MAX_USERS", "Exact", "Gucaa", "Gucro", "Rucaa"]
 class Rucaa(SolverOptions, frozen=True):
     """Assign each user to a uniformly random server.
 
-    Users offload half of their data, and servers split their CPU equally between data and block. All other resources
-    are shared equally or are at their caps.
+    Users offload half of their data, and servers split their CPU equally between processing it and building a
+    block. All other resources are shared equally or are at their caps.
     """
 
     def solve(self, model: Model, search: Search) -> Found:
@@ -57,6 +58,7 @@ class Gucro(StrictStruct, frozen=True):
     solver: Literal["clarabel", "scs", "mosek"] = "clarabel"
     """The convex solver for `resources=fp`."""
 
+    # The two attributes of `SolverOptions`. They are not inherited, because `libraries` depends on the options here.
     default_limit_s: ClassVar[float | None] = None
 
     def __post_init__(self) -> None:
@@ -102,6 +104,7 @@ class Exact(SolverOptions, frozen=True):
             raise Refused(f"N is {inst.N}: exact takes at most {MAX_USERS} users; use priced", field="N")
         pairs = Pairs.of(model)
         greedy = optimise_resources(model, model.gucaa(), pairs)
+        # GUCRO's decision is the fallback, in case the search is interrupted.
         search.keep(Found(greedy.decision, status="interrupted"), model.dpe(greedy.decision))
         sets = np.arange(1, 1 << inst.N)  # the non-empty sets of users, as bit masks
         member = ((sets[:, None] >> np.arange(inst.N)) & 1) == 1  # whether each set holds each user
@@ -114,6 +117,7 @@ class Exact(SolverOptions, frozen=True):
                 chunk = member[offset : offset + _CHUNK_GROUPS]
                 group_of, users = np.nonzero(chunk)
                 starts = np.searchsorted(group_of, np.arange(len(chunk)))
+                # `Groups` names user n on server m by the pair index n M + m.
                 solved = solve_groups(pairs, Groups(users * inst.M + m, starts, np.full(len(starts), m)))
                 values[m, sets[offset : offset + _CHUNK_GROUPS]] = solved.worth
                 max_gap = max(max_gap, float((solved.bound - solved.worth).max()))

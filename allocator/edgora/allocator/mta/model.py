@@ -2,7 +2,7 @@
 
 Servers are i = 0..n-1, and tasks are j = 0..m-1 in arrival order. Units are the paper's abstract cycle, data unit, time
 unit and money. C1 is the capacity constraint and C2 the deadline constraint.
-The fields of `Instance` give the symbols.
+The fields of `Instance` give the symbols. A plan, a, gives each task's server or REJECTED; x_ij = 1 if j runs on i.
 
 Every number reported about a plan comes from this module, never from the solver. A plan is first audited (length, index
 range, C1, C2) and then evaluated. Comparisons are `<=` with a relative tolerance of 1e-9.
@@ -10,7 +10,7 @@ range, C1, C2) and then evaluated. Comparisons are `<=` with a relative toleranc
     settled utility   the objective: the total earnings of all servers; the fee is a transfer and cancels out
     literal utility   the sum as printed in the paper, which also pays the origins of rejected tasks; reproduction only
     reward sum        the sum of the Q-learning rewards of the chosen pairs; the paper plots it instead of the objective
-    settlement        what remains of a plan if tasks are admitted in arrival order; used to compare infeasible plans
+    admissible part   what remains of a plan if tasks are admitted in arrival order; used to compare infeasible plans
 
 Arrays have shape (n,m), server first, and are cached on first use. Evaluating a plan computes only the plan's pairs.
 """
@@ -65,10 +65,10 @@ TOLERANCE = 1e-9
 """Relative tolerance of C1 and C2 (mta.md 1)."""
 
 _ROOM_TOLERANCE = 0.99 * TOLERANCE
-"""Relative tolerance added to the table's capacities.
+"""Relative tolerance added to the capacities in `Model.table`.
 
 It is below TOLERANCE by more than the rounding error of any sum of weights. A plan that is feasible in the table, which
-sums D_j, therefore always passes the audit, which sums mu_ij.
+sums the sizes D_j, therefore always passes the audit, which sums the cycles mu_ij.
 """
 
 _BLOCK_PAIRS = 1 << 14
@@ -137,7 +137,7 @@ class Audit:
     capacity_slack: Floats
     """mu_i - sum_j mu_ij x_ij, cycles (n,); empty if the plan has no valid shape."""
     deadline_slack: Floats
-    """tau_j - T_ij, time units (m,); NaN where the task is rejected."""
+    """tau_e,j - T_ij, time units (m,); NaN where the task is rejected."""
     violations: tuple[str, ...]
     """One sentence per violation; empty if and only if the plan is feasible."""
 
@@ -310,7 +310,7 @@ class Model(Pairs):
         return self.pairs(plan[tasks], tasks)
 
     def admissible_part(self, plan: Plan) -> Plan:
-        """Return the plan's admissible part: in arrival order, keep each task whose pair is feasible and still fits."""
+        """Keep, in arrival order, each task whose pair is feasible and still fits. mta.md calls this the settlement."""
         inst = self.instance
         admitted = np.full(inst.m, REJECTED, dtype=np.int64)
         used = [0.0] * inst.n

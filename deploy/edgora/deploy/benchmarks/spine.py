@@ -1,6 +1,7 @@
 """`edgora bench spine`: tasks per second and the latency of each stage, compared with calling the kernels directly.
 
-The simulated UEs have a very fast radio, so that only the platform is measured. The latencies have three sources:
+The spine is a task's whole path through the platform. The simulated UEs have a very fast radio, so that only the
+platform is measured. The latencies have three sources:
 
     admit, order, deliver       measured by the UE
     allocate, certify, settle   taken from ledger time
@@ -146,6 +147,7 @@ async def _run_load(scenario: Scenario, urls: Mapping[int, str], store: BlockRea
 
 def _mode_result(mode: str, run: FleetRun, ledger: Sequence[Latency], executor: Sequence[Latency]) -> ModeResult:
     verified = [r for r in run.records if r.verified]
+    # `at_ms` is a task's arrival, and the times in `seen_ms` count from it.
     first_ms = min(r.at_ms for r in run.records)
     last_delivery_ms = max((r.at_ms + r.seen_ms["delivered"] for r in verified), default=first_ms)
     settled_ms = [r.at_ms + r.seen_ms["ended"] for r in verified if r.state == "SETTLED"]

@@ -51,7 +51,9 @@ def router(
     """Build the market routes.
 
     `skipped` maps a round to this node's allocators that made no proposal in it. `gas_used` maps a batch to the gas of
-    its settlement, if this node sent the settlement.
+    its settlement, if this node sent the settlement. `development` tells clients that the faucet is available.
+
+    `resources.build(Type, source, **overrides)` copies every field that is not overridden from `source`.
     """
     routes = APIRouter(prefix="/v1", tags=["market"])
     genesis, follower, archive = member.genesis, member.follower, member.follower.archive
@@ -60,7 +62,7 @@ def router(
     async def get_info() -> rest.Info:
         """The platform's parameters, validators and limits. A client needs them before its first offer."""
         now = member.clock.now_ms()
-        executor = follower.executor
+        executor = follower.executor  # executes the ledger's blocks, not tasks
         validators = executor.members.addresses
         return resources.build(
             rest.Info,

@@ -1,4 +1,4 @@
-// The time that the city shows: live, or any instant of the last five minutes.
+// The time that the city view shows: live, or any instant of the last five minutes.
 //
 // Live mode runs DELAY_MS behind the nodes' clock. The events of a block arrive all at once and slightly late. With a
 // constant delay, each task is drawn in the right place and never jumps back.
@@ -14,7 +14,7 @@ export class Timeline {
   constructor(platform, { nearestChange, onMove }) {
     this.platform = platform;
     this.nearestChange = nearestChange; // (t, direction) -> instant or null
-    this.onMove = onMove;
+    this.onMove = onMove; // called after a pause, jump or resume
     this.#build();
   }
 
@@ -81,6 +81,7 @@ export class Timeline {
     this.slider.value = String(Math.round((SPAN_MS - lagMs) / 100) / 10);
     const lagText = this.isLive ? "live" : `${formatDuration(lagMs)} ago`;
     this.slider.setAttribute("aria-valuetext", `${formatClock(at)}, ${lagText}`);
+    // Both clocks show tenths of a second. The ledger's is in UTC, so a viewer in UTC needs no local one.
     setText(this.localTime, isUtc(at) ? "" : formatClock(at).slice(0, 10));
     setText(this.ledgerTime, formatUtc(at).replace(/\.(\d)\d\d UTC$/, ".$1 UTC"));
     setText(this.lagLabel, lagText);
