@@ -1,8 +1,8 @@
-"""The board's web server: static files, /board.json and, if enabled, the fault injection routes.
+"""The web server of the board, a platform's live page: static files, /board.json and, if enabled, fault injection.
 
-All data on the page comes from the nodes. The Content-Security-Policy allows scripts, styles and images only from the
-board, and connections only to the board and the nodes. Requests with a foreign Host header are refused, which prevents
-DNS rebinding.
+/board.json configures the page and lists the nodes, from which all data on the page comes. The Content-Security-Policy
+allows scripts, styles and images only from the board, and connections only to the board and the nodes. Requests with a
+foreign Host header are refused, which prevents DNS rebinding.
 
 Run it with `edgora board`, or with `python -m edgora.board.app` from a process manager.
 """

@@ -1,4 +1,4 @@
-// Turns a user's request into orders: a single order, or one per strip of a large picture.
+// Turns a user's request into orders, each of which becomes a task: a single order, or one per strip of a large picture.
 
 import { concat, utf8 } from "./bytes.js";
 import { refused } from "./errors.js";
@@ -16,11 +16,11 @@ import { TaskInput } from "./wire.js";
 /** @import { Options, Picture, Settings, InputFile } from "./types/index.d.ts" */
 
 /**
- * @typedef {object} Request what the user submitted; the journal keeps it until there is a result
+ * @typedef {object} Request what the user submitted; the client's journal stores it until there is a result
  * @property {string} kernel "" for the user's own module
  * @property {Octets | null} module
- * @property {Octets} input the raster for an image kernel; otherwise the file's bytes
- * @property {Record<string, string | number | bigint> | string} args
+ * @property {Octets} input the raw pixels (a raster, see images.js) for an image kernel; otherwise the file's bytes
+ * @property {Record<string, string | number | bigint> | string} args by name for a kernel; one text for the user's own module
  * @property {number} [fuelLimit]
  * @property {number} [outputOctets]
  * @property {number} [memoryPages]
@@ -46,7 +46,7 @@ async function readOctets(file) {
 
 /**
  * Read the user's file into a request that the journal can store.
- * @param {string | Octets} kernel
+ * @param {string | Octets} kernel a bundled kernel's name, or the user's own WASM module
  * @param {InputFile | undefined} file
  * @param {Options} options
  * @param {Settings["readPicture"]} readPicture

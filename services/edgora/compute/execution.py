@@ -1,7 +1,7 @@
 """One run of one compiled module.
 
 A bare module exports `alloc` and `run`, and gets its input in its memory. A WASI module exports `_start`, reads stdin
-and writes stdout.
+and writes stdout. The limits come from the offer, the request that the UE signed.
 
 How a run can end, and the fuel that it is charged:
   OK            it returned (bare module) or exited with status 0 (WASI module)           fuel used
@@ -12,7 +12,7 @@ How a run can end, and the fuel that it is charged:
                 reached `unreachable` with its memory grown to the limit                  fuel used
   OUTPUT        its output is longer than the offer's limit                               fuel used
   WALL          it took too long on this machine                                          nothing
-  BAD_INPUT     the plaintext is not a TaskInput                                          nothing
+  BAD_INPUT     the decrypted input is not a TaskInput                                    nothing
   BAD_MODULE    the module does not validate, compile, link or initialise                 nothing
   UNAVAILABLE   the module is not on this server, or this host failed                     nothing
 
@@ -46,13 +46,13 @@ __all__ = ["Ended", "Stop", "Stopped", "execute"]
 _U32_MASK: Final = 0xFFFFFFFF
 """The mask of the low 32 bits. It makes an i32 unsigned."""
 _TRACE_SAMPLE_OCTETS = 4_096
-"""A run's trace is a digest of samples of its final memory. This is the size of each sample."""
+"""The size of each sample in a trace: the digest of the final memory by which a server proves that it ran the task."""
 _TRACE_SAMPLES = 64
 """The approximate number of samples that a trace takes from a large memory."""
 _UNTRACED_TAIL_OCTETS: Final = 16
 """The number of bytes at the end of memory that a trace leaves out.
 
-A store that crosses the end of memory traps, but some processors write part of it first.
+A write that crosses the end of memory traps, but some processors perform part of it first, so these bytes can differ.
 """
 _Exports = Mapping[str, AsExtern]
 
@@ -132,7 +132,7 @@ class _Run:
         self._store.set_limits(
             memory_size=limits.memory_pages * PAGE,
             table_elements=MAX_TABLE_ELEMENTS,
-            instances=3,  # the task's module and two adapters
+            instances=3,  # the task's module and two adapters (see `_instantiate_adapter`)
             tables=MAX_TABLES,
             memories=1,
         )
@@ -175,6 +175,7 @@ class _Run:
 
     def run_wasi(self, digest: ModuleDigest, task: TaskInput) -> RunResult:
         """Call `_start` with the task's arguments, and with its data on stdin. The output is stdout."""
+        # The module's random bytes depend only on the task, so that every server computes the same result.
         seed = keccak(b"edgora random" + digest + keccak(task.args) + keccak(task.data))
         host = self._host = wasi.WasiHost(task.args, task.data, seed, self._limits.output_octets, self)
         adapter = self._instantiate_adapter(wasi.ADAPTER)
@@ -310,7 +311,7 @@ class _Run:
         octets = self.read(address, min(length, wasi.MAX_LOG_OCTETS))
         return "" if octets is None else octets.decode("utf-16-le", errors="replace")
 
-    # ---- Meter
+    # ---- wasi.Meter: a host call cannot raise, so it ends the run by taking away the fuel
 
     def charge(self, fuel: int) -> bool:
         remaining = self._store.get_fuel()

@@ -1,7 +1,8 @@
 """Build the proofs that `crypto.proof` checks (ledger.md 8 and 15).
 
 The headers of a proof are consecutive. The first header holds the root that covers the proven item, and the certificate
-signs the last header.
+signs the last header. Execution lags behind ordering, so a header's state root and receipt root describe the ledger
+after an earlier block, its `exec_height`.
 """
 
 from collections.abc import Iterable, Sequence
@@ -31,7 +32,8 @@ def prove_receipt(
 ) -> ReceiptProof:
     """Prove that `receipts[place]` is under the receipt root of `headers[0]`.
 
-    `receipts` are all receipts under that root: those of blocks `parent.exec_height + 1` to `exec_height`.
+    `receipts` are all receipts under that root: those of the blocks after the parent header's `exec_height`, up to
+    this header's.
     """
     leaves = [_receipt_hash(receipt) for receipt in receipts]
     return ReceiptProof(receipts[place], place, tuple(merkle_path(leaves, place)), tuple(headers), certificate)
@@ -43,7 +45,10 @@ def _receipt_hash(receipt: Receipt) -> bytes:
 
 
 def prove_value(state: FrozenState, key: bytes, headers: Sequence[Header], certificate: Certificate) -> StateProof:
-    """Prove the value of a key. `state` must be the state after block `headers[0].exec_height`."""
+    """Prove the value of a key. `state` must be the state after block `headers[0].exec_height`.
+
+    A leaf of the state tree is a bucket of keys, so the proof holds all pairs of the key's bucket.
+    """
     bucket = bucket_of(key)
     return StateProof(key, headers[0].exec_height, state.pairs(bucket), state.path(bucket), tuple(headers), certificate)
 

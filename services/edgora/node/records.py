@@ -18,7 +18,7 @@ __all__ = ["InputRecord", "NodeKeys", "ResultRecord", "context_of"]
 
 
 class InputRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """A stored sealed input. This node either received it as the task's source, or fetched it to run or audit it."""
+    """A stored sealed input. Either the UE uploaded it to this node, or the node fetched it to run or audit it."""
 
     offer: Offer
     envelope: Envelope
@@ -28,10 +28,11 @@ class InputRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_f
 
 
 class ResultRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """A sealed result that this node computed or holds for its executor."""
+    """A sealed result that this node computed, or a copy that it holds for the server that did."""
 
     offer_id: B32
     code: U8
+    """A `ResultCode`: how the run ended."""
     result_digest: B32
     envelope: Envelope
 
@@ -40,7 +41,7 @@ class ResultRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_
 class NodeKeys:
     """A node's keys.
 
-    `signer` signs votes, confirmations of stored data and the transactions of duties, and owns the chain account.
+    `signer` signs votes, confirmations of stored data and the node's own transactions, and owns the chain account.
     Inputs are sealed to `sealing`. `retired` are earlier sealing keys, which the inputs of earlier tasks still need.
     """
 
@@ -69,7 +70,7 @@ class NodeKeys:
         return self.documents(network_url, public_url)[0]
 
     def documents(self, network_url: str, public_url: str) -> Sequence[ServerMetadata]:
-        """Return the key documents of the current sealing key and then of the retired keys.
+        """Return a key document (URLs and public keys) for the current sealing key, then one for each retired key.
 
         The ledger certifies the hash of one of them.
         """

@@ -3,7 +3,8 @@
 An implementation is bound to one contract address, which is known before deployment (`wire.settlement.market_address`).
 The types are plain: addresses and hashes are bytes, money is wei as int, and chain time is whole seconds. A UE is a
 user's device, named by its address. `meta_hash` is the hash of a server's key document: its URLs and public keys. A
-region is one consortium's part of a contract that several consortia share.
+region is one consortium's part of a contract that several consortia share. A fact is an event of the contract, in the
+form in which the ledger takes it.
 
 A method that sends a transaction signs it with `key`, waits until it is mined, and returns `Mined`. It raises
 `wire.errors.RuleRefused` if the contract reverts (`rule` is the Solidity error's name, e.g. SettlementOutOfOrder),
@@ -58,8 +59,10 @@ class AccountView(NamedTuple):
 
     balance: int
     spent: int
+    """The running total that vouchers have paid from this deposit. An exit does not reset it."""
     exit_at_s: int
     exit_nonce: int
+    """The number of exit and move requests so far. A signed request covers it, which prevents a replay."""
 
 
 class LockView(NamedTuple):
@@ -151,7 +154,7 @@ class Chain(Protocol):
         ...
 
     async def events(self, from_block: int, to_block: int) -> Sequence[FoundFact]:
-        """The contract's facts in this inclusive range of blocks, in chain order. `Head` facts are not included."""
+        """The contract's facts in this inclusive range of blocks, in chain order. Blocks (`Head` facts) are left out."""
         ...
 
     # ---- transactions
@@ -240,7 +243,7 @@ class Chain(Protocol):
 
     async def close(self) -> None: ...
 
-    # ---- released names
+    # ---- kept for backward compatibility; the platform itself does not call these
 
     async def transfer(self, key: SigningKey, to: bytes, wei: int) -> Mined: ...
 

@@ -51,7 +51,7 @@ _FIELDS: Mapping[str, FieldRule] = {
     "phi_min": FieldRule("", 1e-9, 1.0, allow_zero=True, default=0.0),
     "phi_max": FieldRule("", 1e-9, 1.0, default=1.0),
 }
-"""Each field's axes ("" for a scalar), minimum and maximum. `zero` allows 0 too. `Instance` explains the fields."""
+"""Each field's axes ("" for a scalar), minimum and maximum. `Instance` explains the fields."""
 
 _FORMAT = InstanceFormat("dpe", DrawSettings, _FIELDS)
 
@@ -117,9 +117,11 @@ def draw(seed: int, settings: Settings | None = None, places: TracePositions | N
     gain = fading * loss.gain(distances(users, servers))
     d = (params.d_lo + (params.d_hi - params.d_lo) * rng.random(params.N)) * params.kb_bits
     fields: dict[str, ArrayLike] = {name: getattr(params, name) for name in _FIELDS if hasattr(params, name)}
+    # c_u and c_s are the preferences of each user and of each user-server pair.
     fields["c_u"] = params.c * rng.random(params.N) if params.c_mixed else params.c
     fields["c_s"] = params.c * rng.random((params.N, params.M)) if params.c_mixed else params.c
-    chain_s = params.block_bits / params.wire + params.verify_cycles / params.fs_max  # all servers are alike
+    # The seconds to send a block to the other servers and to verify it. All servers are alike.
+    chain_s = params.block_bits / params.wire + params.verify_cycles / params.fs_max
     fields["t_chain"] = 0.0 if params.M == 1 else chain_s  # a single server sends its block to nobody
     fields["N0"] = 10.0 ** ((params.n0_dbm_hz - 30.0) / 10.0)  # dBm/Hz to W/Hz
     return make_instance(gain, d, seed=seed, params=params, **fields)

@@ -1,13 +1,13 @@
 """Branch and bound over the plans whose value is close to the Lagrangian bound (mta.md 4).
 
-At task multipliers u, the value of a plan is the Lagrangian bound L(u) minus the plan's losses (see `lagrange`). Each
-server loses the profit difference between its optimal knapsack and its task set in the plan, and each unassigned task j
-loses u_j. Few sets have a small loss, so their combinations can be searched exhaustively. The search either finds an
-improvement that ruin and recreate missed, or proves a tighter upper bound.
+A plan gives each server a set of tasks. At task multipliers u, its value is the Lagrangian bound L(u) minus its losses
+(see `lagrange`). Each server loses the profit by which its set falls short of its optimal knapsack, and each unassigned
+task j loses u_j. Few sets have a small loss, so their combinations can be searched exhaustively. The search either
+finds an improvement that the ruin-and-recreate heuristic missed, or proves a tighter upper bound.
 
 The search is depth first. It branches on the server whose best available set has the largest loss; a set is available
 if none of its tasks is assigned yet. A branch is pruned once the loss so far, plus the minimum loss of the remaining
-servers, reaches the limit.
+servers, reaches `best_loss`.
 
 Array shapes count n servers, c tasks, and k task sets.
 """
@@ -65,7 +65,7 @@ class BranchAndBound:
     def __init__(self, sets: Sequence[tuple[Ints, Floats]], u: Floats, max_loss: float) -> None:
         """Prepare a search for plans whose total loss is below `max_loss`.
 
-        `sets` holds, for each server, its candidate task sets (at least one) and their losses.
+        `sets` holds, for each server, its candidate task sets (at least one) as bit masks, and their losses.
         """
         n = len(sets)
         orders = [np.argsort(loss, kind="stable") for _, loss in sets]
@@ -99,7 +99,7 @@ class BranchAndBound:
         return self.is_complete
 
     def best_plan(self) -> Ints | None:
-        """Return the best plan found (c,), or None."""
+        """Return the best plan found, as each task's server or REJECTED (c,), or None."""
         if self._best_sets[0] < 0:
             return None
         plan = np.full(len(self._u), REJECTED)
@@ -147,7 +147,7 @@ def _search(sets: _Sets, u: Floats, path: _Path, depth: int, best_loss: float, b
 def _choose_branch(sets: _Sets, u: Floats, path: _Path, depth: int) -> None:
     """Choose the server to branch on at this depth, and compute a lower bound on the loss of the other open servers.
 
-    The lower bound includes u_j for every task that no open server can take.
+    The lower bound includes u_j for every task that no open server can take. An open server has no set yet.
     """
     tasks, loss, start, union = sets
     assigned, first_available = path.assigned[depth], path.first_available[depth]

@@ -39,11 +39,11 @@ __all__ = ["GrowthOptions", "GrowthResult", "LiveVsSimulated", "SimulatedConsort
 _LIVE_SIZES = (4, 7, 10, 13, 16, 22, 31, 43, 64)
 """The numbers of servers in the live runs."""
 _LIVE_BUDGET_S = 180.0
-"""The time budget for all steady live runs together. A size that would exceed it is not started."""
+"""The time budget for all live runs together, except the crowd. A size that would exceed it is not started."""
 _MIN_FREE_MIB = 1_024
 """No larger live run is started when less memory than this is free."""
 _CROWD_TIMEOUT_S = 90.0
-"""The timeout of each task when all phones submit at once."""
+"""The timeout of each task in the crowd, the run in which all phones submit at once."""
 _CORES_PER_HOST = 2
 """The number of cores that the simulation gives a server on its own host."""
 _HOST_DELAY_MS = 1
@@ -149,6 +149,7 @@ class GrowthOptions(NamedTuple):
     phones: int = 1_000
     """The number of phones in the crowd, and in total in the simulations of several consortia."""
     quick: bool = False
+    """Whether to make only short, small runs, and to run only the smallest consortium live."""
 
 
 def bench_growth(options: GrowthOptions, progress: Console) -> GrowthResult:
@@ -220,7 +221,7 @@ class _GrowthBenchmark:
                     self._print_progress(f"{phones:,} phones at once")
                     crowd = await consortium.measure_crowd(phones, _CROWD_TIMEOUT_S)
             spent_s += took_s
-            projected_s = spent_s + took_s * next_size / servers
+            projected_s = spent_s + took_s * next_size / servers  # assumes that the time is proportional to the size
             if stop_reason := self._stop_reason(steady[-1], projected_s):
                 break
         assert single_phone is not None
@@ -237,7 +238,7 @@ class _GrowthBenchmark:
             (self._options.quick, "--quick runs one size only"),
             (last.servers == _LIVE_SIZES[-1], "a ledger takes no more"),
             (not last.delivered, "it delivered nothing"),
-            (last.views, "its blocks took so long that a primary was replaced"),
+            (last.views, "its blocks took so long that a primary was replaced"),  # `views` counts view changes
             (free_mib < _MIN_FREE_MIB, f"{free_mib} MiB of memory are free; {_MIN_FREE_MIB} are needed"),
             (projected_s > _LIVE_BUDGET_S, f"live runs may take {_LIVE_BUDGET_S:.0f} s in all"),
         )
@@ -265,7 +266,7 @@ class _GrowthBenchmark:
             simulation_settings(servers, phones, self._cpu_costs), delay_ms=_HOST_DELAY_MS, sync_ms=self._sync_ms
         )
         result = self._simulate(settings)
-        used_core_ms = result.delivered * (result.cpu_ms or 0)
+        used_core_ms = result.delivered * (result.cpu_ms or 0)  # `cpu_ms` is per delivered task
         available_core_ms = 1_000 * result.seconds * _CORES_PER_HOST * servers
         return SimulatedConsortia(
             consortia=consortia,

@@ -1,4 +1,4 @@
-"""Files ABSENT for an unreachable server that has tasks, so that the ledger reassigns them at once (market.md 3).
+"""Reports an unreachable server in an ABSENT transaction, so that its tasks are reassigned at once (market.md 3).
 
 A server counts as absent only if its validator link is down. A server that is merely slow stays connected and keeps its
 tasks.
@@ -29,12 +29,13 @@ class AbsenceDuty:
     def __init__(self, member: Member, consensus: Consensus) -> None:
         self._member, self._consensus = member, consensus
         self.says = "nobody who has tasks is away"
+        """The duty's status line, which /v1/status shows."""
 
     async def run(self) -> None:
         """Poll the state of the links and report absent servers, until cancelled."""
         while True:
             member = self._member
-            # Version 1 of the rules has no ABSENT.
+            # Version 1 of the market's rules has no ABSENT.
             if member.market.version >= 2 and any(member.market.core.state.assigned):
                 for voter in (await self._consensus.status()).voters:
                     server = member.market.core.state.signers.get(voter.address)
@@ -44,7 +45,7 @@ class AbsenceDuty:
 
     async def _report(self, absent: Absent) -> None:
         if self._member.predict(Kind.ABSENT, absent).code:
-            return  # the server has no task to reassign, or we have already reported it
+            return  # the ledger would refuse it: the server has no task, or we have already reported it
         receipt = await self._member.submit_tx(Kind.ABSENT, absent)
         self.says = f"server {absent.server} was reported away"
         _log.warning("server is away", extra={"server": absent.server, "rule": code_name(receipt.code)})

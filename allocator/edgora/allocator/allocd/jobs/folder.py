@@ -71,7 +71,10 @@ class Folder:
         return msgspec.structs.replace(job, event=events[-1].id if events else 0, progress=progress)
 
     def save(self, job: Job) -> None:
-        """Replace the record atomically and durably. Also fsyncs the directory of the job's output files."""
+        """Replace the record atomically and durably. Also fsyncs the directory of the job's output files.
+
+        `job.files` is not stored, because `listing` reads it from the disk for each reply.
+        """
         with contextlib.suppress(FileNotFoundError):  # the output directory was deleted externally
             sync_directory(self.files)
         write_atomically(self.path / "job.json", msgspec.json.encode(msgspec.structs.replace(job, files=())))
@@ -150,7 +153,8 @@ def folders(root: Path) -> Iterator[Folder]:
 def exclusive(path: Path, *, wait: bool) -> Iterator[IO[bytes]]:
     """Hold an exclusive lock on a file. The operating system releases the lock if the process dies.
 
-    Raises Refused if the file is already locked and `wait` is false.
+    Raises Refused if the file is already locked and `wait` is false. Only a starting allocator passes false, when it
+    locks the root of all job folders.
     """
     with path.open("ab") as file:
         try:

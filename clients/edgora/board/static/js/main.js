@@ -2,7 +2,7 @@
 //
 // The URL fragment is #/<view> or #/<view>/<id>, optionally followed by ?key=value pairs for that view. A view is a
 // module that is loaded on demand. Its `mount(root, platform, params)` returns a function that unmounts the view.
-// `params` is {route, id, query: URLSearchParams, setQuery(pairs)}.
+// `platform` is the connection to the nodes. `params` is {route, id, query: URLSearchParams, setQuery(pairs)}.
 
 import { announce, h, link, setChildren } from "./dom.js";
 import { registerKernels } from "./kernel-names.js";
@@ -27,7 +27,7 @@ const VIEWS = {
 
 const isEnabled = (view, config) => !view.isEnabled || view.isEnabled(config);
 
-// The default view. A phone has a camera, so it starts on "Try it".
+// The default view. A narrow screen suggests a phone, which starts on "Try it" because it has a camera.
 const DEFAULT_ROUTE = matchMedia("(max-width: 46rem)").matches ? "try" : "city";
 
 function decodeOrKeep(text) {
@@ -113,7 +113,7 @@ class Router {
 async function start() {
   const root = document.getElementById("view");
   mountThemeButton(document.getElementById("theme"));
-  document.querySelector(".skip").addEventListener("click", (event) => { // the router owns the URL fragment
+  document.querySelector(".skip").addEventListener("click", (event) => { // the skip link must not change the route
     event.preventDefault();
     root.focus();
   });

@@ -7,6 +7,7 @@ export const NODE_STATES = {
   cut: { mark: "⇹", tone: "warn", description: "cut off from the other nodes" },
 };
 
+// The ways to make a node lie. `state` describes the lying node; `effect` goes into the confirmation dialog.
 export const LIES = {
   equivocate: {
     name: "Equivocate", state: "proposes another block to each node",
@@ -75,7 +76,7 @@ export function describeFault(event) {
     case "ProposalRefused":
       if (data.reason.code === "DUPLICATE_PLAN") return null; // two honest servers may propose the same plan
       return { text: `round ${data.round}: the plan "${data.policy}" of node ${data.server} was refused: ${data.reason.sentence}` };
-    case "Verdict":
+    case "Verdict": // of an audit; `agreeing` and `against` list the nodes that ran the task
       if (!data.against.length) return null;
       return {
         task: data.offer_id,
