@@ -1,4 +1,4 @@
-"""A reverse proxy under /nodes, through which phones reach the nodes.
+"""A reverse proxy under /nodes, through which phones reach the nodes. The board, the platform's web page, serves it.
 
 Phones cannot connect directly: nodes listen on loopback, and a phone accepts the board's certificate for one origin
 only. The proxy forwards only the requests that `wire.rest.cors` allows. That excludes metrics, health checks, position
@@ -34,7 +34,8 @@ class _ProxyApp:
         if url is None or not is_open_to_browsers(request.method, path):
             raise HTTPException(404)
         client_address = request.client.host if request.client else ""
-        # Request headers have lower-case names, so this replaces any value that the client sent itself.
+        # Nodes limit each client by the address in this header. Request headers have lower-case names, so this
+        # replaces any value that the client sent itself.
         headers = {**request.headers, CLIENT_HEADER.lower(): client_address}
         query = f"?{request.url.query}" if request.url.query else ""
         body = None if request.method in {"GET", "HEAD"} else request.stream()
@@ -46,5 +47,5 @@ class _ProxyApp:
 
 
 def relay_route(nodes: BoardNodes, relay: HttpRelay) -> Route:
-    """Return the proxy route, /nodes/<server id>/v1/<path>."""
+    """Return the proxy route, /nodes/<index>/v1/<path>. A node's index is its server id."""
     return Route("/nodes/{index:int}/v1/{path:path}", _ProxyApp(nodes, relay), methods=["GET", "HEAD", "PUT", "POST"])

@@ -1,7 +1,7 @@
 """Proof documents: a saved proof of a result, which anyone who knows the genesis id can verify offline.
 
-A document holds the genesis document, the offer and the ledger's proofs, but no input, output or key. If the UE
-includes its salt, an output file can also be compared with the certified digest.
+A document holds the genesis document, the offer and the ledger's proofs, but no input, output or key. The ledger
+certifies a salted digest of the output. If the UE includes the salt, an output file can be compared with that digest.
 """
 
 from collections.abc import Mapping, Sequence
@@ -63,14 +63,14 @@ class ProofDocument(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fi
     task: str
     offer: rest.OfferBody
     cipher_digest: str
-    """The digest of the encrypted output, which selects the result among the proofs."""
+    """The digest of the encrypted output. It distinguishes the result that the UE received from an auditor's."""
     salt: str | None
     """The salt of the result's digest. None if the UE withheld it."""
     proofs: list[ProofItem]
     strip: Strip | None = None
     """Present only if the task is one tile of a large picture."""
     handovers: list[str] = []
-    """The handovers that lead from epoch 0 to the epoch of the newest proof."""
+    """The proof of each change of validators, from epoch 0 to the epoch of the newest item in `proofs`."""
 
 
 _Documents = ProofDocument | Annotated[list[ProofDocument], msgspec.Meta(min_length=1)]
@@ -94,6 +94,7 @@ def document_of(
     `with_salt` lets the reader check an output against the document. It also lets the reader find a short output by
     guessing.
     """
+    # TX and RECEIPT name the proofs of an arbitrary transaction, which a document does not hold.
     items = [
         ProofItem(name=p.name, kind=p.kind, tx_hash=p.tx_hash, proof=p.proof)
         for p in delivery.proofs.items

@@ -63,7 +63,7 @@ export function bigEndian(value, length) {
 /** @param {Uint8Array} octets */
 export const fromBigEndian = (octets) => BigInt(octets.length ? hex0x(octets) : 0);
 
-const BASE64_CHUNK = 0x8000 * 3; // a multiple of three, so that chunks of base64 join without padding
+const BASE64_CHUNK = 0x8000 * 3; // a call takes only so many arguments; a multiple of three joins without padding
 
 /** @param {Uint8Array} octets */
 export function base64(octets) {

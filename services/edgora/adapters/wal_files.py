@@ -22,7 +22,7 @@ __all__ = ["DataDirectory", "WalFiles", "write_file"]
 
 _SUFFIX = ".wal"
 _LOG_COMPLETE_FILE = "begun"
-"""An empty marker file. It tells a log that is still empty from a log that was lost."""
+"""An empty marker file. It distinguishes a log that is still empty from a log that was lost."""
 
 
 def mark_log_complete(folder: Path) -> None:
@@ -65,7 +65,7 @@ class DataDirectory:
 
 
 class WalFiles:
-    """`ports.log.Log` in a folder of segment files."""
+    """Implements `ports.log.Log` in a folder of segment files. `append` queues, `write` writes, `flush` also syncs."""
 
     def __init__(self, folder: Path, segment_octets: int = SEGMENT_OCTETS) -> None:
         """Read the log. Raises Broken, and changes nothing, if there is any damage other than a torn tail."""
@@ -100,7 +100,7 @@ class WalFiles:
         elif torn_octets and cursor.segment is not None:
             with self._segment_path(cursor.segment).open("r+b") as file:
                 file.seek(cursor.offset)
-                file.write(bytes(torn_octets))
+                file.write(bytes(torn_octets))  # zeros, not truncation: the segment keeps its preallocated size
                 file.flush()
                 sync(file.fileno())
 
@@ -121,7 +121,7 @@ class WalFiles:
 
     def append(self, records: Sequence[WalRecord], *, compacted: bool = False) -> int:
         with self._mutex:
-            if compacted:
+            if compacted:  # these records will replace all older segments
                 self._cursor.segment = None  # makes `place` start a new segment
             for write in self._cursor.place(records):
                 if write.offset == 0:  # it starts a segment

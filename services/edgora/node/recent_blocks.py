@@ -30,7 +30,7 @@ class RecentBlocks:
             self._blocks.clear()  # the cached heights must be contiguous
         self._blocks[height] = stored
         for receipt in stored.receipts:
-            if receipt.code not in NOT_EXECUTED:
+            if receipt.code not in NOT_EXECUTED:  # `place_of` finds only executed ones, not a duplicate, for example
                 self._tx_positions[receipt.tx_hash] = (height, receipt.index)
 
     def height(self) -> int:
@@ -40,7 +40,8 @@ class RecentBlocks:
         return self._blocks.get(height) or self._store.block(height)
 
     def headers(self, first: int, last: int) -> Sequence[Header]:
-        if first - 1 not in self._blocks:  # not `first`: a query for the next block should not hit the store
+        # Test `first - 1`, so that a query for the block after the newest is also answered here, with no headers.
+        if first - 1 not in self._blocks:
             return self._store.headers(first, last)
         newest = next(reversed(self._blocks))
         return [self._blocks[height].block.header for height in range(first, min(last, newest) + 1)]

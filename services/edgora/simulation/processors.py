@@ -31,9 +31,9 @@ class CpuCosts(msgspec.Struct, frozen=True, kw_only=True):
     sign: int
     """Signing one message."""
     execute: int
-    """Executing and storing one transaction in the consensus half."""
+    """Executing and storing one transaction in a node's consensus half, which orders the ledger."""
     follow: int
-    """Applying one executed transaction in the API half."""
+    """Applying one executed transaction in a node's API half, which follows the ledger and serves requests."""
     block: int
     """The fixed cost of one block on each server, excluding its messages and transactions."""
     request: int
@@ -41,7 +41,7 @@ class CpuCosts(msgspec.Struct, frozen=True, kw_only=True):
     ask: int
     """Answering one request from another server."""
     run: int
-    """Running one small task and sealing its result."""
+    """Running one small task and encrypting its result."""
     phone: int
     """The phone's own work for one task."""
     second: int = 0
@@ -76,7 +76,7 @@ class CorePool:
         self._idle_cores = count
         self._waiting: deque[tuple[Job, Callable[[], None]]] = deque()
         self._carry_us = 0
-        self.busy_us = 0
+        self.busy_us = 0  # the CPU time of all jobs started so far; `performance` reports it
 
     def queue_job(self, job: Job, then: Callable[[], None]) -> None:
         """Queue a job. `then` is called once the job has run and its CPU time has elapsed."""

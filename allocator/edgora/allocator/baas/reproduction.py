@@ -2,10 +2,12 @@
 
 The paper's utility curves have no numbers, so no utility value is claimed as reproduced. All schemes are evaluated on
 the same random slots, from seeds that were not used in training. The deep learners are the paper's flat networks with
-an exact argmax. `pair-q` and `exact` are added to show what can be achieved with the same information.
+an exact argmax. We add `pair-q`, which learns one scorer for all user-server pairs, and `exact`, each slot's optimum.
+They show what can be achieved with the same information.
 
 Symbols: U (or N) users, M servers, work per Mbit xi, block size b. Profile `paper` has equal servers and no radio;
-`hetero` has unequal speeds and uplinks. A `Comparison` holds a quantity, the paper's value, and ours.
+`hetero` has unequal speeds and uplinks. A slot is a step of time. A layout is one seed's speeds and uplinks, which stay
+fixed over its slots. A `Comparison` holds a quantity, the paper's value, and ours.
 """
 
 import tempfile
@@ -39,13 +41,13 @@ class SchemeResult(NamedTuple):
     """The results of one scheme at one point of a sweep, as means per slot."""
 
     profile: str
-    point: float
+    point: float  # the swept value: U, xi or b
     scheme: str
     utility: float
     half_width_95: float
     """Half the width of the utility's 95 % confidence interval over layouts."""
     ecl: float
-    """Sum of the latencies in a slot, s."""
+    """Sum of the latencies in a slot, s. The paper calls it ECL."""
     served: float
     cpu_s: float
     """CPU seconds for training and evaluation, on one thread."""
@@ -125,7 +127,10 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
 
 
 def fig7(setting: Setting, note: Note) -> Reproduction:
-    """Fig. 7: utility against the block size, for the full schemes and their ablations."""
+    """Fig. 7: utility against the block size, for the full schemes and their ablations.
+
+    `no-alloc` fixes the hash power instead of learning it. `no-select` matches users to servers at random.
+    """
     sizes = (2.0, 10.0) if setting.quick else (1.0, 4.0, 7.0, 10.0)
     schemes = ("ddqn", "ddqn-no-alloc", "ddqn-no-select", "dqn", "dqn-no-alloc", "dqn-no-select", "exact")
     points = [(b, Params(profile="paper", b_lo=0.5 * b, b_hi=1.5 * b)) for b in sizes]
@@ -215,7 +220,7 @@ def _evaluate_schemes(
             statistics = play(params, policy, SCORE_SEEDS[:layouts], slots).statistics()
             cpu_s = time.process_time() - began
             utility = statistics["utility"]
-            half_width = utility.mean - (utility.low or utility.mean)
+            half_width = utility.mean - (utility.low or utility.mean)  # `low`: the interval's lower end, if any
             ecl, served = statistics["ecl"].mean, statistics["served"].mean
             rows.append(SchemeResult(params.profile, point, scheme, utility.mean, half_width, ecl, served, cpu_s))
     return rows
@@ -286,6 +291,7 @@ def table3(setting: Setting, note: Note) -> Reproduction:
     paper_total = sum(gas for gas, _ in _PAPER_COSTS.values())
     plain_total = sum(plain_gas.values())
     # The table has the gas of whole transactions. `settle_100x10` pays a batch of 100 tasks of 10 users.
+    # A lock is money held for one task, which takes its own `open`. A voucher is a signed total, paid from a deposit.
     lock = table["open"] + table["settle_100_locks"] / 100
     voucher = table["settle_1000x10"] / 1000
     trades = {

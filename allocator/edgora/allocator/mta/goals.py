@@ -1,4 +1,8 @@
-"""Measures the mta goals of benchmarks.md, on one thread. Instances are default integer draws unless stated otherwise.
+"""Measures the goals of benchmarks.md for multi-task allocation (mta), on one thread.
+
+The solvers are `exact`, the anytime heuristic `priced`, and the learner `qlearning`. The first two work on a `Table`,
+the value of each task on each server, and prove an upper bound. A plan's worth is the sum of its values. Instances are
+drawn with the default settings, which give integer values, unless stated otherwise.
 
 Budgets are CPU seconds of this process: the search's clock is `time.process_time`. Numba functions are compiled before
 anything is timed. At 20 x 50, gaps are measured against the optimum that `exact` proves first, or against its bound if
@@ -118,6 +122,7 @@ def measure(note: Note) -> Iterator[Measured]:
     yield _at_most(goal, "first plan with a proven bound, median CPU time", median_s, "s", 0.3)
     gap = fmean(run.gap(first=True) for run in large)
     yield _at_most(goal, "gap of the first plan to its own bound, mean", gap, "%", 0.05)
+    # `cap_scale` multiplies every server's capacity.
     roomy = _runs(Priced(), _LARGE_SEEDS, 6.0, n=200, m=20_000, cap_scale=40.0)
     goal = "priced 200x20000, cap_scale 40"
     median_s = median(run.first_s for run in roomy)
@@ -169,7 +174,7 @@ def _priced_against_optima(note: Note, optima: list[float]) -> Iterator[Measured
     goal = "against the learner"
     learner_total = sum(solve("mta", "qlearning", draw(seed), seed=seed).objective for seed in _SMALL_SEEDS)
     priced_total = sum(run.worth for run in runs)
-    # The first goal is expected to fail: even the proven optima reach only 1.427. The second compares with them.
+    # The ratio 1.43 is out of reach: even the optima have only 1.427. So the second goal compares with the optima.
     yield _at_least(goal, "priced at 30 ms over qlearning, mean utilities", priced_total / learner_total, "", 1.43)
     yield _at_least(goal, "that as a share of what the optima reach", priced_total / sum(optima), "", 0.9958)
 

@@ -1,8 +1,9 @@
 """The policy interface, the policies that need no training, and the solvers that create them.
 
 A policy observes the state at the start of a slot and decides for a batch of B systems at once. Each system has N
-miners with M streams each, and x = 1 means that a stream is offloaded. The same policy object is used in evaluations,
-in exact tables (with all states as one batch), in the environments and on a device.
+miners with M streams of data each, and one server. x = 1 means that a stream is offloaded to the server. The same
+policy object is used in evaluations, in exact tables (with all states as one batch), in the environments and on a
+device.
 
 The reward of a slot is a sum over streams, except for the waiting at the server and on the devices (privacy.md 1). If n
 streams with W cycles in total share the server, their waits add up to W (n - 1) / 2 cycles. The same holds on a device
@@ -15,7 +16,8 @@ for the streams that it processes itself. So `RewardTerms` computes the value of
 A policy can add the value of future slots, either per stream in `gain`, or in `joint` with one value for each of a
 miner's 2^M actions.
 
-In a state, D1 is a stream's new data, D0 its buffered data, g the channel (0 bad, 1 good), and level the server's load.
+In a state, D1 is a stream's new data, D0 its buffered data, g the channel (0 bad, 1 good), and level the server's load
+(0 to 2). Sizes are in kb. Tables index D1 by its K possible sizes, and D0 by its `fill_count` possible fills.
 """
 
 from collections.abc import Callable, Mapping
@@ -184,7 +186,7 @@ class Plan:
     policy: Policy
     arrays: Arrays | None = None
     """The arrays of the policy file, if the policy was learned."""
-    header: Mapping[str, object] = field(default_factory=dict)
+    header: Mapping[str, object] = field(default_factory=dict)  # of that policy file
 
 
 class Constant:
@@ -201,7 +203,7 @@ class Uniform:
     """Offloads each stream with probability 1/2. Its random generator is independent of the environment's."""
 
     def __init__(self, seed: int) -> None:
-        self._rng = np.random.default_rng([seed, 1])
+        self._rng = np.random.default_rng([seed, 1])  # the 1 sets it apart from a generator of `seed` alone
 
     def act(self, state: State) -> Bits:
         return self._rng.random(state.D1.shape) < self.chances(state)
@@ -211,7 +213,7 @@ class Uniform:
 
 
 class Inverse:
-    """Offloads only when the channel is bad. The traffic then reveals neither usage pattern nor location."""
+    """Offloads only when the channel is bad. The server then learns neither a miner's activity nor its location."""
 
     def act(self, state: State) -> Bits:
         return np.broadcast_to((state.g == 0)[:, :, None], state.D1.shape)
@@ -228,8 +230,9 @@ class Myopic:
 
 
 class ValuePolicy:
-    """Maximises the exact reward of the slot plus the value of the afterstate (the buffers, channel and load level).
+    """Maximises the exact reward of the slot plus the value of the afterstate.
 
+    The afterstate is the buffers that the action leaves, with the current channel and load level.
     The solvers VI (value iteration), RVI (relative value iteration) and lookahead return this policy.
     """
 

@@ -1,11 +1,13 @@
 """Optimise the resources of fixed associations with a batched primal-dual interior-point method (tcr.md 4).
 
-The objective is TCR = V / C, trust over cost. `interior` holds the method, whose barrier weight is mu. In array
-shapes, A is the number of associations, N of users and M of servers.
+An association gives each user a server. The objective is TCR = V / C, trust over cost. C weighs the energy E (by w_e)
+and T, the largest delay of any user. `interior` holds the method, whose barrier weight is mu. In array shapes,
+A is the number of associations, N of users and M of servers.
 
 The variables x are the logarithms that `terms` defines. Their rows are the offloaded share (PHI), the user's CPU
-frequency and power (USER_ROWS), and its shares of the server (SHARE_ROWS): of the CPU for the data (G1) and for the
-block (G2), of the bandwidth (B) and of the power (PS).
+frequency and power (USER_ROWS), and its shares of the server (SHARE_ROWS): of the CPU for the data (G1) and for
+building a blockchain block (G2), of the bandwidth (B) and of the power (PS). A server has three budgets: bandwidth b,
+power ps and CPU frequency fs. Caps limit a user's own frequency fu and power pu.
 """
 
 from collections.abc import Callable
@@ -78,7 +80,7 @@ def to_decision(instance: Instance, points: Points, at: int) -> Decision:
     """Convert point `at` into a decision in SI units."""
     a = points.assoc[at]
     phi, fu, pu, g1, g2, b, ps = np.exp(points.x[at])
-    gamma = g1 / (g1 + g2)
+    gamma = g1 / (g1 + g2)  # the fraction of fs that processes data
     fs = instance.fs_max[a] * (g1 + g2)
     return Decision(
         a.copy(), phi, gamma, instance.B[a] * b, instance.pu_max * pu, instance.ps_max[a] * ps, instance.fu_max * fu, fs
@@ -88,11 +90,11 @@ def to_decision(instance: Instance, points: Points, at: int) -> Decision:
 def warm_start(instance: Instance, chosen: Decision) -> Floats:
     """Return a decision's variables (1, 7, N), moved strictly inside the constraints for a warm start."""
     a = chosen.assoc
-    clock = chosen.fs / instance.fs_max[a]
+    cpu_share = chosen.fs / instance.fs_max[a]
     user = chosen.fu / instance.fu_max, chosen.pu / instance.pu_max
     server = (
-        chosen.gamma * clock,
-        (1.0 - chosen.gamma) * clock,
+        chosen.gamma * cpu_share,
+        (1.0 - chosen.gamma) * cpu_share,
         chosen.b / instance.B[a],
         chosen.ps / instance.ps_max[a],
     )

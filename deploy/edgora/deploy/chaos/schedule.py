@@ -19,7 +19,7 @@ __all__ = ["describe_fault", "replay_toml", "with_explicit_faults"]
 _FIRST_FAULT_S = 1.0
 """The start time of the first random fault."""
 _MIN_FAULT_S = 0.5
-"""No random fault starts when less than this is left of the fault phase."""
+"""No random fault starts when less than this is left of the fault phase, which lasts `chaos.seconds`."""
 _KIND_WEIGHTS = {"kill": 4, "pause": 3, "cut": 4, "slow": 3, "full_disk": 2, "clock": 2}
 """The relative frequency of each kind among random faults."""
 _LINK_DELAYS_MS = (20, 100, 400)
@@ -51,7 +51,7 @@ def with_explicit_faults(scenario: Scenario) -> Scenario:
 
 
 def _with_peers(fault: PlannedFault, nodes: Sequence[int]) -> PlannedFault:
-    """Give a link fault without peers the default ones: all other nodes, or its own nodes if there are no others."""
+    """Fill in a link fault's missing peers, the far ends of its links: all other nodes, or its own if it hits all."""
     if fault.peers or fault.kind not in {"cut", "slow"}:
         return fault
     return replace(fault, peers=tuple(node for node in nodes if node not in fault.nodes) or fault.nodes)
@@ -60,8 +60,8 @@ def _with_peers(fault: PlannedFault, nodes: Sequence[int]) -> PlannedFault:
 def _draw_faults(scenario: Scenario) -> Iterable[PlannedFault]:
     """Generate random faults. 10 % hit all nodes, 15 % hit f + 1, and 75 % at most the f that PBFT tolerates.
 
-    A fault lasts 0.3 to 1.5 times `chaos.every_s`, and the next one starts after 0.5 to 1.5 times. 40 % of the cuts
-    are one-way.
+    A fault lasts 0.3 to 1.5 times `chaos.every_s`, and the next one starts 0.5 to 1.5 times `chaos.every_s` after
+    its start. 40 % of the cuts are one-way.
     """
     rng = random.Random(f"chaos {scenario.seed}")
     count = scenario.consortium.nodes

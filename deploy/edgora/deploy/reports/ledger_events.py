@@ -21,8 +21,8 @@ class TimedEvent(msgspec.Struct):
 
 
 def read_events(store: BlockReader, *others: BlockReader) -> list[TimedEvent]:
-    """Return the events of all stores, merged and in order. A node that fell far behind may lack some events."""
-    by_id: dict[int, StoredEvent] = {}
+    """Return the events of the nodes' block stores, in order. All are read, as a node far behind may lack some."""
+    by_id: dict[int, StoredEvent] = {}  # an event has the same id on every node
     for reader in (store, *others):
         after = 0
         while page := reader.events(after, _PAGE_SIZE):

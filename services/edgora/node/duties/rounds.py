@@ -1,5 +1,8 @@
 """Sends each allocation round to this node's allocators, and files their proposals on the ledger (market.md 4).
 
+A round assigns the open tasks to servers. An allocator answers it over the message bus with the plan of its policy, a
+named algorithm. To file that proposal is to submit it as a transaction.
+
 Rule 1: allocators are not trusted. Each proposal is first checked here with the ledger's rules, so an invalid one costs
         nothing.
 Rule 2: bus messages may arrive late, twice or never. If this node makes no proposal, another validator's plan or the
@@ -37,13 +40,13 @@ _answer_decoder: msgspec.msgpack.Decoder[Answer] = msgspec.msgpack.Decoder(Answe
 
 
 class Rounds:
-    """Publishes the ledger's rounds on the bus, and files the proposals that come back."""
+    """The `Duty` that publishes the ledger's rounds on the bus, and files the proposals that come back."""
 
     name = "rounds"
 
     def __init__(self, member: Member, bus: Bus) -> None:
         self._member, self._bus = member, bus
-        self.says = "no round yet"
+        self.says = "no round yet"  # the status line that /v1/status shows
         self._opened_rounds: asyncio.Queue[RoundInstance] = asyncio.Queue(maxsize=8)
         self._filings: set[asyncio.Task[None]] = set()
         """The filings in flight. The event loop keeps only weak references to its tasks."""
@@ -51,13 +54,13 @@ class Rounds:
         """The number of the latest round for which we had proposals, and their payloads. Used to drop duplicates."""
         self.skipped = BoundedMap[int, list[Skipped]](MAX_ROUNDS)
         """For each round, the policies of this node that made no proposal, and why."""
-        member.follower.listen(self._on_step)
+        member.follower.listen(self._on_block)
 
-    def _on_step(self, step: AppliedBlock) -> None:
+    def _on_block(self, block: AppliedBlock) -> None:
         """Queue the rounds that a new block opens. Skip those that are already over, as they are while catching up."""
         now = self._member.clock.now_ms()
-        closed = {item.event.round for item in step.events if isinstance(item.event, RoundClosed)}
-        for item in step.events:
+        closed = {item.event.round for item in block.events if isinstance(item.event, RoundClosed)}
+        for item in block.events:
             if not isinstance(item.event, RoundOpened) or item.event.instance.round in closed:
                 continue
             number = item.event.instance.round
@@ -123,7 +126,7 @@ class Rounds:
             return
         self._proposed = (number, proposed | {payload})
         outcome = member.predict(Kind.ALLOCATION, allocation)
-        if outcome.code:
+        if outcome.code:  # 0 means success
             refusal = refusal_sentence(outcome.code, refusal_numbers(outcome.output))
             self.says = f"a proposal of policy {policy} would be refused: {refusal}"
             self._record_skip(policy, number, Reason("NOT_SENT", refusal, (number,)))

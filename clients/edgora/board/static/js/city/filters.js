@@ -1,4 +1,5 @@
-// The city's task filters: by UE, server, kernel and phase. They are kept in the URL, so a filtered view can be shared.
+// The city map's task filters: by UE, server, kernel and phase. They are kept in the URL (`params`, see main.js), so a
+// filtered view can be shared. The phase filter's key is `state`.
 
 import { addRovingFocus, append, h, setText, shortHex, svg } from "../dom.js";
 import { PHASES, tokenClasses } from "./phases.js";
@@ -15,7 +16,7 @@ export class Filters {
     this.#build();
   }
 
-  // A predicate of a task's track and pose (model.js) for the current filters. A null pose skips the phase filter.
+  // The filters as a predicate of a task's track (its history) and pose (one instant). A null pose matches any phase.
   get matches() {
     const { ue, server, kernel, state } = this.selection;
     const serverId = server === "" ? null : Number(server);
@@ -35,7 +36,6 @@ export class Filters {
     this.onChange();
   }
 
-  // Set the filter `name` to `value`, or clear the filter if it already has that value.
   toggle(name, value) {
     this.set(name, this.selection[name] === value ? "" : value);
   }
@@ -52,6 +52,7 @@ export class Filters {
     }
   }
 
+  // A selected value stays listed even if `options` lacks it. A focused list is not rebuilt: the user may be choosing.
   #fillSelect(select, allLabel, options) {
     const entries = [["", allLabel], ...options];
     const name = select.name;
