@@ -1,4 +1,4 @@
-"""Sets up the client for a command: its key, its journal, and the consortium that it trusts."""
+"""Sets up the client for a command: its key, its journal of tasks, and the consortium that it trusts."""
 
 import contextlib
 import os
@@ -23,6 +23,7 @@ def open_wallet(key: Path | None) -> tuple[Wallet, Path]:
     """Open the user's key file, creating it if it is missing. Return the wallet and the file's path."""
     path = key or edgora_home() / "ue.key"
     if is_keystore(path):
+        # A foreign keystore, made by another program, lacks the key that opens results.
         return import_wallet(path, read_passphrase, allow_foreign=False), path
     wallet, created = Wallet.open(path)
     if created:
@@ -38,10 +39,10 @@ def open_client(
 ) -> Iterator[Client]:
     """Yield a connected client. Its key file is created if it is missing, and its journal is stored next to that file.
 
-    `lock_rpc` is the chain's JSON-RPC URL. Only tasks that are paid by lock need it.
+    `lock_rpc` is the chain's JSON-RPC URL. Only tasks paid by lock (money locked for one task) need it.
 
-    Without `genesis_id`, the client trusts the consortium that is pinned for the first node. A pin is not enforced for
-    a node on this machine, so a local platform can be recreated without `edgora pins forget`.
+    Without `genesis_id`, the client trusts the consortium that was pinned at the first contact with the first node.
+    A pin is not enforced for a node on this machine, so a local platform can be recreated without `edgora pins forget`.
     """
     wallet, path = open_wallet(key)
 

@@ -7,7 +7,7 @@
 const GRACE_MS = 500; // how long to wait for further good answers after the first
 
 /**
- * Send the same request to several nodes, until `enough` of them give a good (2xx) answer.
+ * Send the same request to several nodes, until `enough` of them give a good (2xx) answer, or GRACE_MS after the first.
  *
  * `enough` requests start at once, and one more starts for each that fails. While answers are outstanding, further
  * requests start: the first after `hedgeMs`, and the delay doubles each time.

@@ -58,8 +58,8 @@ async def run_fleet(
     """Send a task for each arrival, and return when every task has ended.
 
     `urls` and `places` give each server's URL and position in metres, by server id. `wallets` are the keys of the first
-    UEs; the other UEs get new keys. `planner` makes the plans; it is required if `fleet.allocation` is set. Once
-    `enough` is set, no new tasks are sent, but tasks in progress still finish.
+    UEs; the other UEs get new keys. `planner` makes the plans; it is required if `fleet.allocation` names a policy.
+    Once `enough` is set, no new tasks are sent, but tasks in progress still finish.
 
     `genesis_id` pins the consortium that the UEs trust. `inside` says that the fleet runs inside the deployment's
     network, and must use the servers' internal addresses.
@@ -106,7 +106,7 @@ async def run_fleet(
             places,
             planner,
             servers=ues[0].client.servers,  # any UE's client can list them
-            tuned=lambda ue, ue_share: ues[ue].tune(ue_share),
+            tuned=lambda ue, ue_share: ues[ue].tune(ue_share),  # gives a UE the radio rates of a new plan
             fading=fading,
         )
     enough = enough or asyncio.Event()
@@ -115,9 +115,10 @@ async def run_fleet(
     mined_slots: list[MinedSlot] = []  # grows while the UEs mine, for the reports
     report = partial(
         tell_positions,
-        addresses[: fleet.ues],
+        addresses[: fleet.ues],  # `wallets` may hold more keys than there are UEs
         positions,
         urls,
+        # A report also says what each paper's method has done so far.
         parts=lambda: summarize_papers(waves.made if waves else [], records, mined_slots, fleet.mining.policy),
     )
     reporter = asyncio.create_task(report())
@@ -192,7 +193,7 @@ def until_interrupted(say: Callable[[str], None]) -> asyncio.Event:
 
 
 def _make_devices(fleet: Fleet) -> "list[Device]":
-    """Return a processor for each UE, or an empty list if the fleet neither splits tasks nor mines."""
+    """Return a processor for each UE, or [] if UEs compute nothing: no plan leaves them work, and none mines."""
     if not (fleet.allocation or fleet.mining.policy):
         return []
     from edgora.compute.sandbox import Sandbox
@@ -203,7 +204,7 @@ def _make_devices(fleet: Fleet) -> "list[Device]":
 
 
 def _load_mining_policy(fleet: Fleet) -> Miner | None:
-    """Return the mining policy, or None if none is set or its paper is unusable. Tasks run in either case."""
+    """Return the mining policy, or None if none is set or its code cannot be imported. Tasks run either way."""
     try:
         return load_miner(fleet.mining) if fleet.mining.policy else None
     except UnusablePaper as error:

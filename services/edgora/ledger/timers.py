@@ -14,8 +14,8 @@ holds, and an idle ledger never times out for lack of commits.
 | status | always | send STATUS, and resend waiting transactions |
 | propose, fetch, gossip | `proposing`, `sync` or `gossip` has delayed work | that module checks what is due |
 
-A replica that suspects the primary tells its peers and still votes. It leaves once f others suspect it too (`views`). A
-commit, a heartbeat of the primary, a NEW_VIEW, or a pause of our own ends the suspicion.
+A replica that suspects the primary tells its peers and still votes. It leaves the view once f others suspect the
+primary too (`views`). A commit, a heartbeat of the primary, a NEW_VIEW, or a pause of our own ends the suspicion.
 
 `core` is the replica's state. The head is the last block committed and executed here. T is the timeout for a commit,
 which doubles with each view that ends without one. f is the number of faulty validators tolerated.
@@ -48,7 +48,7 @@ The wait doubles each time we follow that peer, so a validator that only pretend
 """
 _MAX_STRANDED_DOUBLINGS = 16
 _SUSPICION_INTERVALS = 3
-"""A suspicion stays binding for this many `resend_view_change_ms`, because a peer may have relied on it and left."""
+"""A suspicion binds us for this many `resend_view_change_ms`: we follow a peer that relied on it and left the view."""
 
 
 def heartbeat_interval(core: ReplicaState) -> int:
@@ -68,7 +68,7 @@ def has_pending_work(core: ReplicaState) -> bool:
     return bool(
         core.pool.ready
         or proposing.seal_due(core, chain.head) is not None
-        or view.pending_base is not None
+        or view.pending_base is not None  # the block that the view builds on must still be proposed again
         or view.last_height > chain.head.height
     )
 
@@ -86,7 +86,7 @@ def _progress_deadline(core: ReplicaState) -> int | None:
     wake_at = chain.wake_at
     if wake_at is not None and chain.head.time_ms < wake_at:  # the application needs a block at that time
         wake_ms = wake_at + core.shift  # from the wall clock to the clock of `core.now`
-        wake_since = max(wake_ms, view.entered_ms, timers.rearmed_ms)
+        wake_since = max(wake_ms, view.entered_ms, timers.rearmed_ms)  # rearmed: the last restart of all timeouts
         since = wake_since if since is None else min(since, wake_since)
     return None if since is None else since + core.timeout_ms
 
@@ -101,7 +101,7 @@ def _inclusion_deadline(core: ReplicaState) -> int | None:
         return None
     entry, ready_ms = oldest
     overtaken = entry.arrival <= core.pool.last_executed_arrival
-    had_space = core.chain.unfilled_block_ms >= ready_ms
+    had_space = core.chain.unfilled_block_ms >= ready_ms  # a block accepted since then had space left
     if not overtaken and not had_space:
         return None
     since = max(ready_ms, core.view.entered_ms, core.timers.rearmed_ms)

@@ -11,7 +11,7 @@ it is signed again in three cases:
 - Its sequence number is used up. It gets the lane's next free number. Either a transaction from before a restart took
   the number, or the order was executed in a block that a state transfer skipped.
 
-Pending transactions are resent every second, in case the pool has lost them.
+Pending transactions are resent every second, in case the replica's transaction pool has lost them.
 """
 
 import asyncio
@@ -37,7 +37,7 @@ RESEND_S = 1.0
 
 
 def lane_of(kind: Kind, offer_id: bytes = b"") -> int:
-    """Return the lane on which a validator sends a transaction of this kind."""
+    """Return the lane on which a validator sends a transaction of this kind. `offer_id` names a result's task."""
     if kind is Kind.RESULT_HASH:
         return FIRST_RESULT_LANE + int.from_bytes(offer_id, "big") % _RESULT_LANE_COUNT
     return int(kind)
@@ -116,7 +116,7 @@ class Outbox:
 
     async def _submit(self, order: _Order) -> None:
         digest, signed = order.newest
-        with contextlib.suppress(Unavailable):  # `run` retries if the consensus half is unreachable
+        with contextlib.suppress(Unavailable):  # `run` retries if the node's consensus half is unreachable
             await self._consensus.submit(signed, digest)
 
     def process_receipts(self, height: int, receipts: Sequence[Receipt]) -> None:

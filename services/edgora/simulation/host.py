@@ -2,6 +2,8 @@
 
 The messages of a step wait in the outbox until the disk has completed the fsyncs that this step and earlier steps
 requested. Meanwhile the replica keeps processing inputs. A crash loses the outbox and may lose any unsynced write.
+
+An injected fault can keep the block store busy for a while. Such a period is called a merge.
 """
 
 import random
@@ -69,7 +71,7 @@ class Surroundings(Protocol):
     """The interface that a host needs from the simulated world."""
 
     now: int
-    epoch_ms: int
+    epoch_ms: int  # the Unix time of virtual time 0
     options: Schedule
 
     def at(self, when_ms: int, act: Callable[..., None], *args: object) -> None: ...
@@ -84,9 +86,10 @@ class Surroundings(Protocol):
 
 
 class Host:
-    """One machine. `index` is its position in the first validator set; spares get the numbers after that.
+    """One machine. `index` is its position in the first validator set.
 
-    Twins are two machines that run with the same key. They have the same index and different names.
+    Spares, which may become validators later, get the numbers after that set. Twins are two machines that run with the
+    same key. They have the same index and different names.
     """
 
     def __init__(
@@ -107,12 +110,12 @@ class Host:
         """The checker of this replica's messages, or None if the replica is Byzantine."""
         self.replica: Replica | None = None
         self.height = 0
-        """The highest height that this machine has published, across restarts."""
+        """The highest height that this machine has published, across restarts. `agreement` raises it."""
         self.boots = 0
         """Grows with every boot and every crash. If it differs from a saved value, that process is gone."""
         self.paused_until = 0
         self.slow_until = 0
-        """The virtual time until which the disk is slow."""
+        """The virtual time until which the disk is slow. Fault injection sets it."""
         self._registry = registry
         self._make_application = make_application
         self._options = options = world.options
@@ -123,6 +126,7 @@ class Host:
         lying_disk = self.index == options.byzantine and "lying_disk" in options.behaviours
         segment_octets = 4_096 if options.seed % 2 == 0 else 64 * 2**20  # tiny segments make the log roll over
         is_genesis_validator = config.index >= 0
+        # A complete log holds all that this key has signed. A spare's log counts as complete only once it may vote.
         self.disk = Disk(self._rng, segment_octets, has_complete_log=is_genesis_validator, loses_synced=lying_disk)
         self._outbox: deque[tuple[int, Effects]] = deque()
         """The effects that wait for an fsync, each with the log position that must be durable first."""
@@ -167,7 +171,7 @@ class Host:
         snapshot, records = self.disk.boot()
         self._sync_target = self.disk.written
         self._report_durable(records)
-        nonce = self._rng.getrandbits(63)
+        nonce = self._rng.getrandbits(63)  # lets peers notice two replicas with the same key
         self.step(Boot(DurableState(snapshot, records, nonce, self.disk.has_complete_log)))
 
     def lose_disk(self) -> None:
@@ -219,7 +223,7 @@ class Host:
                 self._schedule_unless_crashed(self.world.now + self._rng.randint(0, _MAX_BUSY_MS), self.resume)
 
     def submit(self, tx: SignedTx, tx_hash: bytes) -> None:
-        """Check a transaction's signature and pass the transaction to the replica, as the API half does."""
+        """Check a transaction's signature and pass the transaction to the replica, as a node's API half does."""
         if self._registry.recover(tx_hash, tx.signature) == tx.tx.sender:
             self.offer(ClientTx(tx, tx_hash))
 

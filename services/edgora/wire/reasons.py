@@ -65,7 +65,7 @@ CONSENSUS_WAITS = {
 
 # The sentence template of each `Reason.code`. {0}, {1}, ... are the reason's numbers, and {rest} is all but the first.
 SENTENCES = {
-    # waiting
+    # why a task ("it") waits
     "NO_ADVERT": "no server has a live advert",
     "EVERY_ASK_ABOVE_PRICE": "every ask is above its price of {0:,} gwei/Mfuel, the lowest is {1:,}",
     "NO_ROOM_YET": "no server has room for {0:,} fuel now",
@@ -91,7 +91,7 @@ SENTENCES = {
     "PACED": "it is paced to {0:,} fuel/s, its UE's share of this server, which advertises {1:,} a slot",
     "PACED_FULL": "it is paced to the advertised {0:,} fuel/s: its UE's share, {1:,}, is more than a slot gives",
     "PACED_UP": "it is paced to {0:,} fuel/s: at its UE's share, {1:,}, it would not be filed in time",
-    # ended
+    # how a task ended
     "SETTLED": "paid by batch {0}",
     "EXPIRED": "expired: no server could have met the deadline of {0:unix_ms} any more at {1:unix_ms}",
     "CANCELLED": "cancelled by its UE",
@@ -116,7 +116,7 @@ SENTENCES = {
     "LESS_VALUE": "worth {0:,} gwei there, {1:,} gwei where it went",
     "ROOM_TAKEN": "the task weighs {0:,} fuel, the plan left {1:,} of its room",
     "NOT_CHOSEN": "worth {0:,} gwei there, the winning plan left it out",
-    # how a round ended
+    # how an allocation round ended
     "WORTH_MORE": "worth {0:,} gwei, the built-in greedy {1:,}",
     "AS_GOOD": "worth no more than the built-in greedy's {0:,} gwei, but it places more tasks",
     "PREFERRED": "the consortium prefers its policy: worth {0:,} gwei, the built-in greedy {1:,}",
@@ -128,7 +128,7 @@ SENTENCES = {
     # reputation in work rounds
     "TRUST_KEPT": "took {0:,} ms, {1:,} ms were desired",
     "TRUST_LOST": "late or wrong, which counts as {0:,} ms where {1:,} ms were desired",
-    # batches
+    # why a batch was formed
     "FULL": "{0:,} ended tasks waited",
     "AGE": "the oldest of {0:,} ended tasks had waited long enough",
     "EXPIRY": "the money behind one of {0:,} ended tasks was about to expire",
@@ -147,7 +147,10 @@ STANDING_SENTENCES = {
     "LOST_DISPUTE": "a verdict stands against what it filed",
     "CHAIN_NOT_SEEN_SINCE": "the validators have not seen the chain yet",
 }
-"""The sentences for changes of a server's credit or standing. These reasons have no numbers."""
+"""The sentences for changes of a server's standing, or of its credit: the fuel that it may hold at once.
+
+These reasons have no numbers.
+"""
 SKIPPED_SENTENCES = {
     "SUPERSEDED": "round {1} was open already when it came to round {0}",
     "LATE_ARRIVAL": "it heard of the round {1:,} ms after it was sent, {2:,} ms were allowed for everything",
@@ -183,7 +186,7 @@ def reason_sentence(reason: Reason) -> str:
 
 
 def skipped_sentence(reason: Reason) -> str:
-    """Return the sentence for why an allocator made no proposal. The subject names the policy or the failure."""
+    """Return the sentence for why an allocator made no proposal. `reason.subject` names the policy or failure."""
     template = SKIPPED_SENTENCES.get(reason.code)
     if template is None:
         return reason_sentence(reason)

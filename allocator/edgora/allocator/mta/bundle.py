@@ -1,8 +1,8 @@
 """A proximal bundle method that minimises a Lagrangian bound (Lemaréchal 1975; Kiwiel 1990).
 
-For task multipliers u >= 0, L(u) = sum_j u_j + sum_g h_g(u). Here h_g(u) is the largest profit that group g can make
-at u with a task set that fits. (In `lagrange`, each group is one server.) Each known set S with value V_S gives a
-cutting plane below h_g:
+For task multipliers u >= 0, the bound is L(u) = sum_j u_j + sum_g h_g(u). Here h_g(u) is the largest profit that group
+g can make at u with a task set that fits it. (In `lagrange`, each group is one server.) The profit of each known set S,
+with value V_S, is a cutting plane below h_g:
 
     V_S - sum of u_j over the tasks j of S
 
@@ -141,7 +141,7 @@ class Bundle:
         return other
 
     def forget(self, out: Bools) -> None:
-        """Drop every set that contains a task masked for its group in `out` (g,c), and renormalize the shares."""
+        """Drop every set that contains a task that `out` (g,c) rules out for its group, and renormalise the shares."""
         _drop_sets(self.models, out)
 
     def held(self) -> Floats:
@@ -326,6 +326,7 @@ def _move_share(
         distance += delta[j] != 0
     for t in range(size[best]):
         distance += delta[sets[best, t]] != 0
+    # Moving one unit of share lowers the profit difference by up to step_size * distance. It must not turn negative.
     moved = share[worst]
     if gain < step_size * distance * moved:
         moved = gain / (step_size * distance)

@@ -1,9 +1,11 @@
 """Our learner `afterstate`: learns only the value of the buffer that a slot leaves behind (privacy.md 4).
 
+In each time slot, a miner offloads each of its data streams to the server or processes it on its own device.
+
 The reward r of a slot is known exactly before acting; only the next state is random. So the learner needs only the
 afterstate values W(D0', g, level). D0' is the data left in a stream's buffer, g is the channel state, and level is the
-server's background load. W includes the discount factor and has 186 entries for the grid of one stream. The policy
-maximises r + W.
+server's background load. W includes the discount factor and has 186 entries with the default sizes for one stream: 31
+buffer fills, 2 channel states and 3 levels. All streams share W. The policy maximises r + W.
 
 Two things make learning fast. First, new data, channel and level do not depend on actions. So one observed slot gives
 the result for every possible buffer fill, and updates W(., g, level) for all of them. Second, each stream j is valued
@@ -44,7 +46,7 @@ class _Agent(Agent):
         self._visits = np.zeros((2, 3))
         self._next_action = self._policy.act(self.simulation.state)
         """The action for the next step. It is chosen before W is updated from the preceding slot."""
-        self.tables |= {"W": self._policy.W, "visits": self._visits, "x": self._next_action}
+        self.tables |= {"W": self._policy.W, "visits": self._visits, "x": self._next_action}  # for checkpoints
 
     def step(self, _slot: int) -> None:
         before = self.simulation.state

@@ -1,7 +1,7 @@
 """Generates docs/reproductions.md from the committed results: `python -m edgora.allocator.reproduce.page [--check]`.
 
-This module computes no results. Each item's title, method, paragraph and comparison with the paper come from ITEM.json,
-its plot from ITEM.png, and its live measurements from ITEM.live.json.
+This module computes no results. An item is one table or figure of a paper. Its title, method, paragraph and comparison
+with the paper come from ITEM.json, its plot from ITEM.png, and its live measurements from ITEM.live.json.
 """
 
 import re
@@ -74,7 +74,7 @@ def _section(document: Document, live: LiveFigure | None) -> str:
         f"{document.how} {document.cpu_s:g} s CPU on {document.machine}. [Data]({stem}.csv), [drawing]({stem}.svg).",
         "",
     ]
-    if document.printed:
+    if document.printed:  # the numbers that the paper prints
         lines += ["| | the paper | here |", "|---|---|---|"]
         lines += [f"| {row.what} | {row.paper} | {row.ours} |" for row in document.printed]
         lines.append("")
@@ -100,6 +100,7 @@ def _live_section(live: LiveFigure) -> list[str]:
 def _cell(value: Statistic | None) -> str:
     if value is None:
         return "-"
+    # `high` is the upper end of the 95 % confidence interval. A single seed gives none.
     return format_number(value.mean) + ("" if value.high is None else f" ± {format_number(value.high - value.mean)}")
 
 

@@ -1,4 +1,6 @@
-"""Draw, validate, read and write tcr instances (tcr.md 2). N is the number of users and M the number of servers.
+"""Draw, validate, read and write instances of tcr, the trust-cost ratio problem (tcr.md 2).
+
+N is the number of users and M the number of servers.
 
 Every instance is validated here, whether drawn, read or built by hand, so models and solvers do not check again.
 
@@ -48,7 +50,7 @@ _FIELDS: Mapping[str, FieldRule] = {
     "pos_u": FieldRule("N2", -LARGEST, LARGEST),
     "pos_s": FieldRule("M2", -LARGEST, LARGEST),
 }
-"""The arrays, in the order of the JSON document (tcr.md 2)."""
+"""The arrays, in the order of the JSON document (tcr.md 2), with their shapes and ranges. `Instance` explains each."""
 
 _FORMAT = InstanceFormat("tcr", Params, _FIELDS, N="d", M="score")  # `d` has one entry per user, `score` one per server
 
@@ -128,7 +130,10 @@ def _checked_sizes(params: Params | DrawSettings) -> tuple[int, int]:
 
 
 def _params(config: DrawSettings) -> Params:
-    """Return the scalars. The profile fills in what is unset, and becomes `custom` if a setting departs from it."""
+    """Return the scalars. The profile, a variant of the model, fills in what is unset.
+
+    It becomes `custom` if a setting departs from it. `custom` itself starts from the default profile, `delegate`.
+    """
     profile = PROFILES["delegate" if config.profile == "custom" else config.profile]
     values = {name: getattr(config, name) for name in Params.__struct_fields__}
     for name, default in asdict(profile).items():

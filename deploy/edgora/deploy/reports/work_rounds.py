@@ -1,7 +1,7 @@
 """Compares the work rounds of a run with the simulation's predictions for the same grants (market.md 11).
 
 A work round is a race by proof of work for the first turn to publish a batch. A grant is the hash power that a server
-has in it. An orphan is a valid proof that came after the winner's.
+has in it. An orphan is a valid proof that came after the winner's. The events call a server's reputation "trust".
 """
 
 import random
@@ -96,7 +96,7 @@ def compare_predictions(events: Sequence[TimedEvent], params: WorkParams) -> lis
     won = {e.round: e for _, e in of_kind(events, WorkWon)}
     paid = {e.batch_id: from_u96(e.wei) // _GWEI for _, e in of_kind(events, RewardPaid)}
     rewards = {e.round: paid.get(e.batch_id, 0) for _, e in of_kind(events, BatchPublisher)}
-    races = [
+    races = [  # `base` is the proof-of-work target for a hash power of 1
         RoundParams(int.from_bytes(e.base, "big"), e.grants, params.tries_per_s, reward_gwei=rewards.get(e.round, 0))
         for _, e in of_kind(events, WorkRoundOpened)
         if e.round in won
@@ -128,6 +128,7 @@ def _label(name: str) -> str:
 def _compare_latency(events: Sequence[TimedEvent]) -> list[PredictionCheck]:
     """Compare the mean task latency with the market's estimate, which covers a task's full fuel and its transfers."""
     expected_ms = {(e.offer_id, e.executor): float(e.expected_ms) for _, e in of_kind(events, TaskAssigned)}
+    # A task that was late or wrong is not `paid`, and is left out.
     actual_ms = {(e.offer_id, e.server): float(e.actual_ms) for _, e in of_kind(events, TrustChanged) if e.paid}
     keys = [key for key in actual_ms if key in expected_ms]
     if not keys:

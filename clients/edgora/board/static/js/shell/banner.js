@@ -1,7 +1,7 @@
 // The connection and consensus status that every view shows.
 //
-// An indicator in the page header always shows the current node and the state of the connection. A banner below the
-// header appears only when something is wrong or has just recovered.
+// An indicator in the page header always shows the current node, which the page reads from, and the connection's state.
+// A banner below the header appears only when something is wrong or has just recovered.
 
 import { announce, formatClockSeconds, h, setText } from "../dom.js";
 import { describeQuorum, QuorumTracker } from "../ledger/quorum.js";
@@ -15,7 +15,7 @@ const MIN_REPORTED_WAIT_MS = 3_000; // a shorter view change or catch-up is norm
 function consensusTrouble(quorum, status, now) {
   if (quorum && (!quorum.hasQuorum || quorum.newest.alarm)) return describeQuorum(quorum);
   const isWaiting = status !== null && (status.waiting === "VIEW_CHANGE" || status.waiting === "SYNCING");
-  if (!isWaiting || status.waiting_since_ms < MIN_REPORTED_WAIT_MS) return null;
+  if (!isWaiting || status.waiting_since_ms < MIN_REPORTED_WAIT_MS) return null; // waiting_since_ms is a duration
   return `consensus waits since ${formatClockSeconds(now - status.waiting_since_ms)}: ${status.sentence.replace(/; since \d+ ms$/, "")}`;
 }
 
@@ -25,7 +25,7 @@ export function mountBanner(platform, indicator, banner) {
   const tracker = new QuorumTracker();
 
   const paint = () => {
-    const { kind, sentence } = platform.notice;
+    const { kind, sentence } = platform.notice; // kind: connecting, connected, lost, switched (to another node) or back
     indicator.dataset.kind = kind;
     setText(indicator, kind === "lost" ? "no node answers" : kind === "connecting" ? "connecting" : `node ${platform.node.index}`);
     indicator.title = sentence;
