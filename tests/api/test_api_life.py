@@ -145,6 +145,16 @@ async def test_certified_reads_prove_presence_and_absence(platform: Platform) ->
     assert linear["height"] >= local["height"]
 
 
+async def test_a_node_that_hears_no_quorum_refuses_a_linear_read(platform: Platform) -> None:
+    platform.ledger.cut.update((2, 3))
+    try:
+        answer = await platform.clients[0].get(f"/v1/state/0x{server_key(2).hex()}?read=linear")
+    finally:
+        platform.ledger.cut.clear()
+    assert answer.status_code == 503
+    assert "2 of 3 validators were heard" in answer.json()["detail"]
+
+
 async def test_what_the_platform_is(platform: Platform) -> None:
     info = await get(platform, "/v1/info", 3)
     document = decode(bytes.fromhex(info["genesis"][2:]), Genesis)

@@ -28,7 +28,9 @@ __all__ = ["router"]
 
 MAX_HEADERS = 256
 LINEAR_TIMEOUT_MS = 5_000
-"""How long a linearisable read (`read=linear`) waits for this node to catch up."""
+"""How long a linear read (`read=linear`) waits for this node to catch up."""
+_MAX_SILENCE_MS = 2_000
+"""A linear read does not count a validator that has been silent for longer. Its last reported height is stale."""
 StateKey = Annotated[str, Path(pattern="^0x([0-9a-f]{2}){1,256}$", description="key of the state tree, 0x-hex")]
 
 
@@ -148,7 +150,8 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
     ) -> rest.StateValue:
         """A value of the replicated state. With `read=certified` the value has a proof.
 
-        With `read=linear` the node first catches up with a quorum, so the value reflects every committed write.
+        With `read=linear` the node first catches up with the heights that a quorum of validators last reported, which
+        they do twice a second. A node that is cut off from a quorum answers 503.
         """
         raw_key = resources.unhex(key, "key")
         proof = None
@@ -176,9 +179,13 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
         )
 
     async def catch_up_with_quorum() -> None:
-        """Wait until this node has executed all that a quorum has committed. A linear read then sees every write."""
+        """Wait until this node has executed the highest block that a quorum of validators has lately reported."""
         status = await consensus.status()
-        heights = [voter.committed_height for voter in status.voters if voter.last_heard_ms is not None]
+        heights = [
+            voter.committed_height
+            for voter in status.voters
+            if voter.last_heard_ms is not None and voter.last_heard_ms <= _MAX_SILENCE_MS
+        ]
         if len(heights) < status.quorum:
             raise Unavailable(
                 f"{len(heights)} of {status.quorum} validators were heard; a linear read needs a quorum",
