@@ -108,3 +108,25 @@ async def test_a_development_chain_may_lose_its_last_seconds(chains: list[RpcCha
 
 async def test_a_deployment_is_read_from_its_block_on(chains: list[RpcChain]) -> None:
     assert ChainMemory(JournalDb(None), 1_000).last_read_block == 999
+
+
+async def test_a_reorganisation_before_the_first_fact_rewinds_to_the_deployment(chains: list[RpcChain]) -> None:
+    chain, memory = chains[0], ChainMemory(JournalDb(None), 5)
+    await memory.mark_read(chain, (await chain.latest()).number, [])
+    await chain.rpc("anvil_rollback", 2)
+    await chain.rpc("anvil_mine", hex(5), hex(9))
+    await memory.check_chain(chain, await chain.latest())
+    assert memory.last_read_block == 4
+
+
+async def test_a_full_log_reports_no_lost_fact_twice(chains: list[RpcChain], monkeypatch) -> None:
+    monkeypatch.setattr("edgora.node.chain_rollback.MAX_FACTS", 3)
+    chain, memory = chains[0], ChainMemory(JournalDb(None))
+    at = (await chain.latest()).number
+    await memory.mark_read(chain, at, [await fact_in(chain, number) for number in range(at - 3, at + 1)])
+    await chain.rpc("anvil_rollback", 1)
+    first = await memory.fact_log.find_rollback(chain)
+    assert len(first.lost) == 1
+    memory.rewind(first)
+    await chain.rpc("anvil_rollback", 4)
+    assert await memory.fact_log.find_rollback(chain) is None, "the oldest fact was overwritten, so it is unknown"

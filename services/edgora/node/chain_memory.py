@@ -55,7 +55,7 @@ class ChainMemory:
         read_entry = journal.get(_READ_KEY) or b""
         fact_entry = journal.get(_FACT_KEY) or b""
         self._last_read = _decode_ref(read_entry) if read_entry else self._before_deployment
-        self._last_fact = _decode_ref(fact_entry)
+        self._last_fact = _decode_ref(fact_entry) if fact_entry else self._before_deployment
         self.fact_log = FactLog(journal, self._before_deployment.number, self._last_fact)
         self._head_hash = b""
         """The hash of the chain's newest block at the last `check_chain`."""

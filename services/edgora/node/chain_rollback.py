@@ -7,7 +7,7 @@ position derived from that of the lost fact. For example, a lost deposit is take
 tasks of all other users can still be paid. A transaction that is mined again in another block is a new fact.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from edgora.ports.chain import Chain, FoundFact
@@ -104,6 +104,7 @@ class FactLog:
 
     def add(self, facts: Sequence[FoundFact]) -> None:
         """Log attested facts. A lost deposit that is among them has been made again, and is no longer missing."""
+        self._count += len(facts[:-MAX_FACTS])  # these would be overwritten at once
         for item in facts[-MAX_FACTS:]:
             entry = item.block_number.to_bytes(8, "big") + encode(item.fact)
             self._journal.put(_ENTRY_KEY.format(self._count % MAX_FACTS), entry)
@@ -117,16 +118,15 @@ class FactLog:
         if len(missing) < len(self._lost_deposits):
             self._set_lost_deposits(missing)
 
-    def _newest_first(self) -> Iterator[FoundFact]:
-        oldest_kept = max(self._count - MAX_FACTS, 0)
-        for index in reversed(range(oldest_kept, self._count)):
-            entry = self._journal.get(_ENTRY_KEY.format(index % MAX_FACTS)) or b""
-            yield FoundFact(int.from_bytes(entry[:8], "big"), decode(entry[8:], ChainFact))
-
     async def find_rollback(self, chain: Chain) -> Rollback | None:
         """Return the facts that the chain lost, or None if the rollback reaches back further than this log."""
         lost: list[ChainFact] = []
-        for number, fact in self._newest_first():
+        oldest_kept = max(self._count - MAX_FACTS, 0)
+        for index in reversed(range(oldest_kept, self._count)):
+            entry = self._journal.get(_ENTRY_KEY.format(index % MAX_FACTS))
+            if not entry:  # a newer fact overwrote this one, and `remove_lost` erased it
+                return None
+            number, fact = int.from_bytes(entry[:8], "big"), decode(entry[8:], ChainFact)
             block = await chain.block(number)
             if block is not None and block.hash == fact.block_hash:
                 return Rollback(lost, number, fact.block_hash)
@@ -138,7 +138,9 @@ class FactLog:
 
     def remove_lost(self, lost: Sequence[ChainFact]) -> None:
         """Remove lost facts from the log after their loss was reported to the ledger. Remember the lost deposits."""
-        self._count -= len(lost)
+        for _ in lost:
+            self._count -= 1
+            self._journal.put(_ENTRY_KEY.format(self._count % MAX_FACTS), b"")
         self._journal.put(_COUNT_KEY, self._count.to_bytes(8, "big"))
         self._set_lost_deposits((*self._lost_deposits, *(fact for fact in lost if isinstance(fact.fact, Deposited))))
 
