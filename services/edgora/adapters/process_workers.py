@@ -45,7 +45,7 @@ class ProcessWorkers:
                     worker, item, attempt = busy.pop(ready)
                     try:
                         result: Result = worker.receive_result()
-                    except EOFError:
+                    except _WorkerDied:
                         exit_status = worker.stop()
                         if attempt < MAX_ATTEMPTS:
                             waiting.appendleft((item, attempt + 1))
@@ -59,6 +59,10 @@ class ProcessWorkers:
             busy_workers = [worker for worker, _, _ in busy.values()]
             for worker in idle + busy_workers:
                 worker.stop()
+
+
+class _WorkerDied(Exception):
+    """Not an EOFError, because a task may raise that itself."""
 
 
 class _Worker:
@@ -76,11 +80,11 @@ class _Worker:
             self.connection.send_bytes(data)
 
     def receive_result(self) -> Any:
-        """Return the task's result. Raises the task's exception, or EOFError if the process exited without a result."""
+        """Return the task's result. Raises the task's exception, or _WorkerDied if the process exited without a result."""
         try:
             data = self.connection.recv_bytes()
-        except OSError:
-            raise EOFError from None
+        except (OSError, EOFError):
+            raise _WorkerDied from None
         result, error = pickle.loads(data)  # noqa: S301 - from our own process
         if error is not None:
             raise error

@@ -1,5 +1,6 @@
 """One conformance suite for the port `open_workers`: this process, processes of this machine, and a real Ray."""
 
+import gzip
 import os
 import signal
 import tempfile
@@ -46,6 +47,11 @@ def test_each_item_comes_back_with_its_result_and_what_is_raised_ends_the_run(ot
         assert list(some.run(doubled, [])) == []
         with pytest.raises(ValueError, match="-1 is below 0"):
             list(some.run(doubled, [-1]))
+
+
+def test_a_task_that_reads_a_cut_file_is_not_taken_for_a_lost_worker(others: Workers) -> None:
+    with pytest.raises(EOFError):
+        list(others.run(gzip.decompress, [gzip.compress(b"a trace")[:-4]]))
 
 
 def test_a_lost_worker_costs_its_piece_only(others: Workers, tmp_path: Path) -> None:
