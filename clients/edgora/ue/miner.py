@@ -181,33 +181,33 @@ async def mine(
     start = time.monotonic()
     slots: list[MinedSlot] = []
     solving: list[asyncio.Task[None]] = []
-    for number in range(mining.slots):
-        if number:  # the first slot begins at once
-            slot_start = start + number * mining.slot_ms / 1000.0
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(max(0.0, slot_start - time.monotonic())):
-                    await enough.wait()
-        if enough.is_set():
-            break
-        site.fade(1.0 if channel_good else miner.bad_rate_share)
-        new_kb = miner.draw_new_kb(rng)
-        level = min(2, int(3.0 * await site.load()))  # the load in thirds: 0, 1 or 2
-        observation = SlotObservation(new_kb, waiting_kb, channel_good=channel_good, load_level=level)
-        sent = await asyncio.to_thread(miner.should_offload, observation)
-        slot, left_kb = _model_slot(miner, observation, sent=sent)
-        slot.ue, slot.number = ue, number
-        slot.at_ms = int(1000.0 * (time.monotonic() - start))
-        slot.puzzle_kb = round(new_kb + waiting_kb - left_kb, 6)
-        slots.append(slot)
-        on_slot(slot)
-        if slot.puzzle_kb > 0.0:
-            puzzle_seed = seed * 1_000_003 + ue * 1_009 + number  # the primes keep runs and UEs apart
-            slot_puzzle = draw_puzzle(slot.puzzle_kb, mining.bits, puzzle_seed)
-            solving.append(asyncio.create_task(_solve(slot, site, slot_puzzle)))
-        waiting_kb = left_kb
-        if miner.draw_channel_flip(rng):
-            channel_good = not channel_good
     try:
+        for number in range(mining.slots):
+            if number:  # the first slot begins at once
+                slot_start = start + number * mining.slot_ms / 1000.0
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(max(0.0, slot_start - time.monotonic())):
+                        await enough.wait()
+            if enough.is_set():
+                break
+            site.fade(1.0 if channel_good else miner.bad_rate_share)
+            new_kb = miner.draw_new_kb(rng)
+            level = min(2, int(3.0 * await site.load()))  # the load in thirds: 0, 1 or 2
+            observation = SlotObservation(new_kb, waiting_kb, channel_good=channel_good, load_level=level)
+            sent = await asyncio.to_thread(miner.should_offload, observation)
+            slot, left_kb = _model_slot(miner, observation, sent=sent)
+            slot.ue, slot.number = ue, number
+            slot.at_ms = int(1000.0 * (time.monotonic() - start))
+            slot.puzzle_kb = round(new_kb + waiting_kb - left_kb, 6)
+            slots.append(slot)
+            on_slot(slot)
+            if slot.puzzle_kb > 0.0:
+                puzzle_seed = seed * 1_000_003 + ue * 1_009 + number  # the primes keep runs and UEs apart
+                slot_puzzle = draw_puzzle(slot.puzzle_kb, mining.bits, puzzle_seed)
+                solving.append(asyncio.create_task(_solve(slot, site, slot_puzzle)))
+            waiting_kb = left_kb
+            if miner.draw_channel_flip(rng):
+                channel_good = not channel_good
         await asyncio.gather(*solving)
     finally:
         for task in solving:

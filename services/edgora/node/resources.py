@@ -111,7 +111,7 @@ def build(resource_type: type[T], source: object = None, /, **overrides: object)
     )
 
 
-# ---- offers, vouchers, transactions --------------------------------------------------------------------------------------
+# ---- offers, vouchers, transactions ----------------------------------------------------------------------------------
 
 
 def state_name(state: TaskState) -> rest.TaskStateName:
@@ -169,7 +169,7 @@ def receipt(found: Receipt) -> rest.Receipt:
     )
 
 
-# ---- blocks, reasons, events -----------------------------------------------------------------------------------------------
+# ---- blocks, reasons, events -----------------------------------------------------------------------------------------
 
 
 def header(found: Header) -> rest.Header:

@@ -133,7 +133,7 @@ class Byzantine:
             letters += self._make_letters(self._rng.choice(self._received), [self._rng.choice(self._others)])
         return letters
 
-    # ---- tools -----------------------------------------------------------------------------------------------------------
+    # ---- tools -------------------------------------------------------------------------------------------------------
 
     def _make_letters(self, message: pbft.Message, targets: list[int], delay_ms: int = 0) -> list[Letter]:
         data = pbft.encode_message(message)
@@ -161,7 +161,7 @@ class Byzantine:
         vote = Vote(Phase.PREPARE, original.epoch, original.view, header.height, header.struct_hash())
         return replace(original, header=header, txs=txs, hashes=(), signature=self._sign(vote))
 
-    # ---- as primary ----------------------------------------------------------------------------------------------------
+    # ---- as primary --------------------------------------------------------------------------------------------------
 
     def _silent_primary(self, message: pbft.PrePrepare | pbft.NewView, targets: list[int]) -> Letters:
         if isinstance(message, pbft.PrePrepare):
@@ -239,7 +239,7 @@ class Byzantine:
         """Delay the proposal until shortly before the backups time out."""
         return self._make_letters(message, targets, self._timeout_ms * 8 // 10)
 
-    # ---- as voter ------------------------------------------------------------------------------------------------------
+    # ---- as voter ----------------------------------------------------------------------------------------------------
 
     def _selective_commit(self, message: pbft.Message, targets: list[int]) -> Letters:
         return self._make_letters(message, [self._rng.choice(targets)]) if self._rng.random() < 0.5 else []
@@ -296,7 +296,7 @@ class Byzantine:
         )
         return self._make_letters(replace(message, signature=signature), targets)
 
-    # ---- as a source of blocks -------------------------------------------------------------------------------------------
+    # ---- as a source of blocks ---------------------------------------------------------------------------------------
 
     def _withhold(self, _message: pbft.Message, _targets: list[int]) -> Letters:
         return []
@@ -327,7 +327,7 @@ class Byzantine:
         status = replace(status, checkpoint=false_height // 2, nonce=rng.getrandbits(60))
         return self._make_letters(status, [rng.choice(self._others)])
 
-    # ---- noise -------------------------------------------------------------------------------------------------------------
+    # ---- noise -------------------------------------------------------------------------------------------------------
 
     def _huge_views(self, epoch: int, height: int) -> list[Letter]:
         """Send a VIEW_CHANGE, a vote, a STATUS and a NEW_VIEW for a view far in the future."""

@@ -67,7 +67,7 @@ class FaultInjector:
             world.network.split(1 << host.index, world.now + fault.ms)
         return True
 
-    # ---- scheduled faults ------------------------------------------------------------------------------------------------
+    # ---- scheduled faults --------------------------------------------------------------------------------------------
 
     def _inject(self, fault: Fault) -> None:
         world = self._world

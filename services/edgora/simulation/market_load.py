@@ -106,7 +106,7 @@ class MarketLoad:
         self._rng.shuffle(orders)
         return orders
 
-    # ---- the chain -----------------------------------------------------------------------------------------------------
+    # ---- the chain ---------------------------------------------------------------------------------------------------
 
     def _advance_chain(self, market: Market, now_ms: int) -> None:
         rng = self._rng
@@ -136,7 +136,7 @@ class MarketLoad:
         if duties.head_due(market, seller.id, now_ms, posted_ms=now_ms):  # as if a task had just arrived: never idle
             yield _order(seller, Kind.CHAIN_FACT, head_fact(number=now_ms // 1000, time_s=now_ms // 1000))
 
-    # ---- users -----------------------------------------------------------------------------------------------------------
+    # ---- users -------------------------------------------------------------------------------------------------------
 
     def _offer_tasks(self, market: Market, now_ms: int, elapsed_ms: int) -> Iterator[Order]:
         """Offer the tasks that arrived in `elapsed_ms`. A task paid by lock waits until the market knows its lock."""
@@ -200,7 +200,7 @@ class MarketLoad:
         field, value = rng.choice(invalid_fields)
         return replace(offer, **{field: value})
 
-    # ---- servers ---------------------------------------------------------------------------------------------------------
+    # ---- servers -----------------------------------------------------------------------------------------------------
 
     def _seller_orders(self, market: Market, seller: Seller, now_ms: int) -> Iterator[Order]:
         """Send the server's advert, audit draw and batch certification, some time after each is due."""
@@ -294,7 +294,7 @@ class MarketLoad:
             return seller.audit(offer_id, code=lie, fuel_used=min(1, fuel), output=b"lie", proven=audit.needs_proof)
         return seller.audit(offer_id, code=code, fuel_used=fuel, proven=audit.needs_proof)
 
-    # ---- allocation ------------------------------------------------------------------------------------------------------
+    # ---- allocation --------------------------------------------------------------------------------------------------
 
     def _propose_plan(self, market: Market, seller: Seller) -> Iterator[Order]:
         """Propose the greedy plan with random improvements. A liar may overstate its value or send a bad plan."""
@@ -331,7 +331,7 @@ class MarketLoad:
         proposal = seller.proposal(market, pairs, max(value, 0), policy="load")
         yield _order(seller, Kind.ALLOCATION, proposal)
 
-    # ---- lies ------------------------------------------------------------------------------------------------------------
+    # ---- lies --------------------------------------------------------------------------------------------------------
 
     def _liar_orders(self, market: Market, seller: Seller, now_ms: int) -> Iterator[Order]:
         """Send false facts, claims on others' tasks, and garbage. Each kind of lie has its own lane."""

@@ -249,7 +249,7 @@ class ScenarioWorld(World):
             status_interval_ms=200,
         )
 
-    # ---- the filter ----------------------------------------------------------------------------------------------------
+    # ---- the filter --------------------------------------------------------------------------------------------------
 
     def _stage(self, view: int) -> Stage:
         return self.scenario.stages[min(view, len(self.scenario.stages) - 1)]
@@ -321,7 +321,7 @@ class ScenarioWorld(World):
     def twin_sides(self) -> int:
         return -1 if self._delivers_all else self._stage(self._view).twin_sides  # -1 has all bits set: every peer
 
-    # ---- the run ---------------------------------------------------------------------------------------------------------
+    # ---- the run -----------------------------------------------------------------------------------------------------
 
     def _run(self) -> None:
         self.start()

@@ -194,7 +194,7 @@ class World(Environment):
         """Let a nemesis strike a machine that has persisted a step and is about to send its messages."""
         self.misfortunes.releasing(host, effects)
 
-    # ---- the run -----------------------------------------------------------------------------------------------------------
+    # ---- the run -----------------------------------------------------------------------------------------------------
 
     @property
     def tell(self) -> Callable[[str], None] | None:  # backward compatibility

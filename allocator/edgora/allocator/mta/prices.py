@@ -167,8 +167,8 @@ def _sample(table: Table, density: Floats, room: Floats) -> tuple[Ints, int]:
 def _price_sample(sample: CoreProblem, search: Search | None) -> Floats:
     """Compute prices on the sample.
 
-    If only a share of its tasks fits, each server's price starts at the value per weight that this share of the server's
-    feasible tasks exceeds. That is close to the optimum, so the slow steps at high temperatures are not needed.
+    Suppose that only 70 % of the sample's weight fits. Each server's price then starts at the value per weight that
+    70 % of its feasible tasks exceed. That is close to the optimum, so the slow steps at high temperatures are skipped.
     """
     share = sample.room.sum() / sample.weight.min(axis=0).sum()
     if share >= 1.0:

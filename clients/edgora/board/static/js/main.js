@@ -51,7 +51,7 @@ function setQuery(pairs) {
     if (value === null || value === "") query.delete(name);
     else query.set(name, value);
   }
-  const path = location.hash.split("?", 1)[0] || "#/city";
+  const path = location.hash.split("?", 1)[0] || `#/${DEFAULT_ROUTE}`;
   history.replaceState(null, "", query.size ? `${path}?${query}` : path);
 }
 
