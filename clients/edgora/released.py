@@ -1,9 +1,9 @@
 """Keeps the calls of earlier releases working where arguments have changed. `renamed.py` keeps module names.
 
-released_keywords  an argument was renamed
-released_order     positional arguments were reordered, or became keyword-only
-released_call      the arguments changed altogether, and an adapter function converts the old ones
-ReleasedFields     the fields of a msgspec struct were reordered
+accepts_former_keywords  an argument was renamed
+accepts_former_order     positional arguments were reordered, or became keyword-only
+accepts_former_call      the arguments changed altogether, and an adapter function converts the old ones
+FormerFieldOrder     the fields of a msgspec struct were reordered
 
 "Released" means "as in an earlier release". Each decorator stores its argument in the wrapper's attribute `released`,
 from which `tests/released` reconstructs the old signature.
@@ -16,7 +16,7 @@ from typing import Any, TypeVar, cast
 
 import msgspec
 
-__all__ = ["ReleasedFields", "released_call", "released_keywords", "released_order"]
+__all__ = ["FormerFieldOrder", "accepts_former_call", "accepts_former_keywords", "accepts_former_order"]
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -100,8 +100,8 @@ def _to_keywords(names: Sequence[str], args: Sequence[object]) -> dict[str, obje
     return dict(zip(names, args, strict=False))
 
 
-def released_keywords(**new_names: str) -> Callable[[F], F]:
-    """Accept the old names of arguments too: `@released_keywords(old="new")`."""
+def accepts_former_keywords(**new_names: str) -> Callable[[F], F]:
+    """Accept the old names of arguments too: `@accepts_former_keywords(old="new")`."""
 
     def decorate(function: F) -> F:
         def wrapper(*args: object, **kwargs: object) -> object:
@@ -118,8 +118,8 @@ def released_keywords(**new_names: str) -> Callable[[F], F]:
     return decorate
 
 
-def released_order(order: str) -> Callable[[F], F]:
-    """Take positional arguments in this order, whatever the signature says: `@released_order("first second")`.
+def accepts_former_order(order: str) -> Callable[[F], F]:
+    """Take positional arguments in this order, whatever the signature says: `@accepts_former_order("first second")`.
 
     Decorate a function, or a class that defines `__init__`.
     """
@@ -143,7 +143,7 @@ def released_order(order: str) -> Callable[[F], F]:
     return decorate
 
 
-def released_call(adapter: Callable[..., Any]) -> Callable[[F], F]:
+def accepts_former_call(adapter: Callable[..., Any]) -> Callable[[F], F]:
     """Send the calls that fit the signature of `adapter` to it, and all others to the decorated function.
 
     `adapter` has the released signature. No call may fit both signatures.
@@ -165,7 +165,7 @@ def released_call(adapter: Callable[..., Any]) -> Callable[[F], F]:
     return decorate
 
 
-class ReleasedFields(msgspec.StructMeta):
+class FormerFieldOrder(msgspec.StructMeta):
     """A metaclass: the structs in `_FIELD_ORDERS`, and their subclasses, take positional fields in the released order.
 
     Some released fields have become class attributes. A caller can still pass one. If its value differs from the
@@ -209,7 +209,7 @@ def _subclass_with(cls: Any, overrides: tuple[tuple[str, object], ...]) -> Any:
 
 
 def _pickle_by_name(struct: Any) -> tuple[Callable[[], object], tuple[()]]:
-    """Serve as `__reduce__`. msgspec's own passes fields by position, which `ReleasedFields` would misread."""
+    """Serve as `__reduce__`. msgspec's own passes fields by position, which `FormerFieldOrder` would misread."""
     cls = vars(type(struct)).get("_original_class", type(struct))  # pickle cannot import a `_subclass_with`
     names = (*struct.__struct_fields__, *struct._released)  # noqa: SLF001 - of this module's metaclass
     return functools.partial(cls, **{name: getattr(struct, name) for name in names}), ()

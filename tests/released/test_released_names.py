@@ -102,8 +102,8 @@ def test_old_names_are_for_old_programs_alone():
     old = {
         (module, name)
         for module, text in texts.items()
-        if "# backward compatibility" in text
-        for names in re.findall(r"^(\w.*) = .*# backward compatibility", text, re.MULTILINE)
+        if "kept for users' code" in text
+        for names in re.findall(r"^(\w.*) = .*kept for users' code", text, re.MULTILINE)
         for name in re.findall(r"\w+", names)
     }
     assert ("edgora.wire.market", "Instance") in old

@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 from edgora.allocator.arrays import NotNegative, Seed
 from edgora.allocator.files import write_json
 from edgora.allocator.solvers import Found
-from edgora.released import ReleasedFields
+from edgora.released import FormerFieldOrder
 
 __all__ = [
     "Score",
@@ -33,7 +33,7 @@ PaperName = TypeVar("PaperName")
 class Solution(
     msgspec.Struct,
     Generic[PaperName],
-    metaclass=ReleasedFields,
+    metaclass=FormerFieldOrder,
     frozen=True,
     forbid_unknown_fields=True,
     omit_defaults=True,
@@ -56,7 +56,7 @@ class Solution(
     info: Mapping[str, object] | None = None
 
 
-class Score(msgspec.Struct, metaclass=ReleasedFields, frozen=True, kw_only=True):
+class Score(msgspec.Struct, metaclass=FormerFieldOrder, frozen=True, kw_only=True):
     """The fields that `edgora score` reports for every solution. A paper adds its own."""
 
     problem: str

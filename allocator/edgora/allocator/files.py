@@ -215,7 +215,7 @@ def _safe_line(text: str) -> str:
     return "".join(c if c.isprintable() else "?" for c in text)[:400]
 
 
-written_later = check_writable  # backward compatibility
-number = checked_number  # backward compatibility
-numbers = checked_numbers  # backward compatibility
-indices = checked_indices  # backward compatibility
+written_later = check_writable  # former name, kept for users' code
+number = checked_number  # former name, kept for users' code
+numbers = checked_numbers  # former name, kept for users' code
+indices = checked_indices  # former name, kept for users' code

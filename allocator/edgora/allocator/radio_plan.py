@@ -176,9 +176,9 @@ def _rate(band: float, snr: float) -> int:
 if not TYPE_CHECKING:
 
     def __getattr__(name: str) -> object:
-        if name == "PROBLEMS":  # backward compatibility
+        if name == "PROBLEMS":  # only kept for users' code
             return papers.names_offering("plans")
         raise AttributeError(name)
 
 
-nearest_equal = fallback_plan  # backward compatibility
+nearest_equal = fallback_plan  # former name, kept for users' code

@@ -45,7 +45,7 @@ __all__ = [
     "versions",
 ]
 
-PROBLEMS = papers.names()  # backward compatibility
+PROBLEMS = papers.names()  # only kept for users' code
 
 _USER_BUDGET_S = 60.0
 """The `budget_s` that a user's policy gets when no time limit is given."""
@@ -282,4 +282,4 @@ def user_policy(name: str) -> Policy:
     return user
 
 
-Chosen = PolicyRunner  # backward compatibility
+Chosen = PolicyRunner  # former name, kept for users' code

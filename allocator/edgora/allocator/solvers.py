@@ -94,7 +94,7 @@ class Search:
         self.best = found
         self.report(worth, found.bound)
 
-    over = should_stop  # backward compatibility
+    over = should_stop  # former name, kept for users' code
 
 
 class Solver(Protocol):
@@ -163,7 +163,7 @@ class TracedProblem(PaperProblem):
         return traced_of(self.name, self.solver_classes, name, settings)
 
     @property
-    def learning(self) -> Any:  # backward compatibility
+    def learning(self) -> Any:  # only kept for users' code
         return papers.load_part(self.name, "learners")
 
 
@@ -242,4 +242,4 @@ def read_table_answer(answer: object, table: Table) -> Found:
     return Found(checked_indices("plan", plan, table.m, -(10**15), 10**15), bound)
 
 
-answered = plan_and_bound  # backward compatibility
+answered = plan_and_bound  # former name, kept for users' code

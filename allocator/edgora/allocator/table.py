@@ -158,4 +158,4 @@ def associate_greedily(value: Floats, max_users: int) -> Plan:
     return fill_greedily(np.full(users, REJECTED), value.T, ones, np.full(servers, max_users), ones > 0)
 
 
-completed = fill_greedily  # backward compatibility
+completed = fill_greedily  # former name, kept for users' code

@@ -198,5 +198,5 @@ def missing_extra(verb: str, extra: str, error: ImportError, *, as_json: bool = 
     fail(Refused(detail, fix=extras.install_command(extra)), as_json=as_json)
 
 
-show = print_json  # backward compatibility
-table = print_table  # backward compatibility
+show = print_json  # former name, kept for users' code
+table = print_table  # former name, kept for users' code

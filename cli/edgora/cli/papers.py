@@ -11,7 +11,7 @@ from rich.table import Table
 from edgora.cli.allocate import PAPER_NAMES
 from edgora.cli.options import Workers
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
-from edgora.released import released_order
+from edgora.released import accepts_former_order
 from edgora.wire.errors import Refused
 
 if TYPE_CHECKING:
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 __all__ = ["bench_allocator", "bench_env", "limit_to_one_thread", "reproduce"]
 
 
-@released_order("item out quick as_json")
+@accepts_former_order("item out quick as_json")
 @cli_command(needs_extra="lab")
 def reproduce(
     item: Annotated[
@@ -82,7 +82,7 @@ def _reproduce_live(items: list[str], out: Path, setting: "Setting") -> CommandR
     return CommandResult({"items": results, "out": str(out)}, *parts, f"written to {out}")
 
 
-@released_order("only growth out as_json")
+@accepts_former_order("only growth out as_json")
 @cli_command(needs_extra="lab")
 def bench_allocator(
     only: Annotated[
@@ -148,7 +148,7 @@ def bench_allocator(
     return CommandResult(document, goals, growth_table)
 
 
-@released_order("as_json")
+@accepts_former_order("as_json")
 @cli_command(needs_extra="learn")
 def bench_env() -> CommandResult:
     """Measure the speed of the learning environments.
@@ -186,4 +186,4 @@ def limit_to_one_thread() -> None:
         os.environ.setdefault(name, "1")
 
 
-one_thread = limit_to_one_thread  # backward compatibility
+one_thread = limit_to_one_thread  # former name, kept for users' code

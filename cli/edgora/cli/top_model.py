@@ -374,9 +374,9 @@ def json_document(picture: Picture) -> dict[str, object]:
     }
 
 
-span = format_duration  # backward compatibility
-token = format_tokens  # backward compatibility
-short = short_hex  # backward compatibility
-plain = sanitise  # backward compatibility
-NodeView = StatusProbe  # backward compatibility
-document = json_document  # backward compatibility
+span = format_duration  # former name, kept for users' code
+token = format_tokens  # former name, kept for users' code
+short = short_hex  # former name, kept for users' code
+plain = sanitise  # former name, kept for users' code
+NodeView = StatusProbe  # former name, kept for users' code
+document = json_document  # former name, kept for users' code

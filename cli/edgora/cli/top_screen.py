@@ -309,5 +309,4 @@ _PANELS: Mapping[Panel, Callable[[Picture, bool], Iterable[RenderableType]]] = {
     Panel.SERVERS: _servers_panel,
 }
 
-
-KEYS = PANEL_BY_KEY  # backward compatibility
+KEYS = PANEL_BY_KEY  # former name, kept for users' code

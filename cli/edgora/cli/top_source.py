@@ -184,7 +184,7 @@ class NodePoller:
         self._server_ids[url] = status.server
         return StatusProbe(url=url, server=status.server, status=status, problem=None)
 
-    look = poll  # backward compatibility
+    look = poll  # former name, kept for users' code
 
 
 def query_nodes(nodes: list[str] | None, timeout_s: float, fetch: Callable[[NodePoller], Awaitable[T]]) -> T:
@@ -197,4 +197,4 @@ def query_nodes(nodes: list[str] | None, timeout_s: float, fetch: Callable[[Node
     return asyncio.run(run())
 
 
-Watch = NodePoller  # backward compatibility
+Watch = NodePoller  # former name, kept for users' code

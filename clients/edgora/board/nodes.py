@@ -102,5 +102,5 @@ class BoardNodes:
             await asyncio.sleep(POLL_S if self.learned.is_set() else STARTUP_POLL_S)
 
 
-Learned = ServerListing  # backward compatibility
-ask_nodes = server_fetcher  # backward compatibility
+Learned = ServerListing  # former name, kept for users' code
+ask_nodes = server_fetcher  # former name, kept for users' code

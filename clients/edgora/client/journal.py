@@ -93,4 +93,4 @@ class Journal(MemoryJournal):
         os.close(self._fd)
 
 
-ENDED = FINAL_STAGES  # backward compatibility
+ENDED = FINAL_STAGES  # former name, kept for users' code

@@ -396,4 +396,4 @@ def module_name(order: Order) -> str:
     return hex0x(module_digest(order))
 
 
-reach = server_url  # backward compatibility
+reach = server_url  # former name, kept for users' code

@@ -26,7 +26,7 @@ from edgora.client.steps import Flow, Http, Now, Pause, Reply, Tell, UnixTime
 from edgora.client.trust import Untrusted, hex0x
 from edgora.client.wallet import Wallet
 from edgora.crypto.seal import ContentKey, Envelope
-from edgora.released import released_order
+from edgora.released import accepts_former_order
 from edgora.wire import errors, rest
 from edgora.wire.market import Offer
 from edgora.wire.state_proof import StateProof
@@ -70,7 +70,7 @@ class Listing(NamedTuple):
         return self.info.time_ms + now_ms - self.fetched_ms
 
 
-@released_order("nodes wallet pinned trust info inside headers")
+@accepts_former_order("nodes wallet pinned trust info inside headers")
 @dataclass(slots=True)
 class Session(Nodes):
     """One client's view of a platform."""
@@ -239,4 +239,4 @@ def why(session: Session, task: bytes) -> Flow[rest.Why]:
     return (yield from get(session, f"/v1/tasks/{hex0x(task)}/why", rest.Why))
 
 
-answers = is_reachable  # backward compatibility
+answers = is_reachable  # former name, kept for users' code

@@ -173,6 +173,5 @@ Step = (
 )
 Flow = Generator[Step, Any, T]
 
-
-Note = WriteJournal  # backward compatibility
-Follow = NextEvent  # backward compatibility
+Note = WriteJournal  # former name, kept for users' code
+Follow = NextEvent  # former name, kept for users' code

@@ -264,9 +264,9 @@ class Trust:
         servers |= {server.signer: server.id for server in self.genesis.servers}
         return servers.get(signer)
 
-    receipt = verify_receipt  # backward compatibility
-    transaction = verify_transaction  # backward compatibility
-    result = certified_result  # backward compatibility
+    receipt = verify_receipt  # former name, kept for users' code
+    transaction = verify_transaction  # former name, kept for users' code
+    result = certified_result  # former name, kept for users' code
 
 
 def newest_epoch(proofs: Iterable[StatedProof]) -> int:

@@ -25,7 +25,7 @@ import httpx2
 from edgora.allocator.plan_messages import UeShare
 from edgora.client import AsyncClient, Done, Order, Tell, Ticket, Wallet
 from edgora.client.trust import hex0x, unhex
-from edgora.released import released_call
+from edgora.released import accepts_former_call
 from edgora.ue.miner import PUZZLE_KERNEL, Puzzle, SolvedPuzzle
 from edgora.ue.offloading import SplitTask, follow, record_measured_times
 from edgora.ue.plan import Arrival, Fleet
@@ -117,7 +117,7 @@ class Equipment:
         )
         self.near = near
 
-    @released_call(_without_fleet)
+    @accepts_former_call(_without_fleet)
     def __init__(
         self,
         fleet: Fleet,
@@ -196,7 +196,7 @@ class Equipment:
         self._fleet = fleet
         await self.play(arrival, record, planned, changed)
 
-    @released_call(_play_in)
+    @accepts_former_call(_play_in)
     async def play(
         self,
         arrival: Arrival,
@@ -355,7 +355,7 @@ class Equipment:
         assert self.device is not None
         return (await self.device.run(PUZZLE_KERNEL, puzzle.plaintext, self._fleet.mining.clock)).output
 
-    have_done = run_order  # backward compatibility
+    have_done = run_order  # former name, kept for users' code
 
 
 def _is_transient(error: EdgoraError) -> bool:

@@ -24,7 +24,7 @@ from edgora.allocator.mining import Miner, MinerFactory, SlotObservation
 from edgora.client import Order
 from edgora.client.kernel_checks import verify_output
 from edgora.client.kernels import order_for_kernel
-from edgora.released import released_keywords
+from edgora.released import accepts_former_keywords
 from edgora.ue.plan import Mining
 from edgora.wire.errors import EdgoraError
 
@@ -47,8 +47,6 @@ _OCTETS_PER_KB = 125
 """A kb is 10^3 bits, as in the paper."""
 _DEFAULT_PAPER = "privacy"
 """The paper that is assumed when a policy's name has no `PAPER:` prefix."""
-
-Prepared = Miner  # backward compatibility
 
 
 class MinedSlot(msgspec.Struct, kw_only=True):
@@ -158,7 +156,7 @@ def load_miner(mining: Mining) -> Miner:
     return miners.create_miner(name, mining.beta)
 
 
-@released_keywords(ready="miner")
+@accepts_former_keywords(ready="miner")
 async def mine(
     mining: Mining,
     miner: Miner,
@@ -287,15 +285,16 @@ def _means(policy: str, slots: Sequence[MinedSlot]) -> PolicyMeans:
 if not TYPE_CHECKING:
 
     def __getattr__(name: str) -> object:
-        if name == "BESIDE":  # backward compatibility
+        if name == "BESIDE":  # only kept for users' code
             return _find_miners("")[0].baselines
         raise AttributeError(name)
 
 
-prepared = load_miner  # backward compatibility
-beside = compare_policies  # backward compatibility
-Means = PolicyMeans  # backward compatibility
-Sent = SolvedPuzzle  # backward compatibility
-Site = MiningUe  # backward compatibility
-puzzle = draw_puzzle  # backward compatibility
-KERNEL = PUZZLE_KERNEL  # backward compatibility
+Prepared = Miner  # former name, kept for users' code
+prepared = load_miner  # former name, kept for users' code
+beside = compare_policies  # former name, kept for users' code
+Means = PolicyMeans  # former name, kept for users' code
+Sent = SolvedPuzzle  # former name, kept for users' code
+Site = MiningUe  # former name, kept for users' code
+puzzle = draw_puzzle  # former name, kept for users' code
+KERNEL = PUZZLE_KERNEL  # former name, kept for users' code

@@ -51,8 +51,8 @@ class SplitTask:
             self.local.cancel()
             await asyncio.gather(self.local, return_exceptions=True)
 
-    whole = merge  # backward compatibility
-    give_up = cancel_local  # backward compatibility
+    whole = merge  # former name, kept for users' code
+    give_up = cancel_local  # former name, kept for users' code
 
 
 def follow(work: DrawnTask, record: TaskRecord, wave: int, share: UeShare, device: "Device | None") -> SplitTask:
@@ -99,5 +99,5 @@ def record_measured_times(record: TaskRecord) -> None:
     followed.met_ms = {name: round(ms, 2) for name, ms in followed.met_ms.items()}
 
 
-Parts = SplitTask  # backward compatibility
-measure = record_measured_times  # backward compatibility
+Parts = SplitTask  # former name, kept for users' code
+measure = record_measured_times  # former name, kept for users' code

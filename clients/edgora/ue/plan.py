@@ -231,5 +231,5 @@ def servers_by_distance(place: tuple[float, float], servers: Mapping[int, tuple[
     return sorted(servers, key=lambda s: (math.dist(place, servers[s]), s))
 
 
-lasting = with_duration  # backward compatibility
-nearest = servers_by_distance  # backward compatibility
+lasting = with_duration  # former name, kept for users' code
+nearest = servers_by_distance  # former name, kept for users' code

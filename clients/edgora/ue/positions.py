@@ -62,4 +62,4 @@ async def _send_reports(http: httpx2.AsyncClient, url: str, reports: Sequence[by
     return True
 
 
-AGAIN_S = REPORT_INTERVAL_S  # backward compatibility
+AGAIN_S = REPORT_INTERVAL_S  # former name, kept for users' code

@@ -111,5 +111,5 @@ class RadioTransport(httpx2.AsyncBaseTransport):
         await self._inner.aclose()
 
 
-Aired = TransmissionCallback  # backward compatibility
-rates = link_rates  # backward compatibility
+Aired = TransmissionCallback  # former name, kept for users' code
+rates = link_rates  # former name, kept for users' code

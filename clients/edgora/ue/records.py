@@ -94,4 +94,4 @@ class FleetRun(msgspec.Struct, kw_only=True):
     """What mining UEs decided in each time slot; none without a mining policy."""
 
 
-Followed = FollowedPlan  # backward compatibility
+Followed = FollowedPlan  # former name, kept for users' code

@@ -103,7 +103,7 @@ class TaskCache:
         """Drop a finished task from the cache."""
         self._drawn.pop(number, None)
 
-    of = get  # backward compatibility
+    of = get  # former name, kept for users' code
 
 
 @dataclass
@@ -263,9 +263,9 @@ class Waves:
             fading=tuple(self.fading[ue][server] for server in servers) if self.fading else (),
         )
 
-    arrived = replan_if_due  # backward compatibility
-    share = latest_share  # backward compatibility
-    request = build_request  # backward compatibility
+    arrived = replan_if_due  # former name, kept for users' code
+    share = latest_share  # former name, kept for users' code
+    request = build_request  # former name, kept for users' code
 
 
 def _punctuality(server: rest.Server) -> float:
@@ -274,4 +274,4 @@ def _punctuality(server: rest.Server) -> float:
     return 0.5 if score is None else score
 
 
-Works = TaskCache  # backward compatibility
+Works = TaskCache  # former name, kept for users' code

@@ -35,5 +35,5 @@ def draw_task(kernel: str, seed: int) -> DrawnTask:
     return DrawnTask(kernel, order_for_input(kernel, plaintext), check)
 
 
-Work = DrawnTask  # backward compatibility
-draw_work = draw_task  # backward compatibility
+Work = DrawnTask  # former name, kept for users' code
+draw_work = draw_task  # former name, kept for users' code

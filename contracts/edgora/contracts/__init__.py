@@ -148,4 +148,4 @@ def expected_code(
     return bytes(code)
 
 
-Parameters = ContractParameters  # backward compatibility
+Parameters = ContractParameters  # former name, kept for users' code

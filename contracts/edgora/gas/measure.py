@@ -305,4 +305,4 @@ def gas_json(table: Mapping[str, int]) -> str:
     return json.dumps(dict(table), indent=1) + "\n"
 
 
-MUST = BUDGETS  # backward compatibility
+MUST = BUDGETS  # former name, kept for users' code

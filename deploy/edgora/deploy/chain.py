@@ -24,7 +24,7 @@ from edgora.crypto.sign import SigningKey
 from edgora.deploy.run_folder import Setup
 from edgora.deploy.stakes import DEVELOPMENT_CHAIN_ID
 from edgora.ports.chain import Chain, Mined
-from edgora.released import released_keywords
+from edgora.released import accepts_former_keywords
 from edgora.wire.coins import format_ether
 from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.genesis import Genesis, RegionGenesis
@@ -177,7 +177,7 @@ async def deploy_once(chain: Chain, deployer: SigningKey, genesis: Genesis, fold
     return deployment
 
 
-@released_keywords(ground="setup")
+@accepts_former_keywords(ground="setup")
 async def open_chain(kind: str, setup: Setup, port: int = 0) -> RunningChain:
     """Start a chain ("anvil", "evm") or connect to the scenario's ("rpc"). Then fund the accounts and deploy.
 

@@ -140,11 +140,11 @@ class Cluster:
         return EmbeddedFaults(self.network, self.scenario.consortium.nodes, kill, restart, SystemClock())
 
     @property
-    def running_ground(self) -> Setup:  # backward compatibility
+    def running_ground(self) -> Setup:  # only kept for users' code
         return self.setup
 
     @property
-    def ground(self) -> Setup | None:  # backward compatibility
+    def ground(self) -> Setup | None:  # only kept for users' code
         return getattr(self, "setup", None)
 
     @property

@@ -25,7 +25,7 @@ from edgora.ports.clock import Clock
 from edgora.ports.faults import Act, FaultOrder, Lie, NodeFault, State, allowed_order
 from edgora.ports.runner import Runner
 from edgora.ports.transport import Transport
-from edgora.released import released_call
+from edgora.released import accepts_former_call
 
 __all__ = ["EmbeddedFaults", "Gate"]
 
@@ -64,7 +64,7 @@ class EmbeddedFaults:
         count = cluster.scenario.consortium.nodes
         EmbeddedFaults.__init__(self, cluster.network, count, lambda i: cluster.nodes[i].kill(), restart, clock)
 
-    @released_call(_from_cluster)
+    @accepts_former_call(_from_cluster)
     def __init__(
         self,
         network: MemoryNetwork,
@@ -169,4 +169,4 @@ class EmbeddedFaults:
             else:
                 self._network.mend(a, b)
 
-    let_go = resume_all  # backward compatibility
+    let_go = resume_all  # former name, kept for users' code

@@ -40,7 +40,7 @@ from edgora.deploy.supervise import (
     until_signal,
 )
 from edgora.deploy.web_server import bind_socket
-from edgora.released import released_keywords
+from edgora.released import accepts_former_keywords
 from edgora.wire.errors import Unavailable
 from edgora.wire.ledger import quorum
 
@@ -125,7 +125,7 @@ class _BackingService:
         self.running.stop()
 
 
-@released_keywords(ground="setup")
+@accepts_former_keywords(ground="setup")
 async def prepare_chain(url: str, setup: Setup, folder: Path) -> None:
     """Fund the deployer and the validators, deploy the contract, and write deployment.json. Idempotent."""
     remote = RpcChain(url, setup.genesis.market_address)
@@ -136,7 +136,7 @@ async def prepare_chain(url: str, setup: Setup, folder: Path) -> None:
         await remote.close()
 
 
-@released_keywords(ground="setup")
+@accepts_former_keywords(ground="setup")
 def launch_configs(
     setup: Setup, folder: Path, links: Sequence[int], rpc: str, redis_url: str, origins: Sequence[str] = ()
 ) -> list[LaunchConfig]:
@@ -366,4 +366,4 @@ def _choose_port(wanted: int, service: str, report: Callable[[str], None]) -> in
     return port
 
 
-node_plans = launch_configs  # backward compatibility
+node_plans = launch_configs  # former name, kept for users' code

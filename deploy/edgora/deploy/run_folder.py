@@ -174,9 +174,6 @@ def make_genesis(
     return as_region(genesis, shared_contract)
 
 
-Ground, draw_ground = Setup, generate_setup  # backward compatibility
-
-
 _IDENTITY_FIELDS = ("name", "seed", "consortium", "chain")
 """The scenario fields that identify a consortium. A folder cannot be reused if one of them differs."""
 
@@ -345,9 +342,6 @@ def read_setup(folder: Path, homes: Path | None = None) -> Setup:
     return Setup(genesis, scenario, deployer, tuple(read_node_keys(home) for home in node_homes), endpoints)
 
 
-read_ground = read_setup  # backward compatibility
-
-
 def _readable_genesis(genesis: Genesis) -> dict[str, object]:
     work = work_params(genesis)
     return {
@@ -384,4 +378,6 @@ def _write_public(path: Path, data: bytes) -> None:
     path.write_bytes(data)
 
 
-lay_out = ensure_setup  # backward compatibility
+Ground, draw_ground = Setup, generate_setup  # former name, kept for users' code
+read_ground = read_setup  # former name, kept for users' code
+lay_out = ensure_setup  # former name, kept for users' code

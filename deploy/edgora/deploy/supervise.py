@@ -291,4 +291,4 @@ async def keep_running(name: str, run: Callable[[], Awaitable[tuple[str, int]]],
         await asyncio.sleep(PAUSE_S * (quick_exits - 1))
 
 
-NodePlan = LaunchConfig  # backward compatibility
+NodePlan = LaunchConfig  # former name, kept for users' code

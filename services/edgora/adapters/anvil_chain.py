@@ -17,7 +17,6 @@ from edgora.wire.errors import Unavailable
 
 __all__ = ["ANVIL_INSTALL_COMMAND", "Anvil", "AnvilChain", "find_anvil", "start_anvil"]
 
-AnvilChain = RpcChain  # backward compatibility
 
 ANVIL_INSTALL_COMMAND = "npm install --no-save @foundry-rs/anvil@1.7.1"
 """The command that installs anvil where `find_anvil` looks. Run it in the folder in which Edgora is used."""
@@ -119,3 +118,6 @@ def start_anvil(
         if port is not None:
             break
     raise Unavailable(f"{executable} did not come up: {error_text or 'no answer'}")
+
+
+AnvilChain = RpcChain  # former name, kept for users' code

@@ -15,7 +15,7 @@ import rlp
 from edgora.adapters.contract_abi import Interface, Log, facts_from_logs, interface
 from edgora.crypto.sign import SigningKey
 from edgora.ports.chain import AccountView, ChainBlock, EarnedView, FoundFact, HeadView, LockView, Mined, ServerView
-from edgora.released import released_call
+from edgora.released import accepts_former_call
 from edgora.wire.errors import RuleRefused
 from edgora.wire.evidence import SignedVote
 from edgora.wire.hashing import keccak
@@ -45,9 +45,6 @@ Paying a plain address needs 35,000 gas, and paying a contract wallet somewhat m
 """
 _EIP_1559_TYPE = b"\2"
 """The first byte of a raw EIP-1559 transaction."""
-
-
-Reverted = RuleRefused  # backward compatibility
 
 
 def signed_transaction(key: SigningKey, fields: Mapping[str, Any]) -> bytes:
@@ -222,7 +219,7 @@ class ContractChain(ABC):
         """`slash` with the arguments of earlier releases. `vote_a` and `vote_b` are (block hash, signature)."""
         return await self.transact(key, "slash", phase, epoch, view, height, *vote_a, *vote_b)
 
-    @released_call(_slash)
+    @accepts_former_call(_slash)
     async def slash(self, key: SigningKey, first: SignedVote, second: SignedVote) -> Mined:
         vote = first.vote
         votes = (vote.block_hash, first.signature), (second.vote.block_hash, second.signature)
@@ -235,7 +232,7 @@ class ContractChain(ABC):
         quorum = exact_quorum(certificate, len(await self.validators()))
         return await self.transact(key, "advanceEpoch", *epoch_arguments(header, quorum, validators, params_hash))
 
-    @released_call(_advance_epoch)
+    @accepts_former_call(_advance_epoch)
     async def advance_epoch(self, key: SigningKey, handover: Handover) -> Mined:
         params_hash = members_hash(handover.members)
         return await self._advance_epoch(key, handover.header, handover.certificate, handover.addresses, params_hash)
@@ -306,3 +303,6 @@ class ContractChain(ABC):
     async def server_count(self) -> int:
         server_count, _burnt_wei = await self._call_view("counters")
         return int(server_count)
+
+
+Reverted = RuleRefused  # former name, kept for users' code

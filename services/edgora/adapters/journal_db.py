@@ -31,4 +31,4 @@ class JournalDb:
             self._db.close()
 
 
-NodeDb = JournalDb  # backward compatibility
+NodeDb = JournalDb  # former name, kept for users' code

@@ -24,7 +24,7 @@ from edgora.adapters.link_handshake import Handshake, HandshakeError, Identity, 
 from edgora.adapters.link_peer import Connection, Peer
 from edgora.ports.clock import Clock
 from edgora.ports.transport import MAX_ANSWER, LinkView, Receiver
-from edgora.released import released_keywords
+from edgora.released import accepts_former_keywords
 from edgora.wire.errors import EdgoraError, Refused, TooLarge, Unavailable, WireError
 from edgora.wire.members import Member
 from edgora.wire.pbft import TrafficClass
@@ -125,7 +125,7 @@ class Links:
             for traffic in TrafficClass:
                 self._background.start(self._dial_loop(peer, traffic))
 
-    @released_keywords(lane="traffic")
+    @accepts_former_keywords(lane="traffic")
     def send(self, peer: int, traffic: TrafficClass, data: bytes) -> None:
         if peer in self._peers:  # `add_peer` may have failed for this peer
             self._enqueue(self._peers[peer], traffic, frame(traffic, data))

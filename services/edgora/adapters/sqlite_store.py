@@ -165,7 +165,7 @@ class SqliteReader:
         row = self._fetch_one("SELECT image FROM snapshots ORDER BY height DESC LIMIT 1")
         return None if row is None else decode_snapshot(row[0])
 
-    def snapshot(self) -> tuple[int, Mapping[bytes, bytes]] | None:  # backward compatibility
+    def snapshot(self) -> tuple[int, Mapping[bytes, bytes]] | None:  # only kept for users' code
         newest = self.newest_snapshot()
         return None if newest is None else (newest.height, newest.state)
 
@@ -240,7 +240,7 @@ class SqliteStore(SqliteReader):
         if writes is not None:
             self._writer.execute("INSERT INTO writes VALUES (?, ?)", (height, encode(writes)))
 
-    def add_certificate(self, certificate: Certificate) -> None:  # backward compatibility
+    def add_certificate(self, certificate: Certificate) -> None:  # only kept for users' code
         """Add a commit certificate to a block that has none. Raises ValueError if it is not for a stored block."""
         vote = certificate.vote
         hash_query = "SELECT hash FROM blocks WHERE height = ?"

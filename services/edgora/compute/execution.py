@@ -85,9 +85,6 @@ class Stop:
                 engine.increment_epoch()
 
 
-Ended = RunResult  # backward compatibility
-
-
 def execute(artifact: Artifact, digest: ModuleDigest, task: TaskInput, limits: Limits, stop: Stop) -> RunResult:
     """Run a module until it ends or hits the wall time limit. The caller fills in `wall_ms`. Raises only Stopped."""
     if artifact.memory_pages > limits.memory_pages:
@@ -348,3 +345,6 @@ class _Run:
 @cache
 def _compile_adapter(text: str) -> bytes:
     return compile_module(assemble(text))
+
+
+Ended = RunResult  # former name, kept for users' code

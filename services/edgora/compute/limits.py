@@ -79,4 +79,4 @@ class RunResult:
     """A deterministic digest of the final memory. Only a run reveals it, so it proves that a server ran the task."""
 
 
-Outcome = RunResult  # backward compatibility
+Outcome = RunResult  # former name, kept for users' code

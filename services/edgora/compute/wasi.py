@@ -254,6 +254,6 @@ def _read_iovecs(memory: GuestMemory, address: int, count: int) -> list[tuple[in
     return list(zip(words[::2], words[1::2], strict=True))
 
 
-NAMESPACE = WASI_NAMESPACE  # backward compatibility
-FUNCTIONS = WASI_FUNCTIONS  # backward compatibility
-World = WasiHost  # backward compatibility
+NAMESPACE = WASI_NAMESPACE  # former name, kept for users' code
+FUNCTIONS = WASI_FUNCTIONS  # former name, kept for users' code
+World = WasiHost  # former name, kept for users' code

@@ -301,7 +301,7 @@ def _drop_siblings(core: ReplicaState, known: KnownBlock) -> None:
         del chain.heard[block_hash]
 
 
-identify = verify_body  # backward compatibility
-remember = store_block  # backward compatibility
-learn_valid = learn_valid_certificate  # backward compatibility
-missing_path = lowest_missing_block  # backward compatibility
+identify = verify_body  # former name, kept for users' code
+remember = store_block  # former name, kept for users' code
+learn_valid = learn_valid_certificate  # former name, kept for users' code
+missing_path = lowest_missing_block  # former name, kept for users' code

@@ -168,5 +168,5 @@ def _log_tips(core: ReplicaState) -> None:
         core.persist(commit_records[height])
 
 
-count = count_vote  # backward compatibility
-release = drop_old_blocks  # backward compatibility
+count = count_vote  # former name, kept for users' code
+release = drop_old_blocks  # former name, kept for users' code

@@ -205,6 +205,6 @@ def report_double_checkpoint(
     _report(core, pbft.Offence.DOUBLE_CHECKPOINT, signer, *items)
 
 
-double_vote = report_double_vote  # backward compatibility
-forgotten_tip = report_forgotten_tip  # backward compatibility
-double_checkpoint = report_double_checkpoint  # backward compatibility
+double_vote = report_double_vote  # former name, kept for users' code
+forgotten_tip = report_forgotten_tip  # former name, kept for users' code
+double_checkpoint = report_double_checkpoint  # former name, kept for users' code

@@ -30,7 +30,6 @@ from edgora.wire.versions import check_version
 
 __all__ = ["PREFIX", "BlockResult", "Executor", "Lane"]
 
-PREFIX = LEDGER_KEY_PREFIX  # backward compatibility
 LANE_PREFIX = LEDGER_KEY_PREFIX + b"lane/"
 """Followed by the sender and the lane number (4 bytes). The value is the lane's next sequence number."""
 RESULT_PREFIX = LEDGER_KEY_PREFIX + b"result/"
@@ -266,7 +265,7 @@ class Executor:
         leaves = tuple(value[i : i + 32] for i in range(32, len(value), 32))  # skip the root before the block
         self._results_by_height[height] = _Results(Digest(root_after), leaves)
 
-    latest_receipts = last_receipts_height  # backward compatibility
+    latest_receipts = last_receipts_height  # former name, kept for users' code
 
 
 def _lane_key(sender: bytes, lane: int) -> bytes:
@@ -275,3 +274,6 @@ def _lane_key(sender: bytes, lane: int) -> bytes:
 
 def _result_key(height: int) -> bytes:
     return RESULT_PREFIX + height.to_bytes(8, "big")
+
+
+PREFIX = LEDGER_KEY_PREFIX  # former name, kept for users' code

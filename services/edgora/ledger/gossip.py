@@ -107,4 +107,4 @@ def on_gossip_verified(
             core.fault(peer, "a gossiped transaction with a bad signature")
 
 
-repeat = resend_waiting  # backward compatibility
+repeat = resend_waiting  # former name, kept for users' code

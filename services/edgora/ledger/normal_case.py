@@ -344,4 +344,4 @@ def _is_timely(core: ReplicaState, proposal: Proposal, parent: Header) -> bool:
     return earliest <= time_ms <= latest or is_minimal_step
 
 
-catch_up = skip_committed  # backward compatibility
+catch_up = skip_committed  # former name, kept for users' code

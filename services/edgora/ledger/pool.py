@@ -242,9 +242,9 @@ class Pool:
         self.ready = {lane: self.ready.get(lane, now) for lane in ready_lanes}
         return dropped
 
-    same = find_identical  # backward compatibility
-    executed = remove_executed  # backward compatibility
-    resettle = remove_stale  # backward compatibility
+    same = find_identical  # former name, kept for users' code
+    executed = remove_executed  # former name, kept for users' code
+    resettle = remove_stale  # former name, kept for users' code
 
 
 class Selection:
@@ -335,8 +335,8 @@ class Selection:
             if entry is not None:
                 self._enqueue_if_next(entry)
 
-    close = take_batch  # backward compatibility
-    committed = forget_committed  # backward compatibility
+    close = take_batch  # former name, kept for users' code
+    committed = forget_committed  # former name, kept for users' code
 
 
-malformed = find_defect  # backward compatibility
+malformed = find_defect  # former name, kept for users' code

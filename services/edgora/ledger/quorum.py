@@ -96,8 +96,8 @@ class CertificateCheck:
         self.trust(certificate)
         return True
 
-    good = is_valid  # backward compatibility
-    good_checkpoint = is_valid_checkpoint  # backward compatibility
+    good = is_valid  # former name, kept for users' code
+    good_checkpoint = is_valid_checkpoint  # former name, kept for users' code
 
 
 class ReceivedVote(NamedTuple):
@@ -202,8 +202,8 @@ class VoteBook:
             self._certified.discard(slot)
             self.ripe.pop(slot, None)
 
-    ripen = try_certify  # backward compatibility
+    ripen = try_certify  # former name, kept for users' code
 
 
-Cast = ReceivedVote  # backward compatibility
-Slot = VoteSlot  # backward compatibility
+Cast = ReceivedVote  # former name, kept for users' code
+Slot = VoteSlot  # former name, kept for users' code

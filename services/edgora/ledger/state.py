@@ -390,8 +390,8 @@ class ReplicaState:
             del view.proposals[key]
         self.votes.prune(height - self.params.window, view.view - 1)
 
-    turn = set_clocks  # backward compatibility
+    turn = set_clocks  # former name, kept for users' code
 
 
-Core = ReplicaState  # backward compatibility
-Known = KnownBlock  # backward compatibility
+Core = ReplicaState  # former name, kept for users' code
+Known = KnownBlock  # former name, kept for users' code

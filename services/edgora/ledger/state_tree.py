@@ -125,4 +125,4 @@ class StateTree:
         return FrozenState(tuple(self._buckets), tuple(self._levels[0]), root)
 
 
-fold = root_of_buckets  # backward compatibility
+fold = root_of_buckets  # former name, kept for users' code

@@ -309,4 +309,4 @@ def on_put_body(core: ReplicaState, peer: int, message: pbft.PutBody) -> None:
     sync.body = sync.wanted_since = None
 
 
-behind_target = target_height  # backward compatibility
+behind_target = target_height  # former name, kept for users' code

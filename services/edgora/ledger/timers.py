@@ -217,5 +217,5 @@ def on_clock_jump(core: ReplicaState, by_ms: int) -> None:
     update(core)
 
 
-duties = has_pending_work  # backward compatibility
-clock_leapt = on_clock_jump  # backward compatibility
+duties = has_pending_work  # former name, kept for users' code
+clock_leapt = on_clock_jump  # former name, kept for users' code

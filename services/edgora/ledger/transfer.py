@@ -187,4 +187,4 @@ def _install(core: ReplicaState, fetch: SnapshotFetch) -> None:
     core.timers.progress_since = core.now
 
 
-offer_of = build_snapshot_offer  # backward compatibility
+offer_of = build_snapshot_offer  # former name, kept for users' code

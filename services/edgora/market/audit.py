@@ -219,5 +219,5 @@ def handle_timeout(core: Execution, task: Task) -> None:
         evaluate_filings(core, close_auditors(core, task, missed))
 
 
-give_up = end_late  # backward compatibility
-pass_time = handle_timeout  # backward compatibility
+give_up = end_late  # former name, kept for users' code
+pass_time = handle_timeout  # former name, kept for users' code

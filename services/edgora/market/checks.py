@@ -293,5 +293,5 @@ def settlement(core: Execution, sender: bytes, payload: SettlementPayload) -> No
         raise Refusal(Code.BATCH_CERTIFIED, batch.id)
 
 
-Admission = CheckedOffer  # backward compatibility
-waiting_for = tasks_awaiting_draw  # backward compatibility
+Admission = CheckedOffer  # former name, kept for users' code
+waiting_for = tasks_awaiting_draw  # former name, kept for users' code

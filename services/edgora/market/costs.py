@@ -47,9 +47,6 @@ def is_paid_by_lock(offer: Offer) -> bool:
     return bool(offer.flags & OfferFlag.BY_LOCK)
 
 
-lock_lane = is_paid_by_lock  # backward compatibility
-
-
 def gwei_down(wei: int) -> int:
     """Convert wei to gwei, rounding down. Use this for available amounts."""
     return wei // GWEI
@@ -60,4 +57,5 @@ def gwei_up(wei: int) -> int:
     return -(-wei // GWEI)
 
 
-maximum = max_fuel_cost  # backward compatibility
+lock_lane = is_paid_by_lock  # former name, kept for users' code
+maximum = max_fuel_cost  # former name, kept for users' code

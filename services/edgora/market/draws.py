@@ -41,4 +41,4 @@ class AuditChain:
         """The number of draws left after `tip`; 0 if the hash chain does not contain `tip`."""
         return self._index_of.get(tip, 0)
 
-    left = draws_left  # backward compatibility
+    left = draws_left  # former name, kept for users' code

@@ -30,7 +30,6 @@ FORGIVE_MS = 600_000
 BAN_MS = 600_000
 """For this long, a server gets no tasks from a source from which it failed to fetch an input."""
 U48_MAX = 2**48 - 1
-ServerKey = GenesisServer  # backward compatibility
 
 
 def check_params(params: MarketParams, validators: int) -> None:
@@ -265,8 +264,9 @@ class Execution:
             )
         )
 
-    least_ms = shortest_ms  # backward compatibility
-    end_ms = payable_by_ms  # backward compatibility
+    least_ms = shortest_ms  # former name, kept for users' code
+    end_ms = payable_by_ms  # former name, kept for users' code
 
 
-Core = Execution  # backward compatibility
+ServerKey = GenesisServer  # former name, kept for users' code
+Core = Execution  # former name, kept for users' code

@@ -186,4 +186,4 @@ def _apply_registration(core: Execution, fact: ServerRegistered) -> None:
     core.state.put_server(replace(server, registered=True, meta_hash=fact.meta_hash))
 
 
-place_of = fact_key  # backward compatibility
+place_of = fact_key  # former name, kept for users' code

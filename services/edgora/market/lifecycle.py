@@ -385,8 +385,8 @@ def delete_old_tasks(core: Execution) -> None:
         core.emit(events.TaskForgotten(offer_id))
 
 
-not_live = mark_not_live  # backward compatibility
-reputation = update_reputation  # backward compatibility
-another_pair_ok = can_reassign  # backward compatibility
-lock_refunded = mark_refunded  # backward compatibility
-forget = delete_old_tasks  # backward compatibility
+not_live = mark_not_live  # former name, kept for users' code
+reputation = update_reputation  # former name, kept for users' code
+another_pair_ok = can_reassign  # former name, kept for users' code
+lock_refunded = mark_refunded  # former name, kept for users' code
+forget = delete_old_tasks  # former name, kept for users' code

@@ -181,7 +181,7 @@ def server_reason(market: Market, server: Server) -> str:
     return "it has withdrawn" if not server.advert.capacity else "it must file a new advert after a fault"
 
 
-sentence = reason_sentence  # backward compatibility
-NODE_CODES = NODE_REASON_CODES  # backward compatibility
-verdict = explain_winner  # backward compatibility
-why = explain_task  # backward compatibility
+sentence = reason_sentence  # former name, kept for users' code
+NODE_CODES = NODE_REASON_CODES  # former name, kept for users' code
+verdict = explain_winner  # former name, kept for users' code
+why = explain_task  # former name, kept for users' code

@@ -97,7 +97,7 @@ class PlacementCache:
         self._cache[task.offer_id] = (task, options)
         return options
 
-    chances = options  # backward compatibility
+    chances = options  # former name, kept for users' code
 
 
 def placeable(
@@ -395,6 +395,6 @@ def _why_not_chosen(table: rules.Table, j: int, server: int, chosen_value: int |
     return Reason("NOT_CHOSEN", "", (pair_value // rules.GWEI,))
 
 
-Book = RoundCache  # backward compatibility
-Outlook = PlacementCache  # backward compatibility
-open_book = build_round_cache  # backward compatibility
+Book = RoundCache  # former name, kept for users' code
+Outlook = PlacementCache  # former name, kept for users' code
+open_book = build_round_cache  # former name, kept for users' code

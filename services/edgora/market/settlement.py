@@ -51,7 +51,6 @@ from edgora.wire.settlement import (
 
 __all__ = ["FULL_QUEUE", "batch_leaves", "certify_batch", "close_batch", "freeze", "freeze_at_ms", "task_leaf"]
 
-FULL_QUEUE = FULL_BATCH_TASKS  # backward compatibility
 _LATENCY_LIMIT = 2**31
 """In one payload, a server's sums of desired and of actual latency in ms, for its reputation, must stay below this."""
 _MAX_COUNT = 0xFFFF
@@ -347,3 +346,6 @@ def _still_payable(core: Execution, skipped: list[Task]) -> list[Task]:
             needed[account.ue] = total
             payable.append(task)
     return payable
+
+
+FULL_QUEUE = FULL_BATCH_TASKS  # former name, kept for users' code

@@ -395,4 +395,4 @@ def _result_filed_event(task: Task) -> events.ResultFiled:
     )
 
 
-BATCHES = CACHED_RECORDS  # backward compatibility
+BATCHES = CACHED_RECORDS  # former name, kept for users' code

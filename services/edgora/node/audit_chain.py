@@ -55,4 +55,4 @@ class AuditChains:
         self._journal.put(_SEEDS_KEY, b"".join(self._seeds))
         self._chains = [*self._chains[-1:], AuditChain(self._seeds[-1], self._length)]
 
-    left = draws_left  # backward compatibility
+    left = draws_left  # former name, kept for users' code

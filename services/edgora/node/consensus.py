@@ -156,9 +156,6 @@ async def run(
         await wait_until_stopped(stop, node.failed())
 
 
-market = Market.from_genesis  # backward compatibility
-
-
 def main(
     make_application: Callable[[Genesis], Application] = Market.from_genesis, *, arguments: list[str] | None = None
 ) -> int:
@@ -174,6 +171,8 @@ def main(
 
     return run_main(serve)
 
+
+market = Market.from_genesis  # former name, kept for users' code
 
 if __name__ == "__main__":
     sys.exit(main())

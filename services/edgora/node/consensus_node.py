@@ -30,7 +30,7 @@ from edgora.node.driver import Driver
 from edgora.node.local_consensus import LocalConsensus
 from edgora.ports.clock import Clock
 from edgora.ports.transport import Transport
-from edgora.released import released_call
+from edgora.released import accepts_former_call
 from edgora.wire.application import Application
 from edgora.wire.codec import encode
 from edgora.wire.errors import Broken, Refused, Unavailable
@@ -60,7 +60,7 @@ class ConsensusNode:
     consensus: LocalConsensus
     store: SqliteStore
 
-    def _from_keys(  # the old signature of `__init__`; `released_call` sends such calls here
+    def _from_keys(  # the old signature of `__init__`; `accepts_former_call` sends such calls here
         self,
         genesis: Genesis,
         index: int,
@@ -75,7 +75,7 @@ class ConsensusNode:
         identity = Identity(genesis, index, signing_key, link_key)
         ConsensusNode.__init__(self, identity, data_dir, transport, clock, application, **options)
 
-    @released_call(_from_keys)
+    @accepts_former_call(_from_keys)
     def __init__(
         self,
         identity: Identity,

@@ -64,4 +64,4 @@ class Positions:
             items=[*self._positions.values()], parts=[part for _, part in sorted(self._parts.items())]
         )
 
-    tell = update  # backward compatibility
+    tell = update  # former name, kept for users' code

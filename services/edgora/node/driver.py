@@ -41,7 +41,7 @@ from edgora.ports.consensus import Admission, CheckpointView, PeerHandler, ViewS
 from edgora.ports.log import Log
 from edgora.ports.store import BlockStore
 from edgora.ports.transport import Transport
-from edgora.released import released_keywords
+from edgora.released import accepts_former_keywords
 from edgora.wire.errors import EdgoraError, Unavailable, WireError
 from edgora.wire.ledger import SignedTx
 from edgora.wire.pbft import TrafficClass, decode_message, encode_message, traffic_class
@@ -180,7 +180,7 @@ class Driver:
 
     # ---- inputs ------------------------------------------------------------------------------------------------------
 
-    @released_keywords(lane="traffic")
+    @accepts_former_keywords(lane="traffic")
     async def received(self, peer: int, traffic: TrafficClass, data: bytes) -> None:
         await self._inbox.put_frame(peer, traffic, data)
 
@@ -392,4 +392,4 @@ def _admission_reason(answer: Answer) -> str:
     return "LANE_GAP" if code == "GAP" else code
 
 
-Core = StateMachine  # backward compatibility
+Core = StateMachine  # former name, kept for users' code

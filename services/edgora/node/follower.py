@@ -391,8 +391,8 @@ class Follower:
         """Return the value of a state key after the last applied block."""
         return self.executor.value(key)
 
-    advise = predict  # backward compatibility
-    moved = wait_for_block  # backward compatibility
+    advise = predict  # former name, kept for users' code
+    moved = wait_for_block  # former name, kept for users' code
 
 
-Step = AppliedBlock  # backward compatibility
+Step = AppliedBlock  # former name, kept for users' code

@@ -212,4 +212,4 @@ class Gateway:
                 return Unavailable(f"consensus takes no transactions here: {reason}", fix="use another node")
 
 
-Ordered = TxProgress  # backward compatibility
+Ordered = TxProgress  # former name, kept for users' code

@@ -106,4 +106,4 @@ class Health:
         return rest.Health(ok=True, detail=f"height {height}")
 
 
-Standing = Health  # backward compatibility
+Standing = Health  # former name, kept for users' code

@@ -37,7 +37,7 @@ from edgora.node.task_run import TaskRunner
 from edgora.ports.faults import Lie
 from edgora.ports.runner import Job, Runner
 from edgora.ports.transport import LinkView, Receiver, Transport
-from edgora.released import released_keywords
+from edgora.released import accepts_former_keywords
 from edgora.wire.codec import to_u128
 from edgora.wire.eip712 import Domain
 from edgora.wire.errors import EdgoraError, Refused
@@ -169,7 +169,7 @@ class EquivocatingLinks:
     async def start(self, receiver: Receiver, boot_nonce: int) -> None:
         await self._links.start(receiver, boot_nonce)
 
-    @released_keywords(lane="traffic")
+    @accepts_former_keywords(lane="traffic")
     def send(self, peer: int, traffic: TrafficClass, data: bytes) -> None:
         if traffic is TrafficClass.CONSENSUS and self._active_lie() is Lie.EQUIVOCATE:
             data = self._forge_proposal(peer, data)
@@ -323,5 +323,5 @@ class FalseSeals(TaskRunner):
         return super().seal_output(record, key, digest, output + b"\xff" if is_lying else output)
 
 
-Chosen = ActiveLie  # backward compatibility
-chosen_lie = parse_lie  # backward compatibility
+Chosen = ActiveLie  # former name, kept for users' code
+chosen_lie = parse_lie  # former name, kept for users' code

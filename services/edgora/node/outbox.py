@@ -155,8 +155,8 @@ class Outbox:
                 submitted.clear()
             self._newly_signed.clear()
 
-    executed = process_receipts  # backward compatibility
+    executed = process_receipts  # former name, kept for users' code
 
 
-Lanes = Outbox  # backward compatibility
-RESULT_LANES = FIRST_RESULT_LANE  # backward compatibility
+Lanes = Outbox  # former name, kept for users' code
+RESULT_LANES = FIRST_RESULT_LANE  # former name, kept for users' code

@@ -189,4 +189,4 @@ class PeerAnswers:
         return peer.ResultAnswer(len(sealed), sealed[request.offset : request.offset + peer.CHUNK], code, digest)
 
 
-Holds = PeerAnswers  # backward compatibility
+Holds = PeerAnswers  # former name, kept for users' code

@@ -98,9 +98,6 @@ class Queries:
         return "; ".join(map(reason_sentence, self._reasons(record))) or f"the task is {record.state.name}"
 
 
-Explainer = Queries  # backward compatibility
-
-
 def account_of(member: Member, ue: bytes) -> rest.Account:
     """Return the current ledger account of an address. An unknown address has zero amounts."""
     follower = member.follower
@@ -147,3 +144,6 @@ def consensus_sentence(status: ConsensusStatus) -> str:
     since_text = "" if status.waiting == "IDLE" else f"; since {status.waiting_since_ms} ms"
     problems = "".join(f"; {voter.index}: {voter.problem}" for voter in silent if voter.problem)
     return text + silent_text + since_text + problems
+
+
+Explainer = Queries  # former name, kept for users' code

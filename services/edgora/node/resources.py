@@ -216,4 +216,4 @@ def instance(found: RoundInstance) -> dict[str, Any]:
     return jsonable_fields(found)
 
 
-plain = jsonable  # backward compatibility
+plain = jsonable  # former name, kept for users' code

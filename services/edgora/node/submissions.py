@@ -210,4 +210,4 @@ def _require_accepted(ordered: TxProgress) -> Receipt:
     return ordered.receipt
 
 
-Service = Submissions  # backward compatibility
+Service = Submissions  # former name, kept for users' code

@@ -94,5 +94,5 @@ class TaskRunner:
         return seal_result(output, digest, result_secret(key), offer_id, owner_key, context)
 
 
-Workbench = TaskRunner  # backward compatibility
-Ran = RunOutcome  # backward compatibility
+Workbench = TaskRunner  # former name, kept for users' code
+Ran = RunOutcome  # former name, kept for users' code

@@ -50,4 +50,4 @@ class Blobs(Protocol):
     def all(self, room: StorageArea) -> Iterable[Stored]: ...
 
 
-Room = StorageArea  # backward compatibility
+Room = StorageArea  # former name, kept for users' code

@@ -8,7 +8,7 @@ frame that does arrive is complete, in order, from the named peer, and at most `
 from collections.abc import Sequence
 from typing import NamedTuple, Protocol
 
-from edgora.released import released_keywords
+from edgora.released import accepts_former_keywords
 from edgora.wire.members import Member
 from edgora.wire.pbft import MAX_FRAME, TrafficClass
 
@@ -35,7 +35,7 @@ class LinkView(NamedTuple):
 class Receiver(Protocol):
     """The callbacks to which a transport delivers incoming frames and requests."""
 
-    @released_keywords(lane="traffic")
+    @accepts_former_keywords(lane="traffic")
     async def received(self, peer: int, traffic: TrafficClass, data: bytes) -> None:
         """Handle a frame. The connection is not read until this returns, so back-pressure reaches the sender."""
         ...
@@ -62,7 +62,7 @@ class Transport(Protocol):
         """
         ...
 
-    @released_keywords(lane="traffic")
+    @accepts_former_keywords(lane="traffic")
     def send(self, peer: int, traffic: TrafficClass, data: bytes) -> None:
         """Queue a frame without blocking.
 

@@ -89,5 +89,5 @@ class Agreement:
         certified_height = max(self.certificates, default=0)
         return receipt_height == 0 or reference.headers[certified_height].exec_height >= receipt_height
 
-    published = check_block  # backward compatibility
-    installed = check_snapshot  # backward compatibility
+    published = check_block  # former name, kept for users' code
+    installed = check_snapshot  # former name, kept for users' code

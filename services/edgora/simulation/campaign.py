@@ -71,9 +71,6 @@ class SeedResult(Figures, frozen=True, kw_only=True):
     """The schedule as JSON if the run failed, and empty otherwise."""
 
 
-Outcome = SeedResult  # backward compatibility
-
-
 class Summary(msgspec.Struct, frozen=True, kw_only=True):
     """The statistics of a campaign."""
 
@@ -211,4 +208,5 @@ def _simplifications(options: Schedule) -> Iterator[Schedule]:
         yield replace(options, safety_ms=options.safety_ms // 2)
 
 
-described = to_json  # backward compatibility
+Outcome = SeedResult  # former name, kept for users' code
+described = to_json  # former name, kept for users' code

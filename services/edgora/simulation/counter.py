@@ -146,4 +146,4 @@ class CounterApp:
         events.append(AlarmRang(due, block.height))
 
 
-Do = CounterAction  # backward compatibility
+Do = CounterAction  # former name, kept for users' code

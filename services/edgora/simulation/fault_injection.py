@@ -102,9 +102,9 @@ class FaultInjector:
         if host.disk.is_merging:
             self.crash(host, down_ms=50)
 
-    plan = schedule_faults  # backward compatibility
-    end = cancel_nemeses  # backward compatibility
-    hear = on_send  # backward compatibility
+    plan = schedule_faults  # former name, kept for users' code
+    end = cancel_nemeses  # former name, kept for users' code
+    hear = on_send  # former name, kept for users' code
 
 
-Misfortunes = FaultInjector  # backward compatibility
+Misfortunes = FaultInjector  # former name, kept for users' code

@@ -109,4 +109,4 @@ def _longest_timeout_ms(world: Environment) -> int:
     return max(world.options.timeout_ms, *(host.status().timeout_ms for host in world.live))
 
 
-check_together = check_same_view  # backward compatibility
+check_together = check_same_view  # former name, kept for users' code

@@ -395,4 +395,4 @@ class DevChain:
         return skipped, paid
 
 
-ordered = make_ordered_tx  # backward compatibility
+ordered = make_ordered_tx  # former name, kept for users' code

@@ -365,7 +365,7 @@ class MarketLoad:
             garbage = rng.choice((b"", b"\xc1", rng.randbytes(40), encode((1, 2, 3))))
             yield Order(seller.key, kind, lane=37, payload=garbage)
 
-    truth = honest_outcome  # backward compatibility
+    truth = honest_outcome  # former name, kept for users' code
 
 
 def _order(sender: Ue | Seller, kind: Kind, payload: object, lane: int | None = None) -> Order:

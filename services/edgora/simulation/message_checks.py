@@ -151,9 +151,9 @@ class MessageChecker:
             raise Violation("P3", f"replica {self.index} signs two checkpoints at height {body.height}")
         self._require_durable(("checkpoint", body.height, body.state_root), f"CHECKPOINT {body.height}")
 
-    durable = note_durable  # backward compatibility
-    sends = check_outgoing  # backward compatibility
+    durable = note_durable  # former name, kept for users' code
+    sends = check_outgoing  # former name, kept for users' code
 
 
-Conduct = MessageChecker  # backward compatibility
-Frontier = SharedObservations  # backward compatibility
+Conduct = MessageChecker  # former name, kept for users' code
+Frontier = SharedObservations  # former name, kept for users' code

@@ -96,4 +96,4 @@ class Network:
             return (delay, delay + rng.randint(0, 300))
         return (delay,)
 
-    fates = draw_delays  # backward compatibility
+    fates = draw_delays  # former name, kept for users' code

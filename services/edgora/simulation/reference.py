@@ -337,4 +337,4 @@ class Reference:
         self._next_seq.setdefault(tx.sender, {})[tx.lane] = next_seq + 1
         return LedgerCode.OK
 
-    due = expected_seq  # backward compatibility
+    due = expected_seq  # former name, kept for users' code

@@ -371,4 +371,4 @@ def play(number: int, registry: KeyRegistry | None = None) -> Report:
     return ScenarioWorld(draw_scenario(number), registry).run()
 
 
-draw = draw_scenario  # backward compatibility
+draw = draw_scenario  # former name, kept for users' code

@@ -233,5 +233,5 @@ def draw_members_schedule(seed: int) -> Schedule:
     )
 
 
-Options = Schedule  # backward compatibility
-expand = draw_schedule  # backward compatibility
+Options = Schedule  # former name, kept for users' code
+expand = draw_schedule  # former name, kept for users' code

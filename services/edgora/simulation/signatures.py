@@ -39,9 +39,6 @@ class KeyRegistry:
         return recover(digest, signature)
 
 
-RealRegistry = KeyRegistry  # backward compatibility
-
-
 @dataclass(frozen=True)
 class _StubKey:
     address: Address
@@ -71,4 +68,5 @@ class StubRegistry(KeyRegistry):
         return Address(body[:20])
 
 
-Registry = KeyRegistry  # backward compatibility
+RealRegistry = KeyRegistry  # former name, kept for users' code
+Registry = KeyRegistry  # former name, kept for users' code

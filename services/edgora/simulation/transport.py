@@ -36,9 +36,6 @@ class Envelope(NamedTuple):
             return cls(data, None)
 
 
-Gate = Environment  # backward compatibility
-
-
 def twin_talks_to(sides: int, twin: Host, other: Host) -> bool:
     """Whether `twin` talks to `other`. `sides` has two bits per machine index, one for each twin."""
     twin_number = 1 if twin.name[-1] == "'" else 0  # the twins of validator 2 are named 2 and 2'
@@ -150,5 +147,6 @@ def _describe(message: pbft.Message | None) -> str:
             return type(message).__name__
 
 
-Post = Transport  # backward compatibility
-on_side = twin_talks_to  # backward compatibility
+Gate = Environment  # former name, kept for users' code
+Post = Transport  # former name, kept for users' code
+on_side = twin_talks_to  # former name, kept for users' code

@@ -85,7 +85,7 @@ class Report(Figures, frozen=True, kw_only=True):
     virtual_ms: int
 
     @property
-    def violation(self) -> Violation | None:  # backward compatibility
+    def violation(self) -> Violation | None:  # only kept for users' code
         return Violation(self.rule, self.detail) if self.rule else None
 
 
@@ -197,7 +197,7 @@ class World(Environment):
     # ---- the run -----------------------------------------------------------------------------------------------------
 
     @property
-    def tell(self) -> Callable[[str], None] | None:  # backward compatibility
+    def tell(self) -> Callable[[str], None] | None:  # only kept for users' code
         return self.log
 
     @tell.setter

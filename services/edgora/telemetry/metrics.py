@@ -204,7 +204,7 @@ class NodeMetrics:
         text: bytes = generate_latest(self.registry)
         return text
 
-    work = observe_work  # backward compatibility
-    block = observe_block  # backward compatibility
-    standing = set_gauges  # backward compatibility
-    status = set_status  # backward compatibility
+    work = observe_work  # former name, kept for users' code
+    block = observe_block  # former name, kept for users' code
+    standing = set_gauges  # former name, kept for users' code
+    status = set_status  # former name, kept for users' code

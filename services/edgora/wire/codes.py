@@ -200,7 +200,7 @@ class Code(_ReceiptCode):
     POOL_SPENT = 182, "the voucher covers {0} gwei, {1} gwei are spent already; sign a larger one"
 
 
-LEDGER_CODES = {code: code.sentence for code in LedgerCode}  # backward compatibility
+LEDGER_CODES = {code: code.sentence for code in LedgerCode}  # only kept for users' code
 NOT_EXECUTED = frozenset(
     (LedgerCode.DUPLICATE, LedgerCode.SEQ_GAP, LedgerCode.UNKNOWN_SENDER, LedgerCode.TOO_MANY_LANES)
 )

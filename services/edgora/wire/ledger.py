@@ -305,4 +305,4 @@ def chain_end_hash(headers: Iterable[Header], parent_hash: bytes, height: int) -
     return parent_hash
 
 
-faulty = max_faulty  # backward compatibility
+faulty = max_faulty  # former name, kept for users' code

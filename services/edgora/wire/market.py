@@ -177,7 +177,7 @@ class OfferFlag(IntFlag):
     BY_LOCK = 2
     """The task is paid from money locked for it alone. Otherwise a signed voucher pays it from the UE's deposit."""
 
-    LOCK_LANE = BY_LOCK  # backward compatibility
+    LOCK_LANE = BY_LOCK  # former name, kept for users' code
 
 
 # ---- signed structures -----------------------------------------------------------------------------------------------
@@ -386,4 +386,4 @@ class Reason(msgspec.Struct, frozen=True, array_like=True):
     """The values for the sentence. Amounts of money are in whole gwei."""
 
 
-Instance = RoundInstance  # backward compatibility
+Instance = RoundInstance  # former name, kept for users' code

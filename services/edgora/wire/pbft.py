@@ -12,7 +12,7 @@ from typing import Annotated, ClassVar
 
 import msgspec
 
-from edgora.released import released_keywords
+from edgora.released import accepts_former_keywords
 from edgora.wire.codec import B32, B65, U32, U64, decode_with, encode
 from edgora.wire.errors import WireError
 from edgora.wire.evidence import Evidence, Offence, SignedCheckpoint, SignedItem, SignedViewChange, SignedVote
@@ -242,14 +242,10 @@ def traffic_class(message: Message) -> TrafficClass:
     return TrafficClass.GOSSIP if isinstance(message, _GOSSIP) else TrafficClass.CONSENSUS
 
 
-Lane = TrafficClass  # backward compatibility
-lane_of = traffic_class  # backward compatibility
-
-
 # ---- encoding --------------------------------------------------------------------------------------------------------
 
 _message_decoder: msgspec.msgpack.Decoder[Message] = msgspec.msgpack.Decoder(Message)
-encode_message = released_keywords(message="value")(encode)  # `encode`, which also accepts `message=`
+encode_message = accepts_former_keywords(message="value")(encode)  # `encode`, which also accepts `message=`
 
 
 def decode_message(data: bytes) -> Message:
@@ -257,3 +253,7 @@ def decode_message(data: bytes) -> Message:
     if len(data) > MAX_FRAME:
         raise WireError(f"message of {len(data)} octets; at most {MAX_FRAME} are read")
     return decode_with(_message_decoder, data, "message")
+
+
+Lane = TrafficClass  # former name, kept for users' code
+lane_of = traffic_class  # former name, kept for users' code

@@ -5,7 +5,7 @@
 
 import msgspec
 
-from edgora.released import released_keywords
+from edgora.released import accepts_former_keywords
 from edgora.wire.codec import B32, B65, U64, decode_with, encode
 from edgora.wire.evidence import Evidence
 from edgora.wire.ledger import Block, Certificate, CheckpointBody
@@ -119,7 +119,7 @@ WalRecord = (
 
 
 _record_decoder: msgspec.msgpack.Decoder[WalRecord] = msgspec.msgpack.Decoder(WalRecord)
-encode_record = released_keywords(record="value")(encode)
+encode_record = accepts_former_keywords(record="value")(encode)
 
 
 def decode_record(data: bytes) -> WalRecord:

@@ -49,5 +49,4 @@ __all__ = [
     "play_slot",
 ]
 
-
-settle = play_slot  # backward compatibility
+settle = play_slot  # former name, kept for users' code

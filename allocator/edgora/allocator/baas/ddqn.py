@@ -63,9 +63,6 @@ class Arguments(TrainingOptions, frozen=True):
     """Capacity of the replay buffer, in transitions."""
 
 
-ARGUMENTS = Arguments  # backward compatibility
-
-
 def network(params: Params, hidden: Sequence[int], rng: np.random.Generator) -> Weights:
     """Return random initial weights. The network's outputs are V, then q (U,M), then h (M, levels)."""
     outputs = 1 + params.U * params.M + params.M * len(LEVELS)
@@ -148,3 +145,5 @@ class DeepQ(Learner):
 
 
 train = partial(training.train, DeepQ)
+
+ARGUMENTS = Arguments  # former name, kept for users' code

@@ -162,9 +162,6 @@ def _seed_groups(params: Params, seeds: range) -> list[range]:
     return [seeds[start : start + size] for start in range(0, len(seeds), size)]
 
 
-ALGORITHMS = LEARNERS  # backward compatibility
-
-
 class EvaluateSettings(StrictStruct, frozen=True):
     """The settings of `edgora evaluate baas --set`, in addition to the model's params."""
 
@@ -257,5 +254,5 @@ def _prepare_evaluation(policy: str | Proposer, seeds: range, settings: Settings
 
 LEARNING = BaasLearning()
 
-
-scale = score_scale  # backward compatibility
+ALGORITHMS = LEARNERS  # former name, kept for users' code
+scale = score_scale  # former name, kept for users' code

@@ -210,7 +210,7 @@ class Slots:
         arrays = {name: getattr(self, name)[chosen] for name in (*SLOT_ARRAYS, "A", "B")}
         return replace(self, rate=None if self.rate is None else self.rate[chosen], **arrays)
 
-    of = select  # backward compatibility
+    of = select  # former name, kept for users' code
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -253,9 +253,6 @@ class SlotResult:
     """`Slots.A` for the next slot (B,M)."""
     B: Floats
     """`Slots.B` for the next slot (B,M)."""
-
-
-Outcome = SlotResult  # backward compatibility
 
 
 def latency(slots: Slots) -> Floats:
@@ -361,6 +358,7 @@ def _sum(rows: Floats) -> Floats:
     return rows @ np.ones(rows.shape[-1])
 
 
-settle = play_slot  # backward compatibility
-execute = drop_duplicates  # backward compatibility
-read = read_params  # backward compatibility
+Outcome = SlotResult  # former name, kept for users' code
+settle = play_slot  # former name, kept for users' code
+execute = drop_duplicates  # former name, kept for users' code
+read = read_params  # former name, kept for users' code

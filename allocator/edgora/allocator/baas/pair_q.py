@@ -54,9 +54,6 @@ class Arguments(TrainingOptions, frozen=True):
     """Capacity of each network's replay buffer, in examples."""
 
 
-ARGUMENTS = Arguments  # backward compatibility
-
-
 class PairQ(Learner):
     def start(self) -> None:
         require_full_obs(self.algo, self.params)
@@ -113,3 +110,5 @@ class PairQ(Learner):
 
 
 train = partial(training.train, PairQ)
+
+ARGUMENTS = Arguments  # former name, kept for users' code

@@ -35,9 +35,6 @@ class Arguments(TrainingOptions, frozen=True):
     """Discount factor."""
 
 
-ARGUMENTS = Arguments  # backward compatibility
-
-
 class TableQ(Learner):
     """Q-learning on the shared table. `decide` keeps its actions for the `learn` that follows."""
 
@@ -69,3 +66,5 @@ class TableQ(Learner):
 
 
 train = partial(training.train, TableQ)
+
+ARGUMENTS = Arguments  # former name, kept for users' code

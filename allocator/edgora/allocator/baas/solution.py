@@ -195,4 +195,4 @@ def _extract_plan(solution: Solution, instance: Instance) -> Plan:
     return read_plan({name: [getattr(row, name) for row in solution.slots] for name in ("assign", "request")}, instance)
 
 
-plan = read_plan  # backward compatibility
+plan = read_plan  # former name, kept for users' code

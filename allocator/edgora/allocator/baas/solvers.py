@@ -212,8 +212,8 @@ class Genetic:
         return fitter
 
 
-explored = epsilon_greedy  # backward compatibility
-best = best_choice  # backward compatibility
-fill = split_power  # backward compatibility
-match = match_pairs  # backward compatibility
-bound = reward_bound  # backward compatibility
+explored = epsilon_greedy  # former name, kept for users' code
+best = best_choice  # former name, kept for users' code
+fill = split_power  # former name, kept for users' code
+match = match_pairs  # former name, kept for users' code
+bound = reward_bound  # former name, kept for users' code

@@ -68,9 +68,6 @@ class Arguments(TrainingOptions, frozen=True):
     """Whether to remove the noise of the next slot's random tasks and blocks from the target."""
 
 
-ARGUMENTS = Arguments  # backward compatibility
-
-
 class StructQ(Learner):
     def start(self) -> None:
         require_full_obs(self.algo, self.params)
@@ -162,3 +159,5 @@ def _relative_power(power: Floats) -> Floats:
 
 
 train = partial(training.train, StructQ)
+
+ARGUMENTS = Arguments  # former name, kept for users' code

@@ -74,4 +74,4 @@ class BorderedLift(Lift):
         return LiftSolution(point.phi, point.x, point.product, matrix[None])
 
 
-Bordered = BorderedLift  # backward compatibility
+Bordered = BorderedLift  # former name, kept for users' code

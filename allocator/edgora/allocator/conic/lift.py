@@ -186,5 +186,5 @@ class Lift:
         return np.array(indices), size
 
 
-Lifted = LiftSolution  # backward compatibility
-affordable = check_lift_size  # backward compatibility
+Lifted = LiftSolution  # former name, kept for users' code
+affordable = check_lift_size  # former name, kept for users' code

@@ -125,7 +125,7 @@ class ConvexProgram:
         self._lock = threading.Lock()
         """Held during a solve, because all threads share one program for instances of the same size."""
 
-    def compile(self, solver: Solver = "clarabel") -> None:  # backward compatibility
+    def compile(self, solver: Solver = "clarabel") -> None:  # only kept for users' code
         require_solver(solver)  # the first solve compiles
 
     def solve(
@@ -283,7 +283,7 @@ def _checked_status(solver: str, status: str) -> str:
     return text
 
 
-Program = ConvexProgram  # backward compatibility
-Solved = SolveResult  # backward compatibility
-compilable = check_compilable  # backward compatibility
-require = require_solver  # backward compatibility
+Program = ConvexProgram  # former name, kept for users' code
+Solved = SolveResult  # former name, kept for users' code
+compilable = check_compilable  # former name, kept for users' code
+require = require_solver  # former name, kept for users' code

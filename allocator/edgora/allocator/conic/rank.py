@@ -107,5 +107,5 @@ def alternate(
     return RankIterations(lifted, solves, objectives, gaps, "rank one" if gaps[-1] < closed else ended)
 
 
-Alternated = RankIterations  # backward compatibility
-penalty = rank_penalty  # backward compatibility
+Alternated = RankIterations  # former name, kept for users' code
+penalty = rank_penalty  # former name, kept for users' code

@@ -98,4 +98,4 @@ def rank_one(matrices: Floats, users: int, servers: int) -> Floats:
     return fractions
 
 
-crowd = users_per_server  # backward compatibility
+crowd = users_per_server  # former name, kept for users' code

@@ -36,5 +36,4 @@ from edgora.allocator.dpe.model import Audit, Decision, Model, Terms
 
 __all__ = ["Audit", "Decision", "DrawSettings", "Instance", "Model", "Terms", "draw", "make_instance"]
 
-
-made = make_instance  # backward compatibility
+made = make_instance  # former name, kept for users' code

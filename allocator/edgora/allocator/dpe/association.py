@@ -33,7 +33,7 @@ from edgora.allocator.conic.lift import Kind, Lift, LiftSolution, Tight, check_l
 from edgora.allocator.conic.program import ConvexProgram, Solver, SolveResult
 from edgora.allocator.conic.rank import RankIterations, alternate
 from edgora.allocator.dpe.model import Model
-from edgora.released import released_keywords
+from edgora.released import accepts_former_keywords
 
 __all__ = [
     "AssociationResult",
@@ -246,7 +246,7 @@ def _offload_costs(model: Model, shares: Shares) -> Floats:
     return cost
 
 
-@released_keywords(kind="lift", how="rounding", tau="tau_w", rounds="dc_rounds")
+@accepts_former_keywords(kind="lift", how="rounding", tau="tau_w", rounds="dc_rounds")
 def associate(
     model: Model,
     assoc: Ints,
@@ -317,6 +317,6 @@ def clip_shares(phi: Floats, low: float, high: float) -> Floats:
     return np.where(phi > _ROUND_UP_ABOVE * high, high, np.clip(phi, minimum, high))
 
 
-Associated = AssociationResult  # backward compatibility
-nominal = nominal_shares  # backward compatibility
-share_range = clip_shares  # backward compatibility
+Associated = AssociationResult  # former name, kept for users' code
+nominal = nominal_shares  # former name, kept for users' code
+share_range = clip_shares  # former name, kept for users' code

@@ -272,6 +272,6 @@ def _finish(state: _Newton) -> GroupOptima:
     return GroupOptima(b * scale_b, point, state.prices, total, bound, residual, state.steps)
 
 
-continuous = optimise_resources  # backward compatibility
-Continuous = ResourceOptimum  # backward compatibility
-Solved = GroupOptima  # backward compatibility
+continuous = optimise_resources  # former name, kept for users' code
+Continuous = ResourceOptimum  # former name, kept for users' code
+Solved = GroupOptima  # former name, kept for users' code

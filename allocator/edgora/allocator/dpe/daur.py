@@ -198,4 +198,4 @@ def cpu_split(model: Model, gamma: Gamma) -> Floats:
             return np.full(model.instance.M, gamma)
 
 
-split = cpu_split  # backward compatibility
+split = cpu_split  # former name, kept for users' code

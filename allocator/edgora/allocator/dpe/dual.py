@@ -148,8 +148,8 @@ class LagrangianDual:
         upper += (clocks * np.maximum(gains[1:] / points[1:] - mu, 0.0)).sum(axis=0)
         return np.where(np.isfinite(upper), upper, np.inf)
 
-    look = evaluate  # backward compatibility
-    certified = certify  # backward compatibility
+    look = evaluate  # former name, kept for users' code
+    certified = certify  # former name, kept for users' code
 
 
 @np.errstate(all="ignore")  # the multiplier of a slack budget tends to 0
@@ -204,6 +204,6 @@ def _smoothed_dual(dual: LagrangianDual, current: Evaluation, heat: float) -> tu
     return value, gradient, np.maximum(np.linalg.solve(hessian, -gradient), -3.0)
 
 
-Look = Evaluation  # backward compatibility
-Market = LagrangianDual  # backward compatibility
-descend = minimise_dual  # backward compatibility
+Look = Evaluation  # former name, kept for users' code
+Market = LagrangianDual  # former name, kept for users' code
+descend = minimise_dual  # former name, kept for users' code

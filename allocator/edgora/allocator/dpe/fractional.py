@@ -177,5 +177,5 @@ def fit_budgets(model: Model, decision: Decision) -> Decision:
     )
 
 
-within = fit_budgets  # backward compatibility
-Resourced = ResourceResult  # backward compatibility
+within = fit_budgets  # former name, kept for users' code
+Resourced = ResourceResult  # former name, kept for users' code

@@ -127,4 +127,4 @@ def draw(seed: int, settings: Settings | None = None, places: TracePositions | N
     return make_instance(gain, d, seed=seed, params=params, **fields)
 
 
-made = make_instance  # backward compatibility
+made = make_instance  # former name, kept for users' code

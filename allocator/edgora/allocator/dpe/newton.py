@@ -270,4 +270,4 @@ def newton_routines(all_pairs: Pairs) -> Kernels:
     return loops() if all_pairs.compiled else ARRAYS
 
 
-OFF = RESIDUAL  # backward compatibility
+OFF = RESIDUAL  # former name, kept for users' code

@@ -225,5 +225,5 @@ def _log_snr_cap(ratio: Floats) -> Floats:
     return log_snr
 
 
-Air = Transmission  # backward compatibility
-air = transmission_cost  # backward compatibility
+Air = Transmission  # former name, kept for users' code
+air = transmission_cost  # former name, kept for users' code

@@ -258,6 +258,6 @@ class Priced(SolverOptions, frozen=True):
         return run.found("optimal" if proven and status in {"optimal", "done"} else status, info)
 
 
-Book = GroupCache  # backward compatibility
-Listing = AssociationEnumerator  # backward compatibility
-Valued = AssociationValue  # backward compatibility
+Book = GroupCache  # former name, kept for users' code
+Listing = AssociationEnumerator  # former name, kept for users' code
+Valued = AssociationValue  # former name, kept for users' code

@@ -166,4 +166,4 @@ def _subsets(mask: int) -> Ints:
     return subsets
 
 
-MOST_USERS = MAX_USERS  # backward compatibility
+MOST_USERS = MAX_USERS  # former name, kept for users' code

@@ -12,7 +12,7 @@ from edgora.allocator import papers
 
 __all__ = ["PROBLEMS", "GoalsResult", "Measure", "Measured", "Note", "cpu_timed", "goal_result", "run_goals"]
 
-PROBLEMS = papers.names()  # backward compatibility
+PROBLEMS = papers.names()  # only kept for users' code
 
 T = TypeVar("T")
 Note = Callable[[str], None]

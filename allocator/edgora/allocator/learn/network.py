@@ -109,7 +109,7 @@ class Perceptron:
         self._last_layer = sum(name.endswith("weight") for name in self.weights) - 1
 
     @property
-    def layers(self) -> list[tuple[Floats, Floats]]:  # backward compatibility
+    def layers(self) -> list[tuple[Floats, Floats]]:  # only kept for users' code
         return [(self.weights[f"{k}.weight"].T, self.weights[f"{k}.bias"]) for k in range(self._last_layer + 1)]
 
     @classmethod

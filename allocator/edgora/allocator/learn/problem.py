@@ -171,5 +171,5 @@ class Learning(Protocol):
         ...
 
 
-never = never_stop  # backward compatibility
-silent = ignore_progress  # backward compatibility
+never = never_stop  # former name, kept for users' code
+silent = ignore_progress  # former name, kept for users' code

@@ -181,7 +181,7 @@ class Run:
         write(self._out / "checkpoint.npz", arrays, {**state, "run": {**self._record, **info}})
         self._last_save_s = time.process_time()
 
-    over = should_stop  # backward compatibility
+    over = should_stop  # former name, kept for users' code
 
 
 class _TensorBoardLog:
@@ -308,4 +308,4 @@ def train_agent(agent: Agent, run: Run, log_every: int, header: Mapping[str, obj
         run.finish(slot, agent.updates, agent.policy_arrays(), header, get_state)
 
 
-Linear = LinearSchedule  # backward compatibility
+Linear = LinearSchedule  # former name, kept for users' code

@@ -387,13 +387,13 @@ class Anytime:
             return None
         return core_of(self.table, np.union1d(core.tasks, joining), core.room) if len(joining) else core
 
-    pairs = pair_count  # backward compatibility
-    first = build_first_plan  # backward compatibility
-    cool = refine_and_rebuild  # backward compatibility
-    tighten = tighten_bound  # backward compatibility
-    select = branch_and_bound  # backward compatibility
-    reduced = reduced_table  # backward compatibility
-    bounded = adopt_bound  # backward compatibility
+    pairs = pair_count  # former name, kept for users' code
+    first = build_first_plan  # former name, kept for users' code
+    cool = refine_and_rebuild  # former name, kept for users' code
+    tighten = tighten_bound  # former name, kept for users' code
+    select = branch_and_bound  # former name, kept for users' code
+    reduced = reduced_table  # former name, kept for users' code
+    bounded = adopt_bound  # former name, kept for users' code
 
 
-ready = precompile  # backward compatibility
+ready = precompile  # former name, kept for users' code

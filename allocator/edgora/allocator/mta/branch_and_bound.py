@@ -176,4 +176,4 @@ def _choose_branch(sets: _Sets, u: Floats, path: _Path, depth: int) -> None:
     path.loss_ahead[depth] = total - branch_loss
 
 
-Selection = BranchAndBound  # backward compatibility
+Selection = BranchAndBound  # former name, kept for users' code

@@ -91,8 +91,8 @@ class Budget:
             if done:
                 return
 
-    share = fraction_spent  # backward compatibility
-    after = fraction_after  # backward compatibility
-    cut = should_interrupt  # backward compatibility
-    covers = has_time_for  # backward compatibility
-    without = shortened_search  # backward compatibility
+    share = fraction_spent  # former name, kept for users' code
+    after = fraction_after  # former name, kept for users' code
+    cut = should_interrupt  # former name, kept for users' code
+    covers = has_time_for  # former name, kept for users' code
+    without = shortened_search  # former name, kept for users' code

@@ -351,5 +351,5 @@ def _add_assignments(models: BundleModels, assigned: Floats) -> None:
                 assigned[g, models.sets[g, k, t]] += models.share[g, k]
 
 
-learn = update_models  # backward compatibility
-propose = propose_multipliers  # backward compatibility
+learn = update_models  # former name, kept for users' code
+propose = propose_multipliers  # former name, kept for users' code

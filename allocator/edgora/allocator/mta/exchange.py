@@ -163,5 +163,5 @@ def _cancel_cycles(
             _update_edges(value, tasks, size, plan, room_left, cycle[k], cost, moved_task)
 
 
-exchanged = apply_exchanges  # backward compatibility
-worthwhile = exchanges_help  # backward compatibility
+exchanged = apply_exchanges  # former name, kept for users' code
+worthwhile = exchanges_help  # former name, kept for users' code

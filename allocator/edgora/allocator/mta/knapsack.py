@@ -266,5 +266,5 @@ def _dynamic_program(count: int, cells: int, cell_weight: float, to_beat: float,
     return best_profit, packed_count
 
 
-Work = Workspace  # backward compatibility
-pack = solve_knapsack  # backward compatibility
+Work = Workspace  # former name, kept for users' code
+pack = solve_knapsack  # former name, kept for users' code

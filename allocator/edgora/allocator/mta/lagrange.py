@@ -161,8 +161,8 @@ class Lagrangian:
             )
             yield sets, optimum - profits
 
-    probing = probe_after  # backward compatibility
-    give = fix_assignments  # backward compatibility
+    probing = probe_after  # former name, kept for users' code
+    give = fix_assignments  # former name, kept for users' code
 
 
 def _max_set_size(core: CoreProblem) -> int:

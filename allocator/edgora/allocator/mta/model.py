@@ -336,7 +336,7 @@ class Model(Pairs):
         brokered = np.bincount(inst.origin[tasks], weights=fee - send_cost, minlength=inst.n)
         return (earned + brokered).astype(np.float64)
 
-    settle = admissible_part  # backward compatibility
+    settle = admissible_part  # former name, kept for users' code
 
 
 def _malformed(violation: str) -> Audit:

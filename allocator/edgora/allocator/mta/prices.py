@@ -70,8 +70,6 @@ _REPRICING_TEMPERATURE = 1e-3
 _ROUNDING = 1e-12
 """Relative margin added to the bound. It exceeds the rounding error of the sums."""
 
-Core = CoreProblem  # backward compatibility
-
 
 @dataclass(frozen=True, eq=False)
 class DualPrices:
@@ -212,9 +210,10 @@ def _initial_prices(core: CoreProblem) -> Floats:
     return half
 
 
-reachable = tightened_capacities  # backward compatibility
-Priced = DualPrices  # backward compatibility
-priced = compute_prices  # backward compatibility
-colder = refine_prices  # backward compatibility
-least = minimise_dual  # backward compatibility
-COLD = FINAL_TEMPERATURE  # backward compatibility
+Core = CoreProblem  # former name, kept for users' code
+reachable = tightened_capacities  # former name, kept for users' code
+Priced = DualPrices  # former name, kept for users' code
+priced = compute_prices  # former name, kept for users' code
+colder = refine_prices  # former name, kept for users' code
+least = minimise_dual  # former name, kept for users' code
+COLD = FINAL_TEMPERATURE  # former name, kept for users' code

@@ -167,9 +167,6 @@ class RuinRecreate:
         )
 
 
-Rebuilder = RuinRecreate  # backward compatibility
-
-
 @compiled
 def _choose_servers(freed: Ints, pairs: Candidates, plan: Ints, rng: np.random.Generator) -> Any:
     """Choose the servers to empty, write them into `freed`, and return their number.
@@ -283,4 +280,5 @@ def _iterate(
             plan[removed[offsets[k] : offsets[k + 1]]] = freed[k]
 
 
-build = construct_plan  # backward compatibility
+Rebuilder = RuinRecreate  # former name, kept for users' code
+build = construct_plan  # former name, kept for users' code

@@ -160,7 +160,7 @@ class SimulationResult:
         """Standard error of the mean reward."""
         return float(self.copies.std(ddof=1) / len(self.copies) ** 0.5)
 
-    error = standard_error  # backward compatibility
+    error = standard_error  # former name, kept for users' code
 
 
 def is_exact(instance: Instance) -> bool:
@@ -272,7 +272,7 @@ def _trace_columns(decide: Callable[[State], Bits], instance: Instance, seed: in
     return {name: np.concatenate(values).astype(np.float64) for name, values in columns}
 
 
-exactly = exact_averages  # backward compatibility
-Played = SimulationResult  # backward compatibility
-decisions = offload_probabilities  # backward compatibility
-score = reference_rewards  # backward compatibility
+exactly = exact_averages  # former name, kept for users' code
+Played = SimulationResult  # former name, kept for users' code
+decisions = offload_probabilities  # former name, kept for users' code
+score = reference_rewards  # former name, kept for users' code

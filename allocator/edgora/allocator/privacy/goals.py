@@ -140,4 +140,4 @@ def _paired_gain(result: SimulationResult, baseline: SimulationResult) -> tuple[
     return float(gain.mean()), float(gain.std(ddof=1) / len(gain) ** 0.5)
 
 
-many = measure_many_miners  # backward compatibility
+many = measure_many_miners  # former name, kept for users' code

@@ -27,7 +27,7 @@ import numpy as np
 from edgora.allocator.arrays import Count, Floats, Ints, NotNegative, Positive, Seed, Settings, Share, StrictStruct
 from edgora.allocator.files import check_seed, read_instance, read_settings, write_json
 from edgora.allocator.privacy.slot import Bits, SlotResult, State, actions_to_bits, sum_of_others
-from edgora.released import ReleasedFields, released_order
+from edgora.released import FormerFieldOrder, accepts_former_order
 from edgora.wire.errors import Refused
 
 __all__ = [
@@ -54,7 +54,7 @@ __all__ = [
 ]
 
 
-class Constants(StrictStruct, metaclass=ReleasedFields, frozen=True, kw_only=True, rename={"lambda_": "lambda"}):
+class Constants(StrictStruct, metaclass=FormerFieldOrder, frozen=True, kw_only=True, rename={"lambda_": "lambda"}):
     """The constants of the model (privacy.md 1)."""
 
     C: Positive
@@ -181,9 +181,6 @@ class Instance:
         return all(is_multiple(getattr(self.constants, name), self.constants.grid) for name in ("C", "B", "D1_lo"))
 
 
-Outcome = SlotResult  # backward compatibility
-
-
 class Model:
     """The formulas of privacy.md 1 for one instance."""
 
@@ -255,9 +252,9 @@ class Model:
         privacy: Floats = np.where(state.g == 1, usage, c.lambda_ * location)
         return privacy
 
-    waiting = queued_work  # backward compatibility
-    left = buffer_after  # backward compatibility
-    caused = imposed_cost  # backward compatibility
+    waiting = queued_work  # former name, kept for users' code
+    left = buffer_after  # former name, kept for users' code
+    caused = imposed_cost  # former name, kept for users' code
 
 
 MAX_STREAMS = 100_000
@@ -302,7 +299,7 @@ class InstanceFile(SystemSettings, frozen=True, kw_only=True):
     params: _Given  # type: ignore[valid-type]
 
 
-@released_order("usage C B D1_lo D1_hi grid sigma lambda_ S gamma X F cores kappa P_M P_C r_1 r_0")
+@accepts_former_order("usage C B D1_lo D1_hi grid sigma lambda_ S gamma X F cores kappa P_M P_C r_1 r_0")
 class Params(dict[str, Any]):
     """The constants that were set explicitly, readable as keys or as attributes.
 
@@ -356,4 +353,5 @@ def dump(instance: Instance) -> bytes:
     return write_json({"problem": "privacy", "version": 1, **system})
 
 
-CHAIN = LOAD_TRANSITIONS  # backward compatibility
+Outcome = SlotResult  # former name, kept for users' code
+CHAIN = LOAD_TRANSITIONS  # former name, kept for users' code

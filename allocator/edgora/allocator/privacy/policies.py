@@ -344,8 +344,7 @@ RULES: Mapping[str, type[Rule]] = {
 }
 """The solvers that need no training, by name. They compute their policy from the instance."""
 
-
-flips = best_response  # backward compatibility
-Stakes = RewardTerms  # backward compatibility
-stakes = reward_terms  # backward compatibility
-Planned = ValuePolicy  # backward compatibility
+flips = best_response  # former name, kept for users' code
+Stakes = RewardTerms  # former name, kept for users' code
+stakes = reward_terms  # former name, kept for users' code
+Planned = ValuePolicy  # former name, kept for users' code

@@ -32,9 +32,6 @@ SOLVERS: Mapping[str, str | type[Any]] = {**RULES, **LEARNERS}
 """Maps each solver's name to its class, or to a `module:class` path that is imported on demand."""
 
 
-Solver = Rule  # backward compatibility
-
-
 class PrivacyProblem(TracedProblem):
     name = "privacy"
     solver_classes = SOLVERS
@@ -92,5 +89,5 @@ def policy_of(found: Found) -> Policy:
 
 PRIVACY = PrivacyProblem()
 
-
-planned = policy_of  # backward compatibility
+Solver = Rule  # former name, kept for users' code
+planned = policy_of  # former name, kept for users' code

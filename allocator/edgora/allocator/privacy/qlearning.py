@@ -251,4 +251,4 @@ def min_cost_policy(tables: MinerTables, floor: float) -> tuple[Floats, float, f
     return probabilities.reshape(tables.shape), float(result.fun), multiplier
 
 
-cheapest = min_cost_policy  # backward compatibility
+cheapest = min_cost_policy  # former name, kept for users' code

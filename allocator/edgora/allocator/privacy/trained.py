@@ -116,9 +116,6 @@ class Network:
         return actions_to_bits(values.argmax(axis=2), M)
 
 
-Residual = Network  # backward compatibility
-
-
 def known_rewards(state: State, instance: Instance) -> Floats32:
     """Return the reward of each miner's actions, ignoring the other miners (B,N,2^M). It is known before acting."""
     return own_rewards(reward_terms(instance.model, state)).astype(np.float32)
@@ -141,7 +138,7 @@ class QTablePolicy:
         values = self.Q[self.indices(state)]
         return values[..., 1] > values[..., 0]
 
-    places = indices  # backward compatibility
+    places = indices  # former name, kept for users' code
 
 
 class AfterstatePolicy:
@@ -230,11 +227,12 @@ def decode_policy(text: str, instance: Instance) -> Policy:
     return build_policy(*network.decode_npz(text, "info.weights"), instance)
 
 
-Afterstate = AfterstatePolicy  # backward compatibility
-known = known_rewards  # backward compatibility
-of = build_policy  # backward compatibility
-width = feature_count  # backward compatibility
-Streams = QTablePolicy  # backward compatibility
-packed = encode_policy  # backward compatibility
-unpacked = decode_policy  # backward compatibility
-shipped = load_shipped  # backward compatibility
+Residual = Network  # former name, kept for users' code
+Afterstate = AfterstatePolicy  # former name, kept for users' code
+known = known_rewards  # former name, kept for users' code
+of = build_policy  # former name, kept for users' code
+width = feature_count  # former name, kept for users' code
+Streams = QTablePolicy  # former name, kept for users' code
+packed = encode_policy  # former name, kept for users' code
+unpacked = decode_policy  # former name, kept for users' code
+shipped = load_shipped  # former name, kept for users' code

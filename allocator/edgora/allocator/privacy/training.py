@@ -21,7 +21,7 @@ from edgora.allocator.privacy.model import Bits, Instance, SlotResult
 from edgora.allocator.privacy.policies import Plan, Policy
 from edgora.allocator.privacy.trained import build_policy, header
 from edgora.allocator.solvers import Found, Search, SolverOptions, Status
-from edgora.released import ReleasedFields
+from edgora.released import FormerFieldOrder
 
 __all__ = ["EVALUATION_INTERVAL", "Agent", "EpsilonGreedyLearner", "Learner", "Rate", "evaluate_greedy", "learned"]
 
@@ -77,7 +77,7 @@ class Agent(training.Agent):
         return metrics
 
 
-class Learner(SolverOptions, metaclass=ReleasedFields, frozen=True):
+class Learner(SolverOptions, metaclass=FormerFieldOrder, frozen=True):
     """A learning algorithm with its options."""
 
     agent: ClassVar[type[Agent]]
@@ -134,9 +134,6 @@ class EpsilonGreedyLearner(Learner, frozen=True):
     """Fraction of the run over which epsilon decays."""
 
 
-learned = Learner.solve  # backward compatibility
-
-
 def evaluate_greedy(policy: Policy, instance: Instance) -> dict[str, float]:
     """Return the policy's exact average reward under the key `greedy`, or {} if it cannot be evaluated exactly."""
     return (
@@ -146,5 +143,6 @@ def evaluate_greedy(policy: Policy, instance: Instance) -> dict[str, float]:
     )
 
 
-WATCHED = EVALUATION_INTERVAL  # backward compatibility
-watch = evaluate_greedy  # backward compatibility
+learned = Learner.solve  # former name, kept for users' code
+WATCHED = EVALUATION_INTERVAL  # former name, kept for users' code
+watch = evaluate_greedy  # former name, kept for users' code

@@ -19,11 +19,11 @@ __all__ = ["Comparison", "Reproducer", "Reproduction", "Setting", "all_items", "
 if not TYPE_CHECKING:
 
     def __getattr__(name: str) -> object:
-        if name == "ITEMS":  # backward compatibility
+        if name == "ITEMS":  # only kept for users' code
             from edgora.allocator.reproduce import item
 
             return item.ITEMS
         raise AttributeError(name)
 
 
-Printed = Comparison  # backward compatibility
+Printed = Comparison  # former name, kept for users' code

@@ -228,7 +228,7 @@ def save_figure(out: Path, name: str, figure: Any) -> list[str]:
 if not TYPE_CHECKING:  # with a module `__getattr__`, type checkers would accept any misspelt name
 
     def __getattr__(name: str) -> object:
-        if name == "ITEMS":  # backward compatibility
+        if name == "ITEMS":  # only kept for users' code
             return {paper: papers.paper(paper).items for paper in papers.names_offering("items")}
         raise AttributeError(name)
 
@@ -338,4 +338,4 @@ def plot_lines(points: Iterable[tuple[str, str, Sequence[Any]]], xlabel: str, yl
     return drawing
 
 
-Printed = Comparison  # backward compatibility
+Printed = Comparison  # former name, kept for users' code

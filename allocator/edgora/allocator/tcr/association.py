@@ -87,7 +87,7 @@ class PairResources:
         gamma = np.full(len(assoc), _GAMMA)
         return Decision(assoc, phi, gamma, self.b[index], self.pu[index], self.ps[index], self.fu, self.fs[index])
 
-    chosen = to_decision  # backward compatibility
+    chosen = to_decision  # former name, kept for users' code
 
 
 @dataclass(frozen=True, slots=True)
@@ -253,5 +253,5 @@ def optimal_phi(e: Instance, y: float, k: Coefficients, assoc: Ints, low: float)
     return np.clip(result.x[:-1], low, p.phi_max)
 
 
-Pairs = PairResources  # backward compatibility
-offload = optimal_phi  # backward compatibility
+Pairs = PairResources  # former name, kept for users' code
+offload = optimal_phi  # former name, kept for users' code

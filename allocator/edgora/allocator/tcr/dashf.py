@@ -29,7 +29,7 @@ from edgora.allocator.solvers import Found, Search, Status
 from edgora.allocator.tcr.association import LEAST_PHI, Association, Coefficients, PairResources, Placed, optimal_phi
 from edgora.allocator.tcr.model import Decision, Instance
 from edgora.allocator.tcr.powers import Powers, ResourceResult
-from edgora.released import ReleasedFields
+from edgora.released import FormerFieldOrder
 
 __all__ = ["Aauco", "Dashf", "Gucro", "Incumbent", "place_record", "resource_record"]
 
@@ -57,7 +57,7 @@ class Incumbent:
         return Found(self.decision, status=self._search.status(status), info=info)
 
 
-class _Loop(StrictStruct, metaclass=ReleasedFields, frozen=True, kw_only=True):
+class _Loop(StrictStruct, metaclass=FormerFieldOrder, frozen=True, kw_only=True):
     """Dinkelbach's loop, and the options that DASHF, AAUCO and GUCRO share."""
 
     outer: Count = 10
@@ -192,5 +192,5 @@ def resource_record(climb: ResourceResult) -> dict[str, object]:
     return {"surrogate": list(climb.surrogate), "worth": list(climb.worth), "solves": solves}
 
 
-Best = Incumbent  # backward compatibility
-climb_record = resource_record  # backward compatibility
+Best = Incumbent  # former name, kept for users' code
+climb_record = resource_record  # former name, kept for users' code

@@ -225,9 +225,9 @@ class LocalSearch:
         """Solve `point` to full accuracy by a warm start."""
         self.optimise(point.assoc, pull_inside(point.x), mu=_TRIAL_MU, final_mu=FINAL_MU)
 
-    settled = optimise  # backward compatibility
-    climb = improve  # backward compatibility
-    modes = try_power_modes  # backward compatibility
+    settled = optimise  # former name, kept for users' code
+    climb = improve  # former name, kept for users' code
+    modes = try_power_modes  # former name, kept for users' code
 
 
 def _top_entries(table: Floats, count: int) -> list[tuple[int, int]]:
@@ -236,4 +236,4 @@ def _top_entries(table: Floats, count: int) -> list[tuple[int, int]]:
     return [divmod(at, table.shape[1]) for at in flat.tolist() if np.isfinite(table.flat[at])]
 
 
-Climb = LocalSearch  # backward compatibility
+Climb = LocalSearch  # former name, kept for users' code

@@ -60,7 +60,7 @@ class Leaves(NamedTuple):
         np.maximum.at(greatest, self.user, self.bound)
         return greatest
 
-    def most(self, users: int) -> Floats:  # backward compatibility
+    def most(self, users: int) -> Floats:  # only kept for users' code
         return self.user_bounds(users)
 
 
@@ -310,5 +310,5 @@ def _best_cpu_shares(k: Floats, time: Floats, energy: Floats) -> Floats:
     return np.minimum(g, 1.0)
 
 
-Pairs = Subproblems  # backward compatibility
-Places = FeasiblePoints  # backward compatibility
+Pairs = Subproblems  # former name, kept for users' code
+Places = FeasiblePoints  # former name, kept for users' code

@@ -184,7 +184,7 @@ class Powers:
             amounts[name] = np.clip(solved.values[name] * getattr(at, name), cap * _MIN_SHARE, cap)
         return replace(at, **amounts)
 
-    climb = optimise  # backward compatibility
+    climb = optimise  # former name, kept for users' code
 
 
 class _Parameters(dict[str, Any]):
@@ -258,4 +258,4 @@ def _inverse(x: Any, u: Any) -> Any:
     return cp.SOC(x + u, cp.vstack([np.full(x.size, 2.0), x - u]))
 
 
-Climb = ResourceResult  # backward compatibility
+Climb = ResourceResult  # former name, kept for users' code

@@ -205,10 +205,10 @@ def solve_subproblems(
     return values
 
 
-alone = solve_subproblems  # backward compatibility
-settle = optimise_resources  # backward compatibility
-resettle = reoptimise  # backward compatibility
-inside = pull_inside  # backward compatibility
-start = cold_start  # backward compatibility
-variables = warm_start  # backward compatibility
-decision = to_decision  # backward compatibility
+alone = solve_subproblems  # former name, kept for users' code
+settle = optimise_resources  # former name, kept for users' code
+resettle = reoptimise  # former name, kept for users' code
+inside = pull_inside  # former name, kept for users' code
+start = cold_start  # former name, kept for users' code
+variables = warm_start  # former name, kept for users' code
+decision = to_decision  # former name, kept for users' code

@@ -125,4 +125,4 @@ def _found(local_search: LocalSearch, bound: float | None = None) -> Found:
     return Found(local_search.best, bound, local_search.search.status(), info)
 
 
-MOST = MAX_ASSOCIATIONS  # backward compatibility
+MOST = MAX_ASSOCIATIONS  # former name, kept for users' code

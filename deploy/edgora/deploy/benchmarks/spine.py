@@ -238,4 +238,4 @@ def _time_kernels(records: Sequence[TaskRecord]) -> list[KernelLatency]:
     return results
 
 
-Direct = KernelLatency  # backward compatibility
+Direct = KernelLatency  # former name, kept for users' code

@@ -44,4 +44,4 @@ def _cors(app: ASGIApp, origins: Sequence[str], methods: Sequence[str], headers:
     )
 
 
-Pages = CorsMiddleware  # backward compatibility
+Pages = CorsMiddleware  # former name, kept for users' code

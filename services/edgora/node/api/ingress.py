@@ -143,5 +143,5 @@ def _replay_body(body: bytes, receive: Receive) -> Receive:
     return replay
 
 
-Buckets = TokenBuckets  # backward compatibility
-Edge = IngressMiddleware  # backward compatibility
+Buckets = TokenBuckets  # former name, kept for users' code
+Edge = IngressMiddleware  # former name, kept for users' code

@@ -156,4 +156,4 @@ def install(app: FastAPI) -> None:
         app.add_exception_handler(kind, _handle_error)
 
 
-also = extra_response  # backward compatibility
+also = extra_response  # former name, kept for users' code

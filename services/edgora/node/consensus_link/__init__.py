@@ -53,6 +53,5 @@ __all__ = [
     "write_frame",
 ]
 
-
-CallAnswer = SubmitAnswer = StatusIs = Answer  # backward compatibility
-FromApi = FromConsensus = Message  # backward compatibility
+CallAnswer = SubmitAnswer = StatusIs = Answer  # former name, kept for users' code
+FromApi = FromConsensus = Message  # former name, kept for users' code

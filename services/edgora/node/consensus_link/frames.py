@@ -86,8 +86,6 @@ Message = Asked | Answer | Serve | Stored
 _encoder = msgspec.msgpack.Encoder()
 _decoder: msgspec.msgpack.Decoder[Message] = msgspec.msgpack.Decoder(Message)
 
-FROM_API = _decoder  # backward compatibility
-
 
 async def read_frame(reader: asyncio.StreamReader) -> Message:
     """Read the next message.
@@ -108,3 +106,6 @@ async def read_frame(reader: asyncio.StreamReader) -> Message:
 def write_frame(writer: asyncio.StreamWriter, message: Message) -> None:
     data = _encoder.encode(message)
     writer.write(len(data).to_bytes(4, "big") + data)
+
+
+FROM_API = _decoder  # former name, kept for users' code

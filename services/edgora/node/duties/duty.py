@@ -28,7 +28,6 @@ BUS_BATCH_SIZE = 16
 """The maximum number of messages per read."""
 BUS_RETRY_S = 1.0
 """The delay before a retry when the bus is unreachable."""
-Post = Member  # backward compatibility
 
 
 class Duty(Protocol):
@@ -79,4 +78,5 @@ async def consume(duty: Duty, bus: Bus, topic: str, node: int, on_message: Calla
             await asyncio.sleep(BUS_RETRY_S)
 
 
-keep = supervise  # backward compatibility
+Post = Member  # former name, kept for users' code
+keep = supervise  # former name, kept for users' code

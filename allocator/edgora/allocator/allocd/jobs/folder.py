@@ -136,7 +136,7 @@ class Folder:
             os.truncate(self._events, end)
         return events
 
-    complaint = last_log_line  # backward compatibility
+    complaint = last_log_line  # former name, kept for users' code
 
 
 def folders(root: Path) -> Iterator[Folder]:

@@ -368,7 +368,7 @@ class Jobs:
             entry.update(event=event.id)
             entry.changed.notify_all()
 
-    over = is_drained  # backward compatibility
+    over = is_drained  # former name, kept for users' code
 
 
 def _summary(job: Job) -> str:

@@ -18,7 +18,7 @@ from edgora.allocator import papers
 from edgora.allocator.arrays import Seed, StrictStruct
 from edgora.allocator.files import read_json
 from edgora.wire.errors import Refused
-from edgora.wire.problems import problem_from_error  # backward compatibility
+from edgora.wire.problems import problem_from_error  # only kept for users' code
 from edgora.wire.rest import Problem
 
 __all__ = [
@@ -228,6 +228,6 @@ def to_json_object(value: object) -> dict[str, Any]:
     return fields
 
 
-problem_of = problem_from_error  # backward compatibility
-reference = referenced_job_id  # backward compatibility
-document = to_json_object  # backward compatibility
+problem_of = problem_from_error  # former name, kept for users' code
+reference = referenced_job_id  # former name, kept for users' code
+document = to_json_object  # former name, kept for users' code

@@ -16,14 +16,7 @@ from typing import Any
 from edgora.allocator.dpe import Decision, Model, draw
 from edgora.allocator.dpe.problem import DPE
 from edgora.allocator.goals.measured import cpu_timed
-from edgora.allocator.reproduce.item import (
-    COLORS,
-    SIZES,
-    Cell,
-    Spread,
-    figure,
-    spread,
-)  # also for backward compatibility
+from edgora.allocator.reproduce.item import COLORS, SIZES, Cell, Spread, figure, spread  # also kept for users' code
 from edgora.allocator.solvers import Found, Search
 
 __all__ = [
@@ -107,4 +100,4 @@ def rows(item: str, x: Cell, seed: int, runs: Mapping[str, Run]) -> Iterator[tup
         yield item, x, method, seed, result.dpe, result.server_part, result.cpu_s
 
 
-ours = run_optimum  # backward compatibility
+ours = run_optimum  # former name, kept for users' code

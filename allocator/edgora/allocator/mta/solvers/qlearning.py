@@ -116,8 +116,8 @@ class Learner:
         loop(self._rng, self._state, curve, *arrays)
         self.curve += [float(total) for total in curve]
 
-    feasible = run_repaired  # backward compatibility
-    paper = run_printed  # backward compatibility
+    feasible = run_repaired  # former name, kept for users' code
+    paper = run_printed  # former name, kept for users' code
 
 
 def _container(array: NDArray[Any]) -> Any:
@@ -335,5 +335,5 @@ def train(
     return Found(learner.best, status=search.status(), info={"episodes": len(learner.curve), "curve": learner.curve})
 
 
-learned = train  # backward compatibility
-ready = precompile  # backward compatibility
+learned = train  # former name, kept for users' code
+ready = precompile  # former name, kept for users' code

@@ -10,14 +10,7 @@ from dataclasses import dataclass
 from functools import lru_cache, partial
 
 from edgora.allocator.reproduce import item
-from edgora.allocator.reproduce.item import (
-    COLORS,
-    SIZES,
-    Cell,
-    Setting,
-    Spread,
-    figure,
-)  # also for backward compatibility
+from edgora.allocator.reproduce.item import COLORS, SIZES, Cell, Setting, Spread, figure  # also kept for users' code
 from edgora.allocator.solvers import Found, Search
 from edgora.allocator.tcr import Decision, Instance, draw
 from edgora.allocator.tcr.problem import TCR
@@ -131,5 +124,5 @@ def rows(item: str, profile: str, x: Cell, seed: int, runs: Mapping[str, Run]) -
         yield item, profile, x, name, seed, r.tcr, r.T, r.E, r.trust, r.cost, r.found.bound, r.cpu_s, r.wall_s
 
 
-bound = run_with_bound  # backward compatibility
-warm = warm_up  # backward compatibility
+bound = run_with_bound  # former name, kept for users' code
+warm = warm_up  # former name, kept for users' code
