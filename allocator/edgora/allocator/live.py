@@ -3,7 +3,8 @@
 Everything that the ledger will check is computed in integers, exactly as the ledger computes it. Below, i is a server,
 j is a task, and o is the task's source, the server that holds its input:
 
-    weight_ij = max(fuelLimit_j, ceil(min(capacity_i, credit_i) / slots_i))     room_i = min(capacity_i, credit_i) - used_i
+    weight_ij = max(fuelLimit_j, ceil(min(capacity_i, credit_i) / slots_i))
+    room_i    = min(capacity_i, credit_i) - used_i
     T_ij      = ceil(1000 fuelLimit_j / speed_i) + (i != o) ceil(1000 inputOctets_j / uplink_o)
                 + ceil(1000 outputOctets_j / uplink_i)                                                              ms
     ok_ij     = price_j >= ask_i  and  weight_ij <= room_i  and  now + T_ij + slack <= deadline_j,

@@ -40,7 +40,8 @@ def to_csv(document: Mapping[str, Any]) -> str:
             columns |= {f"{name}.{key}": [entry] for key, entry in value.items()}
         elif isinstance(value, list) and value and isinstance(value[0], list):
             columns |= {f"{name}[{index}]": column for index, column in enumerate(zip(*value, strict=True))}
-        elif isinstance(value, list) and value and isinstance(value[0], Mapping):  # one object per time slot
+        elif isinstance(value, list) and value and isinstance(value[0], Mapping):
+            # One object per time slot. A one-slot instance needs no such list: its fields are at the top level.
             raise Refused(f"{name} has several slots: a table holds one", field="--out", fix="write JSON")
         else:
             columns[name] = value if isinstance(value, list) else [value]
@@ -62,7 +63,7 @@ def read_csv(text: str, kind: type[Any], what: str) -> dict[str, Any]:
     if heading_row is None:
         detail = f"{what} is neither a JSON document nor a table: no line names its columns"
         raise Refused(detail, field="$", fix=f"name them as the fields: {', '.join(field_types)}")
-    document: dict[str, Any] = {"seed": None, "params": {}}
+    document: dict[str, Any] = {"seed": None, "params": {}}  # for a hand-written table, which no seed has drawn
     # A field with only one allowed value needs no column.
     document |= {
         name: info.values[0] for name, info in field_types.items() if isinstance(info, msgspec.inspect.LiteralType)
@@ -114,6 +115,7 @@ def _parse_heading(
                 return name, _match_name(param, [field.encode_name for field in kind.fields]) or param, None
         elif not param and (matrix_column is None or _axes(kind) == 2):
             return name, "", matrix_column
+    # A field's exact name can be wrong too, such as `params` without `.NAME`. Do not suggest it as its own fix.
     similar = difflib.get_close_matches(prefix.casefold(), set(field_types) - {heading}, 1)
     fix = f"perhaps {similar[0]}" if similar else f"fields are {', '.join(field_types)}"
     raise Refused(f"{where}: {heading} is not a field", field=heading, fix=fix)

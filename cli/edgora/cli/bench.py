@@ -1,6 +1,6 @@
 """`edgora gas` and `edgora bench`: the measurements for docs/benchmarks.md.
 
-The "spine" is a task's whole path through the platform. `causes` is a profile: CPU time or gas, split by what it is for.
+The "spine" is a task's whole path through the platform. `causes` is a profile: CPU time or gas, split by purpose.
 A result's `checks` is CPU time in units of one signature check, which makes it independent of the CPU's speed.
 """
 

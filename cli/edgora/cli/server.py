@@ -64,7 +64,7 @@ def _load_genesis(home: Path, folder: Path | None) -> "Genesis":
 def _open_server(
     home: Path, folder: Path | None, key: Path | None, rpc: str, *, require_owner: bool = True
 ) -> Iterator[_RegisteredServer]:
-    """Look up the server of `home` on the contract. With `require_owner`, raise Refused unless the key is its owner's."""
+    """Find the server of `home` on the contract. With `require_owner`, raise Refused unless the key is its owner's."""
     from edgora.node.process import read_signing_key
 
     genesis = _load_genesis(home, folder)

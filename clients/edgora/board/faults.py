@@ -1,7 +1,8 @@
 """The board's two routes for injecting faults into nodes and healing them.
 
     GET  /faults   {"nodes": [{"index": 0, "state": "up", "lie": null, "since_ms": ...}, ...]}
-    POST /faults   {"node": 0, "act": "kill|pause|cut|lie|heal", "lie": "equivocate|false_allocation|false_result|false_seal"}
+    POST /faults   {"node": 0, "act": "kill|pause|cut|lie|heal",
+                    "lie": "equivocate|false_allocation|false_result|false_seal"}
 
 The routes exist only if the scenario allows faults. POST has two defences against cross-site request forgery: it
 requires a custom header, which forces a CORS preflight, and it checks the Origin header.

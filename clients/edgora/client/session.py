@@ -85,7 +85,10 @@ class Session(Nodes):
     stored_modules: set[tuple[str, str]] = field(default_factory=set)
     """The modules that servers are known to hold, as pairs of server URL and module digest."""
     max_owed_wei: int = 0
-    """A cap on the wei that nodes may report as spent and reserved: the last proven sum plus later tasks' maxima."""
+    """The most that the account can have spent and reserved. A node that claims more may lie, so we fetch a proof.
+
+    It is the last proven sum, plus the highest possible cost of each task that we have paid by voucher since.
+    """
     sealed_inputs: dict[bytes, tuple[Offer, Envelope, ContentKey]] = field(default_factory=dict)
     """Sealed inputs by task, oldest first, in case the server that got one fails to forward it (`client.inputs`)."""
     direct_uploads: set[tuple[str, int]] = field(default_factory=set)
@@ -134,7 +137,7 @@ class _ListedServers(NamedTuple):
 
 def _certified_servers(session: Session, now_ms: int) -> Flow[Sequence[rest.Server]]:
     """Fetch the servers from up to f + 1 nodes, verify them against state proofs, and return the newest list."""
-    trust, _ = session.known()
+    trust, _ = session.known()  # `session.trust`, checked not to be None
 
     def check(reply: Reply) -> _ListedServers:
         listed = decode_reply(reply, rest.ServerList)
@@ -170,7 +173,7 @@ def fetch_state_proof(session: Session, key: bytes) -> Flow[StateProof]:
 
 
 def require_quorum(session: Session) -> Flow[None]:
-    """Raise Unavailable, with the sentence from /v1/status, if every node that answers reports no quorum."""
+    """Raise Unavailable if every node that answers reports no quorum. The message is the last node's explanation."""
     for _ in session.nodes:
         status = yield from get(session, "/v1/status", rest.Status)
         if status.waiting != "NO_QUORUM":
@@ -199,7 +202,7 @@ def retry_unavailable(session: Session, make_flow: Callable[[], Flow[T]], patien
             return (yield from make_flow())
         except errors.Unavailable as error:
             cause = error
-        if session.trust is None:
+        if session.trust is None:  # `connect` has never succeeded
             raise cause
         session.prefer_next()
         try:

@@ -80,7 +80,7 @@ class _Worker:
             self.connection.send_bytes(data)
 
     def receive_result(self) -> Any:
-        """Return the task's result. Raises the task's exception, or _WorkerDied if the process exited without a result."""
+        """Return the task's result. Raises the task's exception, or _WorkerDied if the process exited first."""
         try:
             data = self.connection.recv_bytes()
         except (OSError, EOFError):

@@ -4,8 +4,8 @@ Evidence is a pair of signed messages that contradict each other. A replica that
 it. The node then files it on the ledger (`node.duties.evidence`). A double vote is an offence even if the validator
 only restarted without its log.
 
-A primary signs a PREPARE for its own proposal. If it proposes two blocks for one view and height, each replica sees only
-one of them. So when a peer votes for a different block than ours, we send that peer the primary's PREPARE, as
+A primary signs a PREPARE for its own proposal. If it proposes two blocks for one view and height, each replica sees
+only one of them. So when a peer votes for a different block than ours, we send that peer the primary's PREPARE, as
 PRIMARY_VOTE. We keep the earliest such conflict for each peer, and repeat the message until there is evidence against
 the primary. A certificate for the other block can also contain the primary's conflicting vote.
 

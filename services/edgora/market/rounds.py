@@ -1,9 +1,9 @@
 """Rounds of allocation: a round opens, validators propose plans, the best one takes effect (market.md 4).
 
-A round opens if some task can be placed. The built-in greedy plan always competes, so a round needs no proposal, and it
-closes at once if no proposal could beat greedy by more than 0.1%. Otherwise it closes after `proposal_ms`, or once each
-validator has an accepted proposal. The next round that takes proposals then opens `round_ms` later at the earliest.
-Proposals are checked against the round's instance, which is fixed when the round opens.
+A round opens if some task can be placed, and its instance is then fixed. The built-in greedy plan always competes.
+- If no proposal could beat greedy by more than 0.1%, the round closes at once.
+- Otherwise it takes proposals for `proposal_ms`, or until each validator has an accepted one.
+- Between two rounds that take proposals, at least `round_ms` pass.
 
 `book` is a `RoundCache`, `outlook` a `PlacementCache`. In a `rules.Table`, j is a task's index and i a server's; `T`
 holds durations and `W` values. A voter is a validator that has proposed; a seller, a live server with its advert. Room
@@ -106,7 +106,7 @@ def placeable(
     """Return the first `most` tasks that a round opening at `opening_ms` could place, and the live servers."""
     sellers = core.sellers()
     rooms = [(rules.slot_weight(seller), rules.room_of(seller)) for seller in sellers]
-    if all(room < max(1, weight) for weight, room in rooms):
+    if all(room < max(1, min_weight) for min_weight, room in rooms):  # a task weighs at least one slot's share
         return [], sellers
     outlook.renew(core, sellers)
     start_ms = opening_ms + core.params.proposal_ms + core.params.slack_ms
@@ -121,8 +121,8 @@ def placeable(
         if count_by_ue.get(offer.ue, 0) >= rules.MAX_ROUND_PER_UE:
             continue
         for index, time_ms in options:
-            weight, room = rooms[index]
-            if offer.fuel_limit <= room and weight <= room and start_ms + time_ms <= offer.deadline_ms:
+            min_weight, room = rooms[index]  # the task's weight is the larger of `min_weight` and its fuel limit
+            if offer.fuel_limit <= room and min_weight <= room and start_ms + time_ms <= offer.deadline_ms:
                 tasks.append(core.as_open(task))
                 count_by_ue[offer.ue] = count_by_ue.get(offer.ue, 0) + 1
                 break
@@ -135,31 +135,31 @@ def open_round(core: Execution, outlook: PlacementCache) -> RoundCache | None:
     """Open a round if one is due. Return its `RoundCache` if the round stays open for proposals.
 
     Since rules version 2 a round closes at once if greedy's plan is unbeatable and no policy is preferred. Such rounds
-    do not wait for `round_ms`.
+    do not wait for `round_ms`. A round's size is limited, so the loop opens further rounds for the tasks that are left.
     """
     params = core.params
     is_due = core.now_ms >= core.state.meta.last_close_ms + params.round_ms
     always_propose = core.version < 2 or bool(params.prefer)  # `prefer` names a policy whose proposals always win
     while (is_due or not always_propose) and (instance := _next_instance(core, outlook)) is not None:
-        book = build_round_cache(instance)
-        takes_proposals = always_propose or not rules.is_unbeatable(book.table, book.greedy)
+        round_cache = build_round_cache(instance)
+        takes_proposals = always_propose or not rules.is_unbeatable(round_cache.table, round_cache.greedy)
         if takes_proposals and not is_due:
             return None
         core.state.meta = replace(core.state.meta, round=instance.round)
         core.state.round = RoundRecord(instance, opened_ms=core.now_ms, closes_ms=instance.now_ms)
-        core.emit(events.RoundOpened(instance, book.digest, instance.now_ms))
+        core.emit(events.RoundOpened(instance, round_cache.digest, instance.now_ms))
         if takes_proposals:
-            return book
-        close_round(core, book)
+            return round_cache
+        close_round(core, round_cache)
     return None
 
 
-def _next_instance(core: Execution, outlook: PlacementCache) -> RoundInstance | None:
+def _next_instance(core: Execution, placement_cache: PlacementCache) -> RoundInstance | None:
     """The instance of a round that opens now (its `now_ms` is the close); None if a round is open or no task fits."""
     state, params = core.state, core.params
     if state.round is not None or not state.open or not state.placement_dirty:
         return None
-    tasks, sellers = placeable(core, outlook, core.now_ms)
+    tasks, sellers = placeable(core, placement_cache, core.now_ms)
     state.placement_dirty = bool(tasks)  # False skips this search until a change could allow a placement
     if not tasks:
         return None
@@ -171,8 +171,8 @@ def _next_instance(core: Execution, outlook: PlacementCache) -> RoundInstance | 
 def next_opening_ms(core: Execution, outlook: PlacementCache) -> int | None:
     """The time when the next round opens if no transaction arrives; None if a round is open or no task can be placed.
 
-    Waiting does not make a task placeable, because deadlines only come closer. The caller accounts for bans that expire
-    and credits that recover.
+    Waiting does not make a task placeable, because deadlines only come closer. The caller handles the two exceptions: a
+    ban expires, or a server's credit (the fuel that it may hold), lowered after a fault, is restored.
     """
     if core.state.round is not None or not core.state.open or not core.state.placement_dirty:
         return None
@@ -277,13 +277,13 @@ def _drop_stale_pairs(core: Execution, table: rules.Table, pairs: rules.Pairs) -
     return rules.Plan(tuple(valid_pairs), rules.plan_value(table, valid_pairs))
 
 
-def _candidates(core: Execution, book: RoundCache) -> list[_Candidate]:
+def _candidates(core: Execution, round_cache: RoundCache) -> list[_Candidate]:
     """Greedy first, then the accepted proposals in ledger order."""
-    plans: list[tuple[int | None, str, rules.Pairs, Voter | None]] = [(None, GREEDY, book.greedy.pairs, None)]
+    plans: list[tuple[int | None, str, rules.Pairs, Voter | None]] = [(None, GREEDY, round_cache.greedy.pairs, None)]
     plans += [(v.server, v.policy, v.pairs, v) for v in _accepted_voters(core) if v.pairs is not None]
     candidates = []
     for server, policy, pairs, voter in plans:
-        plan = _drop_stale_pairs(core, book.table, pairs)
+        plan = _drop_stale_pairs(core, round_cache.table, pairs)
         candidates.append(_Candidate(server, policy, plan, len(pairs) - len(plan.pairs), voter))
     return candidates
 

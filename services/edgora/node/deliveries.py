@@ -39,8 +39,8 @@ class Deliveries:
     async def sealed_result(self, record: TaskRecord) -> rest.SealedResult:
         """Return the sealed result of a task.
 
-        Raises Conflict if the result is withheld (WITHHELD_STATES), NotFound if there is no result, and Unavailable if no
-        holder can be reached.
+        Raises Conflict if the result is withheld (WITHHELD_STATES), NotFound if there is no result, and Unavailable if
+        no holder can be reached.
         """
         filed = record.result
         state = record.cause or self._queries.state(record)  # for a refunded task, the state that ended it

@@ -154,7 +154,7 @@ class Chain(Protocol):
         ...
 
     async def events(self, from_block: int, to_block: int) -> Sequence[FoundFact]:
-        """The contract's facts in this inclusive range of blocks, in chain order. Blocks (`Head` facts) are left out."""
+        """The contract's facts in this inclusive block range, in chain order. Blocks (`Head` facts) are left out."""
         ...
 
     # ---- transactions

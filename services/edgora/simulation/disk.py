@@ -50,7 +50,7 @@ class Disk:
         self._rng = rng
         self._loses_synced = loses_synced
         self.has_complete_log = has_complete_log
-        """Whether the log is known to hold everything that this validator signed (see `DurableState.log_is_complete`)."""
+        """Whether the log is known to hold all that this validator signed (see `DurableState.log_is_complete`)."""
         self._segment_octets = segment_octets
         self._segments = [_Segment(0, [])]
         self._next_index = 0

@@ -54,8 +54,10 @@ class MarketWorldLoad(Load):
             f"sim {options.n}", servers=options.n, params=_market_params(options.n), ledger_domain=LEDGER_DOMAIN
         )
         self.validators = [registry.wrap(key) for key in self._consortium.keys]
-        liars = None if options.byzantine is None else frozenset({options.byzantine})  # None lets `MarketLoad` pick
-        self._liars = {self._consortium.keys[liar].address for liar in liars or ()}
+        # `liars` holds server numbers. With None, `MarketLoad` picks its own. Those lie only in the market: they use
+        # the ledger correctly, so `_submit` counts them as honest senders.
+        liars = None if options.byzantine is None else frozenset({options.byzantine})
+        self._byzantine_addresses = {self._consortium.keys[liar].address for liar in liars or ()}
         self._participants = MarketLoad(self._consortium, options.seed, ues=4, tasks_per_s=TASKS_PER_S, liars=liars)
 
     def application(self) -> Application:
@@ -98,7 +100,8 @@ class MarketWorldLoad(Load):
         sender = order.key.address
         valid_until = self._world.height + self._rng.choice((60, 150, 250))  # in blocks
         tx = Tx(order.kind, sender, order.lane, self._next_seq[sender, order.lane], valid_until, order.payload)
-        honest = sender not in self._liars and self._market.knows(sender)  # only such senders must get an answer
+        # The ledger owes an answer only to an honest sender.
+        honest = sender not in self._byzantine_addresses and self._market.knows(sender)
         self._send(self._open_operation(self._registry.wrap(order.key), tx, honest=honest))
 
     def _answer(self, operation: Operation, receipt: Receipt) -> None:

@@ -314,7 +314,7 @@ class PerformanceLoad(Load):
         self._submit(seller.id, seller.key, Kind.RESULT_HASH, filing, result_lane(offer_id))
 
     def _settle(self, seller: Seller) -> None:
-        """If it is this server's turn, certify the pending batch or pay it on the chain. Paying takes `_SETTLEMENT_MS`."""
+        """On this server's turn, certify the pending batch or pay it on the chain. Paying takes `_SETTLEMENT_MS`."""
         duty = duties.settlement_duty(self._shared.market)
         if duty is None or duty.first != seller.id:
             return

@@ -91,7 +91,7 @@ class Reference:
         self.first_receipt: dict[bytes, Receipt] = {}
         """The first receipt of each transaction, by its hash."""
         self.ran: tuple[list[OrderedTx], Applied] = [], Applied((), {}, ())
-        """The last block's transactions for the application, and their result. `world` checks them."""
+        """What the application ran in the last block, and its result. `simulation.world` hands both to `Load.check`."""
         self.application = application
         self.validator_sets = [tuple(validators)]
         """The validators of each epoch, by index."""
@@ -256,6 +256,7 @@ class Reference:
             approval for validator, approval in self._upgrade_approvals.items() if validator in self.validators
         ]
         for version in {approval.version for approval in member_approvals}:
+            # A validator names the height from which its approval counts.
             approvals = [a for a in member_approvals if a.version == version and a.height <= height]
             if len(approvals) >= _min_quorum(len(self.validators)):
                 self.upgrades.append(Upgrade(version, height + UPGRADE_DELAY_BLOCKS))
@@ -299,6 +300,7 @@ class Reference:
             first_height, next_set = self.upcoming_epoch
             if first_height == height + 1:
                 self.validator_sets.append(tuple(member.address for member in next_set.members))
+                # The fields of an `EpochRecord`. The last is the hash of the previous epoch's last block.
                 epoch_record = [self.epoch, first_height, next_set.members, bytes(header.struct_hash())]
                 self._write(
                     {b"\x00ledger/upcoming": None, _EPOCH_PREFIX + self.epoch.to_bytes(8, "big"): encode(epoch_record)}
@@ -312,7 +314,7 @@ class Reference:
                 first_height += -first_height % self._params.checkpoint_interval  # round up to a multiple
                 self.upcoming_epoch = first_height, next_set
                 self._write({_SET_APPROVAL_PREFIX + validator: None for validator in self._set_approvals})
-                epoch_record = [next_set.epoch, first_height, next_set.members, bytes(32)]
+                epoch_record = [next_set.epoch, first_height, next_set.members, bytes(32)]  # no last block to hash yet
                 self._write({b"\x00ledger/upcoming": encode(epoch_record)})
                 self._set_approvals = {}
                 return

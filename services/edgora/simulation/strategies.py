@@ -65,7 +65,7 @@ class Strategy(NamedTuple):
     audit_refusal: ResultCode | None = None
     """The code that the server files as an auditor instead of computing. None means that it does not refuse."""
     has_accomplice: bool = False
-    """Whether server 1 is an accomplice: server 0 helps it to a proof of each run, and it confirms the result."""
+    """Whether server 1 confirms server 0's results without computing. Server 0 gives it the key for a valid proof."""
     most_auditors_copy: bool = False
     """Whether servers 0 to 3 copy the executor's result when they audit."""
 
@@ -228,7 +228,8 @@ class _MarketRun:
     def _build_result(self, seller: Seller, strategy: Strategy, offer_id: bytes, offer: Offer) -> ResultHash:
         fuel = self._true_fuel(offer_id, offer)
         self.spent_fuel[seller.id] += fuel if strategy.computes else 0
-        # The last f + 1 servers hold the result. If the executor is one of them, server 1 takes its place.
+        # A result needs the signatures of f + 1 holders, other servers that store a copy of it. Here they are the last
+        # f + 1 servers. If the executor is one of them, server 1 takes its place.
         holders = range(SERVERS - max_faulty(SERVERS) - 1, SERVERS)
         return seller.result(
             offer_id,
@@ -255,6 +256,8 @@ class _MarketRun:
             copied = ResultHash(audit.offer_id, filing.code, filing.result_digest, filing.fuel_used)
             if not audit.needs_proof:
                 return copied
+            # An auditor's digest also covers the sealed result, and `held` carries the proof of its run. The copier can
+            # derive the digest but not the run's key. So its filing is accepted, but disagrees with the executor's.
             digest = audit_digest(filing.result_digest, task.result.cipher_digest or b"")
             return replace(copied, result_digest=digest, held=(seller.run_proof(audit.offer_id, b"not computed"),))
         cheater_controls_key = audit.executor == audit.offer.source == 0

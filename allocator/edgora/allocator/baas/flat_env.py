@@ -12,8 +12,8 @@ mining income. That sum is divided by the number of slots.
 Assignments change the servers' reputation, which caps their hash power in later slots. Set `slots` above 1 to let the
 agent learn this effect.
 
-Symbols: T slots, U users, M servers; a task's desired time tau; a server's block size b and reputation Y; the total hash
-power H. The arrays of a slot have a leading axis for copies of the environment, and index 0 is the only copy.
+Symbols: T slots, U users, M servers; a task's desired time tau; a server's block size b and reputation Y; the total
+hash power H. The arrays of a slot have a leading axis for copies of the environment, and index 0 is the only copy.
 """
 
 import numpy as np

@@ -2,8 +2,8 @@
 
 It optimises bandwidths, powers and server CPU frequencies. Fixed are each user's server (the association), offloaded
 share phi and CPU split gamma (the part that processes the data; the rest builds a blockchain block of it). It maximises
-the sum of A/B over all users, the server part of the paper's objective. A = c D is the preference c, a weight per bit,
-times the D offloaded bits. B = cost_s is w_t times their delay plus w_e times their energy.
+the sum of A/B over all users, the server part of the paper's objective. A user offloads D bits and values each at c,
+its preference, so A = c D. B is their cost, `cost_s`: w_t delay + w_e energy, with the instance's weights w_t and w_e.
 
 A/B is convex in B, so it lies above its tangent. Each iteration therefore minimises sum omega B, with omega = A/B^2 at
 the previous iterate (the paper's alpha beta). The only non-convex term of B is the transfer energy p D / r, at power p
@@ -14,8 +14,9 @@ and rate r. It is replaced by the upper bound
 which is tight at that iterate. The resulting convex program is the surrogate. The sum of A/B never decreases (Lemma 3).
 
 The variables are dimensionless, so the program's scaling does not depend on units. As in the paper, bandwidth b, power
-p and server CPU frequency f are fractions of their limits B_m, P_n and F_m. y is the rate divided by the previous rate.
-With the channel gain g and the noise density N0, the rate is a relative entropy and jointly concave in (b, p):
+p and server CPU frequency f are fractions of their limits B_m (not the cost B), P_n and F_m. y is the rate divided by
+the previous rate. With the channel gain g and the noise density N0, the rate is a relative entropy and jointly concave
+in (b, p):
 
     r ln 2 / B_m = b ln(1 + k p/b) = b ln s - rel_entr(b, (b + k p)/s),   k = g P_n / (N0 B_m), s = max(k, 1)
 """
@@ -60,7 +61,8 @@ class ResourceResult:
 @functools.lru_cache(maxsize=32)
 def program(users: int, servers: int) -> ConvexProgram:
     """Build the convex surrogate for one size. It is cached, so it is compiled only once."""
-    # The constraints make inv_y and inv_f upper bounds on 1/y and 1/f.
+    # The constraints make inv_y and inv_f upper bounds on 1/y and 1/f. Their names in cvxpy say what they measure:
+    # how much "slower" the upload is than before, and how much "longer" computing takes than with the whole CPU.
     b, p, f, y, inv_y, inv_f = (cp.Variable(users, name=name) for name in ("b", "p", "f", "y", "slower", "longer"))
     # rate is the previous r ln 2 / B_m; entropy, noise and signal are ln s, 1/s and k/s (see the module docstring).
     # The costs are air_* for the upload and clock_* for the server's CPU; *_t is delay and *_e energy.
@@ -113,17 +115,17 @@ def allocate(
     surrogate = program(inst.N, inst.M)
     served = (m == np.arange(inst.M)[:, None]).astype(np.float64)
     users_on_server = sharer_counts(m)
-    B, P, F = inst.B[m], inst.p_max, inst.fs_max[m]  # the limits; from here on B is the bandwidth B_m, not the cost
-    current = replace(start, b=B / users_on_server, p=_START_POWER * P, fs=F / users_on_server)
-    snr = model.snr_hz[users, m] * P / B  # k in the module docstring
+    b_max, p_max, f_max = inst.B[m], inst.p_max, inst.fs_max[m]  # the limits B_m, P_n and F_m
+    current = replace(start, b=b_max / users_on_server, p=_START_POWER * p_max, fs=f_max / users_on_server)
+    snr = model.snr_hz[users, m] * p_max / b_max  # k in the module docstring
     scale = np.maximum(snr, 1.0)  # s
     offloaded = start.phi * inst.d
     numerators = inst.c_s[users, m] * offloaded  # A of each ratio A/B
     gamma = start.gamma
     eta_s = inst.eta_s[m]  # cycles per offloaded bit: eta_s for the data, eta_b for the block
     eta_b = inst.omega_b * inst.eta_b[m]
-    seconds = offloaded * (eta_s / gamma + eta_b / (1.0 - gamma)) / F  # with the server's whole CPU
-    joules = inst.kappa_s[m] * offloaded * (eta_s * gamma**2 + eta_b * (1.0 - gamma) ** 2) * F**2
+    seconds = offloaded * (eta_s / gamma + eta_b / (1.0 - gamma)) / f_max  # with the server's whole CPU
+    joules = inst.kappa_s[m] * offloaded * (eta_s * gamma**2 + eta_b * (1.0 - gamma) ** 2) * f_max**2
     best = current
     server_parts = [model.server_part(current)]
     surrogates = []
@@ -138,20 +140,20 @@ def allocate(
             solver,
             tolerance=tolerance,
             served=served,
-            rate=terms.rate * math.log(2.0) / B,
+            rate=terms.rate * math.log(2.0) / b_max,
             entropy=np.log(scale),
             noise=1.0 / scale,
             signal=snr / scale,
             air_t=inst.w_t * omega * terms.t_ut,
             air_e=half_energy,
-            power_e=half_energy / (current.p / P) ** 2,
+            power_e=half_energy / (current.p / p_max) ** 2,
             clock_t=inst.w_t * omega * seconds,
             clock_e=inst.w_e * omega * joules,
         )
         solves.append(solved)
         surrogates.append(solved.value)
         point = solved.values
-        current = fit_budgets(model, replace(start, b=point["b"] * B, p=point["p"] * P, fs=point["f"] * F))
+        current = fit_budgets(model, replace(start, b=point["b"] * b_max, p=point["p"] * p_max, fs=point["f"] * f_max))
         server_parts.append(model.server_part(current))
         if server_parts[-1] >= max(server_parts[:-1]):
             best = current

@@ -6,8 +6,8 @@ resources; the user part is a constant. F3 to F9 are facts of dpe.md 4.
 1. `dual.minimise_dual` finds multipliers that minimise the dual bound D (dpe.md F7), in about a dozen Newton steps.
 2. Let U_nm be the surplus of user n on server m at these multipliers. The loss of a pair is its reduced cost, max_m'
    U_nm' - U_nm, and the loss of an association is the sum over its pairs. An association's value is at most D minus its
-   loss. Only associations with a loss below D - best can therefore beat the best value so far (F9). `AssociationEnumerator`
-   enumerates them by increasing loss.
+   loss. Only associations with a loss below D - best can therefore beat the best value so far (F9).
+   `AssociationEnumerator` enumerates them by increasing loss.
 3. `GroupCache` solves each association to optimality (F5). The problem separates into groups, the users of one server
    (F3). Similar associations share most of their groups, so `GroupCache` caches the optimum of every group.
 4. When no candidate is left, the best association is proven optimal. Step 3 gives each association a certificate,

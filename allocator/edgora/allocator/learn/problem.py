@@ -1,11 +1,11 @@
-"""The interface for training and evaluating policies. A paper's package offers it under the name `learners`.
-
-A training run is determined by its algorithm, seed and settings. If it is killed and restarted with the same `out`, it
-ends with bit-identical weights. Evaluation uses common random numbers: for a given seed, every policy, the floor and
-the bound see the same slots.
+"""The interface for training and evaluating policies. A paper names its implementation in `Paper.learners`.
 
 A slot is one step of one copy of the environment. A layout is what stays fixed in an episode, such as the positions of
 users and servers. The floor and the bound are the values of a problem's metric that score 0 and 1.
+
+A training run is determined by its algorithm, seed and settings. If it is killed and restarted in the same folder, it
+ends with bit-identical weights. Evaluation uses common random numbers: for a given seed, every policy, the floor and
+the bound see the same slots.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -125,7 +125,10 @@ class Trial(NamedTuple):
 
 
 class Proposer(Protocol):
-    """A user's policy, as the registry finds it under `module:object`."""
+    """A user's own policy. The user names it as `module:object`, and `allocator.registry` imports it.
+
+    `propose` has `budget_s` seconds to answer an instance with a plan, or with a mapping or object that has a `plan`.
+    """
 
     def propose(self, instance: object, budget_s: float) -> object: ...
 

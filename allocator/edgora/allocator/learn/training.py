@@ -267,7 +267,7 @@ class Agent(ABC):
             self.log_sums[name] = total + float(np.sum(values)), count + np.size(values)
 
     def pop_log_means(self, previous_slot: int, slot: int) -> dict[str, float]:  # noqa: ARG002  # subclasses use them
-        """Return the means for the next log entry and reset the sums. The last step went from `previous_slot` to `slot`."""
+        """Return the next log entry's means and reset the sums. The last step went from `previous_slot` to `slot`."""
         sums, self.log_sums = self.log_sums, {}
         return {name: total / max(count, 1) for name, (total, count) in sums.items()}
 

@@ -230,7 +230,7 @@ def _load_items(core: CoreProblem, i: int, u: Floats, work: Workspace) -> Any:
 
 @compiled
 def evaluate(core: CoreProblem, u: Floats, knapsacks: Floats, taken: Bools, work: Workspace) -> Any:
-    """Return L(u). Write each server's knapsack bound into `knapsacks` (n,), and its chosen tasks into `taken` (n,c)."""
+    """Return L(u). Write each server's knapsack bound into `knapsacks` (n,) and its chosen tasks into `taken` (n,c)."""
     total = 0.0
     taken[:] = False
     for i in range(len(knapsacks)):

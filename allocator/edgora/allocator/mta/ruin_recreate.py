@@ -56,7 +56,8 @@ class Candidates(NamedTuple):
 def candidates(core: CoreProblem, nu: Floats, plan: Ints, most_regret: float, cap: int) -> Candidates:
     """Select the pairs whose reduced cost is at most `most_regret`, plus the pairs of `plan`.
 
-    Each server keeps only its best candidates: `cap` of them, plus a few for each task that it holds in `plan`.
+    "Regret" is another word for the reduced cost. Each server keeps only its best candidates: `cap` of them, plus a few
+    for each task that it holds in `plan`.
     """
     reduced_profit = core.value - nu[:, None] * core.weight
     reduced_cost = np.where(core.value > 0.0, reduced_profit.max(axis=0, initial=0.0) - reduced_profit, np.inf)

@@ -316,7 +316,7 @@ class Params(dict[str, Any]):
 
 
 def make(seed: int | None = None, *, params: Mapping[str, object] | None = None, **fields: object) -> Instance:
-    """Validate the values and build an instance. `fields` are fields of `SystemSettings`. Raises Refused, naming the field."""
+    """Build an instance from `fields`, which are those of `SystemSettings`. Raises Refused, naming the field."""
     system = read_settings(fields, SystemSettings, "privacy instance")
     overrides = params or {}
     if system.N * system.M > MAX_STREAMS:

@@ -50,7 +50,7 @@ FINAL_MU = 1e-8
 _WARM_MARGIN = 2e-3
 """The relative distance that a warm start keeps from the constraints."""
 _CONVERGED_FRACTION = 0.75
-"""`solve_subproblems` stops when this fraction of the users has converged. The last few would double the number of steps."""
+"""`solve_subproblems` stops when this fraction of the users has converged. The last few would double the steps."""
 
 
 class Points(NamedTuple):

@@ -63,7 +63,7 @@ class NodeProcesses:
         self._http = httpx2.AsyncClient(timeout=5, trust_env=False)
 
     async def start(self, *parts: str) -> None:
-        """Start nodes and allocators by their names in `Services.child_factories`, such as "node 0" or "allocator 1"."""
+        """Start nodes and allocators by their keys in `Services.child_factories`, such as "node 0" or "allocator 1"."""
         children = [
             replace(child, environment={**child.environment, **self._settings})
             for part in parts

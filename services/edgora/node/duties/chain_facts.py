@@ -202,7 +202,7 @@ class ChainFacts:
         return latest.number - DEFAULT_CONFIRMATIONS if final is None else final
 
     async def _old_enough(self, latest: ChainBlock) -> int:
-        """Return the number of the highest block that we saw at least CONFIRM_AGE_MS ago and that is still canonical."""
+        """Return the number of the highest block that we saw at least CONFIRM_AGE_MS ago and is still canonical."""
         now = self._member.clock.now_ms()
         self._first_seen = {n: seen for n, seen in self._first_seen.items() if n > self.memory.last_read_block}
         earlier_hash, _ = self._first_seen.get(latest.number, (None, 0))
