@@ -37,8 +37,8 @@ MUTANTS = {
     ),
     "lambda dust lost": Edit(
         "edgora.wire.settlement",
-        "return Wei(fee), Wei(wei - fee)",
-        "return Wei(fee), Wei(wei * (BASIS_POINTS - lambda_bps) // BASIS_POINTS)",
+        "return Wei(source_share), Wei(wei - source_share)",
+        "return Wei(source_share), Wei(wei * (BASIS_POINTS - lambda_bps) // BASIS_POINTS)",
     ),
     "expired left open": Edit(
         "edgora.market.execution",

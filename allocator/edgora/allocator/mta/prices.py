@@ -62,7 +62,10 @@ _CORE_SLACK = 1e-3
 _NEGLIGIBLE = 1e-5
 """The core stops growing once the reduced profits outside it add up to at most this fraction of the bound."""
 _MARGINAL_TEMPERATURE = 0.01
-"""Initial smoothing temperature (see `smoothed_dual`) in `_price_sample`, if the sample exceeds the capacities."""
+"""Initial smoothing temperature (see `smoothed_dual`) in `_price_sample`, if the sample exceeds the capacities.
+
+A lower one saves steps, but the prices can then move less far: at 0.004, some tables got first plans 6 % worse.
+"""
 SAMPLED_TEMPERATURE = 4e-3
 """Initial smoothing temperature for refining prices that came from a sample."""
 _REPRICING_TEMPERATURE = 1e-3
