@@ -117,6 +117,6 @@ def serve() -> None:
             send_to_parent(function(*arguments), "returned")
         except EdgoraError as error:
             send_to_parent(error, "raised")
-        except Exception as error:
+        except Exception as error:  # the parent waits for a reply, whatever went wrong
             traceback.print_exc()
             send_to_parent(EdgoraError(f"{type(error).__name__}: {error}"[:300]), "raised")

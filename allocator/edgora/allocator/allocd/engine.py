@@ -73,7 +73,7 @@ def _answer(policy: LivePolicy, instance: Round, budget_ms: int, floor_bps: int)
         return propose(instance, policy, budget_ms / 1000.0, floor_bps=floor_bps)
     except EdgoraError as error:
         detail = error.detail
-    except Exception as error:
+    except Exception as error:  # a user's policy may raise anything, and the next round must still run
         detail = repr(error)
         warnings.warn(f"policy {policy.name} failed in round {instance.round}: {detail}", stacklevel=1)
     return Reason("FAILED", f"{policy.name}: {detail}"[:300], (instance.round,))

@@ -187,7 +187,7 @@ class ConvexProgram:
         data, chain, inverse = self._problem_data("clarabel")
         options = _options("clarabel", step=_CAREFUL_STEPS[0] if self._careful else None)
         settings = chain.solver.parse_solver_opts(False, options)
-        cones = dims_to_solver_cones(data["dims"])  # type: ignore[no-untyped-call]
+        cones = dims_to_solver_cones(data["dims"])  # type: ignore[no-untyped-call]  # cvxpy has no types for it
         sign = -1.0 if isinstance(self.problem.objective, cp.Maximize) else 1.0
         offset = inverse[-1]["offset"]
         steps: list[Step] = []

@@ -142,7 +142,7 @@ def _column(arrow: Any, values: Sequence[SettingValue]) -> Any:
             return arrow.array(values)
         except (arrow.ArrowException, OverflowError):
             if all(value is None or _is_number(value) for value in values):
-                return arrow.array([None if value is None else float(value) for value in values])  # type: ignore[arg-type]
+                return arrow.array([None if value is None else float(value) for value in values])  # type: ignore[arg-type]  # all are numbers
     return arrow.array([json.dumps(value) for value in values])
 
 

@@ -282,7 +282,7 @@ class Jobs:
             entry.update(attempts=entry.job.attempts + 1, started_ms=self._now_ms())
             await self._set_state(entry, "running", label(entry.job.request))
             await self._set_state(entry, *await self._run_process(entry))
-        except Exception as error:
+        except Exception as error:  # one lost job must not end the queue
             _log.exception("job %s was lost", entry.folder.id)
             with contextlib.suppress(OSError):
                 await self._set_state(entry, "interrupted", f"internal error: {error}"[:300])
