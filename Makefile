@@ -92,7 +92,7 @@ $(VENV)/.ray: $(VENV)/.dev
 	@touch $@
 
 test-ray: $(VENV)/.ray ## experiments on a real Ray of this machine: 250 MB
-	$(BIN)/pytest -q tests/unit/adapters/test_workers.py tests/unit/allocator/test_experiment.py -m ray
+	$(BIN)/pytest -q tests/unit/adapters/workers/test_workers.py tests/unit/allocator/test_experiment.py -m ray
 
 images: ## the platform's container images; needs a running engine
 	@# One after the other: an engine without BuildKit would make the shared layers twice at a time.

@@ -23,9 +23,11 @@ from edgora import client
 from edgora.cli import app
 from edgora.client import kernels
 from edgora.deploy import scenario
-from edgora.node import settings
+from edgora.node.host import settings
 from edgora.ue import plan
-from edgora.wire import codes, gas, genesis, reasons, work
+from edgora.wire import codes, reasons
+from edgora.wire.consortium import genesis
+from edgora.wire.market import gas, work
 
 ROOT = Path(__file__).parent.parent
 FOLDER = ROOT / "docs/reference"

@@ -7,7 +7,7 @@ from typing import Any
 
 import httpx2
 
-from edgora.adapters.loopback import free_port
+from edgora.adapters.net.loopback import free_port
 from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import draw_arrivals
 from edgora.ue.records import FleetRun

@@ -4,8 +4,8 @@ import asyncio
 from pathlib import Path
 
 from consortium import SMALL_SEGMENTS, Consortium, Wires
-from edgora.node.consensus import ConsensusNode
-from edgora.wire.ledger import Certificate, SignedTx
+from edgora.node.consensus_app import ConsensusNode
+from edgora.wire.ledger.blocks import Certificate, SignedTx
 
 LIMIT_S = 800
 

@@ -16,7 +16,7 @@ from hypothesis import HealthCheck, settings
 
 from edgora.compute.sandbox import Sandbox
 from edgora.crypto.keys import SealingKey
-from edgora.node.audit_chain import AuditChains
+from edgora.node.duties.audit_chain import AuditChains
 
 KEYS = Path(__file__).with_name("sealing_keys.pem")
 

@@ -6,17 +6,17 @@ import os
 import socket
 from pathlib import Path
 
-from edgora.adapters.links import Identity, LinkLimits, Links
-from edgora.adapters.memory_links import MemoryNetwork
+from edgora.adapters.links.memory_links import MemoryNetwork
+from edgora.adapters.links.tls_links import tls_links
+from edgora.adapters.links.transport import Identity, LinkLimits, Links
 from edgora.adapters.system_clock import SystemClock
-from edgora.adapters.tls_links import tls_links
 from edgora.crypto.links import LinkKey
 from edgora.crypto.sign import SigningKey
-from edgora.simulation.counter import CounterAction, CounterApp, CounterOp
-from edgora.wire.codec import encode
-from edgora.wire.genesis import ConsensusParams, Genesis, GenesisServer, GenesisValidator, LinkEndpoint
-from edgora.wire.ledger import Kind, SignedTx, Tx, tx_hash
-from edgora.wire.market_params import MarketParams
+from edgora.simulation.workload.counter import CounterAction, CounterApp, CounterOp
+from edgora.wire.consortium.genesis import ConsensusParams, Genesis, GenesisServer, GenesisValidator, LinkEndpoint
+from edgora.wire.encoding.codec import encode
+from edgora.wire.ledger.blocks import Kind, SignedTx, Tx, tx_hash
+from edgora.wire.market.transactions import MarketParams
 from edgora.wire.versions import NEWEST_VERSION
 
 _OFFSET = itertools.count()

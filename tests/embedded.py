@@ -22,21 +22,21 @@ from unittest import mock
 
 import httpx2
 
-from edgora.adapters.rpc_chain import RpcChain
+from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.client import AsyncClient, Client, Order, Ticket, Wallet
 from edgora.client.kernels import order_for_kernel
-from edgora.client.steps import OpenLock
+from edgora.client.network.steps import OpenLock
 from edgora.compute.engine import assemble
 from edgora.compute.limits import RunResult
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
-from edgora.deploy.chain import fund
 from edgora.deploy.demo import DEMO_SETTINGS, wait_live
-from edgora.deploy.embedded import Cluster
+from edgora.deploy.launch.embedded import Cluster
 from edgora.deploy.scenario import load
+from edgora.deploy.setup.chain import fund
 from edgora.ports.runner import Job
-from edgora.wire.hashing import keccak
-from edgora.wire.inputs import TaskInput
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.tasks.inputs import TaskInput
 
 T = TypeVar("T")
 START_S = 800.0
@@ -107,10 +107,12 @@ class Embedded:
         self._patches = contextlib.ExitStack()
 
     def __enter__(self) -> Self:
-        self._patches.enter_context(mock.patch("edgora.client.orders._PATIENCE_MS", 900_000))  # the machine may be busy
+        self._patches.enter_context(
+            mock.patch("edgora.client.account.orders._PATIENCE_MS", 900_000)
+        )  # the machine may be busy
         self._patches.enter_context(mock.patch("edgora.deploy.demo._LIVE_S", START_S))
         # This chain makes a block for each transaction, so deposits and payments need not be waited for.
-        self._patches.enter_context(mock.patch("edgora.node.duties.chain_facts.BLOCK_S", 0.25))
+        self._patches.enter_context(mock.patch("edgora.node.chain.facts.BLOCK_S", 0.25))
         self._thread.start()
         try:
             self.run(self._start())

@@ -4,13 +4,13 @@
 //   node clients/tools/vendor.mjs --check    says what differs; make check runs it
 
 import { createHash } from "node:crypto";
-import { mkdirSync, readFileSync, readdirSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, existsSync, readdirSync, writeFileSync } from "node:fs";
 import { basename } from "node:path";
 import { fileURLToPath } from "node:url";
 
 const ROOT = new URL("../../", import.meta.url);
 const PACKAGE = new URL("clients/edgora/", ROOT);
-const KERNELS = new URL("services/edgora/wire/kernels/", ROOT);
+const KERNELS = new URL("services/edgora/kernels/", ROOT);
 const LIBRARIES = {
   "js/vendor": {
     "@noble/secp256k1": ["index.js", "index.d.ts", "LICENSE"],
@@ -46,12 +46,12 @@ ${rows.join("\n")}
 /** @returns {Map<string, Buffer | string>} path below clients/edgora, and content */
 function expectedFiles() {
   const files = new Map(Object.entries(LIBRARIES).flatMap(([folder, libraries]) => [...vendorFiles(folder, libraries)]));
-  const kernels = readdirSync(KERNELS).filter((name) => name.endsWith(".json")).sort().map((name) => {
+  const kernels = readdirSync(KERNELS).map((name) => `${name}/${name}.json`).filter((name) => existsSync(new URL(name, KERNELS))).sort().map((name) => {
     const manifest = JSON.parse(readFileSync(new URL(name, KERNELS), "utf8"));
     const wasm = readFileSync(new URL(name.replace(".json", ".wasm"), KERNELS)).toString("base64");
     return `  ${manifest.name}: ${JSON.stringify({ ...manifest, wasm })},\n`;
   });
-  files.set("js/shipped.js", `// Made by clients/tools/vendor.mjs from services/edgora/wire/kernels.
+  files.set("js/shipped.js", `// Made by clients/tools/vendor.mjs from services/edgora/kernels.
 
 /** @type {Record<string, import("./manifest.js").Manifest & {wasm: string}>} */
 export const SHIPPED = {

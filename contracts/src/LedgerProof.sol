@@ -3,7 +3,7 @@ pragma solidity 0.8.37;
 
 /// @title Proofs of the PBFT ledger: header hash, quorum certificate, Merkle path, strict signatures.
 /// @notice Results depend only on the arguments, on ecrecover and on the validator page (a contract whose code is the
-/// packed validator addresses). Python implements the same rules (`edgora.crypto.proof`, `edgora.wire.ledger`), and
+/// packed validator addresses). Python implements the same rules (`edgora.crypto.proof`, `edgora.wire.ledger.blocks`), and
 /// both are tested against the same vectors.
 /// @dev Assembly reads packed calldata at unaligned offsets, where plain Solidity needs a bounds check and a copy per
 /// field. The blocks are marked memory-safe: they use scratch space or memory at and after the free memory pointer, and

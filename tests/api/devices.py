@@ -13,16 +13,16 @@ import httpx2
 import msgspec
 
 from api.stand_ins import WASM
-from edgora.client.wallet import Wallet
+from edgora.client.keys.wallet import Wallet
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.seal import ContentKey, Context, Envelope, open_sealed, result_digest, seal
 from edgora.crypto.sign import SigningKey
-from edgora.wire.codec import encode, from_u96, to_u96
-from edgora.wire.hashing import keccak
-from edgora.wire.inputs import TaskInput
-from edgora.wire.ledger import Kind, Tx
-from edgora.wire.market import Offer, OfferFlag, ResultCode, TaskPayload, VoucherPart
-from edgora.wire.settlement import Voucher
+from edgora.wire.chain.settlement import Voucher
+from edgora.wire.encoding.codec import encode, from_u96, to_u96
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.ledger.blocks import Kind, Tx
+from edgora.wire.market.transactions import Offer, OfferFlag, ResultCode, TaskPayload, VoucherPart
+from edgora.wire.tasks.inputs import TaskInput
 
 if TYPE_CHECKING:
     from api.world import Platform

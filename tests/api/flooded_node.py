@@ -12,9 +12,9 @@ from pathlib import Path
 import httpx2
 
 from api.world import Platform
-from edgora.adapters.loopback import free_port
-from edgora.deploy.web_server import WebServer
-from edgora.node.settings import LimitSettings
+from edgora.adapters.net.loopback import free_port
+from edgora.deploy.launch.web_server import WebServer
+from edgora.node.host.settings import LimitSettings
 from edgora.ports.blobs import StorageArea
 
 MIB = 2**20

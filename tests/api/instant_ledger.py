@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from edgora.crypto.sign import SigningKey
 from edgora.ledger.config import genesis_header, params_of
 from edgora.ledger.effects import SnapshotImage
-from edgora.ledger.executor import Executor
+from edgora.ledger.execution.executor import Executor
 from edgora.market.machine import Market
 from edgora.ports.consensus import (
     Admission,
@@ -24,12 +24,12 @@ from edgora.ports.consensus import (
     VoterView,
 )
 from edgora.ports.store import Changes, StoredBlock, StoredEvent
-from edgora.wire.application import Writes
-from edgora.wire.codec import encode
+from edgora.wire.consortium.genesis import Genesis
+from edgora.wire.encoding.codec import encode
+from edgora.wire.encoding.hashing import merkle_root
 from edgora.wire.errors import Unavailable
-from edgora.wire.genesis import Genesis
-from edgora.wire.hashing import merkle_root
-from edgora.wire.ledger import Block, Certificate, Header, Phase, SignedTx, Vote, tx_leaves
+from edgora.wire.ledger.application import Writes
+from edgora.wire.ledger.blocks import Block, Certificate, Header, Phase, SignedTx, Vote, tx_leaves
 from edgora.wire.units import Millis
 
 __all__ = ["FakeConsensus", "InstantLedger", "LoopClock", "MemoryStore"]

@@ -16,15 +16,22 @@ from edgora.compute.limits import RunResult
 from edgora.crypto.sign import SigningKey, recover
 from edgora.ports.chain import AccountView, ChainBlock, FoundFact, HeadView, LockView, Mined, ServerView
 from edgora.ports.runner import Job
-from edgora.simulation.market_actors import Consortium, DevChain
-from edgora.wire.codec import to_u96
+from edgora.simulation.market.actors import Consortium, DevChain
+from edgora.wire.chain.settlement import Exit
+from edgora.wire.encoding.codec import to_u96
+from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import RuleRefused, Unavailable
-from edgora.wire.evidence import SignedVote
-from edgora.wire.hashing import keccak
-from edgora.wire.inputs import RunLog, TaskInput
-from edgora.wire.market import BatchSettled, ChainFact, ResultCode, ServerMetaChanged, ServerRegistered, ServerSlashed
-from edgora.wire.module import ModuleInfo, inspect
-from edgora.wire.settlement import Exit
+from edgora.wire.ledger.pbft import SignedVote
+from edgora.wire.market.transactions import (
+    BatchSettled,
+    ChainFact,
+    ResultCode,
+    ServerMetaChanged,
+    ServerRegistered,
+    ServerSlashed,
+)
+from edgora.wire.tasks.inputs import RunLog, TaskInput
+from edgora.wire.tasks.module import ModuleInfo, inspect
 from edgora.wire.units import Fuel, Millis
 
 __all__ = ["CODE", "WASM", "EchoRunner", "FakeChain"]

@@ -22,9 +22,8 @@ from edgora.allocator import registry
 from edgora.allocator.allocd.engine import ThreadEngine
 from edgora.allocator.allocd.worker import AllocatorWorker
 from edgora.allocator.live import propose
-from edgora.node.settings import AdvertSettings
-from edgora.wire.market import Allocation, Reason
-from edgora.wire.round_instance import RoundInstance
+from edgora.node.host.settings import AdvertSettings
+from edgora.wire.market.transactions import Allocation, Reason, RoundInstance
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 ROOM, ASK, SPEED = 100_000_000, 10, 20_000_000

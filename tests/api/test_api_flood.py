@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from api.test_api_storage import module
-from edgora.wire.hashing import keccak
+from edgora.wire.encoding.hashing import keccak
 
 MIB = 2**20
 TESTS = Path(__file__).parent.parent

@@ -14,15 +14,15 @@ from api.stand_ins import WASM
 from api.world import Platform
 from edgora.crypto.proof import check_receipt_proof, check_state_proof
 from edgora.crypto.sign import recover
-from edgora.market.state import account_key, server_key
+from edgora.market.model.state import account_key, server_key
 from edgora.ports.consensus import CheckpointView, EvidenceView, ViewStep
-from edgora.wire.codec import decode, encode
-from edgora.wire.evidence import Offence
-from edgora.wire.genesis import Genesis
-from edgora.wire.hashing import keccak
-from edgora.wire.ledger import Kind, ReceiptProof, SignedTx, Tx, TxProof
-from edgora.wire.market import Cancel, ResultHash, Stored
-from edgora.wire.state_proof import StateProof
+from edgora.wire.consortium.genesis import Genesis
+from edgora.wire.encoding.codec import decode, encode
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.ledger.blocks import Kind, ReceiptProof, SignedTx, Tx, TxProof
+from edgora.wire.ledger.pbft import Offence
+from edgora.wire.ledger.state_proof import StateProof
+from edgora.wire.market.transactions import Cancel, ResultHash, Stored
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

@@ -7,7 +7,7 @@ import pytest
 import pytest_asyncio
 
 from api.world import Platform
-from edgora.node.development import MAX_POSITIONS
+from edgora.node.serving.development import MAX_POSITIONS
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 BOARD = "http://127.0.0.1:8080"

@@ -13,10 +13,10 @@ from api.devices import Draft, TestUe
 from api.stand_ins import WASM
 from api.world import Platform
 from edgora.crypto.sign import SigningKey
-from edgora.node.settings import LimitSettings
-from edgora.wire.codec import encode
-from edgora.wire.hashing import keccak
-from edgora.wire.ledger import Kind, SignedTx, Tx
+from edgora.node.host.settings import LimitSettings
+from edgora.wire.encoding.codec import encode
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.ledger.blocks import Kind, SignedTx, Tx
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 STRANGER = SigningKey.derived("somebody else")

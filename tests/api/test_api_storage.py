@@ -7,10 +7,10 @@ import pytest
 from api.devices import TestUe
 from api.stand_ins import WASM
 from api.world import Platform
-from edgora.node.settings import LimitSettings
+from edgora.node.host.settings import LimitSettings
 from edgora.ports.blobs import StorageArea
-from edgora.wire.hashing import keccak
-from edgora.wire.market import MAX_INPUT, MAX_MODULE
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.market.transactions import MAX_INPUT, MAX_MODULE
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 KIB = 1024

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from api.world import Platform
-from edgora.node.settings import LimitSettings
+from edgora.node.host.settings import LimitSettings
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

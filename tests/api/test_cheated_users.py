@@ -11,15 +11,15 @@ from api.devices import sealing_key
 from api.stand_ins import WASM
 from api.world import ADVERT, Platform
 from edgora.client import AsyncClient, Order, Wallet
-from edgora.client.steps import Tell
+from edgora.client.network.steps import Tell
 from edgora.crypto.sign import SigningKey
-from edgora.node.peers import decode_request
+from edgora.node.data.peers import decode_request
 from edgora.ports.faults import Lie
-from edgora.wire.codec import encode
+from edgora.wire.chain.settlement import decode_payload
+from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Refused
-from edgora.wire.inputs import TaskInput
-from edgora.wire.peer import GetInput, GetInputShared, Refusal
-from edgora.wire.settlement import decode_payload
+from edgora.wire.tasks.inputs import TaskInput
+from edgora.wire.tasks.peer import GetInput, GetInputShared, Refusal
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 ORDER = Order(

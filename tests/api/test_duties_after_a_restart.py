@@ -10,10 +10,10 @@ from msgspec.structs import replace
 
 from api.devices import sealing_key
 from api.world import PARAMS, Platform
-from edgora.adapters.archive_db import ArchiveDb
+from edgora.adapters.disk.archive_db import ArchiveDb
 from edgora.client import Trust
 from edgora.ledger.effects import SnapshotImage
-from edgora.node.follower import COMPARE_EVERY, Follower
+from edgora.node.view.follower import COMPARE_EVERY, Follower
 from edgora.wire import rest
 from edgora.wire.errors import Broken
 

@@ -14,19 +14,19 @@ from api.stand_ins import EchoRunner
 from api.world import PARAMS, Platform
 from edgora.compute.limits import RunResult
 from edgora.crypto.seal import Envelope, open_sealed, unwrap
-from edgora.node.archive import decode_event
-from edgora.node.records import InputRecord, context_of
+from edgora.node.data.records import InputRecord, context_of
+from edgora.node.view.archive import decode_event
 from edgora.ports.blobs import StorageArea
 from edgora.ports.faults import Lie
 from edgora.ports.runner import Job
 from edgora.wire import rest
-from edgora.wire.codec import decode, encode
+from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import Unavailable
-from edgora.wire.inputs import RunLog
-from edgora.wire.ledger import Kind
-from edgora.wire.market import Draw, ResultHash, TaskState
-from edgora.wire.market_events import AuditDrawn, AuditFiled, ResultFiled, TaskReopened, Verdict
-from edgora.wire.peer import Answer, GetInput, GetInputShared, GetModule, GetResult, HoldResult, Refusal
+from edgora.wire.ledger.blocks import Kind
+from edgora.wire.market.events import AuditDrawn, AuditFiled, ResultFiled, TaskReopened, Verdict
+from edgora.wire.market.transactions import Draw, ResultHash, TaskState
+from edgora.wire.tasks.inputs import RunLog
+from edgora.wire.tasks.peer import Answer, GetInput, GetInputShared, GetModule, GetResult, HoldResult, Refusal
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 AUDITED = replace(PARAMS, audit_bps=10_000)

@@ -10,14 +10,14 @@ from api.world import PARAMS, Platform
 from edgora.crypto.proof import check_receipt_proof
 from edgora.crypto.sign import SigningKey
 from edgora.ports.consensus import EvidenceView
-from edgora.wire.codec import decode, encode
-from edgora.wire.evidence import Evidence, Offence, SignedVote
-from edgora.wire.gas import PricedParams
-from edgora.wire.hashing import keccak
-from edgora.wire.ledger import Kind, Phase, Vote
-from edgora.wire.market import Advert
-from edgora.wire.members import EpochRecord
-from edgora.wire.settlement import lock_key
+from edgora.wire.chain.settlement import lock_key
+from edgora.wire.encoding.codec import decode, encode
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.ledger.blocks import Kind, Phase, Vote
+from edgora.wire.ledger.members import EpochRecord
+from edgora.wire.ledger.pbft import Evidence, Offence, SignedVote
+from edgora.wire.market.gas import PricedParams
+from edgora.wire.market.transactions import Advert
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

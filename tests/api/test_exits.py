@@ -7,8 +7,8 @@ import pytest
 from api.world import Platform
 from edgora.client import AsyncClient, Wallet
 from edgora.crypto.sign import SigningKey
+from edgora.wire.chain.settlement import Exit
 from edgora.wire.errors import Conflict, Refused
-from edgora.wire.settlement import Exit
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

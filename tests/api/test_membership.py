@@ -4,10 +4,10 @@ from typing import Any
 
 from api.world import Platform
 from edgora.crypto.sign import SigningKey
-from edgora.node.outbox import lane_of
-from edgora.wire.codec import encode
-from edgora.wire.ledger import Kind, SignedTx, Tx
-from edgora.wire.members import Member, NextMembers
+from edgora.node.view.outbox import lane_of
+from edgora.wire.encoding.codec import encode
+from edgora.wire.ledger.blocks import Kind, SignedTx, Tx
+from edgora.wire.ledger.members import Member, NextMembers
 
 
 async def join(platform: Platform) -> None:

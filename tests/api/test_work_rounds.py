@@ -7,8 +7,8 @@ import pytest
 
 from api.world import Platform
 from edgora.ports.bus import GrantsAnswer, GrantsRequest, grants_topic, rounds_topic
-from edgora.wire.codec import decode_with, encode
-from edgora.wire.work import GrantsPayload, WorkParams
+from edgora.wire.encoding.codec import decode_with, encode
+from edgora.wire.market.work import GrantsPayload, WorkParams
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 PARAMS = WorkParams(pace_ms=500, fixed_gwei=1_000, line_gwei=10)

@@ -22,24 +22,24 @@ import httpx2
 from api.devices import TestUe, sealing_key
 from api.instant_ledger import FakeConsensus, InstantLedger, LoopClock
 from api.stand_ins import CODE, WASM, EchoRunner, FakeChain
-from edgora.adapters.blob_files import BlobFiles
-from edgora.adapters.memory_bus import MemoryBus
+from edgora.adapters.bus.memory_bus import MemoryBus
+from edgora.adapters.disk.blob_files import BlobFiles
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
 from edgora.node.api_node import ApiNode, Ports
-from edgora.node.archive import decode_event
+from edgora.node.data.records import NodeKeys
+from edgora.node.host.settings import AdvertSettings, LimitSettings, NodeSettings
 from edgora.node.lies import FalseSeals
-from edgora.node.records import NodeKeys
-from edgora.node.settings import AdvertSettings, LimitSettings, NodeSettings
+from edgora.node.view.archive import decode_event
 from edgora.ports.faults import Lie
-from edgora.simulation.market_actors import Consortium
-from edgora.wire.genesis import ConsensusParams, Genesis, GenesisServer, GenesisValidator, with_work_rounds
-from edgora.wire.hashing import keccak
-from edgora.wire.key_document import ServerMetadata
-from edgora.wire.ledger import Kind, Receipt, SignedTx
-from edgora.wire.market_params import MarketParams
+from edgora.simulation.market.actors import Consortium
+from edgora.wire.consortium.genesis import ConsensusParams, Genesis, GenesisServer, GenesisValidator, with_work_rounds
+from edgora.wire.consortium.key_document import ServerMetadata
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.ledger.blocks import Kind, Receipt, SignedTx
+from edgora.wire.market.transactions import MarketParams
+from edgora.wire.market.work import WorkParams
 from edgora.wire.versions import NEWEST_VERSION
-from edgora.wire.work import WorkParams
 
 __all__ = ["ADVERT", "PARAMS", "Platform"]
 

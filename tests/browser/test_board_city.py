@@ -11,7 +11,7 @@ import pytest
 from playwright.sync_api import Locator, Page, expect
 
 from board_platform import BoardPlatform
-from edgora.wire.kernels import load, names
+from edgora.kernels import load, names
 
 pytestmark = pytest.mark.browser
 KERNELS = {f"0x{load(name).digest.hex()}": name for name in names()}

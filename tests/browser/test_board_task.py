@@ -11,9 +11,9 @@ from playwright.sync_api import Page, expect
 
 from board_platform import BoardPlatform
 from edgora.client.proofs import check_document, read_document
-from edgora.wire.codec import decode
-from edgora.wire.ledger import TxProof
-from edgora.wire.market import ResultHash, TaskPayload
+from edgora.wire.encoding.codec import decode
+from edgora.wire.ledger.blocks import TxProof
+from edgora.wire.market.transactions import ResultHash, TaskPayload
 from embedded import hexed, spin
 
 pytestmark = pytest.mark.browser

@@ -13,12 +13,12 @@ import pytest
 from playwright.sync_api import BrowserContext, Locator, Page, Route, expect
 
 from board_platform import BoardPlatform
-from edgora.allocator.mining import SlotObservation
+from edgora.allocator.fleet.mining import SlotObservation
 from edgora.allocator.privacy.mining import MINERS
 from edgora.client import Wallet
-from edgora.client.images import Raster, photo
-from edgora.client.kernel_checks import verify_output
 from edgora.client.kernels import to_kernel_input
+from edgora.kernels.bundled import verify_output
+from edgora.kernels.images import Raster, photo
 from embedded import ECHO, binary
 
 pytestmark = pytest.mark.browser

@@ -5,10 +5,10 @@ from typing import NamedTuple
 
 from edgora.crypto.sign import SigningKey
 from edgora.gas.certified import Quorum
-from edgora.wire.eip712 import Domain
-from edgora.wire.hashing import EMPTY_ROOT
-from edgora.wire.ledger import ReceiptProof
-from edgora.wire.settlement import Batch, Payload, TaskLeaf, encode_payload, payload_hash, task_root
+from edgora.wire.chain.settlement import Batch, Payload, TaskLeaf, encode_payload, payload_hash, task_root
+from edgora.wire.encoding.eip712 import Domain
+from edgora.wire.encoding.hashing import EMPTY_ROOT
+from edgora.wire.ledger.blocks import ReceiptProof
 
 __all__ = ["Certified", "Quorum", "certify", "quorum_of"]
 

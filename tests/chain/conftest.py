@@ -6,13 +6,13 @@ import pytest
 
 from chain.certify import quorum_of
 from chain.slow_chain import PAYER, PAYER_WEI, gas_costs
-from edgora.adapters.anvil_chain import find_anvil, start_anvil
-from edgora.adapters.chain_deploy import deploy_settlement
-from edgora.adapters.rpc_chain import RpcChain
+from edgora.adapters.chain.anvil_chain import find_anvil, start_anvil
+from edgora.adapters.chain.chain_deploy import deploy_settlement
+from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.crypto.sign import SigningKey
-from edgora.wire.eip712 import Domain
-from edgora.wire.hashing import keccak
-from edgora.wire.settlement import market_address
+from edgora.wire.chain.settlement import market_address
+from edgora.wire.encoding.eip712 import Domain
+from edgora.wire.encoding.hashing import keccak
 
 DEPLOYER = SigningKey.derived("deployer on a slow chain")
 GENESIS = keccak(b"slow chain")

@@ -16,13 +16,11 @@ from hypothesis import Phase
 from pyrevm import EVM, AccountInfo, BlockEnv, CfgEnv, Env
 
 from chain.certify import Certified, Quorum, certify, quorum_of
-from edgora.adapters.contract_abi import Interface, Log
+from edgora.adapters.chain.contract_abi import Interface, Log
 from edgora.contracts import Artifact, ContractParameters, initcode, regions, settlement
 from edgora.crypto.sign import SigningKey
-from edgora.wire.eip712 import Domain
-from edgora.wire.hashing import keccak
-from edgora.wire.region import region_address
-from edgora.wire.settlement import (
+from edgora.wire.chain.region import region_address
+from edgora.wire.chain.settlement import (
     Line,
     Payload,
     Section,
@@ -34,6 +32,8 @@ from edgora.wire.settlement import (
     line_amount,
     market_address,
 )
+from edgora.wire.encoding.eip712 import Domain
+from edgora.wire.encoding.hashing import keccak
 
 START_S = 2_000_000_000
 CHAIN_ID = 31337

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import httpx2
 
-from edgora.adapters.loopback import free_port
+from edgora.adapters.net.loopback import free_port
 
 FOLDER = Path(os.environ.get("EDGORA_HARDHAT", Path(__file__).parents[2] / "run" / "hardhat"))
 HARDHAT = FOLDER / "node_modules/hardhat/internal/cli/bootstrap.js"

@@ -8,8 +8,7 @@ from dataclasses import dataclass, field
 
 from chain.evm_world import EXIT_DELAY_S, LAMBDA_BPS, STAKE, UNBOND_DELAY_S, Refused
 from edgora.crypto.sign import recover
-from edgora.wire.eip712 import Domain
-from edgora.wire.settlement import (
+from edgora.wire.chain.settlement import (
     BURN,
     BadPayload,
     Line,
@@ -20,6 +19,7 @@ from edgora.wire.settlement import (
     lock_key,
     split,
 )
+from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.units import ZERO_ADDRESS
 
 U56, U40 = 2**56 - 1, 2**40 - 1

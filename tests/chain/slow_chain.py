@@ -3,7 +3,7 @@
 import asyncio
 from typing import Any
 
-from edgora.adapters.rpc_chain import RpcChain
+from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.crypto.sign import SigningKey
 
 PAYER = SigningKey.derived("payer on a slow chain")

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from edgora.adapters import anvil_chain
-from edgora.adapters.anvil_chain import find_anvil, start_anvil
-from edgora.adapters.rpc_chain import RpcChain
+from edgora.adapters.chain import anvil_chain
+from edgora.adapters.chain.anvil_chain import find_anvil, start_anvil
+from edgora.adapters.chain.rpc_chain import RpcChain
 
 pytestmark = pytest.mark.skipif(find_anvil() is None, reason="no anvil")
 
@@ -66,7 +66,7 @@ async def test_a_chain_that_is_stopped_has_its_last_state_in_the_file(tmp_path: 
 def test_any_whole_document_is_a_state_and_no_half_one(tmp_path: Path, whole: str) -> None:
     """Versions of anvil end their files differently. `true` stands for an anvil that ends at once."""
     state, new = tmp_path / "state.json", tmp_path / "state.json.new"
-    keep = Path(anvil_chain.__file__).with_name("keep_anvil.sh")
+    keep = Path(anvil_chain.__file__).parent.with_name("keep_anvil.sh")
     for length in (0, 1, whole.index("}") + 1, len(whole.rstrip()) - 1, len(whole)):
         assert not state.exists()
         new.write_text(whole[:length])

@@ -5,7 +5,7 @@ import pytest
 from chain.evm_world import CHAIN_ID, RICH, World, hexed
 from edgora.contracts import Artifact, build, expected_code, settlement
 from edgora.crypto.sign import SigningKey
-from edgora.wire.hashing import keccak
+from edgora.wire.encoding.hashing import keccak
 
 SLOTS = ["_head", "_servers", "_serverOf", "_counters", "_earned", "_account", "_lock"]
 WORDS = {

@@ -7,9 +7,7 @@ from chain.certify import quorum_of
 from chain.evm_world import AMOUNT, CHAIN_ID, LINE, OFFER, PLACES, RICH, ROWS, STAKE, START_S, Refused, World
 from chain.vectors import twin
 from edgora.crypto.sign import SigningKey
-from edgora.wire.hashing import keccak, merkle_root
-from edgora.wire.ledger import Kind, Phase, Receipt, Vote, quorum
-from edgora.wire.settlement import (
+from edgora.wire.chain.settlement import (
     BURN,
     Batch,
     Exit,
@@ -25,6 +23,8 @@ from edgora.wire.settlement import (
     split,
     task_root,
 )
+from edgora.wire.encoding.hashing import keccak, merkle_root
+from edgora.wire.ledger.blocks import Kind, Phase, Receipt, Vote, quorum
 
 
 @pytest.fixture(params=PLACES)

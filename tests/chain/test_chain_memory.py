@@ -4,13 +4,13 @@ from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
-from edgora.adapters.anvil_chain import find_anvil, start_anvil
-from edgora.adapters.journal_db import JournalDb
-from edgora.adapters.rpc_chain import RpcChain
-from edgora.node.chain_memory import ChainMemory
+from edgora.adapters.chain.anvil_chain import find_anvil, start_anvil
+from edgora.adapters.chain.rpc_chain import RpcChain
+from edgora.adapters.disk.journal_db import JournalDb
+from edgora.node.chain.memory import ChainMemory
 from edgora.ports.chain import ChainBlock, FoundFact
-from edgora.wire.codec import to_u96
-from edgora.wire.market import ChainFact, Deposited
+from edgora.wire.encoding.codec import to_u96
+from edgora.wire.market.transactions import ChainFact, Deposited
 
 pytestmark = pytest.mark.skipif(find_anvil() is None, reason="no anvil")
 
@@ -120,7 +120,7 @@ async def test_a_reorganisation_before_the_first_fact_rewinds_to_the_deployment(
 
 
 async def test_a_full_log_reports_no_lost_fact_twice(chains: list[RpcChain], monkeypatch) -> None:
-    monkeypatch.setattr("edgora.node.chain_rollback.MAX_FACTS", 3)
+    monkeypatch.setattr("edgora.node.chain.rollback.MAX_FACTS", 3)
     chain, memory = chains[0], ChainMemory(JournalDb(None))
     at = (await chain.latest()).number
     await memory.mark_read(chain, at, [await fact_in(chain, number) for number in range(at - 3, at + 1)])

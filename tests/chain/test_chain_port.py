@@ -13,21 +13,13 @@ import pytest
 
 from chain.certify import certify, quorum_of
 from chain.hardhat import HARDHAT, hardhat_node
-from edgora.adapters.anvil_chain import Anvil, find_anvil, start_anvil
-from edgora.adapters.chain_deploy import check_deployment, deploy_settlement, read_deployment, write_deployment
-from edgora.adapters.contract_chain import PAYOUT_GAS_LIMIT, ContractChain
-from edgora.adapters.rpc_chain import RpcChain
+from edgora.adapters.chain.anvil_chain import Anvil, find_anvil, start_anvil
+from edgora.adapters.chain.chain_deploy import check_deployment, deploy_settlement, read_deployment, write_deployment
+from edgora.adapters.chain.contract_chain import PAYOUT_GAS_LIMIT, ContractChain
+from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.crypto.sign import SigningKey
 from edgora.ports.chain import Chain, FoundFact
-from edgora.wire import market as facts
-from edgora.wire.codec import from_u96
-from edgora.wire.eip712 import Domain
-from edgora.wire.errors import Conflict, NotFound, Refused, RuleRefused, Unavailable, WireError
-from edgora.wire.evidence import SignedVote
-from edgora.wire.hashing import keccak
-from edgora.wire.ledger import Phase, Vote
-from edgora.wire.members import Handover, Member, members_hash
-from edgora.wire.settlement import (
+from edgora.wire.chain.settlement import (
     Exit,
     Line,
     LockLine,
@@ -40,6 +32,14 @@ from edgora.wire.settlement import (
     market_address,
     split,
 )
+from edgora.wire.encoding.codec import from_u96
+from edgora.wire.encoding.eip712 import Domain
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.errors import Conflict, NotFound, Refused, RuleRefused, Unavailable, WireError
+from edgora.wire.ledger.blocks import Phase, Vote
+from edgora.wire.ledger.members import Handover, Member, members_hash
+from edgora.wire.ledger.pbft import SignedVote
+from edgora.wire.market import transactions as facts
 
 GENESIS = keccak(b"chain port genesis")
 DEPLOYER, RELAYER, UE = (SigningKey.derived(label) for label in ("port deployer", "port relayer", "port ue"))
@@ -100,7 +100,9 @@ class Bench:
 async def bench(request: pytest.FixtureRequest, anvil: Anvil | None, hardhat: str | None) -> AsyncIterator[Bench]:
     market = market_address(DEPLOYER.address)
     if request.param == "evm":
-        from edgora.adapters.evm_chain import EvmChain  # seconds, which only this process of the test run has to spend
+        from edgora.adapters.chain.evm_chain import (
+            EvmChain,  # seconds, which only this process of the test run has to spend
+        )
 
         clock = Clock()
         funded = {key.address: MONEY for key in FUNDED}
@@ -347,7 +349,7 @@ async def test_many_sends_of_one_key_at_once_take_a_nonce_each(bench: Bench) -> 
 
 
 async def test_evm_mines_what_waits_together_and_never_ahead_of_wall_time() -> None:
-    from edgora.adapters.evm_chain import EvmChain
+    from edgora.adapters.chain.evm_chain import EvmChain
 
     clock = Clock()
     chain = EvmChain(
@@ -375,7 +377,7 @@ async def test_evm_mines_what_waits_together_and_never_ahead_of_wall_time() -> N
 
 
 async def test_evm_that_closes_while_it_mines_leaves_nobody_waiting() -> None:
-    from edgora.adapters.evm_chain import EvmChain
+    from edgora.adapters.chain.evm_chain import EvmChain
 
     mining, closed = threading.Event(), threading.Event()
 

@@ -6,13 +6,13 @@ from typing import Any
 import pytest
 
 from chain.slow_chain import PAYER
-from edgora.adapters.journal_db import JournalDb
-from edgora.adapters.rpc_chain import RpcChain
-from edgora.node.chain_rollback import FactLog
-from edgora.node.duties.chain_facts import ChainFacts
+from edgora.adapters.chain.rpc_chain import RpcChain
+from edgora.adapters.disk.journal_db import JournalDb
+from edgora.node.chain.facts import ChainFacts
+from edgora.node.chain.rollback import FactLog
 from edgora.ports.chain import ChainBlock, FoundFact
-from edgora.wire.codec import to_u96
-from edgora.wire.market import BatchSettled, ChainFact, Deposited, Exited
+from edgora.wire.encoding.codec import to_u96
+from edgora.wire.market.transactions import BatchSettled, ChainFact, Deposited, Exited
 
 FIRST, SECOND = b"\1" * 20, b"\2" * 20
 DEEP = 2

@@ -4,11 +4,11 @@ from importlib.resources import files
 
 import pytest
 
-from edgora.adapters.anvil_chain import find_anvil
+from edgora.adapters.chain.anvil_chain import find_anvil
 from edgora.contracts import gas_table
 from edgora.gas.compare import compare_trades
 from edgora.gas.measure import BUDGETS, GOALS, PAPER_GAS, gas_json, measure_on_fresh_anvil, ratios
-from edgora.wire.settlement import MAX_GAS, Line, LockLine, Payload, Section, ServerRow, payload_gas
+from edgora.wire.chain.settlement import MAX_GAS, Line, LockLine, Payload, Section, ServerRow, payload_gas
 
 
 def test_reviewed_table_is_within_its_limits() -> None:

@@ -11,9 +11,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 from chain.evm_world import EXIT_DELAY_S, HUNTED, PHASES, RICH, STAKE, World, refusal_of
 from chain.market_model import Model, Settled
 from edgora.crypto.sign import SigningKey
-from edgora.wire.hashing import keccak
-from edgora.wire.ledger import Vote
-from edgora.wire.settlement import (
+from edgora.wire.chain.settlement import (
     BURN,
     Exit,
     Line,
@@ -28,6 +26,8 @@ from edgora.wire.settlement import (
     line_amount,
     lock_key,
 )
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.ledger.blocks import Vote
 
 UES = [SigningKey.derived(f"machine ue {index}") for index in range(3)]
 SERVERS = [SigningKey.derived(f"validator {index}") for index in range(4)]

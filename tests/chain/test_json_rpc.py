@@ -11,10 +11,10 @@ from typing import Any
 import pytest
 
 from chain.provider import Reply, error, provider, result
-from edgora.adapters.json_rpc import NodeBehind, NonceTaken, RateLimited, Underpriced
-from edgora.adapters.rpc_chain import RpcChain
+from edgora.adapters.chain.json_rpc import NodeBehind, NonceTaken, RateLimited, Underpriced
+from edgora.adapters.chain.rpc_chain import RpcChain
+from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused, Unavailable
-from edgora.wire.hashing import keccak
 
 MARKET = b"\5" * 20
 

@@ -10,14 +10,14 @@ import pytest
 from typer.testing import CliRunner
 
 from chain.hardhat import HARDHAT, hardhat_node
-from edgora.adapters.anvil_chain import start_anvil
-from edgora.adapters.loopback import free_port
-from edgora.adapters.rpc_chain import RpcChain
+from edgora.adapters.chain.anvil_chain import start_anvil
+from edgora.adapters.chain.rpc_chain import RpcChain
+from edgora.adapters.net.loopback import free_port
 from edgora.cli import app
-from edgora.cli.pins import Pins
-from edgora.deploy.chain import deploy, fund
-from edgora.deploy.run_folder import Endpoint, Setup, generate_setup
+from edgora.cli.use.pins import Pins
 from edgora.deploy.scenario import load
+from edgora.deploy.setup.chain import deploy, fund
+from edgora.deploy.setup.run_folder import Endpoint, Setup, generate_setup
 from embedded import wallet
 
 ETHER = 10**18
@@ -47,7 +47,7 @@ def url(request: pytest.FixtureRequest) -> Iterator[str]:
 
 def test_a_user_leaves_though_all_servers_are_gone(url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("EDGORA_HOME", str(tmp_path))
-    monkeypatch.setattr("edgora.client.nodes._PAUSE_MS", 1)  # before servers that are gone are asked again
+    monkeypatch.setattr("edgora.client.network.nodes._PAUSE_MS", 1)  # before servers that are gone are asked again
     gone, keys = f"http://127.0.0.1:{free_port()}", wallet()
     keys.save(tmp_path / "ue.key")
     setup = generate_setup(load(None, []), [Endpoint(gone, gone)] * 4, 1)

@@ -5,9 +5,7 @@ import pytest
 from chain.evm_world import AMOUNT, EXIT_DELAY_S, LINE, OFFER, PLACES, RICH, ROWS, STAKE, START_S, Refused, World, hexed
 from chain.vectors import twin
 from edgora.crypto.sign import SigningKey
-from edgora.wire.hashing import keccak, merkle_path
-from edgora.wire.ledger import Vote
-from edgora.wire.settlement import (
+from edgora.wire.chain.settlement import (
     BURN,
     Exit,
     Line,
@@ -22,6 +20,8 @@ from edgora.wire.settlement import (
     payload_hash,
     split,
 )
+from edgora.wire.encoding.hashing import keccak, merkle_path
+from edgora.wire.ledger.blocks import Vote
 
 
 @pytest.fixture(params=PLACES)

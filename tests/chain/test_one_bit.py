@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from chain.evm_world import Refused, World
-from edgora.wire.settlement import CertificateArguments, Line, Payload, Penalty, ServerRow, certificate_arguments
+from edgora.wire.chain.settlement import CertificateArguments, Line, Payload, Penalty, ServerRow, certificate_arguments
 
 
 def _flipped(data: bytes) -> Iterator[bytes]:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from edgora.adapters.anvil_chain import find_anvil
+from edgora.adapters.chain.anvil_chain import find_anvil
 from edgora.contracts import paper_trading
 from edgora.gas.paper_trading import measure_paper_trading
 

@@ -14,11 +14,10 @@ from hypothesis import HealthCheck, given, settings
 
 from chain.evm_world import HUNTED, LAMBDA_BPS, PHASES, STAKE, Refused, World, hexed, refusal_of
 from chain.market_model import Model
-from edgora.adapters.contract_abi import Interface
+from edgora.adapters.chain.contract_abi import Interface
 from edgora.contracts import build
 from edgora.crypto.sign import SigningKey
-from edgora.wire.hashing import keccak
-from edgora.wire.settlement import (
+from edgora.wire.chain.settlement import (
     BURN,
     BadPayload,
     Line,
@@ -31,6 +30,7 @@ from edgora.wire.settlement import (
     encode_payload,
     line_amount,
 )
+from edgora.wire.encoding.hashing import keccak
 
 PLAIN = Path(__file__).parents[2] / "contracts" / "test" / "PlainPayload.sol"
 SERVERS = 4

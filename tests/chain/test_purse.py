@@ -7,9 +7,9 @@ import pytest
 
 from chain.slow_chain import PAYER, Hours, gas_costs, until_sent
 from chain.slow_chain import PAYER_WEI as MONEY
-from edgora.adapters.contract_chain import signed_transaction
-from edgora.adapters.payments import MinedPayment, Payer
-from edgora.adapters.rpc_chain import RpcChain
+from edgora.adapters.chain.contract_chain import signed_transaction
+from edgora.adapters.chain.payments import MinedPayment, Payer
+from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.wire.errors import Conflict, Refused, RuleRefused, Unavailable, Unknown
 
 

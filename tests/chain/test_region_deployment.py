@@ -11,16 +11,16 @@ from typer.testing import CliRunner
 
 from chain.certify import quorum_of
 from chain.slow_chain import PAYER, PAYER_WEI
-from edgora.adapters.chain_deploy import check_deployment
-from edgora.adapters.chain_region import ensure_region
-from edgora.adapters.rpc_chain import RpcChain
+from edgora.adapters.chain.chain_deploy import check_deployment
+from edgora.adapters.chain.chain_region import ensure_region
+from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.cli import app
 from edgora.crypto.sign import SigningKey
-from edgora.wire.eip712 import Domain
+from edgora.wire.chain.region import ContractParameters, region_address
+from edgora.wire.chain.settlement import market_address
+from edgora.wire.encoding.eip712 import Domain
+from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Conflict, NotFound, RuleRefused
-from edgora.wire.hashing import keccak
-from edgora.wire.region import ContractParameters, region_address
-from edgora.wire.settlement import market_address
 
 PAGE = (Path(__file__).parents[2] / "docs/regions.md").read_text()
 BRINGER = SigningKey.derived("brings the shared contract")

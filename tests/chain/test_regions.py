@@ -23,9 +23,9 @@ from chain.evm_world import (
 from chain.test_invariants import OFFERS, UES, ContractMachine, ues
 from edgora.contracts import ContractParameters, regions, settlement
 from edgora.crypto.sign import SigningKey
-from edgora.wire.hashing import keccak
-from edgora.wire.region import Move, region_address, region_code
-from edgora.wire.settlement import Exit, Payload, lock_key
+from edgora.wire.chain.region import Move, region_address, region_code
+from edgora.wire.chain.settlement import Exit, Payload, lock_key
+from edgora.wire.encoding.hashing import keccak
 
 NEIGHBOUR = keccak(b"the neighbour's genesis")
 

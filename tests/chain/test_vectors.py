@@ -6,8 +6,7 @@ from chain.evm_world import PLACES, RICH, START_S, Refused, World, refusal_of
 from chain.vectors import SIZES, CertificateVector, certificate_vectors, signature_vectors
 from edgora.crypto.proof import check_receipt_proof
 from edgora.crypto.sign import SigningKey, recover
-from edgora.wire.hashing import keccak
-from edgora.wire.settlement import (
+from edgora.wire.chain.settlement import (
     Batch,
     Exit,
     Line,
@@ -19,6 +18,7 @@ from edgora.wire.settlement import (
     lock_key,
     settlement_output,
 )
+from edgora.wire.encoding.hashing import keccak
 
 EDGE_CAPS = (0, 1, 10**18, 2**64, 2**96 - 1)
 

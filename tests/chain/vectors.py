@@ -12,10 +12,10 @@ import msgspec
 
 from edgora.crypto.sign import HALF_ORDER, SigningKey
 from edgora.gas.certified import Quorum
-from edgora.wire.eip712 import Domain
-from edgora.wire.hashing import keccak, merkle_path, merkle_root
-from edgora.wire.ledger import Certificate, Header, Kind, Phase, Receipt, ReceiptProof, quorum
-from edgora.wire.settlement import Batch, settlement_output
+from edgora.wire.chain.settlement import Batch, settlement_output
+from edgora.wire.encoding.eip712 import Domain
+from edgora.wire.encoding.hashing import keccak, merkle_path, merkle_root
+from edgora.wire.ledger.blocks import Certificate, Header, Kind, Phase, Receipt, ReceiptProof, quorum
 
 SIZES = (4, 5, 6, 7, 13)
 EDGES = {8: (0, 1, 2**64 - 1), 4: (0, 1, 2**32 - 1)}

@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from edgora.adapters.loopback import free_port
-from edgora.client.images import photo
+from edgora.adapters.net.loopback import free_port
+from edgora.kernels.images import photo
 
 EDGORA = [sys.executable, "-c", "from edgora.cli import main; main()"]
 

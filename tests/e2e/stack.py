@@ -19,10 +19,10 @@ from typing import Any, TypeVar
 import httpx2
 import msgspec
 
-from edgora.adapters.loopback import free_port
-from edgora.adapters.rpc_chain import RpcChain
+from edgora.adapters.chain.rpc_chain import RpcChain
+from edgora.adapters.net.loopback import free_port
 from edgora.client import AsyncClient, Wallet
-from edgora.client.trust import unhex
+from edgora.client.keys.trust import unhex
 from edgora.wire import rest
 
 T = TypeVar("T")

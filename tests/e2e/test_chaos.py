@@ -5,7 +5,7 @@ import json
 import pytest
 from typer.testing import CliRunner
 
-from edgora.adapters.anvil_chain import find_anvil
+from edgora.adapters.chain.anvil_chain import find_anvil
 from edgora.cli import app
 
 

@@ -27,9 +27,9 @@ from e2e.stack import (
     until,
     volumes_tell,
 )
-from edgora.client.images import photo
-from edgora.client.kernel_checks import verify_output
 from edgora.client.kernels import order_for_kernel, order_for_module
+from edgora.kernels.bundled import verify_output
+from edgora.kernels.images import photo
 from edgora.wire import rest
 
 pytestmark = pytest.mark.docker

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from e2e.internet import Internet, missing
-from edgora.adapters.anvil_chain import find_anvil
-from edgora.client.images import photo
+from edgora.adapters.chain.anvil_chain import find_anvil
+from edgora.kernels.images import photo
 
 pytestmark = [
     pytest.mark.slow,

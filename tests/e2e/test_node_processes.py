@@ -19,15 +19,15 @@ from rich.console import Console
 from typer.testing import CliRunner
 
 from e2e.local_platform import EDGORA
-from edgora.adapters.anvil_chain import find_anvil
-from edgora.adapters.loopback import free_port
+from edgora.adapters.chain.anvil_chain import find_anvil
+from edgora.adapters.net.loopback import free_port
 from edgora.cli import app
 from edgora.client import AsyncClient
 from edgora.client.kernels import order_for_kernel
 from edgora.deploy.benchmarks.nodes import NodeProcesses, node_processes
 from edgora.deploy.benchmarks.transactions import NO_RATE_LIMITS
-from edgora.deploy.founding import read_member
 from edgora.deploy.scenario import load
+from edgora.deploy.setup.founding import read_member
 
 pytestmark = [
     pytest.mark.slow,

@@ -10,7 +10,7 @@ from playwright.sync_api import Locator, Page, expect, sync_playwright
 from browser import chromium
 from e2e.stack import Stack, run
 from e2e.test_faults_in_containers import act
-from edgora.client.images import photo
+from edgora.kernels.images import photo
 
 pytestmark = [pytest.mark.docker, pytest.mark.skipif(chromium.found() is None, reason="no Chromium is found")]
 _PATIENCE_MS = 600_000

@@ -14,7 +14,7 @@ import psutil
 import pytest
 
 from e2e.local_platform import EDGORA, platform, submit
-from edgora.adapters.anvil_chain import find_anvil, start_anvil
+from edgora.adapters.chain.anvil_chain import find_anvil, start_anvil
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found")]
 

@@ -21,19 +21,19 @@ import pytest
 
 from e2e.local_platform import EDGORA
 from e2e.stack import ROOT, run
-from edgora.adapters.anvil_chain import find_anvil, start_anvil
+from edgora.adapters.chain.anvil_chain import find_anvil, start_anvil
 from edgora.adapters.child_group import default_group
-from edgora.adapters.loopback import free_port
+from edgora.adapters.net.loopback import free_port
 from edgora.deploy.benchmarks.nodes import NodeProcesses
 from edgora.deploy.chaos.checks import check_ledgers, until_caught_up
-from edgora.deploy.processes import Services, launch_configs
+from edgora.deploy.launch.processes import Services, launch_configs
+from edgora.deploy.launch.supervise import LaunchConfig
 from edgora.deploy.reports.ledger_events import of_kind, read_events
-from edgora.deploy.run_folder import read_setup
-from edgora.deploy.supervise import LaunchConfig
+from edgora.deploy.setup.run_folder import read_setup
 from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import Fleet, Refunds, draw_arrivals, with_duration
 from edgora.ue.records import FleetRun, TaskRecord
-from edgora.wire.market_events import Verdict
+from edgora.wire.market.events import Verdict
 from edgora.wire.versions import NEWEST_VERSION
 
 pytestmark = [

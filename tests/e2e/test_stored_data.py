@@ -17,8 +17,8 @@ import pytest
 from typer.testing import CliRunner
 
 from e2e.local_platform import platform, submit
-from edgora.adapters.anvil_chain import find_anvil
-from edgora.adapters.loopback import free_port
+from edgora.adapters.chain.anvil_chain import find_anvil
+from edgora.adapters.net.loopback import free_port
 from edgora.cli import app
 from edgora.wire.versions import NEWEST_VERSION
 

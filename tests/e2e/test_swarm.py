@@ -10,8 +10,8 @@ import pytest
 
 from e2e.local_platform import EDGORA
 from e2e.stack import NODES, ROOT, run, until
-from edgora.adapters.loopback import free_port
-from edgora.client.images import photo
+from edgora.adapters.net.loopback import free_port
+from edgora.kernels.images import photo
 
 pytestmark = pytest.mark.docker
 

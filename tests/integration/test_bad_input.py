@@ -15,12 +15,13 @@ import httpx2
 import msgspec
 import pytest
 
-from edgora.client import Delivery, MemoryJournal, Order, Ticket, Wallet, flow, offers
+from edgora.client import Delivery, MemoryJournal, Order, Ticket, Wallet
+from edgora.client.tasks import flow, offers
 from edgora.crypto.seal import Context, Envelope
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused
-from edgora.wire.inputs import TaskInput
-from edgora.wire.ledger import Tx
+from edgora.wire.ledger.blocks import Tx
+from edgora.wire.tasks.inputs import TaskInput
 from embedded import ECHO, Embedded, own_module, spin, wallet
 
 RUN = """
@@ -245,10 +246,10 @@ def test_the_same_bytes_to_every_node_at_once_run_once(platform: Embedded, rich:
 def test_a_replayed_offer_is_told_from_a_repeated_request(platform: Embedded, rich: Wallet) -> None:
     """The same offer under a new sequence number: the ledger has seen it."""
     submission = msgspec.json.decode(recorded(platform, rich), type=rest.TaskSubmission)
-    from edgora.client.trust import hex0x, offer_of, unhex
-    from edgora.wire.codec import encode, to_u96
-    from edgora.wire.ledger import Kind, Tx
-    from edgora.wire.market import TaskPayload, VoucherPart
+    from edgora.client.keys.trust import hex0x, offer_of, unhex
+    from edgora.wire.encoding.codec import encode, to_u96
+    from edgora.wire.ledger.blocks import Kind, Tx
+    from edgora.wire.market.transactions import TaskPayload, VoucherPart
 
     voucher = submission.voucher
     assert voucher is not None

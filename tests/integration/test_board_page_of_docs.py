@@ -18,7 +18,7 @@ from typing import NamedTuple
 import httpx2
 import pytest
 
-from edgora.client.images import photo
+from edgora.kernels.images import photo
 
 pytestmark = pytest.mark.slow
 

@@ -15,8 +15,8 @@ from typer.testing import CliRunner, Result
 
 from edgora.cli import app
 from edgora.client import Wallet, tiles
-from edgora.client.images import Raster, photo
 from edgora.client.kernels import from_kernel_output
+from edgora.kernels.images import Raster, photo
 from embedded import ECHO, Embedded
 
 Edgora = Callable[..., Result]
@@ -318,7 +318,7 @@ def test_usage_errors_leave_stdout_empty(edgora: Edgora) -> None:
 
 
 def test_a_node_that_is_away_exits_1(edgora: Edgora, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("edgora.client.nodes._ROUNDS", 1)
+    monkeypatch.setattr("edgora.client.network.nodes._ROUNDS", 1)
     away = ("--node", "http://127.0.0.1:9")
     error = document(edgora("quote", "--kernel", "spin", "--json", *away, node=False), 1)["error"]
     assert (error["code"], error["field"]) == ("unavailable", "node")
@@ -357,7 +357,7 @@ def test_pins_bind_strangers_and_can_be_forgotten(
     (home / "consortia.json").write_bytes(msgspec.json.encode({first: other}))
     quote = ("quote", "--kernel", "spin", "--json")
     with monkeypatch.context() as far:
-        far.setattr("edgora.cli.ue_client.is_loopback_url", lambda _: False)
+        far.setattr("edgora.cli.use.ue_client.is_loopback_url", lambda _: False)
         refused = document(edgora(*quote), 2)["error"]
         assert (refused["field"], refused["fix"].endswith(f"`edgora pins forget {first}`")) == ("genesis_id", True)
     assert edgora(*quote).exit_code == 0, "a platform of this machine may be made anew"

@@ -14,16 +14,16 @@ import msgspec
 import pytest
 
 from edgora.client import Delivery, Journal, MemoryJournal, Order, Ticket, Wallet
-from edgora.client.flow import ticket_of
-from edgora.client.images import Raster, photo
-from edgora.client.kernel_checks import verify_output
 from edgora.client.kernels import demo_input, from_kernel_output, order_for_input, order_for_kernel
+from edgora.client.tasks.flow import ticket_of
+from edgora.kernels import names
+from edgora.kernels.bundled import verify_output
+from edgora.kernels.images import Raster, photo
 from edgora.wire import rest
+from edgora.wire.chain.settlement import lock_key
 from edgora.wire.errors import NotFound, Refused, RuleRefused, Unavailable, Unknown
-from edgora.wire.inputs import TaskInput
-from edgora.wire.kernels import names
-from edgora.wire.market import ResultCode
-from edgora.wire.settlement import lock_key
+from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.inputs import TaskInput
 from embedded import ECHO, Embedded, own_module, spin, wallet
 
 
@@ -397,8 +397,10 @@ def test_a_ticket_outlives_the_client_that_made_it(platform: Embedded, rich: Wal
 def test_a_client_that_stops_looking_leaves_no_stream_open(
     platform: Embedded, rich: Wallet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("edgora.node.stream.KEEP_ALIVE_S", 0.1)  # a node writes then, and finds that nobody reads
-    monkeypatch.setattr("edgora.client.delivery._HELD_ALONE_MS", 600)  # it holds its answer back for so long
+    monkeypatch.setattr(
+        "edgora.node.serving.stream.KEEP_ALIVE_S", 0.1
+    )  # a node writes then, and finds that nobody reads
+    monkeypatch.setattr("edgora.client.tasks.delivery._HELD_ALONE_MS", 600)  # it holds its answer back for so long
 
     def streams() -> float:
         lines = platform.get("/metrics").text.splitlines()

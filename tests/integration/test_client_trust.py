@@ -16,13 +16,13 @@ import msgspec
 import pytest
 
 from edgora.client import Client, MemoryJournal, Ticket, Untrusted, Wallet
-from edgora.client.flow import ticket_of
-from edgora.client.trust import offer_of
+from edgora.client.keys.trust import offer_of
+from edgora.client.tasks.flow import ticket_of
 from edgora.crypto.keys import SealingKey
 from edgora.wire import rest
-from edgora.wire.codec import decode, encode
+from edgora.wire.consortium.key_document import ServerMetadata
+from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import EdgoraError, Refused
-from edgora.wire.key_document import ServerMetadata
 from embedded import Embedded, sealing_key, spin
 
 Change = Callable[[dict[str, Any]], None]

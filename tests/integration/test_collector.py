@@ -18,9 +18,9 @@ from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTrace
 from opentelemetry.proto.trace.v1.trace_pb2 import Span
 from typer.testing import CliRunner
 
-from edgora.adapters.loopback import free_port
+from edgora.adapters.net.loopback import free_port
 from edgora.cli import app
-from edgora.client.images import photo
+from edgora.kernels.images import photo
 from edgora.ports.tracing import Stage
 from edgora.telemetry.logs import JsonFormatter
 from embedded import Embedded

@@ -6,10 +6,10 @@ import pytest
 
 from cluster import LIMIT_S, Cluster
 from consortium import CLIENT, SMALL_SEGMENTS
-from edgora.adapters.sqlite_store import SqliteReader
+from edgora.adapters.disk.sqlite_store import SqliteReader
 from edgora.crypto.proof import check_certificate
-from edgora.node.consensus import ConsensusNode
-from edgora.simulation.counter import CounterAction
+from edgora.node.consensus_app import ConsensusNode
+from edgora.simulation.workload.counter import CounterAction
 from edgora.wire.errors import Unavailable
 
 

@@ -10,17 +10,17 @@ import pytest
 
 from cluster import LIMIT_S, Cluster
 from consortium import CLIENT, SMALL_SEGMENTS
-from edgora.adapters.sqlite_store import SqliteStore
-from edgora.adapters.wal_files import WalFiles
+from edgora.adapters.disk.sqlite_store import SqliteStore
+from edgora.adapters.disk.wal_files import WalFiles
 from edgora.ledger.effects import Effects, Input, SnapshotImage
-from edgora.node.consensus import ConsensusNode
-from edgora.node.driver import Driver
-from edgora.simulation.counter import CounterApp
-from edgora.wire.application import Applied
-from edgora.wire.codec import decode
+from edgora.node.consensus.driver import Driver
+from edgora.node.consensus_app import ConsensusNode
+from edgora.simulation.workload.counter import CounterApp
+from edgora.wire.encoding.codec import decode
 from edgora.wire.errors import Broken, Unavailable
-from edgora.wire.ledger import BlockContext, Kind, OrderedTx, SignedTx, Tx
-from edgora.wire.pbft import encode_message
+from edgora.wire.ledger.application import Applied
+from edgora.wire.ledger.blocks import BlockContext, Kind, OrderedTx, SignedTx, Tx
+from edgora.wire.ledger.pbft import encode_message
 
 
 @pytest.mark.parametrize("torn", [1, 30, 200, 2_000])

@@ -7,9 +7,9 @@ import pytest
 
 from cluster import LIMIT_S, Cluster
 from consortium import SMALL_SEGMENTS
-from edgora.adapters.links import Identity
+from edgora.adapters.links.transport import Identity
 from edgora.crypto.sign import SigningKey
-from edgora.node.consensus import ConsensusNode
+from edgora.node.consensus_app import ConsensusNode
 from edgora.wire.errors import Conflict, Refused
 
 

@@ -4,13 +4,13 @@ import asyncio
 from pathlib import Path
 
 from cluster import LIMIT_S, Cluster
-from edgora.client.trust import Trust
+from edgora.client.keys.trust import Trust
 from edgora.crypto.links import LinkKey
 from edgora.crypto.sign import SigningKey
-from edgora.node.consensus import ConsensusNode
-from edgora.wire.codec import encode
-from edgora.wire.ledger import Kind, SignedTx, Tx, tx_hash
-from edgora.wire.members import Handover, Member, NextMembers
+from edgora.node.consensus_app import ConsensusNode
+from edgora.wire.encoding.codec import encode
+from edgora.wire.ledger.blocks import Kind, SignedTx, Tx, tx_hash
+from edgora.wire.ledger.members import Handover, Member, NextMembers
 
 NEW = 4
 

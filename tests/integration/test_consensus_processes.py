@@ -11,22 +11,22 @@ from pathlib import Path
 import pytest
 
 from consortium import Consortium, Wires, write_files
-from edgora.adapters.loopback import free_port
-from edgora.adapters.sqlite_store import SqliteReader
+from edgora.adapters.disk.sqlite_store import SqliteReader
+from edgora.adapters.net.loopback import free_port
 from edgora.crypto.sign import SigningKey
-from edgora.node import consensus
-from edgora.node.consensus_link import SocketConsensus
-from edgora.wire.codec import encode
+from edgora.node import consensus_app as consensus
+from edgora.node.consensus.link import SocketConsensus
+from edgora.wire.consortium.genesis import LinkEndpoint
+from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Unavailable
-from edgora.wire.genesis import LinkEndpoint
-from edgora.wire.ledger import Kind, SignedTx, Tx, tx_hash
-from edgora.wire.market import Cancel
+from edgora.wire.ledger.blocks import Kind, SignedTx, Tx, tx_hash
+from edgora.wire.market.transactions import Cancel
 
 LIMIT_S = 800
 
 
 class Processes:
-    """`python -m edgora.node.consensus` once a validator."""
+    """`python -m edgora.node.consensus_app` once a validator."""
 
     def __init__(self, folder: Path, consortium: Consortium, files: list[Path]) -> None:
         self.folder = folder
@@ -39,7 +39,7 @@ class Processes:
         self.running[index] = await asyncio.create_subprocess_exec(
             sys.executable,
             "-m",
-            "edgora.node.consensus",
+            "edgora.node.consensus_app",
             "--config",
             str(self.files[index]),
             stderr=asyncio.subprocess.PIPE,
@@ -121,7 +121,7 @@ async def test_four_processes_commit_through_their_sockets_and_survive_kills(pro
     second = await asyncio.create_subprocess_exec(
         sys.executable,
         "-m",
-        "edgora.node.consensus",
+        "edgora.node.consensus_app",
         "--config",
         str(processes.files[0]),
         stderr=asyncio.subprocess.PIPE,

@@ -12,8 +12,8 @@ from typer.testing import CliRunner
 
 from edgora.cli import app
 from edgora.deploy.reports.run import Latency, Money, Report, RoundLine
+from edgora.kernels import names
 from edgora.ue.miner import MinedSlot
-from edgora.wire.kernels import names
 
 DEMO_KERNELS = {"sobel", "blur", "matmul", "hashpuzzle", "nftcheck"}
 
@@ -236,7 +236,7 @@ def test_a_problem_makes_it_exit_1(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_an_experiment_runs_the_platform_with_each_setting_and_keeps_the_reports_figures(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    from edgora.deploy import experiment
+    from edgora.deploy.experiments import sweep as experiment
 
     ran: list[tuple[str, int, int]] = []
 

@@ -22,14 +22,14 @@ from typer.testing import CliRunner
 
 from edgora.cli import app
 from edgora.client import MemoryJournal, Ticket, Wallet
-from edgora.deploy.embedded import Cluster
+from edgora.deploy.launch.embedded import Cluster
 from edgora.deploy.reports.ledger_events import of_kind, read_events
 from edgora.deploy.reports.money import Money, reconcile_money
 from edgora.deploy.scenario import load
 from edgora.ports.faults import Act, FaultOrder
 from edgora.wire.errors import Unavailable
-from edgora.wire.market import Deposited, ResultCode
-from edgora.wire.market_events import FactApplied
+from edgora.wire.market.events import FactApplied
+from edgora.wire.market.transactions import Deposited, ResultCode
 from embedded import ECHO, Embedded, own_module, spin
 
 PAGE = Path(__file__).parents[2] / "docs" / "faults.md"

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from edgora.adapters.rpc_chain import RpcChain
+from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.wire.errors import RuleRefused
 from embedded import Embedded, spin
 

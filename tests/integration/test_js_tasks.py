@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from edgora import __version__
-from edgora.client.images import Raster
 from edgora.client.proofs import check_document, read_document
+from edgora.kernels.images import Raster
 from embedded import Embedded
 from integration.test_manual import blocks
 

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from edgora.adapters.anvil_chain import find_anvil
-from edgora.client.keystore import export_wallet, import_wallet, load_signing_key
+from edgora.adapters.chain.anvil_chain import find_anvil
+from edgora.client.keys.keystore import export_wallet, import_wallet, load_signing_key
 from edgora.wire.errors import Refused
 from embedded import wallet
 

@@ -10,7 +10,7 @@ from typer.testing import CliRunner
 
 from edgora.cli import app
 from edgora.client import Client
-from edgora.client.images import photo
+from edgora.kernels.images import photo
 from embedded import Embedded
 
 ROOT = Path(__file__).parents[2]

@@ -15,15 +15,15 @@ import msgspec
 import pytest
 from typer.testing import CliRunner, Result
 
-from edgora.adapters.rpc_chain import RpcChain
+from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.cli import app
 from edgora.client import Wallet
-from edgora.client.keystore import export_wallet
+from edgora.client.keys.keystore import export_wallet
 from edgora.crypto.sign import SigningKey
-from edgora.deploy.run_folder import NodeKeys, read_node_keys, rotate_sealing_key, write_home
-from edgora.wire.codec import from_u96
-from edgora.wire.market import OfferOpened
-from edgora.wire.settlement import lock_key
+from edgora.deploy.setup.run_folder import NodeKeys, read_node_keys, rotate_sealing_key, write_home
+from edgora.wire.chain.settlement import lock_key
+from edgora.wire.encoding.codec import from_u96
+from edgora.wire.market.transactions import OfferOpened
 from embedded import Embedded, spin, wallet
 
 ETHER = 10**18

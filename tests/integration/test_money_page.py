@@ -15,12 +15,12 @@ import httpx2
 import pytest
 
 from chain.hardhat import HARDHAT, hardhat_node
-from edgora.adapters.anvil_chain import find_anvil
+from edgora.adapters.chain.anvil_chain import find_anvil
 from edgora.client import Wallet
-from edgora.client.images import photo
-from edgora.client.keystore import export_wallet
+from edgora.client.keys.keystore import export_wallet
 from edgora.crypto.sign import SigningKey
-from edgora.deploy.run_folder import NodeKeys, write_genesis, write_home
+from edgora.deploy.setup.run_folder import NodeKeys, write_genesis, write_home
+from edgora.kernels.images import photo
 from embedded import Embedded, sealing_key
 
 PAGE = Path(__file__).parents[2] / "docs/money.md"

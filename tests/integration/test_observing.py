@@ -25,7 +25,7 @@ from typer.testing import CliRunner
 
 from edgora.cli import app
 from edgora.client import Wallet
-from edgora.client.images import photo
+from edgora.kernels.images import photo
 from edgora.ports.tracing import PARENT, Stage, span_id
 from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import draw_arrivals

@@ -9,7 +9,7 @@ import httpx2
 import psutil
 import pytest
 
-from edgora.adapters.loopback import free_port
+from edgora.adapters.net.loopback import free_port
 from embedded import Embedded
 
 ADDRESS = "127.0.0.2"

@@ -16,7 +16,7 @@ import pytest
 
 from edgora.client import Journal
 from edgora.telemetry.logs import JsonFormatter
-from edgora.wire.inputs import TaskInput
+from edgora.wire.tasks.inputs import TaskInput
 from embedded import ECHO, Embedded, binary, own_module
 
 MARKER = b"EDGORA PLAINTEXT " + os.urandom(24)

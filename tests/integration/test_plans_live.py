@@ -12,17 +12,17 @@ from typing import Any
 import msgspec
 import pytest
 
+from edgora import kernels
 from edgora.client.kernels import order_for_input
 from edgora.client.split import split
 from edgora.compute.limits import Limits
 from edgora.compute.sandbox import Sandbox
-from edgora.node.duties.pacing import Pace
+from edgora.node.runs.pacing import Pace
 from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import Fleet, Planning, Refunds, draw_arrivals
 from edgora.ue.records import FleetRun, TaskRecord
 from edgora.ue.workload import draw_task
-from edgora.wire import kernels
-from edgora.wire.market import ResultCode
+from edgora.wire.market.transactions import ResultCode
 from embedded import Embedded, wallet
 
 SPEED = 20_000_000

@@ -9,10 +9,10 @@ import msgspec
 import pytest
 from typer.testing import CliRunner
 
-from edgora.adapters.rpc_chain import RpcChain
+from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.cli import app
 from edgora.client import Wallet
-from edgora.client.wallet import write_secret_file
+from edgora.client.keys.wallet import write_secret_file
 from edgora.deploy.reports.ledger_events import read_events
 from edgora.deploy.reports.money import Money, reconcile_money
 from edgora.wire.errors import Refused

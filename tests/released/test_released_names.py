@@ -106,7 +106,12 @@ def test_old_names_are_for_old_programs_alone():
         for names in re.findall(r"^(\w.*) = .*kept for users' code", text, re.MULTILINE)
         for name in re.findall(r"\w+", names)
     }
-    assert ("edgora.wire.market", "Instance") in old
+    assert ("edgora.wire.market.transactions", "Instance") in old
+    offered = {
+        (renamed.today(place) or renamed.TAKEN_BY_ROOMS.get(place, place), name)
+        for place, names in RELEASED["names"].items()
+        for name in names.split()
+    }
     used = [
         f"{module}: {imported.name}"
         for module, text in texts.items()
@@ -114,7 +119,7 @@ def test_old_names_are_for_old_programs_alone():
         for line in ast.walk(ast.parse(text))
         if isinstance(line, ast.ImportFrom)
         for imported in line.names
-        if (line.module, imported.name) in old and imported.name not in RELEASED["names"].get(module, "").split()
+        if (line.module, imported.name) in old and (module, imported.name) not in offered
     ]
     assert used == []
 
@@ -174,3 +179,25 @@ def test_an_alias_is_the_same_module():
     assert edgora.lab.scenario is edgora.deploy.scenario
     with pytest.raises(ModuleNotFoundError, match=r"edgora\.lab\.nothing_of_this_name"):
         importlib.import_module("edgora.lab.nothing_of_this_name")
+
+
+@pytest.mark.parametrize(("room", "module"), renamed.TAKEN_BY_ROOMS.items())
+def test_a_room_offers_the_names_of_the_module_whose_name_it_took(room, module):
+    offered = {}
+    exec(f"from {room} import *", offered)
+    moved = importlib.import_module(module)
+    assert [name for name in moved.__all__ if offered.get(name) is not getattr(moved, name)] == []
+
+
+def test_a_room_loads_that_module_only_for_its_names():
+    program = """
+import sys
+from edgora.node.consensus import inbox
+assert "edgora.node.consensus_app" not in sys.modules
+"""
+    subprocess.run([sys.executable, "-c", program], check=True)
+
+
+def test_the_consensus_process_starts_by_its_released_name():
+    done = subprocess.run([sys.executable, "-m", "edgora.node.consensus", "-h"], check=True, capture_output=True)
+    assert b"--config" in done.stdout

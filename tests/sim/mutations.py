@@ -26,12 +26,14 @@ MUTANTS = (
         "certificates of q - 1 signers are made and believed",
         (
             Edit(
-                L + "quorum",
+                L + "model.quorum",
                 "self._quorum_size = quorum(len(validators))",
                 "self._quorum_size = quorum(len(validators)) - 1",
             ),
             Edit(
-                L + "quorum", "        need = quorum(len(validators))\n", "        need = quorum(len(validators)) - 1\n"
+                L + "model.quorum",
+                "        need = quorum(len(validators))\n",
+                "        need = quorum(len(validators)) - 1\n",
             ),
             Edit(L + "config", "return quorum(self.n)", "return quorum(self.n) - 1"),
         ),
@@ -39,14 +41,20 @@ MUTANTS = (
     Mutant(
         "tip_not_reported",
         "VIEW_CHANGE names no tip",
-        (Edit(L + "views", "    headers = _tip_headers(core)\n", "    headers: tuple[Header, ...] | None = ()\n"),),
+        (
+            Edit(
+                L + "agreement.views",
+                "    headers = _tip_headers(core)\n",
+                "    headers: tuple[Header, ...] | None = ()\n",
+            ),
+        ),
     ),
     Mutant(
         "base_by_height",
         "the base is chosen by height before view",
         (
             Edit(
-                L + "views",
+                L + "agreement.views",
                 "key=lambda base: (base.view, base.height, not base.is_tip, base.hash)",
                 "key=lambda base: (base.height, base.view, not base.is_tip, base.hash)",
             ),
@@ -57,7 +65,7 @@ MUTANTS = (
         "the first block of a view need not be its base",
         (
             Edit(
-                L + "views",
+                L + "agreement.views",
                 "view.last_height, view.last_hash, view.pending_base = base.height - 1, tip_header.parent, base",
                 "view.last_height, view.last_hash, view.pending_base = base.height - 1, tip_header.parent, None",
             ),
@@ -68,12 +76,12 @@ MUTANTS = (
         "a new view votes on the base's ancestors one by one, lowest first",
         (
             Edit(
-                L + "state",
+                L + "model.state",
                 "    last_height: int = 0\n",
                 "    rebase: list[Base] = field(default_factory=list)\n    last_height: int = 0\n",
             ),
             Edit(
-                L + "views",
+                L + "agreement.views",
                 "        view.last_height, view.last_hash, view.pending_base = base.height - 1, tip_header.parent, base\n",
                 "        row = [base.hash] if chain.lowest_missing_block(core, base.hash) else chain.ancestry(core, base.hash)[::-1]\n"
                 "        view.rebase = [Base(base.view, core.chain.header(h).height, h, is_tip=True) for h in row]\n"
@@ -82,7 +90,7 @@ MUTANTS = (
                 "        view.last_height, view.last_hash, view.pending_base = base.height - 1, tip_header.parent, base\n",
             ),
             Edit(
-                L + "normal_case",
+                L + "agreement.normal_case",
                 "        view.pending_base = None\n        for block_hash in chain.ancestry",
                 "        view.pending_base = view.rebase.pop(0) if view.rebase else None\n        for block_hash in chain.ancestry",
             ),
@@ -91,7 +99,7 @@ MUTANTS = (
     Mutant(
         "parent_unchecked",
         "a proposal may hang on any parent",
-        (Edit(L + "normal_case", "(linked and header.parent == core.view.last_hash, ", "(linked, "),),
+        (Edit(L + "agreement.normal_case", "(linked and header.parent == core.view.last_hash, ", "(linked, "),),
         "seed",
         "bad_blocks",
     ),
@@ -100,7 +108,7 @@ MUTANTS = (
         "PREPARE leaves before its record is on the disk",
         (
             Edit(
-                L + "normal_case",
+                L + "agreement.normal_case",
                 "    core.persist(record, sync=True)\n    known.accepted_view",
                 "    core.persist(record)\n    known.accepted_view",
             ),
@@ -112,12 +120,12 @@ MUTANTS = (
         "votes of another view count towards a certificate",
         (
             Edit(
-                L + "normal_case",
+                L + "agreement.normal_case",
                 "    slot = (message.PHASE, message.view, message.height)\n",
                 "    slot = (message.PHASE, core.view.view, message.height)\n",
             ),
             Edit(
-                L + "quorum",
+                L + "model.quorum",
                 "if self._recover(digest, cast.signature) != self._validators[signer]:",
                 "if not any(self._recover(Vote(phase, self._epoch, v, height, block_hash).digest(self._domain), cast.signature)"
                 " == self._validators[signer] for v in range(max(0, view - 1), view + 2)):",
@@ -127,14 +135,14 @@ MUTANTS = (
     Mutant(
         "view_change_tip_unchecked",
         "the tip certificate of a VIEW_CHANGE is believed as it comes",
-        (Edit(L + "views", " or not core.check.is_valid(tip, Phase.PREPARE):", ":"),),
+        (Edit(L + "agreement.views", " or not core.check.is_valid(tip, Phase.PREPARE):", ":"),),
     ),
     Mutant(
         "votes_after_leaving",
         "a replica goes on voting in the view that it sent VIEW_CHANGE for",
         (
             Edit(
-                L + "views",
+                L + "agreement.views",
                 "    view.view = new_view\n    view.active = False\n    view.own_change = change\n    view.left_because = why\n"
                 "    view.changes[core.me] = change\n    _forget_view(core)\n",
                 "    view.own_change, view.left_because = change, why\n    view.changes[core.me] = change\n"
@@ -142,9 +150,9 @@ MUTANTS = (
                 "    core.timers.progress_since = core.timers.heartbeat_ms = core.timers.rearmed_ms = core.now\n"
                 "    core.timers.overdue.clear()\n",
             ),
-            Edit(L + "views", "    if why and ", "    if why and view.own_change is None and "),
+            Edit(L + "agreement.views", "    if why and ", "    if why and view.own_change is None and "),
             Edit(
-                L + "views",
+                L + "agreement.views",
                 "    if len(later_views) > core.f:\n",
                 "    if len(later_views) > core.f and view.own_change is None:\n",
             ),
@@ -154,21 +162,21 @@ MUTANTS = (
     Mutant(
         "join_on_one",
         "one VIEW_CHANGE for a higher view is enough to follow",
-        (Edit(L + "views", "    if len(later_views) > core.f:\n", "    if later_views:\n"),),
+        (Edit(L + "agreement.views", "    if len(later_views) > core.f:\n", "    if later_views:\n"),),
         "seed",
         "huge_views",
     ),
     Mutant(
         "seq_consumed_twice",
         "an executed sequence number runs again",
-        (Edit(L + "executor", "if tx.seq != due:", "if tx.seq > due:"),),
+        (Edit(L + "execution.executor", "if tx.seq != due:", "if tx.seq > due:"),),
         "seed",
         "bad_blocks",
     ),
     Mutant(
         "tx_signature_unchecked",
         "a proposal's transaction signatures are believed",
-        (Edit(L + "normal_case", "    if all(ok):\n", "    if ok is not None:\n"),),
+        (Edit(L + "agreement.normal_case", "    if all(ok):\n", "    if ok is not None:\n"),),
         "seed",
         "bad_blocks",
     ),
@@ -177,7 +185,7 @@ MUTANTS = (
         "a PREPARE counts as COMMIT",
         (
             Edit(
-                L + "normal_case",
+                L + "agreement.normal_case",
                 "    slot = (message.PHASE, message.view, message.height)\n",
                 "    slot = (Phase.COMMIT, message.view, message.height)\n",
             ),
@@ -188,7 +196,7 @@ MUTANTS = (
         "a restart passes over blocks up to the log's stable checkpoint, though its snapshot was never stored",
         (
             Edit(
-                L + "boot",
+                L + "recovery.boot",
                 "        executed_height = core.chain.head.height\n",
                 "        stable = [r for r in state.records if isinstance(r, pbft.WalStable)]\n"
                 "        executed_height = max(core.chain.head.height, *(r.certificate.body.height for r in stable), 0)\n",
@@ -202,7 +210,7 @@ MUTANTS = (
         "blocks are ordered above the last one of an epoch",
         (
             Edit(
-                L + "normal_case",
+                L + "agreement.normal_case",
                 "return header.epoch == core.config.epoch and header.next_epoch != bytes(32)",
                 "return False",
             ),
@@ -214,7 +222,7 @@ MUTANTS = (
         "new validators take over before everybody can know of them",
         (
             Edit(
-                L + "members",
+                L + "execution.members",
                 "(height + self._params.window + 1) // interval * interval + interval",
                 "height // interval * interval + interval",
             ),
@@ -226,7 +234,7 @@ MUTANTS = (
         "a header may name any next epoch",
         (
             Edit(
-                L + "chain",
+                L + "agreement.chain",
                 "    if header.next_epoch != core.executor",
                 "    if False and header.next_epoch != core.executor",
             ),
@@ -238,8 +246,10 @@ MUTANTS = (
         "results_unchecked",
         "a header's state and receipt roots are believed",
         (
-            Edit(L + "chain", "    if root is not None and root != header.state_root:\n", "    if False:\n"),
-            Edit(L + "chain", "    if receipts is not None and receipts != (", "    if False and receipts != ("),
+            Edit(L + "agreement.chain", "    if root is not None and root != header.state_root:\n", "    if False:\n"),
+            Edit(
+                L + "agreement.chain", "    if receipts is not None and receipts != (", "    if False and receipts != ("
+            ),
         ),
         "seed",
         "bad_blocks",

@@ -12,14 +12,21 @@ import pytest
 
 from edgora.ledger.effects import Boot, DurableState
 from edgora.ledger.replica import Replica
-from edgora.ledger.wal import LogCursor, frame, scan
-from edgora.simulation.load import CounterLoad
+from edgora.ledger.storage.wal import LogCursor, frame, scan
 from edgora.simulation.schedules import Fault, Schedule
+from edgora.simulation.workload.load import CounterLoad
 from edgora.simulation.world import EPOCH_MS, World
 from edgora.wire.errors import Broken
-from edgora.wire.pbft import CheckpointVote, Commit, Prepare, PrePrepare, encode_message
-from edgora.wire.view_change import NewView, ViewChange
-from edgora.wire.wal_records import WalAccepted
+from edgora.wire.ledger.pbft import (
+    CheckpointVote,
+    Commit,
+    NewView,
+    Prepare,
+    PrePrepare,
+    ViewChange,
+    WalAccepted,
+    encode_message,
+)
 
 LAST = 64
 SIGNED = (Prepare, Commit, ViewChange, CheckpointVote, PrePrepare, NewView)

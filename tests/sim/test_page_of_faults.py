@@ -12,7 +12,7 @@ import pytest
 from typer.testing import CliRunner
 
 from edgora.cli import app
-from edgora.simulation.strategies import STRATEGIES, compare_strategies
+from edgora.simulation.market.strategies import STRATEGIES, compare_strategies
 
 ROOT = Path(__file__).parents[2]
 PAGE = (ROOT / "docs" / "faults.md").read_text()
@@ -35,7 +35,8 @@ def test_the_simulations_of_the_page(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("os.cpu_count", lambda: 1)
     liar = next(strategy for strategy in STRATEGIES if strategy.name == "makes results up")
     monkeypatch.setattr(
-        "edgora.simulation.strategies.compare_strategies", partial(compare_strategies, tasks=40, strategies=(liar,))
+        "edgora.simulation.market.strategies.compare_strategies",
+        partial(compare_strategies, tasks=40, strategies=(liar,)),
     )
     ran = [words for program, *words in commands() if program == "edgora"]
     assert [words[1] for words in ran] == ["--seeds", "--scenarios", "--members", "--seeds", "--strategies"]

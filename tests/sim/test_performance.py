@@ -3,10 +3,10 @@
 import msgspec
 import pytest
 
-from edgora.simulation.performance import Measurement, PerformanceSettings, PerformanceSimulation
-from edgora.simulation.processors import CpuCosts
-from edgora.wire.ledger import max_faulty
-from edgora.wire.market_params import MarketParams
+from edgora.simulation.performance.processors import CpuCosts
+from edgora.simulation.performance.simulator import Measurement, PerformanceSettings, PerformanceSimulation
+from edgora.wire.ledger.blocks import max_faulty
+from edgora.wire.market.transactions import MarketParams
 
 PRICES = CpuCosts(
     message=40,

@@ -7,10 +7,10 @@ test_consensus_cluster.
 
 import pytest
 
-from edgora.simulation.history import check_proofs
-from edgora.simulation.host import Host
+from edgora.simulation.machines.host import Host
 from edgora.simulation.schedules import Fault, Schedule
 from edgora.simulation.violation import Violation
+from edgora.simulation.workload.history import check_proofs
 from edgora.simulation.world import World
 
 

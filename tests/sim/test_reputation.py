@@ -2,10 +2,10 @@
 
 import pytest
 
-from edgora.market import work_rounds
-from edgora.simulation.reputation import simulate_conducts
-from edgora.simulation.work_rounds import RoundParams, predict_rounds
-from edgora.wire.work import WorkParams
+from edgora.market.mining import work_rounds
+from edgora.simulation.market.reputation import simulate_conducts
+from edgora.simulation.market.work_rounds import RoundParams, predict_rounds
+from edgora.wire.market.work import WorkParams
 
 
 @pytest.fixture(scope="module")

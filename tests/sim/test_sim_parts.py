@@ -5,20 +5,28 @@ import random
 import pytest
 
 from edgora.ledger.effects import SnapshotImage
-from edgora.ledger.state_tree import StateTree
-from edgora.simulation.disk import Disk
-from edgora.simulation.history import Operation, check_history
-from edgora.simulation.host import Clock
-from edgora.simulation.message_checks import MessageChecker, SharedObservations
-from edgora.simulation.network import Network
-from edgora.simulation.reference import state_root_of
+from edgora.ledger.execution.state_tree import StateTree
+from edgora.simulation.machines.disk import Disk
+from edgora.simulation.machines.host import Clock
+from edgora.simulation.machines.message_checks import MessageChecker, SharedObservations
+from edgora.simulation.machines.network import Network
+from edgora.simulation.machines.reference import state_root_of
 from edgora.simulation.schedules import Schedule, draw_schedule
 from edgora.simulation.signatures import KeyRegistry, StubRegistry
 from edgora.simulation.violation import Violation
-from edgora.wire.ledger import Certificate, Header, Phase, Receipt, SignedTx, Tx, Vote, max_faulty
-from edgora.wire.pbft import Commit, Prepare
-from edgora.wire.view_change import NewView, ViewChange, ViewChangeBody
-from edgora.wire.wal_records import WalAccepted, WalNewView, WalTip, WalView
+from edgora.simulation.workload.history import Operation, check_history
+from edgora.wire.ledger.blocks import Certificate, Header, Phase, Receipt, SignedTx, Tx, Vote, max_faulty
+from edgora.wire.ledger.pbft import (
+    Commit,
+    NewView,
+    Prepare,
+    ViewChange,
+    ViewChangeBody,
+    WalAccepted,
+    WalNewView,
+    WalTip,
+    WalView,
+)
 
 ZERO = bytes(32)
 SIG = bytes(65)

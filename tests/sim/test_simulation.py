@@ -130,7 +130,7 @@ def test_several_processes_find_the_same():
 def test_the_verb_prints_one_document_and_one_command_for_each_failure(monkeypatch):
     from typer.testing import CliRunner
 
-    from edgora.cli import sim
+    from edgora.cli.measure import sim
 
     verb = typer.Typer()
     sim.app_commands(verb)

@@ -24,10 +24,17 @@ from pathlib import Path
 import pytest
 
 from edgora.ledger.effects import ALL
-from edgora.wire.ledger import CheckpointBody, Phase
-from edgora.wire.pbft import CheckpointVote, Commit, Prepare, PrePrepare, PutCertificate, Status, TxGossip
-from edgora.wire.view_change import NewView, ViewChange
-from edgora.wire.wal_records import (
+from edgora.wire.ledger.blocks import CheckpointBody, Phase
+from edgora.wire.ledger.pbft import (
+    CheckpointVote,
+    Commit,
+    NewView,
+    Prepare,
+    PrePrepare,
+    PutCertificate,
+    Status,
+    TxGossip,
+    ViewChange,
     WalAccepted,
     WalBlock,
     WalCheckpoint,

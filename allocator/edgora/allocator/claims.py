@@ -10,8 +10,8 @@ from typing import Any, Generic, Literal, TypeVar
 import msgspec
 from numpy.typing import NDArray
 
-from edgora.allocator.arrays import NotNegative, Seed
-from edgora.allocator.files import write_json
+from edgora.allocator.formats.arrays import NotNegative, Seed
+from edgora.allocator.formats.files import write_json
 from edgora.allocator.solvers import Found
 from edgora.released import FormerFieldOrder
 

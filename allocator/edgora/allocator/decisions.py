@@ -10,8 +10,8 @@ from typing import Any, Protocol, TypeVar
 import numpy as np
 
 from edgora.allocator import solvers
-from edgora.allocator.arrays import Floats, Ints, read_decision
-from edgora.allocator.files import read_json
+from edgora.allocator.formats.arrays import Floats, Ints, read_decision
+from edgora.allocator.formats.files import read_json
 from edgora.allocator.solvers import Found, PaperProblem, Search, plan_and_bound
 from edgora.wire.errors import Refused
 

@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 import numpy as np
 
-from edgora.allocator.arrays import Bools, Ints
+from edgora.allocator.formats.arrays import Bools, Ints
 from edgora.allocator.solvers import Found, Search, SolverOptions
 from edgora.allocator.table import Plan, Table
 

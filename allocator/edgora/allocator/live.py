@@ -16,8 +16,8 @@ T is the task's duration, ok says whether the market accepts the pair, and W is 
 at least the share of one of its parallel slots. Prices and asks are in gwei per Mfuel, hence the factor 1000 in W.
 `forward` is the source's price for passing on 1024 bytes of input.
 
-These are the formulas of `market.rules.round_table` as array operations. Without arrays, a full round of 256 tasks
-and 64 servers would use up the time budget. A test checks that both implementations agree.
+These are the formulas of `market.model.rules.round_table` as array operations. Without arrays, a full round of 256
+tasks and 64 servers would use up the time budget. A test checks that both implementations agree.
 
 A policy sees W / max W in floats. Its plan is completed with the pairs that still fit, and valued in integers. If the
 ledger would refuse the proposal, `propose` returns a `Reason` instead.
@@ -32,18 +32,17 @@ from typing import Any, Protocol
 import numpy as np
 from numpy.typing import NDArray
 
-from edgora.allocator.arrays import Bools, Ints
+from edgora.allocator.formats.arrays import Bools, Ints
 from edgora.allocator.solvers import Found
 from edgora.allocator.table import REJECTED, Plan, Table, fill_greedily
-from edgora.market import grants
-from edgora.market.rules import MAX_POLICY_OCTETS, Refusal
-from edgora.wire.codec import encode, to_u128
+from edgora.market.mining import grants
+from edgora.market.model.rules import MAX_POLICY_OCTETS, Refusal
+from edgora.wire.encoding.codec import encode, to_u128
+from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import EdgoraError, Refused
-from edgora.wire.hashing import keccak
-from edgora.wire.market import Allocation, Reason, refusal_sentence
-from edgora.wire.round_instance import RoundInstance
+from edgora.wire.market.transactions import Allocation, Reason, RoundInstance, refusal_sentence
+from edgora.wire.market.work import GrantsInstance, GrantsPayload
 from edgora.wire.units import Digest
-from edgora.wire.work import GrantsInstance, GrantsPayload
 
 __all__ = ["LivePolicy", "LiveRound", "propose", "propose_grants"]
 

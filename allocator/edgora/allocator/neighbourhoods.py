@@ -10,9 +10,9 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from edgora.allocator.arrays import Floats, Ints
+from edgora.allocator.formats.arrays import Floats, Ints
+from edgora.allocator.formats.traces import Trace, TraceKind, TraceSource
 from edgora.allocator.radio import uniform_square
-from edgora.allocator.traces import Trace, TraceKind, TraceSource
 from edgora.wire.errors import Refused
 
 __all__ = ["TracePositions", "positions_from_traces"]

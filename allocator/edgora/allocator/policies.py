@@ -16,7 +16,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from edgora.allocator import papers
-from edgora.allocator.arrays import Settings
+from edgora.allocator.formats.arrays import Settings
 from edgora.allocator.greedy import Associated, GreedyGlobal
 from edgora.allocator.live import LivePolicy
 from edgora.allocator.registry import PolicyRunner, policy, user_policy

@@ -20,8 +20,8 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from edgora.allocator import papers
-from edgora.allocator.arrays import Settings
-from edgora.allocator.files import check_writable
+from edgora.allocator.formats.arrays import Settings
+from edgora.allocator.formats.files import check_writable
 from edgora.allocator.learn.problem import Evaluation, Learning, Note, ignore_progress
 from edgora.allocator.neighbourhoods import TracePositions
 from edgora.allocator.solvers import Found, Search, Solver

@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import Any, ClassVar, Literal, Protocol
 
 from edgora.allocator import papers
-from edgora.allocator.arrays import Settings, StrictStruct
-from edgora.allocator.files import check_writable, checked_indices, read_settings
+from edgora.allocator.formats.arrays import Settings, StrictStruct
+from edgora.allocator.formats.files import check_writable, checked_indices, read_settings
 from edgora.allocator.table import Table
 from edgora.wire.errors import NotFound, Refused
 

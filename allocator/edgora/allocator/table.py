@@ -16,7 +16,7 @@ from typing import Any, cast
 import numpy as np
 from numpy.typing import NDArray
 
-from edgora.allocator.arrays import Bools, Floats, Ints
+from edgora.allocator.formats.arrays import Bools, Floats, Ints
 
 __all__ = ["REJECTED", "Plan", "Table", "Weights", "associate_greedily", "fill_greedily"]
 

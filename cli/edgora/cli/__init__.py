@@ -7,62 +7,6 @@ its function.
 This is the top layer: it may import every other package, and none imports it. Commands parse options, call those
 packages and print the result. A new command goes into the module of its topic, into that module's `app_commands`, and
 into COMMAND_MODULES below. Its docstring is its --help text.
-
-The lists below name each module, then its commands or its purpose.
-
-Shared by the commands:
-
-options       common options, and parsers for their values
-output        printing, errors and exit codes; the `cli_command` decorator
-ue_client     opening a user's key and a connected client
-orders        building the client's orders from files and options
-payments      sending a transaction to the contract
-report        the report of a run, as tables
-
-Using a platform:
-
-submit        submit, quote
-tasks         tasks, verify
-kernel        kernel check
-wallet        wallet: deposits, exits and key files
-pins          pins: which consortium is trusted for each node
-
-Running a platform:
-
-demo          demo
-operations    genesis, deploy, allocators, up
-keys          keys: a node's keys, and signing the genesis document
-node          node run, export, import
-server        server: stake and earnings
-consortium    consortium: validators, upgrades and rewards
-
-Observing a platform:
-
-health        doctor, status
-board         board
-top           top, why
-top_source    polling the nodes, with failover; `status` and `ledger` use it too
-top_model     the rows and the JSON document of `top`
-top_screen    rendering those rows
-ledger        ledger status, why, blocks, work
-ledger_model  the diagnosis of a stalled ledger
-version       version
-
-Testing and measuring:
-
-fleet         fleet
-faults        break, faults, node lie
-chaos         chaos
-sim           sim
-bench         gas, bench; it also registers the commands of `papers`
-
-Allocation research:
-
-allocate      draw, solve, score
-learning      train, evaluate, policies
-experiment    experiment
-jobs          jobs: solving, training and evaluating on an allocator
-papers        reproduce, bench allocator, bench env
 """
 
 import importlib
@@ -81,44 +25,44 @@ from edgora import __version__
 __all__ = ["COMMAND_MODULES", "app", "main"]
 
 COMMAND_MODULES = {
-    "submit": "submit",
-    "quote": "submit",
-    "verify": "tasks",
-    "tasks": "tasks",
-    "kernel": "kernel",
-    "wallet": "wallet",
-    "pins": "pins",
-    "top": "top",
-    "why": "top",
-    "demo": "demo",
-    "keys": "keys",
-    "genesis": "operations",
-    "deploy": "operations",
-    "allocators": "operations",
-    "up": "operations",
-    "node": "node",
-    "server": "server",
-    "consortium": "consortium",
-    "fleet": "fleet",
-    "doctor": "health",
-    "status": "health",
-    "ledger": "ledger",
-    "board": "board",
-    "break": "faults",
-    "faults": "faults",
-    "chaos": "chaos",
-    "draw": "allocate",
-    "solve": "allocate",
-    "score": "allocate",
-    "train": "learning",
-    "evaluate": "learning",
-    "policies": "learning",
-    "experiment": "experiment",
-    "jobs": "jobs",
-    "sim": "sim",
-    "gas": "bench",
-    "reproduce": "bench",
-    "bench": "bench",
+    "submit": "use.submit",
+    "quote": "use.submit",
+    "verify": "use.tasks",
+    "tasks": "use.tasks",
+    "kernel": "use.kernel",
+    "wallet": "use.wallet",
+    "pins": "use.pins",
+    "top": "observe.top",
+    "why": "observe.top",
+    "demo": "operate.demo",
+    "keys": "operate.keys",
+    "genesis": "operate.operations",
+    "deploy": "operate.operations",
+    "allocators": "operate.operations",
+    "up": "operate.operations",
+    "node": "operate.node",
+    "server": "operate.server",
+    "consortium": "operate.consortium",
+    "fleet": "operate.fleet",
+    "doctor": "observe.health",
+    "status": "observe.health",
+    "ledger": "observe.ledger",
+    "board": "observe.board",
+    "break": "operate.faults",
+    "faults": "operate.faults",
+    "chaos": "measure.chaos",
+    "draw": "research.allocate",
+    "solve": "research.allocate",
+    "score": "research.allocate",
+    "train": "research.learning",
+    "evaluate": "research.learning",
+    "policies": "research.learning",
+    "experiment": "research.experiment",
+    "jobs": "research.jobs",
+    "sim": "measure.sim",
+    "gas": "measure.bench",
+    "reproduce": "measure.bench",
+    "bench": "measure.bench",
     "version": "version",
 }
 """Maps each command name to the module that defines it, in the order of `edgora --help`."""

@@ -30,9 +30,9 @@ from starlette.routing import BaseRoute, Mount, Route
 from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from edgora.adapters.http_connections import HttpConnection
-from edgora.adapters.http_faults import HttpFaults
-from edgora.adapters.http_relay import HttpRelay
+from edgora.adapters.faults.http_faults import HttpFaults
+from edgora.adapters.net.http_connections import HttpConnection
+from edgora.adapters.net.http_relay import HttpRelay
 from edgora.board.faults import fault_routes
 from edgora.board.kernels import shipped_kernels
 from edgora.board.nodes import BoardNode, BoardNodes

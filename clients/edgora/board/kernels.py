@@ -6,7 +6,7 @@ The board's web page uses the list to show a kernel's name in place of its diges
 from dataclasses import dataclass
 from typing import Final, Literal
 
-from edgora.wire.kernels import Manifest, load, names
+from edgora.kernels import Manifest, load, names
 
 __all__ = ["BoardKernel", "KernelOption", "shipped_kernels"]
 

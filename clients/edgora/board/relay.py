@@ -11,7 +11,7 @@ from starlette.responses import StreamingResponse
 from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
-from edgora.adapters.http_relay import HttpRelay
+from edgora.adapters.net.http_relay import HttpRelay
 from edgora.board.nodes import BoardNodes
 from edgora.board.settings import CLIENT_HEADER
 from edgora.wire.rest.cors import is_open_to_browsers

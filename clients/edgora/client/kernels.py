@@ -14,15 +14,23 @@ A bundled kernel's arguments bound the fuel that it can use, so its orders never
 
 from typing import Final
 
-from edgora.client.images import Raster
-from edgora.client.kernel_inputs import Option, Options, demo_input, parse_options, raster_input, to_kernel_input
-from edgora.client.kernel_outputs import from_kernel_output, to_kernel_output
-from edgora.client.orders import Order
+from edgora.client.account.orders import Order
+from edgora.kernels import load
+from edgora.kernels.bundled import (
+    Option,
+    Options,
+    demo_input,
+    from_kernel_output,
+    parse_options,
+    raster_input,
+    to_kernel_input,
+    to_kernel_output,
+)
+from edgora.kernels.images import Raster
 from edgora.wire.errors import Refused
-from edgora.wire.inputs import TaskInput
-from edgora.wire.kernels import load
-from edgora.wire.market import MAX_MODULE, MAX_PAGES
-from edgora.wire.module import inspect, strip_custom_sections
+from edgora.wire.market.transactions import MAX_MODULE, MAX_PAGES
+from edgora.wire.tasks.inputs import TaskInput
+from edgora.wire.tasks.module import inspect, strip_custom_sections
 
 __all__ = [
     "Option",

@@ -10,14 +10,14 @@ from typing import Annotated, Literal
 
 import msgspec
 
-from edgora.client.flow import Delivery, Ticket
-from edgora.client.trust import Trust, Untrusted, hex0x, newest_epoch, offer_body, offer_of, salted_digest, unhex
+from edgora.client.keys.trust import Trust, Untrusted, hex0x, newest_epoch, offer_body, offer_of, salted_digest, unhex
+from edgora.client.tasks.flow import Delivery, Ticket
 from edgora.crypto.sign import recover
 from edgora.wire import rest
-from edgora.wire.codec import decode, encode
+from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import EdgoraError, Refused
-from edgora.wire.ledger import Kind, Receipt, ReceiptProof, Tx, TxProof
-from edgora.wire.market import ResultCode, SettlementPayload, TaskPayload
+from edgora.wire.ledger.blocks import Kind, Receipt, ReceiptProof, Tx, TxProof
+from edgora.wire.market.transactions import ResultCode, SettlementPayload, TaskPayload
 from edgora.wire.text import decode_text
 
 __all__ = [

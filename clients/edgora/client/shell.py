@@ -15,12 +15,23 @@ from typing import Any, Generic, TypeVar, get_args
 
 import httpx2
 
-from edgora.client.connections import KEEPALIVE_S, MAX_CONNECTIONS, MAX_IDLE
-from edgora.client.journal import MemoryJournal
-from edgora.client.session import Session
-from edgora.client.steps import Done, Entropy, Http, Now, OpenLock, ReadJournal, Step, Tell, UnixTime, WriteJournal
-from edgora.client.trust import unhex
-from edgora.client.wallet import Wallet
+from edgora.client.account.session import Session
+from edgora.client.keys.trust import unhex
+from edgora.client.keys.wallet import Wallet
+from edgora.client.network.connections import KEEPALIVE_S, MAX_CONNECTIONS, MAX_IDLE
+from edgora.client.network.steps import (
+    Done,
+    Entropy,
+    Http,
+    Now,
+    OpenLock,
+    ReadJournal,
+    Step,
+    Tell,
+    UnixTime,
+    WriteJournal,
+)
+from edgora.client.tasks.journal import MemoryJournal
 from edgora.wire.errors import Refused, Unavailable
 
 __all__ = ["Shell", "copy_signature", "node_urls", "now_ms", "request_arguments"]

@@ -11,10 +11,10 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from edgora.client.images import Raster, Strips
+from edgora.kernels import Manifest, Value, load, names
+from edgora.kernels.images import Raster, Strips
 from edgora.wire.errors import WireError
-from edgora.wire.inputs import TaskInput
-from edgora.wire.kernels import Manifest, Value, load, names
+from edgora.wire.tasks.inputs import TaskInput
 
 __all__ = ["Halves", "SplitRefused", "split", "splittable"]
 

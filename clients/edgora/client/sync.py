@@ -1,6 +1,7 @@
 """The blocking client. It performs the steps of a flow in the calling thread.
 
-A flow is a generator that yields steps, such as "send this request", and is sent their answers (see `client.steps`).
+A flow is a generator that yields steps, such as "send this request", and is sent their answers (see
+`client.network.steps`).
 """
 
 import threading
@@ -14,13 +15,14 @@ from typing import Any, Concatenate, ParamSpec, Self, TypeVar
 import httpx2
 import msgspec
 
-from edgora.client import exits, flow, funding, orders, session
-from edgora.client.flow import Delivery
-from edgora.client.hedging import RaceSchedule
-from edgora.client.orders import Order
-from edgora.client.session import Session
+from edgora.client.account import exits, funding, orders, session
+from edgora.client.account.orders import Order
+from edgora.client.account.session import Session
+from edgora.client.network.hedging import RaceSchedule
+from edgora.client.network.steps import AcquireMutex, Flow, Http, NextEvent, OpenLock, Pause, Race, Reply, Unreachable
 from edgora.client.shell import Shell, copy_signature, now_ms, request_arguments
-from edgora.client.steps import AcquireMutex, Flow, Http, NextEvent, OpenLock, Pause, Race, Reply, Unreachable
+from edgora.client.tasks import flow
+from edgora.client.tasks.flow import Delivery
 from edgora.wire import rest
 
 __all__ = ["Client"]

@@ -10,13 +10,13 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
-from edgora.client.images import MAX_SAMPLES, MAX_TILED_SAMPLES, Raster, Strips
-from edgora.client.kernel_inputs import Options, default_blur_radius, parse_options
+from edgora.client.account.orders import Order
 from edgora.client.kernels import order_for_raster
-from edgora.client.orders import Order
 from edgora.client.proofs import Strip
+from edgora.kernels import load
+from edgora.kernels.bundled import Options, default_blur_radius, parse_options
+from edgora.kernels.images import MAX_SAMPLES, MAX_TILED_SAMPLES, Raster, Strips
 from edgora.wire.errors import TooLarge
-from edgora.wire.kernels import load
 
 __all__ = ["TilePosition", "TileResults", "Tiles", "rebuild_outputs"]
 

@@ -1,4 +1,4 @@
-// How a kernel that ships with this client is called, and what a call costs at most (Python: edgora.wire.kernels).
+// How a kernel that ships with this client is called, and what a call costs at most (Python: edgora.kernels).
 
 import { concat, fromBase64 } from "./bytes.js";
 import { EdgoraError, refused } from "./errors.js";

@@ -16,7 +16,7 @@ import { CACHE_TTL_MS } from "./session.js";
  * @typedef {object} Order one computation that the UE wants done
  * @property {string} label the kernel's name; "" for the user's own module
  * @property {Octets} module
- * @property {Octets} plaintext the input, as edgora.wire.inputs packs it
+ * @property {Octets} plaintext the input, as edgora.wire.tasks.inputs packs it
  * @property {number} fuelLimit
  * @property {number} outputOctets
  * @property {number} memoryPages

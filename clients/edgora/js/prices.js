@@ -1,4 +1,4 @@
-// The cost of a task: fuel, plus gas where gas is not free. Mirrors edgora.wire.units and edgora.wire.gas.
+// The cost of a task: fuel, plus gas where gas is not free. Mirrors edgora.wire.units and edgora.wire.market.gas.
 
 /**
  * @typedef {{gasPrice: number, genesis: {validators: unknown[]}}} GasTerms a consortium's gas price for users, and its

@@ -1,4 +1,4 @@
-// Derives the address of a consortium's contract: its own, or a region, its proxy of a shared one (edgora.wire.region).
+// Derives the address of a consortium's contract: its own, or a region, its proxy of a shared one (edgora.wire.chain.region).
 
 import { bigEndian, concat, unhex } from "./bytes.js";
 import { keccak } from "./hashing.js";
@@ -19,7 +19,7 @@ const ownContract = (deployer) => keccak(Uint8Array.of(0xd6, 0x94), deployer, Ui
 
 /** @param {Uint8Array} sharedContract @param {GenesisFields} genesis @param {Uint8Array} genesisId */
 function regionContract(sharedContract, genesis, genesisId) {
-  const [sourceShareBps, , exitDelayS] = genesis.market.slice(16); // the tail of edgora.wire.market_params.MarketParams
+  const [sourceShareBps, , exitDelayS] = genesis.market.slice(16); // the tail of edgora.wire.market.transactions.MarketParams
   const stake = BigInt(genesis.minStakeGwei) * 10n ** 9n;
   const numbers = [Number(sourceShareBps), Number(exitDelayS), stake, genesis.unbondDelayS];
   // A minimal proxy (ERC-1167) of the shared contract, followed by the region's parameters.

@@ -1,4 +1,4 @@
-// Made by clients/tools/vendor.mjs from services/edgora/wire/kernels.
+// Made by clients/tools/vendor.mjs from services/edgora/kernels.
 
 /** @type {Record<string, import("./manifest.js").Manifest & {wasm: string}>} */
 export const SHIPPED = {

@@ -97,7 +97,7 @@ export class Trust {
     // The EIP-712 domain separators: `domain` for what the ledger checks, `market` for what the contract checks.
     this.domain = domainSeparator("EdgeLedger", genesis.consortiumId, this.digest);
     this.market = domainSeparator("EdgoraMarket", genesis.chainId, this.digest, this.contract);
-    const [marginMs, exitDelayS, gasPrice = 0] = genesis.market.slice(17); // the last fields of edgora.wire.gas.PricedParams
+    const [marginMs, exitDelayS, gasPrice = 0] = genesis.market.slice(17); // the last fields of edgora.wire.market.gas.PricedParams
     this.marginMs = Number(marginMs); // safety margin for the difference between ledger time and chain time
     this.exitDelayS = Number(exitDelayS); // how long a user waits to withdraw a deposit
     this.gasPrice = Number(gasPrice); // gwei per million gas; 0 means that settling is free

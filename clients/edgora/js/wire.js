@@ -1,4 +1,4 @@
-// The wire structures that a UE needs. They mirror edgora.wire.ledger, market, genesis, metadata and inputs,
+// The wire structures that a UE needs. They mirror edgora.wire.ledger.blocks, market, genesis, metadata and inputs,
 // which document the fields. A structure's fields are encoded in the order in which they stand here.
 
 import { list, octets, optional, structure, text, typedStructure, uint, bigUint, anything } from "./shapes.js";

@@ -6,14 +6,14 @@ A device runs one task at a time. All UEs of a process share the sandbox, so eac
 import time
 from typing import NamedTuple
 
-from edgora.adapters.pool_runner import PoolRunner
+from edgora.adapters.workers.pool_runner import PoolRunner
 from edgora.client.kernels import order_for_input
 from edgora.compute.limits import MAX_WALL_MS, Limits
 from edgora.compute.sandbox import Sandbox
+from edgora.kernels import load
 from edgora.ports.runner import Job
 from edgora.wire.errors import Unavailable
-from edgora.wire.kernels import load
-from edgora.wire.market import ResultCode
+from edgora.wire.market.transactions import ResultCode
 from edgora.wire.units import Fuel, Millis, Octets
 
 __all__ = ["Device", "LocalRun"]

@@ -22,9 +22,9 @@ from typing import TYPE_CHECKING, TypeVar
 
 import httpx2
 
-from edgora.allocator.plan_messages import UeShare
+from edgora.allocator.fleet.plan_messages import UeShare
 from edgora.client import AsyncClient, Done, Order, Tell, Ticket, Wallet
-from edgora.client.trust import hex0x, unhex
+from edgora.client.keys.trust import hex0x, unhex
 from edgora.released import accepts_former_call
 from edgora.ue.miner import PUZZLE_KERNEL, Puzzle, SolvedPuzzle
 from edgora.ue.offloading import SplitTask, follow, record_measured_times
@@ -34,8 +34,8 @@ from edgora.ue.records import TaskRecord
 from edgora.ue.replanning import TaskCache
 from edgora.wire import rest
 from edgora.wire.errors import Conflict, EdgoraError, Refused, RuleRefused, TooMany, Unavailable
-from edgora.wire.gas import max_settlement_fee
-from edgora.wire.market import ResultCode
+from edgora.wire.market.gas import max_settlement_fee
+from edgora.wire.market.transactions import ResultCode
 from edgora.wire.units import cost_wei
 
 if TYPE_CHECKING:

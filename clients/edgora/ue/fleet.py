@@ -16,11 +16,11 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
-from edgora.allocator.mining import Miner
+from edgora.allocator.fleet.mining import Miner
 from edgora.allocator.papers import UnusablePaper
 from edgora.allocator.radio import Channel
 from edgora.client import Done, Wallet
-from edgora.client.trust import hex0x
+from edgora.client.keys.trust import hex0x
 from edgora.ue.equipment import Equipment
 from edgora.ue.miner import PUZZLE_KERNEL, MinedSlot, load_miner, mine
 from edgora.ue.paper_activity import summarize_papers

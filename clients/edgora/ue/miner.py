@@ -6,8 +6,8 @@ advertised load. Then a real puzzle over the data is solved in one of two ways:
     sent    all data goes to the platform as one `hashpuzzle` task, which is sealed, run, audited and paid as usual
     kept    the UE's own sandbox processes as much data as fits into one slot; the rest stays queued
 
-A slot's privacy, cost, energy and latency come from the paper's model (`allocator.mining`), because neither energy nor
-what an observer guesses about the UE can be measured here. The measured time of the puzzle is recorded too.
+A slot's privacy, cost, energy and latency come from the paper's model (`allocator.fleet.mining`), because neither
+energy nor what an observer guesses about the UE can be measured here. The measured time of the puzzle is recorded too.
 """
 
 import asyncio
@@ -20,10 +20,10 @@ import msgspec
 import numpy as np
 
 from edgora.allocator import papers
-from edgora.allocator.mining import Miner, MinerFactory, SlotObservation
+from edgora.allocator.fleet.mining import Miner, MinerFactory, SlotObservation
 from edgora.client import Order
-from edgora.client.kernel_checks import verify_output
 from edgora.client.kernels import order_for_kernel
+from edgora.kernels.bundled import verify_output
 from edgora.released import accepts_former_keywords
 from edgora.ue.plan import Mining
 from edgora.wire.errors import EdgoraError

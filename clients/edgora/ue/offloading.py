@@ -11,7 +11,7 @@ import asyncio
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from edgora.allocator.plan_messages import PPM, UeShare
+from edgora.allocator.fleet.plan_messages import PPM, UeShare
 from edgora.client import Order
 from edgora.client.kernels import order_for_input
 from edgora.client.split import Halves, SplitRefused, split

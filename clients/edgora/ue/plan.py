@@ -206,7 +206,7 @@ def _draw_intervals(fleet: Fleet, rng: random.Random) -> Iterator[float]:
     if not fleet.arrivals:
         while True:
             yield rng.expovariate(fleet.rate_per_s)
-    from edgora.allocator.traces import read_trace
+    from edgora.allocator.formats.traces import read_trace
 
     source, times = read_trace(Path(fleet.arrivals), "fleet.arrivals")
     if source.kind != "arrivals" or times[-1] <= times[0]:

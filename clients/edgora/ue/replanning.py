@@ -20,8 +20,16 @@ from typing import Protocol
 import httpx2
 import msgspec
 
-from edgora.allocator.plan_messages import Costs, PlanRequest, PlanServer, PlanUser, RadioPlan, UeShare, split_policies
-from edgora.allocator.radio_plan import fallback_plan
+from edgora.allocator.fleet.plan_messages import (
+    Costs,
+    PlanRequest,
+    PlanServer,
+    PlanUser,
+    RadioPlan,
+    UeShare,
+    split_policies,
+)
+from edgora.allocator.fleet.radio_plan import fallback_plan
 from edgora.client.split import splittable
 from edgora.ue.plan import Arrival, Fleet
 from edgora.ue.workload import DrawnTask, air_bits, draw_task

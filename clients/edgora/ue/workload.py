@@ -4,8 +4,8 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from edgora.client import Order
-from edgora.client.kernel_checks import verify_output
 from edgora.client.kernels import demo_input, order_for_input
+from edgora.kernels.bundled import verify_output
 
 __all__ = ["DrawnTask", "Work", "air_bits", "draw_task"]
 

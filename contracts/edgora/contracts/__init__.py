@@ -17,10 +17,10 @@ from functools import cache
 from importlib.resources import files
 from typing import NamedTuple, cast
 
-from edgora.wire.eip712 import Domain
-from edgora.wire.hashing import keccak
-from edgora.wire.region import ContractParameters
-from edgora.wire.settlement import market_address
+from edgora.wire.chain.region import ContractParameters
+from edgora.wire.chain.settlement import market_address
+from edgora.wire.encoding.eip712 import Domain
+from edgora.wire.encoding.hashing import keccak
 from edgora.wire.units import Digest
 
 __all__ = [

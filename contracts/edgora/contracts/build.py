@@ -16,7 +16,7 @@ from typing import Any
 import msgspec
 
 from edgora.contracts import Artifact
-from edgora.wire.hashing import keccak
+from edgora.wire.encoding.hashing import keccak
 
 __all__ = ["SOLC_VERSION", "artifact_text", "compile_sources", "find_solc", "main", "read_sources"]
 

@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from edgora.wire.gas import GAS_PRICE_UNIT, PricedParams, max_settlement_fee, min_task_pay
-from edgora.wire.settlement import MIN_VALIDATORS
+from edgora.wire.chain.settlement import MIN_VALIDATORS
+from edgora.wire.market.gas import GAS_PRICE_UNIT, PricedParams, max_settlement_fee, min_task_pay
 
 __all__ = ["COIN_PRICES_USD", "BreakEven", "break_even_rows"]
 

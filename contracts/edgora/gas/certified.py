@@ -8,10 +8,20 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from edgora.crypto.sign import SigningKey
-from edgora.wire.eip712 import Domain
-from edgora.wire.hashing import keccak, merkle_path, merkle_root
-from edgora.wire.ledger import Certificate, Epoch, Header, Phase, Receipt, ReceiptProof, Vote, quorum, validators_hash
-from edgora.wire.settlement import Batch, settlement_output
+from edgora.wire.chain.settlement import Batch, settlement_output
+from edgora.wire.encoding.eip712 import Domain
+from edgora.wire.encoding.hashing import keccak, merkle_path, merkle_root
+from edgora.wire.ledger.blocks import (
+    Certificate,
+    Epoch,
+    Header,
+    Phase,
+    Receipt,
+    ReceiptProof,
+    Vote,
+    quorum,
+    validators_hash,
+)
 
 __all__ = ["Quorum"]
 

@@ -18,15 +18,13 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from edgora.adapters.anvil_chain import start_anvil
-from edgora.adapters.chain_region import ensure_region
-from edgora.adapters.contract_abi import interface
+from edgora.adapters.chain.anvil_chain import start_anvil
+from edgora.adapters.chain.chain_region import ensure_region
+from edgora.adapters.chain.contract_abi import interface
 from edgora.crypto.sign import SigningKey
 from edgora.gas.limits import BUDGETS, GOALS, PAPER_GAS, ratios
 from edgora.gas.testbed import BLOCK_RECEIPTS, EXIT_DELAY_S, START_TIME_S, Testbed, contract_parameters, open_testbed
-from edgora.wire.hashing import keccak
-from edgora.wire.ledger import Phase, Vote
-from edgora.wire.settlement import (
+from edgora.wire.chain.settlement import (
     Batch,
     Exit,
     Line,
@@ -42,6 +40,8 @@ from edgora.wire.settlement import (
     lock_key,
     market_address,
 )
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.ledger.blocks import Phase, Vote
 
 __all__ = ["BUDGETS", "GOALS", "PAPER_GAS", "gas_json", "measure_gas", "measure_on_fresh_anvil", "ratios"]
 

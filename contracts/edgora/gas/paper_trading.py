@@ -5,10 +5,10 @@
 
 import asyncio
 
-from edgora.adapters.anvil_chain import start_anvil
-from edgora.adapters.rpc_chain import RpcChain
+from edgora.adapters.chain.anvil_chain import start_anvil
+from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.contracts import paper_trading
-from edgora.wire.hashing import keccak
+from edgora.wire.encoding.hashing import keccak
 
 __all__ = ["measure_paper_trading"]
 

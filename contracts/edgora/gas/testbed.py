@@ -4,17 +4,17 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
-from edgora.adapters.chain_deploy import deploy_settlement
-from edgora.adapters.chain_region import ensure_region
-from edgora.adapters.rpc_chain import RpcChain
+from edgora.adapters.chain.chain_deploy import deploy_settlement
+from edgora.adapters.chain.chain_region import ensure_region
+from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.crypto.sign import SigningKey
 from edgora.gas.certified import Quorum
 from edgora.gas.profile import split_by_cause
 from edgora.ports.chain import Mined
-from edgora.wire.eip712 import Domain
-from edgora.wire.hashing import keccak
-from edgora.wire.region import ContractParameters, region_address
-from edgora.wire.settlement import Batch, Payload, encode_payload, market_address, payload_hash
+from edgora.wire.chain.region import ContractParameters, region_address
+from edgora.wire.chain.settlement import Batch, Payload, encode_payload, market_address, payload_hash
+from edgora.wire.encoding.eip712 import Domain
+from edgora.wire.encoding.hashing import keccak
 
 __all__ = ["BLOCK_RECEIPTS", "EXIT_DELAY_S", "START_TIME_S", "Testbed", "contract_parameters", "open_testbed"]
 

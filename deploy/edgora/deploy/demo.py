@@ -17,8 +17,8 @@ from rich.live import Live
 from rich.table import Table
 
 from edgora.client import AsyncClient
-from edgora.deploy.embedded import Cluster
-from edgora.deploy.phones import choose_address, interface_addresses, print_invitation
+from edgora.deploy.launch.embedded import Cluster
+from edgora.deploy.launch.phones import choose_address, interface_addresses, print_invitation
 from edgora.deploy.reports.run import Report, report_run
 from edgora.deploy.scenario import Scenario, load
 from edgora.ue.fleet import run_fleet, until_interrupted

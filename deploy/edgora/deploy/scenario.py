@@ -10,16 +10,16 @@ from typing import Annotated, Any, Literal, TypeVar
 
 import msgspec
 
-from edgora.market.execution import check_params, check_work_params
+from edgora.market.model.execution import check_params, check_work_params
 from edgora.ue.plan import Fleet, Refunds
-from edgora.wire.coins import parse_address
+from edgora.wire.chain.coins import parse_address
+from edgora.wire.consortium.genesis import ConsensusParams
 from edgora.wire.errors import Refused
-from edgora.wire.gas import PricedParams
-from edgora.wire.genesis import ConsensusParams
-from edgora.wire.ledger import max_faulty
-from edgora.wire.market_params import MarketParams
+from edgora.wire.ledger.blocks import max_faulty
+from edgora.wire.market.gas import PricedParams
+from edgora.wire.market.transactions import MarketParams
+from edgora.wire.market.work import WorkParams
 from edgora.wire.text import parse_toml
-from edgora.wire.work import WorkParams
 
 __all__ = [
     "NEW_CONTRACT",
@@ -141,7 +141,7 @@ class Server(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tr
     policy: str = "greedy-global"  # how its allocator assigns tasks to servers
 
     def advert_settings(self) -> dict[str, Any]:
-        """Return the keyword arguments for `node.settings.AdvertSettings`."""
+        """Return the keyword arguments for `node.host.settings.AdvertSettings`."""
         terms = {name: getattr(self, name) for name in ("speed", "capacity", "slots", "ask", "uplink", "forward")}
         return {**terms, "position_m": [self.x_m, self.y_m]}
 

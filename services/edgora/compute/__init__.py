@@ -1,7 +1,7 @@
 """Runs untrusted WASM modules deterministically and meters them. No other package uses the WASM engine directly.
 
-Code that needs wasmtime belongs here. It may import `wire`, where `wire.module` defines which modules are accepted, and
-knows nothing of the ledger, the market or the node. Import from the modules: this file imports nothing.
+Code that needs wasmtime belongs here. It may import `wire`, where `wire.tasks.module` defines which modules are
+accepted, and knows nothing of the ledger, the market or the node. Import from the modules: this file imports nothing.
 
 Running:
 

@@ -21,10 +21,10 @@ from typing import Final
 import msgspec
 
 from edgora.compute.engine import ENGINE
-from edgora.wire.codec import U16, decode, encode
+from edgora.wire.encoding.codec import U16, decode, encode
+from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import WireError
-from edgora.wire.hashing import keccak
-from edgora.wire.module import BadModule
+from edgora.wire.tasks.module import BadModule
 from edgora.wire.units import ModuleDigest
 
 __all__ = ["Artifact", "ArtifactCache"]

@@ -17,7 +17,7 @@ from edgora.compute.engine import compile_module, validate
 from edgora.compute.limits import COMPILE_MEMORY, COMPILE_MS
 from edgora.released import accepts_former_keywords
 from edgora.wire.errors import Unavailable
-from edgora.wire.module import BadModule
+from edgora.wire.tasks.module import BadModule
 from edgora.wire.units import Millis
 
 __all__ = ["compile_bounded"]

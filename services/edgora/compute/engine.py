@@ -16,9 +16,9 @@ import wasmtime
 
 from edgora.compute.limits import MAX_MODULE
 from edgora.compute.wasi import HOST_CALL, HOST_VECTOR
+from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import TooLarge
-from edgora.wire.hashing import keccak
-from edgora.wire.module import BadModule
+from edgora.wire.tasks.module import BadModule
 
 __all__ = ["ENGINE", "assemble", "compile_module", "first_line", "new_engine", "validate"]
 

@@ -35,10 +35,10 @@ from edgora.compute.cache import Artifact
 from edgora.compute.engine import assemble, compile_module, first_line, new_engine
 from edgora.compute.limits import MAX_TABLE_ELEMENTS, MAX_TABLES, PAGE, Limits, RunResult
 from edgora.compute.watchdog import interrupt_after
-from edgora.wire.hashing import keccak
-from edgora.wire.inputs import RunLog, TaskInput
-from edgora.wire.market import ResultCode
-from edgora.wire.module import ABORT_IMPORT
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.inputs import RunLog, TaskInput
+from edgora.wire.tasks.module import ABORT_IMPORT
 from edgora.wire.units import Fuel, ModuleDigest
 
 __all__ = ["Ended", "Stop", "Stopped", "execute"]

@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from edgora.wire.errors import Refused, TooLarge
-from edgora.wire.inputs import RunLog
-from edgora.wire.market import MAX_FUEL, MAX_INPUT, MAX_MODULE, MAX_OUTPUT, MAX_PAGES, ResultCode
-from edgora.wire.module import MAX_TABLE_ELEMENTS, MAX_TABLES
+from edgora.wire.market.transactions import MAX_FUEL, MAX_INPUT, MAX_MODULE, MAX_OUTPUT, MAX_PAGES, ResultCode
+from edgora.wire.tasks.inputs import RunLog
+from edgora.wire.tasks.module import MAX_TABLE_ELEMENTS, MAX_TABLES
 from edgora.wire.units import Fuel, Millis, Octets
 
 __all__ = [

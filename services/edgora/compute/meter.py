@@ -18,8 +18,8 @@ from edgora.compute.engine import compile_module
 from edgora.compute.limits import MAX_FUEL, MAX_MEMORY_PAGES, MAX_WALL_MS, Limits
 from edgora.compute.sandbox import Sandbox
 from edgora.wire.errors import Unavailable
-from edgora.wire.inputs import TaskInput
-from edgora.wire.market import ResultCode
+from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.inputs import TaskInput
 from edgora.wire.units import Fuel, Millis, Octets
 
 __all__ = ["SlotSpeed", "calibrate", "calibrated_speed", "release_ms"]

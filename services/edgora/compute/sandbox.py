@@ -10,16 +10,16 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from edgora import kernels
 from edgora.compute.cache import Artifact, ArtifactCache
 from edgora.compute.compiler import compile_bounded
 from edgora.compute.engine import compile_module, validate
 from edgora.compute.execution import Stop, execute
 from edgora.compute.limits import Limits, RunResult
-from edgora.wire import kernels
 from edgora.wire.errors import Unavailable, WireError
-from edgora.wire.inputs import TaskInput
-from edgora.wire.market import ResultCode
-from edgora.wire.module import BadModule, Form, ModuleInfo, inspect, module_digest
+from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.inputs import TaskInput
+from edgora.wire.tasks.module import BadModule, Form, ModuleInfo, inspect, module_digest
 from edgora.wire.units import Millis, ModuleDigest
 
 __all__ = ["Sandbox"]

@@ -12,7 +12,7 @@ import hashlib
 from collections.abc import Callable
 from typing import Final, Protocol
 
-from edgora.wire.wasi import IMPLEMENTED_FUNCTIONS, STUB_FUNCTIONS, WASI_FUNCTIONS, WASI_NAMESPACE
+from edgora.wire.tasks.wasi import IMPLEMENTED_FUNCTIONS, STUB_FUNCTIONS, WASI_FUNCTIONS, WASI_NAMESPACE
 
 __all__ = [
     "ABORT_ADAPTER",
@@ -42,7 +42,7 @@ EXIT_CODE: Final = "exit_code"
 RUNNING: Final = -1
 
 _VALUE_TYPES: Final = {"i": "i32", "l": "i64"}
-"""`wire.wasi` gives a function's parameter types as a string, with one of these letters per parameter."""
+"""`wire.tasks.wasi` gives a function's parameter types as a string, with one of these letters per parameter."""
 
 
 def _constant_function(name: str, parameters: str, errno: int) -> str:

@@ -11,8 +11,8 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
 
+from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Refused
-from edgora.wire.hashing import keccak
 from edgora.wire.units import Digest
 
 __all__ = ["KEY_BITS", "BadKey", "SealingKey", "SealingPublicKey", "key_digest", "key_id", "parse_public_key"]

@@ -25,10 +25,10 @@ from cryptography.hazmat.primitives.serialization import (
 from cryptography.x509.oid import NameOID
 
 from edgora.crypto.sign import SigningKey, recover
-from edgora.wire.codec import B20, B65, U64
-from edgora.wire.eip712 import Domain, Typed
+from edgora.wire.encoding.codec import B20, B65, U64
+from edgora.wire.encoding.eip712 import Domain, Typed
+from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import WireError
-from edgora.wire.hashing import keccak
 
 __all__ = ["LinkKey", "LinkStatement", "SignedStatement", "anchor_pem", "certified_key", "check_statement"]
 

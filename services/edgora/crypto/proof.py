@@ -7,12 +7,21 @@ signer of a digest; simulations pass their own function.
 from collections.abc import Callable, Iterable, Sequence
 
 from edgora.crypto.sign import recover
-from edgora.wire.eip712 import Domain
-from edgora.wire.hashing import merkle_verify
-from edgora.wire.ledger import Certificate, Header, Phase, ReceiptProof, TxProof, chain_end_hash, quorum, tx_leaves
-from edgora.wire.members import Handover
-from edgora.wire.state_proof import StateProof, StateProofs
-from edgora.wire.transfer import CheckpointCertificate
+from edgora.wire.encoding.eip712 import Domain
+from edgora.wire.encoding.hashing import merkle_verify
+from edgora.wire.ledger.blocks import (
+    Certificate,
+    Header,
+    Phase,
+    ReceiptProof,
+    TxProof,
+    chain_end_hash,
+    quorum,
+    tx_leaves,
+)
+from edgora.wire.ledger.members import Handover
+from edgora.wire.ledger.pbft import CheckpointCertificate
+from edgora.wire.ledger.state_proof import StateProof, StateProofs
 from edgora.wire.units import ZERO_ADDRESS
 
 Recover = Callable[[bytes, bytes], bytes]

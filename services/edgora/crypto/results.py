@@ -20,8 +20,8 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from edgora.crypto.keys import SealingKey, SealingPublicKey
 from edgora.crypto.seal import ContentKey, Context, Envelope, open_sealed, open_with_key, seal
 from edgora.crypto.sign import SigningKey
-from edgora.wire.eip712 import Domain
-from edgora.wire.market import Computed, HeldPart
+from edgora.wire.encoding.eip712 import Domain
+from edgora.wire.market.transactions import Computed, HeldPart
 
 __all__ = ["open_result", "proof_of_run", "result_secret", "run_key", "seal_result"]
 

@@ -32,9 +32,9 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from msgspec.structs import replace
 
 from edgora.crypto.keys import SealingKey, SealingPublicKey, key_id
-from edgora.wire.codec import B32
+from edgora.wire.encoding.codec import B32
+from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Refused, TooLarge, WireError
-from edgora.wire.hashing import keccak
 from edgora.wire.rest import JweEnvelope, JweRecipient, JweRecipientHeader
 from edgora.wire.units import Digest
 

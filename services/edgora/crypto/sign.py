@@ -8,7 +8,7 @@ from functools import lru_cache
 
 import coincurve
 
-from edgora.wire.hashing import keccak
+from edgora.wire.encoding.hashing import keccak
 from edgora.wire.units import ZERO_ADDRESS, Address
 
 __all__ = ["HALF_ORDER", "SigningKey", "address_of", "recover"]

@@ -8,10 +8,10 @@ from typing import Protocol
 
 import msgspec
 
-from edgora.wire.eip712 import Domain
-from edgora.wire.genesis import ConsensusParams
-from edgora.wire.hashing import EMPTY_ROOT
-from edgora.wire.ledger import Header, max_faulty, quorum
+from edgora.wire.consortium.genesis import ConsensusParams
+from edgora.wire.encoding.eip712 import Domain
+from edgora.wire.encoding.hashing import EMPTY_ROOT
+from edgora.wire.ledger.blocks import Header, max_faulty, quorum
 from edgora.wire.units import ZERO_ADDRESS, Address
 
 __all__ = ["LedgerConfig", "Params", "Recover", "Signer", "genesis_header", "params_of"]

@@ -17,10 +17,10 @@ from typing import NamedTuple
 
 import msgspec
 
-from edgora.wire import pbft
-from edgora.wire.application import Writes
-from edgora.wire.ledger import Block, Certificate, Header, Receipt, SignedTx
-from edgora.wire.members import Member
+from edgora.wire.ledger import pbft
+from edgora.wire.ledger.application import Writes
+from edgora.wire.ledger.blocks import Block, Certificate, Header, Receipt, SignedTx
+from edgora.wire.ledger.members import Member
 
 __all__ = [
     "ALL",
@@ -134,7 +134,7 @@ class Executed(NamedTuple):
 class Answer(NamedTuple):
     """The fate of a ClientTx: admitted to the pool, refused, or later dropped from it (EXPIRED, DUPLICATE).
 
-    `reason` is the name of a `ledger.pool.Admission`.
+    `reason` is the name of a `ledger.model.pool.Admission`.
     """
 
     hash: bytes

@@ -6,29 +6,15 @@ batch of inputs, only the last step advances the protocol. Equal inputs give equ
 """
 
 from edgora.crypto.sign import recover as recover_signer
-from edgora.ledger import (
-    boot,
-    chain,
-    checkpoints,
-    epochs,
-    evidence,
-    first_start,
-    gossip,
-    normal_case,
-    other_epochs,
-    proposing,
-    sync,
-    timers,
-    transfer,
-    views,
-    waiting,
-)
+from edgora.ledger.agreement import chain, checkpoints, epochs, evidence, gossip, normal_case, proposing, views
 from edgora.ledger.config import LedgerConfig, Recover, Signer
 from edgora.ledger.effects import Boot, ClientTx, Effects, Input, Recv, TimerFired, Verified
-from edgora.ledger.state import GUEST_OFFSET, Proposal, ReplicaState
-from edgora.ledger.status import ReplicaStatus
-from edgora.wire import pbft
-from edgora.wire.application import Application
+from edgora.ledger.model.state import GUEST_OFFSET, Proposal, ReplicaState
+from edgora.ledger.progress import timers, waiting
+from edgora.ledger.progress.status import ReplicaStatus
+from edgora.ledger.recovery import boot, first_start, other_epochs, sync, transfer
+from edgora.wire.ledger import pbft
+from edgora.wire.ledger.application import Application
 
 __all__ = ["Replica"]
 

@@ -7,10 +7,10 @@ is the server to which its UE uploaded the input.
 from bisect import bisect_left
 from typing import NamedTuple
 
-from edgora.market.checks import tasks_awaiting_draw
 from edgora.market.machine import BatchView, Market
-from edgora.market.records import ENDED_UNPAID, Lock, Task
-from edgora.wire.market import PAID_CODES, Offer, SettlementPayload, TaskState
+from edgora.market.model.records import ENDED_UNPAID, Lock, Task
+from edgora.market.tasks.checks import tasks_awaiting_draw
+from edgora.wire.market.transactions import PAID_CODES, Offer, SettlementPayload, TaskState
 
 __all__ = [
     "AuditDuty",

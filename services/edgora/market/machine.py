@@ -16,32 +16,23 @@ from typing import Self, TypeVar
 
 from msgspec.structs import replace
 
-from edgora.market import (
-    absence,
-    audit,
-    checks,
-    facts,
-    grants,
-    lifecycle,
-    rewards,
-    rounds,
-    settlement,
-    stakes,
-    work_rounds,
-)
-from edgora.market.execution import FORGIVE_MS, Execution
+from edgora.market.audits import audit
+from edgora.market.mining import grants, rewards, work_rounds
+from edgora.market.model.execution import FORGIVE_MS, Execution
+from edgora.market.model.records import Conviction, Task
+from edgora.market.model.rules import Refusal
+from edgora.market.payments import facts, settlement, stakes
 from edgora.market.queries import BatchView, MarketView, RoundView
-from edgora.market.records import Conviction, Task
-from edgora.market.rules import Refusal
-from edgora.wire import market_events as events
-from edgora.wire.application import Applied, Outcome, Writes
-from edgora.wire.codec import decode, encode
-from edgora.wire.eip712 import Domain
+from edgora.market.tasks import absence, checks, lifecycle, rounds
+from edgora.wire.consortium.genesis import Genesis
+from edgora.wire.encoding.codec import decode, encode
+from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.errors import WireError
-from edgora.wire.evidence import Evidence
-from edgora.wire.genesis import Genesis
-from edgora.wire.ledger import BlockContext, Kind, LedgerCode, OrderedTx
-from edgora.wire.market import (
+from edgora.wire.ledger.application import Applied, Outcome, Writes
+from edgora.wire.ledger.blocks import BlockContext, Kind, LedgerCode, OrderedTx
+from edgora.wire.ledger.pbft import Evidence
+from edgora.wire.market import events
+from edgora.wire.market.transactions import (
     Absent,
     Advert,
     Allocation,
@@ -57,8 +48,8 @@ from edgora.wire.market import (
     TaskState,
     VoucherPart,
 )
+from edgora.wire.market.work import GrantsPayload, WorkPayload
 from edgora.wire.units import Millis
-from edgora.wire.work import GrantsPayload, WorkPayload
 
 __all__ = ["BatchView", "Market", "RoundView"]
 
@@ -68,7 +59,7 @@ _VERSION_2_KINDS = frozenset((Kind.DISPUTE, Kind.EVIDENCE, Kind.WORK, Kind.GRANT
 
 
 class Market(MarketView):
-    """The state machine that the ledger runs. It implements `wire.application.Application`."""
+    """The state machine that the ledger runs. It implements `wire.ledger.application.Application`."""
 
     def __init__(self, genesis: Genesis, ledger_domain: Domain | None = None) -> None:
         """Raises ValueError for invalid market parameters. Only simulations pass `ledger_domain`."""

@@ -3,14 +3,25 @@
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from edgora.market import facts, gas, lifecycle, rounds, settlement
-from edgora.market.costs import price_of
-from edgora.market.execution import Execution
-from edgora.market.records import Account, BatchRecord, Conviction, Entry, HeadSeen, Lock, Meta, Server, Task, Voter
-from edgora.wire.market import ChainFact, Offer, TaskState
-from edgora.wire.market_params import MarketParams
-from edgora.wire.round_instance import RoundInstance
-from edgora.wire.settlement import TaskLeaf, lock_key
+from edgora.market.model import gas
+from edgora.market.model.costs import price_of
+from edgora.market.model.execution import Execution
+from edgora.market.model.records import (
+    Account,
+    BatchRecord,
+    Conviction,
+    Entry,
+    HeadSeen,
+    Lock,
+    Meta,
+    Server,
+    Task,
+    Voter,
+)
+from edgora.market.payments import facts, settlement
+from edgora.market.tasks import lifecycle, rounds
+from edgora.wire.chain.settlement import TaskLeaf, lock_key
+from edgora.wire.market.transactions import ChainFact, MarketParams, Offer, RoundInstance, TaskState
 from edgora.wire.units import Digest
 
 __all__ = ["BatchView", "MarketView", "RoundView"]

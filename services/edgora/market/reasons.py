@@ -5,15 +5,15 @@ Reasons are values (market.md 7). `wire.reasons` turns them into sentences.
 
 from collections.abc import Iterator
 
-from edgora.market.costs import GWEI
 from edgora.market.machine import Market
-from edgora.market.records import Server, Task
-from edgora.market.rules import exclusion, pair_value, room_of
-from edgora.market.settlement import freeze_at_ms
-from edgora.wire import market_events as events
-from edgora.wire.codec import from_u128
+from edgora.market.model.costs import GWEI
+from edgora.market.model.records import Server, Task
+from edgora.market.model.rules import exclusion, pair_value, room_of
+from edgora.market.payments.settlement import freeze_at_ms
 from edgora.wire.codes import Code, refusal_sentence
-from edgora.wire.market import Reason, TaskState
+from edgora.wire.encoding.codec import from_u128
+from edgora.wire.market import events
+from edgora.wire.market.transactions import Reason, TaskState
 from edgora.wire.reasons import NODE_REASON_CODES, reason_sentence, skipped_sentence
 
 __all__ = [

@@ -5,68 +5,36 @@ A duty is a background job for the market. The node's other half, the consensus 
 """
 
 import asyncio
-import importlib.metadata
 import logging
 import shutil
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 
 from fastapi import FastAPI
 
-from edgora.adapters.archive_db import ArchiveDb
 from edgora.adapters.background import BackgroundTasks
-from edgora.adapters.blob_files import DEFAULT_QUOTA, BlobFiles
-from edgora.adapters.journal_db import JournalDb
-from edgora.compute.meter import calibrated_speed
-from edgora.crypto.sign import SigningKey
-from edgora.node.api import bulk as bulk_routes
-from edgora.node.api import events, ledger, market, operations, tasks, tx
-from edgora.node.api import work as work_routes
-from edgora.node.api.app import build_app, prepare_schemas
-from edgora.node.api.fast_path import FastPath
-from edgora.node.api.ingress import RateLimits
-from edgora.node.api.uploaders import UploadAuthenticator
-from edgora.node.audit_chain import AuditChains
-from edgora.node.bulk import Bulk
-from edgora.node.content_keys import ContentKeys
-from edgora.node.deliveries import Deliveries
-from edgora.node.development import Faucet
-from edgora.node.directory import Directory
-from edgora.node.duties.absences import AbsenceDuty
-from edgora.node.duties.adverts import Adverts
-from edgora.node.duties.audits import Audits, Draws
-from edgora.node.duties.chain_facts import DEV_CHAINS, ChainFacts
-from edgora.node.duties.cleanup import Cleanup
+from edgora.adapters.disk.archive_db import ArchiveDb
+from edgora.adapters.disk.blob_files import DEFAULT_QUOTA, BlobFiles
+from edgora.adapters.disk.journal_db import JournalDb
+from edgora.node.api.middleware.ingress import RateLimits
+from edgora.node.api.parts import create_app
+from edgora.node.chain.parts import ChainParts
+from edgora.node.data.content_keys import ContentKeys
+from edgora.node.data.parts import DataParts
+from edgora.node.data.records import NodeKeys
 from edgora.node.duties.duty import Duty, supervise
-from edgora.node.duties.epochs import EpochDuty
-from edgora.node.duties.evidence import EvidenceDuty
-from edgora.node.duties.mining import MiningDuty
-from edgora.node.duties.old_keys import OldKeyCleanup
-from edgora.node.duties.pacing import Pace, Pacing
-from edgora.node.duties.registration import Registration
-from edgora.node.duties.reward_pool import RewardPool
-from edgora.node.duties.rounds import Rounds
-from edgora.node.duties.runs import Runs
-from edgora.node.duties.settle import Settle
-from edgora.node.exits import MIN_DEPOSIT_WEI, ExitRelay
-from edgora.node.follower import AppliedBlock, Follower
-from edgora.node.gateway import Gateway
-from edgora.node.health import Health
-from edgora.node.load_shedding import LoadShedder
-from edgora.node.member import Member
-from edgora.node.outbox import Outbox, lane_of
-from edgora.node.peer_answers import PeerAnswers
-from edgora.node.peers import Peers
-from edgora.node.proofs import Proofs
-from edgora.node.queries import Queries
-from edgora.node.records import NodeKeys
-from edgora.node.settings import NodeSettings
-from edgora.node.storage import Storage
-from edgora.node.stream import EventStreams
-from edgora.node.submissions import Submissions
-from edgora.node.task_run import TaskRunner
-from edgora.node.uploads import Uploads
+from edgora.node.duties.parts import MarketParts
+from edgora.node.host.settings import NodeSettings
+from edgora.node.limits.load_shedding import LoadShedder
+from edgora.node.runs.pacing import Pace
+from edgora.node.runs.parts import RunParts
+from edgora.node.runs.task_run import TaskRunner
+from edgora.node.serving.parts import Services
+from edgora.node.view.follower import AppliedBlock, Follower
+from edgora.node.view.member import Member
+from edgora.node.view.outbox import lane_of
+from edgora.node.view.parts import create_member
 from edgora.ports.bus import Bus, Skipped
 from edgora.ports.chain import Chain
 from edgora.ports.clock import Clock
@@ -76,10 +44,9 @@ from edgora.ports.store import BlockReader
 from edgora.telemetry.metrics import NodeMetrics
 from edgora.telemetry.task_log import TaskLog
 from edgora.telemetry.tracing import LedgerSpans, TraceSettings, open_tracing
-from edgora.wire.errors import Refused, Unavailable
-from edgora.wire.genesis import Genesis, work_params
-from edgora.wire.key_document import ServerMetadata
-from edgora.wire.ledger import Kind
+from edgora.wire.consortium.genesis import Genesis
+from edgora.wire.errors import Unavailable
+from edgora.wire.ledger.blocks import Kind
 
 __all__ = ["ApiNode", "MoreDuties", "Ports", "TaskRunnerFactory", "no_extra_duties"]
 
@@ -129,11 +96,7 @@ class ApiNode:
 
         Raises Refused if a key differs from the one in the genesis document.
         """
-        index, clock, limits = settings.index, ports.clock, settings.limits
-
-        def clock_s() -> float:
-            return clock.now_ms() / 1000
-
+        index, clock, consensus = settings.index, ports.clock, ports.consensus
         keys.check(genesis, index)
         self._ports = ports
         self._data_dir = settings.data_dir
@@ -145,133 +108,38 @@ class ApiNode:
         self._span_exporter = open_tracing("node", str(index), trace_settings)
         self._ledger_spans = LedgerSpans(self._span_exporter, index, clock.now_ms)
         self._task_log = TaskLog(index, clock.now_ms)
-        self._shedder = LoadShedder(clock_s, index)
 
-        # ---- the ledger, and this server's place in it
-
-        self.follower = follower = Follower(genesis, ports.store, ArchiveDb(settings.data_dir / "archive.sqlite"))
-        self._outbox = _create_outbox(keys.signer, genesis, follower, ports.consensus)
-        member = Member(genesis, index, clock, follower, self._outbox, self._ledger_spans, self._metrics.observe_work)
-        documents = keys.documents(settings.network_url, settings.public_url)  # our URLs and public keys
-        newest_hash = documents[0].hash
-        _check_documents(documents, member)
-        follower.listen(self._observe_block)
-
-        # ---- storage, and data exchange with other servers
-
-        peers = Peers(ports.consensus)
-        self._directory = Directory(index, documents, settings.advert.position_mm, follower, peers)
-        content_keys = ContentKeys(keys.sealing, keys.retired)
-        # The disk is divided among the storage areas in the proportions of the default quotas.
-        default_total = sum(DEFAULT_QUOTA.values())
-        quota = {area: octets * limits.disk_octets // default_total for area, octets in DEFAULT_QUOTA.items()}
-        storage = Storage(member, self._blobs, quota)
-        bulk = Bulk(member, storage, peers)
-        proofs = Proofs(follower)
-        self._peer_answers = PeerAnswers(member, self._directory, bulk, content_keys)
-
-        # ---- duties
-
-        runner = make_task_runner(genesis, content_keys, ports.runner)
-        audit_chains = AuditChains(self._journal)
-        self._registration = Registration(member, ports.chain, newest_hash, settings.code_hash)
-        facts = ChainFacts(member, ports.chain, self._journal, settings.confirmations, settings.contract_block)
-        rounds = Rounds(member, ports.bus)
-        pacing = Pacing(member, ports.bus, settings.advert.speed)
-        self._runs = Runs(member, bulk, runner, pacing)
-        settle = Settle(member, ports.chain, proofs, facts)
-        self.paces: Mapping[bytes, Pace] = pacing.paces
+        self.follower = Follower(genesis, ports.store, ArchiveDb(settings.data_dir / "archive.sqlite"))
+        member = create_member(
+            genesis, index, keys.signer, self.follower, consensus, clock, self._ledger_spans, self._metrics
+        )
+        self._outbox = member.outbox
+        self._shedder = LoadShedder(member.clock_s, index)
+        self.follower.listen(self._observe_block)
+        self._data = data = DataParts(member, keys, settings, consensus, self._blobs, DEFAULT_QUOTA)
+        self._chain = chain = ChainParts(
+            member, keys, settings, data.document_hash, ports.chain, consensus, self._journal
+        )
+        market = MarketParts(member, settings, data, consensus, ports.bus, self._journal)
+        runner = make_task_runner(genesis, data.content_keys, ports.runner)
+        computing = RunParts(member, settings, data.bulk, runner, market.audit_chains, ports.bus)
+        self._runs = computing.runs
+        self.paces: Mapping[bytes, Pace] = computing.pacing.paces
         """By offer id: the pace (throttled speed) of each task that this node ran, and the reason for it."""
-        self.skipped: Mapping[int, Sequence[Skipped]] = rounds.skipped
+        self.skipped: Mapping[int, Sequence[Skipped]] = market.rounds.skipped
         """By round: which of this node's allocators made no proposal, and why."""
+        self.duties: tuple[Duty, ...] = (*chain.duties, *market.duties, *computing.duties, *extra_duties(member))
 
-        development = genesis.chain_id in DEV_CHAINS if settings.development is None else settings.development
-        faucet_key = keys.faucet if development else None
-
-        def measure_speed() -> int:
-            return settings.measured_speed or calibrated_speed(settings.advert.slots)
-
-        self.duties: tuple[Duty, ...] = (
-            self._registration,
-            Adverts(member, audit_chains, settings.advert, measure_speed),
-            rounds,
-            self._runs,
-            Draws(member, audit_chains),
-            Audits(member, bulk, runner),
-            facts,
-            settle,
-            AbsenceDuty(member, ports.consensus),
-            EvidenceDuty(member, ports.consensus, ports.chain),
-            EpochDuty(member, ports.chain),
-            pacing,
-            OldKeyCleanup(member, content_keys, self._blobs, settings.sealing_key_file, newest_hash),
-            Cleanup(member, storage),
-            *self._work_duties(member, faucet_key),
-            *extra_duties(member),
+        rates = RateLimits(settings.limits, member.clock_s)
+        services = Services(
+            member, settings.limits, consensus, data, chain, self._runs, self.duties, self._shedder, rates.txs
         )
-
-        # ---- REST
-
-        rate_limits = RateLimits(limits, clock_s)
-        queries = Queries(member, self._runs.progress)
-        gateway = Gateway(genesis, follower, ports.consensus, rate_limits.txs)
-        submissions = Submissions(member, gateway, facts, queries, self._shedder)
-        self._health = health = Health(member, ports.consensus, self.duties, lambda: self._runs.running)
-        self._streams = EventStreams(follower, limits.streams)
-        faucet = None if faucet_key is None else Faucet(ports.chain, faucet_key, limits.faucet_wei, clock_s)
-        min_exit_wei = 0 if development else MIN_DEPOSIT_WEI  # gas is free on a development chain
-        exits = ExitRelay(ports.chain, member.signer, min_exit_wei, clock_s)
-        version = importlib.metadata.version("edgora")
-        prepare_schemas()
-        deliveries = Deliveries(follower, queries, proofs, bulk)
-        uploads = Uploads(member, bulk, content_keys, self._shedder)
-        routers = (
-            bulk_routes.router(member, deliveries, bulk, ports.runner, uploads),
-            tasks.router(member, submissions, queries, proofs, self._streams, rate_limits.txs, exits),
-            market.router(
-                member,
-                self._directory,
-                health,
-                self.skipped,
-                settle.gas_used,
-                limits,
-                version,
-                development=faucet is not None,
-            ),
-            work_routes.router(member),
-            ledger.router(genesis, follower, ports.consensus, proofs, clock),
-            events.router(self._streams),
-            tx.router(gateway, rate_limits.txs),
-            operations.router(health.ready, self._metrics_text, faucet),
-        )
-        fast_path = FastPath(uploads, submissions, deliveries, rate_limits.txs)
-        self.app: FastAPI = build_app(
-            version,
-            routers,
-            rate_limits.requests,
-            settings.cors_origins,
-            fast_path,
-            UploadAuthenticator(genesis.ledger_domain(), follower),
-            limits,
-            settings.data_dir,
-            settings.client_header,
+        self._health, self._streams = services.health, services.streams
+        self.app: FastAPI = create_app(
+            member, settings, consensus, ports.runner, data, chain, services, rates, self.skipped, self._metrics_text
         )
         self.failed: asyncio.Future[None] | None = None
         self._background = BackgroundTasks()
-
-    def _work_duties(self, member: Member, deployer: SigningKey | None) -> Iterator[Duty]:
-        """Yield the duties for work rounds, the servers' races by proof of work, if the consortium has them.
-
-        `deployer` is the key that funds the reward pool on a development chain.
-        """
-        params = work_params(member.genesis)
-        if params is None:
-            return
-        yield MiningDuty(member, self._ports.bus, params)
-        pays_rewards = params.fixed_gwei + params.line_gwei != 0  # per batch, and per task in it
-        if deployer is not None and member.index == 0 and pays_rewards:  # one server funds the pool for all
-            outbox = _create_outbox(deployer, member.genesis, member.follower, self._ports.consensus)
-            yield RewardPool(member, self._ports.chain, outbox, params)
 
     def _observe_block(self, applied: AppliedBlock) -> None:
         timed_events = [(item.time_ms, item.event) for item in applied.events]
@@ -300,15 +168,15 @@ class ApiNode:
         while self.follower.catch_up(_STARTUP_CHUNK_BLOCKS):  # noqa: ASYNC110 - yields between chunks; not polling
             await asyncio.sleep(0)
         try:
-            await self._registration.check()
+            await self._chain.registration.check()
         except Unavailable as error:
             _log.warning("the chain is not reachable yet", extra={"detail": error.detail})
-        self._ports.consensus.serve(self._peer_answers.answer)
+        self._ports.consensus.serve(self._data.peer_answers.answer)
         jobs: list[Callable[[], Awaitable[None]]] = [
             self._follow,
             self._outbox.run,
             self._send_first_noop,
-            self._directory.run,
+            self._data.directory.run,
         ]
         for job in jobs + [partial(supervise, duty) for duty in self.duties]:
             self._background.start(self._run_guarded(job))
@@ -318,8 +186,8 @@ class ApiNode:
         """Send a NOOP transaction if this key has never sent one, or if this node has no certified state.
 
         The first NOOP marks this key as used, so a node that later loses its log knows that it must not vote again
-        (`ledger.first_start`). A NOOP also causes a new block: clients ask for certified state, and an idle ledger
-        produces no blocks.
+        (`ledger.recovery.first_start`). A NOOP also causes a new block: clients ask for certified state, and an idle
+        ledger produces no blocks.
         """
         certified = True
         try:
@@ -362,29 +230,3 @@ class ApiNode:
         self._span_exporter.close()
         if self.failed is not None and not self.failed.done():
             self.failed.cancel()
-
-
-def _create_outbox(key: SigningKey, genesis: Genesis, follower: Follower, consensus: Consensus) -> Outbox:
-    """Create an outbox for `key` that receives the receipts of every block."""
-    outbox = Outbox(key, genesis.ledger_domain(), follower, consensus)
-    follower.listen(
-        lambda applied: outbox.process_receipts(applied.stored.block.header.height, applied.stored.receipts)
-    )
-    return outbox
-
-
-def _check_documents(documents: Sequence[ServerMetadata], member: Member) -> None:
-    """Check that the genesis document or the ledger certifies one of this server's key documents.
-
-    A joining server passes the check, because it has no certified document until it is registered.
-    """
-    certified = [server.meta_hash for server in member.genesis.servers if server.id == member.index]
-    if member.own_record is not None:
-        certified.append(member.own_record.meta_hash)
-    if certified and not any(document.hash in certified for document in documents):
-        raise Refused(
-            f"the key document of server {member.index} hashes to 0x{documents[0].hash.hex()}, certified is "
-            f"0x{certified[0].hex()}",
-            field="public_url",
-            fix="use the keys and URLs that the genesis document or the registration was made from",
-        )

@@ -1,7 +1,7 @@
 """The two processes of a node: `python -m edgora.node.app api [--config FILE]` and `... consensus --config FILE`.
 
-`consensus_node` assembles the consensus half, which orders and stores blocks. `api_node` assembles the API half, which
-follows those blocks and serves clients. The halves communicate over a Unix socket.
+`consensus.assembly` assembles the consensus half, which orders and stores blocks. `api_node` assembles the API half,
+which follows those blocks and serves clients. The halves communicate over a Unix socket.
 """
 
 import argparse
@@ -14,18 +14,18 @@ from pathlib import Path
 
 import uvicorn
 
-from edgora.adapters.http_connections import HttpConnection
-from edgora.adapters.memory_bus import MemoryBus
-from edgora.adapters.pool_runner import PoolRunner
-from edgora.adapters.rpc_chain import RpcChain
-from edgora.adapters.sqlite_store import SqliteReader
+from edgora.adapters.bus.memory_bus import MemoryBus
+from edgora.adapters.chain.rpc_chain import RpcChain
+from edgora.adapters.disk.sqlite_store import SqliteReader
+from edgora.adapters.net.http_connections import HttpConnection
 from edgora.adapters.system_clock import SystemClock
+from edgora.adapters.workers.pool_runner import PoolRunner
 from edgora.compute.sandbox import Sandbox
-from edgora.node import consensus as consensus_process
+from edgora.node import consensus_app as consensus_process
 from edgora.node.api_node import ApiNode, MoreDuties, Ports, TaskRunnerFactory, no_extra_duties
-from edgora.node.consensus_link import SocketConsensus
-from edgora.node.member import Member
-from edgora.node.process import (
+from edgora.node.consensus.link import SocketConsensus
+from edgora.node.data.records import NodeKeys
+from edgora.node.host.process import (
     read_file,
     read_genesis,
     read_sealing_key,
@@ -35,14 +35,14 @@ from edgora.node.process import (
     stop_on_signal,
     wait_until_stopped,
 )
-from edgora.node.records import NodeKeys
-from edgora.node.settings import NodeSettings, read_settings
-from edgora.node.task_run import TaskRunner
+from edgora.node.host.settings import NodeSettings, read_settings
+from edgora.node.runs.task_run import TaskRunner
+from edgora.node.view.member import Member
 from edgora.ports.bus import Bus
 from edgora.ports.runner import Runner
 from edgora.telemetry.logs import configure
+from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import Broken
-from edgora.wire.genesis import Genesis
 
 __all__ = ["ApiNode", "MoreDuties", "NodeKeys", "main", "no_extra_duties"]
 
@@ -71,7 +71,7 @@ async def _open_store(settings: NodeSettings, genesis: Genesis, stop: asyncio.Ev
 def _open_bus(settings: NodeSettings) -> Bus:
     if not settings.redis_url:
         return MemoryBus()
-    from edgora.adapters.redis_bus import RedisBus  # slow to load
+    from edgora.adapters.bus.redis_bus import RedisBus  # slow to load
 
     return RedisBus(settings.redis_url)
 

@@ -27,28 +27,27 @@ from edgora.adapters.system_clock import SystemClock
 from edgora.compute.limits import RunResult
 from edgora.crypto.seal import ContentKey, Envelope
 from edgora.crypto.sign import SigningKey
-from edgora.market.rules import Pairs, Table, greedy, instance_digest, plan_value, round_table
-from edgora.node.bounded_map import BoundedMap
-from edgora.node.content_keys import ContentKeys
-from edgora.node.follower import AppliedBlock
-from edgora.node.member import Member
-from edgora.node.records import InputRecord
-from edgora.node.task_run import TaskRunner
+from edgora.market.model.rules import Pairs, Table, greedy, instance_digest, plan_value, round_table
+from edgora.node.data.content_keys import ContentKeys
+from edgora.node.data.records import InputRecord
+from edgora.node.limits.bounded_map import BoundedMap
+from edgora.node.runs.task_run import TaskRunner
+from edgora.node.view.follower import AppliedBlock
+from edgora.node.view.member import Member
 from edgora.ports.faults import Lie
 from edgora.ports.runner import Job, Runner
 from edgora.ports.transport import LinkView, Receiver, Transport
 from edgora.released import accepts_former_keywords
-from edgora.wire.codec import to_u128
-from edgora.wire.eip712 import Domain
+from edgora.wire.consortium.genesis import Genesis
+from edgora.wire.encoding.codec import to_u128
+from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.errors import EdgoraError, Refused
-from edgora.wire.genesis import Genesis
-from edgora.wire.ledger import Header, Kind
-from edgora.wire.market import Allocation, ResultCode, code_name
-from edgora.wire.members import Member as Validator
-from edgora.wire.module import ModuleInfo
-from edgora.wire.pbft import PrePrepare, TrafficClass, decode_message, encode_message
-from edgora.wire.round_events import RoundOpened
-from edgora.wire.round_instance import RoundInstance
+from edgora.wire.ledger.blocks import Header, Kind
+from edgora.wire.ledger.members import Member as Validator
+from edgora.wire.ledger.pbft import PrePrepare, TrafficClass, decode_message, encode_message
+from edgora.wire.market.events import RoundOpened
+from edgora.wire.market.transactions import Allocation, ResultCode, RoundInstance, code_name
+from edgora.wire.tasks.module import ModuleInfo
 from edgora.wire.units import ModuleDigest
 
 __all__ = [

@@ -10,8 +10,8 @@ consumer that asks. Consumers must therefore expect duplicates. A full topic dro
 not. The ledger checks every proposal, so a lost, late, repeated or forged message does no more harm than a missing
 proposal.
 
-This module also defines the messages of the allocation service, which are canonical MessagePack (`wire.codec`), and the
-names of each node's topics.
+This module also defines the messages of the allocation service, which are canonical MessagePack
+(`wire.encoding.codec`), and the names of each node's topics.
 """
 
 from collections.abc import Sequence
@@ -19,10 +19,9 @@ from typing import NamedTuple, Protocol
 
 import msgspec
 
-from edgora.wire.codec import B20, U16, U32, U48, U64
-from edgora.wire.market import Allocation, Reason
-from edgora.wire.round_instance import RoundInstance
-from edgora.wire.work import GrantsInstance, GrantsPayload
+from edgora.wire.encoding.codec import B20, U16, U32, U48, U64
+from edgora.wire.market.transactions import Allocation, Reason, RoundInstance
+from edgora.wire.market.work import GrantsInstance, GrantsPayload
 
 __all__ = [
     "Answer",

@@ -1,10 +1,10 @@
 """The port to the EVM chain: one contract, with its calls and its events (contracts.md 7, ledger.md 22).
 
-An implementation is bound to one contract address, which is known before deployment (`wire.settlement.market_address`).
-The types are plain: addresses and hashes are bytes, money is wei as int, and chain time is whole seconds. A UE is a
-user's device, named by its address. `meta_hash` is the hash of a server's key document: its URLs and public keys. A
-region is one consortium's part of a contract that several consortia share. A fact is an event of the contract, in the
-form in which the ledger takes it.
+An implementation is bound to one contract address, which is known before deployment
+(`wire.chain.settlement.market_address`). The types are plain: addresses and hashes are bytes, money is wei as int, and
+chain time is whole seconds. A UE is a user's device, named by its address. `meta_hash` is the hash of a server's key
+document: its URLs and public keys. A region is one consortium's part of a contract that several consortia share. A fact
+is an event of the contract, in the form in which the ledger takes it.
 
 A method that sends a transaction signs it with `key`, waits until it is mined, and returns `Mined`. It raises
 `wire.errors.RuleRefused` if the contract reverts (`rule` is the Solidity error's name, e.g. SettlementOutOfOrder),
@@ -15,11 +15,11 @@ from collections.abc import Sequence
 from typing import NamedTuple, Protocol
 
 from edgora.crypto.sign import SigningKey
-from edgora.wire.evidence import SignedVote
-from edgora.wire.ledger import ReceiptProof
-from edgora.wire.market import ChainFact
-from edgora.wire.members import Handover
-from edgora.wire.region import ContractParameters
+from edgora.wire.chain.region import ContractParameters
+from edgora.wire.ledger.blocks import ReceiptProof
+from edgora.wire.ledger.members import Handover
+from edgora.wire.ledger.pbft import SignedVote
+from edgora.wire.market.transactions import ChainFact
 
 __all__ = [
     "AccountView",
@@ -216,7 +216,7 @@ class Chain(Protocol):
     async def account(self, ue: bytes) -> AccountView: ...
 
     async def lock_of(self, key: bytes) -> LockView:
-        """The lock under `key`, which is a `wire.settlement.lock_key`, not a signing key."""
+        """The lock under `key`, which is a `wire.chain.settlement.lock_key`, not a signing key."""
         ...
 
     async def earned(self, server: int) -> EarnedView: ...

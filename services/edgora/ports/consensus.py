@@ -10,7 +10,7 @@ from typing import Protocol
 
 import msgspec
 
-from edgora.wire.ledger import SignedTx
+from edgora.wire.ledger.blocks import SignedTx
 
 __all__ = [
     "Admission",
@@ -84,10 +84,10 @@ class EvidenceView(msgspec.Struct, frozen=True):
     """Evidence that this replica holds (ledger.md 14)."""
 
     offence: int
-    """A value of `wire.pbft.Offence`."""
+    """A value of `wire.ledger.pbft.Offence`."""
     accused: int
     proof: bytes
-    """A canonically encoded `wire.pbft.Evidence`: two signed messages that the epoch's keys can verify."""
+    """A canonically encoded `wire.ledger.pbft.Evidence`: two signed messages that the epoch's keys can verify."""
 
 
 class ConsensusStatus(msgspec.Struct, frozen=True):

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Protocol
 
-from edgora.wire.wal_records import WalRecord
+from edgora.wire.ledger.pbft import WalRecord
 
 __all__ = ["Log"]
 

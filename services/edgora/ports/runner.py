@@ -10,7 +10,7 @@ from typing import Protocol
 
 from edgora.compute.limits import Limits, RunResult
 from edgora.compute.meter import SlotSpeed
-from edgora.wire.module import ModuleInfo
+from edgora.wire.tasks.module import ModuleInfo
 from edgora.wire.units import ModuleDigest
 
 __all__ = ["Job", "Runner"]
@@ -24,7 +24,7 @@ class Job:
     wasm: bytes | None = field(repr=False)
     """None if the runner knows the module already."""
     plaintext: bytes = field(repr=False)
-    """The decrypted input: canonically encoded [args, data] (`wire.inputs`)."""
+    """The decrypted input: canonically encoded [args, data] (`wire.tasks.inputs`)."""
     limits: Limits
     speed: SlotSpeed | None
     """The speed in fuel/s to which the run is throttled; None runs it at full speed."""
@@ -45,13 +45,13 @@ class Runner(Protocol):
         ...
 
     async def check(self, wasm: bytes) -> ModuleInfo:
-        """Validate a module and return its description. Raises `wire.module.BadModule` if it may not be offered."""
+        """Validate a module and return its description. Raises `wire.tasks.module.BadModule` if it may not be offered."""
         ...
 
     async def prepare(self, wasm: bytes) -> ModuleInfo:
         """Validate and compile a module without occupying a slot.
 
-        Raises `wire.module.BadModule` or `wire.errors.Unavailable`.
+        Raises `wire.tasks.module.BadModule` or `wire.errors.Unavailable`.
         """
         ...
 

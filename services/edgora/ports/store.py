@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from typing import NamedTuple, Protocol
 
 from edgora.ledger.effects import SnapshotImage
-from edgora.wire.application import Writes
-from edgora.wire.ledger import Block, Certificate, Header, Receipt
+from edgora.wire.ledger.application import Writes
+from edgora.wire.ledger.blocks import Block, Certificate, Header, Receipt
 
 __all__ = ["EVENTS_PER_BLOCK", "BlockReader", "BlockStore", "Changes", "StoredBlock", "StoredEvent"]
 

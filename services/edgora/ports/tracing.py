@@ -33,7 +33,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final, Protocol
 
-from edgora.wire.hashing import keccak
+from edgora.wire.encoding.hashing import keccak
 
 __all__ = ["NO_TRACING", "PARENT", "Attribute", "Span", "Stage", "Tracing", "parent_id", "span_id", "trace_id"]
 

@@ -1,16 +1,17 @@
 """Links between validators as a port (ledger.md 16, 17).
 
-A transport carries frames between authenticated validators. Each `wire.pbft.TrafficClass` has its own connection, so
-that bulk data never delays votes. Frames may be lost at any time; the replica retransmits the messages that matter. A
-frame that does arrive is complete, in order, from the named peer, and at most `wire.pbft.MAX_FRAME` bytes long.
+A transport carries frames between authenticated validators. Each `wire.ledger.pbft.TrafficClass` has its own
+connection, so that bulk data never delays votes. Frames may be lost at any time; the replica retransmits the messages
+that matter. A frame that does arrive is complete, in order, from the named peer, and at most
+`wire.ledger.pbft.MAX_FRAME` bytes long.
 """
 
 from collections.abc import Sequence
 from typing import NamedTuple, Protocol
 
 from edgora.released import accepts_former_keywords
-from edgora.wire.members import Member
-from edgora.wire.pbft import MAX_FRAME, TrafficClass
+from edgora.wire.ledger.members import Member
+from edgora.wire.ledger.pbft import MAX_FRAME, TrafficClass
 
 __all__ = ["MAX_ANSWER", "LinkView", "Receiver", "Transport"]
 

@@ -10,7 +10,7 @@ from typing import Literal, NamedTuple
 
 import msgspec
 
-from edgora.adapters.process_workers import ProcessWorkers
+from edgora.adapters.workers.process_workers import ProcessWorkers
 from edgora.ports.workers import IN_PROCESS, PieceLost
 from edgora.simulation.scenarios import Scenario, ScenarioWorld, draw_scenario
 from edgora.simulation.schedules import App, Schedule, draw_members_schedule, draw_schedule
@@ -104,7 +104,7 @@ def build_world(job: Job, options: Schedule | None = None) -> World:
         return ScenarioWorld(draw_scenario(job.number), registry)
     options = options or job.schedule()
     if options.app == "market":
-        from edgora.simulation.market import MarketWorldLoad
+        from edgora.simulation.market.on_ledger import MarketWorldLoad
 
         return World(options, registry, MarketWorldLoad(options, registry))
     return World(options, registry)

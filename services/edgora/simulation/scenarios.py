@@ -13,14 +13,14 @@ import random
 import msgspec
 
 from edgora.ledger.config import Params
-from edgora.simulation.host import Host
-from edgora.simulation.load import CounterLoad
+from edgora.simulation.machines.host import Host
+from edgora.simulation.machines.transport import Envelope
 from edgora.simulation.schedules import Schedule
 from edgora.simulation.signatures import KeyRegistry, StubRegistry
-from edgora.simulation.transport import Envelope
 from edgora.simulation.violation import Violation
+from edgora.simulation.workload.load import CounterLoad
 from edgora.simulation.world import Report, World
-from edgora.wire import pbft
+from edgora.wire.ledger import pbft
 
 __all__ = ["Scenario", "ScenarioWorld", "Stage", "draw_scenario", "play"]
 

@@ -9,7 +9,7 @@ from typing import Literal
 
 import msgspec
 
-from edgora.wire.ledger import max_faulty
+from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.versions import NEWEST_VERSION
 
 __all__ = ["BEHAVIOURS", "FAULT_KINDS", "NEMESES", "Fault", "Schedule", "draw_members_schedule", "draw_schedule"]

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from edgora.crypto.sign import SigningKey, recover
-from edgora.wire.hashing import keccak
+from edgora.wire.encoding.hashing import keccak
 from edgora.wire.units import ZERO_ADDRESS, Address
 
 __all__ = ["KeyRegistry", "RealRegistry", "Signer", "StubRegistry"]

@@ -18,13 +18,19 @@ import msgspec
 
 from edgora.ledger.config import LedgerConfig, Params, genesis_header
 from edgora.ledger.effects import Effects, Executed, Send, SnapshotImage
-from edgora.simulation.agreement import Agreement
-from edgora.simulation.byzantine import Byzantine
-from edgora.simulation.environment import EPOCH_MS, GENESIS_ID, LEDGER_DOMAIN, Environment
-from edgora.simulation.fault_injection import FaultInjector
-from edgora.simulation.history import check_history, check_proofs
-from edgora.simulation.host import Host
-from edgora.simulation.liveness import (
+from edgora.simulation.machines.agreement import Agreement
+from edgora.simulation.machines.byzantine import Byzantine
+from edgora.simulation.machines.environment import EPOCH_MS, GENESIS_ID, LEDGER_DOMAIN, Environment
+from edgora.simulation.machines.fault_injection import FaultInjector
+from edgora.simulation.machines.host import Host
+from edgora.simulation.machines.message_checks import MessageChecker, SharedObservations
+from edgora.simulation.machines.reference import Reference
+from edgora.simulation.machines.transport import Transport
+from edgora.simulation.schedules import Schedule
+from edgora.simulation.signatures import KeyRegistry, Signer, StubRegistry
+from edgora.simulation.violation import Violation
+from edgora.simulation.workload.history import check_history, check_proofs
+from edgora.simulation.workload.liveness import (
     check_caps,
     check_drained,
     check_message_count,
@@ -32,15 +38,9 @@ from edgora.simulation.liveness import (
     check_same_view,
     check_takeover,
 )
-from edgora.simulation.load import VALID_BLOCKS, CounterLoad, Load
-from edgora.simulation.membership import Membership
-from edgora.simulation.message_checks import MessageChecker, SharedObservations
-from edgora.simulation.reference import Reference
-from edgora.simulation.schedules import Schedule
-from edgora.simulation.signatures import KeyRegistry, Signer, StubRegistry
-from edgora.simulation.transport import Transport
-from edgora.simulation.violation import Violation
-from edgora.wire.ledger import Upgrade
+from edgora.simulation.workload.load import VALID_BLOCKS, CounterLoad, Load
+from edgora.simulation.workload.membership import Membership
+from edgora.wire.ledger.blocks import Upgrade
 from edgora.wire.versions import NEWEST_VERSION
 
 __all__ = ["EPOCH_MS", "LEDGER_DOMAIN", "Figures", "Report", "World"]

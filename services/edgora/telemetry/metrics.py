@@ -15,9 +15,9 @@ from prometheus_client.exposition import generate_latest
 
 from edgora.ports.consensus import ConsensusStatus
 from edgora.ports.store import StoredBlock
-from edgora.wire import market_events
-from edgora.wire.ledger import Kind
-from edgora.wire.market import ResultCode, TaskState, code_name
+from edgora.wire.ledger.blocks import Kind
+from edgora.wire.market import events as market_events
+from edgora.wire.market.transactions import ResultCode, TaskState, code_name
 from edgora.wire.reasons import CONSENSUS_WAITS
 
 __all__ = ["NodeMetrics"]

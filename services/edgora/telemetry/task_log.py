@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterable
 import msgspec
 
 from edgora.telemetry.tracing import STALE_MS
-from edgora.wire import market_events as events
-from edgora.wire.market import ResultCode, TaskState
+from edgora.wire.market import events
+from edgora.wire.market.transactions import ResultCode, TaskState
 
 __all__ = ["TaskLog"]
 

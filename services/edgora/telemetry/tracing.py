@@ -21,10 +21,11 @@ from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 import msgspec
 
 from edgora.ports.tracing import NO_TRACING, Span, Stage, Tracing, parent_id, span_id, trace_id
-from edgora.wire import extras, market_events
-from edgora.wire.codec import from_u128
+from edgora.wire import extras
+from edgora.wire.encoding.codec import from_u128
 from edgora.wire.errors import Refused
-from edgora.wire.market import TaskState
+from edgora.wire.market import events as market_events
+from edgora.wire.market.transactions import TaskState
 
 if TYPE_CHECKING:
     from opentelemetry.sdk.trace import ReadableSpan, SpanProcessor

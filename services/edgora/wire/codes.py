@@ -8,7 +8,7 @@ with which value, and what to do. Amounts of money are in whole gwei.
 from enum import IntEnum, unique
 from typing import Self
 
-from edgora.wire.codec import decode
+from edgora.wire.encoding.codec import decode
 from edgora.wire.errors import WireError
 
 __all__ = ["LEDGER_CODES", "NOT_EXECUTED", "Code", "LedgerCode", "code_name", "refusal_numbers", "refusal_sentence"]

@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 from typing import NamedTuple
 
 from edgora.wire.codes import Code, LedgerCode, refusal_sentence
-from edgora.wire.market import Reason
+from edgora.wire.market.transactions import Reason
 
 __all__ = [
     "CONSENSUS_WAITS",

@@ -4,7 +4,7 @@ from typing import Any
 
 import numpy as np
 
-from edgora.allocator.plan_messages import PlanRequest, PlanServer, PlanUser
+from edgora.allocator.fleet.plan_messages import PlanRequest, PlanServer, PlanUser
 
 
 def address(i: int) -> str:

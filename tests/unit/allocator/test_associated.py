@@ -9,8 +9,7 @@ from edgora.allocator.mta.solvers import TABLE_SOLVERS
 from edgora.allocator.registry import policy
 from edgora.allocator.solvers import Search
 from edgora.allocator.table import Table
-from edgora.wire.market import Allocation
-from edgora.wire.round_instance import LiveServer, OpenTask, RoundInstance
+from edgora.wire.market.transactions import Allocation, LiveServer, OpenTask, RoundInstance
 
 NOW = 1_800_000_000_000
 ASSOCIATED = policy("mta", "associated")

@@ -12,7 +12,7 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
-from edgora.cli.allocate import app_commands
+from edgora.cli.research.allocate import app_commands
 
 APP = typer.Typer()
 app_commands(APP)

@@ -15,7 +15,7 @@ import httpx2
 import pytest
 from typer.testing import CliRunner
 
-from edgora.adapters.loopback import free_port
+from edgora.adapters.net.loopback import free_port
 from edgora.cli import app
 
 PAGE = (Path(__file__).parents[3] / "docs" / "allocators" / "jobs.md").read_text()
@@ -103,7 +103,7 @@ def test_what_cannot_be_asked_is_named(
     arguments: tuple[str, ...], code: int, named: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("EDGORA_ALLOCATOR", "http://127.0.0.1:9")  # nobody listens there
-    monkeypatch.setattr("edgora.cli.jobs._PAUSE_S", 0.0)
+    monkeypatch.setattr("edgora.cli.research.jobs._PAUSE_S", 0.0)
     ended = edgora("jobs", *arguments, "--json")
     assert ended.exit_code == code, ended.output
     assert json.loads(ended.stdout)["error"]["field"] == named

@@ -16,7 +16,7 @@ from edgora.allocator.envs import ENV_CLASSES
 from edgora.allocator.live import propose
 from edgora.allocator.policies import live_policy
 from edgora.wire.errors import Refused
-from edgora.wire.market import Allocation
+from edgora.wire.market.transactions import Allocation
 
 FLAT = [
     ("edgora/MTA-v0", "mta", {"n": 3, "m": 12}),

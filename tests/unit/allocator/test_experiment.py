@@ -12,7 +12,7 @@ import pytest
 from pyarrow import parquet
 from typer.testing import CliRunner
 
-from edgora.adapters.workers import open_workers
+from edgora.adapters.workers.selection import open_workers
 from edgora.allocator.experiment import Piece, ProblemWork, Results, SweepGrid, SweepProgress, run_pieces
 from edgora.cli import app
 from edgora.wire.errors import Unavailable

@@ -12,9 +12,9 @@ import pytest
 from matplotlib.figure import Figure
 from typer.testing import CliRunner
 
-from edgora.allocator import growth, papers
-from edgora.allocator.goals import Measured, run_goals
-from edgora.allocator.growth import Point, _exponent, measure_growth
+from edgora.allocator import papers
+from edgora.allocator.goals import Measured, growth, run_goals
+from edgora.allocator.goals.growth import Point, _exponent, measure_growth
 from edgora.allocator.papers import GrowthBenchmark
 from edgora.allocator.reproduce import Comparison, Reproduction, Setting, items, reproduce
 from edgora.allocator.reproduce.item import Document

@@ -11,11 +11,10 @@ from hypothesis import strategies as st
 from edgora.allocator.live import LiveRound, propose
 from edgora.allocator.registry import policy
 from edgora.allocator.solvers import Found
-from edgora.market import rules
-from edgora.wire.codec import decode, encode, from_u128
+from edgora.market.model import rules
+from edgora.wire.encoding.codec import decode, encode, from_u128
 from edgora.wire.errors import Refused
-from edgora.wire.market import Allocation, Reason
-from edgora.wire.round_instance import LiveServer, OpenTask, RoundInstance
+from edgora.wire.market.transactions import Allocation, LiveServer, OpenTask, Reason, RoundInstance
 
 NOW = 1_800_000_000_000
 

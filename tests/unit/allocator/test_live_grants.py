@@ -5,9 +5,9 @@ import pytest
 
 from edgora.allocator.live import propose_grants
 from edgora.allocator.policies import live_policy
-from edgora.market import grants
+from edgora.market.mining import grants
 from edgora.wire.errors import Refused
-from edgora.wire.work import GrantsInstance, WorkParams
+from edgora.wire.market.work import GrantsInstance, WorkParams
 
 TRUSTED = ((0, 1_400_000), (2, 900_000), (3, 1_100_000), (7, 400_000))
 INSTANCE = GrantsInstance(5, WorkParams(best_ppm=1_500_000), TRUSTED)

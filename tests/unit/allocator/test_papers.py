@@ -12,7 +12,7 @@ from edgora.allocator.allocd.engine import WARM_UP_ROUND
 from edgora.allocator.live import propose
 from edgora.allocator.policies import live_policy
 from edgora.wire.errors import NotFound, Refused
-from edgora.wire.market import Allocation, Reason
+from edgora.wire.market.transactions import Allocation, Reason
 
 
 @pytest.fixture

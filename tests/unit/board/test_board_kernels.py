@@ -3,11 +3,11 @@
 import pytest
 
 from edgora.board.kernels import BoardKernel, shipped_kernels
-from edgora.client.images import photo
 from edgora.client.kernels import order_for_kernel
+from edgora.kernels import load, names
+from edgora.kernels.images import photo
+from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Refused
-from edgora.wire.hashing import keccak
-from edgora.wire.kernels import load, names
 
 FILES = {"picture": photo(), "octets": b"header", "nothing": b""}
 KERNELS = {kernel.name: kernel for kernel in shipped_kernels()}

@@ -10,7 +10,7 @@ import httpx2
 import pytest
 from starlette.applications import Starlette
 
-from edgora.adapters.http_relay import HttpRelay
+from edgora.adapters.net.http_relay import HttpRelay
 from edgora.board import BoardNode, BoardNodes, BoardSettings, board_origins
 from edgora.board.app import STATIC, build_board, main, parse_listen_address
 from edgora.board.nodes import ServerListing

@@ -8,7 +8,7 @@ import httpx2
 import pytest
 from msgspec.structs import replace
 
-from edgora.adapters.http_faults import HttpFaults
+from edgora.adapters.faults.http_faults import HttpFaults
 from edgora.board.app import build_board
 from edgora.board.faults import HEADER, fault_routes, fault_service
 from edgora.board.nodes import BoardNodes

@@ -16,7 +16,14 @@ from edgora import __version__, cli
 
 START = {"edgora", "edgora.cli", "edgora.renamed"}
 MESSAGES = START | {"edgora.wire"}
-CLIENT = MESSAGES | {"edgora.client", "edgora.crypto", "edgora.ports", "edgora.telemetry", "edgora.released"}
+CLIENT = MESSAGES | {
+    "edgora.client",
+    "edgora.kernels",
+    "edgora.crypto",
+    "edgora.ports",
+    "edgora.telemetry",
+    "edgora.released",
+}
 
 LIST = """
 import atexit, sys
@@ -51,12 +58,12 @@ def test_a_clients_verb_imports_no_server(verb: str, rooms: set[str]) -> None:
 
 def test_every_verb_is_listed_with_its_module() -> None:
     found = {}
-    for module in pkgutil.iter_modules(cli.__path__):
-        register = getattr(importlib.import_module(f"edgora.cli.{module.name}"), "app_commands", None)
+    for module in pkgutil.walk_packages(cli.__path__, "edgora.cli."):
+        register = getattr(importlib.import_module(module.name), "app_commands", None)
         if register is not None:
             room = typer.Typer()
             register(room)
-            found |= dict.fromkeys(main.get_group(room).commands, module.name)
+            found |= dict.fromkeys(main.get_group(room).commands, module.name.removeprefix("edgora.cli."))
     assert found == cli.COMMAND_MODULES
 
 

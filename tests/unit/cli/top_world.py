@@ -6,7 +6,7 @@ from typing import Any
 import httpx2
 import msgspec
 
-from edgora.cli.top_model import Picture, StatusProbe
+from edgora.cli.observe.top_model import Picture, StatusProbe
 from edgora.wire import rest
 
 _Client = httpx2.AsyncClient  # a test may put `client` in its place

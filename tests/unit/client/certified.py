@@ -3,17 +3,17 @@
 from collections.abc import Mapping, Sequence
 
 from consortium import Consortium
-from edgora.client.trust import hex0x, unhex
+from edgora.client.keys.trust import hex0x, unhex
 from edgora.crypto.sign import SigningKey
-from edgora.ledger.proofs import prove_value, prove_values
-from edgora.ledger.state_tree import FrozenState, StateTree
-from edgora.market.records import Account, Server
+from edgora.ledger.execution.proofs import prove_value, prove_values
+from edgora.ledger.execution.state_tree import FrozenState, StateTree
+from edgora.market.model.records import Account, Server
 from edgora.wire import rest
-from edgora.wire.codec import encode
-from edgora.wire.ledger import Certificate, Header, Phase, Vote
-from edgora.wire.market import Advert
-from edgora.wire.members import Handover, Member, epoch_hash
-from edgora.wire.state_records import account_key, server_key
+from edgora.wire.encoding.codec import encode
+from edgora.wire.ledger.blocks import Certificate, Header, Phase, Vote
+from edgora.wire.ledger.members import Handover, Member, epoch_hash
+from edgora.wire.market.state_records import account_key, server_key
+from edgora.wire.market.transactions import Advert
 
 WORLD = Consortium()
 

@@ -4,18 +4,18 @@ from typing import Any
 
 import msgspec
 
-from edgora.client.steps import Http, Reply
-from edgora.client.trust import hex0x, offer_of
+from edgora.client.keys.trust import hex0x, offer_of
+from edgora.client.network.steps import Http, Reply
 from edgora.crypto.results import result_secret, seal_result
 from edgora.crypto.seal import Context, Envelope, open_sealed, result_digest
 from edgora.wire import rest
-from edgora.wire.market import Offer, Stored
+from edgora.wire.market.transactions import Offer, Stored
+from unit.client.account.test_funding import account
+from unit.client.account.test_quote import INFO, WALLET, server
 from unit.client.certified import WORLD, epoch_info, listed
 from unit.client.js_vectors import OUTPUT, certified
 from unit.client.scripted import status
-from unit.client.test_funding import account
-from unit.client.test_quote import INFO, WALLET, server
-from unit.client.test_watch import OPEN
+from unit.client.tasks.test_watch import OPEN
 
 NODES = [f"http://node{number}" for number in range(4)]
 

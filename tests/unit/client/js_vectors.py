@@ -12,26 +12,26 @@ from PIL import Image
 
 from consortium import Consortium
 from edgora.client import Untrusted
+from edgora.client.account.orders import Order
 from edgora.client.kernels import from_kernel_output, order_for_kernel, order_for_module
-from edgora.client.orders import Order
+from edgora.client.keys.trust import Trust, hex0x, offer_body
 from edgora.client.proofs import ProofItem
 from edgora.client.tiles import Tiles
-from edgora.client.trust import Trust, hex0x, offer_body
 from edgora.crypto.results import result_secret, seal_result
 from edgora.crypto.seal import ContentKey, Context, result_digest, seal
-from edgora.wire.codec import encode, to_u96
-from edgora.wire.eip712 import Domain
+from edgora.wire.chain.settlement import Voucher
+from edgora.wire.consortium.genesis import Genesis, as_region, with_work_rounds
+from edgora.wire.encoding.codec import encode, to_u96
+from edgora.wire.encoding.eip712 import Domain
+from edgora.wire.encoding.hashing import keccak, merkle_path, merkle_root
 from edgora.wire.errors import EdgoraError
-from edgora.wire.genesis import Genesis, as_region, with_work_rounds
-from edgora.wire.hashing import keccak, merkle_path, merkle_root
-from edgora.wire.ledger import Header, Kind, Receipt, ReceiptProof, SignedTx, Tx, TxProof, tx_leaves
-from edgora.wire.market import Offer, ResultHash, TaskPayload, VoucherPart
-from edgora.wire.settlement import Voucher
+from edgora.wire.ledger.blocks import Header, Kind, Receipt, ReceiptProof, SignedTx, Tx, TxProof, tx_leaves
+from edgora.wire.market.transactions import Offer, ResultHash, TaskPayload, VoucherPart
+from edgora.wire.market.work import WorkParams
 from edgora.wire.units import Address
-from edgora.wire.work import WorkParams
 from embedded import ECHO, binary
+from unit.client.account.test_quote import INFO, WALLET, asked_for, server
 from unit.client.certified import WORLD, certificate, handover, listed
-from unit.client.test_quote import INFO, WALLET, asked_for, server
 
 Json = dict[str, Any]
 OUTPUT = b"what came of it"

@@ -7,9 +7,8 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from edgora.client.hedging import RaceSchedule
-from edgora.client.journal import MemoryJournal
-from edgora.client.steps import (
+from edgora.client.network.hedging import RaceSchedule
+from edgora.client.network.steps import (
     Entropy,
     Flow,
     Http,
@@ -24,6 +23,7 @@ from edgora.client.steps import (
     Unreachable,
     WriteJournal,
 )
+from edgora.client.tasks.journal import MemoryJournal
 from edgora.wire import rest
 
 Nodes = Callable[[Http], Any]

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from edgora.client import Wallet
-from edgora.client.trust import offer_of, unhex
+from edgora.client.keys.trust import offer_of, unhex
 from edgora.crypto.results import result_secret
 from edgora.crypto.seal import Context, Envelope, open_sealed
 from edgora.crypto.sign import recover

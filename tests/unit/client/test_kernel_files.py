@@ -9,9 +9,8 @@ import zlib
 import pytest
 from PIL import Image
 
-from edgora.client import images, tiles
-from edgora.client.images import MAX_SAMPLES, Raster, photo
-from edgora.client.kernel_checks import verify_output
+from edgora import kernels
+from edgora.client import tiles
 from edgora.client.kernels import (
     demo_input,
     from_kernel_output,
@@ -24,11 +23,13 @@ from edgora.client.kernels import (
 from edgora.compute.engine import assemble
 from edgora.compute.limits import Limits
 from edgora.compute.sandbox import Sandbox
-from edgora.wire import kernels
+from edgora.kernels import images
+from edgora.kernels.bundled import verify_output
+from edgora.kernels.images import MAX_SAMPLES, Raster, photo
+from edgora.wire.encoding.hashing import keccak, merkle_path, merkle_root
 from edgora.wire.errors import NotFound, Refused, TooLarge, WireError
-from edgora.wire.hashing import keccak, merkle_path, merkle_root
-from edgora.wire.inputs import TaskInput
-from edgora.wire.module import module_digest
+from edgora.wire.tasks.inputs import TaskInput
+from edgora.wire.tasks.module import module_digest
 
 
 @pytest.fixture(scope="module")

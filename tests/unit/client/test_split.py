@@ -6,15 +6,15 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edgora.client.kernel_checks import verify_output
+from edgora import kernels
 from edgora.client.kernels import demo_input, order_for_input
 from edgora.client.split import SplitRefused, split, splittable
 from edgora.compute.limits import Limits
 from edgora.compute.sandbox import Sandbox
-from edgora.wire import kernels
+from edgora.kernels.bundled import verify_output
 from edgora.wire.errors import WireError
-from edgora.wire.inputs import TaskInput
-from edgora.wire.market import ResultCode
+from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.inputs import TaskInput
 from edgora.wire.units import Fuel, Millis, Octets
 
 SANDBOX = Sandbox()

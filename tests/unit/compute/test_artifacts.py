@@ -8,17 +8,17 @@ from pathlib import Path
 
 import pytest
 
+from edgora import kernels
 from edgora.compute import cache as cache_module
 from edgora.compute.cache import Artifact, ArtifactCache
 from edgora.compute.compiler import compile_bounded
 from edgora.compute.engine import assemble, compile_module
 from edgora.compute.limits import Limits
 from edgora.compute.sandbox import Sandbox
-from edgora.wire import kernels
 from edgora.wire.errors import Unavailable
-from edgora.wire.inputs import TaskInput
-from edgora.wire.market import ResultCode
-from edgora.wire.module import BadModule, module_digest
+from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.inputs import TaskInput
+from edgora.wire.tasks.module import BadModule, module_digest
 
 WAT = """(module (memory (export "memory") 1)
   (func (export "alloc") (param i32) (result i32) (i32.const 8))

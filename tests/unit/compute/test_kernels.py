@@ -9,16 +9,16 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from edgora.client.kernel_checks import verify_output
+from edgora import kernels
 from edgora.compute.engine import assemble
 from edgora.compute.kernels import builder, check, source
 from edgora.compute.kernels.__main__ import main
 from edgora.compute.limits import MAX_FUEL, MAX_MEMORY_PAGES, MAX_OUTPUT, Limits
-from edgora.wire import kernels
+from edgora.kernels.bundled import verify_output
+from edgora.wire.encoding.hashing import keccak, merkle_path, merkle_root
 from edgora.wire.errors import NotFound, Refused
-from edgora.wire.hashing import keccak, merkle_path, merkle_root
-from edgora.wire.inputs import TaskInput
-from edgora.wire.market import ResultCode
+from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.inputs import TaskInput
 
 R = ResultCode
 

@@ -4,7 +4,7 @@ import pytest
 
 from edgora.compute.limits import Limits, RunResult
 from edgora.wire.errors import Refused, TooLarge
-from edgora.wire.market import ResultCode
+from edgora.wire.market.transactions import ResultCode
 
 EDGES = {
     "fuel": (1, 10**12),

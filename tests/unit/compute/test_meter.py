@@ -83,6 +83,6 @@ def test_a_machine_that_cannot_run_the_kernel_says_so(monkeypatch):
 
 def sandbox_outcome():
     from edgora.compute.limits import RunResult
-    from edgora.wire.market import ResultCode
+    from edgora.wire.market.transactions import ResultCode
 
     return RunResult(code=ResultCode.UNAVAILABLE, output=b"", fuel_used=0, wall_ms=0)

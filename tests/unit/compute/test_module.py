@@ -6,10 +6,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from edgora import kernels
 from edgora.compute.engine import assemble, validate
-from edgora.wire import kernels
-from edgora.wire.hashing import keccak
-from edgora.wire.module import BadModule, Form, inspect, module_digest
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.tasks.module import BadModule, Form, inspect, module_digest
 
 BARE = """(module (memory (export "memory") 2 9)
   (func (export "alloc") (param i32) (result i32) (i32.const 8))

@@ -1,6 +1,6 @@
 """Programs as compilers make them by default. docs/own_kernel.md has their sources and the commands.
 
-The binaries are what those commands gave, without debug data (`wire.module.strip_custom_sections`).
+The binaries are what those commands gave, without debug data (`wire.tasks.module.strip_custom_sections`).
 """
 
 from pathlib import Path
@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from edgora.client.kernels import order_for_module
-from edgora.wire.market import ResultCode
-from edgora.wire.module import inspect, strip_custom_sections
+from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.module import inspect, strip_custom_sections
 
 PROGRAMS = Path(__file__).parent / "programs"
 PAGE = Path(__file__).parents[3] / "docs" / "own_kernel.md"

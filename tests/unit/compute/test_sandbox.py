@@ -12,9 +12,9 @@ from edgora.compute.engine import ENGINE, assemble, compile_module
 from edgora.compute.execution import Stop, Stopped
 from edgora.compute.limits import Limits
 from edgora.compute.sandbox import Sandbox
-from edgora.wire.inputs import TaskInput
-from edgora.wire.market import PAID_CODES, ResultCode
-from edgora.wire.module import module_digest
+from edgora.wire.market.transactions import PAID_CODES, ResultCode
+from edgora.wire.tasks.inputs import TaskInput
+from edgora.wire.tasks.module import module_digest
 
 R = ResultCode
 ALLOC = '(func (export "alloc") (param i32) (result i32) (i32.const 1024))'

@@ -6,8 +6,8 @@ import pytest
 
 from edgora.compute import wasi
 from edgora.compute.engine import assemble
-from edgora.wire.market import ResultCode
-from edgora.wire.module import Form, inspect
+from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.module import Form, inspect
 
 R = ResultCode
 SHAPES = {

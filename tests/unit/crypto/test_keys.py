@@ -5,7 +5,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
 from edgora.crypto.keys import BadKey, SealingKey, SealingPublicKey, key_digest, key_id
-from edgora.wire.hashing import keccak
+from edgora.wire.encoding.hashing import keccak
 
 
 @pytest.fixture(scope="module")

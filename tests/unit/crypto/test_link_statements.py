@@ -8,8 +8,8 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from edgora.crypto.links import LinkKey, LinkStatement, SignedStatement, anchor_pem, certified_key, check_statement
 from edgora.crypto.sign import SigningKey
-from edgora.wire.codec import decode, encode
-from edgora.wire.eip712 import Domain
+from edgora.wire.encoding.codec import decode, encode
+from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.errors import WireError
 
 KEY, LINK = SigningKey.derived("v"), LinkKey.derived("l")

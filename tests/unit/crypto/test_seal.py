@@ -34,9 +34,9 @@ from edgora.crypto.seal import (
     seal,
     unwrap,
 )
-from edgora.wire.codec import decode, encode
+from edgora.wire.encoding.codec import decode, encode
+from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import TooLarge, WireError
-from edgora.wire.hashing import keccak
 from edgora.wire.rest import JweEnvelope
 
 ALGORITHMS = ["RSA-OAEP-256", "A256GCM"]

@@ -14,10 +14,12 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from edgora.adapters.wal_files import DataDirectory
+from edgora.adapters.disk.wal_files import DataDirectory
 from edgora.cli import app
-from edgora.deploy.processes import ensure_local_setup
-from edgora.deploy.run_folder import (
+from edgora.deploy.launch.processes import ensure_local_setup
+from edgora.deploy.launch.supervise import LaunchConfig, node_children
+from edgora.deploy.scenario import load, parse
+from edgora.deploy.setup.run_folder import (
     Endpoint,
     describe_differences,
     ensure_setup,
@@ -25,9 +27,7 @@ from edgora.deploy.run_folder import (
     read_setup,
     write_secret,
 )
-from edgora.deploy.scenario import load, parse
-from edgora.deploy.supervise import LaunchConfig, node_children
-from edgora.node.backup import export_node, import_node
+from edgora.node.host.backup import export_node, import_node
 from edgora.wire.errors import Conflict, Refused
 
 

@@ -4,11 +4,19 @@ from collections.abc import Sequence
 
 import msgspec
 
-from edgora.ledger.state_tree import StateTree
-from edgora.wire.hashing import EMPTY_ROOT, merkle_root
-from edgora.wire.ledger import Certificate, Header, Phase, SignedTx, Vote, quorum
-from edgora.wire.pbft import Commit, Prepare, PrePrepare
-from edgora.wire.view_change import NewView, NewViewBody, ViewChange, ViewChangeBody, view_changes_hash
+from edgora.ledger.execution.state_tree import StateTree
+from edgora.wire.encoding.hashing import EMPTY_ROOT, merkle_root
+from edgora.wire.ledger.blocks import Certificate, Header, Phase, SignedTx, Vote, quorum
+from edgora.wire.ledger.pbft import (
+    Commit,
+    NewView,
+    NewViewBody,
+    Prepare,
+    PrePrepare,
+    ViewChange,
+    ViewChangeBody,
+    view_changes_hash,
+)
 from unit.ledger.machine import CLIENTS, DOMAIN, KEYS, Registers
 
 

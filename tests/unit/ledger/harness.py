@@ -12,8 +12,8 @@ from edgora.crypto.sign import recover
 from edgora.ledger.config import LedgerConfig, Params, genesis_header
 from edgora.ledger.effects import ALL, Answer, Boot, ClientTx, Effects, Executed, Recv, TimerFired, Verified
 from edgora.ledger.replica import Replica
-from edgora.wire.ledger import Kind, SignedTx, Tx, max_faulty
-from edgora.wire.pbft import Message, Status, decode_message, encode_message
+from edgora.wire.ledger.blocks import Kind, SignedTx, Tx, max_faulty
+from edgora.wire.ledger.pbft import Message, Status, decode_message, encode_message
 from unit.ledger.forge import Forge
 from unit.ledger.machine import CLIENTS, DOMAIN, GENESIS_ID, KEYS, START, Disk, Registers
 

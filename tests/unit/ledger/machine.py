@@ -6,12 +6,12 @@ import msgspec
 
 from edgora.crypto.sign import SigningKey
 from edgora.ledger.effects import DurableState, Effects, SnapshotImage
-from edgora.ledger.snapshot import decode_snapshot, encode_snapshot
-from edgora.ledger.wal import LogCursor, scan
-from edgora.wire.application import Applied, Outcome
-from edgora.wire.eip712 import Domain
-from edgora.wire.hashing import keccak
-from edgora.wire.ledger import BlockContext, OrderedTx
+from edgora.ledger.storage.snapshot import decode_snapshot, encode_snapshot
+from edgora.ledger.storage.wal import LogCursor, scan
+from edgora.wire.encoding.eip712 import Domain
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.ledger.application import Applied, Outcome
+from edgora.wire.ledger.blocks import BlockContext, OrderedTx
 
 GENESIS_ID = keccak(b"test genesis")
 DOMAIN = Domain.ledger(7, GENESIS_ID)

@@ -5,10 +5,20 @@ from functools import partial
 import pytest
 
 from edgora.ledger.effects import Boot, TimerFired
-from edgora.wire.ledger import Phase
-from edgora.wire.pbft import Commit, GetBlocks, Prepare, PrePrepare, PutBlocks, PutCertificate, Status, TxGossip
-from edgora.wire.view_change import NewView, ViewChange
-from edgora.wire.wal_records import WalAccepted
+from edgora.wire.ledger.blocks import Phase
+from edgora.wire.ledger.pbft import (
+    Commit,
+    GetBlocks,
+    NewView,
+    Prepare,
+    PrePrepare,
+    PutBlocks,
+    PutCertificate,
+    Status,
+    TxGossip,
+    ViewChange,
+    WalAccepted,
+)
 from unit.ledger.harness import KEYS, START, Cluster, Solo, peer_status, sent
 
 

@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from edgora.wire.market import TaskState, code_name
+from edgora.wire.market.transactions import TaskState, code_name
 from unit.market.world import TEST_PARAMS, World
 
 ALWAYS = replace(TEST_PARAMS, audit_bps=10_000)

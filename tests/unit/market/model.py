@@ -10,11 +10,11 @@ from collections import defaultdict
 from dataclasses import dataclass, field
 
 from edgora.market.machine import Market
-from edgora.wire.codec import decode, from_u96
-from edgora.wire.hashing import keccak
-from edgora.wire.ledger import Kind
-from edgora.wire.market import Offer, OfferFlag, ResultCode, TaskPayload, TaskState
-from edgora.wire.market_events import (
+from edgora.wire.chain.settlement import decode_payload
+from edgora.wire.encoding.codec import decode, from_u96
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.ledger.blocks import Kind
+from edgora.wire.market.events import (
     AdvertFiled,
     AuditDrawn,
     AuditFiled,
@@ -37,7 +37,7 @@ from edgora.wire.market_events import (
     TaskSettled,
     Verdict,
 )
-from edgora.wire.settlement import decode_payload
+from edgora.wire.market.transactions import Offer, OfferFlag, ResultCode, TaskPayload, TaskState
 
 S = TaskState
 TEN_MINUTES = 600_000

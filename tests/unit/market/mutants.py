@@ -18,35 +18,45 @@ SOUND = "no mutant"
 
 MUTANTS = {
     "room not reduced": Edit(
-        "edgora.market.lifecycle", "replace(server, used=server.used + weight)", "replace(server, used=server.used)"
+        "edgora.market.tasks.lifecycle",
+        "replace(server, used=server.used + weight)",
+        "replace(server, used=server.used)",
     ),
     "room of a plan not reduced": Edit(
-        "edgora.market.rules", "room[i] -= table.weight[j][i]\n            total", "total"
+        "edgora.market.model.rules", "room[i] -= table.weight[j][i]\n            total", "total"
     ),
     "room of a proposal not reduced": Edit(
-        "edgora.market.rules", "room[i] -= table.weight[j][i]\n        value", "value"
+        "edgora.market.model.rules", "room[i] -= table.weight[j][i]\n        value", "value"
     ),
-    "value unchecked": Edit("edgora.market.rules", "require(value == from_u128(allocation.value), ", "require(True, "),
-    "greedy floor off": Edit("edgora.market.rules", "if value * BASIS_POINTS < floor_bps * greedy_value:", "if False:"),
-    "late paid": Edit("edgora.market.audit", "in_time = result.done_ms <= task.offer.deadline_ms", "in_time = True"),
-    "audit minority paid": Edit("edgora.market.verdicts", "if len(agreeing) > core.f:", "if len(agreeing) >= 1:"),
+    "value unchecked": Edit(
+        "edgora.market.model.rules", "require(value == from_u128(allocation.value), ", "require(True, "
+    ),
+    "greedy floor off": Edit(
+        "edgora.market.model.rules", "if value * BASIS_POINTS < floor_bps * greedy_value:", "if False:"
+    ),
+    "late paid": Edit(
+        "edgora.market.audits.audit", "in_time = result.done_ms <= task.offer.deadline_ms", "in_time = True"
+    ),
+    "audit minority paid": Edit(
+        "edgora.market.audits.verdicts", "if len(agreeing) > core.f:", "if len(agreeing) >= 1:"
+    ),
     "reserved not freed": Edit(
-        "edgora.market.lifecycle",
+        "edgora.market.tasks.lifecycle",
         "reserved=account.reserved - gas.max_task_cost(core, offer)",
         "reserved=account.reserved",
     ),
     "lambda dust lost": Edit(
-        "edgora.wire.settlement",
+        "edgora.wire.chain.settlement",
         "return Wei(source_share), Wei(wei - source_share)",
         "return Wei(source_share), Wei(wei * (BASIS_POINTS - lambda_bps) // BASIS_POINTS)",
     ),
     "expired left open": Edit(
-        "edgora.market.execution",
+        "edgora.market.model.execution",
         "return max(0, offer.deadline_ms - self.params.slack_ms - shortest_ms) + 1",
         "return None",
     ),
-    "one Held enough": Edit("edgora.market.checks", "len(holder_times) > core.f, ", "len(holder_times) > 0, "),
-    "batch not frozen": Edit("edgora.market.settlement", "    if reason is None:\n", "    if True:\n"),
+    "one Held enough": Edit("edgora.market.tasks.checks", "len(holder_times) > core.f, ", "len(holder_times) > 0, "),
+    "batch not frozen": Edit("edgora.market.payments.settlement", "    if reason is None:\n", "    if True:\n"),
 }
 
 

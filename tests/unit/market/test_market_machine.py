@@ -12,12 +12,12 @@ from msgspec.structs import replace
 
 from edgora.market.duties import audits_owed, draw_due, runs_owed
 from edgora.market.reasons import explain_task, reason_sentence
-from edgora.simulation.market_load import MarketLoad
-from edgora.wire.codec import encode, to_u96
-from edgora.wire.hashing import keccak
-from edgora.wire.ledger import BlockContext, Kind
-from edgora.wire.market import Cancel, ChainFact, Deposited, Dispute, OfferFlag, ResultCode, TaskState
-from edgora.wire.market_events import TaskSettled
+from edgora.simulation.market.load import MarketLoad
+from edgora.wire.encoding.codec import encode, to_u96
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.ledger.blocks import BlockContext, Kind
+from edgora.wire.market.events import TaskSettled
+from edgora.wire.market.transactions import Cancel, ChainFact, Deposited, Dispute, OfferFlag, ResultCode, TaskState
 from edgora.wire.versions import NEWEST_VERSION
 from unit.market.model import Model
 from unit.market.world import TEST_PARAMS, World
@@ -172,9 +172,9 @@ _TRACE = """
 import random, sys
 sys.path.insert(0, sys.argv[1])
 from unit.market.test_market_machine import variant, step
-from edgora.simulation.market_load import MarketLoad
-from edgora.wire.codec import encode, to_u96
-from edgora.wire.hashing import keccak
+from edgora.simulation.market.load import MarketLoad
+from edgora.wire.encoding.codec import encode, to_u96
+from edgora.wire.encoding.hashing import keccak
 rng, world, rate = variant(21)
 world.watch = None
 load = MarketLoad(world.consortium, 21, tasks_per_s=rate)

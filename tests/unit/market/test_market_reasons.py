@@ -7,9 +7,17 @@ import pytest
 from msgspec.structs import replace
 
 from edgora.market.reasons import NODE_REASON_CODES, explain_task, reason_sentence, server_reason
-from edgora.wire.codec import encode
-from edgora.wire.ledger import Kind, LedgerCode
-from edgora.wire.market import Cancel, Code, Reason, ResultCode, TaskState, refusal_numbers, refusal_sentence
+from edgora.wire.encoding.codec import encode
+from edgora.wire.ledger.blocks import Kind, LedgerCode
+from edgora.wire.market.transactions import (
+    Cancel,
+    Code,
+    Reason,
+    ResultCode,
+    TaskState,
+    refusal_numbers,
+    refusal_sentence,
+)
 from unit.market.world import TEST_PARAMS, WAITING, World
 
 

@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 
 from edgora.wire import reasons
-from edgora.wire.market import TaskState
+from edgora.wire.market.transactions import TaskState
 
 PAGE = (Path(__file__).resolve().parents[3] / "docs" / "tasks.md").read_text()
 WAITS = [

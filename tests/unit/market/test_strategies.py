@@ -1,6 +1,6 @@
 """No lie that we know earns more than honest work."""
 
-from edgora.simulation.strategies import STRATEGIES, compare_strategies
+from edgora.simulation.market.strategies import STRATEGIES, compare_strategies
 
 
 def test_lying_earns_less_than_honest_work():

@@ -13,17 +13,18 @@ from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace
 
-from edgora.market.costs import max_fuel_cost
-from edgora.market.invariants import Watch
 from edgora.market.machine import Market
-from edgora.market.records import Server, Task
-from edgora.simulation.market_actors import Consortium, DevChain, Seller, Ue, make_ordered_tx
-from edgora.wire.application import Applied, Outcome
-from edgora.wire.hashing import keccak
-from edgora.wire.ledger import BlockContext, Kind, OrderedTx
-from edgora.wire.market import (
+from edgora.market.model.costs import max_fuel_cost
+from edgora.market.model.records import Server, Task
+from edgora.simulation.market.actors import Consortium, DevChain, Seller, Ue, make_ordered_tx
+from edgora.simulation.market.invariants import Watch
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.ledger.application import Applied, Outcome
+from edgora.wire.ledger.blocks import BlockContext, Kind, OrderedTx
+from edgora.wire.market.transactions import (
     ChainFact,
     Head,
+    MarketParams,
     Offer,
     OfferFlag,
     ResultCode,
@@ -32,9 +33,8 @@ from edgora.wire.market import (
     refusal_numbers,
     refusal_sentence,
 )
-from edgora.wire.market_params import MarketParams
+from edgora.wire.market.work import WorkParams
 from edgora.wire.versions import NEWEST_VERSION
-from edgora.wire.work import WorkParams
 
 START_MS = 1_700_000_000_000
 TEST_PARAMS = MarketParams(file_ms=20_000, batch_ms=3_000, audit_max_ms=5_000, margin_ms=20_000, auditors=2)

@@ -8,15 +8,14 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from edgora.ledger.effects import DurableState, Effects, Executed, Input, Recv, SnapshotImage
-from edgora.ledger.status import ReplicaStatus
-from edgora.node.driver import Driver
+from edgora.ledger.progress.status import ReplicaStatus
+from edgora.node.consensus.driver import Driver
 from edgora.ports.store import StoredBlock
 from edgora.ports.transport import LinkView, Receiver
+from edgora.wire.encoding.hashing import EMPTY_ROOT
 from edgora.wire.errors import Unavailable
-from edgora.wire.hashing import EMPTY_ROOT
-from edgora.wire.ledger import Block, Header, SignedTx, Tx
-from edgora.wire.pbft import Commit, TrafficClass, decode_message, encode_message
-from edgora.wire.wal_records import WalAccepted, WalRecord
+from edgora.wire.ledger.blocks import Block, Header, SignedTx, Tx
+from edgora.wire.ledger.pbft import Commit, TrafficClass, WalAccepted, WalRecord, decode_message, encode_message
 
 STATE = DurableState(None, (), 5)
 TX = SignedTx(Tx(9, bytes(20), 0, 0, 99, b""), bytes(65))

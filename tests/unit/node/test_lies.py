@@ -11,18 +11,17 @@ from hypothesis import strategies as st
 
 from edgora.compute.limits import Limits, RunResult
 from edgora.crypto.sign import SigningKey, recover
-from edgora.market.rules import Refusal, check_proposal, greedy, instance_digest, round_table
+from edgora.market.model.rules import Refusal, check_proposal, greedy, instance_digest, round_table
 from edgora.node.lies import EquivocatingLinks, FalsifyingRunner, LieFile, false_plans, parse_lie
 from edgora.ports.faults import Lie
 from edgora.ports.runner import Job
 from edgora.ports.transport import LinkView
-from edgora.wire.eip712 import Domain
+from edgora.wire.encoding.eip712 import Domain
+from edgora.wire.encoding.hashing import merkle_root
 from edgora.wire.errors import Refused
-from edgora.wire.hashing import merkle_root
-from edgora.wire.ledger import Header
-from edgora.wire.market import Code, ResultCode
-from edgora.wire.pbft import Commit, Message, PrePrepare, TrafficClass, decode_message, encode_message
-from edgora.wire.round_instance import LiveServer, OpenTask, RoundInstance
+from edgora.wire.ledger.blocks import Header
+from edgora.wire.ledger.pbft import Commit, Message, PrePrepare, TrafficClass, decode_message, encode_message
+from edgora.wire.market.transactions import Code, LiveServer, OpenTask, ResultCode, RoundInstance
 from edgora.wire.units import Fuel, Millis, ModuleDigest, Octets
 
 KEY = SigningKey.derived("liar")

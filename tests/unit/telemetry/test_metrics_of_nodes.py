@@ -6,11 +6,11 @@ from typing import Any
 import msgspec
 import pytest
 
-from edgora.node.health import Health
-from edgora.node.member import Member
+from edgora.node.serving.health import Health
+from edgora.node.view.member import Member
 from edgora.ports.consensus import ConsensusStatus
 from edgora.telemetry.metrics import NodeMetrics
-from edgora.wire.market import TaskState
+from edgora.wire.market.transactions import TaskState
 
 STATUS = ConsensusStatus(
     epoch=0,

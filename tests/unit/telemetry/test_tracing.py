@@ -16,12 +16,19 @@ from hypothesis import strategies as st
 
 from edgora.ports.tracing import NO_TRACING, PARENT, Span, Stage, parent_id, span_id, trace_id
 from edgora.telemetry.tracing import STALE_MS, LedgerSpans, TraceSettings, client_span, from_environment, open_tracing
-from edgora.wire.codec import to_u96, to_u128
+from edgora.wire.encoding.codec import to_u96, to_u128
 from edgora.wire.errors import Refused
-from edgora.wire.market import Offer, Reason, TaskState
-from edgora.wire.market_events import TaskEnded, TaskFinal, TaskOpened, TaskRefunded, TaskSettled
-from edgora.wire.round_events import Choice, RoundClosed, RoundOpened
-from edgora.wire.round_instance import OpenTask, RoundInstance
+from edgora.wire.market.events import (
+    Choice,
+    RoundClosed,
+    RoundOpened,
+    TaskEnded,
+    TaskFinal,
+    TaskOpened,
+    TaskRefunded,
+    TaskSettled,
+)
+from edgora.wire.market.transactions import Offer, OpenTask, Reason, RoundInstance, TaskState
 
 TASK = bytes(range(32))
 NOW = 1_700_000_000_000

@@ -14,7 +14,7 @@ from edgora.ue.device import Device
 from edgora.ue.miner import BESIDE, PUZZLE_KERNEL, Puzzle, SolvedPuzzle, compare_policies, draw_puzzle, load_miner, mine
 from edgora.ue.plan import Mining
 from edgora.wire.errors import NotFound, Unavailable
-from edgora.wire.inputs import TaskInput
+from edgora.wire.tasks.inputs import TaskInput
 
 
 class Site:

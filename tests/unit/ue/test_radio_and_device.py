@@ -8,12 +8,12 @@ import pytest
 from edgora.allocator.radio import Channel
 from edgora.client.kernels import demo_input
 from edgora.compute.sandbox import Sandbox
+from edgora.kernels import load
 from edgora.ue.device import Device
 from edgora.ue.plan import Fleet
 from edgora.ue.radio import RadioTransport, draw_fading, link_rates
 from edgora.wire.errors import Unavailable
-from edgora.wire.inputs import TaskInput
-from edgora.wire.kernels import load
+from edgora.wire.tasks.inputs import TaskInput
 
 ANSWER = b"x" * 500
 

@@ -7,8 +7,8 @@ import httpx2
 import msgspec
 import pytest
 
-from edgora.allocator.plan_messages import PlanRequest, RadioPlan
-from edgora.allocator.radio_plan import fallback_plan, solve_plan
+from edgora.allocator.fleet.plan_messages import PlanRequest, RadioPlan
+from edgora.allocator.fleet.radio_plan import fallback_plan, solve_plan
 from edgora.client.kernels import order_for_input
 from edgora.ue.plan import Arrival, Fleet, Planning
 from edgora.ue.radio import draw_fading

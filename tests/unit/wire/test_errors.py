@@ -4,8 +4,8 @@ import pickle
 
 import pytest
 
+from edgora.wire.chain.settlement import BadPayload
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused, TooMany
-from edgora.wire.settlement import BadPayload
 
 
 @pytest.mark.parametrize(

@@ -25,7 +25,7 @@ from edgora.allocator.allocd.jobs import Jobs, Limits
 from edgora.allocator.allocd.jobs.routes import create_jobs_app
 from edgora.allocator.allocd.planner import Planner, solve_in_child
 from edgora.allocator.allocd.worker import AllocatorWorker
-from edgora.node.process import stop_on_signal
+from edgora.node.host.process import stop_on_signal
 from edgora.telemetry import logs
 from edgora.telemetry.tracing import from_environment, open_tracing
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
@@ -85,7 +85,7 @@ async def serve(settings: argparse.Namespace) -> None:
         if settings.redis is None:
             await _serve_until_signal(settings, create_jobs_app(jobs), jobs)
             return
-    from edgora.adapters.redis_bus import RedisBus  # slow to import, and not needed for jobs alone
+    from edgora.adapters.bus.redis_bus import RedisBus  # slow to import, and not needed for jobs alone
 
     bus = RedisBus(settings.redis, prefix=settings.prefix)
     metrics = Metrics(settings.policy, settings.node)

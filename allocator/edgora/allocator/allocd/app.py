@@ -20,7 +20,7 @@ from edgora.allocator.allocd.jobs import Jobs
 from edgora.allocator.allocd.jobs.routes import base_app, read_body
 from edgora.allocator.allocd.planner import Planner
 from edgora.allocator.allocd.worker import WorkerStatus
-from edgora.allocator.plan_messages import read_request
+from edgora.allocator.fleet.plan_messages import read_request
 from edgora.ports.bus import Answer, Proposed
 from edgora.wire.errors import Refused
 

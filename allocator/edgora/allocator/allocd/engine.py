@@ -19,9 +19,8 @@ from edgora.allocator.allocd.child import ChildDied, ChildProcess
 from edgora.allocator.live import LivePolicy, propose, propose_grants
 from edgora.allocator.policies import live_policy
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
-from edgora.wire.market import Allocation, Reason
-from edgora.wire.round_instance import LiveServer, OpenTask, RoundInstance
-from edgora.wire.work import GrantsInstance, GrantsPayload
+from edgora.wire.market.transactions import Allocation, LiveServer, OpenTask, Reason, RoundInstance
+from edgora.wire.market.work import GrantsInstance, GrantsPayload
 
 __all__ = ["WARM_UP_ROUND", "Engine", "ProcessEngine", "ThreadEngine"]
 

@@ -13,10 +13,10 @@ from collections.abc import Awaitable, Callable
 import msgspec
 
 from edgora.allocator.allocd.child import ChildDied, ChildProcess
-from edgora.allocator.plan_messages import PlanRequest, RadioPlan, split_policies
-from edgora.allocator.radio_plan import fallback_plan, solve_plan
+from edgora.allocator.fleet.plan_messages import PlanRequest, RadioPlan, split_policies
+from edgora.allocator.fleet.radio_plan import fallback_plan, solve_plan
 from edgora.ports.bus import Bus, Share, Shares, shares_topic
-from edgora.wire.codec import encode
+from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Refused, TooMany, Unavailable
 
 __all__ = ["Planner", "Solve", "solve_in_child", "solve_in_thread"]

@@ -43,10 +43,10 @@ from edgora.ports.bus import (
     rounds_topic,
 )
 from edgora.ports.tracing import NO_TRACING, Span, Stage, Tracing
-from edgora.wire.codec import decode_with, encode
+from edgora.wire.encoding.codec import decode_with, encode
 from edgora.wire.errors import EdgoraError, Unavailable, WireError
-from edgora.wire.market import Allocation, Reason
-from edgora.wire.work import GrantsPayload
+from edgora.wire.market.transactions import Allocation, Reason
+from edgora.wire.market.work import GrantsPayload
 
 __all__ = ["AllocatorWorker", "WorkerStatus"]
 

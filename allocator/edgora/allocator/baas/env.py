@@ -35,9 +35,9 @@ from gymnasium.vector.utils import batch_space
 from numpy.typing import NDArray
 
 import edgora.allocator.envs  # noqa: F401  # registers the id
-from edgora.allocator.arrays import Floats, Ints
 from edgora.allocator.baas.instance import Batch, Source, Stream, Streams
 from edgora.allocator.baas.model import IDLE, LEVELS, P_MAX, P_MIN, Choice, Params, Slots, read_params
+from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.wire.errors import Refused
 
 __all__ = ["ID", "BaaSEnv", "BaaSVectorEnv"]

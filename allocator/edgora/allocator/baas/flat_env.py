@@ -18,12 +18,12 @@ hash power H. The arrays of a slot have a leading axis for copies of the environ
 
 import numpy as np
 
-from edgora.allocator.arrays import Bools, Floats
 from edgora.allocator.baas.instance import Instance, draw
 from edgora.allocator.baas.model import IDLE, Choice, latency, mining_value, play_slot, worth
 from edgora.allocator.baas.solution import Plan
 from edgora.allocator.baas.solvers import split_power
 from edgora.allocator.envs.allocation import AllocationEnv, Episode
+from edgora.allocator.formats.arrays import Bools, Floats
 
 __all__ = ["BaaSFlatEnv"]
 

@@ -18,7 +18,6 @@ from typing import Any, Literal, NamedTuple
 import msgspec
 import numpy as np
 
-from edgora.allocator.arrays import Count, FieldRule, Seed, Settings, StrictStruct, checked_array
 from edgora.allocator.baas.model import (
     MAX_PAIRS,
     NEAREST_M,
@@ -37,7 +36,8 @@ from edgora.allocator.baas.model import (
     play_slot,
     read_params,
 )
-from edgora.allocator.files import LARGEST, SMALLEST, check_seed, read_instance, read_settings, write_json
+from edgora.allocator.formats.arrays import Count, FieldRule, Seed, Settings, StrictStruct, checked_array
+from edgora.allocator.formats.files import LARGEST, SMALLEST, check_seed, read_instance, read_settings, write_json
 from edgora.allocator.radio import PowerLaw, shannon
 from edgora.wire.errors import Refused
 

@@ -18,13 +18,13 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from edgora.allocator.arrays import Count, Seed, Settings, StrictStruct
 from edgora.allocator.baas.instance import Batch, Streams
 from edgora.allocator.baas.model import SLOT_ARRAYS, Choice, Floats, Params, play_slot, read_params, split
 from edgora.allocator.baas.policies import LEARNERS, SOLVERS, WEIGHTS, Policy, load_policy
 from edgora.allocator.baas.problem import UserPolicy, write_trace
 from edgora.allocator.baas.solvers import Random, reward_bound
-from edgora.allocator.files import check_seed, read_settings
+from edgora.allocator.formats.arrays import Count, Seed, Settings, StrictStruct
+from edgora.allocator.formats.files import check_seed, read_settings
 from edgora.allocator.learn import intervals
 from edgora.allocator.learn.problem import Evaluation, Note, Progress, Proposer, Statistic, Stopped, Trained, Trial
 from edgora.wire.errors import NotFound, Refused

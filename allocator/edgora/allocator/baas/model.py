@@ -19,8 +19,18 @@ from typing import Annotated, Literal
 import msgspec
 import numpy as np
 
-from edgora.allocator.arrays import Bools, Count, Floats, Ints, NotNegative, Positive, Settings, Share, StrictStruct
-from edgora.allocator.files import LARGEST, checked_number, read_settings
+from edgora.allocator.formats.arrays import (
+    Bools,
+    Count,
+    Floats,
+    Ints,
+    NotNegative,
+    Positive,
+    Settings,
+    Share,
+    StrictStruct,
+)
+from edgora.allocator.formats.files import LARGEST, checked_number, read_settings
 from edgora.wire.errors import Refused
 
 __all__ = [

@@ -17,7 +17,6 @@ from functools import partial
 
 import numpy as np
 
-from edgora.allocator.arrays import Count, Positive
 from edgora.allocator.baas import training
 from edgora.allocator.baas.model import IDLE, Choice, SlotResult, Slots
 from edgora.allocator.baas.policies import (
@@ -30,6 +29,7 @@ from edgora.allocator.baas.policies import (
 )
 from edgora.allocator.baas.solvers import epsilon_greedy
 from edgora.allocator.baas.training import HiddenUnits, Learner, Step, TrainingOptions
+from edgora.allocator.formats.arrays import Count, Positive
 from edgora.allocator.learn.network import Arrays, TrainableNetwork, initial_weights, with_prefix
 from edgora.allocator.learn.replay import Replay
 

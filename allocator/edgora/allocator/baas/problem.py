@@ -18,7 +18,7 @@ from edgora.allocator.baas.model import IDLE, P_MEAN, SLOT_ARRAYS, Choice, Param
 from edgora.allocator.baas.policies import SOLVERS, ExactSolver
 from edgora.allocator.baas.solution import Plan, play, read_plan
 from edgora.allocator.baas.solvers import optimum, reward_bound
-from edgora.allocator.files import write_trace_arrays
+from edgora.allocator.formats.files import write_trace_arrays
 from edgora.allocator.learn.problem import Proposer
 from edgora.allocator.solvers import Found, Search, Status, Traced, TracedProblem, plan_and_bound
 

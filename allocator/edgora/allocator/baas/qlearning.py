@@ -18,11 +18,11 @@ from functools import partial
 
 import numpy as np
 
-from edgora.allocator.arrays import Discount, Share
 from edgora.allocator.baas import training
 from edgora.allocator.baas.model import Choice, Slots
 from edgora.allocator.baas.policies import ACTIONS, STATES, require_full_obs, table_choice, table_states
 from edgora.allocator.baas.training import Learner, Step, TrainingOptions
+from edgora.allocator.formats.arrays import Discount, Share
 from edgora.allocator.learn.network import Arrays
 
 __all__ = ["ARGUMENTS", "Arguments", "TableQ", "train"]

@@ -25,16 +25,16 @@ A work round, the servers' race by proof of work (market.md 11), is one slot tha
 
 import numpy as np
 
-from edgora.allocator.arrays import Bools, Ints, Settings
 from edgora.allocator.baas.model import IDLE, P_MAX, P_MIN, Params, Slots, grant
 from edgora.allocator.baas.policies import SOLVERS, Policy, Solver
 from edgora.allocator.baas.problem import UserPolicy
+from edgora.allocator.formats.arrays import Bools, Ints, Settings
 from edgora.allocator.learn.problem import Proposer
 from edgora.allocator.live import LiveRound
 from edgora.allocator.solvers import Found, Search, solver_of
 from edgora.allocator.table import REJECTED
 from edgora.wire.errors import Refused
-from edgora.wire.work import PPM, GrantsInstance
+from edgora.wire.market.work import PPM, GrantsInstance
 
 __all__ = ["BAAS_ROUNDS", "PREFIX", "BaasRounds", "powers", "slot_of", "work_round_slot"]
 

@@ -12,11 +12,11 @@ import msgspec
 import numpy as np
 
 from edgora.allocator import claims
-from edgora.allocator.arrays import FieldRule, StrictStruct, checked_array, get_field
 from edgora.allocator.baas.instance import Instance
 from edgora.allocator.baas.model import IDLE, P_MAX, P_MIN, Choice, Floats, Ints, SlotResult, caps
 from edgora.allocator.claims import check_claims, checked_bound, dump
-from edgora.allocator.files import LARGEST, read_json
+from edgora.allocator.formats.arrays import FieldRule, StrictStruct, checked_array, get_field
+from edgora.allocator.formats.files import LARGEST, read_json
 from edgora.allocator.solvers import Found
 from edgora.wire.errors import Refused
 

@@ -27,7 +27,6 @@ from functools import partial
 
 import numpy as np
 
-from edgora.allocator.arrays import Count, Positive, Share
 from edgora.allocator.baas import training
 from edgora.allocator.baas.model import IDLE, P_MEAN, Choice, Floats, Ints, Slots
 from edgora.allocator.baas.policies import (
@@ -41,6 +40,7 @@ from edgora.allocator.baas.policies import (
 )
 from edgora.allocator.baas.solvers import epsilon_greedy, split_power
 from edgora.allocator.baas.training import HiddenUnits, Learner, Memory, Step, TrainingOptions
+from edgora.allocator.formats.arrays import Count, Positive, Share
 from edgora.allocator.learn.network import Arrays, Perceptron, TrainableNetwork, initial_weights, with_prefix
 
 __all__ = ["ARGUMENTS", "Arguments", "StructQ", "train"]

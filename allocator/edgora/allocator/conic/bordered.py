@@ -21,8 +21,8 @@ from collections.abc import Mapping
 import numpy as np
 from numpy.typing import ArrayLike
 
-from edgora.allocator.arrays import Floats, Ints
 from edgora.allocator.conic.lift import Lift, LiftSolution, Tight
+from edgora.allocator.formats.arrays import Floats, Ints
 
 __all__ = ["BorderedLift"]
 

@@ -33,7 +33,7 @@ import numpy as np
 import scipy.sparse as sp
 from numpy.typing import ArrayLike
 
-from edgora.allocator.arrays import Floats, Ints
+from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.wire.errors import Refused
 
 __all__ = ["CONSTANT", "MAX_FULL_ORDER", "Kind", "Lift", "LiftSolution", "Tight", "check_lift_size"]

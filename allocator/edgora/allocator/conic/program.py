@@ -17,7 +17,7 @@ import numpy as np
 import scipy.sparse as sp
 from numpy.typing import ArrayLike
 
-from edgora.allocator.arrays import Floats
+from edgora.allocator.formats.arrays import Floats
 from edgora.wire.errors import EdgoraError, Refused
 
 __all__ = [

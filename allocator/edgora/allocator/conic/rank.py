@@ -24,9 +24,9 @@ from typing import Literal
 
 import numpy as np
 
-from edgora.allocator.arrays import Floats
 from edgora.allocator.conic.lift import LiftSolution
 from edgora.allocator.conic.program import SolveResult
+from edgora.allocator.formats.arrays import Floats
 
 __all__ = ["Ended", "RankIterations", "alternate", "leading", "rank_gap", "rank_penalty"]
 

@@ -10,7 +10,7 @@ import numpy as np
 import scipy.sparse as sp
 from scipy.optimize import Bounds, LinearConstraint, linear_sum_assignment, milp
 
-from edgora.allocator.arrays import Floats, Ints
+from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.allocator.table import associate_greedily
 
 __all__ = ["greedy", "hungarian", "largest", "nearest", "random", "rank_one", "users_per_server"]

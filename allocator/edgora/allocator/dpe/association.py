@@ -26,13 +26,13 @@ import cvxpy
 import msgspec
 import numpy as np
 
-from edgora.allocator.arrays import Count, Floats, Ints, StrictStruct
 from edgora.allocator.conic import rounding
 from edgora.allocator.conic.bordered import BorderedLift
 from edgora.allocator.conic.lift import Kind, Lift, LiftSolution, Tight, check_lift_size
 from edgora.allocator.conic.program import ConvexProgram, Solver, SolveResult
 from edgora.allocator.conic.rank import RankIterations, alternate
 from edgora.allocator.dpe.model import Model
+from edgora.allocator.formats.arrays import Count, Floats, Ints, StrictStruct
 from edgora.released import accepts_former_keywords
 
 __all__ = [

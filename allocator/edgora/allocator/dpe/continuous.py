@@ -25,10 +25,10 @@ from typing import NamedTuple
 
 import numpy as np
 
-from edgora.allocator.arrays import Bools, Floats, Ints
 from edgora.allocator.dpe.model import Decision, Model
 from edgora.allocator.dpe.newton import GAIN_2, GAIN_B, TAKEN_B, WORTH, newton_routines
 from edgora.allocator.dpe.pairs import ETA, G_STAR, TAU, C, Pairs, log_snr_at
+from edgora.allocator.formats.arrays import Bools, Floats, Ints
 
 __all__ = ["GroupOptima", "Groups", "ResourceOptimum", "decision", "optimise_resources", "solve_groups"]
 

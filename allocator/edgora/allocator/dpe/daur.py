@@ -27,11 +27,11 @@ from typing import Annotated, Any, ClassVar, Literal
 import msgspec
 import numpy as np
 
-from edgora.allocator.arrays import Count, Floats
 from edgora.allocator.conic.program import ProgramError
 from edgora.allocator.dpe import association, fractional
 from edgora.allocator.dpe.association import AssociationResult, StepOptions
 from edgora.allocator.dpe.model import Decision, Model
+from edgora.allocator.formats.arrays import Count, Floats
 from edgora.allocator.solvers import Found, Search, Status
 
 __all__ = ["Aauco", "Daur", "cpu_split"]

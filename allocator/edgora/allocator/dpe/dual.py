@@ -27,9 +27,9 @@ from typing import NamedTuple
 
 import numpy as np
 
-from edgora.allocator.arrays import Floats, Ints
 from edgora.allocator.dpe.newton import GAIN_2, GAIN_B, TAKEN_B, TAKEN_F, WORTH, newton_routines
 from edgora.allocator.dpe.pairs import ETA, G_STAR, Pairs, log_snr_at
+from edgora.allocator.formats.arrays import Floats, Ints
 
 __all__ = ["Evaluation", "LagrangianDual", "minimise_dual"]
 

@@ -7,11 +7,11 @@ CPU frequency of each of the M servers.
 
 import numpy as np
 
-from edgora.allocator.arrays import Ints
 from edgora.allocator.dpe.continuous import optimise_resources
 from edgora.allocator.dpe.instance import Instance, draw
 from edgora.allocator.dpe.model import Decision
 from edgora.allocator.envs.association import AssociationEnv, ObservedInputs
+from edgora.allocator.formats.arrays import Ints
 
 __all__ = ["DpeEnv"]
 

@@ -30,10 +30,10 @@ from typing import Any
 import cvxpy
 import numpy as np
 
-from edgora.allocator.arrays import Floats
 from edgora.allocator.conic.program import ConvexProgram, Solver, SolveResult
 from edgora.allocator.decisions import sharer_counts
 from edgora.allocator.dpe.model import Decision, Model
+from edgora.allocator.formats.arrays import Floats
 
 __all__ = ["ResourceResult", "allocate", "fit_budgets", "program"]
 

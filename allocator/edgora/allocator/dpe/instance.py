@@ -13,9 +13,9 @@ from typing import Any
 import numpy as np
 from numpy.typing import ArrayLike
 
-from edgora.allocator.arrays import FieldRule, Settings, checked_array
 from edgora.allocator.dpe.model import DrawSettings, Instance
-from edgora.allocator.files import InstanceFormat, check_seed, read_settings
+from edgora.allocator.formats.arrays import FieldRule, Settings, checked_array
+from edgora.allocator.formats.files import InstanceFormat, check_seed, read_settings
 from edgora.allocator.neighbourhoods import TracePositions
 from edgora.allocator.radio import LogDistance, RayleighFading, distances, uniform_disc
 from edgora.wire.errors import Refused

@@ -19,8 +19,8 @@ from functools import cached_property
 
 import numpy as np
 
-from edgora.allocator.arrays import Count, Decibels, Floats, Ints, NotNegative, Positive, StrictStruct
 from edgora.allocator.decisions import audit_constraints, balanced_association, sharer_counts, slack_to_limit
+from edgora.allocator.formats.arrays import Count, Decibels, Floats, Ints, NotNegative, Positive, StrictStruct
 
 __all__ = ["TOLERANCE", "Audit", "Decision", "DrawSettings", "Instance", "Model", "Terms"]
 

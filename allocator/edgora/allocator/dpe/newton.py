@@ -28,7 +28,6 @@ from typing import Any
 
 import numpy as np
 
-from edgora.allocator.arrays import Bools, Floats, Ints
 from edgora.allocator.dpe import pairs
 from edgora.allocator.dpe.pairs import (
     ETA_B,
@@ -46,6 +45,7 @@ from edgora.allocator.dpe.pairs import (
     choose,
     transmission_cost,
 )
+from edgora.allocator.formats.arrays import Bools, Floats, Ints
 
 __all__ = [
     "ARRAYS",

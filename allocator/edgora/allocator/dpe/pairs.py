@@ -34,8 +34,8 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from edgora.allocator.arrays import Floats
 from edgora.allocator.dpe.model import Model
+from edgora.allocator.formats.arrays import Floats
 
 __all__ = [
     "CAP_A",

@@ -24,11 +24,11 @@ from typing import NamedTuple
 
 import numpy as np
 
-from edgora.allocator.arrays import Count, Floats, Ints, Switch
 from edgora.allocator.dpe.continuous import Groups, decision, solve_groups
 from edgora.allocator.dpe.dual import LagrangianDual, minimise_dual
 from edgora.allocator.dpe.model import Decision, Model
 from edgora.allocator.dpe.pairs import Pairs
+from edgora.allocator.formats.arrays import Count, Floats, Ints, Switch
 from edgora.allocator.solvers import Found, Search, SolverOptions, Status
 
 __all__ = ["AssociationEnumerator", "AssociationValue", "GroupCache", "Priced"]

@@ -20,10 +20,10 @@ from typing import ClassVar, Literal
 
 import numpy as np
 
-from edgora.allocator.arrays import Floats, Ints, StrictStruct
 from edgora.allocator.dpe.continuous import Groups, optimise_resources, solve_groups
 from edgora.allocator.dpe.model import Decision, Model
 from edgora.allocator.dpe.pairs import Pairs
+from edgora.allocator.formats.arrays import Floats, Ints, StrictStruct
 from edgora.allocator.solvers import Found, Search, SolverOptions
 from edgora.wire.errors import Refused
 

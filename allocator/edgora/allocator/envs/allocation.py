@@ -20,7 +20,7 @@ import gymnasium
 import numpy as np
 from gymnasium import spaces
 
-from edgora.allocator.arrays import Bools, Floats, Floats32
+from edgora.allocator.formats.arrays import Bools, Floats, Floats32
 from edgora.wire.errors import Refused
 
 __all__ = ["Agent", "AllocationEnv", "Episode"]

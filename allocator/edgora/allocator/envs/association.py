@@ -12,8 +12,8 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from edgora.allocator.arrays import Bools, Floats, Ints
 from edgora.allocator.envs.allocation import AllocationEnv, Episode
+from edgora.allocator.formats.arrays import Bools, Floats, Ints
 
 __all__ = ["AssociationEnv", "ObservedInputs"]
 

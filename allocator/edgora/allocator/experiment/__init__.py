@@ -6,8 +6,8 @@ A piece is one combination of settings with one seed.
     problem   two kinds of piece: draw, solve and audit an instance; or train a learner and evaluate its policy
     results   writes all pieces to one Parquet file, and plots their means with confidence intervals
 
-A new kind of piece implements `pieces.Work`. `deploy.experiment` has one that runs a whole platform. This package
-imports no paper; it finds them through the registry.
+A new kind of piece implements `pieces.Work`. `deploy.experiments.sweep` has one that runs a whole platform. This
+package imports no paper; it finds them through the registry.
 """
 
 from edgora.allocator.experiment.pieces import Piece, SweepGrid, SweepProgress, Work, run_pieces

@@ -25,7 +25,7 @@ from typing import NamedTuple, Protocol
 
 import msgspec
 
-from edgora.allocator.arrays import Settings
+from edgora.allocator.formats.arrays import Settings
 from edgora.allocator.registry import versions
 from edgora.allocator.reproduce.item import describe_machine
 from edgora.ports.workers import IN_PROCESS, PieceLost, Workers

@@ -12,9 +12,9 @@ from typing import Any, TypeGuard
 
 import msgspec
 
-from edgora.allocator.arrays import Settings
 from edgora.allocator.experiment.pieces import Piece, SettingValue, SweepGrid
-from edgora.allocator.files import atomic_file
+from edgora.allocator.formats.arrays import Settings
+from edgora.allocator.formats.files import atomic_file
 from edgora.allocator.learn.intervals import mean
 from edgora.allocator.learn.problem import Statistic
 from edgora.allocator.reproduce import item

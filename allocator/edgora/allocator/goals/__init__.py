@@ -4,8 +4,6 @@
 provides a `Measure`, which yields the values one by one and calls `note` with progress messages. Times are CPU seconds
 of this process, on one thread.
 
-measured   the record of a measured goal, helpers to build it, and the loop over the papers
-
 This package imports no paper. A new goal goes into its paper's `goals` module.
 """
 

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import msgspec
 
-from edgora.allocator.arrays import Settings, StrictStruct
-from edgora.allocator.files import write_atomically
+from edgora.allocator.formats.arrays import Settings, StrictStruct
+from edgora.allocator.formats.files import write_atomically
 from edgora.allocator.learn.problem import Learning, Note, Progress, Statistic, Stopped, Trained, Trial
 from edgora.wire.errors import Refused
 

@@ -14,7 +14,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from edgora.allocator.files import write_atomically
+from edgora.allocator.formats.files import write_atomically
 from edgora.wire.errors import Refused
 
 __all__ = [

@@ -14,7 +14,7 @@ from typing import NamedTuple, Protocol
 
 import msgspec
 
-from edgora.allocator.arrays import Settings
+from edgora.allocator.formats.arrays import Settings
 
 __all__ = [
     "Evaluation",

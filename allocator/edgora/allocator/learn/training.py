@@ -24,7 +24,7 @@ import msgspec
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from edgora.allocator.arrays import Settings
+from edgora.allocator.formats.arrays import Settings
 from edgora.allocator.learn.network import Arrays, read, with_prefix, write
 from edgora.allocator.learn.problem import Note, Progress, Stopped, Trained
 from edgora.wire.errors import Refused

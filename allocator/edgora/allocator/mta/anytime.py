@@ -20,8 +20,8 @@ from functools import cache, cached_property
 
 import numpy as np
 
-from edgora.allocator.arrays import Ints
 from edgora.allocator.compiled import COMPILED
+from edgora.allocator.formats.arrays import Ints
 from edgora.allocator.mta.branch_and_bound import BranchAndBound
 from edgora.allocator.mta.budget import Budget
 from edgora.allocator.mta.core_problem import CoreProblem, core_of

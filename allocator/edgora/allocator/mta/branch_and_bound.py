@@ -17,8 +17,8 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from edgora.allocator.arrays import Bools, Floats, Ints
 from edgora.allocator.compiled import compiled
+from edgora.allocator.formats.arrays import Bools, Floats, Ints
 from edgora.allocator.table import REJECTED
 
 __all__ = ["BranchAndBound"]

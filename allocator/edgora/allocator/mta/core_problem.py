@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from edgora.allocator.arrays import Floats, Ints
+from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.allocator.table import Table
 
 __all__ = ["CoreProblem", "core_of", "tightened_capacities"]

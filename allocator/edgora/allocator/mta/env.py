@@ -9,8 +9,8 @@ from typing import Any
 
 import numpy as np
 
-from edgora.allocator.arrays import Bools, Floats
 from edgora.allocator.envs.allocation import AllocationEnv, Episode
+from edgora.allocator.formats.arrays import Bools, Floats
 from edgora.allocator.mta.instance import draw
 from edgora.allocator.solvers import table_of
 from edgora.allocator.table import Plan, Table

@@ -22,8 +22,8 @@ from typing import Any
 
 import numpy as np
 
-from edgora.allocator.arrays import Floats, Ints
 from edgora.allocator.compiled import compiled
+from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.allocator.mta.core_problem import CoreProblem
 
 __all__ = ["apply_exchanges", "exchanges_help"]

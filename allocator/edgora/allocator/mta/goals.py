@@ -24,14 +24,14 @@ from statistics import fmean, median
 import numpy as np
 
 from edgora.allocator import solve
-from edgora.allocator.arrays import Settings
+from edgora.allocator.formats.arrays import Settings
 from edgora.allocator.goals.measured import Measured, Note, goal_result
 from edgora.allocator.live import LiveRound
 from edgora.allocator.mta import Table, draw
 from edgora.allocator.mta.solvers.exact import Exact
 from edgora.allocator.mta.solvers.priced import Priced
 from edgora.allocator.solvers import Found, Search
-from edgora.wire.round_instance import LiveServer, OpenTask, RoundInstance
+from edgora.wire.market.transactions import LiveServer, OpenTask, RoundInstance
 
 __all__ = ["live_round", "measure"]
 

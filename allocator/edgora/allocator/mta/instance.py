@@ -11,8 +11,8 @@ from typing import Any
 import msgspec
 import numpy as np
 
-from edgora.allocator.arrays import FieldRule, Ints, Settings, checked_array
-from edgora.allocator.files import (
+from edgora.allocator.formats.arrays import FieldRule, Ints, Settings, checked_array
+from edgora.allocator.formats.files import (
     LARGEST,
     SMALLEST,
     InstanceFormat,

@@ -18,8 +18,8 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from edgora.allocator.arrays import Bools, Floats, Ints
 from edgora.allocator.compiled import compiled
+from edgora.allocator.formats.arrays import Bools, Floats, Ints
 
 __all__ = ["Work", "Workspace", "solve_knapsack", "workspace"]
 

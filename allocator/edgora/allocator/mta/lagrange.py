@@ -29,8 +29,8 @@ from typing import Any
 
 import numpy as np
 
-from edgora.allocator.arrays import Bools, Floats, Ints
 from edgora.allocator.compiled import compiled
+from edgora.allocator.formats.arrays import Bools, Floats, Ints
 from edgora.allocator.mta.bundle import Bundle, BundleModels, propose_multipliers, update_models
 from edgora.allocator.mta.core_problem import CoreProblem
 from edgora.allocator.mta.knapsack import Workspace, solve_knapsack, workspace

@@ -23,7 +23,7 @@ from typing import Literal
 
 import numpy as np
 
-from edgora.allocator.arrays import Bools, Count, CountOrZero, Floats, Ints, NotNegative, Positive, StrictStruct
+from edgora.allocator.formats.arrays import Bools, Count, CountOrZero, Floats, Ints, NotNegative, Positive, StrictStruct
 from edgora.allocator.radio import shannon
 from edgora.allocator.table import REJECTED, Plan, Table
 

@@ -22,7 +22,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from edgora.allocator.arrays import Floats, Ints
+from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.allocator.mta.core_problem import CoreProblem, core_of, tightened_capacities
 from edgora.allocator.mta.smoothed_dual import (
     FINAL_TEMPERATURE,

@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 from edgora.allocator import solve
-from edgora.allocator.arrays import Settings
+from edgora.allocator.formats.arrays import Settings
 from edgora.allocator.mta import Instance, draw, nested
 from edgora.allocator.reproduce.item import Cell, Comparison, Note, Reproduction, Setting, Spread, plot_lines, spread
 

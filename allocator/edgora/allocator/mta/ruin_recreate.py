@@ -19,8 +19,8 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from edgora.allocator.arrays import Bools, Floats, Ints
 from edgora.allocator.compiled import compiled
+from edgora.allocator.formats.arrays import Bools, Floats, Ints
 from edgora.allocator.mta.core_problem import CoreProblem
 from edgora.allocator.mta.knapsack import Workspace, solve_knapsack, workspace
 from edgora.allocator.table import REJECTED

@@ -18,8 +18,8 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from edgora.allocator.arrays import Floats, Ints
 from edgora.allocator.compiled import compiled
+from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.allocator.mta.core_problem import CoreProblem
 from edgora.allocator.solvers import Search
 

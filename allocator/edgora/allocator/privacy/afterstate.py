@@ -29,7 +29,7 @@ from typing import Annotated
 import msgspec
 import numpy as np
 
-from edgora.allocator.arrays import Count, Discount
+from edgora.allocator.formats.arrays import Count, Discount
 from edgora.allocator.learn.network import Arrays
 from edgora.allocator.privacy.model import Bits, Floats, State, sum_of_others
 from edgora.allocator.privacy.policies import reward_terms

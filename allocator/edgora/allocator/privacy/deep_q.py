@@ -37,7 +37,7 @@ import msgspec
 import numpy as np
 from numpy.typing import DTypeLike
 
-from edgora.allocator.arrays import Count, Discount, Positive, Share
+from edgora.allocator.formats.arrays import Count, Discount, Positive, Share
 from edgora.allocator.learn.network import Arrays, Floats, Perceptron, TrainableNetwork, initial_weights, with_prefix
 from edgora.allocator.learn.replay import Replay, Rows
 from edgora.allocator.privacy.model import Bits, Instance, Ints, State, actions_to_bits, sum_of_others

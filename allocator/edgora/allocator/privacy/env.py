@@ -29,8 +29,8 @@ from gymnasium.vector.utils import batch_space
 from numpy.typing import NDArray
 from pettingzoo import ParallelEnv
 
-from edgora.allocator.arrays import Bools
 from edgora.allocator.envs.allocation import Agent
+from edgora.allocator.formats.arrays import Bools
 from edgora.allocator.privacy.evaluation import Simulation, TableSimulation, is_exact
 from edgora.allocator.privacy.exact import miner_tables
 from edgora.allocator.privacy.model import Bits, Instance, State, actions_to_bits, draw

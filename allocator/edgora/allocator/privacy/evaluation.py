@@ -17,7 +17,7 @@ from pathlib import Path
 
 import numpy as np
 
-from edgora.allocator.files import write_trace_arrays
+from edgora.allocator.formats.files import write_trace_arrays
 from edgora.allocator.learn.network import Arrays
 from edgora.allocator.privacy.exact import Averages, MinerTables, miner_tables
 from edgora.allocator.privacy.model import LOAD_TRANSITIONS, Bits, Floats, Instance, Ints, SlotResult, State

@@ -20,8 +20,8 @@ from timeit import timeit
 import msgspec
 import numpy as np
 
-from edgora.allocator.arrays import Count, CountOrZero, Settings, StrictStruct
-from edgora.allocator.files import read_settings
+from edgora.allocator.formats.arrays import Count, CountOrZero, Settings, StrictStruct
+from edgora.allocator.formats.files import read_settings
 from edgora.allocator.learn.intervals import mean, ratio
 from edgora.allocator.learn.problem import Evaluation, Note, Progress, Proposer, Stopped, Trained, Trial
 from edgora.allocator.learn.training import Run

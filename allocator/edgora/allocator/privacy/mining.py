@@ -10,7 +10,7 @@ of time). E, L and P are energy, latency and privacy.
 import numpy as np
 
 from edgora.allocator import registry
-from edgora.allocator.mining import SlotObservation, SlotPayoff
+from edgora.allocator.fleet.mining import SlotObservation, SlotPayoff
 from edgora.allocator.privacy.model import Instance, State, draw
 from edgora.allocator.privacy.policies import Policy
 from edgora.allocator.privacy.problem import LEARNERS, policy_of
@@ -23,7 +23,7 @@ _BUDGET_S = 30.0
 
 
 class PrivacyMiner:
-    """Implements `edgora.allocator.mining.Miner`."""
+    """Implements `edgora.allocator.fleet.mining.Miner`."""
 
     def __init__(self, instance: Instance, policy: Policy) -> None:
         self.instance, self.policy = instance, policy
@@ -54,7 +54,7 @@ class PrivacyMiner:
 
 
 class PrivacyMiners:
-    """Implements `edgora.allocator.mining.MinerFactory`."""
+    """Implements `edgora.allocator.fleet.mining.MinerFactory`."""
 
     baselines = ("NO", "EO", "myopic")  # offload nothing, offload everything, maximise the current slot's reward
 

@@ -24,8 +24,18 @@ from typing import Annotated, Any, Literal
 import msgspec
 import numpy as np
 
-from edgora.allocator.arrays import Count, Floats, Ints, NotNegative, Positive, Seed, Settings, Share, StrictStruct
-from edgora.allocator.files import check_seed, read_instance, read_settings, write_json
+from edgora.allocator.formats.arrays import (
+    Count,
+    Floats,
+    Ints,
+    NotNegative,
+    Positive,
+    Seed,
+    Settings,
+    Share,
+    StrictStruct,
+)
+from edgora.allocator.formats.files import check_seed, read_instance, read_settings, write_json
 from edgora.allocator.privacy.slot import Bits, SlotResult, State, actions_to_bits, sum_of_others
 from edgora.released import FormerFieldOrder, accepts_former_order
 from edgora.wire.errors import Refused

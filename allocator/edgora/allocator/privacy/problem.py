@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
-from edgora.allocator.arrays import Settings
+from edgora.allocator.formats.arrays import Settings
 from edgora.allocator.privacy import model
 from edgora.allocator.privacy import solution as solutions
 from edgora.allocator.privacy.evaluation import Simulation, checked_action, trace

@@ -33,7 +33,7 @@ from typing import Any
 
 import numpy as np
 
-from edgora.allocator.arrays import CountOrZero, NotNegative, Share
+from edgora.allocator.formats.arrays import CountOrZero, NotNegative, Share
 from edgora.allocator.learn.network import Arrays
 from edgora.allocator.privacy.evaluation import is_exact
 from edgora.allocator.privacy.exact import MinerTables, miner_tables

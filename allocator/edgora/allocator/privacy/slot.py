@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from edgora.allocator.arrays import Bools, Floats, Ints
+from edgora.allocator.formats.arrays import Bools, Floats, Ints
 
 __all__ = ["Bits", "SlotResult", "State", "actions_to_bits", "sum_of_others"]
 

@@ -16,7 +16,7 @@ from typing import Literal
 
 from edgora.allocator import claims
 from edgora.allocator.claims import check_claim, dump
-from edgora.allocator.files import read_json
+from edgora.allocator.formats.files import read_json
 from edgora.allocator.privacy import evaluation
 from edgora.allocator.privacy.evaluation import evaluate_policy, is_exact, offload_probabilities, verify_trace
 from edgora.allocator.privacy.exact import best_average

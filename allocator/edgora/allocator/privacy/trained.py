@@ -30,7 +30,7 @@ from typing import Any
 
 import numpy as np
 
-from edgora.allocator.arrays import Floats32
+from edgora.allocator.formats.arrays import Floats32
 from edgora.allocator.learn import network
 from edgora.allocator.learn.network import Arrays, Perceptron, read
 from edgora.allocator.privacy.model import Bits, Floats, Instance, Ints, State, actions_to_bits

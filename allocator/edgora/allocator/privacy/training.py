@@ -11,7 +11,7 @@ from typing import Annotated, Any, ClassVar
 import msgspec
 import numpy as np
 
-from edgora.allocator.arrays import Count, Share
+from edgora.allocator.formats.arrays import Count, Share
 from edgora.allocator.learn import training
 from edgora.allocator.learn.network import Arrays
 from edgora.allocator.learn.problem import Progress

@@ -17,7 +17,7 @@ import numpy as np
 from PIL import Image
 
 from edgora.allocator import papers
-from edgora.allocator.arrays import Settings
+from edgora.allocator.formats.arrays import Settings
 from edgora.allocator.learn.problem import Learning, Progress, never_stop
 from edgora.ports.workers import IN_PROCESS, PieceLost, Workers
 from edgora.wire.errors import NotFound, Refused

@@ -21,10 +21,10 @@ import cvxpy
 import numpy as np
 from scipy.optimize import linprog
 
-from edgora.allocator.arrays import Floats, Ints
 from edgora.allocator.conic.lift import Kind, Lift, LiftSolution, Tight
 from edgora.allocator.conic.program import ConvexProgram, ProgramFailed, Solver, SolveResult, check_compilable
 from edgora.allocator.conic.rounding import hungarian, users_per_server
+from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.allocator.radio import shannon
 from edgora.allocator.tcr.model import Decision, Instance
 

@@ -22,9 +22,9 @@ from typing import Any, ClassVar, Literal
 
 import numpy as np
 
-from edgora.allocator.arrays import Count, Positive, StrictStruct
 from edgora.allocator.conic.lift import Kind, Tight, check_lift_size
 from edgora.allocator.conic.program import Solver, require_solver
+from edgora.allocator.formats.arrays import Count, Positive, StrictStruct
 from edgora.allocator.solvers import Found, Search, Status
 from edgora.allocator.tcr.association import LEAST_PHI, Association, Coefficients, PairResources, Placed, optimal_phi
 from edgora.allocator.tcr.model import Decision, Instance

@@ -3,8 +3,8 @@
 The reward is the trust-cost ratio (TCR) of that association with optimised resources.
 """
 
-from edgora.allocator.arrays import Ints
 from edgora.allocator.envs.association import AssociationEnv, ObservedInputs
+from edgora.allocator.formats.arrays import Ints
 from edgora.allocator.tcr.instance import Instance, draw
 from edgora.allocator.tcr.model import Decision
 from edgora.allocator.tcr.resources import optimise_resources, to_decision

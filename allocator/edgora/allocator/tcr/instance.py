@@ -14,8 +14,8 @@ from dataclasses import asdict
 import msgspec
 import numpy as np
 
-from edgora.allocator.arrays import FieldRule, Settings, checked_array
-from edgora.allocator.files import LARGEST, SMALLEST, InstanceFormat, check_seed, checked_number, read_settings
+from edgora.allocator.formats.arrays import FieldRule, Settings, checked_array
+from edgora.allocator.formats.files import LARGEST, SMALLEST, InstanceFormat, check_seed, checked_number, read_settings
 from edgora.allocator.neighbourhoods import TracePositions
 from edgora.allocator.radio import LogDistance, distances, uniform_square
 from edgora.allocator.tcr.model import PROFILES, DrawSettings, Instance, Params, Profile

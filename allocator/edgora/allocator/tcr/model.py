@@ -28,9 +28,19 @@ from typing import Literal
 
 import numpy as np
 
-from edgora.allocator.arrays import Count, Decibels, Floats, Ints, NotNegative, Positive, Share, StrictStruct, Switch
 from edgora.allocator.decisions import Resources, audit_constraints, balanced_association, sharer_counts, slack_to_limit
-from edgora.allocator.plan_arrays import chain_s
+from edgora.allocator.fleet.plan_arrays import chain_s
+from edgora.allocator.formats.arrays import (
+    Count,
+    Decibels,
+    Floats,
+    Ints,
+    NotNegative,
+    Positive,
+    Share,
+    StrictStruct,
+    Switch,
+)
 from edgora.allocator.radio import shannon
 
 __all__ = ["PROFILES", "Audit", "Decision", "DrawSettings", "Instance", "Model", "Params", "Profile", "Terms"]

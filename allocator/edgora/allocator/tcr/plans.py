@@ -10,11 +10,11 @@ from typing import Any
 
 import numpy as np
 
-from edgora.allocator.arrays import read_decision
 from edgora.allocator.decisions import Resources
-from edgora.allocator.measured_objective import TaskMeans
-from edgora.allocator.plan_arrays import PlanArrays
-from edgora.allocator.plan_messages import PlanRequest
+from edgora.allocator.fleet.measured_objective import TaskMeans
+from edgora.allocator.fleet.plan_arrays import PlanArrays
+from edgora.allocator.fleet.plan_messages import PlanRequest
+from edgora.allocator.formats.arrays import read_decision
 from edgora.allocator.tcr.instance import PROFILES, Instance, Params, make_instance
 
 __all__ = ["TCR_PLANS", "TcrPlans"]

@@ -10,9 +10,9 @@ from dataclasses import fields
 from typing import Literal
 
 from edgora.allocator import claims
-from edgora.allocator.arrays import read_decision
 from edgora.allocator.claims import check_claim, checked_bound, dump, finite_or_none, format_value, slack_lists
 from edgora.allocator.decisions import read_solution
+from edgora.allocator.formats.arrays import read_decision
 from edgora.allocator.solvers import Found
 from edgora.allocator.tcr.instance import Instance
 from edgora.allocator.tcr.model import Decision

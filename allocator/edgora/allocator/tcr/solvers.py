@@ -16,7 +16,7 @@ import importlib
 
 import numpy as np
 
-from edgora.allocator.arrays import Count, CountOrZero, Switch
+from edgora.allocator.formats.arrays import Count, CountOrZero, Switch
 from edgora.allocator.solvers import Found, Search, SolverOptions
 from edgora.allocator.tcr.closed_form import local_only
 from edgora.allocator.tcr.instance import Instance

@@ -25,7 +25,7 @@ from typing import Any, NamedTuple, TypeVar
 
 import numpy as np
 
-from edgora.allocator.arrays import Floats, Ints
+from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.allocator.tcr.instance import Instance
 
 __all__ = [

@@ -18,7 +18,7 @@ import httpx2
 import msgspec
 
 from edgora.adapters.child_group import ServiceProcess, default_group
-from edgora.adapters.loopback import free_port
+from edgora.adapters.net.loopback import free_port
 from edgora.deploy.benchmarks.load_generator import ExpectedReply, encode_post
 from edgora.deploy.benchmarks.nodes import process_cpu_ms
 from edgora.deploy.benchmarks.rates import WriteLoad

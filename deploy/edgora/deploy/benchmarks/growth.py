@@ -1,8 +1,8 @@
 """`edgora bench growth`: how the platform scales with servers and phones.
 
 The benchmark runs live consortia as large as this machine allows, and simulates larger ones. The simulation runs the
-real ledger and the real market in virtual time (`simulation.performance`). Each simulated operation takes the CPU
-time that `growth_cpu_costs` has measured on this machine. A phone is a client that submits small tasks.
+real ledger and the real market in virtual time (`simulation.performance.simulator`). Each simulated operation takes the
+CPU time that `growth_cpu_costs` has measured on this machine. A phone is a client that submits small tasks.
 
 The simulation first repeats the live runs with all servers on one core, as they ran live. That comparison shows how
 accurate the simulation is. Then it gives each server its own host.
@@ -28,11 +28,11 @@ from edgora.deploy.benchmarks.growth_limits import ScalingCurve, allocation_scal
 from edgora.deploy.benchmarks.growth_live import LoadMetrics, live_consortium
 from edgora.deploy.benchmarks.machine import Machine
 from edgora.deploy.reports.run import percentile
-from edgora.simulation.performance import PerformanceSettings, PerformanceSimulation
-from edgora.simulation.processors import CpuCosts
+from edgora.simulation.performance.processors import CpuCosts
+from edgora.simulation.performance.simulator import PerformanceSettings, PerformanceSimulation
+from edgora.wire.chain.settlement import MAX_VALIDATORS
+from edgora.wire.consortium.genesis import ConsensusParams
 from edgora.wire.errors import Refused
-from edgora.wire.genesis import ConsensusParams
-from edgora.wire.settlement import MAX_VALIDATORS
 
 __all__ = ["GrowthOptions", "GrowthResult", "LiveVsSimulated", "SimulatedConsortia", "bench_growth"]
 

@@ -1,6 +1,7 @@
 """Measure the CPU cost of each operation of a server, as input for the simulation of `edgora bench growth`.
 
-`simulation.processors.CpuCosts` describes the operations. Their costs, in microseconds, are found in two steps:
+`simulation.performance.processors.CpuCosts` describes the operations. Their costs, in microseconds, are found in two
+steps:
 
 1. `measure_cpu_costs` times the operations that can run in isolation in this process: signing, verifying, sending a
    message, a replica step, and executing a transaction.
@@ -18,23 +19,23 @@ from typing import Any, NamedTuple
 
 from msgspec.structs import asdict, replace
 
-from edgora.adapters.durable import sync
-from edgora.adapters.links import Identity, Links
-from edgora.adapters.loopback import free_port
-from edgora.adapters.memory_links import MemoryNetwork
+from edgora.adapters.disk.durable import sync
+from edgora.adapters.links.memory_links import MemoryNetwork
+from edgora.adapters.links.tls_links import tls_links
+from edgora.adapters.links.transport import Identity, Links
+from edgora.adapters.net.loopback import free_port
 from edgora.adapters.system_clock import SystemClock
-from edgora.adapters.tls_links import tls_links
 from edgora.crypto.sign import SigningKey, recover
 from edgora.deploy.benchmarks.growth_live import LoadMetrics, uniform_scenario
 from edgora.deploy.benchmarks.history import LedgerWriter
 from edgora.deploy.benchmarks.load import SLOTS_PER_SERVER
-from edgora.deploy.run_folder import Endpoint, generate_setup
+from edgora.deploy.setup.run_folder import Endpoint, generate_setup
 from edgora.ledger.effects import Effects, Input, Recv
-from edgora.simulation.performance import PerformanceSettings, PerformanceSimulation
-from edgora.simulation.processors import CpuCosts
-from edgora.wire.genesis import LinkEndpoint
-from edgora.wire.hashing import keccak
-from edgora.wire.pbft import TrafficClass
+from edgora.simulation.performance.processors import CpuCosts
+from edgora.simulation.performance.simulator import PerformanceSettings, PerformanceSimulation
+from edgora.wire.consortium.genesis import LinkEndpoint
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.ledger.pbft import TrafficClass
 
 __all__ = ["MeasuredCosts", "fit_cpu_costs", "measure_cpu_costs", "measure_sync_ms", "simulation_settings"]
 

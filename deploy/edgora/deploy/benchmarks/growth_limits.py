@@ -6,14 +6,14 @@ from random import Random
 
 import msgspec
 
-from edgora.allocator.growth import log_log_slope
+from edgora.allocator.goals.growth import log_log_slope
 from edgora.allocator.live import propose
 from edgora.allocator.policies import live_policy
-from edgora.market import rounds, rules
-from edgora.wire.hashing import keccak
-from edgora.wire.market_params import MarketParams
-from edgora.wire.round_instance import LiveServer, OpenTask, RoundInstance
-from edgora.wire.settlement import Line, Payload, Section, ServerRow, fits, payload_gas
+from edgora.market.model import rules
+from edgora.market.tasks import rounds
+from edgora.wire.chain.settlement import Line, Payload, Section, ServerRow, fits, payload_gas
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.market.transactions import LiveServer, MarketParams, OpenTask, RoundInstance
 
 __all__ = ["ScalingCurve", "allocation_scaling", "fit_exponent", "gas_scaling"]
 

@@ -19,23 +19,23 @@ from tempfile import TemporaryDirectory
 import msgspec
 from msgspec.structs import replace
 
-from edgora.adapters.contract_abi import interface
-from edgora.adapters.contract_chain import signed_transaction
-from edgora.adapters.links import Identity, LinkLimits, Links
-from edgora.adapters.memory_links import MemoryNetwork
-from edgora.adapters.rpc_chain import RpcChain
+from edgora.adapters.chain.contract_abi import interface
+from edgora.adapters.chain.contract_chain import signed_transaction
+from edgora.adapters.chain.rpc_chain import RpcChain
+from edgora.adapters.links.memory_links import MemoryNetwork
+from edgora.adapters.links.transport import Identity, LinkLimits, Links
 from edgora.client import AsyncClient
 from edgora.client.kernels import order_for_kernel
 from edgora.deploy.benchmarks.load import SLOTS_PER_SERVER, sample_picture, spread_clients
 from edgora.deploy.benchmarks.transactions import new_wallets
-from edgora.deploy.embedded import Cluster
+from edgora.deploy.launch.embedded import Cluster
 from edgora.deploy.reports.run import percentile
 from edgora.deploy.scenario import Scenario, load
-from edgora.node.gc_tuning import short_gc_pauses
+from edgora.node.host.gc_tuning import short_gc_pauses
 from edgora.ports.clock import Clock
 from edgora.wire.errors import EdgoraError, Unavailable
-from edgora.wire.ledger import max_faulty
-from edgora.wire.pbft import TrafficClass
+from edgora.wire.ledger.blocks import max_faulty
+from edgora.wire.ledger.pbft import TrafficClass
 
 __all__ = ["LiveConsortium", "LoadMetrics", "live_consortium", "uniform_scenario"]
 

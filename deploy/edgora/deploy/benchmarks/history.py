@@ -20,25 +20,37 @@ import msgspec
 import psutil
 from rich.console import Console
 
-from edgora.adapters.archive_db import ArchiveDb
-from edgora.adapters.sqlite_store import SqliteStore
+from edgora.adapters.disk.archive_db import ArchiveDb
+from edgora.adapters.disk.sqlite_store import SqliteStore
 from edgora.crypto.sign import SigningKey
 from edgora.deploy.benchmarks.machine import Machine
 from edgora.ledger.config import genesis_header, params_of
 from edgora.ledger.effects import SnapshotImage
-from edgora.ledger.executor import Executor
+from edgora.ledger.execution.executor import Executor
 from edgora.market import duties
 from edgora.market.machine import Market
-from edgora.node.follower import Follower
-from edgora.node.gc_tuning import short_gc_pauses
+from edgora.node.host.gc_tuning import short_gc_pauses
+from edgora.node.view.follower import Follower
 from edgora.ports.store import StoredBlock
-from edgora.simulation.market_actors import Consortium, DevChain, Seller
-from edgora.wire.codec import encode
+from edgora.simulation.market.actors import Consortium, DevChain, Seller
+from edgora.wire.encoding.codec import encode
+from edgora.wire.encoding.hashing import merkle_root
 from edgora.wire.errors import Refused
-from edgora.wire.hashing import merkle_root
-from edgora.wire.ledger import Block, Certificate, Header, Kind, Phase, SignedTx, Tx, Vote, quorum, tx_hash, tx_leaves
-from edgora.wire.market import ChainFact, Head
-from edgora.wire.market_events import TaskOpened, TaskSettled
+from edgora.wire.ledger.blocks import (
+    Block,
+    Certificate,
+    Header,
+    Kind,
+    Phase,
+    SignedTx,
+    Tx,
+    Vote,
+    quorum,
+    tx_hash,
+    tx_leaves,
+)
+from edgora.wire.market.events import TaskOpened, TaskSettled
+from edgora.wire.market.transactions import ChainFact, Head
 
 __all__ = ["HistoryResult", "LedgerWriter", "NodeCosts", "bench_history"]
 

@@ -21,9 +21,9 @@ from PIL import Image
 from rich.console import Console
 
 from edgora.client import AsyncClient
+from edgora.client.account.orders import Order
 from edgora.client.kernels import order_for_kernel
-from edgora.client.orders import Order
-from edgora.client.wallet import Wallet
+from edgora.client.keys.wallet import Wallet
 from edgora.deploy.benchmarks.machine import Machine, measure_check_us
 from edgora.deploy.benchmarks.nodes import NodeProcesses, node_processes
 from edgora.deploy.benchmarks.profile import find_py_spy, profile_processes
@@ -32,7 +32,7 @@ from edgora.deploy.reports.ledger_events import TimedEvent, of_kind, read_events
 from edgora.deploy.reports.run import percentile
 from edgora.deploy.scenario import load
 from edgora.wire.errors import EdgoraError, Refused
-from edgora.wire.market_events import BatchFrozen, TaskSettled
+from edgora.wire.market.events import BatchFrozen, TaskSettled
 
 __all__ = [
     "SLOTS_PER_SERVER",

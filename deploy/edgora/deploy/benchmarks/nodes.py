@@ -17,14 +17,14 @@ import psutil
 from rich.console import Console
 
 from edgora.adapters.background import BackgroundTasks
-from edgora.adapters.loopback import free_port
-from edgora.adapters.sqlite_store import SqliteReader
+from edgora.adapters.disk.sqlite_store import SqliteReader
+from edgora.adapters.net.loopback import free_port
 from edgora.deploy.demo import wait_live
-from edgora.deploy.link_relays import LinkRelays
-from edgora.deploy.processes import Services, ensure_local_setup, start_services
-from edgora.deploy.run_folder import Setup
+from edgora.deploy.launch.link_relays import LinkRelays
+from edgora.deploy.launch.processes import Services, ensure_local_setup, start_services
+from edgora.deploy.launch.supervise import start_children, stop_children
 from edgora.deploy.scenario import Scenario
-from edgora.deploy.supervise import start_children, stop_children
+from edgora.deploy.setup.run_folder import Setup
 from edgora.wire import rest
 from edgora.wire.errors import Unavailable
 

@@ -29,18 +29,18 @@ __all__ = ["CpuProfile", "find_py_spy", "profile_processes"]
 _SAMPLES_PER_S = 100
 _CAUSES = {
     "signatures": r"coincurve|crypto/sign|crypto/keys|cryptography/",
-    "hashing": r"wire/hashing|wire/eip712|ledger/state_tree",
-    "encoding": r"wire/codec|wire/rest/|node/resources|json/|pydantic",
-    "TLS and links": r"ssl\.py|sslproto|tls_links|adapters/links",
-    "disk": r"wal_files|durable|sqlite_store|archive_db|blob_files|journal_db|ledger/wal",
+    "hashing": r"encoding/hashing|encoding/eip712|execution/state_tree",
+    "encoding": r"encoding/codec|wire/rest/|view/resources|json/|pydantic",
+    "TLS and links": r"ssl\.py|sslproto|tls_links|links/transport",
+    "disk": r"wal_files|durable|sqlite_store|archive_db|blob_files|journal_db|storage/wal",
     "WASM": r"wasmtime|edgora/compute/",
     "HTTP": r"uvicorn|starlette|fastapi|httptools|h11|httpx2|httpcore2|anyio|node/api/",
     "market": r"edgora/market/",
-    "consensus": r"edgora/ledger/|node/driver",
+    "consensus": r"edgora/ledger/|consensus/driver",
     "duties, queries": r"edgora/node/",
 }
 """For each cause, a pattern of the paths of its source files. Where several match a frame, the first one counts."""
-_FSYNC_FILE = "adapters/durable.py"
+_FSYNC_FILE = "adapters/disk/durable.py"
 """A sample whose innermost frame is in this file is waiting in fsync."""
 _EVENT_LOOP_FILE = "asyncio/runners.py"
 """The search for a cause stops at this file. The frames outside it only started the event loop."""

@@ -27,15 +27,15 @@ from edgora.compute.sandbox import Sandbox
 from edgora.deploy.benchmarks.machine import Machine
 from edgora.deploy.benchmarks.nodes import node_processes
 from edgora.deploy.demo import DEMO_SETTINGS, wait_live
-from edgora.deploy.embedded import Cluster
+from edgora.deploy.launch.embedded import Cluster
 from edgora.deploy.reports.run import Latency, latencies, percentile, read_events
 from edgora.deploy.scenario import Scenario, load
 from edgora.ports.store import BlockReader
 from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import draw_arrivals
 from edgora.ue.records import FleetRun, TaskRecord
+from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Refused
-from edgora.wire.hashing import keccak
 from edgora.wire.units import Fuel, Millis, ModuleDigest, Octets
 
 __all__ = ["KernelLatency", "ModeResult", "SpineResult", "bench_spine"]

@@ -10,14 +10,14 @@ import os
 from collections.abc import Mapping, Sequence
 
 from edgora.client import AsyncClient
-from edgora.client.wallet import Wallet
+from edgora.client.keys.wallet import Wallet
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
 from edgora.deploy.benchmarks.load_generator import ExpectedReply, encode_post
 from edgora.deploy.benchmarks.nodes import NodeProcesses
 from edgora.deploy.benchmarks.rates import WriteLoad
-from edgora.wire.codec import encode
-from edgora.wire.ledger import Kind, SignedTx, Tx
+from edgora.wire.encoding.codec import encode
+from edgora.wire.ledger.blocks import Kind, SignedTx, Tx
 
 __all__ = ["NO_RATE_LIMITS", "FundedSenders", "NoopTransactions", "new_wallets"]
 

@@ -1,7 +1,7 @@
 """`edgora chaos`: injects scheduled faults into a multi-process platform under load, then checks that nothing was lost.
 
 A new kind of fault goes into `scenario.PlannedFault`, `schedule` and `fault_injection`; a new invariant into `checks`.
-Faults for a platform in one process are in `deploy.faults`.
+Faults for a platform in one process are in `deploy.launch.faults`.
 
 schedule         generates the faults from a seed, and writes the file that replays them
 fault_injection  applies faults to processes, links, disks and clocks

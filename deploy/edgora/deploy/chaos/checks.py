@@ -11,8 +11,8 @@ from contextlib import ExitStack
 import httpx2
 import msgspec
 
-from edgora.adapters.rpc_chain import RpcChain
-from edgora.adapters.sqlite_store import SqliteReader
+from edgora.adapters.chain.rpc_chain import RpcChain
+from edgora.adapters.disk.sqlite_store import SqliteReader
 from edgora.client import AsyncClient, Wallet
 from edgora.client.kernels import order_for_kernel
 from edgora.deploy.benchmarks.nodes import NodeProcesses
@@ -21,7 +21,7 @@ from edgora.deploy.reports.money import Money, reconcile_money
 from edgora.ue.records import FleetRun, TaskRecord
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
-from edgora.wire.market_events import TaskOpened, TaskRefunded, TaskSettled
+from edgora.wire.market.events import TaskOpened, TaskRefunded, TaskSettled
 
 __all__ = [
     "CheckResult",

@@ -20,9 +20,9 @@ from itertools import permutations
 from pathlib import Path
 
 from edgora.deploy.benchmarks.nodes import NodeProcesses
-from edgora.deploy.link_relays import LinkRelays
+from edgora.deploy.launch.link_relays import LinkRelays
+from edgora.deploy.launch.supervise import describe_exit, lie_file
 from edgora.deploy.scenario import PlannedFault
-from edgora.deploy.supervise import describe_exit, lie_file
 from edgora.node.lies import set_clock_offset
 
 __all__ = ["FaultInjector"]

@@ -18,7 +18,7 @@ from edgora.deploy.benchmarks.nodes import node_processes
 from edgora.deploy.chaos.checks import CheckResult, check_ledgers, check_new_task, until_caught_up
 from edgora.deploy.chaos.fault_injection import FaultInjector
 from edgora.deploy.chaos.schedule import describe_fault, replay_toml, with_explicit_faults
-from edgora.deploy.link_relays import LinkRelays
+from edgora.deploy.launch.link_relays import LinkRelays
 from edgora.deploy.scenario import Chaos, PlannedFault, Scenario
 from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import draw_arrivals, with_duration

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from edgora.deploy.scenario import PlannedFault, Scenario
 from edgora.wire.errors import Refused
-from edgora.wire.ledger import max_faulty
+from edgora.wire.ledger.blocks import max_faulty
 
 __all__ = ["describe_fault", "replay_toml", "with_explicit_faults"]
 

@@ -6,8 +6,8 @@ from typing import TypeVar
 import msgspec
 
 from edgora.ports.store import BlockReader, StoredEvent
-from edgora.wire.codec import decode
-from edgora.wire.market_events import Event
+from edgora.wire.encoding.codec import decode
+from edgora.wire.market.events import Event
 
 __all__ = ["TimedEvent", "of_kind", "read_events"]
 

@@ -11,10 +11,9 @@ import msgspec
 
 from edgora.deploy.reports.ledger_events import TimedEvent, of_kind
 from edgora.ports.chain import Chain
-from edgora.wire.codec import from_u96
-from edgora.wire.genesis import Genesis
-from edgora.wire.market import Deposited
-from edgora.wire.market_events import (
+from edgora.wire.consortium.genesis import Genesis
+from edgora.wire.encoding.codec import from_u96
+from edgora.wire.market.events import (
     AuditorsPaid,
     FactApplied,
     SettlerPaid,
@@ -24,7 +23,8 @@ from edgora.wire.market_events import (
     TaskSettled,
     Verdict,
 )
-from edgora.wire.work import RewardPaid
+from edgora.wire.market.transactions import Deposited
+from edgora.wire.market.work import RewardPaid
 
 __all__ = ["Money", "reconcile_money"]
 

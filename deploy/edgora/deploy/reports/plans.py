@@ -10,8 +10,8 @@ from collections.abc import Iterable, Mapping, Sequence
 
 import msgspec
 
-from edgora.allocator.measured_objective import TaskMeans, achieved_objective
-from edgora.node.duties.pacing import Pace
+from edgora.allocator.fleet.measured_objective import TaskMeans, achieved_objective
+from edgora.node.runs.pacing import Pace
 from edgora.ue.records import FleetRun, TaskRecord
 from edgora.ue.replanning import Wave
 

@@ -12,12 +12,11 @@ from edgora.deploy.reports.ledger_events import TimedEvent, of_kind
 from edgora.market.reasons import explain_winner, reason_sentence, skipped_sentence
 from edgora.ports.bus import Skipped
 from edgora.ports.store import BlockReader
-from edgora.wire.codec import decode, from_u128
+from edgora.wire.encoding.codec import decode, from_u128
 from edgora.wire.errors import Refused
-from edgora.wire.ledger import Kind
-from edgora.wire.market import Allocation, Code
-from edgora.wire.round_events import RoundClosed, RoundOpened
-from edgora.wire.round_instance import RoundInstance
+from edgora.wire.ledger.blocks import Kind
+from edgora.wire.market.events import RoundClosed, RoundOpened
+from edgora.wire.market.transactions import Allocation, Code, RoundInstance
 
 __all__ = ["RoundLine", "count_late_proposals", "round_lines"]
 

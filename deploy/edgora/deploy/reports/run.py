@@ -16,15 +16,15 @@ from edgora.deploy.reports.papers import paper_summaries
 from edgora.deploy.reports.plans import PlanLine, WaveLine, plan_lines, wave_lines
 from edgora.deploy.reports.rounds import RoundLine, count_late_proposals, round_lines
 from edgora.deploy.reports.work_rounds import MinerLine, PredictionCheck, compare_predictions, miner_lines
-from edgora.node.duties.pacing import Pace
+from edgora.node.runs.pacing import Pace
 from edgora.ports.bus import Skipped
 from edgora.ports.chain import Chain
 from edgora.ports.store import BlockReader
 from edgora.ue.miner import MinedSlot, PolicyMeans, compare_policies
 from edgora.ue.plan import Mining
 from edgora.ue.records import FleetRun, TaskRecord
-from edgora.wire.genesis import Genesis, work_params
-from edgora.wire.market_events import (
+from edgora.wire.consortium.genesis import Genesis, work_params
+from edgora.wire.market.events import (
     BatchClosed,
     BatchFrozen,
     ResultFiled,

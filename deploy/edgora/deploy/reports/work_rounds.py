@@ -12,10 +12,10 @@ from collections.abc import Sequence
 import msgspec
 
 from edgora.deploy.reports.ledger_events import TimedEvent, of_kind
-from edgora.simulation.work_rounds import Prediction, RoundParams, predict_rounds
-from edgora.wire.codec import from_u96
-from edgora.wire.market_events import TaskAssigned
-from edgora.wire.work import (
+from edgora.simulation.market.work_rounds import Prediction, RoundParams, predict_rounds
+from edgora.wire.encoding.codec import from_u96
+from edgora.wire.market.events import TaskAssigned
+from edgora.wire.market.work import (
     PPM,
     BatchPublisher,
     RewardPaid,

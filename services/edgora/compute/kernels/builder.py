@@ -7,23 +7,22 @@ from typing import Final
 
 import msgspec
 
+from edgora import kernels
 from edgora.compute.engine import assemble
-from edgora.wire import kernels
-from edgora.wire.kernels import Manifest
-from edgora.wire.module import inspect
+from edgora.kernels import Manifest
+from edgora.wire.tasks.module import inspect
 
 __all__ = ["binary", "check", "source", "write"]
 
 _INCLUDE: Final = re.compile(r"^\s*;; include (\S+)\n", re.MULTILINE)
-_SOURCE_FOLDER: Final = Path(str(files(__name__.rpartition(".")[0])))
-_TARGET: Final = Path(str(files(kernels.__name__)))
-"""The folder of the committed binaries and their manifests."""
+_FOLDER: Final = Path(str(files(kernels.__name__)))
+"""Holds a folder for each kernel, and the WAT files that several of them include."""
 
 
 def source(name: str) -> str:
     """Return a kernel's WAT source with its includes expanded."""
-    text = (_SOURCE_FOLDER / f"{name}.wat").read_text(encoding="utf-8")
-    return _INCLUDE.sub(lambda match: (_SOURCE_FOLDER / match[1]).read_text(encoding="utf-8"), text)
+    text = (_FOLDER / name / f"{name}.wat").read_text(encoding="utf-8")
+    return _INCLUDE.sub(lambda match: (_FOLDER / match[1]).read_text(encoding="utf-8"), text)
 
 
 def binary(name: str) -> bytes:
@@ -46,9 +45,9 @@ def write() -> None:
     """Write every binary and record its digest in its manifest."""
     for name in kernels.names():
         wasm = binary(name)
-        manifest_path = _TARGET / f"{name}.json"
+        manifest_path = _FOLDER / name / f"{name}.json"
         document = msgspec.json.decode(manifest_path.read_bytes(), type=dict[str, object])
         document["digest"] = inspect(wasm).digest.hex()
         msgspec.convert(document, Manifest)  # only to validate it
-        (_TARGET / f"{name}.wasm").write_bytes(wasm)
+        (_FOLDER / name / f"{name}.wasm").write_bytes(wasm)
         manifest_path.write_bytes(msgspec.json.format(msgspec.json.encode(document), indent=2) + b"\n")

@@ -7,8 +7,8 @@ from typing import Final
 from edgora.compute.engine import ENGINE, compile_module
 from edgora.compute.limits import MAX_FUEL, MAX_MEMORY_PAGES, MAX_OUTPUT, Limits
 from edgora.compute.sandbox import Sandbox
-from edgora.wire.inputs import TaskInput
-from edgora.wire.kernels import Value, load
+from edgora.kernels import Value, load
+from edgora.wire.tasks.inputs import TaskInput
 from edgora.wire.units import Fuel, Millis, Octets
 
 __all__ = ["table"]

@@ -11,17 +11,17 @@ from fastapi import APIRouter, FastAPI
 from fastapi.openapi.utils import get_openapi
 from pydantic import TypeAdapter
 
-from edgora.node.api.cors import CorsMiddleware
 from edgora.node.api.fast_path import FastPath, FastPathMiddleware
-from edgora.node.api.http_methods import HttpMethodsMiddleware
-from edgora.node.api.ingress import IngressMiddleware
-from edgora.node.api.problems import errors, install
-from edgora.node.api.traffic import BodyRule, TrafficLimits
-from edgora.node.api.uploaders import UploadAuthenticator
-from edgora.node.rate_limits import TokenBuckets
-from edgora.node.settings import LimitSettings
+from edgora.node.api.middleware.cors import CorsMiddleware
+from edgora.node.api.middleware.http_methods import HttpMethodsMiddleware
+from edgora.node.api.middleware.ingress import IngressMiddleware
+from edgora.node.api.middleware.problems import errors, install
+from edgora.node.api.middleware.traffic import BodyRule, TrafficLimits
+from edgora.node.api.middleware.uploaders import UploadAuthenticator
+from edgora.node.host.settings import LimitSettings
+from edgora.node.limits.rate_limits import TokenBuckets
 from edgora.wire import rest
-from edgora.wire.market import MAX_MODULE
+from edgora.wire.market.transactions import MAX_MODULE
 
 __all__ = ["build_app", "prepare_schemas"]
 

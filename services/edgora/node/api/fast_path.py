@@ -15,15 +15,15 @@ from pydantic import TypeAdapter, ValidationError
 from starlette.responses import Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from edgora.node.api.ingress import client_address
-from edgora.node.api.parameters import DEFAULT_TIMEOUT_MS, MAX_TIMEOUT_MS
-from edgora.node.api.problems import error_response
-from edgora.node.api.tasks import handle_submission
-from edgora.node.api.uploaders import Uploader, uploader_of
-from edgora.node.deliveries import Deliveries
-from edgora.node.rate_limits import TokenBuckets
-from edgora.node.submissions import Submissions
-from edgora.node.uploads import Uploads
+from edgora.node.api.middleware.ingress import client_address
+from edgora.node.api.middleware.problems import error_response
+from edgora.node.api.middleware.uploaders import Uploader, uploader_of
+from edgora.node.api.routes.parameters import DEFAULT_TIMEOUT_MS, MAX_TIMEOUT_MS
+from edgora.node.api.routes.tasks import handle_submission
+from edgora.node.data.deliveries import Deliveries
+from edgora.node.data.uploads import Uploads
+from edgora.node.limits.rate_limits import TokenBuckets
+from edgora.node.serving.submissions import Submissions
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
 

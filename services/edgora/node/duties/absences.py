@@ -7,10 +7,10 @@ tasks.
 import asyncio
 import logging
 
-from edgora.node.member import Member
+from edgora.node.view.member import Member
 from edgora.ports.consensus import Consensus, VoterView
-from edgora.wire.ledger import Kind
-from edgora.wire.market import Absent, code_name
+from edgora.wire.ledger.blocks import Kind
+from edgora.wire.market.transactions import Absent, code_name
 
 __all__ = ["SILENT_MS", "AbsenceDuty"]
 

@@ -12,15 +12,15 @@ import asyncio
 import logging
 from collections.abc import Callable
 
-from edgora.market.checks import tasks_awaiting_draw
 from edgora.market.duties import advert_due
-from edgora.market.records import Server
-from edgora.node.audit_chain import AuditChains
-from edgora.node.member import Member, wait_at_most
-from edgora.node.settings import AdvertSettings
-from edgora.wire.ledger import Kind
-from edgora.wire.market import Advert, code_name, refusal_numbers, refusal_sentence
-from edgora.wire.market_events import Event, FactApplied, ServerNotLive
+from edgora.market.model.records import Server
+from edgora.market.tasks.checks import tasks_awaiting_draw
+from edgora.node.duties.audit_chain import AuditChains
+from edgora.node.host.settings import AdvertSettings
+from edgora.node.view.member import Member, wait_at_most
+from edgora.wire.ledger.blocks import Kind
+from edgora.wire.market.events import Event, FactApplied, ServerNotLive
+from edgora.wire.market.transactions import Advert, code_name, refusal_numbers, refusal_sentence
 
 __all__ = ["Adverts"]
 

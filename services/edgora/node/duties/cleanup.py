@@ -7,11 +7,11 @@ because an offer's deadline is at most one hour away.
 import asyncio
 import logging
 
-from edgora.market.records import FINISHED
-from edgora.node.member import Member
-from edgora.node.storage import Storage
+from edgora.market.model.records import FINISHED
+from edgora.node.data.storage import Storage
+from edgora.node.view.member import Member
 from edgora.ports.blobs import StorageArea, Stored
-from edgora.wire.market import MAX_DEADLINE_MS
+from edgora.wire.market.transactions import MAX_DEADLINE_MS
 
 __all__ = ["Cleanup"]
 

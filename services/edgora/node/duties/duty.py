@@ -9,7 +9,7 @@ import logging
 from collections.abc import Callable
 from typing import Protocol
 
-from edgora.node.member import Member
+from edgora.node.view.member import Member
 from edgora.ports.bus import Bus
 from edgora.wire.errors import Broken, EdgoraError, Unavailable
 

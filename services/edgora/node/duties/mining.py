@@ -11,17 +11,17 @@ import asyncio
 import logging
 from typing import TypeVar
 
-from edgora.market import work_rounds
-from edgora.market.work_records import WorkRound
+from edgora.market.mining import work_rounds
+from edgora.market.model.work_records import WorkRound
 from edgora.node.duties.duty import consume
-from edgora.node.follower import AppliedBlock
-from edgora.node.member import Member, wait_at_most
+from edgora.node.view.follower import AppliedBlock
+from edgora.node.view.member import Member, wait_at_most
 from edgora.ports.bus import Bus, GrantsAnswer, GrantsRequest, grants_topic, rounds_topic
-from edgora.wire.codec import decode, encode
+from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import Unavailable, WireError
-from edgora.wire.ledger import Kind, LedgerCode
-from edgora.wire.market import Code, code_name, refusal_numbers, refusal_sentence
-from edgora.wire.work import (
+from edgora.wire.ledger.blocks import Kind, LedgerCode
+from edgora.wire.market.transactions import Code, code_name, refusal_numbers, refusal_sentence
+from edgora.wire.market.work import (
     GrantsInstance,
     GrantsPayload,
     WorkParams,

@@ -9,11 +9,11 @@ import asyncio
 import logging
 from pathlib import Path
 
-from edgora.node.content_keys import ContentKeys
-from edgora.node.member import Member
-from edgora.node.process import read_sealing_key, retired_key_files
+from edgora.node.data.content_keys import ContentKeys
+from edgora.node.host.process import read_sealing_key, retired_key_files
+from edgora.node.view.member import Member
 from edgora.ports.blobs import Blobs, StorageArea
-from edgora.wire.market import MAX_DEADLINE_MS
+from edgora.wire.market.transactions import MAX_DEADLINE_MS
 
 __all__ = ["OldKeyCleanup"]
 

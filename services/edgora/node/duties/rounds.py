@@ -15,17 +15,23 @@ import logging
 import msgspec
 
 from edgora.market.reasons import skipped_sentence
-from edgora.node.bounded_map import BoundedMap
 from edgora.node.duties.duty import consume
-from edgora.node.follower import AppliedBlock
-from edgora.node.member import Member
+from edgora.node.limits.bounded_map import BoundedMap
+from edgora.node.view.follower import AppliedBlock
+from edgora.node.view.member import Member
 from edgora.ports.bus import Answer, Bus, Proposed, RoundRequest, Skipped, answers_topic, rounds_topic
-from edgora.wire.codec import encode
+from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Unavailable
-from edgora.wire.ledger import Kind
-from edgora.wire.market import Allocation, Reason, code_name, refusal_numbers, refusal_sentence
-from edgora.wire.round_events import RoundClosed, RoundOpened
-from edgora.wire.round_instance import RoundInstance
+from edgora.wire.ledger.blocks import Kind
+from edgora.wire.market.events import RoundClosed, RoundOpened
+from edgora.wire.market.transactions import (
+    Allocation,
+    Reason,
+    RoundInstance,
+    code_name,
+    refusal_numbers,
+    refusal_sentence,
+)
 
 __all__ = ["Rounds"]
 

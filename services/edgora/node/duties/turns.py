@@ -2,7 +2,7 @@
 
 from collections.abc import Container, Hashable
 
-from edgora.node.member import Member
+from edgora.node.view.member import Member
 
 __all__ = ["Turns"]
 

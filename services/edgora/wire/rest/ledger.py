@@ -363,7 +363,8 @@ class Health:
 class Proof:
     """An inclusion proof for a transaction or a receipt.
 
-    `proof` is a `wire.ledger.ReceiptProof` or `TxProof` in canonical MessagePack. Check it offline with `crypto.proof`.
+    `proof` is a `wire.ledger.blocks.ReceiptProof` or `TxProof` in canonical MessagePack. Check it offline with
+    `crypto.proof`.
     """
 
     name: Literal["TASK", "RESULT_HASH", "SETTLEMENT", "TX", "RECEIPT"]

@@ -83,7 +83,7 @@ class Allocation:
     tasks: int
     servers: int
     instance: dict[str, Any] | None
-    """The `wire.market.RoundInstance` as JSON. Only /v1/allocations/{round} includes it."""
+    """The `wire.market.transactions.RoundInstance` as JSON. Only /v1/allocations/{round} includes it."""
     winner: str | None
     """The name of the winning policy. "greedy" is the built-in one."""
     winner_validator: int | None

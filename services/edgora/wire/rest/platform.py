@@ -35,7 +35,7 @@ __all__ = [
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MarketParams:
-    """`wire.market.MarketParams` in JSON. `audit_pay` is in wei."""
+    """`wire.market.transactions.MarketParams` in JSON. `audit_pay` is in wei."""
 
     round_ms: int
     proposal_ms: int
@@ -61,7 +61,7 @@ class MarketParams:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ConsensusParams:
-    """`wire.genesis.ConsensusParams` in JSON."""
+    """`wire.consortium.genesis.ConsensusParams` in JSON."""
 
     window: int
     block_txs: int
@@ -122,7 +122,7 @@ class Rules:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Validator:
-    """`wire.members.Member` in JSON."""
+    """`wire.ledger.members.Member` in JSON."""
 
     server: int
     address: Hex20
@@ -268,7 +268,7 @@ class ServerList:
     height: int
     time_ms: int
     proof: Hex | None = None
-    """For certified reads, the proofs of all server records, as `wire.state_proof.StateProofs`."""
+    """For certified reads, the proofs of all server records, as `wire.ledger.state_proof.StateProofs`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -313,7 +313,7 @@ class Account:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ExitOrder:
-    """A user's order to withdraw the whole deposit (`wire.settlement.Exit`). The node sends the chain transaction."""
+    """A user's order to withdraw the whole deposit (`wire.chain.settlement.Exit`). The node sends the chain transaction."""
 
     __pydantic_config__ = STRICT
     valid_until_s: U40
@@ -323,7 +323,7 @@ class ExitOrder:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MoveOrder:
-    """A user's order to move the whole deposit to another region of the same contract (`wire.region.Move`)."""
+    """A user's order to move the whole deposit to another region of the same contract (`wire.chain.region.Move`)."""
 
     __pydantic_config__ = STRICT
     region: Hex20

@@ -156,7 +156,7 @@ class JweEnvelope:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OfferBody:
-    """`wire.market.Offer` in JSON, with the same fields in the same order."""
+    """`wire.market.transactions.Offer` in JSON, with the same fields in the same order."""
 
     __pydantic_config__ = STRICT
     ue: Hex20

@@ -22,9 +22,9 @@ from typing import IO
 
 import msgspec
 
-from edgora.adapters.durable import sync_directory
+from edgora.adapters.disk.durable import sync_directory
 from edgora.allocator.allocd.jobs.requests import JOB_ID_PATTERN, File, Job, JobEvent
-from edgora.allocator.files import write_atomically, write_json
+from edgora.allocator.formats.files import write_atomically, write_json
 from edgora.wire.errors import Broken, NotFound, Refused, Unavailable
 
 __all__ = ["Folder", "exclusive", "folders"]

@@ -34,8 +34,8 @@ from edgora.allocator.allocd.jobs.requests import (
     referenced_job_id,
     to_json_object,
 )
-from edgora.allocator.arrays import Settings
-from edgora.allocator.files import write_atomically, write_json
+from edgora.allocator.formats.arrays import Settings
+from edgora.allocator.formats.files import write_atomically, write_json
 from edgora.allocator.learn.card import train_with_card
 from edgora.allocator.learn.problem import Note, Progress, Stopped, ignore_progress
 from edgora.wire.errors import NotFound, Refused, Unavailable

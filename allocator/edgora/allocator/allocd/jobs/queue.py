@@ -42,7 +42,7 @@ from edgora.allocator.allocd.jobs.requests import (
     TrainJob,
     label,
 )
-from edgora.allocator.files import write_atomically, write_json
+from edgora.allocator.formats.files import write_atomically, write_json
 from edgora.wire.errors import Broken, Conflict, EdgoraError, NotFound, Refused, TooMany, Unavailable
 from edgora.wire.problems import problem_from_error
 

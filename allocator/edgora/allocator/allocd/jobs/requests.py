@@ -15,8 +15,8 @@ from typing import Annotated, Any, Literal, cast
 import msgspec
 
 from edgora.allocator import papers
-from edgora.allocator.arrays import Seed, StrictStruct
-from edgora.allocator.files import read_json
+from edgora.allocator.formats.arrays import Seed, StrictStruct
+from edgora.allocator.formats.files import read_json
 from edgora.wire.errors import Refused
 from edgora.wire.problems import problem_from_error  # only kept for users' code
 from edgora.wire.rest import Problem

@@ -34,8 +34,8 @@ from edgora.allocator.allocd.jobs.requests import (
     check_id,
     read_job,
 )
-from edgora.node.api.events import SSE_MEDIA_TYPE, resume_from
-from edgora.node.api.problems import PROBLEM_JSON, errors, install, problem
+from edgora.node.api.middleware.problems import PROBLEM_JSON, errors, install, problem
+from edgora.node.api.routes.events import SSE_MEDIA_TYPE, resume_from
 from edgora.wire.errors import Refused, TooLarge
 from edgora.wire.rest import Problem
 

@@ -15,11 +15,11 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from edgora.allocator.arrays import Floats
 from edgora.allocator.conic.program import Step
 from edgora.allocator.dpe import Model, draw, fractional
 from edgora.allocator.dpe.association import relaxation
 from edgora.allocator.dpe.reproduction.methods import COLUMNS, LABELS, METHODS, PAPER, compare, rows, run, warm
+from edgora.allocator.formats.arrays import Floats
 from edgora.allocator.reproduce.item import (
     Comparison,
     Note,

@@ -14,10 +14,10 @@ from itertools import product
 
 import numpy as np
 
-from edgora.allocator.arrays import Floats, Ints
 from edgora.allocator.dpe import Model, draw
 from edgora.allocator.dpe.association import Rank, Rounding, Shares, StepOptions, associate, nominal_shares, rounded
 from edgora.allocator.dpe.reproduction.methods import COLUMNS, Run, rows, run, run_optimum, warm
+from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.allocator.goals.measured import cpu_timed
 from edgora.allocator.reproduce.item import (
     SIZES,

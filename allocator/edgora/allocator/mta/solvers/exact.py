@@ -24,7 +24,7 @@ from typing import Any
 import numpy as np
 import scipy.sparse as sp
 
-from edgora.allocator.arrays import Floats, Ints
+from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.allocator.mta.anytime import Anytime, precompile
 from edgora.allocator.solvers import Found, Search, SolverOptions, Status
 from edgora.allocator.table import Plan, Table

@@ -9,7 +9,7 @@ With `rounds`, the budget is a number of iterations instead of a time, and the s
 
 from typing import ClassVar
 
-from edgora.allocator.arrays import Count, StrictStruct
+from edgora.allocator.formats.arrays import Count, StrictStruct
 from edgora.allocator.mta.anytime import Anytime, precompile
 from edgora.allocator.solvers import Found, Search
 from edgora.allocator.table import Table

@@ -27,8 +27,8 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from edgora.allocator.arrays import Bools, Count, Floats, Share
 from edgora.allocator.compiled import COMPILED, compiled
+from edgora.allocator.formats.arrays import Bools, Count, Floats, Share
 from edgora.allocator.mta.model import Model
 from edgora.allocator.solvers import Found, Search, SolverOptions
 from edgora.allocator.table import REJECTED, Plan, Table

@@ -10,7 +10,7 @@ import numpy as np
 
 from edgora.allocator.conic.lift import Kind
 from edgora.allocator.conic.program import ProgramFailed, Solver
-from edgora.allocator.growth import log_log_slope
+from edgora.allocator.goals.growth import log_log_slope
 from edgora.allocator.reproduce.item import SIZES, Comparison, Note, Points, Reproduction, Rows, Setting, plot_lines
 from edgora.allocator.tcr.association import Association, Coefficients, PairResources
 from edgora.allocator.tcr.reproduction.methods import COLUMNS, rows, run, seeds, sized_instance, warm_up

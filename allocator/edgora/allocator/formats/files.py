@@ -1,0 +1,221 @@
+"""Strict reading of instances, solutions and settings, and atomic writing of files.
+
+A reader returns a value of the requested type, or raises a one-line `Refused` that names the field with its index, the
+value found, and what was expected. msgspec does the parsing, and `arrays.checked_array` checks shape and range. In all
+optimisation problems, positive quantities must lie within 1e-15 .. 1e15. No product in a model can then overflow or
+underflow, so solvers need not guard against that.
+"""
+
+import os
+import re
+import tempfile
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any, BinaryIO, Literal, TypeVar
+
+import msgspec
+import numpy as np
+
+from edgora.allocator.formats.arrays import LARGEST, SMALLEST, FieldRule, Floats, Ints, Seed, Settings, checked_array
+from edgora.allocator.formats.spreadsheets import parquet_to_csv, read_csv
+from edgora.wire.errors import Refused
+from edgora.wire.text import decode_text, with_line_number
+
+__all__ = [
+    "LARGEST",
+    "SMALLEST",
+    "InstanceFormat",
+    "atomic_file",
+    "check_seed",
+    "check_writable",
+    "checked_indices",
+    "checked_number",
+    "checked_numbers",
+    "read_instance",
+    "read_json",
+    "read_settings",
+    "write_atomically",
+    "write_json",
+    "write_trace_arrays",
+]
+
+T = TypeVar("T")
+
+_ERROR_PATH = re.compile(r"(?P<detail>.*?)(?: - at `\$(?P<path>[^`]*)`)?$", re.DOTALL)
+_ERROR_FIELD = re.compile(r"field `(?P<name>[^`]+)`")
+
+
+def read_json(data: bytes, kind: type[T], what: str) -> T:
+    """Decode a JSON document as `kind`. `what` names the document in error messages."""
+    text = decode_text(data, what)
+    try:
+        return msgspec.json.decode(text, type=kind)
+    except msgspec.ValidationError as error:
+        raise _refusal(str(error), what) from None
+    except (msgspec.DecodeError, RecursionError, UnicodeError) as error:
+        detail = f"{what} is not a JSON document: {with_line_number(text, str(error))}"
+        raise Refused(_safe_line(detail), field="$") from None
+
+
+def read_instance(data: bytes, kind: type[T], what: str, sizes: Mapping[str, str] | None = None) -> T:
+    """Decode an instance from JSON, CSV or Parquet (see `spreadsheets`). `what` names it in error messages.
+
+    `sizes` maps a field of `params` to the list whose length it holds. A CSV or Parquet table may omit these fields.
+    """
+    text = parquet_to_csv(data, what) if data[:4] == b"PAR1" else decode_text(data, what)  # Parquet's magic number
+    if text.lstrip()[:1] in {"{", "[", ""}:  # JSON, or an empty file, which `read_json` refuses
+        return read_json(data, kind, what)
+    document = read_csv(text, kind, what)
+    for name, list_name in (sizes or {}).items():
+        document["params"].setdefault(name, len(document.get(list_name, ())))
+    try:
+        return msgspec.convert(document, type=kind)
+    except msgspec.ValidationError as error:
+        raise _refusal(str(error), what) from None
+
+
+def read_settings(settings: Settings, kind: type[T], what: str) -> T:
+    """Convert `--set key=value` pairs to `kind`. Raises Refused naming a key that is unknown or has a bad value."""
+    try:
+        return msgspec.convert(dict(settings), type=kind)
+    except msgspec.ValidationError as error:
+        keys = ", ".join(field.encode_name for field in msgspec.structs.fields(kind)) or "none"  # type: ignore[arg-type]  # kind is a Struct here
+        raise _refusal(str(error), what, f"; keys it takes: {keys}") from None
+
+
+class InstanceFormat:
+    """The JSON format of a paper's instances: problem, version, seed, params, then `fields` in order."""
+
+    def __init__(self, problem: str, params: Any, fields: Mapping[str, FieldRule], **sizes: str) -> None:
+        """`params` is the Struct class of the field `params`. `sizes` is passed to `read_instance`."""
+        self._problem = problem
+        self._fields = fields
+        self._sizes = sizes
+        head = [("problem", Literal[problem]), ("version", Literal[1]), ("seed", Seed | None), ("params", params)]
+        body = [(name, _JSON_TYPES[rule.is_integer, len(rule.shape)]) for name, rule in fields.items()]
+        self._document_type: Any = msgspec.defstruct(
+            "InstanceFile", [*head, *body], frozen=True, forbid_unknown_fields=True
+        )
+
+    def read(self, data: bytes) -> tuple[int | None, Any, dict[str, Any]]:
+        """Decode an instance and return its seed, its params, and its fields by name. Raises Refused."""
+        document = read_instance(data, self._document_type, f"{self._problem} instance", self._sizes)
+        return document.seed, document.params, {name: getattr(document, name) for name in self._fields}
+
+    def write(self, instance: Any) -> bytes:
+        """Encode the instance as JSON. `read` restores every float exactly."""
+        fields = {name: np.asarray(getattr(instance, name)).tolist() for name in self._fields}
+        return write_json(self._document_type(self._problem, 1, instance.seed, instance.params, **fields))  # version 1
+
+
+_JSON_TYPES: Mapping[tuple[bool, int], Any] = {
+    (False, 0): float,
+    (False, 1): list[float],
+    (False, 2): list[list[float]],
+    (True, 0): int,
+    (True, 1): list[int],
+}
+"""The type of a field in JSON, keyed by (holds integers, number of axes)."""
+
+
+def write_json(value: object) -> bytes:
+    """Encode the value as one newline-terminated line of JSON. Floats round-trip exactly."""
+    return msgspec.json.encode(value) + b"\n"
+
+
+@contextmanager
+def atomic_file(path: Path) -> Iterator[BinaryIO]:
+    """Yield a temporary file. When the block succeeds, fsync the file and atomically rename it to `path`."""
+    if path.exists() and not path.is_file():  # a device or a pipe: nothing to replace
+        with path.open("wb") as device:
+            yield device
+        return
+    path = path.resolve()  # keep a symlink and replace its target
+    temporary = path.with_name(f".{path.name}.{os.getpid()}.tmp")  # several runs may write to one folder
+    try:
+        with temporary.open("wb") as file:
+            yield file
+            file.flush()
+            os.fsync(file.fileno())
+        temporary.replace(path)
+    finally:
+        temporary.unlink(missing_ok=True)
+
+
+def write_atomically(path: Path, data: bytes) -> None:
+    """Write the file atomically, with fsync."""
+    with atomic_file(path) as file:
+        file.write(data)
+
+
+def write_trace_arrays(trace: Path, **arrays: Any) -> None:
+    """Write the arrays to the .npz file that the option `--trace` names. Raises Refused if it cannot be written."""
+    try:
+        with trace.open("wb") as file:
+            np.savez(file, allow_pickle=False, **arrays)
+    except OSError as error:
+        raise Refused(f"--trace {trace} cannot be written: {error}", field="--trace") from None
+
+
+def check_writable(path: Path, field: str) -> Path:
+    """Check that `path` is writable, before long work begins, and return it. Raises Refused."""
+    try:
+        if path.is_file() or path.is_dir():
+            path.open("ab").close()
+        elif not path.exists():
+            tempfile.TemporaryFile(dir=path.parent).close()
+    except (OSError, ValueError) as error:
+        raise Refused(
+            f"{field} {path} cannot be written: {error}", field=field, fix="name a file in a folder that is there"
+        ) from None
+    return path
+
+
+def checked_number(name: str, value: float, low: float, high: float) -> float:
+    """Return `value` as a float. Raises Refused if it is outside low..high."""
+    if not low <= value <= high:
+        raise Refused(f"{name} is {value!r}: must be within {low:g}..{high:g}", field=name)
+    return float(value)
+
+
+def check_seed(seed: int) -> None:
+    """Raise Refused if the seed is not a `Seed`."""
+    checked_number("seed", seed, 0, 2**63 - 1)
+
+
+def checked_numbers(name: str, values: Sequence[float], length: int, *, zero: bool) -> Floats:
+    """Return a read-only array of `length` floats within SMALLEST..LARGEST, or within 0..LARGEST if `zero` is set."""
+    # The shape "m" means one axis; the letter is arbitrary.
+    return checked_array(name, values, FieldRule("m", 0.0 if zero else SMALLEST, LARGEST), {"m": length})
+
+
+def checked_indices(name: str, values: Sequence[int], length: int, low: int, high: int) -> Ints:
+    """A read-only array of `length` integers within low..high."""
+    array = checked_array(name, values, FieldRule("m", low, high, is_integer=True), {"m": length}).astype(np.int64)
+    array.flags.writeable = False
+    return array
+
+
+def _refusal(message: str, what: str, hint: str = "") -> Refused:
+    # Rewords msgspec's "Expected `int`, got `str` - at `$.params.n`" so that it starts with the document and the field.
+    match = _ERROR_PATH.match(message)
+    assert match is not None  # the pattern fits any text
+    detail = match["detail"]
+    field_match = _ERROR_FIELD.search(detail)
+    field = (match["path"] or "").lstrip(".")
+    if field_match:
+        field = f"{field}.{field_match['name']}" if field else field_match["name"]
+    sentence = f"{what}: {field or 'document'}: {detail[:1].lower()}{detail[1:]}{hint}"
+    return Refused(_safe_line(sentence), field=_safe_line(field) or "$")
+
+
+def _safe_line(text: str) -> str:
+    """Replace unprintable characters and truncate the text, because a message may quote untrusted file contents."""
+    return "".join(c if c.isprintable() else "?" for c in text)[:400]
+
+
+written_later = check_writable  # former name, kept for users' code
+number = checked_number  # former name, kept for users' code
+numbers = checked_numbers  # former name, kept for users' code
+indices = checked_indices  # former name, kept for users' code

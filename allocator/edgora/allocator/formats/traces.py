@@ -1,0 +1,177 @@
+"""Reads public traces in their published layouts: positions of stations and users, and arrival times of requests.
+
+A file's layout is recognised by its column names (`LAYOUTS`). Only the needed columns are kept, at 8 bytes per number,
+so a file may be much larger than memory. The reader accepts CSV files, plain or gzipped, with commas, semicolons or
+tabs as separators, decimal commas, title lines above the headings, and headings in any letter case.
+"""
+
+import csv
+import gzip
+import hashlib
+import io
+import math
+import zlib
+from array import array
+from collections.abc import Callable, Iterator, Sequence
+from datetime import UTC, datetime
+from functools import partial
+from itertools import chain, islice
+from pathlib import Path
+from typing import BinaryIO, Literal, NamedTuple, cast
+
+import msgspec
+import numpy as np
+
+from edgora.allocator.formats.arrays import Floats
+from edgora.allocator.formats.spreadsheets import detect_separator, with_decimal_point
+from edgora.wire.errors import Refused
+
+__all__ = ["LAYOUTS", "MAX_ROWS", "Layout", "Trace", "TraceKind", "TraceSource", "read_trace"]
+
+TraceKind = Literal["stations", "users", "arrivals"]
+
+MAX_ROWS = 10_000_000
+_HEAD_LINES = 20
+"""The column headings must appear within this many lines."""
+_MAX_LINE_LENGTH = 65_536
+"""The most characters read as one line, so that a file without line breaks cannot exhaust memory."""
+
+
+def _parse_time(text: str) -> float:
+    """Parse a number of seconds or an ISO 8601 date into seconds. A date without a time zone is taken as UTC."""
+    try:
+        return float(text)
+    except ValueError:
+        moment = datetime.fromisoformat(text)
+        return (moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp()
+
+
+class _Column(NamedTuple):
+    name: str
+    read: Callable[[str], float]
+    max_abs: float = math.inf
+    """The largest allowed absolute value."""
+
+
+def _position_columns(latitude: str, longitude: str) -> tuple[_Column, ...]:
+    return _Column(latitude, float, 90.0), _Column(longitude, float, 180.0)
+
+
+class Layout(NamedTuple):
+    """One published layout. The page docs/experiments.md names sources and licences."""
+
+    kind: TraceKind
+    columns: tuple[_Column, ...]
+    """The columns that are read."""
+    marker_column: str = ""
+    """A further column that must be present, to distinguish this layout from others."""
+
+
+_OPENCELLID_HEADING = "radio,mcc,net,area,cell,unit,lon,lat,range,samples,changeable,created,updated,averagesignal"
+_OPENCELLID_COLUMNS = _OPENCELLID_HEADING.split(",")
+"""The column names of OpenCelliD. Its per-country files have the same columns, but no heading line."""
+_RADIOS = {"GSM", "UMTS", "LTE", "NR", "CDMA"}  # the values of its first column, by which such a file is recognised
+LAYOUTS = (
+    Layout("stations", _position_columns("latitude", "longitude"), "site_id"),  # EUA datasets
+    Layout("stations", _position_columns("lat", "lon"), "radio"),  # OpenCelliD
+    Layout("users", _position_columns("latitude", "longitude")),  # EUA datasets
+    Layout("arrivals", (_Column("timestamp", _parse_time),), "contexttokens"),  # Azure LLM inference traces
+    Layout("arrivals", (_Column("end_timestamp", _parse_time), _Column("duration", float))),  # Azure Functions
+)
+
+
+class TraceSource(msgspec.Struct, frozen=True, kw_only=True):
+    """Identifies a trace file in the results that were computed from it."""
+
+    file: str
+    sha256: str
+    """The digest of the file as stored, before any decompression."""
+    kind: TraceKind
+    rows: int
+
+
+class Trace(NamedTuple):
+    source: TraceSource
+    values: Floats
+    """Latitude and longitude of each place in degrees (k,2), or the sorted arrival times in seconds (k,)."""
+
+
+def read_trace(path: Path, field: str = "--data") -> Trace:
+    """Read a trace file. Raises Refused naming file, line, column and value. `field` is the option that gave `path`."""
+    try:
+        with path.open("rb") as file:
+            digest = hashlib.file_digest(file, "sha256").hexdigest()
+            file.seek(0)
+            layout, values = _read_values(file, str(path), field)
+    except (OSError, ValueError, EOFError, zlib.error, csv.Error) as error:
+        raise Refused(f"{path} cannot be read: {error}", field=field, fix="name a CSV file, or one in .gz") from None
+    if layout.kind == "arrivals":
+        # A layout with two columns gives the end and the duration.
+        starts = values[:, 0] - values[:, 1] if values.shape[1] == 2 else values[:, 0]
+        values = np.sort(starts)
+    return Trace(TraceSource(file=str(path), sha256=digest, kind=layout.kind, rows=len(values)), values)
+
+
+def _read_values(file: BinaryIO, file_name: str, field: str) -> tuple[Layout, Floats]:
+    """Return the file's layout and the values of the layout's columns, with shape (rows, columns)."""
+    gzipped = file.read(2) == b"\x1f\x8b"  # gzip's magic number
+    file.seek(0)
+    plain = gzip.GzipFile(fileobj=file) if gzipped else file
+    buffered = io.BufferedReader(cast("io.RawIOBase", plain))
+    encoding = "utf-16" if buffered.peek(2)[:2] in {b"\xff\xfe", b"\xfe\xff"} else "utf-8-sig"  # byte order marks
+    # Text columns are ignored, so decoding errors in them do no harm.
+    text = io.TextIOWrapper(buffered, encoding, errors="replace", newline="")
+    lines = iter(partial(text.readline, _MAX_LINE_LENGTH), "")
+    head = list(islice(lines, _HEAD_LINES))
+    separator = detect_separator("".join(head))
+    rows = csv.reader(chain(head, lines), delimiter=separator)
+    layout, indices = _detect_layout(head, separator, rows, file_name, field)
+    values = array("d")
+    count = 0
+    for cells in rows:
+        selected = [cells[index].strip() if index < len(cells) else "" for index in indices]
+        if not any(selected):
+            continue
+        if count == MAX_ROWS:
+            detail = f"{file_name} has more than {MAX_ROWS:,} rows"
+            raise Refused(detail, field=field, fix=f"cut it: head -n {MAX_ROWS} FILE")
+        for column, cell in zip(layout.columns, selected, strict=True):
+            values.append(_parse_cell(column, cell, separator, f"{file_name}, line {rows.line_num}", field))
+        count += 1
+    if not count:
+        raise Refused(f"{file_name} has names of columns and no row", field=field, fix="download it again")
+    return layout, np.frombuffer(values, dtype=np.float64).reshape(count, len(layout.columns))
+
+
+def _detect_layout(
+    head: Sequence[str], separator: str, rows: Iterator[list[str]], file_name: str, field: str
+) -> tuple[Layout, list[int]]:
+    """Detect the layout and return it with its column indices. Advances `rows` past any title and heading lines."""
+    for index, cells in enumerate(csv.reader(head, delimiter=separator)):
+        headless = len(cells) == len(_OPENCELLID_COLUMNS) and cells[0] in _RADIOS
+        names = _OPENCELLID_COLUMNS if headless else [cell.strip().casefold() for cell in cells]
+        for layout in LAYOUTS:
+            needed = [column.name for column in layout.columns]
+            if set(needed) <= set(names) and (not layout.marker_column or layout.marker_column in names):
+                for _ in range(index if headless else index + 1):
+                    next(rows)
+                return layout, [names.index(name) for name in needed]
+    layouts = "; ".join(
+        ", ".join(filter(None, (layout.marker_column, *(column.name for column in layout.columns))))
+        for layout in LAYOUTS
+    )
+    fix = f"name them in one of the first {_HEAD_LINES} lines, as published: {layouts}"
+    raise Refused(f"{file_name} matches no known trace layout", field=field, fix=fix)
+
+
+def _parse_cell(column: _Column, cell: str, separator: str, where: str, field: str) -> float:
+    try:
+        value = column.read(with_decimal_point(cell, separator))
+    except ValueError:
+        value = math.nan
+    if abs(value) <= column.max_abs and math.isfinite(value):
+        return value
+    expected = "a time" if column.read is _parse_time else "a number"
+    expected += "" if math.isinf(column.max_abs) else f" within -{column.max_abs:g}..{column.max_abs:g}"
+    detail = f"{where}: {column.name} is {cell[:40]!r}, which is not {expected}"
+    raise Refused(detail, field=field, fix="fix or remove this line")

@@ -1,0 +1,1 @@
+"""Commands for benchmarks, simulations and chaos runs."""

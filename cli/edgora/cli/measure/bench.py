@@ -1,0 +1,383 @@
+"""`edgora gas` and `edgora bench`: the measurements for docs/benchmarks.md.
+
+The "spine" is a task's whole path through the platform. `causes` is a profile: CPU time or gas, split by purpose.
+A result's `checks` is CPU time in units of one signature check, which makes it independent of the CPU's speed.
+"""
+
+from collections.abc import Iterable, Mapping
+from enum import StrEnum
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+from rich.table import Table
+
+from edgora.cli.output import CommandResult, build_table, cli_command, progress
+from edgora.cli.research.papers import bench_allocator, bench_env, reproduce
+from edgora.wire.errors import Refused
+
+if TYPE_CHECKING:
+    from edgora.deploy.benchmarks.load import LoadOptions
+
+__all__ = ["app_commands"]
+
+bench_app = typer.Typer(help="Measure speed and quality.", no_args_is_help=True)
+
+_CAUSES_HELP = "Also profile where the CPU time goes, in a separate run (needs py-spy)."
+
+
+class Rival(StrEnum):
+    """The systems that the ledger can be compared with."""
+
+    ETCD = "etcd"
+
+
+@cli_command(needs_extra="lab")
+def gas(
+    compare: Annotated[
+        bool, typer.Option("--compare", help="Compare the gas of a paid task with that of a trade in other systems.")
+    ] = False,
+    profile: Annotated[bool, typer.Option("--profile", help="Break down each function's gas by cause.")] = False,
+    least_task: Annotated[
+        bool,
+        typer.Option(
+            "--least-task", help="Show the minimum payment for a task at various gas prices. Measures nothing."
+        ),
+    ] = False,
+) -> CommandResult:
+    """Measure the gas cost of each contract function on a temporary chain."""
+    from edgora.gas.measure import measure_on_fresh_anvil
+
+    if [compare, profile, least_task].count(True) > 1:
+        raise Refused(
+            "--compare, --profile and --least-task are tables of their own",
+            field="--least-task" if least_task else "--profile",
+            fix="ask for one at a time",
+        )
+    if least_task:
+        return _break_even_result()
+    gas_by_cause: dict[str, dict[str, int]] | None = {} if profile else None  # the measurement fills it in
+    with progress.status("measuring on anvil"):
+        gas_used = measure_on_fresh_anvil(gas_by_cause)
+        if compare:
+            return _comparison_result(gas_used)
+    if gas_by_cause is not None:
+        return _profile_result(gas_by_cause)
+    return CommandResult(
+        gas_used, build_table("gas", "what | gas", [(name, f"{value:,}") for name, value in gas_used.items()])
+    )
+
+
+def _comparison_result(gas_used: Mapping[str, int]) -> CommandResult:
+    from edgora.gas.compare import compare_trades
+    from edgora.gas.paper_trading import measure_paper_trading
+
+    trades = compare_trades(gas_used, measure_paper_trading())
+    rows = [(trade.system, trade.way, f"{trade.gas:,}", trade.source) for trade in trades]
+    return CommandResult(
+        [trade._asdict() for trade in trades], build_table("gas of one trade", "system | trade | gas | source", rows)
+    )
+
+
+def _break_even_result() -> CommandResult:
+    from edgora.gas.break_even import COIN_PRICES_USD, break_even_rows
+
+    minimums = list(break_even_rows())
+    columns = (
+        "gas costs",
+        "a task pays at least",
+        *(f"coin at ${coin:,}" for coin in COIN_PRICES_USD),
+        "and for gas, alone",
+    )
+    rows = [
+        (
+            f"{row.gas_gwei:g} gwei",
+            f"{row.pays_gwei:,} gwei",
+            *(f"${dollars:.6f}".rstrip("0") for dollars in row.dollars),
+            f"{row.alone_gwei:,} gwei",
+        )
+        for row in minimums
+    ]
+    return CommandResult([row._asdict() for row in minimums], build_table("least task", columns, rows))
+
+
+def _profile_result(profile: Mapping[str, Mapping[str, int]]) -> CommandResult:
+    from edgora.gas.profile import CAUSES
+
+    rows = [
+        (name, *(f"{spent.get(cause, 0):,}" for cause in CAUSES), f"{sum(spent.values()):,}")
+        for name, spent in profile.items()
+    ]
+    return CommandResult(profile, build_table("gas by cause", ("what", *CAUSES, "sum"), rows))
+
+
+@bench_app.command("spine")
+@cli_command(needs_extra="lab")
+def bench_spine(
+    tasks: Annotated[int, typer.Option(help="Number of tasks in each mode.")] = 40,
+    mode: Annotated[
+        list[str] | None, typer.Option(help="embedded or processes; may be repeated. Default: both.")
+    ] = None,
+    clients: Annotated[
+        int | None,
+        typer.Option(help="Measure a steady load instead, from this many clients that each send one task at a time."),
+    ] = None,
+    seconds: Annotated[float, typer.Option(help="With --clients: seconds to measure.")] = 30.0,
+    history: Annotated[
+        int,
+        typer.Option(
+            help="With --clients: complete this many tasks first, then compare the platform with a fresh one."
+        ),
+    ] = 0,
+    causes: Annotated[bool, typer.Option("--causes", help=f"{_CAUSES_HELP} Needs --clients.")] = False,
+    overload: Annotated[
+        bool,
+        typer.Option(
+            "--overload", help="With --clients: afterwards, send tasks at three times the measured throughput."
+        ),
+    ] = False,
+    quick: Annotated[
+        bool, typer.Option("--quick", help="Run two clients for three seconds, without allocators.")
+    ] = False,
+) -> CommandResult:
+    """Measure task throughput and the latency of each stage.
+
+    Also compares the latency with calling the same kernels directly.
+    """
+    from edgora.deploy.benchmarks.load import LoadOptions
+
+    if quick:
+        return _bench_load(clients or 2, seconds=3.0, options=LoadOptions(history, causes, overload, allocators=False))
+    if clients is not None:
+        return _bench_load(clients, seconds, LoadOptions(history, causes, overload))
+    from edgora.deploy.benchmarks.spine import bench_spine as measure
+
+    result = measure(tasks, mode or ["embedded", "processes"], progress)
+    stages = [
+        build_table(
+            f"{run.mode}: {run.tasks_per_s:.2f} tasks/s",
+            "stage | tasks | p50 ms | p99 ms | from .. to",
+            [(stage.stage, stage.tasks, stage.p50, stage.p99, stage.what) for stage in run.latency_ms],
+        )
+        for run in result.modes
+    ]
+    direct = [(call.kernel, call.direct_ms, call.platform_ms, call.ratio) for call in result.direct]
+    columns = "kernel | direct ms | through the platform ms | times"
+    return CommandResult(result, *stages, build_table("the same kernels called directly", columns, direct))
+
+
+def _bench_load(clients: int, seconds: float, options: "LoadOptions") -> CommandResult:
+    from edgora.deploy.benchmarks.load import bench_load
+
+    result = bench_load(clients, seconds, progress, options)
+    nodes_cpu_ms = sum(ms for part, ms in result.cpu_ms.items() if part != "client")
+    rows = [  # what, measured, goal
+        ("delivered a second", f"{result.delivered_per_s:.2f}", ""),
+        ("settled a second", f"{result.settled_per_s:.2f}", "100 with 64 clients"),
+        ("failed", f"{result.failed} of {result.delivered + result.failed}", "0"),
+        ("picture to opened result, median", f"{result.p50_ms:,.0f} ms", "150 ms with 1 client"),
+        ("the same, 99th percentile", f"{result.p99_ms:,.0f} ms", "300 ms with 1 client"),
+        ("processor time a task, all nodes", f"{nodes_cpu_ms:,.1f} ms", "15 ms"),
+        ("the same in checks of a signature", f"{result.checks:,.0f}", ""),
+        *((f"of it {part}", f"{ms:,.1f} ms", "") for part, ms in result.cpu_ms.items() if part != "client"),
+        ("processor time a task, client", f"{result.cpu_ms['client']:,.1f} ms", "4 ms"),
+    ]
+    if result.aged is not None:
+        aged = result.aged
+        rows += [
+            (f"after {aged.tasks:,} tasks: rate, beside a new platform", f"{aged.rate:.2f}", "0.9"),
+            ("the nodes' processor time a task, beside it", f"{aged.cost:.2f}", "1.1"),
+        ]
+    if result.overload is not None:
+        overload = result.overload
+        rows += [
+            (f"delivered of {overload.tasks_per_s:.1f} tasks a second", f"{overload.delivered_per_s:.2f}", ""),
+            ("the same, of the rate before", f"{overload.share:.2f}", "0.8"),
+            ("given up by their clients", str(overload.given_up), ""),
+            ("memory of the largest process", "{} MiB, then {} MiB".format(*overload.memory_mib), ""),
+        ]
+    measured = build_table(f"{result.clients} clients for {result.seconds:.0f} s", "what | measured | goal", rows)
+    return CommandResult(result, measured, *_cause_tables(result.causes))
+
+
+def _cause_tables(causes: Mapping[str, Mapping[str, float]] | None) -> Iterable[Table]:
+    if causes is None:
+        return []
+    parts = sorted({part for split in causes.values() for part in split})
+    rows = [(cause, *(split.get(part, 0.0) for part in parts)) for cause, split in causes.items()]
+    return [build_table("processor ms each, by cause", ["cause", *parts], rows)]
+
+
+@bench_app.command("history")
+@cli_command(needs_extra="lab")
+def bench_history(
+    tasks: Annotated[int, typer.Option(help="Number of tasks to complete before the last measurement.")] = 100_000,
+) -> CommandResult:
+    """Measure how the costs of a node's ledger and archive grow with history."""
+    from edgora.deploy.benchmarks.history import bench_history as measure
+
+    result = measure(tasks, progress)
+    labels = {
+        "execute_ms": "to execute a task, processor ms",
+        "store_ms": "to store it",
+        "follow_ms": "to follow it in the API half",
+        "snapshot_ms": "to store a snapshot of the state",
+        "find_ms": "to find an old task",
+        "list_ms": "to list the newest 50",
+        "start_ms": "to follow again after a restart",
+        "memory_mib": "memory of both halves, MiB",
+        "disk_mib": "disk, MiB",
+    }
+    rows = [(label, *(getattr(costs, name) for costs in result.costs)) for name, label in labels.items()]
+    return CommandResult(
+        result, build_table("one node", ["after", *(f"{costs.tasks:,} tasks" for costs in result.costs)], rows)
+    )
+
+
+@bench_app.command("ledger")
+@cli_command(needs_extra="lab")
+def bench_ledger(
+    connections: Annotated[
+        int, typer.Option(help="Number of connections. Each sends its next request as soon as it gets a response.")
+    ] = 200,
+    seconds: Annotated[float, typer.Option(help="Duration of each run, in seconds.")] = 5.0,
+    runs: Annotated[int, typer.Option(help="Number of runs of each kind; the medians are reported.")] = 3,
+    against: Annotated[Rival | None, typer.Option(help="Also measure a three-member cluster of this system.")] = None,
+    causes: Annotated[bool, typer.Option("--causes", help=_CAUSES_HELP)] = False,
+    quick: Annotated[bool, typer.Option("--quick", help="Do one run of one second with 40 connections.")] = False,
+) -> CommandResult:
+    """Measure the ledger's throughput and CPU time per transaction.
+
+    Four nodes order small signed transactions.
+    """
+    from edgora.deploy.benchmarks.ledger import bench_ledger as measure
+
+    if quick:
+        connections = 40
+        seconds = 1.0
+        runs = 1
+    result = measure(connections, seconds, runs, progress, against_etcd=against is not None, causes=causes)
+    # The `half_` latencies are measured at half of the throughput `per_s`.
+    rates = [
+        (
+            rate.what,
+            f"{rate.per_s:,.0f}",
+            _format_goal(rate.goal_per_s),
+            rate.half_p50_ms,
+            rate.half_p99_ms,
+            _format_goal(rate.goal_p99_ms),
+        )
+        for rate in result.rates
+    ]
+    parts = list(dict.fromkeys(part for rate in result.rates for part in rate.cpu_ms))
+    costs = [(rate.what, *(rate.cpu_ms.get(part, "") for part in parts), rate.checks) for rate in result.rates]
+    return CommandResult(
+        result,
+        build_table(
+            f"{result.runs} runs of {result.seconds:g} s",
+            "what | a second | goal | at half of it, median ms | 99th percentile | goal ",
+            rates,
+        ),
+        build_table("processor ms each", ["what", *parts, "as checks of a signature"], costs),
+        *_cause_tables(result.causes),
+    )
+
+
+@bench_app.command("recovery")
+@cli_command(needs_extra="lab")
+def bench_recovery(
+    kills: Annotated[int, typer.Option(help="Number of times to kill the primary.")] = 20,
+    log_mib: Annotated[int, typer.Option(help="MiB of blocks that a node holds when it restarts.")] = 1024,
+    missed: Annotated[int, typer.Option(help="Number of transactions that a node misses while it is down.")] = 10_000,
+    against: Annotated[
+        Rival | None, typer.Option(help="Also kill the leader of a three-member cluster of this system.")
+    ] = None,
+) -> CommandResult:
+    """Measure the ledger's failover time and a node's restart time.
+
+    The failover time is how long no block commits after the primary is killed.
+    """
+    from edgora.deploy.benchmarks.recovery import bench_recovery as measure
+
+    result = measure(kills, log_mib, missed, progress, against_etcd=against is not None)
+    # Each row holds: what, measured, goal.
+    rows = [(f"{gap.what}: no commit, median", f"{gap.median_ms:,.0f} ms", "") for gap in result.gaps]
+    if result.ratio is not None:
+        rows.append(("the first to the second", f"{result.ratio:.2f}", "1.5"))
+    if result.start_s is not None:
+        rows.append((f"start with {result.log_mib:,} MiB of blocks", f"{result.start_s:.1f} s", "15 s"))
+    if result.caught_up_s is not None:
+        rows.append((f"start after {result.missed:,} missed transactions", f"{result.caught_up_s:.1f} s", "10 s"))
+    return CommandResult(result, build_table(f"{kills} kills", "what | measured | goal", rows))
+
+
+@bench_app.command("growth")
+@cli_command(needs_extra="lab")
+def bench_growth(
+    phones: Annotated[int, typer.Option(help="Number of phones that each send one task at the same moment.")] = 1_000,
+    quick: Annotated[
+        bool, typer.Option("--quick", help="Use four live servers, 50 phones and only a few simulations.")
+    ] = False,
+) -> CommandResult:
+    """Measure how the platform scales with the number of servers.
+
+    Runs consortia of growing size live, simulates larger ones in virtual time, and reports where each part reaches its
+    limit.
+    """
+    from edgora.deploy.benchmarks.growth import GrowthOptions
+    from edgora.deploy.benchmarks.growth import bench_growth as measure
+
+    result = measure(GrowthOptions(phones=min(phones, 50) if quick else phones, quick=quick), progress)
+    runs = [*result.steady, result.crowd]
+    columns = (
+        "servers | phones | tasks/s | simulated | ratio | median ms | simulated | ratio | messages a block | simulated"
+        " | processor ms a task | simulated"
+    )
+    # `rate` and `latency` are ratios: the simulated value divided by the live one.
+    comparison = [
+        (
+            *(run.live.servers, run.live.phones),
+            *(run.live.delivered_per_s, run.simulated.delivered_per_s, run.rate or ""),
+            *(run.live.p50_ms or "", run.simulated.p50_ms or "", run.latency or ""),
+            *(run.live.messages, run.simulated.messages, run.live.cpu_ms or "", run.simulated.cpu_ms or ""),
+        )
+        for run in runs
+    ]
+    # `hosts` simulates a single consortium, and `many` splits the servers into several. `scale.one` is the result for
+    # one consortium; the other values cover all of them.
+    scale_rows = [
+        (
+            *(scale.consortia, scale.one.servers, f"{scale.phones:,}", f"{scale.delivered_per_s:,.0f}"),
+            *(scale.one.p50_ms or "", scale.one.block_ms, scale.one.messages, scale.one.kib, f"{scale.busy:.0%}"),
+        )
+        for scale in [*result.hosts, *result.many]
+    ]
+    growth_rows = [
+        (part.what, part.against, " ".join(f"{size:,}: {value:,g}" for size, value in part.points), part.exponent or "")
+        for part in result.growth
+    ]
+    crowd = result.crowd.live
+    return CommandResult(
+        result,
+        build_table("live, and the same simulated", columns, comparison),
+        f"no more than {result.steady[-1].live.servers} servers live: {result.live_end}",
+        f"{crowd.delivered:,} of {crowd.phones:,} phones that came at once were served within {crowd.seconds:g} s",
+        build_table(
+            "simulated, a host for each server",
+            "consortia | servers in each | phones | tasks/s | median ms | block ms | messages a block | KiB | cores in use",
+            scale_rows,
+        ),
+        build_table("growth", "what | against | measured | exponent", growth_rows),
+        *(f"{part.what}, by {part.against}: {part.gives_out}" for part in result.growth),
+    )
+
+
+def _format_goal(value: float | None) -> str:
+    return "" if value is None else f"{value:,.0f}"
+
+
+def app_commands(app: typer.Typer) -> None:
+    app.command()(gas)
+    bench_app.command("allocator")(bench_allocator)
+    bench_app.command("env")(bench_env)
+    app.command()(reproduce)
+    app.add_typer(bench_app, name="bench")

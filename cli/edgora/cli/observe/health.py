@@ -1,0 +1,94 @@
+"""`edgora doctor` checks whether this machine can run a node. `edgora status` shows the state of running nodes."""
+
+import asyncio
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from edgora.cli.options import TIMEOUT_S, NodeUrls, Timeout
+from edgora.cli.output import CommandResult, build_table, cli_command, progress
+
+__all__ = ["app_commands"]
+
+_LOCAL_PORTS = (8080, 8100, 8110, 8120, 8130, 8545)
+"""The ports of a local platform: the board, the four nodes and the chain."""
+
+
+@cli_command(needs_extra="node")
+def doctor(
+    node: Annotated[
+        list[str] | None, typer.Option("--node", help="Also check the running node at this URL; may be repeated.")
+    ] = None,
+    port: Annotated[
+        list[int] | None,
+        typer.Option("--port", help="Port that must be free; may be repeated. Default: the ports of a local platform."),
+    ] = None,
+    rpc: Annotated[str | None, typer.Option("--rpc", help="Also check the chain at this JSON-RPC URL.")] = None,
+    folder: Annotated[
+        Path,
+        typer.Option(
+            "--folder",
+            help="Folder for the node's data. If it holds a genesis document, the members' nodes are checked too.",
+        ),
+    ] = Path(),
+    slots: Annotated[int, typer.Option(help="Number of parallel tasks in the speed test; 0 skips the test.")] = 2,
+) -> CommandResult:
+    """Check whether this machine is ready to run a node.
+
+    Checks ports, disk, clocks, chain and WASM engine, and measures the speed that a node here can advertise.
+    """
+    from edgora.deploy.operate.doctor import examine
+    from edgora.deploy.setup.founding import read_founders
+    from edgora.deploy.setup.run_folder import read_genesis, read_scenario
+
+    has_genesis = (folder / "genesis.bin").exists()
+    engine = read_genesis(folder).engine if has_genesis else None
+    members = read_founders(folder) if has_genesis and not node else []
+    scenario = read_scenario(folder) if (folder / "scenario.json").exists() else None
+    checks_deployment = bool(node or rpc or members)
+    default_ports = () if checks_deployment else _LOCAL_PORTS  # a running deployment may rightly occupy them
+    top_speed = max(scenario.server(i).speed for i in range(scenario.consortium.nodes)) if scenario else 0
+    with progress.status("examining"):
+        findings = asyncio.run(
+            examine(
+                ports=default_ports if port is None else port,
+                folder=folder,
+                nodes=node or [member.public_url for member in members],
+                links=[member.links for member in members],
+                chain_rpc=rpc,
+                slots=slots,
+                genesis_engine=engine,
+                advertised=top_speed,
+            )
+        )
+    good = all(finding.verdict != "bad" for finding in findings)
+    rows = [(finding.name, finding.verdict, finding.sentence, finding.fix or "") for finding in findings]
+    return CommandResult(
+        {"ok": good, "findings": findings}, build_table("doctor", "what | verdict | finding | fix", rows), success=good
+    )
+
+
+@cli_command()
+def status(node: NodeUrls = None, timeout: Timeout = TIMEOUT_S) -> CommandResult:
+    """Show what consensus is waiting for on each node.
+
+    Nodes that you do not list are discovered through the ones that you do.
+    """
+    from edgora.cli.observe.top_source import NodePoller, query_nodes
+
+    probes = query_nodes(node, timeout, NodePoller.probe_nodes)
+    entries, rows = [], []
+    for probe in probes:
+        sentence = probe.problem if probe.status is None else probe.status.sentence
+        entries.append({"url": probe.url, "status": probe.status, "sentence": sentence})
+        height = probe.status.committed_height if probe.status else "-"
+        view = probe.status.view if probe.status else "-"
+        rows.append((probe.url, height, view, sentence))
+    good = any(probe.status is not None for probe in probes)
+    return CommandResult({"nodes": entries}, build_table("consensus", "node | height | view | why", rows), success=good)
+
+
+def app_commands(app: typer.Typer) -> None:
+    app.command()(doctor)
+    app.command()(status)

@@ -1,0 +1,1 @@
+"""Commands for setting up, running, loading and breaking a platform."""

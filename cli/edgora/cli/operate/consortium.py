@@ -1,0 +1,157 @@
+"""`edgora consortium`: decisions that the servers make together."""
+
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from edgora.cli.options import LOCAL_NODES
+from edgora.cli.output import CommandResult, build_table, cli_command, progress
+
+if TYPE_CHECKING:
+    from edgora.deploy.operate.membership import ValidatorStatus
+
+__all__ = ["app_commands"]
+
+consortium_app = typer.Typer(
+    help="Manage the consortium's validators, rule upgrades and rewards.", no_args_is_help=True
+)
+
+
+@consortium_app.command("upgrade")
+@cli_command(needs_extra="node")
+def consortium_upgrade(
+    home: Annotated[
+        Path | None,
+        typer.Option("--home", help="Your node's folder. If given, approve the newest rules on behalf of this node."),
+    ] = None,
+    from_height: Annotated[int, typer.Option("--from", min=0, help="Block height from which the approval counts.")] = 0,
+    node: Annotated[str, typer.Option("--node", help="Without --home: URL of a node to ask.")] = LOCAL_NODES[0],
+) -> CommandResult:
+    """Show or approve an upgrade of the ledger's rules.
+
+    Shows the active version of the rules and who has approved the newest version. With --home, approves it. The newest
+    version takes effect a few blocks after a quorum has approved it. Install this release on every node first.
+    """
+    from edgora.deploy.operate.upgrade import approve, fetch_rules_status
+
+    status = fetch_rules_status(node) if home is None else approve(home, from_height)
+    lines = [f"version {status.version} of the rules holds"]
+    if status.upcoming is not None:
+        lines.append(f"version {status.upcoming.version} holds from block {status.upcoming.height:,} on")
+    elif status.version < status.newest:
+        lines.append(f"version {status.newest} needs approval by {status.quorum} validators. {status.changes}")
+    rows = [(n.server, n.release or "no answer", n.knows or "-", n.approved or "-") for n in status.nodes]
+    return CommandResult(status, *lines, build_table("nodes", "server | release | knows version | has approved", rows))
+
+
+@consortium_app.command("members")
+@cli_command(needs_extra="node")
+def consortium_members(
+    node: Annotated[str, typer.Option("--node", help="URL of a node to ask.")] = LOCAL_NODES[0],
+) -> CommandResult:
+    """Show the validators, and any decided or proposed changes to them."""
+    from edgora.deploy.operate.membership import fetch_validators
+
+    return _members_result(fetch_validators(node))
+
+
+_Home = Annotated[
+    Path, typer.Option("--home", help="Folder of your own node, which must be a validator. It signs the approval.")
+]
+_MEMBER_ARGUMENT = typer.Argument(
+    metavar="MEMBER.json",
+    help="The member.json from `edgora keys new`; - for stdin. Its node must be running and registered.",
+)
+
+
+@consortium_app.command("add")
+@cli_command(needs_extra="node")
+def consortium_add(member: Annotated[list[Path], _MEMBER_ARGUMENT], home: _Home) -> CommandResult:
+    """Approve adding validators.
+
+    They join once a quorum has approved the same change.
+    """
+    return _approve_change(home, joining=member, leaving=[])
+
+
+@consortium_app.command("remove")
+@cli_command(needs_extra="node")
+def consortium_remove(
+    server: Annotated[list[int], typer.Argument(metavar="SERVER", min=0, help="Number of a server to remove.")],
+    home: _Home,
+) -> CommandResult:
+    """Approve removing validators.
+
+    They leave once a quorum has approved the same change.
+    """
+    return _approve_change(home, joining=[], leaving=server)
+
+
+@consortium_app.command("rotate")
+@cli_command(needs_extra="node")
+def consortium_rotate(
+    old: Annotated[int, typer.Argument(metavar="OLD", min=0, help="Number of the server that leaves.")],
+    member: Annotated[Path, _MEMBER_ARGUMENT],
+    home: _Home,
+) -> CommandResult:
+    """Approve replacing a validator, for a new machine or new keys."""
+    return _approve_change(home, joining=[member], leaving=[old])
+
+
+@consortium_app.command("reward")
+@cli_command(needs_extra="node")
+def consortium_reward(
+    amount: Annotated[
+        str, typer.Argument(metavar="AMOUNT", help="Limit on the total of all rewards ever paid, such as 2.5ether.")
+    ],
+    homes: Annotated[
+        Path,
+        typer.Option("--homes", help="Folder that contains deployer/deployer.key, as created by `edgora genesis`."),
+    ],
+    node: Annotated[str, typer.Option("--node", help="URL of a node.")] = LOCAL_NODES[0],
+) -> CommandResult:
+    """Fund rewards for the servers that publish batches.
+
+    This applies to a consortium with work rounds, in which servers race by proof of work to publish a batch of
+    payments. Rewards are paid from the deposit of the deployer's address. Add to that deposit with
+    `edgora wallet deposit --for ADDRESS`.
+    """
+    from edgora.deploy.operate.approvals import fund_reward_pool
+    from edgora.wire.chain.coins import format_ether, parse_wei
+
+    wei = parse_wei(amount, "amount")
+    fund_reward_pool(homes, node, wei)
+    return CommandResult({"cap": str(wei)}, f"rewards may take {format_ether(wei)} in all")
+
+
+def _approve_change(home: Path, joining: Iterable[Path], leaving: Sequence[int]) -> CommandResult:
+    from edgora.deploy.operate.membership import approve
+    from edgora.deploy.setup.founding import read_member
+
+    documents = [read_member(path) for path in joining]
+    with progress.status("approving, once the contract and a quorum know the new server"):
+        return _members_result(approve(home, documents, leaving))
+
+
+def _members_result(membership: "ValidatorStatus") -> CommandResult:
+    def join_numbers(servers: Iterable[int]) -> str:
+        return ", ".join(map(str, servers))
+
+    lines = [f"epoch {membership.epoch}: {len(membership.validators)} validators, {membership.quorum} of them decide"]
+    upcoming = membership.upcoming
+    if upcoming is not None:
+        next_servers = join_numbers(validator.server for validator in upcoming.validators)
+        lines.append(f"epoch {upcoming.epoch} begins with block {upcoming.first_height:,}: servers {next_servers}")
+    for proposal in membership.proposed:
+        next_servers = join_numbers(validator.server for validator in proposal.validators)
+        approvers = join_numbers(proposal.approved_by)
+        lines.append(f"servers {next_servers}: approved by {approvers}; {membership.quorum} approvals are needed")
+    # Without an endpoint, a validator's peers link to it at the address that they were started with.
+    rows = [(member.server, member.address, member.endpoint or "as at the start") for member in membership.validators]
+    return CommandResult(membership, *lines, build_table("validators", "server | signer | links", rows))
+
+
+def app_commands(app: typer.Typer) -> None:
+    app.add_typer(consortium_app, name="consortium")

@@ -1,0 +1,107 @@
+"""`edgora fleet`: simulated UEs that load a running platform."""
+
+import asyncio
+import contextlib
+import os
+from functools import partial
+from typing import Annotated
+
+import typer
+
+from edgora.cli.operate.operations import retry_until_available
+from edgora.cli.options import GenesisId, NodeUrls, ScenarioFile, ScenarioOverrides, nodes_or_local
+from edgora.cli.output import CommandResult, cli_command, progress
+from edgora.wire.errors import Unavailable
+
+__all__ = ["app_commands"]
+
+
+@cli_command(needs_extra="solve")
+def fleet(
+    scenario: ScenarioFile = None,
+    settings: ScenarioOverrides = None,
+    node: NodeUrls = None,
+    genesis_id: GenesisId = None,
+    inside: Annotated[
+        bool, typer.Option("--inside", help="Use the nodes' internal addresses on the deployment's own network.")
+    ] = False,
+    allocator: Annotated[
+        str, typer.Option(help="URL of an allocator, for scenarios with fleet.allocation.")
+    ] = "http://127.0.0.1:8190",
+    rate: Annotated[
+        float | None,
+        typer.Option(
+            "--rate", envvar="EDGORA_FLEET_RATE", help="Tasks per minute, up to 600. Default: as in the scenario."
+        ),
+    ] = None,
+    minutes: Annotated[
+        float | None,
+        typer.Option(
+            "--minutes",
+            envvar="EDGORA_FLEET_MINUTES",
+            help="Send tasks for this many minutes, up to 1440. Ctrl-C stops sending and waits for the unfinished "
+            "tasks.",
+        ),
+    ] = None,
+) -> CommandResult:
+    """Send tasks from simulated devices to a running platform.
+
+    The scenario describes the devices. Give --node once for each server, in order. Exits with 1 if a task was neither
+    paid nor refunded.
+    """
+    from edgora.client import AsyncClient
+    from edgora.deploy.scenario import load
+    from edgora.telemetry.tracing import client_span, from_environment, open_tracing
+    from edgora.ue.fleet import run_fleet, until_interrupted
+    from edgora.ue.plan import draw_arrivals, with_duration
+    from edgora.ue.records import FleetRun, TaskRecord
+    from edgora.ue.replanning import PlanService
+
+    def print_record(record: TaskRecord) -> None:
+        if record.done:
+            task = f"task {record.number:3d}  UE {record.ue}  {record.kernel:<10} {record.state:<9}"
+            progress.print(f"{task} {record.error or record.reason}", highlight=False)
+
+    async def fetch_positions(client: AsyncClient) -> dict[int, tuple[float, float]]:
+        servers = await client.servers()
+        if not all(server.live and server.keys is not None for server in servers):
+            raise Unavailable("not every server is live yet")
+        return {
+            server.id: (server.position_m[0], server.position_m[1]) if server.position_m else (0.0, 0.0)
+            for server in servers
+        }
+
+    async def run() -> FleetRun:
+        config = load(scenario, settings or [])
+        fleet_settings = config.fleet
+        if rate is not None or minutes is not None:
+            per_minute = 60 * fleet_settings.rate_per_s if rate is None else rate
+            fleet_settings = with_duration(fleet_settings, per_minute, minutes)
+        urls = dict(enumerate(nodes_or_local(node)))  # by server number
+        async with AsyncClient(list(urls.values()), genesis_id=genesis_id, inside=inside) as client:
+            positions = await retry_until_available(partial(fetch_positions, client))
+        with contextlib.closing(open_tracing("client", "fleet", from_environment(os.environ))) as spans:
+            return await run_fleet(
+                fleet_settings,
+                draw_arrivals(fleet_settings, config.plan, config.seed),  # plan: the tasks meant to be refunded
+                config.seed,
+                urls,
+                positions,
+                genesis_id=genesis_id,
+                inside=inside,
+                on_change=print_record,
+                planner=PlanService(allocator),
+                # Once the event `enough` is set, the fleet sends no new tasks.
+                enough=None if minutes is None else until_interrupted(progress.print),
+                on_done=partial(client_span, spans),
+            )
+
+    outcome = asyncio.run(run())
+    ended = sum(record.state in {"SETTLED", "REFUNDED"} for record in outcome.records)
+    tasks = len(outcome.records)
+    summary = f"{ended} of {tasks} tasks settled or refunded in {outcome.wall_ms / 1000:.1f} s"
+    return CommandResult(outcome, summary, success=ended == tasks)
+
+
+def app_commands(app: typer.Typer) -> None:
+    app.command()(fleet)

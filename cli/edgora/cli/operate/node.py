@@ -1,0 +1,168 @@
+"""`edgora node`: run, back up and restore one edge server."""
+
+import asyncio
+import math
+import os
+import sys
+import tomllib
+from functools import partial
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from edgora.cli.operate import faults
+from edgora.cli.operate.operations import retry_until_available
+from edgora.cli.options import LOCAL_RPC_URL, Json, RpcUrl, RunFolder
+from edgora.cli.output import CommandResult, announce_server, cli_command, console, print_json, progress
+from edgora.wire.errors import Unavailable
+
+__all__ = ["app_commands"]
+
+# A member document is a server's member.json. It holds the address of the server's peer link.
+_BIND_HELP = "Default: all addresses, at the port in its member document; 127.0.0.1 if it has no such document."
+
+node_app = typer.Typer(help="Run, back up and restore one edge server.", no_args_is_help=True)
+
+
+@node_app.command("run")
+@cli_command(needs_extra="node")
+def node_run(
+    index: Annotated[
+        int | None,
+        typer.Option(
+            "--index",
+            min=0,
+            help="Number of the server. Default: from the genesis document or, for a server that joined later, from "
+            "the contract.",
+        ),
+    ] = None,
+    folder: RunFolder = Path("/genesis"),
+    home: Annotated[Path, typer.Option("--home", help="The node's own folder, with its keys and data.")] = Path(
+        "/node"
+    ),
+    links: Annotated[
+        str,
+        typer.Option(
+            help="Comma-separated host:port of every node's peer link, in node order. Default: from the member "
+            "documents."
+        ),
+    ] = "",
+    link_bind: Annotated[str | None, typer.Option(help=f"host:port to listen on for other nodes. {_BIND_HELP}")] = None,
+    listen: Annotated[str | None, typer.Option(help=f"host:port to serve the REST API on. {_BIND_HELP}")] = None,
+    rpc: RpcUrl = LOCAL_RPC_URL,
+    redis: Annotated[
+        str, typer.Option(help="URL of the Redis server that the allocators use. Default: no allocator.")
+    ] = "",
+    faucet_key: Annotated[
+        Path | None, typer.Option(help="Development only: hand out free deposits, paid from this key's coins.")
+    ] = None,
+    as_json: Json = False,
+) -> None:
+    """Run a node until it is interrupted."""
+    from edgora.deploy.launch.supervise import LaunchConfig, node_children, run_children
+    from edgora.deploy.setup.founding import read_link_addresses, read_listen_addresses
+    from edgora.deploy.setup.run_folder import read_endpoint, read_scenario
+
+    index = _find_server_number(home, folder, rpc) if index is None else index
+    scenario = read_scenario(folder)
+    default_binds = read_listen_addresses(home)
+    listen = listen or default_binds.api
+    plan = LaunchConfig(
+        home=home,
+        genesis=folder,
+        index=index,
+        links=links.split(",") if links else read_link_addresses(folder),
+        link_bind=link_bind or default_binds.links,
+        listen=listen,
+        chain_rpc=rpc,
+        redis_url=redis,
+        faucet_key=faucet_key,
+        environment={  # the scenario's advert settings, which this process's environment overrides
+            name: os.environ.get(name, default) for name, default in scenario.server(index).environment().items()
+        },
+        faults=scenario.faults.allowed,
+    )
+    children = node_children(plan)
+    on_all_addresses = listen.startswith(":")
+    url = read_endpoint(home).network_url if on_all_addresses else f"http://{listen}"
+    announce_server(f"node {index}: {url}", {"node": index, "url": url}, as_json=as_json)
+    raise typer.Exit(asyncio.run(run_children(children)))
+
+
+def _find_server_number(home: Path, folder: Path, rpc: str) -> int:
+    """Return the number of the server whose keys are in `home`.
+
+    A founding member's number is in the genesis document. Other servers ask the contract, and wait until it has
+    assigned a number. A server that has run before does not wait: it falls back to the number in its consensus.toml.
+    """
+    from edgora.adapters.chain.rpc_chain import RpcChain
+    from edgora.deploy.setup.chain import server_id_of
+    from edgora.deploy.setup.run_folder import read_genesis, read_node_keys
+
+    genesis = read_genesis(folder)
+    signer = read_node_keys(home).signing.address
+    consensus_config = home / "consensus.toml"
+    if signer in genesis.addresses:
+        return genesis.addresses.index(signer)
+
+    async def fetch_number() -> int:
+        chain = RpcChain(rpc, genesis.market_address)
+        query = partial(server_id_of, chain, genesis, signer)
+        try:
+            has_run_before = consensus_config.exists()
+            return await retry_until_available(query, timeout_s=0 if has_run_before else math.inf)
+        finally:
+            await chain.close()
+
+    try:
+        return asyncio.run(fetch_number())
+    except Unavailable:
+        return int(tomllib.loads(consensus_config.read_text())["index"])
+
+
+@node_app.command("export")
+@cli_command(needs_extra="node")
+def node_export(
+    home: Annotated[Path, typer.Option("--home", help="Folder of a stopped node.")],
+    archive: Annotated[Path, typer.Argument(help="File to write (.tar.gz); - for stdout.")],
+    as_json: Json = False,
+) -> None:
+    """Write a stopped node's keys, log and ledger to an archive."""
+    from edgora.node.host.backup import export_node
+
+    to_stdout = str(archive) == "-"
+    files = export_node(home, sys.stdout.buffer if to_stdout else archive)
+    if as_json and not to_stdout:
+        print_json({"archive": str(archive), "files": files})
+    else:
+        output = progress if to_stdout else console
+        output.print(
+            f"{files} files of {home} in the archive. It holds the node's keys: keep it secret", highlight=False
+        )
+
+
+@node_app.command("import")
+@cli_command(needs_extra="node")
+def node_import(
+    archive: Annotated[Path, typer.Argument(help="Archive written by `edgora node export`; - for stdin.")],
+    home: Annotated[Path, typer.Option("--home", help="Empty folder to restore into.")],
+    votes: Annotated[
+        bool, typer.Option("--votes", help="Let the node vote. Safe only if it has not run since this backup was made.")
+    ] = False,
+) -> CommandResult:
+    """Restore a node from an archive.
+
+    Without --votes, the restored node only observes. This is because a node that has lost its latest votes could vote
+    twice at the same height.
+    """
+    from edgora.node.host.backup import import_node
+
+    files = import_node(sys.stdin.buffer if str(archive) == "-" else archive, home, votes=votes)
+    summary = f"{files} files restored into {home}; the node {'votes' if votes else 'observes'}"
+    return CommandResult({"home": str(home), "files": files, "votes": votes}, summary)
+
+
+def app_commands(app: typer.Typer) -> None:
+    faults.node_commands(node_app)
+    app.add_typer(node_app, name="node")

@@ -1,0 +1,287 @@
+"""`edgora server`: manage a server's stake and earnings on the contract.
+
+Strings such as "setMeta" name the contract's functions, and `RuleRefused.rule` names the error that a call reverted
+with. A server has two keys: the signer is its node's key, and the owner's key controls its earnings and stake.
+"""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, NamedTuple, NoReturn
+
+import typer
+
+from edgora.cli.options import LOCAL_RPC_URL, RpcUrl
+from edgora.cli.output import CommandResult, build_table, cli_command
+from edgora.cli.use.payments import ContractSession, YesFlag, format_time, open_contract, read_key
+from edgora.wire.chain.coins import format_ether, parse_address
+from edgora.wire.errors import Conflict, NotFound, Refused, RuleRefused
+
+if TYPE_CHECKING:
+    from edgora.ports.chain import ServerView
+    from edgora.wire.consortium.genesis import Genesis
+
+__all__ = ["app_commands"]
+
+server_app = typer.Typer(help="Register a server, and withdraw its earnings and stake.", no_args_is_help=True)
+
+_Home = Annotated[Path, typer.Option("--home", help="The node's own folder.")]
+_Folder = Annotated[
+    Path | None,
+    typer.Option(
+        "--folder", help="Folder with the genesis document. Default: fetch the document from the node of --home."
+    ),
+]
+_OwnerKey = Annotated[
+    Path | None, typer.Option("--key", help="Key file of the server's owner. Default: the node's own key.")
+]
+
+
+class _RegisteredServer(NamedTuple):
+    """A registered server: a session with the contract, the server's number, and its record on the contract."""
+
+    contract: ContractSession
+    id: int
+    record: "ServerView"
+
+
+def _load_genesis(home: Path, folder: Path | None) -> "Genesis":
+    import httpx2
+
+    from edgora.deploy.operate.approvals import TIMEOUT_S, request_json
+    from edgora.deploy.setup.run_folder import read_endpoint, read_genesis
+    from edgora.wire import rest
+    from edgora.wire.consortium.genesis import Genesis
+
+    if folder is not None:
+        return read_genesis(folder)
+    with httpx2.Client(timeout=TIMEOUT_S) as http:
+        info = request_json(http, f"{read_endpoint(home).network_url}/v1/info", rest.Info)
+    return Genesis.from_bytes(bytes.fromhex(info.genesis[2:]))  # without "0x"
+
+
+@contextmanager
+def _open_server(
+    home: Path, folder: Path | None, key: Path | None, rpc: str, *, require_owner: bool = True
+) -> Iterator[_RegisteredServer]:
+    """Find the server of `home` on the contract. With `require_owner`, raise Refused unless the key is its owner's."""
+    from edgora.node.host.process import read_signing_key
+
+    genesis = _load_genesis(home, folder)
+    signer = read_signing_key(home / "signer.key", "home")
+    signing_key = signer if key is None else read_key(key)
+    with open_contract(rpc, genesis, signing_key) as contract:
+        number = contract.run(contract.chain.server_of(signer.address))
+        record = None if number is None else contract.run(contract.chain.server(number))
+        if number is None or record is None:
+            raise NotFound(
+                f"the server with signer 0x{signer.address.hex()} is not registered",
+                field="home",
+                fix="run `edgora server register`, or start its node, which does it",
+            )
+        if require_owner and record.owner != signing_key.address:
+            raise Refused(
+                f"server {number} belongs to 0x{record.owner.hex()}, the key is that of 0x{signing_key.address.hex()}",
+                field="key",
+                fix="give the owner's key file: --key",
+            )
+        yield _RegisteredServer(contract, number, record)
+
+
+def _key_document_hash(home: Path) -> bytes:
+    """Return the hash of the node's key document, which lists its public keys and addresses."""
+    from edgora.deploy.setup.run_folder import read_endpoint, read_node_keys
+
+    return bytes(read_node_keys(home).metadata(read_endpoint(home)).hash)
+
+
+@server_app.command("register")
+@cli_command(needs_extra="node")
+def server_register(
+    home: _Home,
+    folder: _Folder = None,
+    owner: Annotated[
+        str | None,
+        typer.Option(
+            "--owner", help="Address that owns the earnings and the stake. Default: the address of the node's key."
+        ),
+    ] = None,
+    rpc: RpcUrl = LOCAL_RPC_URL,
+    yes: YesFlag = False,
+) -> CommandResult:
+    """Register a server on the contract, paying its stake from the node's key.
+
+    An unregistered node does this itself when it starts, and becomes its own owner.
+    """
+    from edgora.node.host.process import read_signing_key
+
+    genesis = _load_genesis(home, folder)
+    signer = read_signing_key(home / "signer.key", "home")
+    meta_hash = _key_document_hash(home)
+    owner_address = signer.address if owner is None else parse_address(owner, "owner")
+    stake_wei = genesis.min_stake_gwei * 10**9
+    with open_contract(rpc, genesis, signer) as contract:
+        try:
+            payment = contract.transact(
+                "register with a stake", "register", owner_address, meta_hash, wei=stake_wei, yes=yes
+            )
+        except RuleRefused as refused:
+            if refused.rule != "ConsortiumSignerTaken":
+                raise
+            number = contract.run(contract.chain.server_of(signer.address))
+            raise Conflict(
+                f"0x{signer.address.hex()} is server {number} already",
+                field="home",
+                fix="`edgora server earnings` shows it",
+            ) from None
+        number = contract.run(contract.chain.server_of(signer.address))
+        return contract.payment_result(
+            payment,
+            f"server {number}, owned by 0x{owner_address.hex()}",
+            server=number,
+            owner="0x" + owner_address.hex(),
+        )
+
+
+@server_app.command("meta")
+@cli_command(needs_extra="node")
+def server_meta(
+    home: _Home, folder: _Folder = None, key: _OwnerKey = None, rpc: RpcUrl = LOCAL_RPC_URL, yes: YesFlag = False
+) -> CommandResult:
+    """Record the server's new keys or addresses on the contract.
+
+    A node that is its own owner does this itself.
+    """
+    meta_hash = _key_document_hash(home)
+    with _open_server(home, folder, key, rpc) as (contract, number, record):
+        if record.meta_hash == meta_hash:
+            raise Conflict(f"the contract names the keys of server {number} already", field="home")
+        payment = contract.transact(f"name the new keys of server {number}", "setMeta", number, meta_hash, yes=yes)
+        return contract.payment_result(payment, server=number, meta_hash="0x" + meta_hash.hex())
+
+
+@server_app.command("earnings")
+@cli_command(needs_extra="node")
+def server_earnings(home: _Home, folder: _Folder = None, rpc: RpcUrl = LOCAL_RPC_URL) -> CommandResult:
+    """Show a server's earnings, stake, owner, and coins for gas."""
+    with _open_server(home, folder, key=None, rpc=rpc, require_owner=False) as (contract, number, record):
+        earned = contract.run(contract.chain.earned(number))
+        coins = contract.run(contract.chain.balance(record.signer))
+        amounts = (("earnings", earned.balance), ("stake", record.stake), ("coins of the node's key, for gas", coins))
+        summary = f"of {earned.tasks} tasks; owner 0x{record.owner.hex()}"
+        service_status = f"unbonding until {format_time(record.unbond_at_s)}" if record.unbond_at_s else "in service"
+        document = {
+            "server": number,
+            "owner": "0x" + record.owner.hex(),
+            "earnings_wei": str(earned.balance),
+            "stake_wei": str(record.stake),
+            "coins_wei": str(coins),
+            "tasks": earned.tasks,
+            "unbond_at_s": record.unbond_at_s or None,
+        }
+        rows = [(name, format_ether(wei), wei) for name, wei in amounts]
+        return CommandResult(
+            document, build_table(f"server {number}", "what | amount | wei", rows), summary, service_status
+        )
+
+
+@server_app.command("withdraw")
+@cli_command(needs_extra="node")
+def server_withdraw(
+    home: _Home,
+    folder: _Folder = None,
+    key: _OwnerKey = None,
+    to: Annotated[str | None, typer.Option("--to", help="Address to pay. Default: the owner.")] = None,
+    rpc: RpcUrl = LOCAL_RPC_URL,
+    yes: YesFlag = False,
+) -> CommandResult:
+    """Withdraw all of a server's earnings."""
+    with _open_server(home, folder, key, rpc) as (contract, number, record):
+        payee = record.owner if to is None else parse_address(to, "to")
+        earned = contract.run(contract.chain.earned(number)).balance
+        try:
+            payment = contract.transact(
+                f"withdraw {format_ether(earned)} to 0x{payee.hex()}", "withdraw", number, payee, yes=yes
+            )
+        except RuleRefused as refused:
+            if refused.rule != "TaskMarketBadAmount":
+                raise
+            raise Refused(
+                f"server {number} has no earnings now",
+                field="earnings",
+                fix="try again after the next batch: `edgora server earnings` shows them",
+            ) from None
+        return contract.payment_result(payment, server=number, to="0x" + payee.hex())
+
+
+@server_app.command("unbond")
+@cli_command(needs_extra="node")
+def server_unbond(
+    home: _Home, folder: _Folder = None, key: _OwnerKey = None, rpc: RpcUrl = LOCAL_RPC_URL, yes: YesFlag = False
+) -> CommandResult:
+    """Take a server out of service and start releasing its stake.
+
+    The server gets no more tasks. After a delay, withdraw the stake with `edgora server stake`.
+    """
+    with _open_server(home, folder, key, rpc) as (contract, number, record):
+        try:
+            payment = contract.transact(f"unbond server {number}", "unbond", number, yes=yes)
+        except RuleRefused as refused:
+            if refused.rule != "ConsortiumTooEarly":
+                raise
+            raise Conflict(
+                f"server {number} is unbonding already, until {format_time(record.unbond_at_s)}",
+                field="server",
+                fix="run `edgora server stake` then",
+            ) from None
+        updated_record = contract.run(contract.chain.server(number)) or record
+        unbond_at_s = updated_record.unbond_at_s
+        return contract.payment_result(
+            payment,
+            f"run `edgora server stake` from {format_time(unbond_at_s)} on",
+            server=number,
+            unbond_at_s=unbond_at_s,
+        )
+
+
+@server_app.command("stake")
+@cli_command(needs_extra="node")
+def server_stake(
+    home: _Home, folder: _Folder = None, key: _OwnerKey = None, rpc: RpcUrl = LOCAL_RPC_URL, yes: YesFlag = False
+) -> CommandResult:
+    """Withdraw a server's stake.
+
+    The delay after `edgora server unbond` must be over, and the server must not be a validator.
+    """
+    with _open_server(home, folder, key, rpc) as server:
+        try:
+            payment = server.contract.transact(
+                f"take {format_ether(server.record.stake)} of stake back", "withdrawStake", server.id, yes=yes
+            )
+        except RuleRefused as refused:
+            _raise_stake_error(server, refused)
+        return server.contract.payment_result(payment, server=server.id)
+
+
+def _raise_stake_error(server: _RegisteredServer, refused: RuleRefused) -> NoReturn:
+    """Raise an error that explains why the contract refused to pay out the stake."""
+    number = server.id
+    unbond_at_s = server.record.unbond_at_s  # 0 while the server is in service
+    match refused.rule:
+        case "ConsortiumTooEarly":
+            raise server.contract.locked_error(f"the stake of server {number}", unbond_at_s, "server") from None
+        case "ConsortiumStakeLocked" if unbond_at_s:
+            raise Conflict(
+                f"server {number} is a validator, so its stake is locked",
+                field="server",
+                fix=f"have a quorum run `edgora consortium remove {number}`, and try again in the next epoch",
+            ) from None
+        case "ConsortiumStakeLocked":
+            raise Refused(f"server {number} is in service", field="server", fix="run `edgora server unbond`") from None
+        case "ConsortiumBadStake":
+            raise Refused(f"server {number} has no stake left", field="server") from None
+    raise refused
+
+
+def app_commands(app: typer.Typer) -> None:
+    app.add_typer(server_app, name="server")

@@ -1,0 +1,1 @@
+"""Commands for allocation research: solving, training, experiments, jobs and the papers' figures."""

@@ -1,0 +1,1 @@
+"""Commands for using a platform: tasks, kernels, the wallet and pins."""

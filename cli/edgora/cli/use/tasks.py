@@ -1,0 +1,242 @@
+"""`edgora tasks` manages the user's submitted tasks. `edgora verify` checks the proof of a result offline.
+
+The journal is the client's local file of the tasks that a key has sent. `fields` is one task's entry in it. Its
+"stage" is the client's own progress, whereas a task's `state` comes from the ledger.
+"""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Annotated, Any
+
+import msgspec
+import typer
+
+from edgora.cli.options import GenesisId, Json, KeyFile, NodeUrls
+from edgora.cli.output import CommandResult, build_table, cli_command
+from edgora.cli.use.orders import read_input
+from edgora.cli.use.submit import (
+    ProofFile,
+    RawFlag,
+    ResultFile,
+    WaitTimeout,
+    check_writable,
+    print_result,
+    timeout_options,
+    write_results,
+)
+from edgora.cli.use.ue_client import open_client
+from edgora.client import Client, Ticket
+from edgora.client.kernels import to_kernel_output
+from edgora.client.keys.trust import hex0x, unhex
+from edgora.client.proofs import Check, ProofDocument, check_document, read_documents
+from edgora.client.tasks.flow import ticket_of
+from edgora.client.tiles import TilePosition, TileResults, rebuild_outputs
+from edgora.kernels import load, names
+from edgora.kernels.images import Raster
+from edgora.wire.errors import EdgoraError, Refused, WireError
+
+__all__ = ["app_commands"]
+
+_TASK_ID_OCTETS = 32
+_SHOWN_ID_LENGTH = 14
+"""How much of a task id `tasks list` shows: "0x" and 12 hex digits."""
+
+tasks_app = typer.Typer(
+    help="List, show, cancel and fetch the tasks that were sent with your key.", no_args_is_help=True
+)
+TaskId = Annotated[str, typer.Argument(help="Id of the task, 0x-hex. A prefix is enough for your own tasks.")]
+
+
+def _resolve_task_id(client: Client, text: str) -> bytes:
+    matches = [task for task in client.journal.tasks() if hex0x(task).startswith(text.lower())]
+    if len(matches) == 1:
+        return matches[0]
+    if len(matches) > 1:
+        raise Refused(f"{text} matches {len(matches)} of your tasks; give a longer prefix", field="task")
+    task = unhex(text)
+    if len(task) != _TASK_ID_OCTETS:
+        raise Refused(f"{text} is none of your tasks and no whole task id", field="task")
+    return task
+
+
+@tasks_app.command("list")
+@cli_command()
+def tasks_list(node: NodeUrls = None, key: KeyFile = None, genesis_id: GenesisId = None) -> CommandResult:
+    """List your tasks and what each is waiting for."""
+    entries: list[dict[str, str]] = []
+    with open_client(node, key, genesis_id) as client:
+        trust, _ = client.session.known()
+        for task, fields in client.journal.tasks().items():
+            task_genesis = fields.get("genesis_id", hex0x(trust.id))
+            try:
+                if task_genesis != hex0x(trust.id):  # shown below, like a task that the nodes do not know
+                    raise Refused(f"sent to another consortium, {task_genesis}")
+                record = client.task(task)
+                status = {"state": record.state, "amount_wei": record.amount, "why": record.why}
+            except EdgoraError as error:
+                status = {"state": fields["stage"].upper(), "amount_wei": "0", "why": error.detail}
+            entries.append({"task": hex0x(task), "label": fields.get("label", ""), **status})
+    rows = [(e["task"][:_SHOWN_ID_LENGTH], e["label"], e["state"], e["amount_wei"], e["why"]) for e in entries]
+    return CommandResult({"tasks": entries}, build_table("tasks", "task | what | state | wei | why", rows))
+
+
+@tasks_app.command("show")
+@cli_command()
+def tasks_show(task: TaskId, node: NodeUrls = None, key: KeyFile = None, genesis_id: GenesisId = None) -> CommandResult:
+    """Show a task's state and cost, what it waits for, and why it got its server."""
+    with open_client(node, key, genesis_id) as client:
+        task_id = _resolve_task_id(client, task)
+        record = client.task(task_id)
+        why = client.why(task_id)
+    rows: list[tuple[str, object]] = [
+        ("state", record.state),
+        ("why", why.sentence),
+        ("executor", record.executor),
+        ("maximum", f"{record.maximum} wei"),
+        ("amount", f"{record.amount} wei"),
+    ]
+    if int(record.settling):  # the task's share of the settlement's gas
+        rows.append(("for gas", f"{record.settling} wei"))
+    if why.choice is not None:
+        rows += [(f"not server {other.server}", other.reason.sentence) for other in why.choice.alternatives]
+    return CommandResult({"task": record, "why": why}, build_table(f"task {record.id}", "what | value", rows))
+
+
+@tasks_app.command("cancel")
+@cli_command()
+def tasks_cancel(
+    task: TaskId, node: NodeUrls = None, key: KeyFile = None, genesis_id: GenesisId = None
+) -> CommandResult:
+    """Cancel a task that is not yet assigned to a server."""
+    with open_client(node, key, genesis_id) as client:
+        record = client.cancel(_resolve_task_id(client, task))
+    return CommandResult(record, f"{record.state}: {record.why}")
+
+
+@tasks_app.command("fetch")
+@cli_command()
+def tasks_fetch(
+    task: TaskId,
+    out: ResultFile = None,
+    proof: ProofFile = None,
+    raw: RawFlag = False,
+    timeout: WaitTimeout = None,
+    node: NodeUrls = None,
+    key: KeyFile = None,
+    genesis_id: GenesisId = None,
+    as_json: Json = False,
+) -> None:
+    """Fetch the result of a task that you submitted earlier.
+
+    This works even if `edgora submit` was interrupted. If the task is one tile of a large picture, the whole picture is
+    fetched. Like `edgora submit`, it exits with 1 if the kernel failed.
+    """
+    with open_client(node, key, genesis_id) as client:
+        task_id = _resolve_task_id(client, task)
+        fields = client.journal.task(task_id)
+        if fields is None:
+            raise Refused(f"{task} is not in this key's journal: its result cannot be opened here", field="task")
+        client.resume()  # resends unconfirmed submissions, and notes a refusal in `fields`
+        if fields["stage"] == "refused":
+            raise Refused(f"the ledger refused it: {fields['why']}", field="task", fix="submit it again")
+        tickets, tiles = _tickets_and_tiles(client, task_id, fields)
+        out_path = out or (Path(fields["out"]) if "out" in fields else None)
+        check_writable(out_path, proof)
+        deliveries = [client.deliver(ticket, **timeout_options(timeout)) for ticket in tickets]
+        document = write_results(client, tickets, deliveries, out_path, proof, raw=raw, tiles=tiles)
+    print_result(document, as_json=as_json)
+    if any(delivery.code for delivery in deliveries):  # 0 is OK
+        raise typer.Exit(1)
+
+
+def _tickets_and_tiles(
+    client: Client, task: bytes, fields: dict[str, Any]
+) -> tuple[Sequence[Ticket], TileResults | None]:
+    """Return the task's ticket and None or, for a tile, the tickets of all tiles in order and their TileResults.
+
+    Raises Refused if some tiles of the picture were never submitted.
+    """
+    if "tile" not in fields:
+        return [ticket_of(task, fields)], None
+    place = _tile_place(fields)
+    tickets: dict[int, Ticket] = {}
+    for other, other_fields in client.journal.tasks().items():
+        if "tile" in other_fields and other_fields["stage"] != "refused":
+            other_place = _tile_place(other_fields)
+            if other_place.picture == place.picture:
+                tickets[other_place.number] = ticket_of(other, other_fields)
+    tiles = TileResults(place)
+    if len(tickets) < len(tiles):
+        raise Refused(
+            f"only {len(tickets)} of the picture's {len(tiles)} tiles were sent",
+            field="task",
+            fix="submit the picture again",
+        )
+    return [tickets[number] for number in range(len(tiles))], tiles
+
+
+def _tile_place(fields: dict[str, Any]) -> TilePosition:
+    return msgspec.json.decode(fields["tile"], type=TilePosition)
+
+
+@cli_command()
+def verify(
+    proof: Annotated[Path, typer.Argument(help="Proof file written by `edgora submit --proof`.")],
+    genesis_id: GenesisId = None,
+    output: Annotated[
+        Path | None, typer.Option("--output", help="Also check that this file is the proven result.")
+    ] = None,
+) -> CommandResult:
+    """Verify the proof of a result, offline.
+
+    Checks that a quorum of the consortium certified this result for this task.
+    """
+    documents = read_documents(read_input(proof, "proof"))
+    pinned = None if genesis_id is None else unhex(genesis_id)
+    # A reading is one way to interpret the --output file: an output for each document, or None to compare nothing.
+    readings = [[None] * len(documents)] if output is None else _readings(documents, read_input(output, "output"))
+    # Take the first reading that passes all checks or, if none does, the first reading.
+    best_checks = max(
+        (_check_documents(documents, pinned, outputs) for outputs in readings),
+        key=lambda checks: all(c.ok for c in checks),
+    )
+    good = all(check.ok for check in best_checks)
+    rows = [(c.name, "yes" if c.ok else "NO", c.sentence) for c in best_checks]
+    table = build_table("proof holds" if good else "proof does NOT hold", "check | holds | what", rows)
+    return CommandResult({"ok": good, "checks": best_checks}, table, success=good)
+
+
+def _readings(documents: Sequence[ProofDocument], content: bytes) -> Sequence[Sequence[bytes | None]]:
+    """Return the possible interpretations of a result file, each as a list with one output per proof document.
+
+    The file holds either the raw output, or the PNG or JSON that `submit` converted a kernel's output to.
+    """
+    candidates = [content]
+    module = unhex(documents[0].offer.module_digest)
+    with suppress(EdgoraError):
+        candidates += [to_kernel_output(name, content) for name in names() if load(name).digest == module]
+    # A strip is the part of a large picture that one tile covers.
+    strips = [document.strip for document in documents if document.strip is not None]
+    if len(strips) < len(documents):  # not a picture in tiles
+        return [[candidate] * len(documents) for candidate in candidates]
+    raster_octets = candidates[-1]  # the decoded PNG if there is one, else the raw file
+    try:
+        return [rebuild_outputs(strips, Raster.from_octets(raster_octets))]
+    except WireError:
+        return [[b""] * len(strips)]  # the file is not a picture, so it matches no tile's output
+
+
+def _check_documents(
+    documents: Sequence[ProofDocument], pinned: bytes | None, outputs: Sequence[bytes | None]
+) -> Sequence[Check]:
+    return [
+        Check(f"tile {number}: {check.name}", ok=check.ok, sentence=check.sentence) if len(documents) > 1 else check
+        for number, (document, output) in enumerate(zip(documents, outputs, strict=True), 1)
+        for check in check_document(document, pinned, output)
+    ]
+
+
+def app_commands(app: typer.Typer) -> None:
+    app.command()(verify)
+    app.add_typer(tasks_app, name="tasks")

@@ -1,0 +1,87 @@
+"""Sets up the client for a command: its key, its journal of tasks, and the consortium that it trusts."""
+
+import contextlib
+import os
+from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
+
+from edgora.cli.options import nodes_or_local
+from edgora.cli.output import progress
+from edgora.cli.use.payments import open_contract, read_passphrase
+from edgora.cli.use.pins import Pins, edgora_home, is_loopback_url
+from edgora.client import Client, Journal, Tell, Untrusted, Wallet
+from edgora.client.keys.keystore import import_wallet, is_keystore
+from edgora.client.keys.trust import hex0x
+from edgora.client.network.steps import OpenLock
+from edgora.telemetry.tracing import client_span, from_environment, open_tracing
+
+__all__ = ["open_client", "open_wallet"]
+
+
+def open_wallet(key: Path | None) -> tuple[Wallet, Path]:
+    """Open the user's key file, creating it if it is missing. Return the wallet and the file's path."""
+    path = key or edgora_home() / "ue.key"
+    if is_keystore(path):
+        # A foreign keystore, made by another program, lacks the key that opens results.
+        return import_wallet(path, read_passphrase, allow_foreign=False), path
+    wallet, created = Wallet.open(path)
+    if created:
+        progress.print(
+            f"made a key for 0x{wallet.address.hex()} in {path}: whoever has this file can spend your deposit"
+        )
+    return wallet, path
+
+
+@contextlib.contextmanager
+def open_client(
+    node: list[str] | None, key: Path | None, genesis_id: str | None, *, lock_rpc: str = ""
+) -> Iterator[Client]:
+    """Yield a connected client. Its key file is created if it is missing, and its journal is stored next to that file.
+
+    `lock_rpc` is the chain's JSON-RPC URL. Only tasks paid by lock (money locked for one task) need it.
+
+    Without `genesis_id`, the client trusts the consortium that was pinned at the first contact with the first node.
+    A pin is not enforced for a node on this machine, so a local platform can be recreated without `edgora pins forget`.
+    """
+    wallet, path = open_wallet(key)
+
+    def open_lock(step: OpenLock) -> None:
+        trust, _ = client.session.known()  # `client` is bound below, before it can call this
+        genesis = trust.genesis
+        with open_contract(lock_rpc, genesis, wallet.signing) as contract:
+            contract.transact("lock for this task", "open", step.offer, step.deadline_s, wei=step.wei, yes=True)
+
+    nodes = nodes_or_local(node)
+    pins = Pins()
+    pinned = pins.get(nodes[0])
+    with (
+        contextlib.closing(open_tracing("client", "cli", from_environment(os.environ))) as spans,
+        Client(
+            nodes,
+            wallet,
+            genesis_id=genesis_id or (None if is_loopback_url(nodes[0]) else pinned),
+            journal=Journal(path.with_suffix(".journal")),
+            on_progress=partial(_print_stage, pinned),
+            on_done=partial(client_span, spans),
+            open_lock=open_lock if lock_rpc else None,
+        ) as client,
+    ):
+        try:
+            client.connect()
+        except Untrusted as error:
+            if genesis_id is None:
+                error.fix = f"if it was set up anew, run `edgora pins forget {nodes[0]}`"
+            raise
+        trust, _ = client.session.known()
+        pins.pin(nodes[0], hex0x(trust.id))
+        pins.save_genesis(trust.genesis)
+        yield client
+
+
+def _print_stage(pinned: str | None, update: Tell) -> None:
+    """Print a progress line for one stage of the client. Skip the "trust" line if the consortium is already pinned."""
+    already_pinned = update.stage == "trust" and pinned is not None and pinned in update.sentence
+    if update.sentence and not already_pinned:
+        progress.print(f"{update.stage:>12}  ", style="cyan", end="")
+        progress.print(update.sentence, highlight=False)

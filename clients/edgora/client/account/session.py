@@ -1,0 +1,245 @@
+"""A client's cached knowledge of a platform, and the queries that fetch it.
+
+While the cache is recent, the client submits a task without any query first. If the cache turns out to be stale, a node
+refuses or does not answer. The client then clears the cache and queries again.
+
+A `Flow` is a generator that yields steps for the client to perform (see `steps`). Up to f validators may lie.
+"""
+
+from collections.abc import Callable, Sequence
+from dataclasses import KW_ONLY, dataclass, field
+from functools import partial
+from typing import NamedTuple, TypeVar
+
+from edgora.client.keys.trust import Untrusted, hex0x
+from edgora.client.keys.wallet import Wallet
+from edgora.client.network.nodes import (
+    SILENCE_MESSAGE,
+    Nodes,
+    ask,
+    ask_several,
+    connect,
+    decode_reply,
+    get,
+    is_reachable,
+    weak_quorum_size,
+)
+from edgora.client.network.steps import Flow, Http, Now, Pause, Reply, Tell, UnixTime
+from edgora.crypto.seal import ContentKey, Envelope
+from edgora.released import accepts_former_order
+from edgora.wire import errors, rest
+from edgora.wire.ledger.state_proof import StateProof
+from edgora.wire.market.state_records import server_key
+from edgora.wire.market.transactions import Offer
+
+__all__ = [
+    "CACHE_TTL_MS",
+    "Listing",
+    "Session",
+    "account",
+    "answers",
+    "ask",
+    "connect",
+    "fetch_state_proof",
+    "get",
+    "get_listing",
+    "require_quorum",
+    "retry_unavailable",
+    "servers",
+    "task",
+    "why",
+]
+
+T = TypeVar("T")
+
+_RETRY_PAUSE_MS = 300
+CACHE_TTL_MS = 60_000
+"""How long the client relies on cached data."""
+
+
+class Listing(NamedTuple):
+    """The platform's description as one node reported it, and its servers as a quorum certified them."""
+
+    fetched_ms: int
+    """When the listing was fetched, by this machine's clock."""
+    info: rest.Info
+    servers: Sequence[rest.Server]
+
+    def to_node_time(self, now_ms: int) -> int:
+        """Convert a time on this machine's clock to the nodes' clock."""
+        return self.info.time_ms + now_ms - self.fetched_ms
+
+
+@accepts_former_order("nodes wallet pinned trust info inside headers")
+@dataclass(slots=True)
+class Session(Nodes):
+    """One client's view of a platform."""
+
+    wallet: Wallet
+    _: KW_ONLY
+    inside: bool = False
+    """Whether to use the nodes' addresses inside the deployment's own network."""
+    reports_progress: bool = False
+    """Whether there is a progress callback. Without one, `client.tasks.delivery` does not follow a task's events."""
+    listing: Listing | None = None
+    stored_modules: set[tuple[str, str]] = field(default_factory=set)
+    """The modules that servers are known to hold, as pairs of server URL and module digest."""
+    max_owed_wei: int = 0
+    """The most that the account can have spent and reserved. A node that claims more may lie, so we fetch a proof.
+
+    It is the last proven sum, plus the highest possible cost of each task that we have paid by voucher since.
+    """
+    sealed_inputs: dict[bytes, tuple[Offer, Envelope, ContentKey]] = field(default_factory=dict)
+    """Sealed inputs by task, oldest first, in case the server that got one fails to forward it (`client.tasks.inputs`)."""
+    direct_uploads: set[tuple[str, int]] = field(default_factory=set)
+    """The pairs of task and executor (the server that computes it) for which we uploaded the input directly."""
+    last_accepted_ms: int = 0
+    """When the ledger last accepted one of our tasks, by this machine's clock, or 0. Quorum and funds existed then."""
+
+    def clear_cache(self) -> None:
+        """Clear the cached data that may have gone stale."""
+        self.listing = None
+        self.last_accepted_ms = 0
+        self.stored_modules.clear()
+        self.responsive.clear()
+
+    def is_cache_fresh(self, now_ms: int) -> bool:
+        """Return whether a task was accepted so recently that the next submission can rely on the cache."""
+        return self.last_accepted_ms > 0 and 0 <= now_ms - self.last_accepted_ms < CACHE_TTL_MS
+
+
+def get_listing(session: Session, max_age_ms: int = 0) -> Flow[Listing]:
+    """Return the platform's description and servers, from the cache if that is younger than `max_age_ms`."""
+    now_ms = yield UnixTime()
+    current = session.listing
+    if current is None or not 0 <= now_ms - current.fetched_ms < max_age_ms:
+        if session.trust is None:
+            yield from connect(session)
+        session.responsive.clear()
+        infos = yield from ask_several(
+            session, Http("GET", "/v1/info"), partial(decode_reply, kind=rest.Info), enough=weak_quorum_size(session)
+        )
+        at_ms = yield UnixTime()
+        # One node's clock may be off, so take the answer whose time is closest to ours.
+        info = min((info for _, info in infos), key=lambda info: abs(info.time_ms - at_ms))
+        certified = yield from _certified_servers(session, info.time_ms)
+        current = session.listing = Listing(at_ms, info, certified)
+    return current
+
+
+class _ListedServers(NamedTuple):
+    """One node's list of servers. A list that came without a proof has height 0."""
+
+    height: int
+    servers: Sequence[rest.Server]
+    proven: bool
+
+
+def _certified_servers(session: Session, now_ms: int) -> Flow[Sequence[rest.Server]]:
+    """Fetch the servers from up to f + 1 nodes, verify them against state proofs, and return the newest list."""
+    trust, _ = session.known()  # `session.trust`, checked not to be None
+
+    def check(reply: Reply) -> _ListedServers:
+        listed = decode_reply(reply, rest.ServerList)
+        if listed.proof is None:
+            return _ListedServers(height=0, servers=listed.items, proven=False)
+        certified = trust.verify_servers(listed.items, trust.verify_states(listed.proof), now_ms)
+        return _ListedServers(listed.height, certified, proven=True)
+
+    request = Http("GET", "/v1/servers?read=certified")
+    replies = yield from ask_several(session, request, check, enough=weak_quorum_size(session))
+    newest = max((answer for _, answer in replies), key=lambda answer: answer.height)
+    if newest.proven:
+        return newest.servers
+    proofs: list[StateProof] = []  # old nodes (release 398c6e2) prove one value at a time
+    for server in trust.genesis.servers:
+        proofs += [(yield from fetch_state_proof(session, server_key(server.id)))]
+    return trust.verify_servers(newest.servers, proofs, now_ms)
+
+
+def fetch_state_proof(session: Session, key: bytes) -> Flow[StateProof]:
+    """Fetch and verify the value of `key` in the ledger's state. Return the newest proof from up to f + 1 nodes."""
+
+    def check(reply: Reply) -> StateProof:
+        trust, _ = session.known()
+        proof = trust.verify_state(decode_reply(reply, rest.StateValue).proof or "")
+        if proof.key != key:
+            raise Untrusted(f"the node proves another value than {hex0x(key)}", field="proof")
+        return proof
+
+    request = Http("GET", f"/v1/state/{hex0x(key)}?read=certified")
+    proofs = yield from ask_several(session, request, check, enough=weak_quorum_size(session))
+    return max((proof for _, proof in proofs), key=lambda proof: proof.height)
+
+
+def require_quorum(session: Session) -> Flow[None]:
+    """Raise Unavailable if every node that answers reports no quorum. The message is the last node's explanation."""
+    for _ in session.nodes:
+        status = yield from get(session, "/v1/status", rest.Status)
+        if status.waiting != "NO_QUORUM":
+            return
+        session.prefer_next()  # perhaps only this node is cut off
+    raise errors.Unavailable(
+        status.sentence, field="consensus", fix="start the silent nodes again; `edgora status` shows each of them"
+    )
+
+
+def _wait_message(cause: errors.Unavailable) -> str:
+    """Return the progress message that explains a wait. It is cut before "; since N ms", which changes every time."""
+    return SILENCE_MESSAGE if cause.field == "node" else cause.detail.partition("; since ")[0]
+
+
+def retry_unavailable(session: Session, make_flow: Callable[[], Flow[T]], patience_ms: int) -> Flow[T]:
+    """Run `make_flow()`, retry while it raises Unavailable, and report the reason as progress.
+
+    After `patience_ms`, raise the lack of a quorum if that is the cause, and otherwise the last error. If no node has
+    ever answered, raise at once.
+    """
+    deadline_ms = (yield Now()) + patience_ms
+    last_message = ""
+    while True:
+        try:
+            return (yield from make_flow())
+        except errors.Unavailable as error:
+            cause = error
+        if session.trust is None:  # `connect` has never succeeded
+            raise cause
+        session.prefer_next()
+        try:
+            yield from require_quorum(session)
+        except errors.Unavailable as quorum_error:
+            if quorum_error.field == "consensus":
+                cause = quorum_error
+        if (yield Now()) >= deadline_ms:
+            raise cause
+        message = _wait_message(cause)
+        if message != last_message:
+            last_message = message
+            if not (
+                message == SILENCE_MESSAGE and session.silence_reported
+            ):  # `ask_several` may have reported the silence already
+                yield Tell("waiting", message)
+        yield Pause(_RETRY_PAUSE_MS)
+
+
+def servers(session: Session) -> Flow[Sequence[rest.Server]]:
+    """Return all servers, with their adverts, URLs and reputation."""
+    return (yield from get(session, "/v1/servers", rest.ServerList)).items
+
+
+def account(session: Session) -> Flow[rest.Account]:
+    """Return your account: its balance, and the amounts spent, reserved and free."""
+    return (yield from get(session, f"/v1/accounts/{hex0x(session.wallet.address)}", rest.Account))
+
+
+def task(session: Session, task: bytes) -> Flow[rest.Task]:
+    """Return the current state of a task, given its id."""
+    return (yield from get(session, f"/v1/tasks/{hex0x(task)}", rest.Task))
+
+
+def why(session: Session, task: bytes) -> Flow[rest.Why]:
+    """Explain why a task is waiting, or why it ended as it did."""
+    return (yield from get(session, f"/v1/tasks/{hex0x(task)}/why", rest.Why))
+
+
+answers = is_reachable  # former name, kept for users' code

@@ -1,0 +1,354 @@
+"""Verify what nodes say against the consortium's certificates.
+
+The root of trust is the genesis id. The user gives it, or the client takes it from the first node that answers. The
+genesis document hashes to this id and names the first validators. The validators of each epoch certify those of the
+next, in a handover. The client accepts a statement about the ledger if a quorum of its epoch's validators signed it.
+This includes each server's terms, such as its ask (its price) and the hash of its key document (its URLs and public
+keys). A dishonest node can therefore withhold such a statement, but cannot forge one.
+"""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, Protocol, TypeVar
+
+import msgspec
+
+from edgora.crypto.keys import SealingPublicKey, parse_public_key
+from edgora.crypto.proof import (
+    check_handover,
+    check_receipt_proof,
+    check_state_proof,
+    check_state_proofs,
+    check_tx_proof,
+)
+from edgora.crypto.sign import recover
+from edgora.wire import rest
+from edgora.wire.consortium.genesis import Genesis, GenesisServer
+from edgora.wire.consortium.key_document import ServerMetadata
+from edgora.wire.encoding.codec import decode
+from edgora.wire.encoding.eip712 import Domain
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.errors import BadSignature, Refused, WireError
+from edgora.wire.ledger.blocks import Certificate, Kind, ReceiptProof, TxProof
+from edgora.wire.ledger.members import Handover
+from edgora.wire.ledger.state_proof import StateProof, StateProofs
+from edgora.wire.market.state_records import ServerTerms, read_record, server_key
+from edgora.wire.market.transactions import Offer, ResultCode, ResultHash, Stored
+from edgora.wire.units import OfferId
+
+__all__ = [
+    "CertifiedResult",
+    "LaterEpoch",
+    "StatedProof",
+    "Trust",
+    "Untrusted",
+    "hex0x",
+    "newest_epoch",
+    "offer_body",
+    "offer_of",
+    "salted_digest",
+    "unhex",
+]
+
+P = TypeVar("P", TxProof, ReceiptProof)
+
+
+class StatedProof(Protocol):
+    """A proof in 0x-hex, as it appears in a REST reply or a saved proof document."""
+
+    @property
+    def name(self) -> str: ...
+    @property
+    def kind(self) -> str: ...
+    @property
+    def tx_hash(self) -> str: ...
+    @property
+    def proof(self) -> str: ...
+
+
+class Untrusted(BadSignature):
+    """A node's answer failed verification."""
+
+    code = "untrusted"
+
+
+class LaterEpoch(Untrusted):
+    """A certificate is from an epoch whose validators are not known yet. The handovers up to `epoch` name them."""
+
+    def __init__(self, epoch: int) -> None:
+        super().__init__(f"no node proved the validators of epoch {epoch}", field="proof")
+        self.epoch = epoch
+
+
+@dataclass(frozen=True, slots=True)
+class CertifiedResult:
+    """A result that a quorum of the consortium certified."""
+
+    task: OfferId
+    code: ResultCode
+    result_digest: bytes
+    """The digest of the code and the output; see `salted_digest`."""
+    cipher_digest: bytes
+    """The digest of the encrypted output."""
+    fuel_used: int
+    executor: int
+    """The number of the server that computed the result."""
+    height: int
+    """The height of the block that holds the result's transaction."""
+
+
+class Trust:
+    """Verifies the ledger's proofs, starting from a genesis document. It remembers the validators of each epoch."""
+
+    __slots__ = ("domain", "genesis", "handovers", "id", "market", "terms", "validators")
+
+    def __init__(self, genesis: Genesis) -> None:
+        self.genesis = genesis
+        self.id = genesis.id
+        self.domain = genesis.ledger_domain()
+        """The EIP-712 domain of the ledger's signatures."""
+        self.market = genesis.market_domain()
+        """The EIP-712 domain of the signatures that the contract checks."""
+        self.validators: tuple[bytes, ...] = genesis.addresses
+        """The validators' addresses in the newest known epoch."""
+        self.handovers: list[Handover] = []
+        """The handover that ended each earlier epoch, from epoch 0 on."""
+        self.terms: dict[int, tuple[int, ServerTerms]] = {}
+        """The newest proven terms of each server, with the block height of the proof."""
+
+    @classmethod
+    def from_document(cls, document: bytes, pinned: bytes | None) -> "Trust":
+        """Build a Trust from a genesis document. Raises Untrusted unless `pinned` is its hash or None."""
+        trust = cls(Genesis.from_bytes(document))
+        if pinned is not None and trust.id != pinned:
+            raise Untrusted(
+                f"the node's genesis id is {hex0x(trust.id)}, pinned is {hex0x(pinned)}",
+                field="genesis_id",
+                fix="use a node of the pinned consortium, or forget the pin if the deployment was made anew",
+            )
+        return trust
+
+    @property
+    def epoch(self) -> int:
+        """The newest epoch whose validators are known."""
+        return len(self.handovers)
+
+    def add_handover(self, proof: str) -> None:
+        """Verify a handover in 0x-hex and advance to the next epoch. Raises Untrusted if the handover is invalid."""
+        handover = decode(unhex(proof), Handover)
+        failure = check_handover(handover, self.validators, self.domain, self.epoch)
+        if failure is not None:
+            raise Untrusted(f"handover to epoch {self.epoch + 1}: {failure}", field="handover")
+        self.handovers.append(handover)
+        self.validators = handover.addresses
+
+    def _epoch_context(self, certificate: Certificate) -> tuple[tuple[bytes, ...], Domain, int]:
+        """Return the validators, domain and epoch to verify a certificate against.
+
+        Raises Untrusted if its epoch is not known yet, or ended before its height.
+        """
+        epoch, height = certificate.vote.epoch, certificate.vote.height
+        if epoch > self.epoch:
+            raise LaterEpoch(epoch)
+        if epoch < self.epoch and height > self.handovers[epoch].header.height:
+            raise Untrusted(f"epoch {epoch} ended before height {height}", field="proof")
+        validators = self.handovers[epoch - 1].addresses if epoch else self.genesis.addresses
+        return validators, self.domain, epoch
+
+    def server_key(self, server: rest.Server) -> SealingPublicKey:
+        """Return a server's RSA key. Raises Untrusted unless the hash of its key document is certified."""
+        if server.keys is None:
+            raise Refused(f"server {server.id} has published no key document yet", field="source")
+        document = _verify_key_document(server.id, server.keys, self._server_terms(server.id).meta_hash)
+        return parse_public_key(document.rsa_spki)
+
+    def signer(self, server: int) -> bytes:
+        """Return the address that a server signs with."""
+        return self._server_terms(server).signer
+
+    def _server_terms(self, server: int) -> ServerTerms | GenesisServer:
+        """Return a server's newest proven terms, or else its entry in the genesis document."""
+        if server in self.terms:
+            _height, terms = self.terms[server]
+            return terms
+        for entry in self.genesis.servers:
+            if entry.id == server:
+                return entry
+        raise Refused(f"no server {server} in the genesis document", field="server")
+
+    def verify_state(self, proof: str) -> StateProof:
+        """Decode and verify a proof of one value in the ledger's state, given in 0x-hex. Raises Untrusted."""
+        decoded = decode(unhex(proof), StateProof)
+        _raise_on_failure("state", check_state_proof(decoded, *self._epoch_context(decoded.certificate)))
+        return decoded
+
+    def verify_states(self, proof: str) -> Iterable[StateProof]:
+        """Like `verify_state`, for a proof of several values."""
+        decoded = decode(unhex(proof), StateProofs)
+        _raise_on_failure("state", check_state_proofs(decoded, *self._epoch_context(decoded.certificate)))
+        return decoded.single_proofs()
+
+    def verify_servers(
+        self, listed: Sequence[rest.Server], proofs: Iterable[StateProof], now_ms: int
+    ) -> list[rest.Server]:
+        """Return the listed servers with their terms, keys, URLs and liveness replaced by the certified values.
+
+        Load and reputation stay as the node reported them. Raises Untrusted if `proofs` lacks a server.
+        """
+        proven = {proof.key: proof for proof in proofs}
+        for number in {*(s.id for s in listed), *(s.id for s in self.genesis.servers)}:
+            proof = proven.get(server_key(number))
+            if proof is None or proof.value is None:
+                raise Untrusted(f"the node does not prove what server {number} asks", field="servers")
+            known_height, _ = self.terms.get(number, (0, None))
+            if proof.height >= known_height:  # an older proof must not replace a newer one
+                self.terms[number] = proof.height, read_record(proof.value, ServerTerms)
+        newest_terms = {number: terms for number, (_height, terms) in self.terms.items()}
+        return [_as_certified(server, newest_terms[server.id], now_ms) for server in listed]
+
+    def check_stored(self, offer: Offer, stored: bytes) -> None:
+        """Raise Untrusted unless `stored` is the signature of the source, the server that keeps the offer's input."""
+        digest = Stored(offer.digest(self.market)).digest(self.domain)
+        if recover(digest, stored) != self.signer(offer.source):
+            raise Untrusted(f"Stored is not signed by server {offer.source}", field="stored")
+
+    def verify_receipt(self, proof: ReceiptProof) -> None:
+        """Raise Untrusted unless a quorum certified the receipt."""
+        _raise_on_failure("receipt", check_receipt_proof(proof, *self._epoch_context(proof.certificate)))
+
+    def verify_transaction(self, proof: TxProof) -> None:
+        """Raise Untrusted unless a quorum certified the block that holds the transaction."""
+        _raise_on_failure("transaction", check_tx_proof(proof, *self._epoch_context(proof.certificate)))
+
+    def certified_result(
+        self, task: bytes, cipher_digest: bytes, proofs: Sequence[StatedProof]
+    ) -> CertifiedResult | None:
+        """Return the task's certified result whose ciphertext has `cipher_digest`, or None if `proofs` has none.
+
+        Two proofs are needed. The transaction proof shows what the executor filed, and the receipt proof shows that the
+        ledger accepted it. Results that auditors filed have a different cipher digest, so they do not match.
+        """
+        transactions = {p.tx_hash: p for p in proofs if p.kind == "tx" and p.name == "RESULT_HASH"}
+        for item in proofs:
+            if item.kind != "receipt" or item.name != "RESULT_HASH" or item.tx_hash not in transactions:
+                continue
+            receipt_proof = _decode_proof(item, ReceiptProof)
+            tx_proof = _decode_proof(transactions[item.tx_hash], TxProof)
+            self.verify_receipt(receipt_proof)
+            self.verify_transaction(tx_proof)
+            tx, receipt = tx_proof.tx.tx, receipt_proof.receipt
+            succeeded = tx.digest(self.domain) == receipt.tx_hash and not receipt.code  # code 0 means success
+            if not succeeded or tx.kind != Kind.RESULT_HASH:
+                continue
+            filed = decode(tx.payload, ResultHash)
+            if filed.offer_id != task or filed.cipher_digest != cipher_digest:
+                continue
+            executor = self._server_of(tx.sender)
+            if executor is None:
+                continue
+            return CertifiedResult(
+                task=OfferId(task),
+                code=ResultCode(filed.code),
+                result_digest=filed.result_digest,
+                cipher_digest=cipher_digest,
+                fuel_used=filed.fuel_used,
+                executor=executor,
+                height=tx_proof.headers[0].height,
+            )
+        return None
+
+    def _server_of(self, signer: bytes) -> int | None:
+        """Return the number of the server that signs with this address, or None."""
+        servers = {terms.signer: number for number, (_, terms) in self.terms.items()}
+        servers |= {member.address: member.server for handover in self.handovers for member in handover.members}
+        servers |= {server.signer: server.id for server in self.genesis.servers}
+        return servers.get(signer)
+
+    receipt = verify_receipt  # former name, kept for users' code
+    transaction = verify_transaction  # former name, kept for users' code
+    result = certified_result  # former name, kept for users' code
+
+
+def newest_epoch(proofs: Iterable[StatedProof]) -> int:
+    """Return the newest epoch among the certificates of `proofs`."""
+    decoded: list[ReceiptProof | TxProof] = [
+        _decode_proof(item, ReceiptProof) if item.kind == "receipt" else _decode_proof(item, TxProof) for item in proofs
+    ]
+    return max((proof.certificate.vote.epoch for proof in decoded), default=0)
+
+
+def salted_digest(salt: bytes, code: ResultCode, output: bytes) -> bytes:
+    """Return the digest of a result, as its executor files it on the ledger.
+
+    The salt keeps readers of the ledger from finding a short output by guessing.
+    """
+    return keccak(salt + code.to_bytes(2, "big") + output)
+
+
+def _raise_on_failure(proof_kind: str, failure: str | None) -> None:
+    if failure is not None:
+        raise Untrusted(f"{proof_kind} proof: {failure}", field="proof")
+
+
+def _verify_key_document(server: int, keys: rest.KeyDocument, certified_hash: bytes) -> ServerMetadata:
+    document = decode(unhex(keys.document), ServerMetadata)
+    if document.hash != certified_hash:
+        raise Untrusted(f"the key document of server {server} is not the certified one", field="source")
+    return document
+
+
+def _as_certified(server: rest.Server, terms: ServerTerms, now_ms: int) -> rest.Server:
+    """Replace what a node reported about a server with the values from its certified terms."""
+    keys = server.keys
+    if keys is not None:
+        document = _verify_key_document(server.id, keys, terms.meta_hash)
+        keys = replace(keys, public_url=document.public_url, network_url=document.endpoint)
+    return replace(server, live=terms.is_live(now_ms), credit=terms.credit, advert=_advert_of(terms), keys=keys)
+
+
+def _advert_of(terms: ServerTerms) -> rest.Advert | None:
+    advert = terms.advert
+    if advert is None:
+        return None
+    return rest.Advert(
+        speed=advert.speed,
+        capacity=advert.capacity,
+        slots=advert.slots,
+        ask=advert.ask,
+        uplink=advert.uplink,
+        forward=str(advert.forward),
+        until_ms=advert.until_ms,
+    )
+
+
+def _decode_proof(item: StatedProof, kind: type[P]) -> P:
+    try:
+        return decode(unhex(item.proof), kind)
+    except WireError as error:
+        raise Untrusted(f"proof of {item.name}: {error.detail}", field="proof") from None
+
+
+def hex0x(data: bytes) -> str:
+    return "0x" + data.hex()
+
+
+def unhex(text: str) -> bytes:
+    """Decode a 0x-hex string. Raises WireError."""
+    try:
+        return bytes.fromhex(text.removeprefix("0x"))
+    except ValueError:
+        raise WireError(f"{text[:20]!r} is not 0x-hex") from None
+
+
+def offer_body(offer: Offer) -> rest.OfferBody:
+    """Convert an offer to its REST form."""
+    fields: dict[str, Any] = msgspec.structs.asdict(offer)
+    json: dict[str, Any] = {k: hex0x(v) if isinstance(v, bytes) else v for k, v in fields.items()}
+    return rest.OfferBody(**json)
+
+
+def offer_of(body: rest.OfferBody) -> Offer:
+    """Convert an offer from its REST form."""
+    values: dict[str, Any] = {f: getattr(body, f) for f in Offer.__struct_fields__}
+    fields: dict[str, Any] = {k: unhex(v) if isinstance(v, str) else v for k, v in values.items()}
+    return Offer(**fields)

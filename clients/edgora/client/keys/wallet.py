@@ -1,0 +1,119 @@
+"""A UE's two keys: one signs, and one decrypts results. Both stay on the device, in one file of mode 0600."""
+
+import os
+from pathlib import Path
+from typing import Self
+
+import msgspec
+
+from edgora.crypto.keys import SealingKey
+from edgora.crypto.sign import SigningKey
+from edgora.wire.encoding.eip712 import Domain
+from edgora.wire.errors import Refused
+from edgora.wire.market.transactions import Upload
+from edgora.wire.units import Address
+
+__all__ = ["Wallet", "read_secret_file", "write_secret_file"]
+
+
+def read_secret_file(path: Path) -> bytes:
+    """Read a key file. Raises Refused if it is unreadable, or if other users have access to it."""
+    try:
+        mode = path.stat().st_mode & 0o777
+        data = path.read_bytes()
+    except OSError as error:
+        raise Refused(f"key file {path}: {error.strerror}", field="key") from None
+    if mode & 0o077:
+        raise Refused(f"key file {path} has mode {mode:04o}; others can read it", field="key", fix=f"chmod 600 {path}")
+    return data
+
+
+def write_secret_file(path: Path, data: bytes) -> None:
+    """Write a new file of mode 0600. Raises Refused if the file exists, because a lost key is a lost deposit."""
+    try:
+        path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+        fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+    except OSError as error:
+        exists = isinstance(error, FileExistsError) and path.exists()
+        reason = "exists; it is not overwritten" if exists else f"cannot be made: {error.strerror}"
+        raise Refused(f"key file {path} {reason}", field="key") from None
+    with os.fdopen(fd, "wb") as out:
+        out.write(data)
+        out.flush()
+        os.fsync(out.fileno())
+
+
+class _KeyFile(msgspec.Struct, forbid_unknown_fields=True):
+    version: int
+    address: str
+    signing_key: str
+    sealing_key_pem: str
+
+
+class Wallet:
+    """A UE's signing key (secp256k1) and sealing key (RSA-3072), which decrypts its results."""
+
+    __slots__ = ("sealing", "signing")
+
+    def __init__(self, signing: SigningKey, sealing: SealingKey) -> None:
+        self.signing = signing
+        self.sealing = sealing
+
+    @property
+    def address(self) -> Address:
+        return self.signing.address
+
+    def upload_query(self, domain: Domain, content: bytes) -> str:
+        """Return a URL query parameter with a signature that identifies the uploader.
+
+        `content` is the digest of the uploaded module, or the id of the offer whose input is uploaded. Nodes accept
+        more bytes from an account that the ledger knows than from other uploaders.
+        """
+        return f"signature=0x{self.signing.sign(Upload(content).digest(domain)).hex()}"
+
+    @classmethod
+    def generate(cls) -> Self:
+        """Generate new random keys. The RSA key takes about 0.1 to 1 s."""
+        return cls(SigningKey(os.urandom(32)), SealingKey.generate())
+
+    @classmethod
+    def load(cls, path: Path) -> Self:
+        """Load the keys from a file. Raises Refused if other users have access to it, or if it is not a wallet."""
+        data = read_secret_file(path)
+        try:
+            file = msgspec.json.decode(data, type=_KeyFile)
+            wallet = cls(
+                SigningKey(bytes.fromhex(file.signing_key)), SealingKey.from_pem(file.sealing_key_pem.encode())
+            )
+        except (msgspec.DecodeError, ValueError) as error:
+            raise Refused(f"key file {path} does not hold Edgora keys: {error}", field="key") from None
+        if file.address != "0x" + wallet.address.hex():
+            raise Refused(f"key file {path} names {file.address}, its key is 0x{wallet.address.hex()}", field="key")
+        return wallet
+
+    def save(self, path: Path) -> None:
+        """Write a new file of mode 0600. Raises Refused if the file exists, because a lost key is a lost deposit."""
+        file = _KeyFile(
+            version=1,
+            address="0x" + self.address.hex(),
+            signing_key=self.signing.secret.hex(),
+            sealing_key_pem=self.sealing.to_pem().decode(),
+        )
+        write_secret_file(path, msgspec.json.format(msgspec.json.encode(file), indent=1))
+
+    @classmethod
+    def open(cls, path: Path) -> tuple[Self, bool]:
+        """Load the wallet at `path`, or create it if the file is missing. Return the wallet and whether it is new."""
+        if path.exists():
+            return cls.load(path), False
+        wallet = cls.generate()
+        try:
+            wallet.save(path)
+        except Refused:
+            if path.exists():  # another process created the file meanwhile
+                return cls.load(path), False
+            raise
+        return wallet, True
+
+    def __repr__(self) -> str:
+        return f"Wallet(0x{self.address.hex()})"

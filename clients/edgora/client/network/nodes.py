@@ -1,0 +1,371 @@
+"""Send requests to the nodes that a client knows, with failover and retries.
+
+If a node is late, unreachable or sends an answer that fails verification, the next node is asked. An unreachable node,
+or one that fails verification, is then demoted: for a while it is asked last.
+
+A `Flow` is a generator that yields steps for the client to perform (see `steps`). Up to f validators may lie.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import KW_ONLY, dataclass, field
+from functools import partial
+from typing import TypeVar
+
+import msgspec
+
+from edgora.client.keys.trust import LaterEpoch, Trust, hex0x, unhex
+from edgora.client.network.steps import Flow, Http, Now, Pause, Race, Reply, Tell, Unreachable
+from edgora.released import accepts_former_keywords
+from edgora.wire import errors, rest
+from edgora.wire.ledger.blocks import max_faulty
+from edgora.wire.problems import error_from_response
+
+__all__ = [
+    "PROBE_TIMEOUT_MS",
+    "SILENCE_MESSAGE",
+    "Nodes",
+    "ask",
+    "ask_several",
+    "connect",
+    "decode_reply",
+    "demote_node",
+    "get",
+    "is_reachable",
+    "learn_epochs",
+    "weak_quorum_size",
+]
+
+R = TypeVar("R")
+T = TypeVar("T")
+
+PROBE_TIMEOUT_MS = 500
+"""The timeout of a quick request, such as a probe of whether a node is up."""
+SILENCE_MESSAGE = "no node answers; it goes on by itself once one does"
+"""The progress message for the user when no node answers."""
+_SILENCE_MS = 4_000
+"""The shortest timeout of a GET's first attempt, and the silence after which the user is told.
+
+Later attempts get the request's full timeout.
+"""
+_INFO_PATH = "/v1/info"
+_UNREACHABLE_FIX = "check the URL, and that the node runs"
+_ROUNDS = 4
+"""The most passes over all nodes for one request."""
+_PAUSE_MS = 300
+"""The backoff between passes. It is multiplied by the number of failed passes."""
+_MIN_HEDGE_MS = 300
+"""The shortest wait for a late node before the next node is asked as well."""
+_MAX_HEDGE_MS = 10_000
+"""The longest such wait."""
+_DEMOTION_MS = 30_000
+"""How long a failed node is asked last."""
+_BUSY_BUDGET_MS = 60_000
+"""The total backoff that one request spends on busy nodes (429), in addition to its `_ROUNDS` passes."""
+_BUSY_RETRY_MS = 5_000
+"""The longest backoff before the single retry when one node is busy and another refuses the request."""
+
+
+@dataclass(slots=True)
+class Nodes:
+    """The nodes that a client may ask, and what it has learnt about them."""
+
+    nodes: list[str]
+    """Their base URLs."""
+    _: KW_ONLY
+    pinned: bytes | None = None
+    """The only genesis id to accept. None accepts the first one seen."""
+    trust: Trust | None = None
+    """The verifier of the ledger's proofs. Like `info`, it is None until `connect`."""
+    info: rest.Info | None = None
+    headers: Mapping[str, str] = field(default_factory=dict)
+    """HTTP headers to add to the requests."""
+    preferred: int = 0
+    """The index of the node to ask first, usually the node that answered last."""
+    latency_ms: int = 0
+    """A moving average of recent latency. Timeouts grow with it: under load, extra requests would not help."""
+    demoted: dict[str, int] = field(default_factory=dict)
+    """The URLs of the nodes that are asked last, each with the time (`Now`) at which that ends."""
+    responsive: set[str] = field(default_factory=set)
+    """The URLs of the nodes that answered their latest request."""
+    silence_reported: bool = False
+    """Whether the user has been told that no node answers."""
+
+    def known(self) -> tuple[Trust, rest.Info]:
+        """Return the consortium's `Trust` and `Info`. Raises Unavailable before `connect`."""
+        if self.trust is None or self.info is None:
+            raise errors.Unavailable("not connected yet")
+        return self.trust, self.info
+
+    def ask_order(self) -> list[int]:
+        """Return the indices of the nodes in the order in which to ask them."""
+        rotation = [(self.preferred + step) % len(self.nodes) for step in range(len(self.nodes))]
+        return sorted(rotation, key=lambda index: self.nodes[index] in self.demoted)
+
+    @property
+    def first_node(self) -> str:
+        """The node to ask first."""
+        return self.nodes[self.ask_order()[0]]
+
+    def prefer_next(self) -> None:
+        """Make the next node the preferred one."""
+        order = self.ask_order()
+        if len(order) > 1:
+            self.preferred = order[1]
+
+
+@accepts_former_keywords(session="nodes")
+def ask(
+    nodes: Nodes,
+    method: str,
+    path: str,
+    body: bytes | None = None,
+    *,
+    content_type: str = "application/json",
+    headers: Mapping[str, str] | None = None,
+    node: str | None = None,
+    timeout_ms: int = 15_000,
+    once: bool = False,
+) -> Flow[Reply]:
+    """Send a request to `node`, or to the known nodes in turn, and return the first 2xx reply.
+
+    While a node is late, the next one is asked as well, so the request must be idempotent. Network errors and the
+    statuses 429, 503 and 504 are retried for a few passes over the nodes. Any other error is raised as its typed error,
+    but only if no node succeeds, because a single node may be behind or lie.
+
+    `once` allows only one pass, except that busy nodes are still retried.
+
+    A client's first request is preceded by `connect`, so that nothing else is sent before the consortium is checked.
+    """
+    request = Http(method, path, body, content_type, headers or {}, timeout_ms)
+    among = None if node is None else [node]
+    accepted = yield from ask_several(nodes, request, lambda reply: reply, among=among, single_pass=once)
+    _, first_reply = accepted[0]
+    return first_reply
+
+
+def ask_several(
+    nodes: Nodes,
+    request: Http,
+    accept: Callable[[Reply], T],
+    *,
+    enough: int = 1,
+    among: Sequence[str] | None = None,
+    first_node: str | None = None,
+    long_poll_ms: int = 0,
+    single_pass: bool = False,
+) -> Flow[Sequence[tuple[str, T]]]:
+    """Like `ask`, but return up to `enough` accepted answers as pairs of node URL and value, and at least one.
+
+    `request.url` is a path. `accept` converts a reply to a value, and raises EdgoraError if the reply is malformed or
+    fails verification. `among` replaces the known nodes; its URLs are asked in the given order. `first_node` is asked
+    before them. `long_poll_ms` is how long a node may hold the request; the next node is asked that much later.
+    `single_pass` is the `once` of `ask`.
+    """
+    if nodes.trust is None and request.url != _INFO_PATH:
+        yield from connect(nodes)
+    failed_passes = busy_wait_ms = 0
+    while True:
+        yield from _restore_demoted(nodes)
+        urls = among or [nodes.nodes[index] for index in nodes.ask_order()]
+        if first_node is not None:
+            urls = list(dict.fromkeys((first_node, *urls)))
+        began_ms = yield Now()
+        # The first pass of a plain GET gives up early, so that the user soon learns of silent nodes.
+        short_timeout_ms = max(_SILENCE_MS, 8 * nodes.latency_ms)
+        is_plain_get = request.method == "GET" and not (long_poll_ms or single_pass)
+        gives_up_early = is_plain_get and failed_passes == 0 and short_timeout_ms < request.timeout_ms
+        timed_request = request._replace(timeout_ms=short_timeout_ms) if gives_up_early else request
+        accepted, problems = yield from _run_pass(nodes, timed_request, accept, urls, enough, long_poll_ms)
+        if accepted:
+            nodes.silence_reported = False
+            last_url, _ = accepted[-1]
+            if among is None and last_url in nodes.nodes:
+                nodes.preferred = nodes.nodes.index(last_url)
+            return accepted
+        error = _best_error(problems)
+        busy = next((problem for problem in problems if isinstance(problem, errors.TooMany)), None)
+        transient = isinstance(error, errors.Unavailable | errors.TooMany)
+        if transient:
+            may_wait, max_wait_ms = busy_wait_ms < _BUSY_BUDGET_MS, _BUSY_BUDGET_MS // 2
+        else:  # another node has refused the request, so wait only once
+            may_wait, max_wait_ms = busy_wait_ms <= 0, _BUSY_RETRY_MS
+        if busy is not None and may_wait:  # the busy node may yet accept the request
+            wait_ms = min(busy.retry_after_s * 1000, max_wait_ms)
+            busy_wait_ms += wait_ms
+            yield Pause(wait_ms)
+            continue
+        failed_passes += 1
+        if single_pass or not transient or failed_passes == _ROUNDS:
+            raise error
+        unreachable = error.field == "node"  # `_run_pass` sets this field when a node does not answer
+        if unreachable and not nodes.silence_reported and (yield Now()) - began_ms >= _SILENCE_MS:
+            nodes.silence_reported = True
+            yield Tell("waiting", SILENCE_MESSAGE)
+        yield Pause(_PAUSE_MS * failed_passes)
+
+
+def _run_pass(
+    nodes: Nodes, request: Http, accept: Callable[[Reply], T], urls: Sequence[str], enough: int, long_poll_ms: int
+) -> Flow[tuple[list[tuple[str, T]], list[errors.EdgoraError]]]:
+    """Make one pass over `urls`. Return the accepted (URL, value) pairs and the other nodes' errors."""
+    accepted: list[tuple[str, T]] = []
+    problems: list[errors.EdgoraError] = []
+    headers = {**nodes.headers, **request.headers}
+    while urls and len(accepted) < enough:
+        requests = [request._replace(url=base + request.url, headers=headers) for base in urls]
+        began_ms = yield Now()
+        hedge_delay_ms = min(long_poll_ms + max(_MIN_HEDGE_MS, 2 * nodes.latency_ms), _MAX_HEDGE_MS)
+        answers: Mapping[int, Reply | Unreachable | None]  # by index in `urls`, only for the nodes that were asked
+        answers = yield Race(requests, min(enough - len(accepted), len(urls)), hedge_delay_ms)
+        took_ms = (yield Now()) - began_ms
+        first_answered = isinstance(answers.get(0), Reply)
+        if first_answered and request.method in {"GET", "POST"} and not long_poll_ms:  # not an upload or a long poll
+            nodes.latency_ms = (3 * nodes.latency_ms + took_ms) // 4
+        for index, reply in answers.items():
+            base = urls[index]
+            request_line = f"{request.method} {requests[index].url}"
+            if reply is None:  # late but perhaps healthy, so it keeps its place in the order
+                continue
+            if isinstance(reply, Unreachable):
+                problem: errors.EdgoraError = errors.Unavailable(
+                    f"{request_line}: {reply.reason}", field="node", fix=_UNREACHABLE_FIX
+                )
+            elif reply.status >= 300:  # it refuses, but it works, so it is not demoted
+                nodes.demoted.pop(base, None)
+                problems.append(error_from_response(reply.status, reply.body, request_line))
+                continue
+            else:
+                try:
+                    accepted.append((base, (yield from _accept_reply(nodes, base, accept, reply))))
+                except errors.EdgoraError as invalid:
+                    problem = invalid
+                else:
+                    nodes.demoted.pop(base, None)
+                    nodes.responsive.add(base)
+                    continue
+            problems.append(problem)
+            yield from demote_node(nodes, base)
+        urls = [base for index, base in enumerate(urls) if index not in answers]
+    return accepted[:enough], problems
+
+
+def _accept_reply(nodes: Nodes, base: str, accept: Callable[[Reply], T], reply: Reply) -> Flow[T]:
+    """Return `accept(reply)`. If that needs the validators of a later epoch, fetch them and try again."""
+    while True:
+        try:
+            return accept(reply)
+        except LaterEpoch as later:
+            yield from learn_epochs(nodes, later.epoch, base)
+
+
+def learn_epochs(nodes: Nodes, epoch: int, first_node: str | None = None) -> Flow[None]:
+    """Fetch and verify the handovers up to `epoch`, so that its validators are known.
+
+    `first_node` is the node to ask first. Raises Untrusted if no node has a valid handover.
+    """
+    trust, _ = nodes.known()
+    while trust.epoch < epoch:
+        wanted = trust.epoch + 1
+
+        def check(reply: Reply, wanted: int = wanted) -> None:
+            if trust.epoch < wanted:  # otherwise a concurrent flow has already learnt this epoch
+                trust.add_handover(decode_reply(reply, rest.EpochInfo).handover or "")
+
+        try:
+            yield from ask_several(
+                nodes, Http("GET", f"/v1/epochs/{wanted}"), check, first_node=first_node, single_pass=True
+            )
+        except errors.NotFound:
+            raise LaterEpoch(epoch) from None
+
+
+def _best_error(problems: Sequence[errors.EdgoraError]) -> errors.EdgoraError:
+    """Choose the most informative error: a specific refusal, else NotFound, else an unavailable or busy node."""
+    refusals = [problem for problem in problems if not isinstance(problem, errors.Unavailable | errors.TooMany)]
+    specific = [problem for problem in refusals if not isinstance(problem, errors.NotFound)]
+    candidates = specific or refusals or problems
+    return candidates[0] if candidates else errors.Unavailable("no node given", field="node")
+
+
+def demote_node(nodes: Nodes, base: str) -> Flow[None]:
+    """Move a node to the end of the order for `_DEMOTION_MS`."""
+    nodes.responsive.discard(base)
+    nodes.demoted[base] = (yield Now()) + _DEMOTION_MS
+
+
+def _restore_demoted(nodes: Nodes) -> Flow[None]:
+    """Restore the nodes whose demotion is over to their normal place in the order."""
+    if nodes.demoted:
+        now_ms = yield Now()
+        nodes.demoted = {base: until_ms for base, until_ms in nodes.demoted.items() if until_ms > now_ms}
+
+
+@accepts_former_keywords(session="nodes")
+def get(nodes: Nodes, path: str, kind: type[R], node: str | None = None) -> Flow[R]:
+    """Fetch any resource of the REST API.
+
+    path: The resource's path, such as "/v1/status".
+    kind: The resource's class in `edgora.wire.rest`.
+    node: The base URL of the node to ask. With None, the client's nodes are asked in turn.
+    """
+    among = None if node is None else [node]
+    accepted = yield from ask_several(nodes, Http("GET", path), partial(decode_reply, kind=kind), among=among)
+    _, resource = accepted[0]
+    return resource
+
+
+def decode_reply(reply: Reply, kind: type[R]) -> R:
+    """Decode a JSON reply as `kind`. Raises Unavailable if that fails, as it may with a node of another version."""
+    try:
+        return msgspec.json.decode(reply.body, type=kind)
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        raise errors.Unavailable(f"the node's answer is not a {kind.__name__}: {error}") from None
+
+
+@accepts_former_keywords(session="nodes")
+def connect(nodes: Nodes) -> Flow[rest.Info]:
+    """Fetch the consortium's genesis document and return the platform's description.
+
+    The client's first request does this automatically. From then on the client accepts only this consortium. If you
+    gave a `genesis_id` and a node answers for another consortium, the client drops that node and asks the next. Raises
+    Untrusted if no node is left.
+    """
+    all_nodes = list(nodes.nodes)
+    while True:
+        info = yield from get(nodes, _INFO_PATH, rest.Info)
+        try:
+            trust = Trust.from_document(unhex(info.genesis), nodes.pinned)
+            break
+        except errors.Refused:
+            if len(nodes.nodes) == 1:
+                nodes.nodes = all_nodes
+                raise
+            # `preferred` is the node that just answered.
+            nodes.nodes = [base for i, base in enumerate(nodes.nodes) if i != nodes.preferred]
+            nodes.preferred = 0
+    if nodes.pinned is None:
+        nodes.pinned = trust.id
+        yield Tell("trust", f"first use: trusting consortium {hex0x(trust.id)} on the node's word")
+    nodes.trust, nodes.info = trust, info
+    return info
+
+
+def weak_quorum_size(nodes: Nodes) -> int:
+    """Return f + 1, the fewest nodes sure to include an honest one. Ask as many, and an old proof is found out."""
+    trust, _ = nodes.known()
+    return max_faulty(len(trust.validators)) + 1
+
+
+@accepts_former_keywords(session="nodes")
+def is_reachable(nodes: Nodes, base: str) -> Flow[bool]:
+    """Return whether a node answers within `PROBE_TIMEOUT_MS`. A `responsive` node is not probed."""
+    if base in nodes.responsive:
+        return True
+    reply = yield Http("GET", base + _INFO_PATH, None, headers=nodes.headers, timeout_ms=PROBE_TIMEOUT_MS)
+    if isinstance(reply, Unreachable):
+        yield from demote_node(nodes, base)
+        return False
+    if reply.status >= 300:
+        return False
+    nodes.responsive.add(base)
+    return True

@@ -1,0 +1,1 @@
+"""A task on the device's side, from its offer to its verified result. Start reading at `flow`."""

@@ -1,0 +1,277 @@
+"""Wait for a task's result, verify it and open it.
+
+The request is a long poll that a node answers once the result is certified, so a typical delivery needs one request. A
+poll without a result is repeated on the next node, so that no single node can withhold a result. If too few nodes know
+the task, the client submits it again to several nodes.
+
+A `Flow` is a generator that yields steps for the client to perform (see `steps`). Up to f validators may lie.
+"""
+
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+
+from edgora.client.account.orders import server_url
+from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
+from edgora.client.keys.trust import CertifiedResult, Untrusted, hex0x, newest_epoch, salted_digest
+from edgora.client.network.nodes import PROBE_TIMEOUT_MS, ask_several, decode_reply, get, learn_epochs, weak_quorum_size
+from edgora.client.network.steps import Done, Flow, Http, Now, Pause, Tell, UnixTime, Unreachable, WriteJournal
+from edgora.client.tasks.inputs import upload_to_executor
+from edgora.client.tasks.ticket import Ticket
+from edgora.client.tasks.transactions import post_task_action
+from edgora.client.tasks.watch import (
+    NO_RESULT_STATES,
+    PAST_ASSIGNED,
+    EndReports,
+    has_result,
+    retry_not_found,
+    timeout_error,
+    watch,
+)
+from edgora.crypto.results import open_result
+from edgora.crypto.seal import Context, Envelope, SealError, open_sealed
+from edgora.wire import rest
+from edgora.wire.errors import EdgoraError, NotFound, Refused, RuleRefused
+from edgora.wire.ledger.blocks import Kind
+from edgora.wire.market.transactions import Dispute, ResultCode
+from edgora.wire.tasks.inputs import RunLog
+from edgora.wire.units import OfferId, Wei, cost_wei
+
+__all__ = ["Delivery", "deliver"]
+
+_DISPUTE_LANE = 2
+"""The lane (numbered sequence of transactions) for disputes. By default, tasks use lane 0 and cancellations lane 1."""
+_FIRST_POLL_MS = 600
+"""The duration of the first long poll. It is halved for a node that has not answered recently."""
+_HELD_ALONE_MS = 10_000
+"""The longest duration of a long poll. A client with only one node always uses it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Delivery:
+    """A task's result. A quorum certified it, and it was sealed so that only this UE can open it."""
+
+    task: OfferId
+    code: ResultCode
+    """How the run ended. Check that it is `ResultCode.OK` before you use `output`."""
+    output: bytes
+    fuel_used: int
+    cost: Wei
+    """The price of the fuel used, in wei. It excludes any settlement fee."""
+    executor: int
+    """The number of the server that computed the result."""
+    certified: CertifiedResult
+    sealed: rest.SealedResult
+    proofs: rest.TaskProofs
+    log: RunLog | None = None
+    """Why the run ended, its exit status and its stderr, as the executor reports them. None if there is no log."""
+
+
+class _ExecutorLied(Untrusted):
+    """A certified result does not decrypt, or does not match its digest."""
+
+
+def deliver(session: Session, ticket: Ticket, patience_ms: int = 600_000) -> Flow[Delivery]:
+    """Wait for a task's result, verify it against the quorum's certificate, and decrypt it.
+
+    If a certified result does not decrypt or does not match its digest, the client disputes it.
+
+    Raises Refused with the reason if the task ends without a result, Untrusted if the nodes' answers fail verification,
+    and Unknown if there is no result after `patience_ms`.
+    """
+    began_ms = yield UnixTime()
+    try:
+        delivery = yield from _deliver(session, ticket, patience_ms)
+    except EdgoraError as error:
+        yield Done("deliver", ticket.task, began_ms, (yield UnixTime()), error.detail)
+        raise
+    yield Done("deliver", ticket.task, began_ms, (yield UnixTime()))
+    return delivery
+
+
+def _deliver(session: Session, ticket: Ticket, patience_ms: int) -> Flow[Delivery]:
+    start_ms = yield Now()
+    last_why = ""
+    if session.reports_progress:  # follow the task's events first, to report them as progress
+        last_why = (yield from watch(session, ticket.task, PAST_ASSIGNED, patience_ms)).why
+    path = f"/v1/tasks/{hex0x(ticket.task)}"
+    end_reports = EndReports(session)
+    responders: set[int] = set()  # node indices; after a request, `session.preferred` is the node that answered
+    polls = 0
+    forged_results = 0
+    disputed = False
+    resubmitted = False
+
+    def poll() -> Flow[rest.TaskDelivery]:
+        """Poll for the task. If no node knows it, or the polls reach too few nodes, resubmit it once and poll again."""
+        nonlocal resubmitted
+        try:
+            answer = yield from _poll_delivery(session, path, polls)
+        except NotFound:
+            if resubmitted:
+                raise
+        else:
+            is_repeat = session.preferred in responders
+            reaches_too_few = is_repeat and len(responders) < weak_quorum_size(session)
+            responders.add(session.preferred)
+            if resubmitted or answer.result is not None or not reaches_too_few:
+                return answer
+        resubmitted = True
+        yield from _resubmit(session, ticket)
+        return (yield from _poll_delivery(session, path, polls))
+
+    while True:
+        answer = yield from retry_not_found(poll, patience_ms)
+        state = answer.task
+        if state.why != last_why:
+            last_why = state.why
+            yield Tell(state.state.lower(), last_why)
+        if answer.result is not None:
+            try:
+                delivery = yield from _verify_and_open(session, ticket, answer.result, answer.proofs)
+                break
+            except _ExecutorLied as error:  # dispute once, then wait for the auditors' result
+                if disputed or ticket.secret is None:  # a ticket of an old release has no secret
+                    raise
+                disputed = True
+                yield from _dispute(session, ticket.task, error, patience_ms)
+                continue
+            except Refused:  # this node sent a forged result, so ask the next one
+                forged_results += 1
+                if forged_results == len(session.nodes):
+                    raise
+        elif state.state in NO_RESULT_STATES or (state.state in PAST_ASSIGNED and not has_result(state)):
+            believed = end_reports.record_report()  # one node's word is not enough
+            if believed:
+                fix = "nothing was charged; submit it again"
+                raise Refused(f"the task ended without a result: {last_why}", field="task", fix=fix)
+        else:
+            end_reports.record_denial()
+            if (yield Now()) - start_ms > patience_ms:
+                raise timeout_error(state, patience_ms)
+            yield from upload_to_executor(session, state)  # only if an executor could not fetch the input
+            if state.state in PAST_ASSIGNED:
+                yield Pause(100)  # this node cannot reach the servers that hold the result
+        polls += 1
+        session.prefer_next()
+    session.sealed_inputs.pop(ticket.task, None)
+    certified = delivery.certified
+    yield WriteJournal(ticket.task, "delivered", {"code": certified.code.name, "fuel_used": certified.fuel_used})
+    yield Tell("verified", f"certified by a quorum at height {certified.height}, run by server {certified.executor}")
+    return delivery
+
+
+def _resubmit(session: Session, ticket: Ticket) -> Flow[None]:
+    """Submit the task again to f + 1 nodes, in case the node that accepted it did not pass it on."""
+    request = Http("POST", f"/v1/tasks?timeout_ms={_FIRST_POLL_MS}", ticket.body)
+    with suppress(EdgoraError):
+        yield from ask_several(session, request, lambda _: None, enough=weak_quorum_size(session), single_pass=True)
+
+
+def _poll_delivery(session: Session, path: str, polls: int) -> Flow[rest.TaskDelivery]:
+    """Long-poll for the task's state, proofs and result. The node answers once it has a certified result or times out.
+
+    The duration doubles with each earlier poll (`polls`), so that busy nodes are not polled constantly.
+    """
+    if len(session.nodes) == 1:
+        long_poll_ms = _HELD_ALONE_MS
+    else:
+        first_ms = _FIRST_POLL_MS if session.first_node in session.responsive else _FIRST_POLL_MS // 2
+        long_poll_ms = min(first_ms * 2**polls, _HELD_ALONE_MS)
+    try:
+        request = Http("GET", f"{path}/delivery?timeout_ms={long_poll_ms}")
+        answers = yield from ask_several(
+            session, request, partial(decode_reply, kind=rest.TaskDelivery), long_poll_ms=long_poll_ms
+        )
+    except NotFound as error:
+        if error.field is not None:
+            raise  # the route exists, but the task is unknown
+        return (yield from _fetch_in_parts(session, path))
+    _, answer = answers[0]
+    return answer
+
+
+def _fetch_in_parts(session: Session, path: str) -> Flow[rest.TaskDelivery]:
+    """Fetch the same data in separate requests, for old nodes (release 398c6e2) without the `/delivery` route."""
+    state = yield from get(session, path, rest.Task)
+    proofs = yield from get(session, f"{path}/proof", rest.TaskProofs)
+    result = None
+    if has_result(state) and state.state not in NO_RESULT_STATES and any(p.name == "RESULT_HASH" for p in proofs.items):
+        result = yield from get(session, f"{path}/result", rest.SealedResult)
+    else:
+        yield Pause(150)  # these requests are not long polls, so pace them here
+    return rest.TaskDelivery(task=state, proofs=proofs, result=result)
+
+
+def _verify_and_open(
+    session: Session, ticket: Ticket, sealed: rest.SealedResult, proofs: rest.TaskProofs
+) -> Flow[Delivery]:
+    """Verify and decrypt a result. Raises Refused if it is forged."""
+    offer = ticket.offer
+    trust, _ = session.known()
+    envelope = Envelope.from_jwe(sealed.envelope)
+    yield from learn_epochs(session, newest_epoch(proofs.items))
+    certified = trust.certified_result(ticket.task, envelope.cipher_digest, proofs.items)
+    if certified is None:
+        raise Untrusted("the sealed result is not one that was certified for this task", field="result")
+    context = Context(trust.genesis.chain_id, trust.id, offer.ue, offer.nonce, offer.module_digest)
+    sealing_key = session.wallet.sealing
+    try:
+        output = open_result(envelope, certified.result_digest, ticket.secret, ticket.task, sealing_key, context)
+    except SealError as error:
+        raise _ExecutorLied(f"server {certified.executor} sealed a result that does not open: {error.detail}") from None
+    if salted_digest(ticket.salt, certified.code, output) != certified.result_digest:
+        raise _ExecutorLied(f"server {certified.executor} sealed another result than it filed", field="result")
+    log = None
+    is_bundled = bool(ticket.label)  # the label is the kernel's name, and empty for the user's own program
+    if certified.code is not ResultCode.OK or not is_bundled:  # bundled kernels log nothing on success
+        log = yield from _fetch_log(session, ticket.task, certified.executor, context)
+    return Delivery(
+        task=ticket.task,
+        code=certified.code,
+        output=output,
+        fuel_used=certified.fuel_used,
+        cost=cost_wei(certified.fuel_used, offer.price),
+        executor=certified.executor,
+        certified=certified,
+        sealed=sealed,
+        proofs=proofs,
+        log=log,
+    )
+
+
+def _dispute(session: Session, task: OfferId, lie: _ExecutorLied, patience_ms: int) -> Flow[None]:
+    """Dispute the result and wait for the audit's verdict. Raises Untrusted if the result cannot be disputed."""
+    yield Tell("disputed", f"{lie.detail}; auditors compute it again before anything is paid")
+    refusal: str | None = None
+    try:
+        yield from post_task_action(session, "dispute", Kind.DISPUTE, Dispute(task), _DISPUTE_LANE)
+    except EdgoraError as error:
+        if not isinstance(error, RuleRefused) or error.rule != "NOT_DISPUTABLE":
+            raise _undisputable_error(lie, error.detail) from None
+        refusal = error.detail  # another process with our key, or an auditor, may have disputed it already
+    state = yield from watch(session, task, PAST_ASSIGNED - {"DONE"}, patience_ms)  # in DONE, the lie still stands
+    if refusal is not None and state.state not in NO_RESULT_STATES:
+        raise _undisputable_error(lie, refusal)
+
+
+def _undisputable_error(lie: _ExecutorLied, why: str) -> Untrusted:
+    return Untrusted(f"{lie.detail}; it cannot be disputed: {why}", field="result")
+
+
+def _fetch_log(session: Session, task: bytes, executor: int, context: Context) -> Flow[RunLog | None]:
+    """Fetch the run's log from the executor. Return None on any error, because the result is valid without the log."""
+    try:
+        platform = yield from get_listing(session, CACHE_TTL_MS)
+        url = next((server_url(session, server) for server in platform.servers if server.id == executor), None)
+        if url is None:
+            return None
+        reply = yield Http(
+            "GET", f"{url}/v1/tasks/{hex0x(task)}/log", headers=session.headers, timeout_ms=PROBE_TIMEOUT_MS
+        )
+        if isinstance(reply, Unreachable) or reply.status >= 300:
+            return None
+        envelope = Envelope.from_jwe(decode_reply(reply, rest.JweEnvelope))
+        return RunLog.unpack(open_sealed(envelope, session.wallet.sealing, context, None).plaintext)
+    except EdgoraError:
+        return None

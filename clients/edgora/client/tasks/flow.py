@@ -1,0 +1,312 @@
+"""The life cycle of a task on the UE's side, shared by the blocking and the asynchronous client.
+
+    submit   seal and upload the input, fund the account, sign the task and put it on the ledger; returns a Ticket
+    deliver  wait for the result, verify it and open it; returns a Delivery
+    finish   wait until the task is paid or refunded
+    cancel   withdraw a task that has no executor yet
+    resume   continue after a crash
+
+Each is a `Flow`: a generator that yields steps for the client to perform (see `steps`). The source is the server that
+receives the input.
+
+`trust` verifies prices, keys and results before the client relies on them. Whatever must survive a crash is written to
+the journal before it is sent. An unanswered request may still have arrived, so a retry sends the same bytes, and the
+ledger executes them only once.
+
+A typical task needs three requests: PUT the input, POST the task, GET the delivery. The session has cached everything
+else from earlier tasks.
+"""
+
+from collections.abc import Mapping, Sequence
+from functools import partial
+from itertools import count
+from typing import Any
+
+import msgspec
+
+from edgora.client.account.funding import CLOCK_SLACK_S, fund, sign_voucher
+from edgora.client.account.orders import Order, Quote
+from edgora.client.account.session import CACHE_TTL_MS, Session, account, get_listing, require_quorum, retry_unavailable
+from edgora.client.keys.trust import hex0x, offer_body
+from edgora.client.network.nodes import ask_several, connect, decode_reply
+from edgora.client.network.steps import (
+    AcquireMutex,
+    Done,
+    Flow,
+    Http,
+    Now,
+    OpenLock,
+    Pause,
+    ReadJournal,
+    Tell,
+    UnixTime,
+    WriteJournal,
+)
+from edgora.client.tasks.delivery import Delivery, deliver
+from edgora.client.tasks.journal import FINAL_STAGES
+from edgora.client.tasks.offers import PreparedOffer, SourceFailed, ensure_funds, prepare_offer
+from edgora.client.tasks.ticket import Ticket, ticket_of
+from edgora.client.tasks.transactions import is_seq_conflict, next_seq, next_tx, post_task_action
+from edgora.client.tasks.watch import finish
+from edgora.crypto.results import result_secret
+from edgora.wire import rest
+from edgora.wire.encoding.codec import encode
+from edgora.wire.errors import Conflict, EdgoraError, Refused, RuleRefused, Unavailable
+from edgora.wire.ledger.blocks import Kind
+from edgora.wire.market.transactions import Cancel, TaskPayload
+from edgora.wire.units import OfferId
+
+__all__ = ["Delivery", "Ticket", "cancel", "deliver", "finish", "fund", "resume", "submit", "ticket_of"]
+
+_EXECUTE_WAIT_MS = 5_000
+"""How long a node waits for the ledger to execute a task. Then the client checks for a quorum and retries."""
+_RETENTION_MS = 3_600_000
+"""How long nodes keep ended tasks."""
+_SUBMIT_PATH = f"/v1/tasks?timeout_ms={_EXECUTE_WAIT_MS}"
+_STALE_OFFER_RULES = frozenset(
+    ("DEADLINE_TOO_FAR", "DEADLINE_TOO_SOON", "FUEL_TOO_LARGE", "NOT_AUDITABLE", "PRICE_TOO_LOW", "VOUCHER_TOO_LATE")
+)
+"""Refusals which suggest that the offer was based on servers' stale adverts, or on a node's wrong clock."""
+_TRANSIENT_RULES = frozenset(("LOCK_UNKNOWN", "CHAIN_NOT_SEEN", "UNKNOWN_SENDER", "VOUCHER_SHORT"))
+"""Refusals that may pass: the transaction was signed from stale account data, or the refusing node is behind."""
+_RETRY_PAUSE_MS = 250
+_DEPOSIT_RETRIES = 4
+"""How often a refusal for a short deposit is retried with refreshed account data."""
+
+
+def submit(
+    session: Session,
+    order: Order,
+    agreed: Quote | None = None,
+    remark: Mapping[str, str] | None = None,
+    patience_ms: int = 120_000,
+) -> Flow[Ticket]:
+    """Put an order on the ledger, and return its ticket once the ledger has executed the transaction.
+
+    If your deposit is too small and the platform has a development faucet, the client tops the deposit up.
+
+    agreed: A quote that the user has accepted. Its price is kept, and its deadline counts from now.
+    remark: Your own fields for the journal. They are written with the signed task, so a crash loses both or neither.
+    patience_ms: The timeout for each of these waits: live servers, a quorum of validators, a deposit, the transaction.
+    """
+    began_ms = yield UnixTime()
+    yield AcquireMutex()  # only one flow signs at a time; released when this flow ends
+    ticket = yield from _submit(session, order, agreed, remark or {}, patience_ms)
+    session.last_accepted_ms = yield UnixTime()
+    yield Done("submit", ticket.task, began_ms, session.last_accepted_ms)
+    return ticket
+
+
+def _submit(
+    session: Session,
+    order: Order,
+    agreed: Quote | None,
+    remark: Mapping[str, str],
+    patience_ms: int,
+    earlier: Ticket | None = None,
+    *,
+    is_retry: bool = False,
+) -> Flow[Ticket]:
+    """Submit with the session's cached data. If that fails, refresh the data and submit again.
+
+    `earlier` is a refused ticket for the same order. The new transaction reuses its sequence number, so at most one of
+    the two is executed, even if the refusing node lied. `is_retry` means that one source has already failed.
+    """
+    use_cache = session.is_cache_fresh((yield UnixTime()))
+    try:
+        prepared = yield from prepare_offer(session, order, agreed, patience_ms, use_cache=use_cache, is_retry=is_retry)
+    except EdgoraError as error:
+        source_failed = isinstance(error, SourceFailed)
+        if is_retry or not (use_cache or source_failed):
+            cause = error.__cause__ if source_failed else None  # SourceFailed only wraps the real error
+            raise (cause or error) from None
+        session.clear_cache()
+        return (yield from _submit(session, order, agreed, remark, patience_ms, earlier, is_retry=source_failed))
+    funds = prepared.funds or (yield from account(session))
+    funds = yield from ensure_funds(session, order, prepared.quote, funds, patience_ms)
+    retry_until_ms = (yield Now()) + patience_ms
+    if order.lock:  # paid from money locked on the chain for this task, not by a voucher on the deposit
+        lock_lag_ms = yield from _lock_funds(session, prepared)
+        retry_until_ms += lock_lag_ms
+    for attempt in count():
+        seq = next_seq(funds, order.lane) if earlier is None else earlier.submission.seq
+        ticket = yield from _sign_task(session, prepared, remark, funds, seq)
+        try:  # ask the source first: it has just answered, and it knows the account state that was used
+            yield from post_submission(session, ticket.task, ticket.body, patience_ms, prepared.quote.source_url)
+        except RuleRefused as error:
+            refusal = error
+        else:
+            if not order.lock:
+                session.max_owed_wei += prepared.quote.maximum
+            return ticket
+        if use_cache and refusal.rule in _STALE_OFFER_RULES:
+            session.clear_cache()
+            session.prefer_next()  # in case this node's clock is wrong
+            return (yield from _submit(session, order, agreed, remark, patience_ms, ticket))
+        retryable = yield from _is_retryable(refusal, attempt, retry_until_ms)
+        if earlier is not None and refusal.rule == "DUPLICATE":  # `earlier` may have been executed after all
+            on_ledger = yield from _resend(session, earlier.task, earlier.body)
+            if on_ledger:
+                return earlier
+            earlier = None  # its sequence number is used up, so it can never be ordered
+        elif not retryable:
+            yield from require_quorum(session)  # a missing quorum may be the real cause; if so, raise that instead
+            raise refusal
+        if attempt > 0:  # refreshing the account did not help, so this node is behind
+            session.prefer_next()
+            yield Pause(_RETRY_PAUSE_MS)
+        funds = yield from account(session)
+    raise AssertionError("the loop returns or raises")
+
+
+def _is_retryable(refusal: RuleRefused, attempt: int, until_ms: int) -> Flow[bool]:
+    """Return whether to sign again with refreshed account data. `attempt` counts from 0."""
+    if refusal.rule == "DEPOSIT_SHORT":
+        return attempt < _DEPOSIT_RETRIES
+    if refusal.rule in _TRANSIENT_RULES or is_seq_conflict(refusal):
+        now_ms: int = yield Now()
+        return now_ms < until_ms
+    return False
+
+
+def _lock_funds(session: Session, prepared: PreparedOffer) -> Flow[int]:
+    """Lock the task's maximum cost until its latest possible payment. Return the ms until the ledger sees the lock."""
+    trust, _ = session.known()
+    platform = yield from get_listing(session, CACHE_TTL_MS)
+    lag_ms = 1000 * platform.info.chain_lag_s
+    left_ms = prepared.offer.deadline_ms - platform.to_node_time((yield UnixTime()))
+    if lag_ms >= left_ms:
+        raise Refused(
+            f"on this chain a lock counts after {lag_ms // 1000} s, and the task ends in {max(0, left_ms) // 1000} s",
+            field="lock",
+            fix="pay from a deposit, or give the task more time",
+        )
+    params = trust.genesis.market
+    audits_ms = 2 * (params.draw_ms + params.audit_max_ms)  # auditors are drawn at most twice
+    # After the deadline, the result may still be filed, then audited, and then wait for a batch of payments.
+    latest_payment_ms = prepared.offer.deadline_ms + params.file_ms + audits_ms + params.batch_ms
+    end_s = -(-latest_payment_ms // 1000) + -(-params.margin_ms // 1000) + CLOCK_SLACK_S  # both rounded up
+    yield OpenLock(prepared.offer.digest(trust.market), prepared.quote.maximum, end_s)
+    return lag_ms
+
+
+def _sign_task(
+    session: Session, prepared: PreparedOffer, remark: Mapping[str, str], funds: rest.Account, seq: int
+) -> Flow[Ticket]:
+    """Sign the transaction that carries the offer, write it to the journal, and return the ticket."""
+    order, offer = prepared.order, prepared.offer
+    trust, _ = session.known()
+    voucher = None
+    if not order.lock:
+        platform = yield from get_listing(session, CACHE_TTL_MS)
+        voucher = yield from sign_voucher(session, offer, funds, platform.to_node_time((yield UnixTime())))
+    payload = encode(TaskPayload(offer, prepared.source_signature, voucher))
+    tx = next_tx(session, Kind.TASK, order.lane, seq, payload, funds)
+    tx_hash = tx.digest(trust.domain)
+    voucher_body = None
+    if voucher is not None:
+        voucher_body = rest.VoucherBody(
+            cap=str(int.from_bytes(voucher.cap, "big")),
+            valid_until_s=voucher.valid_until_s,
+            signature=hex0x(voucher.signature),
+        )
+    submission = rest.TaskSubmission(
+        offer=offer_body(offer),
+        stored=hex0x(prepared.source_signature),
+        lane=tx.lane,
+        seq=tx.seq,
+        valid_until_height=tx.valid_until,
+        signature=hex0x(session.wallet.signing.sign(tx_hash)),
+        result_key=hex0x(session.wallet.sealing.public.spki),
+        voucher=voucher_body,
+    )
+    task = OfferId(offer.digest(trust.market))
+    salt = prepared.content_key.result_salt
+    secret = result_secret(prepared.content_key)
+    fields: dict[str, Any] = {
+        **remark,
+        "label": order.label,
+        "salt": hex0x(salt),
+        "secret": hex0x(secret),
+        "tx_hash": hex0x(tx_hash),
+        "genesis_id": hex0x(trust.id),
+        "nodes": session.nodes,
+        "submission": msgspec.json.encode(submission).decode(),
+    }
+    yield WriteJournal(task, "signed", fields)
+    return Ticket(task, offer, salt, tx_hash, order.label, fields, secret)
+
+
+def post_submission(
+    session: Session, task: bytes, body: bytes, patience_ms: int = 120_000, first_node: str | None = None
+) -> Flow[None]:
+    """Post a signed submission. This is idempotent: the ledger executes it at most once.
+
+    While the outcome is unknown, the same bytes are sent again, because a new offer could make the task run twice.
+    `first_node` is the node to ask first.
+    """
+
+    def post() -> Flow[Sequence[tuple[str, rest.TaskAccepted]]]:
+        request = Http("POST", _SUBMIT_PATH, body, timeout_ms=2 * _EXECUTE_WAIT_MS)
+        accept = partial(decode_reply, kind=rest.TaskAccepted)
+        try:
+            return (yield from ask_several(session, request, accept, first_node=first_node, single_pass=True))
+        except Conflict as conflict:  # another process with our key was faster; retry until its transaction is executed
+            raise Unavailable(conflict.detail, field=conflict.field) from None
+
+    try:
+        ((_, accepted),) = yield from retry_unavailable(session, post, patience_ms)
+    except RuleRefused as refusal:
+        if refusal.rule != "OFFER_SEEN":
+            raise
+        yield WriteJournal(task, "accepted", {})
+        yield Tell("ordered", "on the ledger by an earlier signature, whose answer was lost")
+        return
+    yield WriteJournal(task, "accepted", {"height": accepted.height})
+    yield Tell("ordered", f"on the ledger at height {accepted.height}: {accepted.task.why}")
+
+
+def _resend(session: Session, task: bytes, body: bytes) -> Flow[bool]:
+    """Resend a submission that may already have arrived. Return True if it is on the ledger, False if it is refused.
+
+    A refusal is final, and is recorded in the journal.
+    """
+    try:
+        yield from post_submission(session, task, body)
+    except RuleRefused as refusal:
+        yield WriteJournal(task, "refused", {"rule": refusal.rule, "why": refusal.detail})
+        return False
+    return True
+
+
+def cancel(session: Session, task: bytes, lane: int = 1) -> Flow[rest.Task]:
+    """Cancel a task that is still OPEN, which means that it has no executor. Raises RuleRefused otherwise."""
+    if session.trust is None:
+        yield from connect(session)
+    yield AcquireMutex()
+    return (yield from post_task_action(session, "cancel", Kind.CANCEL, Cancel(task), lane))
+
+
+def resume(session: Session) -> Flow[list[Ticket]]:
+    """Return the tickets of the journal's unfinished tasks, to continue after a crash or restart.
+
+    Submissions that may not have reached the ledger are sent again. The result leaves out tasks that the ledger
+    refuses, tasks of other consortia, and tasks delivered so long ago that the nodes no longer keep them.
+    """
+    tickets = []
+    for task, fields in (yield ReadJournal()).items():
+        if fields["stage"] in FINAL_STAGES or "submission" not in fields:
+            continue
+        if session.trust is None:
+            yield from connect(session)
+        trust, _ = session.known()
+        if fields.get("genesis_id", hex0x(trust.id)) != hex0x(trust.id):
+            continue
+        if fields["stage"] == "signed":  # no node has confirmed it
+            on_ledger = yield from _resend(session, task, fields["submission"].encode())
+            if not on_ledger:
+                continue
+        ticket = ticket_of(task, fields)
+        if fields["stage"] != "delivered" or (yield UnixTime()) < ticket.offer.deadline_ms + _RETENTION_MS:
+            tickets.append(ticket)
+    return tickets

@@ -1,0 +1,193 @@
+"""Turn an order into an offer, and upload its sealed input to a source. No payment is signed here.
+
+An order is what the user wants computed; an offer is its priced form for the ledger. The source is the server that
+receives the input and forwards it to the server that computes. A `bid` is the quote chosen for an order: its price,
+source and deadline. An order with `lock` pays from money locked for that task alone, not from the UE's deposit.
+"""
+
+from dataclasses import replace
+from io import BytesIO
+from typing import Any, NamedTuple
+
+from edgora.client.account.funding import deposit
+from edgora.client.account.orders import Order, Quote, compute_quote, module_digest, module_name, quote, settlement_fee
+from edgora.client.account.session import CACHE_TTL_MS, Session, account, get_listing, require_quorum, retry_unavailable
+from edgora.client.keys.trust import unhex
+from edgora.client.network.nodes import ask, demote_node, is_reachable
+from edgora.client.network.steps import Entropy, Flow, Tell, UnixTime
+from edgora.client.tasks.inputs import cache_input, upload_input
+from edgora.crypto.seal import ContentKey, Context, Envelope, seal
+from edgora.wire import rest
+from edgora.wire.errors import EdgoraError, NotFound, Refused
+from edgora.wire.market.transactions import Offer, OfferFlag
+
+__all__ = ["PreparedOffer", "SourceFailed", "ensure_funds", "prepare_offer"]
+
+_RETRY_UPLOAD_TIMEOUT_MS = 60_000
+"""The upload timeout after a first source has failed."""
+_FIRST_UPLOAD_TIMEOUT_MS = 500
+"""The shortest upload timeout for the first source; see `_upload_options`."""
+_TOP_UP_TASKS = 10
+"""A top-up from the faucet covers at least this many tasks like the current one."""
+
+
+class SourceFailed(EdgoraError):
+    """The source did not accept the module or the input. `__cause__` holds the reason."""
+
+
+class PreparedOffer(NamedTuple):
+    """An unsigned offer whose input the source has stored."""
+
+    order: Order
+    quote: Quote
+    """The quote that the offer is based on."""
+    offer: Offer
+    content_key: ContentKey
+    """The key that sealed the input."""
+    source_signature: bytes
+    """The source's signature that it keeps the input."""
+    funds: rest.Account | None
+    """The UE's account, if a node reported it along the way."""
+
+
+def prepare_offer(
+    session: Session, order: Order, agreed: Quote | None, patience_ms: int, *, use_cache: bool, is_retry: bool
+) -> Flow[PreparedOffer]:
+    """Choose a price and a source, and upload the module and the sealed input.
+
+    `agreed` is a quote that the caller has already accepted, if any.
+    `use_cache` means that the session's cached data is recent, so the checks of quorum and funds are skipped.
+    `is_retry` means that another source has already failed.
+    """
+    funds: rest.Account | None = None
+    if not use_cache:
+        session.stored_modules.clear()
+        yield from retry_unavailable(session, lambda: require_quorum(session), patience_ms)
+    bid = yield from _choose_quote(session, order, agreed, patience_ms, use_cache=use_cache)
+    try:
+        yield from _upload_module(session, order, bid, is_retry=is_retry)  # before funding: the module may be refused
+    except EdgoraError as error:
+        yield from demote_node(session, bid.source_url)
+        raise SourceFailed(error.detail) from error
+    if not use_cache:
+        funds = yield from ensure_funds(session, order, bid, (yield from account(session)), patience_ms)
+    offer, envelope, key = yield from _seal_offer(session, order, bid)
+    try:
+        stored = yield from _store_input(session, offer, envelope, bid, is_retry=is_retry)
+    except EdgoraError as error:
+        yield from demote_node(session, bid.source_url)
+        raise SourceFailed(error.detail) from error
+    if stored.account is not None and (funds is None or stored.account.height >= funds.height):
+        funds = stored.account
+    cache_input(session, offer, envelope, key)
+    return PreparedOffer(order, bid, offer, key, unhex(stored.stored), funds)
+
+
+def _choose_quote(
+    session: Session, order: Order, agreed: Quote | None, patience_ms: int, *, use_cache: bool
+) -> Flow[Quote]:
+    """Return the agreed quote, with another source if its own does not answer. If none is agreed, get a quote."""
+    if agreed is None:
+        if use_cache:
+            return (yield from compute_quote(session, order, CACHE_TTL_MS))
+        return (yield from quote(session, order, patience_ms))
+    trust, _ = session.known()
+    # Called only to refuse a lock where gas has a price: the quote may be for an order without a lock.
+    settlement_fee(order, agreed.price, trust.genesis)
+    yield from get_listing(session, CACHE_TTL_MS)  # after a refresh, `is_reachable` probes the source again
+    if agreed.source_url not in session.demoted and (yield from is_reachable(session, agreed.source_url)):
+        return agreed
+    new_quote = yield from quote(session, replace(order, price=agreed.price), patience_ms)
+    return replace(agreed, source=new_quote.source, source_url=new_quote.source_url)
+
+
+def _upload_options(session: Session, octets: int, *, is_retry: bool) -> dict[str, Any]:
+    """Return the timeout and retry arguments for a request of `octets` bytes to the source.
+
+    The first source gets one try and a short timeout, because other sources are available. That timeout grows with
+    recent latency, and by one second per megabyte.
+    """
+    if is_retry:
+        return {"timeout_ms": _RETRY_UPLOAD_TIMEOUT_MS, "once": False}
+    return {"timeout_ms": _FIRST_UPLOAD_TIMEOUT_MS + 2 * session.latency_ms + octets // 1_000, "once": True}
+
+
+def _upload_module(session: Session, order: Order, bid: Quote, *, is_retry: bool) -> Flow[None]:
+    name = module_name(order)
+    if (bid.source_url, name) in session.stored_modules:
+        return
+    path = f"/v1/modules/{name}"
+    try:
+        yield from ask(session, "HEAD", path, node=bid.source_url, **_upload_options(session, 0, is_retry=is_retry))
+    except NotFound:
+        trust, _ = session.known()
+        yield from ask(
+            session,
+            "PUT",
+            f"{path}?{session.wallet.upload_query(trust.domain, unhex(name))}",
+            order.module,
+            content_type="application/wasm",
+            node=bid.source_url,
+            **_upload_options(session, len(order.module), is_retry=is_retry),
+        )
+    session.stored_modules.add((bid.source_url, name))
+
+
+def ensure_funds(
+    session: Session, order: Order, bid: Quote, funds: rest.Account, patience_ms: int
+) -> Flow[rest.Account]:
+    """Return the account. If it cannot cover the order's maximum cost, first top it up from the faucet."""
+    if order.lock or int(funds.free) >= bid.maximum:
+        return funds
+    shortfall = bid.maximum - int(funds.free)
+    top_up = max(shortfall, _TOP_UP_TASKS * bid.maximum)
+    return (yield from deposit(session, top_up, lambda latest: int(latest.free) >= bid.maximum, patience_ms))
+
+
+def _seal_offer(session: Session, order: Order, bid: Quote) -> Flow[tuple[Offer, Envelope, ContentKey]]:
+    trust, _ = session.known()
+    platform = yield from get_listing(session, CACHE_TTL_MS)
+    source = next((server for server in platform.servers if server.id == bid.source), None)
+    if source is None:
+        raise Refused(f"there is no server {bid.source}", field="source", fix="leave the choice to the client")
+    source_key = trust.server_key(source)
+    deadline_ms = bid.deadline_ms
+    if bid.patience_ms:  # the time allowed until the deadline; count it from now, because the quote may be old
+        deadline_ms = platform.to_node_time((yield UnixTime())) + bid.patience_ms
+    entropy = BytesIO((yield Entropy(8 + 32 + 12)))  # the nonce, the content key and its IV
+    nonce = int.from_bytes(entropy.read(8), "big") >> 1  # REST integers have 63 bits
+    module = module_digest(order)
+    context = Context(trust.genesis.chain_id, trust.id, session.wallet.address, nonce, module)
+    envelope, content_key = seal(order.plaintext, [source_key], context, entropy.read)
+    flags = (OfferFlag.AUDITABLE if order.auditable else 0) | (OfferFlag.BY_LOCK if order.lock else 0)
+    offer = Offer(
+        ue=session.wallet.address,
+        nonce=nonce,
+        module_digest=module,
+        input_digest=envelope.cipher_digest,
+        input_octets=len(envelope.ciphertext),
+        output_octets=order.output_octets,
+        memory_pages=order.memory_pages,
+        fuel_limit=order.fuel_limit,
+        price=bid.price,
+        desired_ms=bid.desired_ms,
+        deadline_ms=deadline_ms,
+        result_key=session.wallet.sealing.public.digest,
+        key_commit=content_key.commit,
+        source=bid.source,
+        flags=int(flags),
+    )
+    return offer, envelope, content_key
+
+
+def _store_input(
+    session: Session, offer: Offer, envelope: Envelope, bid: Quote, *, is_retry: bool
+) -> Flow[rest.StoredInput]:
+    """Upload the sealed input to the source, and verify the source's signature that it keeps the input."""
+    stored = yield from upload_input(
+        session, offer, envelope, bid.source_url, **_upload_options(session, offer.input_octets, is_retry=is_retry)
+    )
+    trust, _ = session.known()
+    trust.check_stored(offer, unhex(stored.stored))
+    yield Tell("stored", f"server {offer.source} keeps the sealed input, {offer.input_octets} octets")
+    return stored

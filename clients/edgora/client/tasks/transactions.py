@@ -1,0 +1,67 @@
+"""Build a UE's transactions, and send its cancellations and disputes.
+
+A sender's transactions go in lanes. Within a lane they carry consecutive sequence numbers (`seq`).
+"""
+
+import msgspec
+
+from edgora.client.account.session import Session, account
+from edgora.client.keys.trust import hex0x
+from edgora.client.network.nodes import ask, decode_reply
+from edgora.client.network.steps import Flow, Pause
+from edgora.wire import rest
+from edgora.wire.encoding.codec import encode
+from edgora.wire.errors import Conflict, EdgoraError, RuleRefused
+from edgora.wire.ledger.blocks import Kind, Tx
+from edgora.wire.market.transactions import Cancel, Dispute
+
+__all__ = ["is_seq_conflict", "next_seq", "next_tx", "post_task_action"]
+
+_VALID_BLOCKS = 2_000
+"""A transaction expires after this many blocks. The ledger allows up to 5,000."""
+_MAX_ATTEMPTS = 10
+"""The most attempts at a transaction whose sequence number other processes keep taking."""
+_RETRY_PAUSE_MS = 250
+
+
+def next_seq(funds: rest.Account, lane: int) -> int:
+    return next((entry.next_seq for entry in funds.lanes if entry.lane == lane), 0)
+
+
+def next_tx(session: Session, kind: Kind, lane: int, seq: int, payload: bytes, funds: rest.Account) -> Tx:
+    """Build an unsigned transaction that expires `_VALID_BLOCKS` after the height at which `funds` was read."""
+    return Tx(kind, session.wallet.address, lane, seq, funds.height + _VALID_BLOCKS, payload)
+
+
+def is_seq_conflict(error: EdgoraError) -> bool:
+    """Return whether the error means a wrong sequence number, as when another process with our key used it first."""
+    rule = error.rule if isinstance(error, RuleRefused) else ""
+    return rule in {"DUPLICATE", "SEQ_GAP"} or (isinstance(error, Conflict) and error.field == "seq")
+
+
+def post_task_action(session: Session, verb: str, kind: Kind, payload: Cancel | Dispute, lane: int) -> Flow[rest.Task]:
+    """Sign and post a cancellation or dispute of the UE's own task, and return the task's new state.
+
+    `verb` is the last segment of the route. Raises RuleRefused if the ledger refuses the transaction.
+    """
+    trust, _ = session.known()
+    path = f"/v1/tasks/{hex0x(payload.offer_id)}/{verb}"
+    for attempts_left in reversed(range(_MAX_ATTEMPTS)):
+        funds = yield from account(session)
+        tx = next_tx(session, kind, lane, next_seq(funds, lane), encode(payload), funds)
+        order = rest.CancelOrder(  # a dispute has the same fields
+            lane=lane,
+            seq=tx.seq,
+            valid_until_height=tx.valid_until,
+            signature=hex0x(session.wallet.signing.sign(tx.digest(trust.domain))),
+        )
+        try:
+            reply = yield from ask(session, "POST", path, msgspec.json.encode(order), timeout_ms=30_000)
+        except EdgoraError as error:
+            if not attempts_left or not is_seq_conflict(error):
+                raise
+        else:
+            return decode_reply(reply, rest.Task)
+        session.prefer_next()  # the node that reported the sequence number may be behind
+        yield Pause(_RETRY_PAUSE_MS)
+    raise AssertionError("the loop returns or raises")

@@ -1,0 +1,136 @@
+"""Follow a task's state on the ledger, even if a node is down, behind or lying.
+
+A `Flow` is a generator that yields steps for the client to perform (see `steps`). Up to f validators may lie.
+"""
+
+from collections.abc import Callable
+from typing import TypeVar
+
+from edgora.client.account.session import Session
+from edgora.client.keys.trust import hex0x
+from edgora.client.network.nodes import get
+from edgora.client.network.steps import Flow, NextEvent, Now, Pause, Tell, Unreachable, WriteJournal
+from edgora.client.tasks.inputs import upload_to_executor
+from edgora.wire import rest
+from edgora.wire.errors import NotFound, Unknown
+from edgora.wire.ledger.blocks import max_faulty
+from edgora.wire.market.transactions import TaskState
+
+__all__ = [
+    "NO_RESULT_STATES",
+    "PAST_ASSIGNED",
+    "EndReports",
+    "finish",
+    "has_result",
+    "retry_not_found",
+    "timeout_error",
+    "watch",
+]
+
+T = TypeVar("T")
+
+PAST_ASSIGNED = frozenset(state.name for state in TaskState) - {"OPEN", "ASSIGNED"}
+"""The states after OPEN and ASSIGNED, in which the task no longer waits for an executor's result."""
+NO_RESULT_STATES = frozenset(("LATE", "FAILED", "DISPUTED", "EXPIRED", "CANCELLED", "REFUNDED"))
+"""The states in which the task has no result to deliver."""
+_FINAL_STATES = frozenset(("SETTLED", "REFUNDED"))
+_NOT_FOUND_RETRY_MS = 20_000
+"""How long NotFound is retried for an accepted task, because the nodes may be behind."""
+
+
+class EndReports:
+    """Counts the nodes that report that a task ended without a result. Such a report comes without a proof.
+
+    The client believes the report once f + 1 nodes make it, or all nodes that answer.
+    """
+
+    def __init__(self, session: Session) -> None:
+        self._session = session
+        self._reporters: set[int] = set()
+        self._uncontested = False
+        """Whether the latest answer was such a report, and not a denial."""
+
+    def record_denial(self) -> None:
+        """Record that a node reported the task as still in progress."""
+        self._uncontested = False
+
+    def record_report(self) -> bool:
+        """Record the report of the node that answered last, and return whether the reports now suffice."""
+        trust, _ = self._session.known()
+        node = self._session.preferred
+        unanimous = self._uncontested and node in self._reporters  # nodes are asked in turn, so all have been asked
+        self._reporters.add(node)
+        self._uncontested = True
+        return unanimous or len(self._reporters) > max_faulty(len(trust.validators))
+
+
+def retry_not_found(make_flow: Callable[[], Flow[T]], patience_ms: int) -> Flow[T]:
+    """Run `make_flow()`, a query about an accepted task, and retry on NotFound for a while.
+
+    The node that accepted the task may be down, and the other nodes may be behind.
+    """
+    start_ms = yield Now()
+    while True:
+        try:
+            return (yield from make_flow())
+        except NotFound:
+            if (yield Now()) - start_ms > min(_NOT_FOUND_RETRY_MS, patience_ms):
+                raise
+            yield Pause(500)
+
+
+def has_result(state: rest.Task) -> bool:
+    return state.result is not None and state.result.cipher_digest is not None
+
+
+def timeout_error(state: rest.Task, patience_ms: int) -> Unknown:
+    return Unknown(f"task {state.id} is {state.state} after {patience_ms} ms: {state.why}", field="task")
+
+
+def finish(session: Session, task: bytes, patience_ms: int = 600_000) -> Flow[rest.Task]:
+    """Wait until the task is paid (SETTLED) or REFUNDED, and return its final state.
+
+    Raises Unknown if that takes longer than `patience_ms`.
+    """
+    state = yield from watch(session, task, _FINAL_STATES, patience_ms)
+    yield WriteJournal(task, state.state.lower(), {"amount": state.amount})
+    return state
+
+
+def watch(session: Session, task: bytes, until_states: frozenset[str], patience_ms: int) -> Flow[rest.Task]:
+    """Follow a task's events until its state is in `until_states`, and report as progress why the task is waiting.
+
+    After a second without an event another node is asked, so that no single node can hide the task's progress.
+    """
+    path = f"/v1/tasks/{hex0x(task)}"
+    last_event_id = 0
+    last_why = ""
+    start_ms = yield Now()
+    event_node = session.first_node
+    end_reports = EndReports(session)
+    while True:
+        state = yield from retry_not_found(lambda: get(session, path, rest.Task), patience_ms)
+        if state.why != last_why:
+            last_why = state.why
+            yield Tell(state.state.lower(), last_why)
+        if state.state in until_states:
+            if has_result(state):
+                return state
+            believed = end_reports.record_report()  # one node's word is not enough
+            if believed:
+                return state
+            session.prefer_next()
+            continue
+        end_reports.record_denial()
+        if (yield Now()) - start_ms > patience_ms:
+            raise timeout_error(state, patience_ms)
+        yield from upload_to_executor(session, state)  # acts only if an earlier executor could not get the input
+        event = yield NextEvent(f"{event_node}{path}/events", last_event_id, wait_ms=1_000)
+        if event is None or isinstance(event, Unreachable):
+            session.prefer_next()
+            if isinstance(event, Unreachable) or event_node in session.demoted:  # a demoted node is asked last
+                event_node = session.first_node
+                yield Pause(200)
+        else:
+            last_event_id = event.id
+            yield Tell(event.type, "", event)

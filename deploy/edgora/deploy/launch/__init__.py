@@ -1,0 +1,1 @@
+"""Running a platform on this machine, in one process or as many."""

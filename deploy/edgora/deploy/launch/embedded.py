@@ -1,0 +1,311 @@
+"""A whole platform in this process: chain, nodes, allocators, and optionally the web page (the board).
+
+The links between nodes and the bus to the allocators are in memory. By default the chain is anvil if it is installed,
+else an in-process EVM. Consensus, log files, block store, sandbox and REST are the same as in separate processes.
+"""
+
+import asyncio
+import os
+import shutil
+import tempfile
+from collections.abc import Callable, Mapping
+from contextlib import AsyncExitStack
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Self
+
+from edgora.adapters.bus.memory_bus import MemoryBus
+from edgora.adapters.links.memory_links import MemoryNetwork
+from edgora.adapters.links.transport import Identity
+from edgora.adapters.net.loopback import free_port
+from edgora.adapters.system_clock import SystemClock
+from edgora.adapters.workers.pool_runner import PoolRunner
+from edgora.allocator.allocd.engine import ThreadEngine
+from edgora.allocator.allocd.planner import Planner, solve_in_thread
+from edgora.allocator.allocd.worker import AllocatorWorker
+from edgora.allocator.policies import live_policy
+from edgora.board.app import build_board
+from edgora.board.faults import fault_routes
+from edgora.board.nodes import BoardNodes
+from edgora.board.settings import CLIENT_HEADER, BoardSettings, board_origins
+from edgora.client import Done
+from edgora.compute.sandbox import Sandbox
+from edgora.deploy.launch.phones import ensure_certificate, phones_url
+from edgora.deploy.launch.web_server import Uvicorn, WebServer
+from edgora.deploy.scenario import Scenario
+from edgora.deploy.setup.chain import EVM_CHAIN_ID, RunningChain, chain_kind, open_chain
+from edgora.deploy.setup.run_folder import Setup, generate_setup, loopback_endpoints
+from edgora.market.machine import Market
+from edgora.node.api_node import ApiNode, MoreDuties, Ports, TaskRunnerFactory, no_extra_duties
+from edgora.node.consensus.assembly import ConsensusNode
+from edgora.node.data.records import NodeKeys
+from edgora.node.host.settings import AdvertSettings, NodeSettings
+from edgora.node.runs.pacing import Pace
+from edgora.node.runs.task_run import TaskRunner
+from edgora.ports.bus import Skipped
+from edgora.ports.runner import Runner
+from edgora.ports.tracing import Tracing
+from edgora.ports.transport import Transport
+from edgora.telemetry.tracing import client_span, from_environment, open_tracing
+
+if TYPE_CHECKING:
+    from edgora.deploy.launch.faults import EmbeddedFaults
+
+__all__ = ["Cluster", "EmbeddedNode"]
+
+
+class EmbeddedNode:
+    """One edge server of the embedded platform."""
+
+    def __init__(
+        self, index: int, consensus: ConsensusNode, api: ApiNode, server: Uvicorn, serving: "asyncio.Task[None]"
+    ) -> None:
+        self.index = index
+        self.consensus = consensus
+        self.api = api
+        self._web = WebServer(server, serving)
+        self._stopped = False
+
+    async def kill(self) -> None:
+        """Stop as a crash would: connections break, requests get no answer."""
+        self._web.kill()
+        await self.stop()
+
+    async def stop(self) -> None:
+        """Shut the node down. Idempotent."""
+        if self._stopped:
+            return
+        self._stopped = True
+        self.api.end_streams()
+        await self._web.stop()
+        await self.api.stop()
+        await self.consensus.stop()
+
+
+class Cluster:
+    """A running platform: `async with Cluster(scenario) as cluster`. Leaving the block stops all that it started."""
+
+    def __init__(
+        self,
+        scenario: Scenario,
+        folder: Path | None = None,
+        board: int | None = None,
+        *,
+        own_ports: bool = False,
+        phones: str = "",
+        network: MemoryNetwork | None = None,
+        allocators: bool = True,
+    ) -> None:
+        """Configure the platform without starting it.
+
+        The ledgers are kept in `folder`, or in a temporary folder if it is None. `board` is the port of the web page: 0
+        picks a free port, and None disables the page. If `phones` is an address, the page is also served there for
+        phones, on the same port.
+
+        With `own_ports`, REST is served on the scenario's ports. Otherwise it uses free ports, so that several
+        platforms can run at once. `network` connects the nodes; None creates a new one. Without `allocators`, every
+        round takes the plan of the nodes' built-in greedy algorithm.
+        """
+        self.scenario = scenario
+        self._kept_folder = folder
+        self.folder = folder or Path()  # without a folder, `start` replaces this with a temporary one
+        self.network = network or MemoryNetwork()
+        self.nodes: list[EmbeddedNode] = []
+        self.setup: Setup
+        self.chain: RunningChain
+        self._bus = MemoryBus()
+        self.planner = Planner(self._bus, solve_in_thread)
+        """Makes the radio plans of fleets (simulated UEs) that have an allocation policy. The demo uses it."""
+        self._cleanup = AsyncExitStack()
+        self.on_done: Callable[[Done], None] | None = None
+        """A callback for a fleet's clients that records a trace span for each finished operation. Set by `start`."""
+        self._uses_scenario_ports = own_ports
+        self._runs_allocators = allocators
+        self._board_port = free_port() if board == 0 else board
+        self._phone_address = phones
+        self.faults = self._build_faults()
+        """The fault injector; None unless the scenario allows faults."""
+
+    def _build_faults(self) -> "EmbeddedFaults | None":
+        if not self.scenario.faults.allowed:
+            return None
+        from edgora.deploy.launch.faults import EmbeddedFaults
+
+        async def kill(index: int) -> None:
+            await self.nodes[index].kill()
+
+        async def restart(index: int) -> None:
+            self.nodes[index] = await self.start_node(index)
+
+        return EmbeddedFaults(self.network, self.scenario.consortium.nodes, kill, restart, SystemClock())
+
+    @property
+    def running_ground(self) -> Setup:  # only kept for users' code
+        return self.setup
+
+    @property
+    def ground(self) -> Setup | None:  # only kept for users' code
+        return getattr(self, "setup", None)
+
+    @property
+    def urls(self) -> Mapping[int, str]:
+        """The REST URL of each server."""
+        return {i: endpoint.public_url for i, endpoint in enumerate(self.setup.endpoints)}
+
+    @property
+    def board_url(self) -> str | None:
+        """The URL of the web page; None if there is no page."""
+        return None if self._board_port is None else f"http://127.0.0.1:{self._board_port}"
+
+    @property
+    def phones_url(self) -> str:
+        """The URL of the page for phones; "" if there is none."""
+        return phones_url(self._phone_address, self._board_port) if self._phone_address and self._board_port else ""
+
+    @property
+    def places(self) -> Mapping[int, tuple[float, float]]:
+        """The position of each server, in metres."""
+        servers = [self.scenario.server(i) for i in range(self.scenario.consortium.nodes)]
+        return {i: (s.x_m, s.y_m) for i, s in enumerate(servers)}
+
+    def skipped(self) -> dict[int, list[Skipped]]:
+        """Return, by round, the allocators that made no proposal, with their reasons."""
+        by_round: dict[int, list[Skipped]] = {}
+        for node in self.nodes:
+            for number, skips in node.api.skipped.items():
+                by_round.setdefault(number, []).extend(skips)
+        return by_round
+
+    def paces(self) -> dict[bytes, Pace]:
+        """Return, by offer id, the speed to which an executor throttled the task, with the reason."""
+        return {offer_id: pace for node in self.nodes for offer_id, pace in node.api.paces.items()}
+
+    async def start(self) -> None:
+        """Start the chain, deploy the contract, and start nodes and allocators. Returns when every node serves REST."""
+        scenario = self.scenario
+        clock = SystemClock()
+        kind = chain_kind(scenario.chain.kind)
+        chain_id = EVM_CHAIN_ID if kind == "evm" else scenario.chain.chain_id
+        count = scenario.consortium.nodes
+        endpoints = loopback_endpoints(scenario, first_port=scenario.ports.api if self._uses_scenario_ports else 0)
+        self.setup = await asyncio.to_thread(generate_setup, scenario, endpoints, clock.now_ms(), chain_id)
+        if self._kept_folder is None:
+            self.folder = Path(tempfile.mkdtemp(prefix="edgora-"))
+            self._cleanup.push_async_callback(asyncio.to_thread, shutil.rmtree, self.folder, ignore_errors=True)
+        self._cleanup.push_async_callback(self._bus.close)
+        self.chain = await open_chain(kind, self.setup, scenario.ports.chain)
+        self._cleanup.push_async_callback(self.chain.close)
+        self._cleanup.push_async_callback(self._stop_nodes)
+        for index in range(count):
+            self.nodes.append(await self.start_node(index))
+        if self._runs_allocators:
+            for index in range(count):
+                await self._start_allocator(index)
+        self.on_done = partial(client_span, self._open_tracing("client", "fleet"))
+        if self._board_port is not None:
+            await self._start_board(self._board_port)
+        if self.faults is not None:  # added last, so it runs first: paused nodes must resume before they stop
+            self._cleanup.callback(self.faults.resume_all)
+
+    async def start_node(self, index: int) -> EmbeddedNode:
+        """Start or restart one node, using the data in its folder."""
+        setup = self.setup
+        keys = setup.nodes[index]
+        home = self.folder / f"node{index}"
+        clock = SystemClock()
+        identity = Identity(setup.genesis, index, keys.signing, keys.link)
+        links: Transport = self.network.links(identity, clock)
+        if self.faults is not None:
+            links = self.faults.links(identity, links)
+        consensus = ConsensusNode(identity, home / "consensus", links, clock, Market.from_genesis(setup.genesis))
+        async with AsyncExitStack() as cleanup:  # if a step fails, stop the parts that have started
+            await consensus.start()
+            cleanup.push_async_callback(consensus.stop)
+            api = self._build_api(index, consensus, home / "api", clock)
+            await api.start()
+            cleanup.push_async_callback(api.stop)
+            port = int(setup.endpoints[index].public_url.rpartition(":")[2])
+            app = api.app if self.faults is None else self.faults.gate(index, api.app)  # can pause REST
+            web = await WebServer.start(port, app)
+            cleanup.pop_all()
+        return EmbeddedNode(index, consensus, api, web.server, web.serving)
+
+    def _build_api(self, index: int, consensus: ConsensusNode, data_dir: Path, clock: SystemClock) -> ApiNode:
+        setup, server = self.setup, self.scenario.server(index)
+        keys = setup.nodes[index]
+        url = setup.endpoints[index].public_url
+        settings = NodeSettings(
+            data_dir=data_dir,
+            index=index,
+            public_url=url,
+            network_url=url,
+            development=True,
+            contract_code_hash=self.chain.deployment.code_hash,
+            confirmations=0,  # a local development chain has no reorgs
+            cors_origins=() if self._board_port is None else board_origins("127.0.0.1", self._board_port),
+            client_header=CLIENT_HEADER,
+            advert=AdvertSettings(**server.advert_settings()),
+        )
+        runner: Runner = PoolRunner(Sandbox(), server.slots)
+        extra_duties: MoreDuties = no_extra_duties
+        task_runner: TaskRunnerFactory = TaskRunner
+        if self.faults is not None:
+            runner = self.faults.runner(index, runner)
+            extra_duties = self.faults.duties(index)
+            task_runner = self.faults.task_runner(index)
+        node_keys = NodeKeys(keys.signing, keys.sealing, keys.link.spki, setup.deployer)
+        ports = Ports(consensus.consensus, consensus.store, self.chain.chain, self._bus, runner, clock)
+        return ApiNode(setup.genesis, node_keys, settings, ports, extra_duties, task_runner)
+
+    async def _start_board(self, port: int) -> None:
+        """Serve the web page on loopback, and over TLS on the address for phones if there is one."""
+        nodes = tuple(self.urls.values())
+        name = self.scenario.name
+        if self._phone_address:
+            certificate = await asyncio.to_thread(ensure_certificate, self.folder, self._phone_address)
+            settings = BoardSettings(nodes=nodes, host=self._phone_address, scenario=name, certificate=certificate)
+            board = build_board(settings, BoardNodes(settings))
+            page = await WebServer.start(port, board, lifespan="on", host=self._phone_address, certificate=certificate)
+            self._cleanup.push_async_callback(page.stop, at_once=True)  # the phones' event streams never end
+        settings = BoardSettings(nodes=nodes, port=port, scenario=name, phones_url=self.phones_url)
+        fault_panel = () if self.faults is None else fault_routes(self.faults)
+        page = await WebServer.start(port, build_board(settings, BoardNodes(settings), fault_panel), lifespan="on")
+        self._cleanup.push_async_callback(page.stop, at_once=True)
+
+    def _open_tracing(self, service: str, instance: str) -> Tracing:
+        """Open the trace exporter for a component other than a node. It is closed when the cluster stops."""
+        spans = open_tracing(service, instance, from_environment(os.environ))
+        self._cleanup.callback(spans.close)
+        return spans
+
+    async def _start_allocator(self, index: int) -> None:
+        name = self.scenario.server(index).policy
+        # Load in a thread: if numba is installed, a solver's first use on this machine triggers JIT compilation.
+        policy = await asyncio.to_thread(live_policy, name, seed=self.scenario.seed)
+        engine = ThreadEngine(policy, floor_bps=self.setup.genesis.market.floor_bps)
+        solve_ms = self.setup.genesis.market.solve_ms
+        spans = self._open_tracing("allocator", str(index))
+        worker = AllocatorWorker(self._bus, index, engine, solve_ms=solve_ms, tracing=spans)
+        task = asyncio.create_task(worker.run())
+        # Callbacks run in reverse order: cancel the task, then wait for it.
+        self._cleanup.push_async_callback(asyncio.wait, [task])
+        self._cleanup.callback(task.cancel)
+
+    async def stop(self) -> None:
+        """Stop everything in reverse order of starting, and remove the folder if it is temporary."""
+        await self._cleanup.aclose()
+
+    async def _stop_nodes(self) -> None:
+        for node in reversed(self.nodes):
+            await node.stop()
+
+    async def __aenter__(self) -> Self:
+        try:
+            await self.start()
+        except BaseException:
+            await self.stop()
+            raise
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.stop()

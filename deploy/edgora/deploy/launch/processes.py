@@ -1,0 +1,375 @@
+"""`edgora up`: runs the platform as processes on this machine, with its state in one folder that survives restarts.
+
+anvil keeps the chain's state in the folder, and each node keeps its log there. Redis is started if it is installed,
+without persistence. Without Redis there are no allocators: every round then takes the plan of the nodes' built-in
+greedy algorithm.
+"""
+
+import asyncio
+import shutil
+import socket
+import subprocess
+import time
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+from typing import NamedTuple
+
+import httpx2
+import msgspec
+from rich.console import Console
+
+from edgora.adapters.chain.anvil_chain import start_anvil
+from edgora.adapters.chain.rpc_chain import RpcChain
+from edgora.adapters.child_group import ChildGroup, ServiceProcess, default_group
+from edgora.adapters.net.loopback import describe_listener, free_port, is_port_free
+from edgora.board.settings import CLIENT_HEADER, board_origins
+from edgora.deploy.launch.folder_lock import FolderLock
+from edgora.deploy.launch.phones import (
+    choose_address,
+    ensure_certificate,
+    interface_addresses,
+    phones_url,
+    print_invitation,
+)
+from edgora.deploy.launch.supervise import (
+    Child,
+    LaunchConfig,
+    allocator_children,
+    keep_running,
+    node_children,
+    run_until_one_ends,
+    until_signal,
+)
+from edgora.deploy.launch.web_server import bind_socket
+from edgora.deploy.scenario import Scenario, load
+from edgora.deploy.setup import chain as chains
+from edgora.deploy.setup.run_folder import Setup, describe_differences, ensure_setup, loopback_endpoints, read_setup
+from edgora.released import accepts_former_keywords
+from edgora.wire.errors import Unavailable
+from edgora.wire.ledger.blocks import quorum
+
+__all__ = [
+    "Services",
+    "ensure_local_setup",
+    "launch_configs",
+    "prepare_chain",
+    "run_platform",
+    "start_redis",
+    "start_services",
+]
+
+_POLL_S = 0.25
+"""The interval for polling whether the chain or Redis has exited, and whether the nodes are ready."""
+_ANVIL_PORT = 8545
+"""The usual port of a local chain. It is tried first if the scenario names none."""
+_REDIS_START_S = 60.0
+"""How long Redis may take to come up on a busy machine."""
+
+
+def start_redis(stack: ExitStack) -> str | None:
+    """Run Redis on a free port until `stack` closes. Return its URL, or None if Redis is not installed."""
+    if shutil.which("redis-server") is None:
+        return None
+    redis = _launch_redis(free_port(), default_group())
+    stack.callback(redis.stop)
+    return redis.url
+
+
+def _launch_redis(port: int, group: ChildGroup) -> ServiceProcess:
+    """Start Redis and wait until it accepts connections."""
+    options = f"--bind 127.0.0.1 --port {port} --appendonly no --protected-mode yes --save"
+    # The final "" is the value of --save. It turns snapshots off.
+    process = subprocess.Popen(
+        ["redis-server", *options.split(), ""],
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.DEVNULL,
+        **group.popen_options,
+    )
+    redis = ServiceProcess(process, f"redis://127.0.0.1:{port}/0")
+    deadline = time.monotonic() + _REDIS_START_S
+    while redis.exit_status() is None and time.monotonic() < deadline:
+        try:
+            socket.create_connection(("127.0.0.1", port), timeout=0.2).close()
+        except OSError:
+            time.sleep(0.02)
+        else:
+            return redis
+    redis.stop()
+    raise Unavailable(f"redis-server did not come up on 127.0.0.1:{port}")
+
+
+_ChildFactory = Callable[[], Sequence[Child]]
+"""A factory for processes that start and stop together. It is called again for each restart."""
+
+
+def _single_process(child: Child) -> _ChildFactory:
+    return lambda: [child]
+
+
+class _BackingService:
+    """An external service (anvil or Redis). The constructor starts it, and `run` restarts it if it has exited."""
+
+    def __init__(self, name: str, start: Callable[[], ServiceProcess], stack: ExitStack) -> None:
+        self._name, self._start = name, start
+        self.running = start()
+        stack.callback(self._stop)
+
+    async def run(self) -> tuple[str, int]:
+        """Restart the program if necessary, and wait until it exits. Return its name and exit status."""
+        if self.running.exit_status() is not None:
+            await asyncio.to_thread(self._restart)
+        while (status := self.running.exit_status()) is None:  # noqa: ASYNC110 - it was started outside the event loop
+            await asyncio.sleep(_POLL_S)
+        return self._name, status
+
+    def _restart(self) -> None:
+        self.running = self._start()
+
+    def _stop(self) -> None:
+        self.running.stop()
+
+
+@accepts_former_keywords(ground="setup")
+async def prepare_chain(url: str, setup: Setup, folder: Path) -> None:
+    """Fund the deployer and the validators, deploy the contract, and write deployment.json. Idempotent."""
+    remote = RpcChain(url, setup.genesis.market_address)
+    try:
+        await chains.fund(remote, chains.starting_balances(setup.genesis))
+        await chains.deploy_once(remote, setup.deployer, setup.genesis, folder)
+    finally:
+        await remote.close()
+
+
+@accepts_former_keywords(ground="setup")
+def launch_configs(
+    setup: Setup, folder: Path, links: Sequence[int], rpc: str, redis_url: str, origins: Sequence[str] = ()
+) -> list[LaunchConfig]:
+    """Return the launch configuration of each node on this machine. `links` has each node's port for its peers.
+
+    Only node 0 is a faucet, which hands out the deployer's ether: two senders on one account would use the same nonces.
+    """
+    link_addresses = [f"127.0.0.1:{port}" for port in links]
+    board_access = {"EDGORA_CORS_ORIGINS": msgspec.json.encode(origins).decode(), "EDGORA_CLIENT_HEADER": CLIENT_HEADER}
+    return [
+        LaunchConfig(
+            home=folder / f"node{i}",
+            genesis=folder,
+            index=i,
+            links=link_addresses,
+            link_bind=link_addresses[i],
+            listen=endpoint.public_url.removeprefix("http://"),
+            chain_rpc=rpc,
+            redis_url=redis_url,
+            faucet_key=folder / "deployer" / "deployer.key" if i == 0 else None,
+            environment={**setup.scenario.server(i).environment(), **board_access},
+            faults=setup.scenario.faults.allowed,
+        )
+        for i, endpoint in enumerate(setup.endpoints)
+    ]
+
+
+def ensure_local_setup(scenario: Scenario, folder: Path) -> Setup:
+    """Read the setup in `folder`, or create one for nodes on this machine. Raises Refused if a REST port is in use.
+
+    The REST ports are chosen only once, because the ledger certifies a hash of each server's URLs and public keys.
+    """
+    first_port = scenario.ports.api  # 0 picks free ports
+    if not first_port and (folder / "genesis.bin").exists():
+        endpoints = list(read_setup(folder).endpoints)
+    else:
+        endpoints = loopback_endpoints(scenario, first_port)
+    for endpoint in endpoints:
+        fix = "stop it, or add `--set ports.api=0` for free ports, and another --folder if this one has run before"
+        rest_port = int(endpoint.public_url.rpartition(":")[2])
+        bind_socket(rest_port, "ports.api", fix).close()  # only checks that the port is free
+    return ensure_setup(scenario, endpoints, folder, time.time_ns() // 1_000_000)
+
+
+class Services(NamedTuple):
+    """What `start_services` has started, and what its caller still has to start."""
+
+    chain_url: str
+    allocator_url: str | None
+    """The URL of the first allocator. None without Redis, because there are no allocators then."""
+    child_factories: Mapping[str, _ChildFactory]
+    """The nodes and allocators, not started yet, by names such as "node 0" and "allocator 1"."""
+    backing: Mapping[str, _BackingService]
+    """The running chain and Redis."""
+
+
+def start_services(
+    setup: Setup,
+    folder: Path,
+    stack: ExitStack,
+    *,
+    chain_port: int,
+    cors_origins: Sequence[str] = (),
+    accept_jobs: bool = False,
+    group: ChildGroup | None = None,
+    reroute: Callable[[LaunchConfig], LaunchConfig] | None = None,
+    with_allocators: bool = True,
+) -> Services:
+    """Start anvil and Redis until `stack` closes, and deploy the contract. The caller starts nodes and allocators.
+
+    anvil is skipped if the scenario names a chain by URL. Redis is skipped if it is not installed or
+    `with_allocators` is False.
+
+    With `accept_jobs`, the first allocator serves the command `edgora jobs`. anvil and Redis run in `group`, by default
+    the group that ends with this process. `reroute` may change each node's launch configuration.
+    """
+    group = group or default_group()
+    launch_anvil = partial(
+        start_anvil,
+        port=chain_port,
+        block_time_s=2,
+        state=folder / "anvil.json",
+        arguments=("--chain-id", str(setup.genesis.chain_id)),
+        group=group,
+    )
+    chain_url = _external_chain_url(setup.scenario)
+    backing = {} if chain_url else {"the chain": _BackingService("anvil", launch_anvil, stack)}
+    if with_allocators and shutil.which("redis-server") is not None:
+        backing["Redis"] = _BackingService("redis-server", partial(_launch_redis, free_port(), group), stack)
+    chain_url = chain_url or backing["the chain"].running.url
+    redis_url = backing["Redis"].running.url if "Redis" in backing else ""
+    asyncio.run(prepare_chain(chain_url, setup, folder))
+    first_port = setup.scenario.ports.links
+    link_ports = [first_port + i if first_port else free_port() for i in range(len(setup.nodes))]
+    configs = launch_configs(setup, folder, link_ports, chain_url, redis_url, cors_origins)
+    if reroute is not None:
+        configs = list(map(reroute, configs))
+    parts: dict[str, _ChildFactory] = {f"node {config.index}": partial(node_children, config) for config in configs}
+    if not redis_url:
+        return Services(chain_url, None, parts, backing)
+    allocator_ports = [free_port() for _ in setup.nodes]
+    jobs_folder = folder / "jobs" if accept_jobs else None
+    for i, child in enumerate(allocator_children(setup.scenario, redis_url, allocator_ports, jobs=jobs_folder)):
+        parts[f"allocator {i}"] = _single_process(child)
+    return Services(chain_url, f"http://127.0.0.1:{allocator_ports[0]}", parts, backing)
+
+
+def run_platform(
+    folder: Path,
+    scenario_file: Path | None,
+    settings: Sequence[str],
+    progress: Console,
+    ready: Callable[[Mapping[str, object]], None] | None = None,
+    lan: str | None = None,
+) -> int:
+    """Run the platform. Return 0 after Ctrl-C, or a nonzero status if a process keeps exiting.
+
+    Once the platform is up, `ready` is called with its URLs and its folder. If `ready` is None, they are printed to
+    `progress`. `settings` are the `--set` overrides of the scenario. `lan` is the address at which phones can open the
+    board, the platform's web page. "" chooses an address automatically, and None disables phone access.
+    """
+
+    def print_line(line: str) -> None:
+        progress.print(line, highlight=False, soft_wrap=True)
+
+    def report(line: str) -> None:
+        print_line(f"edgora: {line}")
+
+    scenario = load(scenario_file, settings)
+    interfaces = interface_addresses()
+    phone_address = "" if lan is None else choose_address(lan, interfaces)
+    with ExitStack() as stack:
+        lock = FolderLock(folder, report)
+        stack.callback(lock.close)
+        setup = ensure_local_setup(scenario, folder)
+        if differences := describe_differences(setup, scenario):
+            report(f"{folder} goes on with the scenario that it was made from: {differences}")
+        ports = setup.scenario.ports
+        node_urls = [endpoint.public_url for endpoint in setup.endpoints]
+        board_port = _choose_port(ports.board, "the board", report)
+        origins = board_origins("127.0.0.1", board_port)
+        phones = phones_url(phone_address, board_port) if phone_address else ""
+        if phone_address:  # check that the port is free on that address, too
+            bind_socket(board_port, "ports.board", "stop it, or give another address or port", phone_address).close()
+        chain_port = 0
+        if not _external_chain_url(setup.scenario):
+            chain_port = _choose_port(ports.chain or _ANVIL_PORT, "the chain", report)
+        services = start_services(
+            setup, folder, stack, chain_port=chain_port, cors_origins=origins, accept_jobs=True, group=lock.group
+        )
+        board_args = ["--scenario", setup.scenario.name, *(f"--node={url}" for url in node_urls)]
+        local_args = [*board_args, "--listen", f"127.0.0.1:{board_port}", "--phones", phones]
+        parts = {
+            **services.child_factories,
+            "the board": _single_process(Child("board", "edgora.board.app", local_args)),
+        }
+        if phone_address:
+            certificate = ensure_certificate(folder, phone_address)
+            phone_args = [*board_args, "--listen", f"{phone_address}:{board_port}", "--certificate", str(certificate)]
+            parts["the page for phones"] = _single_process(Child("phones", "edgora.board.app", phone_args))
+        report(f"starting {len(node_urls)} nodes")
+        locations = {
+            "nodes": node_urls,
+            "allocator": services.allocator_url,
+            "board": origins[0],
+            "phones": phones or None,
+            "chain": services.chain_url,
+            "folder": str(folder),
+        }
+
+        def announce() -> None:
+            if ready is not None:
+                ready(locations)
+                return
+            for i, url in enumerate(node_urls):
+                print_line(f"node {i}: {url}  (API: {url}/openapi.json)")
+            print_line(f"allocator: {locations['allocator'] or 'none, because redis-server is not installed'}")
+            print_line(f"board: {locations['board']}")
+            print_line(f"chain: {locations['chain']}; keys and ledgers in {folder}; Ctrl-C stops everything")
+            if phones:
+                print_invitation(phones, interfaces, progress)
+
+        async def run() -> int | None:
+            supervisors = [keep_running(name, backing.run, report) for name, backing in services.backing.items()]
+            for name, factory in parts.items():
+                supervisors.append(keep_running(name, partial(_run_fresh_children, factory, lock.group), report))
+            announcer = asyncio.create_task(_announce_when_ready(node_urls, announce))
+            try:
+                return await until_signal(supervisors)
+            finally:
+                announcer.cancel()
+
+        return asyncio.run(run()) or 0  # `run` returns None after a signal
+
+
+async def _announce_when_ready(nodes: Sequence[str], announce: Callable[[], None]) -> None:
+    """Call `announce` once a quorum of nodes is ready, so that users can submit tasks as soon as they see the URLs."""
+    async with httpx2.AsyncClient(timeout=5, trust_env=False) as http:
+
+        async def is_ready(url: str) -> bool:
+            try:
+                return (await http.get(f"{url}/readyz")).is_success
+            except httpx2.HTTPError:
+                return False
+
+        while sum(await asyncio.gather(*map(is_ready, nodes))) < quorum(len(nodes)):  # noqa: ASYNC110 - other processes
+            await asyncio.sleep(_POLL_S)
+    announce()
+
+
+def _external_chain_url(scenario: Scenario) -> str:
+    """Return the URL of the scenario's external chain, or "" if a chain has to be started."""
+    return scenario.chain.rpc_url if scenario.chain.kind == "rpc" else ""
+
+
+async def _run_fresh_children(factory: _ChildFactory, group: ChildGroup) -> tuple[str, int]:
+    return await run_until_one_ends(factory(), group)
+
+
+def _choose_port(wanted: int, service: str, report: Callable[[str], None]) -> int:
+    """Return `wanted` if that port is free. If it is taken or 0, return any free port."""
+    if wanted and is_port_free(wanted):
+        return wanted
+    port = free_port()
+    if wanted:
+        report(f"127.0.0.1:{wanted} is taken by {describe_listener(wanted)}; {service} gets port {port}")
+    return port
+
+
+node_plans = launch_configs  # former name, kept for users' code

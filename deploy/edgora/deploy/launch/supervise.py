@@ -1,0 +1,294 @@
+"""Starts, supervises and stops nodes and allocators as child processes.
+
+A node is two processes, consensus and API. If one exits, the other is stopped and the node exits with a nonzero status.
+The node's supervisor (Docker Compose, systemd, `edgora up`) decides whether to restart it.
+"""
+
+import asyncio
+import contextlib
+import os
+import signal
+import sys
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TypeVar
+
+import msgspec
+import tomlkit
+
+from edgora.adapters.child_group import ChildGroup, default_group
+from edgora.deploy.scenario import Scenario
+from edgora.deploy.setup.founding import check_all_signed
+from edgora.deploy.setup.run_folder import read_endpoint
+from edgora.node.host.backup import OBSERVER
+from edgora.node.host.process import stop_on_signal
+from edgora.wire.errors import Refused
+
+__all__ = [
+    "Child",
+    "LaunchConfig",
+    "allocator_children",
+    "keep_running",
+    "lie_file",
+    "node_children",
+    "run_children",
+    "run_until_one_ends",
+    "start_children",
+    "stop_children",
+    "until_signal",
+]
+
+T = TypeVar("T")
+
+_STOP_GRACE_S = 35.0
+"""The time from SIGTERM to SIGKILL. It covers the 30 s that an allocator's job gets to write its checkpoint."""
+PAUSE_S = 1.0
+"""The step of the linear restart backoff: each further quick exit adds this much delay."""
+_QUICK_EXIT_S = 120.0
+"""An exit within this time of the start counts as a quick exit."""
+_MAX_RESTARTS = 5
+"""The most restarts in a row. One more quick exit makes `keep_running` give up."""
+
+
+@dataclass(frozen=True, slots=True)
+class Child:
+    """A process to run: one of our modules, with arguments."""
+
+    name: str
+    module: str
+    arguments: Sequence[str]
+    environment: Mapping[str, str] = field(default_factory=dict)
+    stop_s: float = _STOP_GRACE_S
+    """How long the process may take to exit after SIGTERM."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LaunchConfig:
+    """The launch configuration of one node."""
+
+    home: Path
+    """The node's own folder: secrets, addresses, data."""
+    genesis: Path
+    """Folder with genesis.bin and deployment.json."""
+    index: int
+    links: Sequence[str]
+    """The host:port of each validator for links, the connections that carry consensus messages."""
+    link_bind: str
+    """The listen address for links: host:port, or :port for all addresses of the machine."""
+    listen: str
+    """The listen address for REST, in the same format."""
+    chain_rpc: str
+    redis_url: str = ""
+    """The bus to the allocators; "" if there are none."""
+    faucet_key: Path | None = None
+    """The deployer's key file, if this node is to hand out ether to users."""
+    environment: Mapping[str, str] = field(default_factory=dict)
+    faults: bool = False
+    """Whether the node can be made to lie: to act as a Byzantine node on request (`node.lies`)."""
+
+
+def lie_file(home: Path) -> Path:
+    """Return the path of the file from which both processes of a node read the lie to inject, if faults are allowed."""
+    return home / "lie"
+
+
+def node_children(plan: LaunchConfig) -> list[Child]:
+    """Return the two processes of the node that `plan` configures, and write consensus.toml into its home.
+
+    A node that was restored from a backup runs as an observer and does not vote, because the backup may be stale.
+    """
+    if not (plan.home / "signer.key").exists():
+        raise Refused(
+            f"{plan.home} holds no node keys", field="home", fix="run `edgora keys new` or `edgora genesis` first"
+        )
+    check_all_signed(plan.home, plan.genesis)
+    endpoint = read_endpoint(plan.home)
+    config = {
+        "genesis_file": str((plan.genesis / "genesis.bin").resolve()),
+        "index": plan.index,
+        "signer_key_file": "signer.key",
+        "link_key_file": "link.key",
+        "data_dir": "consensus",
+        "socket": "consensus.sock",
+        "endpoints": list(plan.links),
+        "bind": plan.link_bind,
+        "observer": (plan.home / OBSERVER).exists(),
+    }
+    if plan.faults:
+        config["lie_file"] = str(lie_file(plan.home).resolve())
+    config_path = plan.home / "consensus.toml"
+    config_path.write_text(tomlkit.dumps(config), "utf-8")
+    host, _, port = plan.listen.rpartition(":")
+    deployment = plan.genesis / "deployment.json"
+    environment = {
+        "EDGORA_DATA_DIR": str(plan.home / "api"),
+        "EDGORA_GENESIS_FILE": str(config["genesis_file"]),
+        "EDGORA_INDEX": str(plan.index),
+        "EDGORA_SIGNER_KEY_FILE": str(plan.home / "signer.key"),
+        "EDGORA_SEALING_KEY_FILE": str(plan.home / "sealing.pem"),
+        "EDGORA_LINK_KEY_FILE": str(plan.home / "link.spki"),
+        "EDGORA_LISTEN_HOST": host.strip("[]"),
+        "EDGORA_LISTEN_PORT": port,
+        "EDGORA_PUBLIC_URL": endpoint.public_url,
+        "EDGORA_NETWORK_URL": endpoint.network_url,
+        "EDGORA_CONSENSUS_SOCKET": str(plan.home / "consensus.sock"),
+        "EDGORA_CHAIN_RPC": plan.chain_rpc,
+        "EDGORA_REDIS_URL": plan.redis_url,
+        **plan.environment,
+    }
+    if plan.faults:
+        environment["EDGORA_LIE_FILE"] = str(lie_file(plan.home))
+    if plan.faucet_key is not None:
+        environment["EDGORA_DEPLOYER_KEY_FILE"] = str(plan.faucet_key)
+    if deployment.exists():
+        contract = msgspec.json.decode(deployment.read_bytes())
+        environment |= {"EDGORA_CONTRACT_CODE_HASH": contract["code_hash"], "EDGORA_CONTRACT_BLOCK": contract["block"]}
+    return [
+        Child(f"node{plan.index}.consensus", "edgora.node.consensus_app", ("--config", str(config_path))),
+        Child(f"node{plan.index}.api", "edgora.node.app", ("api",), {k: str(v) for k, v in environment.items()}),
+    ]
+
+
+def allocator_children(
+    scenario: Scenario, redis_url: str, ports: Sequence[int], host: str = "127.0.0.1", jobs: Path | None = None
+) -> list[Child]:
+    """Return one allocator process per node, with that server's policy. Each allocator also makes plans for UEs.
+
+    If `jobs` is given, the first allocator accepts jobs (long computations) and keeps them in that folder.
+    """
+    params = scenario.market_params()
+    return [
+        Child(
+            f"allocator{i}",
+            "edgora.allocator.allocd",
+            (
+                f"--redis={redis_url}",
+                f"--node={i}",
+                f"--policy={scenario.server(i).policy}",
+                f"--solve-ms={params.solve_ms}",
+                f"--floor-bps={params.floor_bps}",
+                f"--seed={scenario.seed}",
+                f"--host={host}",
+                f"--port={ports[i]}",
+                f"--allocation={scenario.fleet.allocation}",
+                *((f"--jobs={jobs}",) if jobs is not None and i == 0 else ()),
+            ),
+        )
+        for i in range(scenario.consortium.nodes)
+    ]
+
+
+async def start_children(
+    children: Sequence[Child], group: ChildGroup | None = None, errors: int | None = None
+) -> list[asyncio.subprocess.Process]:
+    """Start the children in order. If one cannot be started, stop those that already run.
+
+    They run in `group`, by default the group that ends with this process. `errors` is their `stderr`, as for
+    `subprocess.Popen`.
+    """
+    options = (group or default_group()).popen_options
+    running: list[asyncio.subprocess.Process] = []
+    try:
+        for child in children:
+            process = await asyncio.create_subprocess_exec(
+                sys.executable,
+                "-m",
+                child.module,
+                *child.arguments,
+                env={**os.environ, **child.environment},
+                stderr=errors,
+                **options,
+            )
+            running.append(process)
+    except BaseException:
+        await stop_children(running)
+        raise
+    return running
+
+
+async def stop_children(running: Sequence[asyncio.subprocess.Process], within_s: float = _STOP_GRACE_S) -> None:
+    """Send SIGTERM to all processes, and SIGKILL to those that outlast `within_s`. Wait until all have exited."""
+    for process in running:
+        if process.returncode is None:
+            with contextlib.suppress(ProcessLookupError):
+                process.terminate()
+    deadline = asyncio.get_running_loop().time() + within_s
+    for process in running:
+        try:
+            async with asyncio.timeout_at(deadline):
+                await process.wait()
+        except TimeoutError:
+            process.kill()
+            await process.wait()
+
+
+async def run_until_one_ends(children: Sequence[Child], group: ChildGroup | None = None) -> tuple[str, int]:
+    """Run the children until one exits, and return its name and status. The rest are stopped, also on cancellation."""
+    running = await start_children(children, group)
+    try:
+        exits = {asyncio.ensure_future(process.wait()): child for process, child in zip(running, children, strict=True)}
+        done, _ = await asyncio.wait(exits, return_when=asyncio.FIRST_COMPLETED)
+        first = done.pop()
+        return exits[first].name, first.result()
+    finally:
+        await stop_children(running, max((child.stop_s for child in children), default=0))
+
+
+async def until_signal(work: Collection[Awaitable[T]]) -> T | None:
+    """Run `work` concurrently, and return the first result, or None on SIGINT or SIGTERM. The rest is cancelled."""
+    stop = asyncio.ensure_future(stop_on_signal().wait())
+    tasks = [asyncio.ensure_future(item) for item in work]
+    try:
+        await asyncio.wait([*tasks, stop], return_when=asyncio.FIRST_COMPLETED)
+        return None if stop.done() else next(task.result() for task in tasks if task.done())
+    finally:
+        for task in (*tasks, stop):
+            task.cancel()
+        await asyncio.gather(*tasks, stop, return_exceptions=True)
+
+
+async def run_children(children: Sequence[Child]) -> int:
+    """Run the children until a signal arrives or one exits.
+
+    Return 0 after a signal. Otherwise return the child's exit status if it is positive, else 1.
+    """
+    first_exit = await until_signal([run_until_one_ends(children)])
+    if first_exit is None:
+        return 0
+    name, status = first_exit
+    sys.stderr.write(f"edgora: {name} {describe_exit(status)}; the rest is stopped\n")
+    return max(status, 1)
+
+
+def describe_exit(status: int) -> str:
+    """Describe an exit status in words."""
+    if status >= 0:  # a negative status is minus the number of the signal that ended the process
+        return f"ended with status {status}"
+    try:
+        return f"was ended by {signal.Signals(-status).name}"
+    except ValueError:  # most real-time signals have no name
+        return f"was ended by signal {-status}"
+
+
+async def keep_running(name: str, run: Callable[[], Awaitable[tuple[str, int]]], notify: Callable[[str], None]) -> int:
+    """Call `run` again whenever it returns, with backoff, and report each restart through `notify`.
+
+    `run` returns the name and status of the process that exited. After too many quick exits in a row, give up and
+    return that status if it is positive, else 1.
+    """
+    loop = asyncio.get_running_loop()
+    quick_exits = 0
+    while True:
+        began = loop.time()
+        process, status = await run()
+        was_quick = loop.time() - began < _QUICK_EXIT_S
+        quick_exits = quick_exits + 1 if was_quick else 1  # an exit after a long run starts a new count
+        if quick_exits > _MAX_RESTARTS:
+            notify(f"{process} {describe_exit(status)}, {quick_exits} times in a row; giving up")
+            return max(status, 1)
+        notify(f"{process} {describe_exit(status)}; starting {name} again")
+        await asyncio.sleep(PAUSE_S * (quick_exits - 1))
+
+
+NodePlan = LaunchConfig  # former name, kept for users' code

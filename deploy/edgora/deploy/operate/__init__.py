@@ -1,0 +1,1 @@
+"""Looking after a consortium: checking a machine, changing validators, upgrading the rules."""

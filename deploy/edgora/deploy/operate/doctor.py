@@ -1,0 +1,182 @@
+"""Checks whether this machine can run a node: ports, clock, chain, disk, WASM engine and speed. Changes nothing."""
+
+import asyncio
+import shutil
+import statistics
+import tempfile
+import time
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+import httpx2
+import msgspec
+
+from edgora.adapters.chain.anvil_chain import ANVIL_INSTALL_COMMAND, find_anvil
+from edgora.adapters.chain.rpc_chain import RpcChain
+from edgora.adapters.disk.durable import describe_durability, sync
+from edgora.adapters.net.dial import connect
+from edgora.adapters.net.loopback import describe_listener, is_port_free
+from edgora.compute.engine import ENGINE
+from edgora.compute.meter import calibrated_speed
+from edgora.wire import rest
+from edgora.wire.consortium.genesis import LinkEndpoint
+from edgora.wire.errors import EdgoraError
+
+__all__ = ["Finding", "examine"]
+
+_MAX_SKEW_MS = 1_000
+"""A clock offset this large between a node and this machine is an error."""
+_MIN_FREE_BYTES = 2 * 1024**3
+_TIMED_WRITES = 32
+"""How many synced writes are timed to measure the disk."""
+_SLOW_SYNC_MS = 20
+"""A median latency of synced writes above this gives a warning."""
+_MAX_HEAD_AGE_S = 60
+"""A warning is given if the time of the chain's latest block differs from the local clock by more than this."""
+
+
+class Finding(msgspec.Struct):
+    """The result of one check. `verdict` is "ok", "warn" (works, but needs attention) or "bad" (will not work)."""
+
+    name: str
+    verdict: str
+    sentence: str
+    fix: str | None = None
+    numbers: Mapping[str, int | float | str] = {}
+
+
+def _check_port(port: int) -> Finding:
+    if is_port_free(port):
+        return Finding(f"port {port}", "ok", f"127.0.0.1:{port} is free")
+    fix = "stop it, or set other ports (scenario: ports; compose: EDGORA_NODE<i>_PORT, EDGORA_CHAIN_PORT)"
+    return Finding(f"port {port}", "warn", f"127.0.0.1:{port} is taken by {describe_listener(port)}", fix)
+
+
+def _check_disk(folder: Path) -> Finding:
+    """Check the disk of `folder`, or of its nearest existing parent."""
+    folder = next(path for path in (folder, *folder.absolute().parents) if path.is_dir())
+    free = shutil.disk_usage(folder).free
+    times = []
+    with tempfile.TemporaryFile(dir=folder) as file:
+        for _ in range(_TIMED_WRITES):
+            start = time.perf_counter()
+            file.write(bytes(65_536))
+            file.flush()
+            sync(file.fileno())
+            times.append(1000 * (time.perf_counter() - start))
+    median, worst = statistics.median(times), max(times)
+    verdict, fix = "ok", None
+    if free < _MIN_FREE_BYTES:
+        verdict, fix = "bad", "free at least 2 GiB: a node that cannot write stops"
+    elif median > _SLOW_SYNC_MS:
+        verdict, fix = "warn", "every vote waits for the disk; a faster one shortens each block"
+    synced = f"64 KiB synced in {median:.2f} ms (worst {worst:.1f} ms) {describe_durability()}"
+    numbers = {"free_octets": free, "sync_ms_p50": round(median, 3), "sync_ms_max": round(worst, 3)}
+    return Finding("disk", verdict, f"{free / 1e9:.1f} GB free in {folder}; {synced}", fix, numbers)
+
+
+def _check_speed(slots: int, advertised: int) -> Finding:
+    """Measure the fuel per second that each of `slots` parallel tasks gets, and compare it with `advertised`."""
+    speed = calibrated_speed(slots)
+    sentence = f"{speed:,} fuel/s in each of {slots} slots, all busy, whatever a module does: advertise at most that"
+    numbers = {"fuel_per_s": speed, "slots": slots}
+    if advertised <= speed:
+        return Finding("speed", "ok", sentence, numbers=numbers)
+    sentence += f"; the scenario here says {advertised:,}, but nodes sell no more than they measure"
+    fix = f"set speed of its [[servers]] to at most {speed}"
+    return Finding("speed", "warn", sentence, fix, numbers)
+
+
+def _check_engine(genesis_engine: str | None) -> Finding:
+    if genesis_engine in {None, ENGINE}:
+        return Finding("engine", "ok", f"WASM engine {ENGINE}")
+    sentence = f"this machine runs {ENGINE}, the consortium agreed on {genesis_engine}"
+    fix = "install the wasmtime version of the genesis document: fuel may differ otherwise"
+    return Finding("engine", "bad", sentence, fix)
+
+
+def _check_anvil() -> Finding:
+    path = find_anvil()
+    if path is None:
+        return Finding("anvil", "warn", "no anvil found; the demo uses the in-process EVM", ANVIL_INSTALL_COMMAND)
+    return Finding("anvil", "ok", f"anvil at {path}")
+
+
+async def _check_chain(url: str) -> Finding:
+    chain = RpcChain(url, bytes(20), call_timeout_s=3)  # reading the latest block needs no market address
+    try:
+        head = await chain.latest()
+    except EdgoraError as error:
+        return Finding("chain", "bad", error.detail, "start the chain, or give its URL with --rpc")
+    finally:
+        await chain.close()
+    age_s = int(time.time()) - head.time_s
+    verdict, fix = "ok", None
+    if abs(age_s) > _MAX_HEAD_AGE_S:
+        verdict = "warn"
+        fix = "look whether the chain makes blocks and has the right time: tasks wait while it is not seen"
+    numbers = {"block": head.number, "behind_s": age_s}
+    return Finding("chain", verdict, f"{url}: block {head.number}, {age_s} s old", fix, numbers)
+
+
+async def _check_link(address: str) -> Finding:
+    """Check that this machine can connect to a validator's link port."""
+    endpoint = LinkEndpoint.parse(address, "links")
+    try:
+        (await connect(endpoint.host, endpoint.port)).close()
+    except ConnectionError as error:
+        return Finding(f"links {address}", "bad", str(error), "start its node, or open the port to the other servers")
+    return Finding(f"links {address}", "ok", "the port is open to this machine")
+
+
+async def _check_node(http: httpx2.AsyncClient, url: str) -> list[Finding]:
+    try:
+        sent = time.time()
+        reply = await http.get(f"{url}/v1/info")
+        received = time.time()
+        info = msgspec.json.decode(reply.content, type=rest.Info)
+        status = msgspec.json.decode((await http.get(f"{url}/v1/status")).content, type=rest.Status)
+    except (httpx2.HTTPError, httpx2.InvalidURL, msgspec.DecodeError) as error:
+        reason = str(error) or type(error).__name__
+        return [Finding(f"node {url}", "bad", f"does not answer: {reason}", "start it, or look into its log")]
+    midpoint_ms = 1000 * (sent + received) / 2
+    skew_ms = info.time_ms - midpoint_ms
+    verdict, fix = ("ok", None) if abs(skew_ms) < _MAX_SKEW_MS else ("bad", "set both clocks by NTP")
+    healthy = status.alarm is None and all(voter.connected for voter in status.voters)
+    trouble, _, remedy = status.chain_trouble.partition("; ")  # "problem; fix", or "" if all is well
+    return [
+        Finding(f"chain of {url}", "bad" if trouble else "ok", trouble or status.duties["chain_facts"], remedy or None),
+        Finding(f"clock {url}", verdict, f"its clock is {skew_ms:+.0f} ms from ours", fix, {"skew_ms": round(skew_ms)}),
+        Finding(f"consensus {url}", "ok" if healthy else "warn", status.sentence),
+    ]
+
+
+async def examine(
+    *,
+    ports: Sequence[int],
+    folder: Path,
+    nodes: Sequence[str],
+    chain_rpc: str | None,
+    slots: int,
+    genesis_engine: str | None,
+    advertised: int = 0,
+    links: Sequence[str] = (),
+) -> list[Finding]:
+    """Run the requested checks. The speed check takes a few seconds, and is skipped if `slots` is 0.
+
+    `folder` is the node's data folder, which need not exist yet. `advertised` is the speed in fuel/s that a server on
+    this machine would advertise. `links` are the validators' link addresses, as host:port.
+    """
+    findings = [_check_port(port) for port in ports]
+    findings += [await asyncio.to_thread(_check_disk, folder), _check_engine(genesis_engine)]
+    if chain_rpc is not None:
+        findings.append(await _check_chain(chain_rpc))
+    elif not links:  # no consortium is given, so this machine would start its own chain
+        findings.append(_check_anvil())
+    findings += await asyncio.gather(*map(_check_link, links))
+    async with httpx2.AsyncClient(timeout=3.0) as http:
+        for node_findings in await asyncio.gather(*(_check_node(http, url.rstrip("/")) for url in nodes)):
+            findings += node_findings
+    if slots:
+        findings.append(await asyncio.to_thread(_check_speed, slots, advertised))
+    return findings

@@ -1,0 +1,1 @@
+"""Making a consortium: keys, addresses, the genesis document, stakes and the contract."""

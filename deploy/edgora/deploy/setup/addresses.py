@@ -1,0 +1,96 @@
+"""Addresses of members that run on separate hosts: checks of member documents, and default listen addresses.
+
+Each member of the consortium runs a node, and publishes its keys and addresses in a member document.
+
+A node has two addresses: the URL of its REST API, and its link address (`links`), at which other validators connect.
+"""
+
+from collections.abc import Sequence
+from ipaddress import ip_address
+from typing import NamedTuple
+from urllib.parse import urlsplit
+
+from edgora.wire.consortium.genesis import LinkEndpoint
+from edgora.wire.consortium.member_document import MemberDocument
+from edgora.wire.errors import Refused
+
+__all__ = [
+    "LOOPBACK_LISTEN",
+    "ListenAddresses",
+    "check_link_address",
+    "check_reachable",
+    "default_link_address",
+    "default_listen_addresses",
+]
+
+LINKS_PORT = 7000
+
+
+class ListenAddresses(NamedTuple):
+    """The listen addresses of a node, each as host:port. An empty host means all addresses of the machine."""
+
+    api: str
+    links: str
+
+
+LOOPBACK_LISTEN = ListenAddresses("127.0.0.1:8100", f"127.0.0.1:{LINKS_PORT}")
+"""The listen addresses of a node that is reachable from this machine only."""
+
+
+def default_link_address(url: str) -> str:
+    """Return the default link address: the host of `url` with port 7000. Raises Refused if `url` is not HTTP(S)."""
+    host, _ = _host_and_port(url)
+    return f"[{host}]:{LINKS_PORT}" if ":" in host else f"{host}:{LINKS_PORT}"
+
+
+def check_link_address(links: str) -> None:
+    """Raise Refused unless `links` is a valid host:port. An IPv6 address must be in brackets."""
+    is_ipv6 = ":" in LinkEndpoint.parse(links, "links").host
+    if is_ipv6 and not links.startswith("["):
+        raise Refused(
+            f"{links!r} is ambiguous", field="links", fix="put the IPv6 address into brackets: [ADDRESS]:7000"
+        )
+
+
+def _host_and_port(url: str) -> tuple[str, int]:
+    try:
+        parts = urlsplit(url)
+        host, port = parts.hostname, parts.port
+    except ValueError:
+        host, port = None, None
+    if not host or parts.scheme not in {"http", "https"}:
+        raise Refused(f"{url!r} is not a URL of a host", field="url", fix="give it as http://NAME:8100")
+    return host, port or (443 if parts.scheme == "https" else 80)
+
+
+def _is_loopback(host: str) -> bool:
+    try:
+        return ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
+
+
+def check_reachable(members: Sequence[MemberDocument]) -> None:
+    """Raise Refused if some members, but not all, have a loopback link address: the others could not reach them."""
+    hosts = [LinkEndpoint.parse(member.links, "links").host for member in members]
+    on_loopback = [i for i, host in enumerate(hosts) if _is_loopback(host)]
+    if on_loopback and len(on_loopback) < len(hosts):
+        raise Refused(
+            f"other hosts cannot reach {members[on_loopback[0]].links}, the link address of member {on_loopback[0]}",
+            field="links",
+            fix="have it draw its keys anew, with the name of its host: edgora keys new --url http://NAME:8100",
+        )
+
+
+def default_listen_addresses(url: str, links: str) -> ListenAddresses:
+    """Return the default listen addresses of a node, from the REST URL and the link address in its member document.
+
+    If the link address is on loopback, the node listens on exactly these two addresses. Otherwise it listens on their
+    ports on all interfaces. An https URL implies a reverse proxy on the same machine, so REST then stays on loopback.
+    """
+    host, port = _host_and_port(url)
+    link_endpoint = LinkEndpoint.parse(links, "links")
+    if _is_loopback(link_endpoint.host):
+        return ListenAddresses(f"{host}:{port}", links)
+    api = LOOPBACK_LISTEN.api if url.startswith("https") else f":{port}"
+    return ListenAddresses(api, f":{link_endpoint.port}")

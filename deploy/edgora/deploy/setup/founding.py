@@ -1,0 +1,242 @@
+"""Founding a consortium without sharing secrets: each member generates its own keys, and all sign the genesis document.
+
+    <home>/member.json                     the public member document from `edgora keys new` (`wire.consortium.member_document`)
+    <genesis folder>/members/<i>.json      the member documents that the genesis document was made from
+    <genesis folder>/agreed/<i>.txt        each member's signature of the genesis document, in hex
+
+<home> is the folder of one node's keys and data. A founder's node starts only once all founders have signed the genesis
+document.
+"""
+
+import os
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import msgspec
+
+from edgora.crypto.sign import SigningKey, recover
+from edgora.deploy.scenario import Scenario
+from edgora.deploy.setup.addresses import (
+    LOOPBACK_LISTEN,
+    ListenAddresses,
+    check_link_address,
+    check_reachable,
+    default_link_address,
+    default_listen_addresses,
+)
+from edgora.deploy.setup.run_folder import (
+    Endpoint,
+    NodeKeys,
+    make_genesis,
+    read_endpoint,
+    read_genesis,
+    read_node_keys,
+    write_deployer_key,
+    write_genesis,
+    write_home,
+)
+from edgora.wire.consortium.genesis import Genesis, LinkEndpoint
+from edgora.wire.consortium.member_document import GenesisAgreement, MemberDocument
+from edgora.wire.errors import Refused
+
+__all__ = [
+    "GenesisSignatures",
+    "check_all_signed",
+    "found_consortium",
+    "generate_member",
+    "read_founders",
+    "read_link_addresses",
+    "read_listen_addresses",
+    "read_member",
+    "read_signatures",
+    "sign_genesis",
+]
+
+_HEX_FIELDS = ("signer", "link_key", "sealing_key", "signature")
+
+
+class GenesisSignatures(NamedTuple):
+    """A genesis document, and which of its members have signed it."""
+
+    genesis: Genesis
+    has_signed: tuple[bool, ...]
+    """Whether each member has signed, indexed by member number."""
+
+
+def generate_member(home: Path, endpoint: Endpoint, links: str = "") -> MemberDocument:
+    """Generate a node's keys and its public member document in `home`. Raises Refused if `home` has keys already.
+
+    `links` is the link address: the host:port at which the other nodes connect to this one. It defaults to port 7000 on
+    the host of the endpoint's network URL.
+    """
+    default_links = default_link_address(endpoint.network_url)  # also validates the URL
+    links = links or default_links
+    check_link_address(links)
+    if (home / "signer.key").exists():
+        raise Refused(
+            f"{home} holds keys already; they are never overwritten", field="home", fix="take an empty folder"
+        )
+    keys = NodeKeys.generate()
+    member = MemberDocument(
+        keys.signing.address, keys.link.spki, keys.sealing.public.spki, links, endpoint.network_url, endpoint.public_url
+    )
+    write_home(home, keys, endpoint)
+    _write_member(home / "member.json", member, keys.signing.sign(member.signing_digest))
+    return member
+
+
+def _write_member(path: Path, member: MemberDocument, signature: bytes) -> None:
+    fields = msgspec.structs.asdict(member) | {"signature": signature}
+    document = {name: "0x" + value.hex() if isinstance(value, bytes) else value for name, value in fields.items()}
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_bytes(msgspec.json.format(msgspec.json.encode(document)))
+
+
+def read_member(path: Path) -> MemberDocument:
+    """Read a member document from a file, or stdin for "-". Raises Refused if it is malformed or wrongly signed."""
+    return _parse_member(_read_bytes(path), path)
+
+
+def _read_bytes(path: Path) -> bytes:
+    try:
+        return sys.stdin.buffer.read() if str(path) == "-" else path.read_bytes()
+    except OSError as error:
+        raise Refused(f"{path} cannot be read: {error.strerror}", field="members") from None
+
+
+def _parse_member(octets: bytes, path: Path) -> MemberDocument:
+    try:
+        document = msgspec.json.decode(octets, type=dict[str, str])
+        fields: dict[str, Any] = {
+            name: bytes.fromhex(value.removeprefix("0x")) if name in _HEX_FIELDS else value
+            for name, value in document.items()
+        }
+        signature = fields.pop("signature")
+        member = MemberDocument(**fields)
+        signer = recover(member.signing_digest, signature)
+    except (KeyError, TypeError, ValueError, msgspec.DecodeError) as error:
+        raise Refused(
+            f"{path} is not a member document: {error}", field="members", fix="`edgora keys new` makes one"
+        ) from None
+    LinkEndpoint.parse(member.links, "links")  # raises Refused if the address is malformed
+    if signer != member.signer:
+        raise Refused(f"{path} is not signed by its member 0x{member.signer.hex()}", field="members")
+    return member
+
+
+def found_consortium(scenario: Scenario, documents: Sequence[Path], folder: Path, homes: Path, time_ms: int) -> Genesis:
+    """Create the genesis document in `folder`, and the key that deploys the contract in `homes`/deployer.
+
+    Members are numbered in the order of `documents`. Raises Refused if a genesis document or a deployer's key exists
+    already, or if two members share a key or a link address.
+    """
+    if (folder / "genesis.bin").exists():
+        raise Refused(f"{folder} has a genesis document already", field="folder", fix="take a new folder")
+    if (homes / "deployer" / "deployer.key").exists():
+        raise Refused(f"{homes} has the deployer's key of another consortium", field="homes", fix="take a new folder")
+    contents = [_read_bytes(path) for path in documents]
+    members = [_parse_member(octets, path) for octets, path in zip(contents, documents, strict=True)]
+    for name in ("signer", "link_key", "sealing_key", "links"):
+        if len({getattr(member, name) for member in members}) < len(members):
+            raise Refused(f"two members have the same {name}", field="members", fix="take one document of each member")
+    check_reachable(members)
+    deployer = SigningKey(os.urandom(32))
+    genesis = make_genesis(
+        scenario,
+        [member.genesis_validator for member in members],
+        [member.genesis_server(i) for i, member in enumerate(members)],
+        deployer.address,
+        time_ms,
+    )
+    write_deployer_key(homes, deployer)  # only after all checks: an existing key would block a retry
+    for i, octets in enumerate(contents):
+        target = _document_path(folder, i)
+        target.parent.mkdir(parents=True, exist_ok=True)
+        target.write_bytes(octets)
+    write_genesis(folder, scenario, genesis)
+    return genesis
+
+
+def _document_path(folder: Path, index: int) -> Path:
+    return folder / "members" / f"{index}.json"
+
+
+def read_founders(folder: Path) -> list[MemberDocument]:
+    """Return the founding members' documents in member order; [] if one machine generated all keys."""
+    count = len(read_genesis(folder).validators)
+    if not _document_path(folder, 0).exists():
+        return []
+    return [read_member(_document_path(folder, i)) for i in range(count)]
+
+
+def read_link_addresses(folder: Path) -> list[str]:
+    """Return the founding members' link addresses in member order."""
+    return [member.links for member in read_founders(folder)]
+
+
+def read_listen_addresses(home: Path) -> ListenAddresses:
+    """Return the default listen addresses of the node in `home`."""
+    path = home / "member.json"
+    return (
+        default_listen_addresses(read_endpoint(home).network_url, read_member(path).links)
+        if path.exists()
+        else LOOPBACK_LISTEN
+    )
+
+
+def read_signatures(folder: Path) -> GenesisSignatures:
+    """Read the genesis document in `folder`, and check which members have signed it."""
+    genesis = read_genesis(folder)
+    digest = GenesisAgreement.signing_digest(genesis)
+    agreed = []
+    for i, address in enumerate(genesis.addresses):
+        try:
+            signature = bytes.fromhex(_signature_path(folder, i).read_text().strip())
+        except (OSError, ValueError):
+            signature = b""
+        agreed.append(recover(digest, signature) == address)
+    return GenesisSignatures(genesis, tuple(agreed))
+
+
+def _signature_path(folder: Path, index: int) -> Path:
+    return folder / "agreed" / f"{index}.txt"
+
+
+def sign_genesis(home: Path, folder: Path) -> int:
+    """Sign the genesis document as the member of `home`, and return that member's number.
+
+    Raises Refused if the genesis document lacks this member, or lists other keys or addresses than its member document.
+    """
+    genesis = read_genesis(folder)
+    member = read_member(home / "member.json")
+    keys = read_node_keys(home)
+    if member.signer not in genesis.addresses:
+        raise Refused(f"0x{member.signer.hex()} is not a member of the genesis document in {folder}", field="folder")
+    index = genesis.addresses.index(member.signer)
+    if genesis.validators[index] != member.genesis_validator or genesis.servers[index] != member.genesis_server(index):
+        raise Refused(
+            f"the genesis document in {folder} gives member {index} other keys or addresses than {home}/member.json",
+            field="folder",
+            fix="have it made again from the document of this home",
+        )
+    path = _signature_path(folder, index)
+    path.parent.mkdir(exist_ok=True)
+    path.write_text(keys.signing.sign(GenesisAgreement.signing_digest(genesis)).hex() + "\n")
+    return index
+
+
+def check_all_signed(home: Path, folder: Path) -> None:
+    """Raise Refused if the member of `home` is a founder and some founder has not signed the genesis document."""
+    if not (home / "member.json").exists():
+        return
+    signer = read_member(home / "member.json").signer
+    status = read_signatures(folder)
+    missing = [str(i) for i, agreed in enumerate(status.has_signed) if not agreed]
+    if signer in status.genesis.addresses and missing:
+        raise Refused(
+            f"the genesis document in {folder} is not signed by the members {', '.join(missing)}",
+            field="folder",
+            fix=f"each runs `edgora keys sign --home HOME --folder {folder}`; then copy its file from {folder}/agreed here",
+        )

@@ -1,0 +1,44 @@
+"""The stake that each server of a new consortium must deposit on the chain, so that cheating does not pay.
+
+`audit_bps` is the share of results that are computed again, in basis points (10,000 is all). `credit0` is the fuel that
+a new server may take on. The rarer the audits, the higher the fines that the stake must cover.
+"""
+
+from edgora.deploy.scenario import Scenario
+from edgora.market.payments.stakes import required_stake
+from edgora.wire.errors import Refused
+
+__all__ = ["DEVELOPMENT_CHAIN_ID", "required_stake_gwei"]
+
+DEVELOPMENT_CHAIN_ID = 31337
+"""The default chain id of anvil and Hardhat. Ether on such a chain has no value."""
+_MAX_STAKE_GWEI = 2**32 - 1
+"""The largest stake that a genesis document can require, in gwei."""
+
+
+def required_stake_gwei(scenario: Scenario) -> int:
+    """Return the scenario's minimum stake, raised if necessary to cover the fines for a new server's full credit.
+
+    Raises Refused if audits are disabled on a chain with real money, or if the required stake is too large.
+    """
+    params, chain = scenario.market_params(), scenario.chain
+    if not params.audit_bps:
+        if chain.kind == "rpc" and chain.chain_id != DEVELOPMENT_CHAIN_ID:
+            raise Refused(
+                "market.audit_bps is 0: no result is checked, so false ones pay",
+                field="market.audit_bps",
+                fix="set it to 500, so that one result in 20 is computed again",
+            )
+        return chain.min_stake_gwei
+    max_ask = max(scenario.server(i).ask for i in range(scenario.consortium.nodes))  # a price, in gwei per Mfuel
+    needed = -(-required_stake(params, max_ask) // 10**9)  # in gwei, rounded up
+    if needed > _MAX_STAKE_GWEI:
+        # The stake is inversely proportional to `audit_bps`.
+        min_audit_bps = min(10_000, -(-params.audit_bps * needed // _MAX_STAKE_GWEI))
+        raise Refused(
+            f"market.audit_bps is {params.audit_bps}: fines for {params.credit0} fuel at {max_ask} gwei/Mfuel need a stake "
+            f"of {needed} gwei, at most {_MAX_STAKE_GWEI} are allowed",
+            field="market.audit_bps",
+            fix=f"set it to {min_audit_bps} or more, or lower market.credit0",
+        )
+    return max(chain.min_stake_gwei, needed)

@@ -1,0 +1,1 @@
+"""`ports.bus`, between a node and its allocators: in memory, or on Redis."""

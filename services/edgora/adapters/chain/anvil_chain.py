@@ -1,0 +1,123 @@
+"""Finds and starts anvil, a development chain."""
+
+import os
+import shutil
+import subprocess
+import sys
+import time
+from collections.abc import Sequence
+from pathlib import Path
+
+import httpx2
+
+from edgora.adapters.chain.rpc_chain import RpcChain
+from edgora.adapters.child_group import ChildGroup, ServiceProcess, default_group
+from edgora.adapters.net.loopback import describe_listener, free_port, is_port_free
+from edgora.wire.errors import Unavailable
+
+__all__ = ["ANVIL_INSTALL_COMMAND", "Anvil", "AnvilChain", "find_anvil", "start_anvil"]
+
+
+ANVIL_INSTALL_COMMAND = "npm install --no-save @foundry-rs/anvil@1.7.1"
+"""The command that installs anvil where `find_anvil` looks. Run it in the folder in which Edgora is used."""
+_KEEP_STATE_SCRIPT = Path(__file__).parent.with_name("keep_anvil.sh")  # installed compose files mount it from there
+"""A wrapper script that runs anvil and keeps a complete copy of its state file, even if anvil is killed."""
+_START_ATTEMPTS = 3
+
+
+def find_anvil() -> Path | None:
+    """Return the path of the anvil binary, or None if there is none.
+
+    The search order is $EDGORA_ANVIL, PATH, and npm's native package at or above the working folder or this file. npm's
+    launcher script leaves its child running when it is killed. If PATH leads to that script, this function looks for
+    the native binary instead.
+    """
+    if configured := os.environ.get("EDGORA_ANVIL"):
+        return Path(configured)
+    roots = [Path.cwd(), *Path.cwd().parents, *Path(__file__).resolve().parents]
+    if on_path := shutil.which("anvil"):
+        launcher = Path(on_path).resolve()
+        if launcher.suffix != ".mjs":  # a native binary
+            return Path(on_path)
+        roots += launcher.parents
+    for root in roots:
+        if binaries := sorted(root.glob(f"node_modules/@foundry-rs/anvil-{sys.platform}-*/bin/anvil*")):
+            return binaries[0]
+    return None
+
+
+class Anvil(ServiceProcess):
+    """A running anvil."""
+
+    def stop(self) -> None:
+        """Stop anvil and wait until its last state is saved."""
+        super().stop()
+        if self._process.stdout is not None:
+            self._process.stdout.read()  # returns when the process that copies the state has exited
+
+
+def _is_up(url: str) -> bool:
+    request = {"jsonrpc": "2.0", "id": 1, "method": "eth_chainId", "params": []}
+    try:
+        return httpx2.post(url, json=request, timeout=1, trust_env=False).is_success
+    except httpx2.HTTPError:
+        return False
+
+
+def start_anvil(
+    *,
+    binary: Path | None = None,
+    port: int | None = None,
+    block_time_s: int | None = None,
+    timestamp_s: int | None = None,
+    state: Path | None = None,
+    arguments: Sequence[str] = (),
+    timeout_s: float = 15,
+    group: ChildGroup | None = None,
+) -> Anvil:
+    """Start anvil and wait until it answers.
+
+    Transactions are always mined at once. With `block_time_s`, anvil also mines an empty block at that interval, so
+    that chain time advances while the chain is idle. `timestamp_s` is the time of the genesis block. `state` is a file
+    that preserves the chain across restarts. anvil joins the process group `group`; by default it ends with this
+    process.
+
+    Raises Unavailable if the port is taken, or with anvil's error output if anvil does not start.
+    """
+    executable = binary or find_anvil()
+    if executable is None:
+        raise Unavailable("anvil was not found", fix=ANVIL_INSTALL_COMMAND)
+    if port is not None and not is_port_free(port):  # otherwise the other process would answer instead of anvil
+        raise Unavailable(
+            f"127.0.0.1:{port} is taken by {describe_listener(port)}", field="port", fix="give another port"
+        )
+    for _ in range(_START_ATTEMPTS):
+        listen_port = port or free_port()
+        command = [str(executable), "--host", "127.0.0.1", "--port", str(listen_port), "--silent", *arguments]
+        if block_time_s is not None:
+            command += ["--block-time", str(block_time_s), "--mixed-mining"]
+        if timestamp_s is not None:
+            command += ["--timestamp", str(timestamp_s)]
+        if state is not None:
+            command = ["/bin/sh", str(_KEEP_STATE_SCRIPT), str(state), *command]
+        options = (group or default_group()).popen_options
+        stdout = subprocess.DEVNULL if state is None else subprocess.PIPE  # `Anvil.stop` waits for this pipe to close
+        try:
+            process = subprocess.Popen(command, stdout=stdout, stderr=subprocess.PIPE, **options)
+        except OSError as error:  # EDGORA_ANVIL may name anything
+            raise Unavailable(f"{executable} cannot be started: {error.strerror}", fix=ANVIL_INSTALL_COMMAND) from None
+        anvil = Anvil(process, f"http://127.0.0.1:{listen_port}")
+        deadline = time.monotonic() + timeout_s
+        while process.poll() is None and time.monotonic() < deadline:
+            if _is_up(anvil.url):
+                return anvil
+            time.sleep(0.02)
+        anvil.stop()
+        error_text = process.stderr.read().decode(errors="replace").strip() if process.stderr else ""
+        # Retry only with a port chosen here: another process may have taken it before anvil bound it.
+        if port is not None:
+            break
+    raise Unavailable(f"{executable} did not come up: {error_text or 'no answer'}")
+
+
+AnvilChain = RpcChain  # former name, kept for users' code

@@ -1,0 +1,162 @@
+"""Deploys the contract once, and recognises it later (contracts.md 13, ledger.md 22).
+
+The contract is the deployer's first transaction, so the deployer determines its address. The parameters determine its
+code. The code hash therefore tells whether the contract at that address is ours. The deploy command checks the hash
+when it runs again, and every node checks it at every start.
+"""
+
+from collections.abc import Sequence
+from pathlib import Path
+
+import msgspec
+
+from edgora.contracts import ContractParameters, expected_code, initcode
+from edgora.crypto.sign import SigningKey
+from edgora.ports.chain import Chain
+from edgora.wire.chain.settlement import market_address
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.errors import Conflict, NotFound, Refused, WireError
+
+__all__ = [
+    "Deployment",
+    "check_deployment",
+    "check_evm_version",
+    "deploy_settlement",
+    "describe_deployment",
+    "read_deployment",
+    "write_deployment",
+]
+
+
+class Deployment(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The JSON deployment file. Addresses and hashes are 0x-prefixed hex, so that other tools can read them."""
+
+    address: str
+    chain_id: int
+    block: int
+    """The block that created the contract, so no event is older. 0 if the contract already existed."""
+    code_hash: str
+    validators: tuple[str, ...]
+    consortium_id: int
+    genesis_id: str
+    lambda_bps: int
+    """The share of a payment that goes to the task's source (the server that its UE uploaded to), in 1/10,000."""
+    exit_delay_s: int
+    min_stake: str
+    """In wei, as a decimal string, because many JSON readers keep only 53 bits of a number."""
+    unbond_delay_s: int
+
+    @property
+    def market(self) -> bytes:
+        """The address of the contract, the task market, as bytes."""
+        return bytes.fromhex(self.address[2:])
+
+
+def describe_deployment(parameters: ContractParameters, chain_id: int, address: bytes, code_hash: bytes) -> Deployment:
+    """Return the `Deployment` of an existing contract with these parameters. Its `block` is 0."""
+    return Deployment(
+        address="0x" + address.hex(),
+        chain_id=chain_id,
+        block=0,
+        code_hash="0x" + code_hash.hex(),
+        validators=tuple("0x" + validator.hex() for validator in parameters.validators),
+        consortium_id=parameters.consortium_id,
+        genesis_id="0x" + parameters.genesis_id.hex(),
+        lambda_bps=parameters.lambda_bps,
+        exit_delay_s=parameters.exit_delay_s,
+        min_stake=str(parameters.min_stake),
+        unbond_delay_s=parameters.unbond_delay_s,
+    )
+
+
+async def deploy_settlement(
+    chain: Chain,
+    deployer_key: SigningKey,
+    validators: Sequence[bytes],
+    consortium_id: int,
+    genesis_id: bytes,
+    lambda_bps: int,
+    exit_delay_s: int,
+    min_stake: int,
+    unbond_delay_s: int,
+) -> Deployment:
+    """Deploy the contract as the deployer's first transaction, unless it already exists with these parameters.
+
+    Raises Refused if the chain's EVM version is too old. Raises Conflict if the address holds other code, or if the
+    deployer has sent a transaction before. Raises RuleRefused if the constructor rejects the parameters.
+    """
+    parameters = ContractParameters(
+        tuple(validators), consortium_id, genesis_id, lambda_bps, exit_delay_s, min_stake, unbond_delay_s
+    )
+    chain_id = await chain.chain_id()
+    address = market_address(deployer_key.address)
+    code_hash = keccak(expected_code(parameters, chain_id, deployer_key.address))
+    deployment = describe_deployment(parameters, chain_id, address, code_hash)
+    if await chain.code_hash(address) is None:
+        await check_evm_version(chain)
+        # An interrupted run may have left a deployment pending; a second one would cost the gas again.
+        await chain.wait_for_pending(deployer_key.address)
+    if await chain.code_hash(address) is None:  # still missing after that wait
+        mined = await chain.deploy(deployer_key, initcode(parameters))
+        if mined.contract == address:
+            deployment = msgspec.structs.replace(deployment, block=mined.block_number)
+        elif await chain.code_hash(address) is None:
+            raise Conflict(
+                f"the deployer {deployer_key.address.hex()} has sent transactions before: the contract was created at "
+                f"{(mined.contract or b'').hex()} instead of {address.hex()}; use a fresh key",
+                field="deployer",
+            )
+        # else: another process deployed it with the same key. The check below tells whether it is ours.
+    await check_deployment(chain, deployment)
+    return deployment
+
+
+async def check_evm_version(chain: Chain) -> None:
+    """Raise Refused if the chain's EVM version is too old for the contract."""
+    if not await chain.has_transient_storage():
+        raise Refused(
+            "the chain follows rules older than Cancun: it lacks transient storage, which the contract needs",
+            field="rpc",
+            fix="take a chain with the rules of Cancun or later; for a development chain, `anvil --hardfork cancun`",
+        )
+
+
+async def check_deployment(chain: Chain, deployment: Deployment) -> None:
+    """Check that the chain holds this deployment.
+
+    Raises Conflict if the chain id or the code differs, and NotFound if the contract is missing.
+    """
+    chain_id = await chain.chain_id()
+    if chain_id != deployment.chain_id:
+        raise Conflict(
+            f"the chain has id {chain_id}, the contract was deployed on {deployment.chain_id}", field="chain_id"
+        )
+    actual_hash = await chain.code_hash(deployment.market)
+    if actual_hash is None:
+        raise NotFound(f"no contract at {deployment.address}", field="address", fix="run the deploy command first")
+    if "0x" + actual_hash.hex() != deployment.code_hash:
+        raise Conflict(
+            f"the contract at {deployment.address} has code hash 0x{actual_hash.hex()} instead of "
+            f"{deployment.code_hash}: other parameters or another version",
+            field="code_hash",
+        )
+
+
+def write_deployment(path: Path, deployment: Deployment) -> None:
+    """Write the deployment file atomically, so that a reader never sees a partial file."""
+    text = msgspec.json.format(msgspec.json.encode(deployment), indent=2)
+    temporary = path.with_name(path.name + ".new")
+    temporary.write_bytes(text + b"\n")
+    temporary.replace(path)
+
+
+def read_deployment(path: Path) -> Deployment:
+    """Read a deployment file. Raises NotFound or WireError, with the path in the message."""
+    try:
+        data = path.read_bytes()
+    except FileNotFoundError:
+        raise NotFound(f"no deployment file {path}", fix="run the deploy command first") from None
+    try:
+        return msgspec.json.decode(data, type=Deployment)
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        raise WireError(f"{path}: {error}") from None

@@ -1,0 +1,308 @@
+"""The part of `ports.chain` that all EVM chains share: a method per contract call, and transaction signing.
+
+The subclasses `RpcChain` and `EvmChain` supply the primitives: run a read-only call, send a transaction, fetch logs.
+"""
+
+import asyncio
+from abc import ABC, abstractmethod
+from collections import deque
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import msgspec
+import rlp
+
+from edgora.adapters.chain.contract_abi import Interface, Log, facts_from_logs, interface
+from edgora.crypto.sign import SigningKey
+from edgora.ports.chain import AccountView, ChainBlock, EarnedView, FoundFact, HeadView, LockView, Mined, ServerView
+from edgora.released import accepts_former_call
+from edgora.wire.chain.region import ContractParameters, shared_contract_of
+from edgora.wire.chain.settlement import certificate_arguments, epoch_arguments, exact_quorum
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.errors import RuleRefused
+from edgora.wire.ledger.blocks import Certificate, Header, ReceiptProof
+from edgora.wire.ledger.members import Handover, members_hash
+from edgora.wire.ledger.pbft import SignedVote
+from edgora.wire.units import ZERO_ADDRESS
+
+__all__ = [
+    "PAYOUT_GAS_LIMIT",
+    "ContractChain",
+    "Interface",
+    "Log",
+    "Reverted",
+    "decode_transaction",
+    "interface",
+    "signed_transaction",
+]
+
+
+PAYOUT_GAS_LIMIT = 100_000
+"""The gas limit of a call that pays an address.
+
+If the address has code, that code runs at the sender's expense. Even a user's own address can have code (EIP-7702).
+Paying a plain address needs 35,000 gas, and paying a contract wallet somewhat more.
+"""
+_EIP_1559_TYPE = b"\2"
+"""The first byte of a raw EIP-1559 transaction."""
+
+
+def signed_transaction(key: SigningKey, fields: Mapping[str, Any]) -> bytes:
+    """Return a raw EIP-1559 transaction without an access list. If `to` is missing or None, it creates a contract."""
+    names = "chainId", "nonce", "maxPriorityFeePerGas", "maxFeePerGas", "gas"
+    body = [*(fields[name] for name in names), fields.get("to") or b"", fields["value"], fields["data"], []]
+    signature = key.sign(keccak(_EIP_1559_TYPE + rlp.encode(body)))
+    r, s, v = signature[:32], signature[32:64], signature[64]
+    y_parity = v - 27  # our signatures end in 27 or 28
+    return _EIP_1559_TYPE + bytes(rlp.encode([*body, y_parity, int.from_bytes(r, "big"), int.from_bytes(s, "big")]))
+
+
+def decode_transaction(raw: bytes) -> dict[str, Any]:
+    """Decode the fields of a transaction that `signed_transaction` made."""
+    chain_id, nonce, tip, fee, gas, to, value, data, *_ = rlp.decode(raw[1:])
+    numbers = {
+        "chainId": chain_id,
+        "nonce": nonce,
+        "maxPriorityFeePerGas": tip,
+        "maxFeePerGas": fee,
+        "gas": gas,
+        "value": value,
+    }
+    return {name: int.from_bytes(octets, "big") for name, octets in numbers.items()} | {"to": to or None, "data": data}
+
+
+class ContractChain(ABC):
+    """Implements `ports.chain.Chain` on top of a few abstract primitives."""
+
+    def __init__(self, market: bytes) -> None:
+        self.market = market
+        """The contract's address."""
+        self._last_block: ChainBlock | None = None
+        self._intervals_ms = deque[int](maxlen=8)
+        self._sender_locks: dict[bytes, asyncio.Lock] = {}
+        self._cached_page = b""
+        """The address of the data contract that `_cached_validators` were read from; see `validators`."""
+        self._cached_validators: tuple[bytes, ...] = ()
+
+    # ---- primitives
+
+    @abstractmethod
+    async def _call(self, data: bytes, sender: bytes = ZERO_ADDRESS, wei: int = 0) -> bytes:
+        """Run a read-only call against the latest block and return its output. Raises RuleRefused on a revert."""
+
+    @abstractmethod
+    async def _submit(
+        self, key: SigningKey, to: bytes | None, data: bytes, wei: int, most_gas: int | None
+    ) -> "asyncio.Future[Mined]":
+        """Sign with the next nonce and send. Return a future that resolves when the transaction is mined.
+
+        This call and the future may both raise RuleRefused.
+        """
+
+    @abstractmethod
+    async def _logs(self, from_block: int, to_block: int) -> Sequence[Log]:
+        """Return the contract's logs in this inclusive range of blocks, in chain order."""
+
+    @abstractmethod
+    async def _code(self, address: bytes) -> bytes:
+        """Return the runtime code at an address; empty if there is no contract."""
+
+    @abstractmethod
+    async def latest(self) -> ChainBlock: ...
+
+    @property
+    def block_ms(self) -> int:
+        """The shortest recent block interval, so that one stall does not count. 0 until two intervals are known."""
+        return min(self._intervals_ms) if len(self._intervals_ms) > 1 else 0
+
+    def _record_interval(self, latest: ChainBlock) -> ChainBlock:
+        """Record the block interval since the last call, for `block_ms`. Subclasses pass each `latest` through it."""
+        previous, self._last_block = self._last_block, latest
+        if previous is not None and latest.number > previous.number:
+            elapsed_ms = 1000 * max(0, latest.time_s - previous.time_s)
+            self._intervals_ms.append(elapsed_ms // (latest.number - previous.number))
+        return latest
+
+    # ---- defaults for an in-process chain
+
+    async def finalised_block(self) -> int | None:
+        return None
+
+    async def has_transient_storage(self) -> bool:
+        return True
+
+    async def gas_price(self) -> int:
+        return 0
+
+    # ---- shared
+
+    async def _send(
+        self, key: SigningKey, to: bytes | None, data: bytes, wei: int = 0, most_gas: int | None = None
+    ) -> Mined:
+        # The lock serialises each sender's nonces. It is released before the wait for the block.
+        async with self._sender_locks.setdefault(key.address, asyncio.Lock()):
+            mined = await self._submit(key, to, data, wei, most_gas)
+        return await mined
+
+    async def transact(self, key: SigningKey, function: str, *arguments: object, wei: int = 0) -> Mined:
+        """Call any function of the contract in a transaction, by its Solidity name."""
+        return await self._send(key, self.market, interface().call(function, *arguments), wei)
+
+    async def _call_view(self, name: str, *arguments: object) -> tuple[Any, ...]:
+        return interface().result(name, await self._call(interface().call(name, *arguments)))
+
+    async def code_hash(self, address: bytes) -> bytes | None:
+        code = await self._code(address)
+        shared = shared_contract_of(code)
+        if shared is not None:  # the code only delegates to a contract that regions share, so hash that too
+            code += await self._code(shared)
+        return keccak(code) if code else None
+
+    async def events(self, from_block: int, to_block: int) -> Sequence[FoundFact]:
+        return facts_from_logs(await self._logs(from_block, to_block))
+
+    # ---- sends
+
+    async def wait_for_pending(self, sender: bytes) -> None:
+        del sender  # no transaction stays pending on a chain that mines at once
+
+    async def deploy(self, key: SigningKey, initcode: bytes) -> Mined:
+        return await self._send(key, None, initcode)
+
+    async def create_region(self, key: SigningKey, shared: bytes, parameters: ContractParameters) -> Mined:
+        validators, *terms = parameters
+        return await self._send(key, shared, interface().call("begin", b"".join(validators), *terms))
+
+    async def deposit_for(self, key: SigningKey, ue: bytes, wei: int) -> Mined:
+        return await self.transact(key, "depositFor", ue, wei=wei)
+
+    async def open(self, key: SigningKey, offer: bytes, deadline_s: int, wei: int) -> Mined:
+        return await self.transact(key, "open", offer, deadline_s, wei=wei)
+
+    async def refund(self, key: SigningKey, ue: bytes, offer: bytes) -> Mined:
+        return await self._send(key, self.market, interface().call("refund", ue, offer), most_gas=PAYOUT_GAS_LIMIT)
+
+    async def request_exit_for(self, key: SigningKey, ue: bytes, valid_until_s: int, signature: bytes) -> Mined:
+        return await self.transact(key, "requestExitFor", ue, valid_until_s, signature)
+
+    async def request_move_for(
+        self, key: SigningKey, ue: bytes, region: bytes, valid_until_s: int, signature: bytes
+    ) -> Mined:
+        return await self.transact(key, "requestMoveFor", ue, region, valid_until_s, signature)
+
+    async def finish_exit(self, key: SigningKey, ue: bytes) -> Mined:
+        return await self._send(key, self.market, interface().call("finishExit", ue), most_gas=PAYOUT_GAS_LIMIT)
+
+    async def register(self, key: SigningKey, owner: bytes, meta_hash: bytes, stake: int) -> Mined:
+        return await self.transact(key, "register", owner, meta_hash, wei=stake)
+
+    async def set_meta(self, key: SigningKey, server: int, meta_hash: bytes) -> Mined:
+        return await self.transact(key, "setMeta", server, meta_hash)
+
+    async def settle(
+        self, key: SigningKey, batch_id: int, task_root: bytes, payload: bytes, proof: ReceiptProof
+    ) -> Mined:
+        quorum = exact_quorum(proof.certificate, len(await self.validators()))  # the contract refuses extra signatures
+        quorum_proof = msgspec.structs.replace(proof, certificate=quorum)
+        return await self.transact(key, "settle", batch_id, task_root, payload, certificate_arguments(quorum_proof))
+
+    async def _slash(
+        self,
+        key: SigningKey,
+        phase: int,
+        epoch: int,
+        view: int,
+        height: int,
+        vote_a: tuple[bytes, bytes],
+        vote_b: tuple[bytes, bytes],
+    ) -> Mined:
+        """`slash` with the arguments of earlier releases. `vote_a` and `vote_b` are (block hash, signature)."""
+        return await self.transact(key, "slash", phase, epoch, view, height, *vote_a, *vote_b)
+
+    @accepts_former_call(_slash)
+    async def slash(self, key: SigningKey, first: SignedVote, second: SignedVote) -> Mined:
+        vote = first.vote
+        votes = (vote.block_hash, first.signature), (second.vote.block_hash, second.signature)
+        return await self._slash(key, vote.phase, vote.epoch, vote.view, vote.height, *votes)
+
+    async def _advance_epoch(
+        self, key: SigningKey, header: Header, certificate: Certificate, validators: Sequence[bytes], params_hash: bytes
+    ) -> Mined:
+        """`advance_epoch` with the arguments of earlier releases."""
+        quorum = exact_quorum(certificate, len(await self.validators()))
+        return await self.transact(key, "advanceEpoch", *epoch_arguments(header, quorum, validators, params_hash))
+
+    @accepts_former_call(_advance_epoch)
+    async def advance_epoch(self, key: SigningKey, handover: Handover) -> Mined:
+        params_hash = members_hash(handover.members)
+        return await self._advance_epoch(key, handover.header, handover.certificate, handover.addresses, params_hash)
+
+    # ---- views
+
+    async def account(self, ue: bytes) -> AccountView:
+        return AccountView(*await self._call_view("account", ue))
+
+    async def lock_of(self, key: bytes) -> LockView:
+        return LockView(*await self._call_view("lockOf", key))
+
+    async def earned(self, server: int) -> EarnedView:
+        return EarnedView(*await self._call_view("earned", server))
+
+    async def head(self) -> HeadView:
+        return HeadView(*await self._call_view("head"))
+
+    async def validators(self) -> tuple[bytes, ...]:
+        page = (await self.head()).page
+        if page != self._cached_page:
+            # A page is a contract whose code is 0x00 followed by the validators' addresses. It never changes: a new
+            # validator set gets a new page.
+            code = await self._code(page)
+            self._cached_page = page
+            self._cached_validators = tuple(code[offset : offset + 20] for offset in range(1, len(code), 20))
+        return self._cached_validators
+
+    async def server(self, server: int) -> ServerView | None:
+        try:
+            return ServerView(*await self._call_view("server", server))
+        except RuleRefused as error:
+            if error.rule == "ConsortiumUnknownServer":
+                return None
+            raise
+
+    async def server_of(self, signer: bytes) -> int | None:
+        (id_plus_one,) = await self._call_view("serverOf", signer)  # 0 means "not registered"
+        return id_plus_one - 1 if id_plus_one else None
+
+    async def offered_id(self, signer: bytes, stake: int) -> int:
+        """Return the server id that `signer` would get if it registered now."""
+        call = interface().call("register", signer, bytes(32))  # the key document's hash does not affect the id
+        (server,) = interface().result("register", await self._call(call, signer, stake))  # a dry run
+        return int(server)
+
+    async def burnt_wei(self) -> int:
+        _server_count, burnt_wei = await self._call_view("counters")
+        return int(burnt_wei)
+
+    # ---- kept for callers of earlier releases
+
+    async def transfer(self, key: SigningKey, to: bytes, wei: int) -> Mined:
+        return await self._send(key, to, b"", wei)
+
+    async def request_exit(self, key: SigningKey) -> Mined:
+        return await self.transact(key, "requestExit")
+
+    async def withdraw(self, key: SigningKey, server: int, to: bytes) -> Mined:
+        return await self.transact(key, "withdraw", server, to)
+
+    async def unbond(self, key: SigningKey, server: int) -> Mined:
+        return await self.transact(key, "unbond", server)
+
+    async def withdraw_stake(self, key: SigningKey, server: int) -> Mined:
+        return await self.transact(key, "withdrawStake", server)
+
+    async def server_count(self) -> int:
+        server_count, _burnt_wei = await self._call_view("counters")
+        return int(server_count)
+
+
+Reverted = RuleRefused  # former name, kept for users' code

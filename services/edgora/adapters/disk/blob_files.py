@@ -1,0 +1,140 @@
+"""Blob storage on disk. Small blobs are rows of one SQLite file; larger ones are files, in one folder per kind of blob.
+
+A durable file costs two fsyncs and a millisecond of CPU time. A durable row costs one fsync and a third of that time.
+After a crash, a blob is either complete or absent. A kind of blob is a `StorageArea`, called `room` in the code.
+"""
+
+import sqlite3
+import threading
+import time
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from edgora.adapters.disk.durable import write_file
+from edgora.ports.blobs import StorageArea, Stored
+from edgora.wire.errors import TooMany
+
+__all__ = ["DEFAULT_QUOTA", "BlobFiles"]
+
+GIB = 1024**3
+DEFAULT_QUOTA: Mapping[StorageArea, int] = {
+    StorageArea.MODULES: GIB,
+    StorageArea.INPUTS: 4 * GIB,
+    StorageArea.RESULTS: 4 * GIB,
+    StorageArea.LOGS: GIB,
+}
+"""The disk quota for each kind of blob, in bytes. A node divides its own disk limit in these proportions."""
+MAX_ROW_OCTETS = 64 * 1024
+"""Blobs of up to this many bytes are stored as rows. Stores from earlier releases hold them as files."""
+
+
+class _Connection:
+    """One connection to the SQLite file that holds the small blobs."""
+
+    def __init__(self, path: Path) -> None:
+        self._lock = threading.Lock()
+        self._durable: bool | None = None
+        """The `durable` mode that the connection is set to; None before the first write."""
+        path.touch(0o600)
+        self._db = sqlite3.connect(path, check_same_thread=False, isolation_level=None)
+        self._db.execute("PRAGMA journal_mode = WAL")
+        columns = "room TEXT, key BLOB, stored_ms INTEGER, data BLOB, PRIMARY KEY (key, room)"
+        self._db.execute(f"CREATE TABLE IF NOT EXISTS small ({columns})")
+
+    def read(self, query: str, *values: object) -> list[Any]:
+        with self._lock:
+            return self._db.execute(query, values).fetchall()
+
+    def write(self, query: str, *values: object, durable: bool = False) -> None:
+        """Execute a write. Unless `durable` is set, it waits for the disk only when SQLite checkpoints its WAL."""
+        with self._lock:
+            if durable is not self._durable:  # setting the pragmas every time would cost a third of a write
+                self._db.execute(f"PRAGMA synchronous = {'FULL' if durable else 'NORMAL'}")
+                # A checkpoint waits for the disk, so writes that are not durable trigger one far less often.
+                self._db.execute(f"PRAGMA wal_autocheckpoint = {1_000 if durable else 16_000}")  # in pages
+                self._durable = durable
+            self._db.execute(query, values)
+
+    def close(self) -> None:
+        with self._lock:
+            self._db.close()
+
+
+class BlobFiles:
+    """`ports.blobs.Blobs` in a folder. Any thread may read while one thread writes."""
+
+    def __init__(self, folder: Path, quota: Mapping[StorageArea, int] | None = None) -> None:
+        """`quota` limits the bytes of each kind of blob: above it, `put` raises TooMany.
+
+        The parameter is kept for backward compatibility. A node omits it, and enforces its quota itself.
+        """
+        self._folder, self._quota = folder, quota
+        for room in StorageArea:
+            room_folder = folder / room
+            room_folder.mkdir(parents=True, exist_ok=True)
+            for unfinished in room_folder.glob("*.*"):  # only unfinished files have a suffix
+                unfinished.unlink()
+        # With two connections, a read never waits for a write's fsync.
+        self._writer = _Connection(folder / "small.sqlite")
+        self._reader = _Connection(folder / "small.sqlite")
+
+    def _path(self, room: StorageArea, key: bytes) -> Path:
+        return self._folder / room / key.hex()
+
+    def put(self, room: StorageArea, key: bytes, data: bytes, *, durable: bool = True) -> None:
+        if self._quota is not None:
+            used = sum(blob.octets for blob in self.all(room) if blob.key != key)
+            if used + len(data) > self._quota[room]:
+                raise TooMany(f"the store for {room} is full ({self._quota[room]} octets)", retry_after_s=60)
+        # The key may exist in the other form, as a file or as a row. Each branch deletes that copy last.
+        path = self._path(room, key)
+        if len(data) <= MAX_ROW_OCTETS:
+            row = (room, key, time.time_ns() // 1_000_000, data)
+            self._writer.write("INSERT OR REPLACE INTO small VALUES (?, ?, ?, ?)", *row, durable=durable)
+            path.unlink(missing_ok=True)
+            return
+        if durable:
+            write_file(path, data)
+        else:
+            temporary = path.with_name(path.name + ".new")
+            temporary.write_bytes(data)
+            temporary.replace(path)
+        self._writer.write("DELETE FROM small WHERE key = ? AND room = ?", key, room)
+
+    def get(self, room: StorageArea, key: bytes) -> bytes | None:
+        for (data,) in self._reader.read("SELECT data FROM small WHERE key = ? AND room = ?", key, room):
+            return bytes(data)
+        try:
+            return self._path(room, key).read_bytes()
+        except FileNotFoundError:
+            return None
+
+    def has(self, room: StorageArea, key: bytes) -> bool:
+        return self.size_of(room, key) is not None
+
+    def size_of(self, room: StorageArea, key: bytes) -> int | None:
+        for (octets,) in self._reader.read("SELECT length(data) FROM small WHERE key = ? AND room = ?", key, room):
+            return int(octets)
+        try:
+            return self._path(room, key).stat().st_size
+        except FileNotFoundError:
+            return None
+
+    def delete(self, room: StorageArea, key: bytes) -> None:
+        self._writer.write("DELETE FROM small WHERE key = ? AND room = ?", key, room)
+        self._path(room, key).unlink(missing_ok=True)
+
+    def all(self, room: StorageArea) -> Iterable[Stored]:
+        for row in self._reader.read("SELECT key, length(data), stored_ms FROM small WHERE room = ?", room):
+            yield Stored(*row)
+        for file in sorted((self._folder / room).iterdir()):
+            with suppress(FileNotFoundError):  # it was deleted meanwhile
+                if not file.suffix:  # a file with a suffix is still being written
+                    status = file.stat()
+                    yield Stored(bytes.fromhex(file.name), status.st_size, status.st_mtime_ns // 1_000_000)
+
+    def close(self) -> None:
+        self._writer.close()
+        self._reader.close()

@@ -1,0 +1,57 @@
+"""`ports.faults.Faults` over HTTP. The server is a board, or the sidecar that injects faults for a board."""
+
+from typing import TypeVar
+
+import httpx2
+import msgspec
+
+from edgora.adapters.net.dial import url_origin
+from edgora.ports.faults import FaultList, FaultOrder, NodeFault
+from edgora.wire.errors import Refused, Unavailable
+from edgora.wire.problems import error_from_problem
+from edgora.wire.rest import Problem
+
+__all__ = ["HttpFaults"]
+
+T = TypeVar("T")
+
+_TIMEOUT_S = 30.0
+"""The request timeout. Killing or starting a container takes seconds on a busy machine."""
+
+
+class HttpFaults:
+    """A client for the `/faults` route of a board or a sidecar."""
+
+    def __init__(self, url: str, transport: httpx2.AsyncBaseTransport | None = None) -> None:
+        """`url` is the server's base URL; Refused is raised if it is invalid. A `transport` of None means TCP."""
+        if not url_origin(url):
+            raise Refused(f"board {url!r} is not a URL", field="board", fix="give it as http://127.0.0.1:8080")
+        self._url = f"{url.rstrip('/')}/faults"
+        self._transport = transport
+
+    async def nodes(self) -> tuple[NodeFault, ...]:
+        return tuple((await self._request("GET", None, FaultList)).nodes)
+
+    async def act(self, order: FaultOrder) -> NodeFault:
+        return await self._request("POST", msgspec.json.encode(order), NodeFault)
+
+    async def _request(self, method: str, body: bytes | None, kind: type[T]) -> T:
+        # Use a new connection for each call: calls are rare, and a restart of the sidecar would break a pooled one.
+        # The server requires the header X-Edgora-Board, as a guard against requests from other web sites.
+        async with httpx2.AsyncClient(transport=self._transport, timeout=_TIMEOUT_S, trust_env=False) as http:
+            try:
+                reply = await http.request(method, self._url, content=body, headers={"X-Edgora-Board": "1"})
+            except httpx2.HTTPError as error:
+                raise Unavailable(
+                    f"{self._url} does not answer: {type(error).__name__}",
+                    fix="in containers, start the platform with the profile `faults`",
+                ) from None
+        try:
+            if reply.status_code == 200:
+                return msgspec.json.decode(reply.content, type=kind)
+            problem = msgspec.json.decode(reply.content, type=Problem)
+        except (msgspec.DecodeError, UnicodeDecodeError):
+            raise Unavailable(f"{self._url} answers with HTTP {reply.status_code}, and not as a board does") from None
+        if problem.code == "http_404":  # no such route: this board cannot cause faults
+            raise Refused("this platform's scenario does not allow faults", field="faults.allowed")
+        raise error_from_problem(problem)

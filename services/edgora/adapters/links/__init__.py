@@ -1,0 +1,1 @@
+"""`ports.transport`: authenticated links between validators, over TLS or in memory."""

@@ -1,0 +1,56 @@
+"""The state that `links.Links` keeps for each other validator. Times are the event loop's, in seconds."""
+
+import asyncio
+
+from edgora.adapters.background import PendingRequests
+from edgora.adapters.links.frames import EgressQueue
+from edgora.adapters.links.handshake import Stream
+from edgora.wire.ledger.pbft import TrafficClass
+
+__all__ = ["Connection", "Peer"]
+
+
+class Connection:
+    """A stream after its handshake."""
+
+    def __init__(self, stream: Stream, traffic: TrafficClass, now: float) -> None:
+        self.stream, self.traffic = stream, traffic
+        self.wake_writer = asyncio.Event()
+        """Wakes the writer task, when frames are queued or the connection closes."""
+        self.heard_at = self.sent_at = now
+        """When the last frame was received, and when the last one was written."""
+        self.closed = False
+
+    def close(self) -> None:
+        """Close the stream and stop the writer.
+
+        A stream to a silent peer takes a while to close, and frames written in that time would be lost.
+        """
+        self.closed = True
+        self.stream.close()
+        self.wake_writer.set()
+
+
+class Peer:
+    """The connections, send queue and status of one other validator."""
+
+    def __init__(self, index: int, address: bytes, link_key: bytes) -> None:
+        self.index, self.address, self.link_key = index, address, link_key
+        """The validator's server id, its Ethereum address, and its public TLS key."""
+        self.queue = EgressQueue()
+        self.connections: dict[TrafficClass, Connection] = {}
+        self.boot_nonce = 0
+        """The random number that the peer drew at its start. It exposes a second node that runs with the same key."""
+        self.heard_at: float | None = None
+        self.failure_reason = ""
+        """Why the latest connection failed or was cut. A new connection clears it."""
+        self.banned_until = 0.0
+        """A peer that broke the protocol is neither dialled nor accepted before this time."""
+        self.pending_requests = PendingRequests[bytes]()
+        """Our requests that the peer has not answered yet."""
+        self.requests_in_progress = 0
+        """The number of the peer's requests that we are still answering."""
+
+    def close(self) -> None:
+        for connection in self.connections.values():
+            connection.close()

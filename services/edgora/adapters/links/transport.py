@@ -1,0 +1,388 @@
+"""`ports.transport.Transport`: links between validators, over TLS or in memory (ledger.md 16, 17).
+
+Rule 1: two validators have one connection for each traffic class (consensus, sync, gossip), so that bulk data never
+        delays a vote. The validator with the higher index dials. A newer connection replaces an older one of its class.
+Rule 2: each start of a node draws a boot nonce. While a validator is connected, a connection from it with
+        another nonce is refused: its key or data directory was copied, and two voters with one key act as a Byzantine
+        replica (ledger.md 12). A restarted node is accepted once its old connections are dead, which takes at most
+        SILENCE_S.
+Rule 3: sending never blocks. Receiving applies backpressure: a busy node stops reading, and the peer has to wait.
+
+Both sides of a new connection send a HELLO (`handshake`). Then one task reads and another writes, until either
+ends. The side that dialled reconnects, with an exponential backoff of up to one second.
+"""
+
+import asyncio
+import logging
+import math
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Protocol
+
+from edgora.adapters.background import BackgroundTasks
+from edgora.adapters.links.frames import HEADER, Hello, Kind, LinkLimits, Pacer, frame, parse_header
+from edgora.adapters.links.handshake import Handshake, HandshakeError, Identity, Stream, read_hello, refuse
+from edgora.adapters.links.peer import Connection, Peer
+from edgora.ports.clock import Clock
+from edgora.ports.transport import MAX_ANSWER, LinkView, Receiver
+from edgora.released import accepts_former_keywords
+from edgora.wire.errors import EdgoraError, Refused, TooLarge, Unavailable, WireError
+from edgora.wire.ledger.members import Member
+from edgora.wire.ledger.pbft import TrafficClass
+
+__all__ = ["SILENCE_S", "Carrier", "Identity", "LinkLimits", "Links", "Stream"]
+
+_log = logging.getLogger(__name__)
+
+SILENCE_S = 5.0
+"""A connection that receives no frame for this long is closed. An idle connection sends a PING every second."""
+_MAX_WRITE_OCTETS = 256 * 1024
+"""Queued frames are joined into writes of up to this many bytes."""
+_OFFLINE_QUEUE_OCTETS = 2**20
+"""A disconnected peer's queue keeps this many bytes of consensus frames, and as many of gossip."""
+_MAX_REQUESTS = 16
+"""The limit on concurrent requests from one peer."""
+_FIRST_BACKOFF_S = 0.05
+_MAX_BACKOFF_S = 1.0
+_NUMBER_OCTETS = 8
+"""The length of the request number with which a REQUEST or an ANSWER begins."""
+_STATUS_OK, _STATUS_ERROR = 0, 1
+"""The byte that follows the number in an ANSWER."""
+
+
+class Carrier(Protocol):
+    """The source of streams: TLS over TCP, or memory."""
+
+    async def listen(self, accept: Callable[[Stream], Awaitable[None]]) -> None: ...
+
+    def admit(self, peer: int, link_key: bytes, endpoint: str) -> None:
+        """Add `link_key` to the trusted keys, and dial `peer` at `endpoint` (host:port) from now on."""
+        ...
+
+    async def dial(self, peer: int) -> Stream:
+        """Connect to a peer. Raises OSError if it is unreachable or presents an untrusted key."""
+        ...
+
+    async def close(self) -> None: ...
+
+
+class Links:
+    """The transport of one validator over a carrier."""
+
+    def __init__(self, identity: Identity, carrier: Carrier, clock: Clock, limits: LinkLimits | None = None) -> None:
+        self._identity, self._carrier, self._clock = identity, carrier, clock
+        self._limits = limits or LinkLimits()
+        founders = enumerate(identity.genesis.validators)
+        self._peers = {i: Peer(i, peer.address, peer.link_key) for i, peer in founders if i != identity.index}
+        self._peer_by_key = {peer.link_key: peer for peer in self._peers.values()}
+        self._background = BackgroundTasks()
+        self._stopping = False
+        self._handshake: Handshake  # `start` sets this and the receiver
+        self._receiver: Receiver
+        self._started = False
+
+    @property
+    def peers(self) -> Sequence[int]:
+        return tuple(self._peers)
+
+    @staticmethod
+    def _now() -> float:
+        return asyncio.get_running_loop().time()
+
+    # ---- Transport ---------------------------------------------------------------------------------------------------
+
+    async def start(self, receiver: Receiver, boot_nonce: int) -> None:
+        self._receiver = receiver
+        self._handshake = Handshake(self._identity, self._clock, boot_nonce)
+        await self._carrier.listen(self._accept)
+        self._started = True
+        self._background.start(self._watch_silence())
+        for peer in self._peers.values():
+            self._start_dialling(peer)
+
+    def add_peer(self, member: Member) -> None:
+        """Link with a member that joined after genesis, or switch to a known member's new link key."""
+        if member.server == self._identity.index:
+            return
+        try:
+            self._carrier.admit(member.server, member.link_key, member.endpoint)
+        except EdgoraError as error:  # a quorum approved this member, so the node must keep running
+            _log.error("no link with server %d is possible: %s", member.server, error.detail)
+            return
+        peer = self._peers.get(member.server)
+        if peer is None:
+            peer = self._peers[member.server] = Peer(member.server, member.address, member.link_key)
+            if self._started:
+                self._start_dialling(peer)
+        elif peer.link_key != member.link_key:
+            del self._peer_by_key[peer.link_key]
+            peer.address, peer.link_key = member.address, member.link_key
+            peer.close()
+        self._peer_by_key[member.link_key] = peer
+
+    def _start_dialling(self, peer: Peer) -> None:
+        """Start the dial loops for a peer, if this validator has the higher index."""
+        if peer.index < self._identity.index:
+            for traffic in TrafficClass:
+                self._background.start(self._dial_loop(peer, traffic))
+
+    @accepts_former_keywords(lane="traffic")
+    def send(self, peer: int, traffic: TrafficClass, data: bytes) -> None:
+        if peer in self._peers:  # `add_peer` may have failed for this peer
+            self._enqueue(self._peers[peer], traffic, frame(traffic, data))
+
+    async def call(self, peer: int, request: bytes, timeout_ms: int) -> bytes:
+        remote = self._peers.get(peer)
+        if len(request) > MAX_ANSWER:
+            raise TooLarge(f"a request of {len(request)} octets; at most {MAX_ANSWER} may be asked")
+        if remote is None or TrafficClass.SYNC not in remote.connections:
+            raise Unavailable(
+                f"server {peer} is not connected: {(remote and remote.failure_reason) or 'no link is up'}"
+            )
+
+        def send(number: int) -> None:
+            content = number.to_bytes(_NUMBER_OCTETS, "big") + request
+            self._enqueue(remote, TrafficClass.SYNC, frame(Kind.REQUEST, content))
+
+        try:
+            async with asyncio.timeout(timeout_ms / 1000):
+                return await remote.pending_requests.request(send)
+        except TimeoutError:
+            raise Unavailable(f"server {peer} did not answer within {timeout_ms} ms") from None
+
+    def cut(self, peer: int, reason: str) -> None:
+        """Disconnect a peer that broke the protocol, and ban it for `LinkLimits.penalty_s`."""
+        remote = self._peers[peer]
+        remote.failure_reason = reason
+        remote.banned_until = self._now() + self._limits.penalty_s
+        remote.close()
+
+    def links(self) -> Sequence[LinkView]:
+        now = self._now()
+        return [
+            LinkView(
+                peer=peer.index,
+                connected=len(peer.connections) == len(TrafficClass),
+                heard_ms_ago=None if peer.heard_at is None else int((now - peer.heard_at) * 1000),
+                refused=peer.failure_reason,
+                dropped_frames=peer.queue.dropped,
+            )
+            for peer in self._peers.values()
+        ]
+
+    async def stop(self) -> None:
+        self._stopping = True
+        for peer in self._peers.values():
+            peer.close()
+        await self._background.stop()
+        await self._carrier.close()
+
+    # ---- sending -----------------------------------------------------------------------------------------------------
+
+    def _enqueue(self, peer: Peer, traffic: TrafficClass, data: bytes) -> None:
+        fits = peer.queue.push(traffic, data)  # False if consensus frames alone overflow the queue
+        connection = peer.connections.get(traffic)
+        if not peer.connections:
+            peer.queue.clear(keep=_OFFLINE_QUEUE_OCTETS)
+        elif connection is None:  # only other classes are connected: the frame waits in the queue
+            return
+        elif fits:
+            connection.wake_writer.set()
+        else:
+            peer.failure_reason = "it does not read: 16 MiB are queued for it"
+            peer.queue.clear()
+            peer.close()
+
+    async def _write_loop(self, peer: Peer, connection: Connection) -> None:
+        while not connection.closed:
+            batch = peer.queue.take(connection.traffic, _MAX_WRITE_OCTETS)
+            if not batch:
+                connection.wake_writer.clear()
+                await connection.wake_writer.wait()
+                continue
+            connection.sent_at = self._now()
+            connection.stream.write(batch)
+            await connection.stream.drain()
+
+    # ---- receiving ---------------------------------------------------------------------------------------------------
+
+    async def _read_loop(self, peer: Peer, connection: Connection) -> None:
+        traffic, stream = connection.traffic, connection.stream
+        pacer = Pacer(getattr(self._limits, traffic.name.lower()), self._now)  # LinkLimits has a field per class
+        while True:
+            length, kind = parse_header(await stream.readexactly(HEADER.size), traffic)
+            if pause_s := pacer.take(HEADER.size + length):
+                await asyncio.sleep(pause_s)
+            content = await stream.readexactly(length)
+            connection.heard_at = peer.heard_at = self._now()
+            if kind == traffic:  # a data frame: its kind is the number of its traffic class
+                # Suspend the silence timeout: no frames are read while the receiver is busy.
+                connection.heard_at = math.inf
+                await self._receiver.received(peer.index, traffic, content)
+                connection.heard_at = self._now()
+            elif kind == Kind.REQUEST:
+                self._on_request(peer, content)
+            elif kind == Kind.ANSWER:
+                self._on_answer(peer, content)
+
+    def _on_request(self, peer: Peer, content: bytes) -> None:
+        if len(content) < _NUMBER_OCTETS:
+            raise WireError("a request without its number")
+        number = content[:_NUMBER_OCTETS]
+        if peer.requests_in_progress >= _MAX_REQUESTS:
+            self._send_answer(peer, number, _STATUS_ERROR, b"busy: too many requests are in progress")
+            return
+        peer.requests_in_progress += 1
+        self._background.start(self._serve_request(peer, number, content[_NUMBER_OCTETS:]))
+
+    async def _serve_request(self, peer: Peer, number: bytes, request: bytes) -> None:
+        try:
+            answer = await self._receiver.asked(peer.index, request)
+            if len(answer) > MAX_ANSWER:
+                raise TooLarge(f"the answer has {len(answer)} octets")
+            self._send_answer(peer, number, _STATUS_OK, answer)
+        except EdgoraError as error:
+            self._send_answer(peer, number, _STATUS_ERROR, error.detail.encode())
+        finally:
+            peer.requests_in_progress -= 1
+
+    def _send_answer(self, peer: Peer, number: bytes, status: int, answer: bytes) -> None:
+        self._enqueue(peer, TrafficClass.SYNC, frame(Kind.ANSWER, number + bytes((status,)) + answer))
+
+    @staticmethod
+    def _on_answer(peer: Peer, content: bytes) -> None:
+        if len(content) < _NUMBER_OCTETS + 1:
+            raise WireError("an answer without its number")
+        number = int.from_bytes(content[:_NUMBER_OCTETS], "big")
+        status = content[_NUMBER_OCTETS]
+        body = content[_NUMBER_OCTETS + 1 :]
+        if status == _STATUS_OK:
+            peer.pending_requests.resolve(number, body)
+        else:
+            reason = body.decode(errors="replace")[:300]
+            peer.pending_requests.resolve(number, Unavailable(f"server {peer.index} refused: {reason}"))
+
+    # ---- connections -------------------------------------------------------------------------------------------------
+
+    async def _dial_loop(self, peer: Peer, traffic: TrafficClass) -> None:
+        backoff_s = _FIRST_BACKOFF_S
+        while True:
+            await asyncio.sleep(max(0.0, peer.banned_until - self._now()))
+            try:
+                async with asyncio.timeout(SILENCE_S):
+                    stream = await self._carrier.dial(peer.index)
+            except (OSError, EOFError, UnicodeError) as error:  # TimeoutError is an OSError
+                peer.failure_reason = str(error) or f"cannot be reached: {type(error).__name__}"
+            else:
+                connected_at = self._now()
+                if failure := await self._run_connection(stream, (peer, traffic)):
+                    peer.failure_reason = failure
+                if self._now() - connected_at > 1:  # it lasted a second, so it counts as a success
+                    backoff_s = _FIRST_BACKOFF_S
+            await asyncio.sleep(backoff_s)
+            backoff_s = min(2 * backoff_s, _MAX_BACKOFF_S)
+
+    async def _accept(self, stream: Stream) -> None:
+        if self._stopping:
+            stream.close()
+        else:
+            # As a background task, so that `stop` cancels it.
+            await asyncio.wait([self._background.start(self._run_connection(stream, dialled=None))])
+
+    async def _run_connection(self, stream: Stream, dialled: tuple[Peer, TrafficClass] | None) -> str:
+        """Do the handshake, then read and write until the stream ends.
+
+        `dialled` is None for an accepted stream. Return the reason if the handshake failed or an unexpected error
+        occurred, otherwise an empty string.
+        """
+        connected = False
+        try:
+            async with asyncio.timeout(SILENCE_S):
+                handshake = self._client_handshake(stream, *dialled) if dialled else self._server_handshake(stream)
+                peer, traffic = await handshake
+            connected = True
+            connection = Connection(stream, traffic, self._now())
+            if traffic in peer.connections:
+                peer.connections[traffic].close()
+            peer.connections[traffic] = connection
+            peer.failure_reason = ""
+            await self._read_and_write(peer, connection)
+        except Refused as error:
+            return error.detail
+        except (OSError, EOFError):
+            return "" if connected else "it hangs up during the handshake: does its genesis pin our link key?"
+        except Exception as error:  # asyncio's TLS raises other types too; a new connection may still work
+            _log.exception("a link broke")
+            return f"the link broke: {type(error).__name__}"
+        finally:
+            stream.close()
+        return ""
+
+    async def _read_and_write(self, peer: Peer, connection: Connection) -> None:
+        connection.wake_writer.set()
+        tasks = [asyncio.create_task(loop(peer, connection)) for loop in (self._read_loop, self._write_loop)]
+        try:
+            done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            for task in done:
+                task.result()  # raises the task's exception
+        except WireError as error:
+            self.cut(peer.index, error.detail)
+        finally:
+            for task in tasks:
+                task.cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
+            if peer.connections.get(connection.traffic) is connection:  # no newer one has replaced it
+                del peer.connections[connection.traffic]
+                if connection.traffic is TrafficClass.SYNC:
+                    peer.pending_requests.fail_all(Unavailable(f"the link to server {peer.index} broke"))
+                if not peer.connections:
+                    peer.queue.clear(keep=_OFFLINE_QUEUE_OCTETS)
+
+    # ---- handshake ---------------------------------------------------------------------------------------------------
+
+    async def _client_handshake(self, stream: Stream, peer: Peer, traffic: TrafficClass) -> tuple[Peer, TrafficClass]:
+        """Do the handshake as the side that dialled."""
+        if self._peer_by_key.get(stream.peer_key) is not peer:
+            raise HandshakeError(f"another validator answers at the address of validator {peer.index}")
+        stream.write(self._handshake.hello_frame(traffic))
+        self._check_hello(peer, stream.peer_key, await read_hello(stream), traffic)
+        return peer, traffic
+
+    async def _server_handshake(self, stream: Stream) -> tuple[Peer, TrafficClass]:
+        """Do the handshake as the side that accepted the connection."""
+        hello = await read_hello(stream)
+        peer = self._peer_by_key.get(stream.peer_key)
+        if peer is None or peer.index <= self._identity.index or hello.traffic not in tuple(TrafficClass):
+            await refuse(stream, "this is not a link that a validator of higher index dials")
+        traffic = TrafficClass(hello.traffic)
+        try:
+            self._check_hello(peer, stream.peer_key, hello, traffic)
+        except HandshakeError as error:
+            peer.failure_reason = error.detail
+            await refuse(stream, peer.failure_reason)
+        stream.write(self._handshake.hello_frame(traffic))
+        return peer, traffic
+
+    def _check_hello(self, peer: Peer, key: bytes, hello: Hello, traffic: TrafficClass) -> None:
+        """Record the peer's boot nonce. Raises HandshakeError for a bad HELLO, a banned peer or a second instance."""
+        objection = self._handshake.rejection_reason(peer.address, key, hello, traffic)
+        if self._now() < peer.banned_until:
+            objection = peer.failure_reason
+        elif peer.connections and peer.boot_nonce != hello.boot_nonce:
+            objection = "is a second instance of a validator that is connected already: never run one key twice"
+        if objection is not None:
+            raise HandshakeError(f"validator {peer.index}: {objection}")
+        peer.boot_nonce = hello.boot_nonce
+
+    async def _watch_silence(self) -> None:
+        """Once a second, close connections whose peer has gone silent, and send a PING on idle ones."""
+        ping = frame(Kind.PING, b"")
+        while True:
+            await asyncio.sleep(1)
+            now = self._now()
+            for peer in self._peers.values():
+                for connection in list(peer.connections.values()):
+                    if now - connection.heard_at > SILENCE_S:
+                        peer.failure_reason = f"silent for {SILENCE_S:.0f} s"
+                        connection.close()
+                    elif now - connection.sent_at >= 1:
+                        self._enqueue(peer, connection.traffic, ping)

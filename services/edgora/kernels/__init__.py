@@ -1,0 +1,174 @@
+"""The bundled kernels: WASM binaries, and manifests that say how to call them and what a call costs.
+
+Each kernel has a folder with its source `NAME.wat`, its binary `NAME.wasm`, its manifest `NAME.json`, and an
+`__init__.py` with its file formats and its check. A new one is also named in `_NAMES` here and in `bundled`. Devices
+have this package too, so it needs no WASM engine: `compute.kernels` builds the binaries, and CI checks every byte.
+
+No kernel uses WASI: all have the bare form of wire/tasks/module.py. A call's input is its arguments, then its data. Arguments
+are in the manifest's order, little endian, without padding. Fuel, output size and memory each have an upper bound
+
+    base + per_octet * octets + sum of (factor * product of the named arguments)
+
+where `octets` is the total length of arguments and data. The bounds hold for every input that the kernel accepts, so a
+task sized by them never runs out of fuel. They are fitted to wasmtime's fuel (roughly one unit per instruction) and
+tested against it.
+"""
+
+import math
+from collections.abc import Mapping
+from functools import cache
+from importlib.resources import files
+from typing import Literal, NamedTuple
+
+import msgspec
+
+from edgora.wire.errors import NotFound, Refused
+from edgora.wire.units import Fuel, ModuleDigest, Octets
+
+__all__ = ["Argument", "Bound", "Kernel", "Manifest", "Term", "Value", "load", "names"]
+
+Value = int | bytes
+
+_PAGE_OCTETS = 65_536
+_WIDTHS = {"u32": 4, "u64": 8, "bytes20": 20, "bytes32": 32}
+_NAMES = ("blur", "cachemiss", "hashpuzzle", "matmul", "nftcheck", "sobel", "spin")
+
+
+class Argument(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """One field of a kernel's arguments."""
+
+    name: str
+    type: Literal["u32", "u64", "bytes20", "bytes32"]
+    meaning: str
+    least: int = 0
+    """The smallest value of an integer argument."""
+    most: int | None = None
+    """The largest value of an integer argument. None means the type's maximum."""
+    default: int | None = None
+    """The value if the user gives none. None means that the argument is required or is derived from the data."""
+
+    def check(self, value: Value) -> bytes:
+        """Validate `value` and return its encoding. Raises Refused, naming the field and its range."""
+        width = _WIDTHS[self.type]
+        if self.type.startswith("bytes"):
+            if not isinstance(value, bytes) or len(value) != width:
+                raise Refused(f"{self.name} must be {width} octets", field=self.name)
+            return value
+        maximum = (1 << (8 * width)) - 1 if self.most is None else self.most
+        if isinstance(value, bytes) or not self.least <= value <= maximum:
+            raise Refused(f"{self.name} is {value!r}; {self.least} to {maximum} are allowed", field=self.name)
+        return value.to_bytes(width, "little")
+
+
+class Term(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """One term of a `Bound`: `factor` times the product of the arguments named in `of`."""
+
+    factor: int
+    of: tuple[str, ...]
+
+
+class Bound(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """An upper bound: base + per_octet * octets + the terms."""
+
+    base: int
+    per_octet: int = 0
+    terms: tuple[Term, ...] = ()
+
+    def at(self, octets: int, values: Mapping[str, Value]) -> int:
+        """Return the bound for an input of `octets` bytes and these argument values."""
+        terms = sum(term.factor * math.prod(int(values[name]) for name in term.of) for term in self.terms)
+        return self.base + self.per_octet * octets + terms
+
+
+class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """How to call a kernel and what a call costs at most."""
+
+    name: str
+    title: str
+    summary: str
+    digest: str
+    """keccak-256 of the binary, hex."""
+    arguments: tuple[Argument, ...]
+    data: str
+    """A description of the data that follows the arguments in the input buffer."""
+    result: str
+    """A description of the output."""
+    fuel: Bound
+    output: Bound
+    """The bound on the output size, in bytes."""
+    memory: Bound
+    """The bound on memory, in bytes. `memory_pages` rounds it up to whole pages."""
+    splittable: bool = False
+    """Whether a call can be split into parts whose results combine into the full result (`client.split`)."""
+
+    def pack(self, values: Mapping[str, Value]) -> bytes:
+        """Encode arguments in the kernel's layout. Raises Refused for a missing, unknown or out-of-range argument."""
+        known = {argument.name for argument in self.arguments}
+        for name in values:
+            if name not in known:
+                raise Refused(f"{self.name} has no argument {name}; it has {', '.join(sorted(known))}", field=name)
+        packed = b""
+        for argument in self.arguments:
+            value = values.get(argument.name, argument.default)
+            if value is None:
+                raise Refused(f"{self.name} needs {argument.name}: {argument.meaning}", field=argument.name)
+            packed += argument.check(value)
+        return packed
+
+    def unpack(self, args: bytes) -> dict[str, Value]:
+        """Decode what `pack` encoded. Raises Refused if the length is wrong."""
+        if len(args) != self.arguments_octets:
+            raise Refused(f"{len(args)} octets of arguments; {self.name} has {self.arguments_octets}", field="args")
+        values: dict[str, Value] = {}
+        offset = 0
+        for argument in self.arguments:
+            width = _WIDTHS[argument.type]
+            octets = args[offset : offset + width]
+            values[argument.name] = octets if argument.type.startswith("bytes") else int.from_bytes(octets, "little")
+            offset += width
+        return values
+
+    @property
+    def arguments_octets(self) -> int:
+        return sum(_WIDTHS[argument.type] for argument in self.arguments)
+
+    def fuel_limit(self, data_octets: int, values: Mapping[str, Value]) -> Fuel:
+        """Return an upper bound on the fuel for `data_octets` bytes of data and these arguments."""
+        return Fuel(self.fuel.at(self.arguments_octets + data_octets, self._with_defaults(values)))
+
+    def output_octets(self, data_octets: int, values: Mapping[str, Value]) -> Octets:
+        """Return an upper bound on the output size, in bytes."""
+        return Octets(self.output.at(self.arguments_octets + data_octets, self._with_defaults(values)))
+
+    def memory_pages(self, data_octets: int, values: Mapping[str, Value]) -> int:
+        """Return an upper bound on the memory, in pages of 64 KiB."""
+        octets = self.memory.at(self.arguments_octets + data_octets, self._with_defaults(values))
+        return -(-octets // _PAGE_OCTETS)  # rounds up
+
+    def _with_defaults(self, values: Mapping[str, Value]) -> dict[str, Value]:
+        defaults = {argument.name: argument.default for argument in self.arguments if argument.default is not None}
+        return {**defaults, **values}
+
+
+class Kernel(NamedTuple):
+    manifest: Manifest
+    wasm: bytes
+
+    @property
+    def digest(self) -> ModuleDigest:
+        return ModuleDigest(bytes.fromhex(self.manifest.digest))
+
+
+def names() -> tuple[str, ...]:
+    """Return the names of all bundled kernels."""
+    return _NAMES
+
+
+@cache
+def load(name: str) -> Kernel:
+    """Load a bundled kernel. Raises NotFound, which lists the available names."""
+    if name not in _NAMES:
+        raise NotFound(f"no kernel {name!r}; there are {', '.join(_NAMES)}", field="kernel")
+    package = files(__name__) / name
+    manifest = msgspec.json.decode((package / f"{name}.json").read_bytes(), type=Manifest)
+    return Kernel(manifest, (package / f"{name}.wasm").read_bytes())

@@ -1,0 +1,115 @@
+"""The bundled kernels by name: from a file to an input, from an output to a file, and whether a result is right."""
+
+import struct
+from collections.abc import Mapping
+from typing import Final, Protocol
+
+import msgspec
+
+from edgora.kernels import Manifest, blur, cachemiss, hashpuzzle, load, matmul, nftcheck, sobel, spin
+from edgora.kernels.checking import Values
+from edgora.kernels.formats import Input
+from edgora.kernels.pictures import default_blur_radius, raster_input
+from edgora.wire.errors import Refused, WireError
+from edgora.wire.tasks.inputs import TaskInput
+
+__all__ = [
+    "Option",
+    "Options",
+    "default_blur_radius",
+    "demo_input",
+    "from_kernel_output",
+    "parse_options",
+    "raster_input",
+    "to_kernel_input",
+    "to_kernel_output",
+    "verify_output",
+]
+
+Option = str | int
+"""The value of an option: an integer, or a string that holds one in decimal or 0x-hex."""
+
+
+Options = Mapping[str, Option]
+
+
+class _Folder(Protocol):
+    """What the `__init__.py` in a kernel's folder defines."""
+
+    SUFFIX: str
+
+    def read_input(self, manifest: Manifest, file: bytes, options: Mapping[str, int], /) -> Input: ...
+    def demo_input(self, manifest: Manifest, seed: int, /) -> Input: ...
+    def to_file(self, output: bytes, /) -> bytes: ...
+    def from_file(self, file: bytes, /) -> bytes: ...
+    def check(self, values: Values, data: bytes, output: bytes, /) -> bool: ...
+
+
+_FOLDERS: Final[dict[str, _Folder]] = {
+    "blur": blur,
+    "cachemiss": cachemiss,
+    "hashpuzzle": hashpuzzle,
+    "matmul": matmul,
+    "nftcheck": nftcheck,
+    "sobel": sobel,
+    "spin": spin,
+}
+
+
+def to_kernel_input(kernel: str, file: bytes, options: Options) -> bytes:
+    """Build the packed input of a bundled kernel from a file's content and options."""
+    manifest = load(kernel).manifest
+    args, data = _FOLDERS[kernel].read_input(manifest, file, parse_options(options))
+    return TaskInput(args, data).pack()
+
+
+def parse_options(options: Options) -> dict[str, int]:
+    """Convert option values to integers. Raises Refused, naming the option, if a value is not an integer."""
+    return {name: _parse_number(name, value) for name, value in options.items()}
+
+
+def _parse_number(name: str, value: Option) -> int:
+    try:
+        return int(value, 0) if isinstance(value, str) else value
+    except ValueError:
+        raise Refused(f"{name} is {value!r}; a whole number is needed", field=name) from None
+
+
+def demo_input(kernel: str, seed: int) -> bytes:
+    """Return a small packed example input for a bundled kernel. The same seed gives the same input."""
+    manifest = load(kernel).manifest
+    return TaskInput(*_FOLDERS[kernel].demo_input(manifest, seed)).pack()
+
+
+def from_kernel_output(kernel: str, output: bytes) -> tuple[bytes, str]:
+    """Convert a kernel's output to a file. Return the file's content and its suffix.
+
+    Pictures become ".png", and the other bundled kernels give ".json". The output of your own program is returned
+    unchanged, with ".bin". Raises WireError if `output` does not have the kernel's format.
+    """
+    if kernel not in _FOLDERS:
+        return output, ".bin"
+    try:
+        return _FOLDERS[kernel].to_file(output), _FOLDERS[kernel].SUFFIX
+    except struct.error:
+        raise WireError(f"{len(output)} octets are not a result of {kernel}") from None
+
+
+def to_kernel_output(kernel: str, file: bytes) -> bytes:
+    """Convert a file from `from_kernel_output` back to the kernel's output. Raises Refused for other files."""
+    if kernel not in _FOLDERS:
+        return file
+    try:
+        return _FOLDERS[kernel].from_file(file)
+    except (msgspec.DecodeError, KeyError, TypeError, ValueError, struct.error):
+        raise Refused(f"the file is not a result of {kernel}", field="output") from None
+
+
+def verify_output(kernel: str, plaintext: bytes, output: bytes) -> bool:
+    """Return whether `output` is the kernel's correct result for the packed input `plaintext`.
+
+    Raises NotFound if the kernel is not a bundled one, and Refused if the call is too long to recompute here.
+    """
+    manifest = load(kernel).manifest
+    task = TaskInput.unpack(plaintext)
+    return _FOLDERS[kernel].check(manifest.unpack(task.args), task.data, output)

@@ -1,0 +1,128 @@
+"""matmul: the product of two matrices of doubles, from a JSON file or drawn from a seed."""
+
+import math
+import random
+import struct
+from collections.abc import Mapping
+from typing import Any, Final
+
+import msgspec
+
+from edgora.kernels import Manifest
+from edgora.kernels.checking import STEP_BUDGET, Values, int_arg, rng_for
+from edgora.kernels.formats import Input, parse_json, seeded_bytes, to_json
+from edgora.wire.errors import Refused
+
+__all__ = ["SUFFIX", "check", "demo_input", "from_file", "read_input", "to_file"]
+
+SUFFIX = ".json"
+
+
+_MAX_MATRIX_SIDE: Final = 2048
+"""The most rows or columns of a matrix."""
+
+
+class _MatmulFile(msgspec.Struct, forbid_unknown_fields=True):
+    a: list[list[float]]
+    b: list[list[float]]
+
+
+def read_input(manifest: Manifest, file: bytes, options: Mapping[str, int]) -> Input:
+    if not file:
+        return _random_matrices(manifest, options)
+    if options:
+        raise Refused("the sizes follow from the file", field=min(options))
+    product = parse_json(file, _MatmulFile)
+    m, k = _shape(product.a, "a")
+    rows, n = _shape(product.b, "b")
+    if rows != k:
+        raise Refused(f"a has {k} columns, b has {rows} rows; they must be as many", field="b")
+    data = b"".join(struct.pack(f"<{len(row)}d", *row) for row in (*product.a, *product.b))
+    return manifest.pack({"m": m, "k": k, "n": n}), data
+
+
+def _shape(matrix: list[list[float]], name: str) -> tuple[int, int]:
+    columns = len(matrix[0]) if matrix else 0
+    if (
+        not 1 <= len(matrix) <= _MAX_MATRIX_SIDE
+        or not 1 <= columns <= _MAX_MATRIX_SIDE
+        or any(len(row) != columns for row in matrix)
+    ):
+        raise Refused(f"{name} must be a list of equally long rows, 1 to {_MAX_MATRIX_SIDE} each way", field=name)
+    if not all(math.isfinite(x) for row in matrix for x in row):
+        raise Refused(f"{name} holds a number that is not finite", field=name)
+    return len(matrix), columns
+
+
+def _random_matrices(manifest: Manifest, options: Mapping[str, int]) -> Input:
+    """Build the input for multiplying a random m x k matrix by a random k x n matrix."""
+    sizes = {"m": 64, "k": 64, "n": 64, **options}
+    seed = sizes.pop("seed", 0)
+    args = manifest.pack(sizes)
+    octets = seeded_bytes("matmul", seed, 4 * sizes["k"] * (sizes["m"] + sizes["n"]))
+    doubles = [x / 2**31 for (x,) in struct.iter_unpack("<i", octets)]  # four bytes make one number in [-1, 1)
+    return args, struct.pack(f"<{len(doubles)}d", *doubles)
+
+
+def demo_input(manifest: Manifest, seed: int) -> Input:
+    return _random_matrices(manifest, {"m": 48, "k": 48, "n": 48, "seed": seed})
+
+
+def to_file(output: bytes) -> bytes:
+    m, n = struct.unpack_from("<II", output)
+    flat = struct.unpack(f"<{m * n}d", output[8:])
+    return to_json({"m": m, "n": n, "c": [list(flat[i : i + n]) for i in range(0, m * n, n)]})
+
+
+def from_file(file: bytes) -> bytes:
+    document = msgspec.json.decode(file, type=dict[str, Any])
+    flat = [number for row in document["c"] for number in row]
+    return struct.pack(f"<II{len(flat)}d", document["m"], document["n"], *flat)
+
+
+def check(values: Values, data: bytes, output: bytes) -> bool:
+    m, k, n = (int_arg(values, name) for name in ("m", "k", "n"))
+    # The data holds A (m x k) and then B (k x n) as doubles. The output holds m and n, and then C.
+    if output[:8] != struct.pack("<II", m, n) or len(output) != 8 + 8 * m * n:
+        return False
+    numbers = struct.unpack(f"<{k * (m + n)}d", data)
+    a = [numbers[i : i + k] for i in range(0, m * k, k)]
+    b = [numbers[i : i + n] for i in range(m * k, len(numbers), n)]
+    flat = struct.unpack(f"<{m * n}d", output[8:])
+    c = [flat[i : i + n] for i in range(0, m * n, n)]
+    return _is_exact_product(a, b, c) if m * k * n <= STEP_BUDGET else _passes_freivalds(a, b, c, rng_for(output))
+
+
+_Rows = list[tuple[float, ...]]
+
+
+def _is_exact_product(a: _Rows, b: _Rows, c: _Rows) -> bool:
+    """Check C = A B exactly. That works because this sum adds in the same order as the kernel."""
+    columns = list(zip(*b, strict=True))
+    for row, result_row in zip(a, c, strict=True):
+        for column, value in zip(columns, result_row, strict=True):
+            total = 0.0
+            for x, y in zip(row, column, strict=True):
+                total += x * y
+            if total != value:
+                return False
+    return True
+
+
+def _passes_freivalds(a: _Rows, b: _Rows, c: _Rows, rng: random.Random) -> bool:
+    """Apply Freivalds' check: A (B x) = C x within rounding, for a random vector x seeded by the output's hash.
+
+    The error of a sum of k products is at most k * 2^-53 times the sum of their magnitudes. Four times that is allowed.
+    """
+    x = [rng.uniform(1.0, 2.0) for _ in b[0]]
+
+    def times(rows: _Rows, vector: list[float]) -> list[float]:
+        return [math.fsum(map(float.__mul__, row, vector)) for row in rows]
+
+    def absolute(rows: _Rows) -> _Rows:
+        return [tuple(map(abs, row)) for row in rows]
+
+    bx = times(b, x)
+    magnitudes = times(absolute(a), times(absolute(b), x))
+    entries = zip(times(a, bx), times(c, x), magnitudes, strict=True)
+    return all(abs(expected - actual) <= len(b) * 2.0**-51 * magnitude for expected, actual, magnitude in entries)

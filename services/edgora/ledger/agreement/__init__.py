@@ -1,0 +1,1 @@
+"""PBFT itself: proposing, voting, committing, checkpoints and view changes."""

@@ -1,0 +1,50 @@
+"""Move a replica from one epoch to the next (ledger.md 13).
+
+The last header of an epoch names the next validators. Once its block is executed, consensus restarts with that block in
+place of the genesis block. Votes, views and certificates of the old epoch are dropped, so they never mix with those of
+the new one. The state, the pool and the committed blocks in memory are kept.
+
+`core` is the replica's state, and `core.check` verifies certificates. The head is the last block committed and executed
+here. A term is the state's record of an epoch after the first. A handover is the proof of how an epoch ended, and of
+who came next.
+"""
+
+from msgspec.structs import replace
+
+from edgora.ledger.model.state import Base, ReplicaState
+from edgora.wire.ledger import pbft
+from edgora.wire.ledger.members import Handover
+
+__all__ = ["advance_epoch", "store_handover"]
+
+
+def advance_epoch(core: ReplicaState) -> bool:
+    """Enter the epoch that execution has reached. Return False if we are in that epoch already."""
+    members, chain = core.executor.members, core.chain
+    if members.term is None or members.epoch == core.config.epoch:
+        return False
+    certificate = chain.certificates.get(chain.head.height)
+    last_height = members.term.first_height - 1  # of the epoch that has ended
+    if certificate is not None and chain.head.height == last_height:
+        store_handover(core, Handover(chain.head, certificate, members.term.members))
+    chain.end_epoch()
+    core.checkpoints.votes.clear()
+    core.checkpoints.own = None  # our own CHECKPOINT vote
+    core.pool.on_ready = None  # stop feeding the batch that we may have been filling as primary
+    index = members.addresses.index(core.address) if core.address in members.validators else -1  # -1: we only follow
+    config = replace(core.config, validators=members.addresses, index=index, epoch=members.epoch)
+    # The new epoch builds on the old one's last block. `is_tip` is False because that block is committed.
+    origin = Base(view=0, height=last_height, hash=members.term.parent, is_tip=False)
+    core.check.add_epoch(config.epoch, config.validators, origin.height)
+    core.enter_epoch(config, origin)
+    return True
+
+
+def store_handover(core: ReplicaState, handover: Handover) -> None:
+    """Store and log a handover, so that we can send it to nodes that are in an older epoch."""
+    epoch = handover.header.epoch
+    if epoch not in core.handovers:
+        core.handovers[epoch] = handover
+        core.check.add_handover(handover)
+        core.add_members(handover.members)
+        core.persist(pbft.WalHandover(core.config.epoch, handover))

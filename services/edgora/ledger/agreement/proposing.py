@@ -1,0 +1,181 @@
+"""Decide when the primary proposes a block, and build the block (ledger.md 3, 6 and 7).
+
+A block is proposed when it is full, or after a delay. Under light load the delay is short, for low latency. Otherwise
+it is longer, because many small blocks waste CPU time.
+
+Without transactions, the primary proposes an empty block to certify results (a "seal"), to advance ledger time to the
+application's next deadline (`wake_at`), or to reach the height of a decided validator change. Under light load a seal
+is as urgent as a transaction, because a client may be waiting for the certificate.
+
+`core` is the replica's state. The head is the last block committed and executed here. A header certifies the execution
+results of all blocks up to its `exec_height`.
+"""
+
+from edgora.ledger.agreement import chain, normal_case
+from edgora.ledger.effects import ALL
+from edgora.ledger.model.blocks import KnownBlock
+from edgora.ledger.model.pool import Selection
+from edgora.ledger.model.state import ReplicaState
+from edgora.wire.encoding.codec import encode
+from edgora.wire.encoding.hashing import merkle_root
+from edgora.wire.ledger import pbft
+from edgora.wire.ledger.blocks import Block, Header, Phase, SignedTx, Vote, tx_leaves
+
+__all__ = ["advance_propose", "build_pre_prepare", "seal_due"]
+
+_LATENCY_FACTOR = 4
+"""The gap between two blocks, as a multiple of the last commit latency."""
+_MAX_GAP_FACTOR = 4
+"""The next block waits at most this many times `block_gap_ms`, even if validators far apart take long to commit."""
+
+
+def seal_due(core: ReplicaState, above: Header) -> int | None:
+    """Return the time at which an empty block is due, or None if none is needed.
+
+    `above` is the header that the empty block would follow. The block is needed to certify results which that header
+    does not cover yet, or to reach the height of a decided validator change.
+    """
+    if core.chain.results_height <= above.exec_height and core.executor.members.next_term is None:
+        return None
+    return core.chain.results_since + core.params.seal_delay_ms
+
+
+def advance_propose(core: ReplicaState) -> bool:
+    """Propose a block if we are the primary and one is due. Return True if we did."""
+    normal_case.skip_committed(core)
+    view, head = core.view, core.chain.head
+    lacks_blocks = core.chain.best_height > head.height
+    if not view.active or not core.may_sign or not core.is_primary or lacks_blocks:
+        core.set_timer("propose", None)
+        return False
+    if view.pending_base is not None:  # after a view change, first propose the carried-over block again
+        core.set_timer("propose", None)
+        base = core.chain.known.get(view.pending_base.hash)
+        if base is None or not normal_case.is_base_ready(core, base):
+            return False
+        _propose(core, base)
+        return True
+    height = view.last_height + 1
+    parent = core.chain.header(view.last_hash)
+    in_window = head.height < height <= head.height + core.params.window
+    if (
+        parent is None
+        or not in_window
+        or normal_case.too_far_ahead(core, height)
+        or normal_case.ends_epoch(core, parent)
+    ):
+        core.set_timer("propose", None)
+        return False
+    if parent.exec_height > head.height:  # the parent certifies results of blocks that we have yet to commit
+        return False
+    if view.selection is None:
+        view.selection = Selection(core.pool, core.executor, core.params, _uncommitted_txs(core))
+        view.batch_since = None
+    view.selection.fill(height)
+    due_ms = _next_block_due(core, view.selection, parent)
+    if due_ms is None or due_ms > core.now:
+        core.set_timer("propose", due_ms)
+        return False
+    core.set_timer("propose", None)
+    _propose(core, chain.store_block(core, _build_block(core, view.selection, parent)))
+    return True
+
+
+def _uncommitted_txs(core: ReplicaState) -> list[tuple[bytes, SignedTx]]:
+    """Return (hash, transaction) for all transactions of the blocks above the head, up to the last accepted one."""
+    blocks = [core.chain.known[block_hash] for block_hash in chain.ancestry(core, core.view.last_hash)]
+    return [pair for known in blocks for pair in zip(known.hashes, known.block.txs, strict=True)]
+
+
+def _next_block_due(core: ReplicaState, selection: Selection, parent: Header) -> int | None:
+    """Return the time at which the next block is due; None while there is nothing to propose."""
+    view, params = core.view, core.params
+    if not selection.batch:
+        view.batch_since = None
+    elif view.batch_since is None:
+        view.batch_since = core.now
+    if selection.full:
+        return core.now
+    earliest_ms = view.proposed_ms + _min_gap_ms(core)
+    # Under light load, nothing is gained by a pause between blocks.
+    none_in_flight = view.last_height == core.chain.head.height
+    light_load = view.last_batch_size <= 1 and none_in_flight
+    due_times: list[int] = []
+    if view.batch_since is not None:
+        batch_due = view.batch_since + params.batch_delay_ms
+        gap_end = view.last_batch_ms + _min_gap_ms(core)
+        due_times.append(batch_due if light_load else max(batch_due, gap_end))
+    elif (seal_ms := seal_due(core, parent)) is not None:
+        early_seal_ms = core.chain.results_since + params.batch_delay_ms  # as soon as a transaction would be proposed
+        due_times.append(early_seal_ms if light_load else max(seal_ms, earliest_ms))
+    wake_at = core.chain.wake_at
+    if wake_at is not None and parent.time_ms < wake_at:  # the application needs a block at that time
+        wake_ms = wake_at + core.shift  # from the wall clock to the clock of `core.now`
+        due_times.append(max(wake_ms, earliest_ms))
+    return min(due_times, default=None)
+
+
+def _min_gap_ms(core: ReplicaState) -> int:
+    """Return the minimum gap in ms before the next block, unless that block is full.
+
+    The gap grows with the last commit latency, within limits. A high latency means that the CPUs are busy, and then
+    fewer, larger blocks give more throughput.
+    """
+    gap = core.params.block_gap_ms
+    return min(max(_LATENCY_FACTOR * core.chain.commit_latency_ms, gap), _MAX_GAP_FACTOR * gap)
+
+
+def _build_block(core: ReplicaState, selection: Selection, parent: Header) -> KnownBlock:
+    view = core.view
+    height = view.last_height + 1
+    exec_height = core.executor.height
+    batch = selection.take_batch(height)
+    view.batch_since = None
+    txs = tuple(entry.signed for entry in batch)
+    hashes = tuple(entry.hash for entry in batch)
+    receipts = core.executor.receipts_between(parent.exec_height, exec_height)
+    root = core.executor.root_after(exec_height)
+    assert receipts is not None
+    assert root is not None
+    receipt_root, receipt_count = receipts
+    header = Header(
+        epoch=core.config.epoch,
+        height=height,
+        parent=view.last_hash,
+        tx_root=merkle_root(tx_leaves(txs, hashes)),
+        tx_count=len(txs),
+        exec_height=exec_height,
+        state_root=root,
+        receipt_root=receipt_root,
+        receipt_count=receipt_count,
+        next_epoch=core.executor.members.next_epoch_hash(height),
+        time_ms=max(core.wall, parent.time_ms + 1),
+        proposer=core.config.validators[core.me],
+    )
+    block = Block(header, txs)
+    return KnownBlock(block, header.hash, hashes, len(encode(block)))
+
+
+def build_pre_prepare(core: ReplicaState, known: KnownBlock, signature: bytes) -> pbft.PrePrepare:
+    """Build our PRE_PREPARE for a block. It carries a commit certificate, so backups can execute to `exec_height`."""
+    certificate = core.chain.certificates.get(known.header.exec_height) or core.chain.best
+    return pbft.PrePrepare(
+        core.config.epoch,
+        core.view.view,
+        known.header,
+        known.block.txs,
+        hashes=(),  # a reserved field, always empty
+        signature=signature,
+        executed=certificate,
+    )
+
+
+def _propose(core: ReplicaState, known: KnownBlock) -> None:
+    view = core.view
+    signature = core.sign(Vote(Phase.PREPARE, core.config.epoch, view.view, known.header.height, known.hash))
+    message = build_pre_prepare(core, known, signature)
+    normal_case.accept_block(core, known, message, signature)
+    core.send(ALL, message)
+    view.proposed_ms = core.timers.heartbeat_ms = core.now  # a proposal also serves as a heartbeat
+    if known.hashes:
+        view.last_batch_size, view.last_batch_ms = len(known.hashes), core.now

@@ -1,0 +1,192 @@
+"""The validator set, and how the validators decide on the next one (ledger.md 13).
+
+Each validator approves the whole next set with a transaction. The change is decided once a quorum has approved the same
+set. It takes effect at the first multiple of the checkpoint interval K that is more than W + 1 blocks ahead (W is
+`Params.window`, the most blocks in flight), so every replica learns of it in time.
+
+A set tolerates f faulty validators. At most f may join and at most f may leave at a time, so a correct validator with
+the last block remains. An epoch is the period with one set. The state has an `EpochRecord` for each epoch after the
+first; the code calls such a record a term.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Sequence
+
+from msgspec.structs import replace
+
+from edgora.ledger.config import Params
+from edgora.wire.consortium.genesis import LinkEndpoint
+from edgora.wire.encoding.codec import decode, encode
+from edgora.wire.errors import Refused, WireError
+from edgora.wire.ledger.application import LEDGER_KEY_PREFIX, Outcome
+from edgora.wire.ledger.blocks import LedgerCode, Tx, max_faulty, quorum
+from edgora.wire.ledger.members import MIN_MEMBERS, EpochRecord, Member, NextMembers
+from edgora.wire.units import ZERO_ADDRESS
+
+__all__ = ["ValidatorSets"]
+
+_TERM_PREFIX = LEDGER_KEY_PREFIX + b"epoch/"
+_UPCOMING_KEY = LEDGER_KEY_PREFIX + b"upcoming"
+_APPROVAL_PREFIX = LEDGER_KEY_PREFIX + b"member-approval/"
+
+
+class ValidatorSets:
+    """The current validators, the decided change if there is one, and the pending approvals."""
+
+    def __init__(self, founders: Sequence[bytes], params: Params, may_validate: Callable[[bytes, int], bool]) -> None:
+        """`founders` are the validators of the genesis document. `may_validate` is `Application.may_validate`."""
+        self._founders = tuple(founders)
+        self._params = params
+        self._may_validate = may_validate
+        self.terms: dict[int, EpochRecord] = {}
+        """All epochs after the first, by number."""
+        self.term: EpochRecord | None = None
+        """The current epoch; None during the first epoch."""
+        self.addresses = self._founders
+        """The addresses of the current validators, by index."""
+        self.validators = frozenset(founders)
+        """The same addresses, as a set."""
+        self.server_ids = tuple(range(len(self._founders)))
+        """The server ids of the current validators, by index."""
+        self.next_term: EpochRecord | None = None
+        """The next epoch, once it is decided."""
+        self.approvals: dict[bytes, NextMembers] = {}
+        """The pending approval of each validator, by address."""
+        self.newly_decided: list[Member] = []
+        """The members of newly decided sets. `ReplicaState.add_decided_members` reads and clears this list."""
+
+    @property
+    def epoch(self) -> int:
+        """Number of the epoch that the next block belongs to."""
+        return 0 if self.term is None else self.term.number
+
+    def addresses_in(self, epoch: int) -> Sequence[bytes]:
+        """Return the validator addresses of an epoch, by index."""
+        return self.terms[epoch].addresses if epoch in self.terms else self._founders
+
+    def can_change(self, version: int) -> bool:
+        """Whether this version of the rules allows the validator set to change."""
+        return version >= 2
+
+    @property
+    def elected_addresses(self) -> tuple[bytes, ...]:
+        """The addresses of the current validators; empty during the first epoch, as nobody elected the founders."""
+        return () if self.term is None else self.addresses
+
+    def next_epoch_hash(self, height: int) -> bytes:
+        """Return the `next_epoch` field for the header of this height, which must not be executed yet."""
+        upcoming = self.next_term
+        if upcoming is None or upcoming.first_height != height + 1:
+            return bytes(32)  # the epoch does not end at this height
+        return upcoming.hash
+
+    def approve(self, tx: Tx, version: int, writes: dict[bytes, bytes | None]) -> Outcome | None:
+        """Execute the approval of a validator set, and add its state changes to `writes`.
+
+        Return None if `tx` is not such an approval by a validator, or if this version of the rules allows none.
+        """
+        if not self.can_change(version) or tx.sender not in self.validators:
+            return None
+        try:
+            proposal = decode(tx.payload, NextMembers)
+        except WireError:
+            return None
+        refusal = self._refusal(proposal)
+        if refusal is not None:
+            return refusal
+        self.approvals[tx.sender] = proposal
+        writes[_APPROVAL_PREFIX + tx.sender] = encode(proposal)
+        return Outcome(LedgerCode.OK)
+
+    def _refusal(self, proposal: NextMembers) -> Outcome | None:
+        """Return why this set cannot be the next one, or None if it can."""
+        if self.next_term is not None:
+            return Outcome(LedgerCode.EPOCH_DECIDED, encode((self.next_term.first_height,)))
+        if proposal.epoch != self.epoch + 1:
+            return Outcome(LedgerCode.EPOCH_OTHER, encode((proposal.epoch, self.epoch + 1)))
+        old_set = self.validators
+        new_set = {member.address for member in proposal.members}
+        link_keys = {member.link_key for member in proposal.members}
+        servers = {member.server for member in proposal.members}
+        server_ids = dict(zip(self.addresses, self.server_ids, strict=True))
+        renumbered = any(server_ids.get(member.address, member.server) != member.server for member in proposal.members)
+        all_distinct = len(proposal.members) == len(new_set) == len(link_keys) == len(servers)
+        if not all_distinct or len(new_set) < MIN_MEMBERS or ZERO_ADDRESS in new_set or renumbered:
+            return Outcome(LedgerCode.SET_INVALID)
+        joining, leaving = len(new_set - old_set), len(old_set - new_set)
+        max_changes = max_faulty(len(old_set))
+        if max(joining, leaving) > max_changes:
+            return Outcome(LedgerCode.SET_TOO_DIFFERENT, encode((joining, leaving, max_changes)))
+        for member in proposal.members:
+            if not self._may_validate(member.address, member.server):
+                return Outcome(LedgerCode.MEMBER_UNFIT, encode((member.server,)))
+            if not self._is_reachable(member):
+                return Outcome(LedgerCode.ENDPOINT_UNKNOWN, encode((member.server,)))
+        return None
+
+    def _is_reachable(self, member: Member) -> bool:
+        """Whether the member has a usable link endpoint. A founder needs none, because its endpoint is configured."""
+        if not member.endpoint:
+            return member.server < len(self._founders)
+        try:
+            return LinkEndpoint.parse(member.endpoint, "endpoint").port > 0
+        except Refused:
+            return False
+
+    def finish_block(self, height: int, block_hash: bytes, writes: dict[bytes, bytes | None]) -> bool:
+        """Finish a block: count the approvals, or begin the next epoch if this block is the last of its epoch.
+
+        Return True if a new epoch began.
+        """
+        if self.next_term is None:
+            self._count_approvals(height, writes)
+            return False
+        if self.next_term.first_height != height + 1:
+            return False
+        term = replace(self.next_term, parent=block_hash)
+        writes[_TERM_PREFIX + term.number.to_bytes(8, "big")] = encode(term)
+        writes[_UPCOMING_KEY] = None
+        self._begin_term(term)
+        return True
+
+    def _count_approvals(self, height: int, writes: dict[bytes, bytes | None]) -> None:
+        """Decide the next epoch if a quorum has approved the same set."""
+        counts = Counter(self.approvals.values())
+        approved = next((proposal for proposal, count in counts.items() if count >= quorum(len(self.addresses))), None)
+        if approved is None:
+            return
+        interval = self._params.checkpoint_interval
+        # Execution may lag W + 1 blocks behind a header. A replica must know of the change by the time that it checks
+        # the epoch's last header.
+        first_height = (height + self._params.window + 1) // interval * interval + interval
+        self.next_term = EpochRecord(approved.epoch, first_height, approved.members)
+        self.newly_decided.extend(approved.members)
+        writes[_UPCOMING_KEY] = encode(self.next_term)
+        writes.update(dict.fromkeys((_APPROVAL_PREFIX + validator for validator in self.approvals), None))
+        self.approvals = {}
+
+    def _begin_term(self, term: EpochRecord | None) -> None:
+        """Make `term` the current epoch. None stands for the first epoch, whose validators are the founders."""
+        self.term = term
+        self.next_term = None
+        if term is not None:
+            self.terms[term.number] = term
+        self.addresses = self._founders if term is None else term.addresses
+        self.validators = frozenset(self.addresses)
+        self.server_ids = tuple(range(len(self._founders))) if term is None else tuple(m.server for m in term.members)
+
+    def restore(self, state: dict[bytes, bytes]) -> None:
+        """Load the epochs and the approvals from the ledger's state."""
+        terms = [decode(value, EpochRecord) for key, value in state.items() if key.startswith(_TERM_PREFIX)]
+        self.terms = {term.number: term for term in terms}
+        self._begin_term(self.terms[max(self.terms)] if terms else None)
+        if _UPCOMING_KEY in state:
+            self.next_term = decode(state[_UPCOMING_KEY], EpochRecord)
+        self.approvals = {
+            key[len(_APPROVAL_PREFIX) :]: decode(value, NextMembers)
+            for key, value in state.items()
+            if key.startswith(_APPROVAL_PREFIX)
+        }
+        for term in (self.term, self.next_term):
+            if term is not None:
+                self.newly_decided.extend(term.members)

@@ -1,0 +1,1 @@
+"""How a replica starts, and how it catches up with the others."""

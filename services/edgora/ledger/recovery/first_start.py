@@ -1,0 +1,48 @@
+"""Decide whether a validator that starts without a log may vote (ledger.md 12).
+
+Such a validator is either new or has lost its disk. If it has voted before, it no longer knows for what, and its old
+votes may still complete a quorum in any view. So it must never vote with that key again, even after it has caught up.
+
+The ledger tells the two cases apart, because every node files a transaction at startup. The validator first waits for
+the STATUS of enough peers to form a quorum with itself, and fetches the blocks that they have committed. If the ledger
+has no transaction from its key, the validator is new and votes. Otherwise it only observes. Until then, transactions
+from its own key are held back.
+
+`core` is the replica's state, `core.me` its validator index (-1 if it has none), and `core.q` the size of a quorum.
+"""
+
+from edgora.ledger.agreement import gossip
+from edgora.ledger.effects import ALL, ClientTx
+from edgora.ledger.model.state import ReplicaState, VotingStatus
+from edgora.ledger.recovery import sync
+
+__all__ = ["advance_first_start", "on_client_tx"]
+
+
+def on_client_tx(core: ReplicaState, event: ClientTx) -> None:
+    """Handle a transaction from our API. Hold back those from our own key until the voting status is decided."""
+    if core.voting_status is VotingStatus.UNKNOWN and event.tx.tx.sender == core.address:
+        core.held_txs.append(event)
+    else:
+        gossip.on_client_tx(core, event)
+
+
+def advance_first_start(core: ReplicaState) -> bool:
+    """Decide the voting status once we have caught up with enough peers. Return True if we start to vote."""
+    if core.voting_status is not VotingStatus.UNKNOWN:
+        return False
+    head = core.chain.head.height
+    peers_not_ahead = sum(peer.status is not None and peer.status.height <= head for peer in core.peers.values())
+    is_validator = core.me >= 0
+    needed_peers = core.q - 1 if is_validator else core.q  # a validator counts towards the quorum itself
+    if peers_not_ahead < needed_peers or sync.target_height(core) > head:
+        return False
+    has_filed = bool(core.executor.lanes(core.address))  # a lane is a sequence of one sender's transactions
+    core.voting_status = VotingStatus.LOST_LOG if has_filed else VotingStatus.VOTES
+    core.out.voting_status = core.voting_status
+    for event in core.held_txs:
+        gossip.on_client_tx(core, event)
+    core.held_txs.clear()
+    core.view.entered_ms = core.timers.heartbeat_ms = core.now  # the primary's timeouts start only now
+    core.send(ALL, sync.own_status(core))  # other validators on their first start are waiting for our STATUS
+    return core.may_sign

@@ -1,0 +1,75 @@
+"""Handle messages from other epochs, and from nodes that are not validators of this epoch (ledger.md 11 and 13).
+
+An epoch is the period with one set of validators. Its handover is the proof of how it ended, and of who came next.
+
+A STATUS names the sender's epoch. If that epoch is older than ours, we reply with the handovers of that epoch and of
+all later ones. The sender can then verify every block and snapshot up to the present, and fetches them as usual
+(`sync`, `transfer`). A new validator, which starts with only the genesis document, catches up in the same way.
+
+`core` is the replica's state.
+"""
+
+from edgora.ledger.agreement import chain, epochs, gossip
+from edgora.ledger.model.state import ReplicaState
+from edgora.ledger.recovery import sync, transfer
+from edgora.wire.ledger import pbft
+from edgora.wire.ledger.blocks import Phase
+from edgora.wire.ledger.members import Handover
+
+__all__ = ["on_message", "on_put_handovers"]
+
+
+def on_message(core: ReplicaState, peer: int, message: pbft.Message) -> None:
+    """Handle a message from another epoch, or from a node that is not a current validator. Votes are ignored."""
+    same_epoch = message.epoch == core.config.epoch  # if so, the sender is not a validator
+    match message:
+        case pbft.TxGossip():
+            gossip.on_gossip(core, peer, message)
+        case pbft.Status():
+            if same_epoch:
+                sync.resend_missing(core, peer, message)
+            elif message.epoch < core.config.epoch:
+                _send_handovers(core, peer, message.epoch)
+        case pbft.GetBlocks() if message.epoch <= core.config.epoch:
+            sync.on_get_blocks(core, peer, message)
+        case pbft.GetChunk() if message.epoch <= core.config.epoch:
+            transfer.on_get_chunk(core, peer, message)
+        case pbft.PutHandovers() if same_epoch:
+            on_put_handovers(core, peer, message)
+        case pbft.PutBlocks() if same_epoch:
+            sync.on_put_blocks(core, peer, message)
+        case pbft.SnapshotOffer() if same_epoch:
+            transfer.on_snapshot_offer(core, peer, message)
+        case pbft.PutChunk() if same_epoch:
+            transfer.on_put_chunk(core, peer, message)
+        case _:
+            pass
+
+
+def _send_handovers(core: ReplicaState, peer: int, epoch: int) -> None:
+    """Send a peer the handovers of `epoch` and of later epochs, as many as fit in one message."""
+    handovers: list[Handover] = []
+    while (next_epoch := epoch + len(handovers)) in core.handovers and len(handovers) < pbft.MAX_HANDOVERS:
+        handovers.append(core.handovers[next_epoch])
+    if handovers:
+        core.send(peer, pbft.PutHandovers(epoch, tuple(handovers)))
+
+
+def on_put_handovers(core: ReplicaState, peer: int, message: pbft.PutHandovers) -> None:
+    """Verify and store handovers. Each needs a commit certificate from the validators of the epoch that it ends."""
+    for handover in message.handovers:
+        epoch = handover.header.epoch
+        if epoch in core.handovers:
+            continue
+        verifiable = core.check.knows_epoch(epoch) and handover.certificate.vote.epoch == epoch
+        if (
+            not verifiable
+            or not handover.is_consistent()
+            or not core.check.is_valid(handover.certificate, Phase.COMMIT)
+        ):
+            core.fault(peer, f"a false proof of how epoch {epoch} ended")
+            return
+        epochs.store_handover(core, handover)
+    own_handover = core.handovers.get(core.config.epoch)
+    if own_handover is not None:  # our epoch has ended, and this certificate commits its last block
+        chain.learn_valid_certificate(core, own_handover.certificate)

@@ -1,0 +1,1 @@
+"""The formats in which a replica's log and snapshots are stored. Adapters do the writing."""

@@ -1,0 +1,270 @@
+"""The execution context of the market: its state, the current block, and the events of that block so far.
+
+The only clock is `now_ms`, the time in the block's header. The other modules of this package consist of functions that
+take an `Execution`, which they call `core`. `machine` calls these functions in the right order.
+
+A server's credit limits the fuel that it may hold; it starts at the parameter `credit0`. A seller is a live server in
+the form that a round takes as input, a `LiveServer`. A task's source is the server that its input was uploaded to. To
+file is to report to the ledger, and a draw decides whether a result is audited, and by whom.
+"""
+
+import msgspec
+
+from edgora.market.model.records import Account, Server, Task, ValidatorSet
+from edgora.market.model.rules import run_ms, transfer_ms
+from edgora.market.model.state import State
+from edgora.wire.consortium.genesis import Genesis, GenesisServer, work_params
+from edgora.wire.encoding.codec import to_u96
+from edgora.wire.encoding.eip712 import Domain
+from edgora.wire.ledger.blocks import max_faulty, quorum
+from edgora.wire.market import events
+from edgora.wire.market.transactions import LiveServer, MarketParams, OpenTask, TaskState
+from edgora.wire.market.work import WorkParams
+
+__all__ = ["BAN_MS", "FORGIVE_MS", "U48_MAX", "Core", "Execution", "ServerKey", "check_params", "check_work_params"]
+
+FORGIVE_MS = 600_000
+"""A reduced credit is restored to `credit0` this long after it was last halved."""
+BAN_MS = 600_000
+"""For this long, a server gets no tasks from a source from which it failed to fetch an input."""
+U48_MAX = 2**48 - 1
+
+
+def check_params(params: MarketParams, validators: int) -> None:
+    """Raises ValueError for parameters under which the market could not keep its promises."""
+    min_file_ms = 10_000 * (max_faulty(validators) + 1)
+    rules = (
+        (params.file_ms >= min_file_ms, f"file_ms {params.file_ms} is below {min_file_ms} = 10,000 (f+1)"),
+        (params.round_ms >= 1 and params.proposal_ms >= 1, "round_ms and proposal_ms must be at least 1"),
+        (params.draw_ms >= 1 and params.audit_max_ms >= 1, "draw_ms and audit_max_ms must be at least 1"),
+        (params.batch_ms >= 1 and params.margin_ms >= 4, "batch_ms must be at least 1, margin_ms at least 4"),
+        (0 <= params.lambda_bps <= 10_000, f"lambda_bps {params.lambda_bps} is not within 0..10,000"),
+        (0 <= params.floor_bps <= 10_000, f"floor_bps {params.floor_bps} is not within 0..10,000"),
+        (0 <= params.audit_bps <= 10_000, f"audit_bps {params.audit_bps} is not within 0..10,000"),
+        (1 <= params.auditors <= 64, f"auditors {params.auditors} is not within 1..64"),
+        (0 < params.probe <= params.credit0 <= U48_MAX, "0 < probe <= credit0 < 2^48 does not hold"),
+        (0 <= params.audit_pay < 2**64, "audit_pay must fit 64 bits"),
+        (params.slack_ms >= 0 and params.keep_ms >= 0, "slack_ms and keep_ms must not be negative"),
+        (0 <= params.gas_price < 2**32, "gas_price must fit 32 bits"),
+        (params.exit_delay_s * 1000 > 2 * params.margin_ms, "exit_delay_s must be longer than two margins"),
+    )
+    for holds, message in rules:
+        if not holds:
+            raise ValueError(message)
+
+
+def check_work_params(params: WorkParams) -> None:
+    """Raises ValueError for work round parameters that are out of range."""
+    rules = (
+        (1 <= params.least <= params.mean <= params.greatest, "1 <= least <= mean <= greatest does not hold"),
+        (100 <= params.pace_ms <= 86_400_000, f"pace_ms {params.pace_ms} is not within 100..86,400,000"),
+        (10 <= params.tries_per_s <= 1_000_000, f"tries_per_s {params.tries_per_s} is not within 10..1,000,000"),
+        (1 <= params.best_ppm < 2**32, "best_ppm must be at least 1 and fit 32 bits"),
+        (max(params.greatest, params.fixed_gwei, params.line_gwei) < 2**32, "greatest and rewards must fit 32 bits"),
+    )
+    for holds, message in rules:
+        if not holds:
+            raise ValueError(f"work: {message}")
+
+
+class Execution:
+    """The state, parameters and current block that every market operation works on."""
+
+    def __init__(self, genesis: Genesis, ledger_domain: Domain | None = None) -> None:
+        """Create the genesis state. Simulations that sign in another EIP-712 domain pass it as `ledger_domain`."""
+        self.params = genesis.market
+        self.genesis_validators = len(genesis.validators)
+        """The number of validators in the genesis document."""
+        check_params(self.params, self.genesis_validators)
+        self.ledger_domain = ledger_domain or genesis.ledger_domain()
+        self.market_domain = genesis.market_domain()
+        self.chain_id = genesis.chain_id
+        self.market_address = genesis.market_address
+        self.work_params = work_params(genesis)
+        """The parameters of work rounds, the races by proof of work to publish a batch; None if there are none."""
+        if self.work_params is not None:
+            check_work_params(self.work_params)
+        self.genesis_id = genesis.id
+        self.deployer = bytes(genesis.deployer)
+        """The address that deployed the contract. Its deposit is the pool that pays the rewards of work rounds."""
+        self.min_stake = genesis.min_stake_gwei * 10**9
+        """The minimum stake of a server, in wei."""
+        self.state = State(self.due_ms)
+        self.recount_validators()
+        self.now_ms = 0
+        self.height = 0
+        self.block_hash = bytes(32)
+        self.version = genesis.version
+        """The version of the rules that apply to the current block (`wire.versions`)."""
+        self.events: list[msgspec.Struct] = []
+        for server in genesis.servers:
+            self.state.put_server(Server(server.id, server.signer, server.meta_hash, credit=self.params.credit0))
+        self.state.drain()  # the genesis state is not part of the first block's writes
+
+    @property
+    def has_work_rounds(self) -> bool:
+        return self.work_params is not None and self.version >= 2
+
+    def emit(self, event: msgspec.Struct) -> None:
+        self.events.append(event)
+
+    # ---- servers
+
+    def server_of(self, address: bytes) -> Server | None:
+        server_id = self.state.signers.get(address)
+        return None if server_id is None else self.state.servers[server_id]
+
+    def validator_of(self, address: bytes) -> Server | None:
+        """The server that signs with this address; None unless that server is a validator."""
+        server = self.server_of(address)
+        return server if server is not None and self.validator_index(server.id) is not None else None
+
+    def validator_index(self, server: int) -> int | None:
+        """A server's validator index; None if it is not a validator. In the genesis set, the index is the server id."""
+        electorate = self.state.validator_set
+        record = self.state.servers.get(server)
+        if electorate is None:
+            return server if server < self.genesis_validators else None
+        return electorate.addresses.index(record.signer) if record and record.signer in electorate.addresses else None
+
+    def set_validators(self, addresses: tuple[bytes, ...]) -> None:
+        """Make `addresses` the validator set, starting with the current block."""
+        if self.state.validator_set is None or self.state.validator_set.addresses != addresses:
+            self.state.validator_set = ValidatorSet(addresses)
+            self.recount_validators()
+
+    def recount_validators(self) -> None:
+        """Recompute the number of validators, the tolerated number of faulty ones `f`, and the quorum size `q`."""
+        electorate = self.state.validator_set
+        self.validators = self.genesis_validators if electorate is None else len(electorate.addresses)
+        self.f = max_faulty(self.validators)
+        self.q = quorum(self.validators)
+
+    def is_live(self, server: Server) -> bool:
+        """Whether the server may get new work."""
+        return server.is_live(self.now_ms)
+
+    def live(self) -> list[Server]:
+        """The live servers, sorted by id."""
+        return [server for server in self.state.servers.values() if self.is_live(server)]
+
+    # ---- servers and tasks as the input of a round
+
+    def as_seller(self, server: Server) -> LiveServer:
+        advert = server.advert
+        assert advert is not None
+        return LiveServer(
+            server.id,
+            advert.speed,
+            advert.capacity,
+            advert.slots,
+            advert.ask,
+            advert.uplink,
+            advert.forward,
+            server.credit,
+            server.used,
+        )
+
+    def sellers(self) -> list[LiveServer]:
+        return [self.as_seller(server) for server in self.live()]
+
+    def as_open(self, task: Task) -> OpenTask:
+        """The task as a round sees it. Servers that are banned from its source count as excluded."""
+        offer = task.offer
+        banned = {executor for source, executor in self.state.bans.ordered() if source == offer.source}
+        return OpenTask(
+            task.offer_id,
+            offer.ue,
+            offer.source,
+            offer.fuel_limit,
+            offer.price,
+            offer.input_octets,
+            offer.output_octets,
+            offer.desired_ms,
+            offer.deadline_ms,
+            tuple(sorted(banned.union(task.excluded))),
+        )
+
+    # ---- time
+
+    def shortest_ms(self, fuel: int, input_octets: int, output_octets: int, source: int) -> int:
+        """The shortest time in which any server with an advert could finish such a task; 0 if there is no advert."""
+        source_server = self.state.servers.get(source)
+        forward_ms = 0
+        if source_server is not None and source_server.advert:
+            forward_ms = transfer_ms(input_octets, source_server.advert.uplink)
+        return min(
+            (
+                run_ms(fuel, server.advert.speed)
+                + transfer_ms(output_octets, server.advert.uplink)
+                + (forward_ms if server.id != source else 0)
+                for server in self.state.servers.values()
+                if server.advert is not None
+            ),
+            default=0,
+        )
+
+    def payable_by_ms(self, deadline_ms: int) -> int:
+        """The latest time at which a task with this deadline can become payable."""
+        return self.resolved_ms(deadline_ms) + self.params.batch_ms
+
+    def resolved_ms(self, deadline_ms: int) -> int:
+        """The time by which every task with this deadline is FINAL (its result stands) or has ended without pay."""
+        params = self.params
+        return deadline_ms + params.file_ms + 2 * (params.draw_ms + params.audit_max_ms)  # up to two draws
+
+    def due_ms(self, task: Task) -> int | None:
+        """The time of the task's next timeout, which is 1 ms after a time limit; None if its state has no timeout."""
+        offer = task.offer
+        if task.state == TaskState.OPEN:
+            shortest_ms = self.shortest_ms(offer.fuel_limit, offer.input_octets, offer.output_octets, offer.source)
+            return max(0, offer.deadline_ms - self.params.slack_ms - shortest_ms) + 1
+        if task.state == TaskState.ASSIGNED:
+            closes_ms = offer.deadline_ms + self.params.file_ms
+            return min(task.file_by_ms or closes_ms, closes_ms) + 1
+        if task.state == TaskState.DONE and task.audit is not None:
+            audit = task.audit
+            if audit.number == 0:  # no auditors were drawn yet
+                due = audit.draw_by_ms + 1
+            else:
+                due = min((a.by_ms for a in audit.auditors if not a.closed), default=audit.ends_ms) + 1
+            return min(due, self.resolved_ms(offer.deadline_ms))
+        return None
+
+    def chain_seen_ms(self) -> int:
+        """The latest time since which a quorum of validators has reported an Ethereum head; 0 if no quorum ever has."""
+        heads = self.state.heads
+        report_times = [
+            heads[server].filed_ms for server in heads.ordered() if self.validator_index(server) is not None
+        ]
+        report_times.sort(reverse=True)
+        return report_times[self.q - 1] if len(report_times) >= self.q else 0
+
+    def chain_seen(self) -> bool:
+        """Whether a quorum has reported an Ethereum head recently. If not, offers paid by voucher are refused."""
+        seen_ms = self.chain_seen_ms()
+        return seen_ms > 0 and self.now_ms - seen_ms <= self.params.margin_ms // 2
+
+    # ---- accounts
+
+    def put_account(self, account: Account) -> None:
+        self.state.accounts.put(account.ue, account)
+        voucher = account.voucher
+        self.emit(
+            events.AccountChanged(
+                account.ue,
+                to_u96(account.balance),
+                to_u96(account.spent),
+                to_u96(account.reserved),
+                voucher.cap if voucher else to_u96(0),
+                voucher.valid_until_s if voucher else 0,
+                account.exit_at_s,
+            )
+        )
+
+    least_ms = shortest_ms  # former name, kept for users' code
+    end_ms = payable_by_ms  # former name, kept for users' code
+
+
+ServerKey = GenesisServer  # former name, kept for users' code
+Core = Execution  # former name, kept for users' code

@@ -1,0 +1,101 @@
+"""Charges UEs for the gas of settlement, in a consortium that has a gas price (market.md 6).
+
+The tasks of a batch share its gas equally. The money goes to the settler: the winner of the work round (a race by proof
+of work), or else the validator whose turn it is. It is paid through ordinary lines of the batch, like auditors' pay, so
+the contract needs no rule for it. Where gas is free, nothing is charged.
+"""
+
+from collections.abc import Sequence
+
+from edgora.market.model.costs import gwei_down, gwei_up, is_paid_by_lock, max_fuel_cost
+from edgora.market.model.execution import Execution
+from edgora.market.model.records import Settler
+from edgora.market.model.rules import ceil_div, require
+from edgora.wire.chain.settlement import GAS_LINE, Line, Payload, payload_gas
+from edgora.wire.market.gas import max_settlement_fee, min_task_pay, task_gas
+from edgora.wire.market.transactions import Code, Offer
+from edgora.wire.units import Wei, cost_wei
+
+__all__ = [
+    "add_gas_lines",
+    "check_offer",
+    "fee_per_task",
+    "is_priced",
+    "is_worth_settling",
+    "max_task_cost",
+    "settler_in_turn",
+]
+
+_CERTIFICATE_LINKS = 1
+"""The number of extra block headers that a certificate usually needs."""
+_MIN_PAY_PER_GAS_COST = 10
+"""Settling is worthwhile once the tasks pay at least this many times the cost of the gas."""
+
+
+def is_priced(core: Execution) -> bool:
+    """Whether gas has a price, so that UEs pay for settlement."""
+    return core.params.gas_price > 0
+
+
+def max_task_cost(core: Execution, offer: Offer) -> Wei:
+    """The most that a task can cost its UE: its whole fuel limit, plus the gas of a batch that holds only this task."""
+    return Wei(max_fuel_cost(offer) + max_settlement_fee(core.params, core.genesis_validators))
+
+
+def check_offer(core: Execution, offer: Offer) -> None:
+    """Where gas has a price, raise Refusal for an offer that is not worth its gas or is paid by lock.
+
+    A lock, money set aside for one task, cannot pay for gas.
+    """
+    if not is_priced(core):
+        return
+    require(not is_paid_by_lock(offer), Code.LOCK_UNPRICED)
+    min_pay = min_task_pay(core.params, core.genesis_validators)
+    max_pay = max_fuel_cost(offer)
+    min_price = ceil_div(min_pay, 1000 * offer.fuel_limit)  # 1 gwei per Mfuel is 1000 wei per fuel
+    require(max_pay >= min_pay, Code.TASK_TOO_SMALL, gwei_down(max_pay), gwei_up(min_pay), min_price)
+
+
+def settler_in_turn(core: Execution, batch_id: int) -> int:
+    """The server that is paid for settling this batch: the first live validator, from the one whose turn it is.
+
+    The turn rotates with `batch_id`. If no validator is live, the first one in that order is paid.
+    """
+    by_index = {core.validator_index(server.id): server for server in core.state.servers.values()}
+    turn_order = [(batch_id + step) % core.validators for step in range(core.validators)]
+    candidates = [by_index[index] for index in turn_order if index in by_index]
+    return next((server for server in candidates if core.is_live(server)), candidates[0]).id
+
+
+def add_gas_lines(
+    core: Execution, payload: Payload, task_counts: Sequence[int], server: int
+) -> tuple[Payload, Settler]:
+    """Append a line to each UE's section that pays `server` the UE's share of the gas.
+
+    A section holds one UE's payments, and `task_counts` gives the number of tasks in each. `server` must be in the
+    payload's server table.
+    """
+    total_tasks = sum(task_counts)
+    batch_gas = payload_gas(payload, core.validators, links=_CERTIFICATE_LINKS) + GAS_LINE * len(task_counts)
+    reserved_gas = task_gas(tasks=1, validators=core.genesis_validators)  # the gas in `max_task_cost`
+    gas_per_task = min(ceil_div(batch_gas, total_tasks), reserved_gas)
+    row = next(index for index, server_row in enumerate(payload.servers) if server_row.id == server)
+    # In these lines `server` is both source and executor, and gas takes the place of fuel.
+    sections = tuple(
+        section._replace(lines=(*section.lines, Line(row, row, gas_per_task * count, core.params.gas_price)))
+        for section, count in zip(payload.sections, task_counts, strict=True)
+    )
+    return payload._replace(sections=sections), Settler(server, gas_per_task)
+
+
+def fee_per_task(core: Execution) -> Wei:
+    """The wei that each task pays for gas in the frozen batch, the one that is being settled."""
+    settling = core.state.settler
+    return Wei(0) if settling is None else cost_wei(settling.gas_per_task, core.params.gas_price)
+
+
+def is_worth_settling(core: Execution, settling: Settler, task_costs: Sequence[int]) -> bool:
+    """Whether the gas of a batch costs at most a tenth of what its tasks pay. `task_costs` has the wei of each task."""
+    return _MIN_PAY_PER_GAS_COST * len(task_costs) * cost_wei(settling.gas_per_task, core.params.gas_price) <= sum(
+        task_costs
+    )

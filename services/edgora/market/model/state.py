@@ -1,0 +1,374 @@
+"""The market's state: tables of records, and indexes derived from them.
+
+`drain` returns the changes since its last call, so the writes of all blocks add up to `snapshot`. No result may depend
+on the iteration order of a dict or set, because `restore` changes that order.
+
+    key = "m/" + table's letter + "/" + record's key;    value = canonical MessagePack of the record
+
+The tables by letter, with the record's key in parentheses (`records` and `work_records` describe the records):
+
+    s server (id)    a account (ue)     k lock (lock key)    t task (offer id)    q entry (order)    b batch
+    r round          v voter (id)       f fact (place)       h head (id)          x ban (source, executor)    m meta
+    d dispute (offer id)    e validator set    g conviction (signer)    p proof of a run (offer id)    c settler
+    i absence (server id)   w work round    n proposed grants (id)    y miner (id)   u publisher
+
+An id is a server's. An order is a number from `next_order`. A fact is an event of the contract, and its place is its
+position in the chain's log.
+"""
+
+from bisect import bisect_left, insort
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from msgspec.structs import replace
+
+from edgora.market.model import records, work_records
+from edgora.market.model.tables import Table, bytes_keyed_table, int_key_codec, int_keyed_table
+from edgora.market.model.timers import Timers
+from edgora.wire.encoding.codec import decode, encode
+from edgora.wire.errors import Broken
+from edgora.wire.ledger.application import Writes
+from edgora.wire.market.state_records import account_key, server_key
+from edgora.wire.market.transactions import TaskState
+
+__all__ = ["State", "Table", "Timers", "account_key", "lock_record_key", "server_key", "task_key"]
+
+
+def lock_record_key(key: bytes) -> bytes:
+    return b"m/k/" + key
+
+
+def task_key(offer_id: bytes) -> bytes:
+    return b"m/t/" + offer_id
+
+
+def _awaited_witness(task: records.Task | None) -> int | None:
+    """The task's witness: the server whose random number (a DRAW) decides whether the task is audited.
+
+    None if the task has no witness, is not DONE, or has auditors already (`audit.number` counts their draws).
+    """
+    if task is None or task.state != TaskState.DONE or task.audit is None or task.audit.number:
+        return None
+    return task.audit.witness
+
+
+class State:
+    """All tables and indexes. The callback `due` returns the time of a task's next timeout."""
+
+    def __init__(self, due: Callable[[records.Task], int | None]) -> None:
+        self._next_timeout_ms = due
+        self.servers = int_keyed_table("s", 2, records.Server)
+        self.entries = int_keyed_table("q", 8, records.Entry)
+        self.voters = int_keyed_table("v", 2, records.Voter)
+        self.heads = int_keyed_table("h", 2, records.HeadSeen)
+        self.bans: Table[tuple[int, int], records.Ban] = Table(
+            "x",
+            lambda pair: pair[0].to_bytes(2, "big") + pair[1].to_bytes(2, "big"),
+            lambda data: (int.from_bytes(data[:2], "big"), int.from_bytes(data[2:], "big")),
+            encode,
+            lambda data: decode(data, records.Ban),
+        )
+        self.accounts: Table[bytes, records.Account] = Table(
+            "a", bytes, bytes, lambda a: encode(a.to_wire()), lambda data: decode(data, records.AccountWire).to_record()
+        )
+        self.locks: Table[bytes, records.Lock] = Table(
+            "k", bytes, bytes, lambda x: encode(x.to_wire()), lambda data: decode(data, records.LockWire).to_record()
+        )
+        self.tasks = bytes_keyed_table("t", records.Task)
+        self.disputes = bytes_keyed_table("d", records.DisputeRecord)
+        self.run_proofs = bytes_keyed_table("p", records.RunProof)
+        self.facts = bytes_keyed_table("f", records.FactRecord)
+        self.convictions = bytes_keyed_table("g", records.Conviction)
+        self.absences = int_keyed_table("i", 2, records.Absence)
+        self._batch = bytes_keyed_table("b", records.BatchRecord)
+        self._settler = bytes_keyed_table("c", records.Settler)
+        self._round = bytes_keyed_table("r", records.RoundRecord)
+        self._meta = bytes_keyed_table("m", records.Meta)
+        self._validator_set = bytes_keyed_table("e", records.ValidatorSet)
+        self.grant_proposals = int_keyed_table("n", 2, work_records.ProposedGrants)
+        self.miners: Table[int, work_records.Miner] = Table(
+            "y",
+            *int_key_codec(2),
+            lambda m: encode(m.to_wire()),
+            lambda data: decode(data, work_records.MinerWire).to_record(),
+        )
+        self._work_round = bytes_keyed_table("w", work_records.WorkRound)
+        self._publisher = bytes_keyed_table("u", work_records.Publisher)
+        self._tables: tuple[Table[Any, Any], ...] = tuple(x for x in vars(self).values() if isinstance(x, Table))
+        self._by_prefix = {table.prefix: table for table in self._tables}
+        self._reset_indexes()
+        self._meta.put(b"", records.Meta())
+
+    def _reset_indexes(self) -> None:
+        self.open: list[tuple[int, bytes]] = []
+        """The (order, offer id) of each OPEN task, in arrival order."""
+        self.open_of: dict[bytes, int] = {}
+        """The number of OPEN tasks of each UE."""
+        self.tasks_by_state: dict[int, set[bytes]] = {state: set() for state in TaskState}
+        """The offer ids of the tasks in each state."""
+        self.assigned, self.done = self.tasks_by_state[TaskState.ASSIGNED], self.tasks_by_state[TaskState.DONE]
+        self.in_audit: set[bytes] = set()
+        """The DONE tasks that are being audited."""
+        self.awaiting_draw: dict[int, set[bytes]] = {}
+        """For each witness, the DONE tasks that wait for its DRAW."""
+        self.queue: list[int] = []
+        """The settlement queue: the keys of `entries`, ascending."""
+        self.timers = Timers()
+        """The next timeout of each task."""
+        self.ends = Timers()
+        """The deadlines of finished tasks. A task is deleted some time after its deadline."""
+        self.finals = Timers()
+        """The time at which each FINAL task became FINAL."""
+        self.signers: dict[bytes, int] = {}
+        """The server id of each signer address."""
+        self.lock_ues: dict[bytes, int] = {}
+        """The number of locks of each UE that has any."""
+        self.lock_deadlines: list[tuple[int, bytes]] = []
+        """(deadline_s, key) of every lock, ascending."""
+        self.pending: dict[int, dict[int, bytes]] = {}
+        """Attestations that wait for a quorum, as server id -> order -> the fact's key in `facts`."""
+        self.placement_dirty = True
+        """False while it is known that no OPEN task can be placed. Any change that could allow a placement sets it."""
+
+    # ---- single records: each is the only row of its table, under the empty key
+
+    @property
+    def meta(self) -> records.Meta:
+        return self._meta[b""]
+
+    @meta.setter
+    def meta(self, meta: records.Meta) -> None:
+        self._meta.put(b"", meta)
+
+    @property
+    def batch(self) -> records.BatchRecord | None:
+        return self._batch.get(b"")
+
+    @batch.setter
+    def batch(self, batch: records.BatchRecord | None) -> None:
+        self._batch.put(b"", batch)
+
+    @property
+    def settler(self) -> records.Settler | None:
+        """The server that is paid for settling the frozen batch; None if no server is paid."""
+        return self._settler.get(b"")
+
+    @settler.setter
+    def settler(self, settler: records.Settler | None) -> None:
+        self._settler.put(b"", settler)
+
+    @property
+    def round(self) -> records.RoundRecord | None:
+        return self._round.get(b"")
+
+    @round.setter
+    def round(self, round_: records.RoundRecord | None) -> None:
+        self._round.put(b"", round_)
+
+    @property
+    def validator_set(self) -> records.ValidatorSet | None:
+        return self._validator_set.get(b"")
+
+    @validator_set.setter
+    def validator_set(self, validator_set: records.ValidatorSet) -> None:
+        self._validator_set.put(b"", validator_set)
+
+    @property
+    def work_round(self) -> work_records.WorkRound | None:
+        return self._work_round.get(b"")
+
+    @work_round.setter
+    def work_round(self, round_: work_records.WorkRound) -> None:
+        self._work_round.put(b"", round_)
+
+    @property
+    def publisher(self) -> work_records.Publisher | None:
+        return self._publisher.get(b"")
+
+    @publisher.setter
+    def publisher(self, publisher: work_records.Publisher) -> None:
+        self._publisher.put(b"", publisher)
+
+    # ---- records with indexes
+
+    def put_server(self, server: records.Server) -> None:
+        self.servers.put(server.id, server)
+        self.signers[server.signer] = server.id
+        self.placement_dirty = True
+
+    def put_task(self, task: records.Task) -> None:
+        self._index_task(self.tasks.get(task.offer_id), task)
+        self.tasks.put(task.offer_id, task)
+
+    def delete_task(self, offer_id: bytes) -> None:
+        self._index_task(self.tasks[offer_id], None)
+        self.tasks.delete(offer_id)
+        for table in (self.disputes, self.run_proofs):
+            if offer_id in table:
+                table.delete(offer_id)
+
+    def put_lock(self, key: bytes, lock: records.Lock) -> None:
+        if key in self.locks:
+            self.delete_lock(key)
+        self._index_lock(key, lock)
+        self.locks.put(key, lock)
+
+    def delete_lock(self, key: bytes) -> None:
+        lock = self.locks[key]
+        self.lock_ues[lock.ue] -= 1
+        if not self.lock_ues[lock.ue]:
+            del self.lock_ues[lock.ue]
+        del self.lock_deadlines[bisect_left(self.lock_deadlines, (lock.deadline_s, key))]
+        self.locks.delete(key)
+
+    def _index_lock(self, key: bytes, lock: records.Lock) -> None:
+        self.lock_ues[lock.ue] = self.lock_ues.get(lock.ue, 0) + 1
+        insort(self.lock_deadlines, (lock.deadline_s, key))
+
+    def put_entry(self, order: int, entry: records.Entry) -> None:
+        self.queue.append(order)  # orders only grow, so the queue stays sorted
+        self.entries.put(order, entry)
+
+    def drop_entries(self, count: int) -> None:
+        for order in self.queue[:count]:
+            self.entries.delete(order)
+        del self.queue[:count]
+
+    def put_ban(self, source: int, executor: int, until_ms: int) -> None:
+        self.bans.put((source, executor), records.Ban(until_ms))
+
+    def delete_ban(self, pair: tuple[int, int]) -> None:
+        self.bans.delete(pair)
+        self.placement_dirty = True
+
+    def put_fact(self, place: bytes, fact: records.FactRecord) -> None:
+        before = self.facts.get(place)
+        for old in before.attestations if before else ():
+            del self.pending[old.server][old.order]
+        for new in fact.attestations:
+            self.pending.setdefault(new.server, {})[new.order] = place
+        if fact.applied is None and not fact.attestations:
+            self.facts.delete(place)
+        else:
+            self.facts.put(place, fact)
+
+    def next_order(self) -> int:
+        """Take the next number of the counter that orders tasks, results, queue entries, proposals and attestations."""
+        order = self.meta.order
+        self.meta = replace(self.meta, order=order + 1)
+        return order
+
+    def refresh_open(self) -> None:
+        """Recompute when the OPEN tasks expire. Call this after adverts change: expiry depends on servers' speeds."""
+        for order, offer_id in self.open:
+            self.timers.set(offer_id, order, self._next_timeout_ms(self.tasks[offer_id]))
+
+    def _index_task(self, old: records.Task | None, new: records.Task | None) -> None:
+        """Update the indexes for a changed task. `old` is None if the task is new, `new` if it is deleted."""
+        task = new or old
+        assert task is not None
+        offer_id = task.offer_id
+        ue = task.offer.ue
+        old_state = old.state if old else None
+        new_state = new.state if new else None
+        if old_state != new_state:
+            if old_state == TaskState.OPEN:
+                del self.open[bisect_left(self.open, (task.order, offer_id))]
+                self.open_of[ue] -= 1
+                if not self.open_of[ue]:
+                    del self.open_of[ue]
+            if old_state is not None:
+                self.tasks_by_state[old_state].discard(offer_id)
+            if new_state is not None:
+                self.tasks_by_state[new_state].add(offer_id)
+            if new_state == TaskState.OPEN:
+                insort(self.open, (task.order, offer_id))
+                self.open_of[ue] = self.open_of.get(ue, 0) + 1
+                self.placement_dirty = True
+        if (witness := _awaited_witness(old)) is not None:
+            self.awaiting_draw[witness].discard(offer_id)
+        if (witness := _awaited_witness(new)) is not None:
+            self.awaiting_draw.setdefault(witness, set()).add(offer_id)
+        if new_state == TaskState.DONE and new is not None and new.audit is not None and new.audit.number:
+            self.in_audit.add(offer_id)
+        else:
+            self.in_audit.discard(offer_id)
+        self.timers.set(offer_id, task.order, self._next_timeout_ms(new) if new else None)
+        self.ends.set(offer_id, task.order, task.offer.deadline_ms if new_state in records.FINISHED else None)
+        self.finals.set(offer_id, task.order, task.ended_ms if new_state == TaskState.FINAL else None)
+
+    # ---- the whole state
+
+    def drain(self) -> dict[bytes, bytes | None]:
+        """Return the changes since the last drain, sorted by key. A deleted record appears as None."""
+        writes: dict[bytes, bytes | None] = {}
+        for table in self._tables:
+            table.drain(writes)
+        return dict(sorted(writes.items()))
+
+    def snapshot(self) -> dict[bytes, bytes]:
+        state: dict[bytes, bytes] = {}
+        for table in self._tables:
+            table.dump(state)
+        return dict(sorted(state.items()))
+
+    def apply_writes(self, writes: Writes) -> None:
+        """Apply the writes that another replica drained after executing the next block."""
+        old_adverts = [server.advert for server in self.servers.values()]
+        for key, value in writes.items():
+            table = self._table_of(key)
+            row_key, row = table.decode_write(key, value)
+            self._apply_write(table, row_key, row)
+        if old_adverts != [server.advert for server in self.servers.values()]:
+            self.refresh_open()
+        for table in self._tables:
+            table.forget_changes()
+        self.placement_dirty = True
+
+    def _apply_write(self, table: Table[Any, Any], key: Any, row: Any) -> None:
+        """Set or delete one record, and update the indexes."""
+        if table is self.facts:
+            self.put_fact(key, row or records.FactRecord())  # an empty record deletes the fact
+        elif row is None and table is self.tasks:
+            self.delete_task(key)
+        elif row is None and table is self.locks:
+            self.delete_lock(key)
+        elif row is None:
+            table.delete(key)
+            if table is self.entries:
+                self.queue.remove(key)
+        elif table is self.tasks:
+            self.put_task(row)
+        elif table is self.servers:
+            self.put_server(row)
+        elif table is self.locks:
+            self.put_lock(key, row)
+        elif table is self.entries:
+            self.put_entry(key, row)
+        else:
+            table.put(key, row)
+
+    def _table_of(self, key: bytes) -> Table[Any, Any]:
+        """The table that a state key belongs to. Raises Broken if there is none."""
+        table = self._by_prefix.get(key[:4])  # "m/", the letter, "/"
+        if table is None:
+            raise Broken(f"the state has a key of no table: {key[:8].hex()}")
+        return table
+
+    def restore(self, state: Mapping[bytes, bytes]) -> None:
+        """Replace the state with a snapshot. Raises Broken for a key that belongs to no table."""
+        for table in self._tables:
+            table.clear()
+        for key in sorted(state):
+            self._table_of(key).load(key, state[key])
+        self._reset_indexes()
+        for server in self.servers.values():
+            self.signers[server.signer] = server.id
+        for key in self.locks.ordered():
+            self._index_lock(key, self.locks[key])
+        self.queue = list(self.entries.ordered())
+        for place in self.facts.ordered():
+            for attestation in self.facts[place].attestations:
+                self.pending.setdefault(attestation.server, {})[attestation.order] = place
+        for task in self.tasks.values():
+            self._index_task(None, task)

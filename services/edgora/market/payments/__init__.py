@@ -1,0 +1,1 @@
+"""Money that crosses to and from the chain: facts, batches, and fines on stakes."""

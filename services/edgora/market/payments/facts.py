@@ -1,0 +1,189 @@
+"""Applies facts from the chain to the state, once a quorum of validators has attested them (contracts.md 9).
+
+A fact is identified by its place on the chain: block hash, transaction index and log index. At most one fact takes
+effect per place. If a validator attests two different facts for one place, the second is refused and a `FactConflict`
+event is emitted.
+
+Byzantine validators can change the order in which facts take effect. A payment may thus come before its deposit, which
+leaves the account with a shortfall: a debt that the next deposit repays.
+
+A `Head` reports the number and time of a chain block. It needs no quorum: the state keeps each validator's newest one.
+"""
+
+from msgspec.structs import replace
+
+from edgora.market.model.costs import MAX_WEI
+from edgora.market.model.execution import Execution
+from edgora.market.model.records import ENDED_UNPAID, Account, Attestation, FactRecord, HeadSeen, Lock, Server
+from edgora.market.model.rules import Refusal, require
+from edgora.market.payments.settlement import close_batch
+from edgora.market.tasks.lifecycle import mark_refunded
+from edgora.wire.chain.settlement import lock_key
+from edgora.wire.encoding.codec import encode, from_u96, to_u96
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.market import events
+from edgora.wire.market.transactions import (
+    MAX_SERVERS,
+    BatchSettled,
+    ChainFact,
+    Code,
+    Deposited,
+    EpochAdvanced,
+    Exited,
+    ExitRequested,
+    Fact,
+    Head,
+    OfferOpened,
+    OfferRefunded,
+    ServerMetaChanged,
+    ServerRegistered,
+    ServerSlashed,
+    ServerUnbonding,
+)
+from edgora.wire.units import Digest
+
+__all__ = ["MAX_PENDING", "attest", "check_attestation", "fact_key"]
+
+MAX_PENDING = 256
+"""The most attestations of one validator that may wait for a quorum. Beyond that, its oldest one is dropped."""
+
+
+def fact_key(fact: ChainFact) -> Digest:
+    """The key of the fact's place on the chain."""
+    return keccak(fact.block_hash + fact.tx_index.to_bytes(4, "big") + fact.log_index.to_bytes(4, "big"))
+
+
+def _content_hash(fact: ChainFact) -> Digest:
+    return keccak(encode(fact.fact))
+
+
+def check_attestation(core: Execution, server: Server, fact: ChainFact) -> None:
+    """Raises Refusal if the attestation repeats or contradicts the validator's own, or contradicts the applied fact."""
+    if isinstance(fact.fact, Head):
+        return
+    record = core.state.facts.get(fact_key(fact)) or FactRecord()
+    content = _content_hash(fact)
+    own_content = next((a.content for a in record.attestations if a.server == server.id), None)
+    require(own_content != content, Code.FACT_GIVEN)
+    earlier_content = record.applied or own_content
+    require(earlier_content is None or earlier_content == content, Code.FACT_CONFLICT)
+
+
+def attest(core: Execution, server: Server, fact: ChainFact) -> None:
+    """Execute CHAIN_FACT: record a validator's attestation, and apply the fact if that completes a quorum."""
+    if isinstance(fact.fact, Head):
+        core.state.heads.put(server.id, HeadSeen(fact.fact.number, fact.fact.time_s, core.now_ms))
+        return
+    try:
+        check_attestation(core, server, fact)
+    except Refusal as refusal:
+        if refusal.code == Code.FACT_CONFLICT:
+            core.emit(events.FactConflict(server.id, fact.block_hash, fact.tx_index, fact.log_index))
+        raise
+    key = fact_key(fact)
+    content = _content_hash(fact)
+    record = core.state.facts.get(key) or FactRecord()
+    if record.applied is not None:
+        return
+    matching = [a for a in record.attestations if a.content == content and core.validator_index(a.server) is not None]
+    if len(matching) + 1 >= core.q:  # with this attestation, a quorum
+        _apply(core, fact.fact)
+        core.state.put_fact(key, FactRecord(applied=content))
+        core.emit(events.FactApplied(fact.block_hash, fact.tx_index, fact.log_index, fact.fact))
+        return
+    attestation = Attestation(server.id, content, core.state.next_order())
+    core.state.put_fact(key, replace(record, attestations=(*record.attestations, attestation)))
+    _limit_pending(core, server)
+
+
+def _limit_pending(core: Execution, server: Server) -> None:
+    """Drop the validator's oldest attestation if more than MAX_PENDING wait for a quorum."""
+    pending = core.state.pending[server.id]  # fact keys, by order of attestation
+    if len(pending) > MAX_PENDING:
+        oldest_key = pending[min(pending)]
+        record = core.state.facts[oldest_key]
+        remaining = tuple(a for a in record.attestations if a.server != server.id)
+        core.state.put_fact(oldest_key, replace(record, attestations=remaining))
+
+
+# ---- effects ---------------------------------------------------------------------------------------------------------
+
+
+def _apply(core: Execution, fact: Fact) -> None:
+    """Raises Refusal with FACT_UNFIT if the fact does not fit the state."""
+    if isinstance(fact, Deposited):
+        _apply_deposit(core, fact)
+    elif isinstance(fact, OfferOpened):
+        _apply_lock(core, fact)
+    elif isinstance(fact, OfferRefunded):
+        _apply_refund(core, fact)
+    elif isinstance(fact, ExitRequested):
+        core.put_account(_account(core, fact.ue)._replace(exit_at_s=fact.when_s))
+    elif isinstance(fact, Exited):
+        account = _account(core, fact.ue)
+        balance = account.balance - from_u96(fact.wei)
+        core.put_account(
+            account._replace(balance=max(balance, 0), shortfall=account.shortfall + max(-balance, 0), exit_at_s=0)
+        )
+    elif isinstance(fact, BatchSettled):
+        close_batch(core, fact)
+    elif isinstance(fact, ServerRegistered):
+        _apply_registration(core, fact)
+    elif isinstance(fact, ServerMetaChanged):
+        core.state.put_server(replace(_server(core, fact.id), meta_hash=fact.meta_hash))
+    elif isinstance(fact, ServerUnbonding | ServerSlashed):
+        core.state.put_server(replace(_server(core, fact.id), leaving=True))
+    elif isinstance(fact, EpochAdvanced):
+        epoch = max(core.state.meta.chain_epoch, fact.epoch)
+        core.state.meta = replace(core.state.meta, chain_epoch=epoch)
+
+
+def _account(core: Execution, ue: bytes) -> Account:
+    return core.state.accounts.get(ue) or Account(ue)
+
+
+def _server(core: Execution, server_id: int) -> Server:
+    server = core.state.servers.get(server_id)
+    if server is None:
+        raise Refusal(Code.FACT_UNFIT)
+    return server
+
+
+def _apply_deposit(core: Execution, fact: Deposited) -> None:
+    account = _account(core, fact.ue)
+    wei = from_u96(fact.wei)
+    repaid = min(wei, account.shortfall)
+    balance = account.balance + wei - repaid
+    require(balance <= MAX_WEI, Code.FACT_UNFIT)
+    core.put_account(account._replace(balance=balance, shortfall=account.shortfall - repaid))
+
+
+def _apply_lock(core: Execution, fact: OfferOpened) -> None:
+    core.state.put_lock(lock_key(fact.ue, fact.offer), Lock(fact.ue, fact.offer, from_u96(fact.wei), fact.deadline_s))
+    core.emit(events.LockChanged(fact.offer, fact.ue, fact.wei, fact.deadline_s))
+
+
+def _apply_refund(core: Execution, fact: OfferRefunded) -> None:
+    key = lock_key(fact.ue, fact.offer)
+    require(key in core.state.locks, Code.FACT_UNFIT)
+    core.state.delete_lock(key)
+    core.emit(events.LockChanged(fact.offer, fact.ue, wei=to_u96(0), deadline_s=0))
+    task = core.state.tasks.get(fact.offer)
+    if task is not None and task.offer.ue == fact.ue and task.state in ENDED_UNPAID:
+        mark_refunded(core, task)
+
+
+def _apply_registration(core: Execution, fact: ServerRegistered) -> None:
+    """Add or update a server that registered on the chain. A known server must register with its known signer."""
+    server = core.state.servers.get(fact.id)
+    if server is None:
+        # Only version 1 of the market's rules limits the server id.
+        if (core.version < 2 and fact.id >= MAX_SERVERS) or fact.signer in core.state.signers:
+            raise Refusal(Code.FACT_UNFIT)
+        server = Server(fact.id, fact.signer, fact.meta_hash, credit=core.params.credit0)
+    elif server.signer != fact.signer:
+        raise Refusal(Code.FACT_UNFIT)
+    core.state.put_server(replace(server, registered=True, meta_hash=fact.meta_hash))
+
+
+place_of = fact_key  # former name, kept for users' code

@@ -1,0 +1,115 @@
+"""Fines for wrong filings (the results that executors and auditors report), and the stake behind them (market.md 5).
+
+Only a fraction of the results, `audit_bps`, is audited. A fine is therefore twice the possible gain of the lie, divided
+by that fraction. In one settlement batch the contract takes at most a tenth of a server's stake. If that does not cover
+the fine, more of the server's results are audited.
+
+`core` is the market's state, and `core.version` the version of its rules.
+"""
+
+from collections.abc import Sequence
+
+from edgora.market.model.costs import MAX_WEI, max_fuel_cost, penalty_shares, price_of
+from edgora.market.model.execution import Execution
+from edgora.market.model.records import Server, Task
+from edgora.market.model.rules import BASIS_POINTS
+from edgora.wire.encoding.codec import from_u96, to_u96
+from edgora.wire.market import events
+from edgora.wire.market.transactions import MarketParams
+from edgora.wire.units import Fuel, GweiPerMfuel, cost_wei
+
+__all__ = [
+    "DETERRENCE_FACTOR",
+    "audit_rates",
+    "fine",
+    "idle_penalties",
+    "min_remaining_stake",
+    "required_stake",
+    "split_fine",
+]
+
+DETERRENCE_FACTOR = 2
+"""The ratio of a liar's expected fine to the gain from the lie."""
+_STAKE_DIVISOR = 10
+"""One batch takes at most the stake divided by this."""
+_MAX_COUNTED_DISPUTES = 400
+"""Bounds a loop. After this many lost disputes, next to nothing is left of a stake."""
+
+
+def fine(core: Execution, task: Task) -> int:
+    """The fine in wei for a wrong filing about this task. It is at least `audit_pay`, the auditors' reward."""
+    pay = core.params.audit_pay
+    if core.version < 2:
+        return pay
+    deterrent = DETERRENCE_FACTOR * max_fuel_cost(task.offer) * BASIS_POINTS // max(core.params.audit_bps, 1)
+    return max(pay, min(deterrent, MAX_WEI))
+
+
+def split_fine(core: Execution, task: Task, server: int, auditors: Sequence[int]) -> tuple[events.PenaltyPart, ...]:
+    """Split a server's fine: the agreeing auditors share `audit_pay`, and the rest is burnt.
+
+    If auditors got more, a liar could recover much of its fine through a colluding auditor.
+    """
+    share, _ = penalty_shares(core.params.audit_pay, len(auditors))
+    burnt = fine(core, task) - share * len(auditors)
+    parts = [events.PenaltyPart(server, auditor, to_u96(share)) for auditor in auditors if share]
+    return (*parts, events.PenaltyPart(server, to=None, wei=to_u96(burnt))) if burnt else tuple(parts)
+
+
+def idle_penalties(task: Task, fuel: int, idle: Sequence[int]) -> list[events.PenaltyPart]:
+    """Charge each idle auditor the price of `fuel`, the run that it skipped. The money is burnt.
+
+    Skipping an audit thus gains nothing, and a server that was merely offline loses little.
+    """
+    wei = to_u96(price_of(task.offer, fuel))
+    return [events.PenaltyPart(server, to=None, wei=wei) for server in idle if fuel]
+
+
+def min_remaining_stake(core: Execution, server: Server) -> int:
+    """A lower bound on a server's remaining stake, in wei.
+
+    Each lost dispute or audit costs at most a tenth of the stake. A leaving server may have no stake left.
+    """
+    if server.leaving:
+        return 0
+    stake = core.min_stake
+    for _ in range(min(server.disputed, _MAX_COUNTED_DISPUTES)):
+        stake -= stake // _STAKE_DIVISOR
+    return stake
+
+
+def audit_rates(core: Execution, drawn: Sequence[Task]) -> dict[int, int]:
+    """The audit rate in basis points for each executor in `drawn`: `audit_bps`, or more if its stake is small.
+
+    The rate times the largest fine that the next batch can collect must be twice the executor's possible gain. That
+    gain is the maximum cost of its tasks that are under audit or in `drawn`, the tasks from which audits are now drawn.
+    """
+    base_rate = core.params.audit_bps
+    rates = {task.executor: base_rate for task in drawn if task.executor is not None}
+    if core.version < 2 or not base_rate:
+        return rates
+    gains = dict.fromkeys(rates, 0)
+    in_audit = [core.state.tasks[offer_id] for offer_id in core.state.in_audit]
+    for task in (*in_audit, *drawn):
+        if task.executor in gains:
+            gains[task.executor] += max_fuel_cost(task.offer)
+    collectable = {server: min_remaining_stake(core, core.state.servers[server]) // _STAKE_DIVISOR for server in rates}
+    for order in core.state.queue:  # fines that are queued already reduce what is left to collect
+        for part in core.state.entries[order].penalties:
+            if part.server in collectable:
+                collectable[part.server] -= from_u96(part.wei)
+    for server, gain in gains.items():
+        needed_rate = (
+            DETERRENCE_FACTOR * gain * BASIS_POINTS // collectable[server] if collectable[server] > 0 else BASIS_POINTS
+        )
+        rates[server] = min(max(base_rate, needed_rate), BASIS_POINTS)
+    return rates
+
+
+def required_stake(params: MarketParams, price: int) -> int:
+    """The stake in wei with which one batch can collect the fines for all tasks that a new server may hold at once.
+
+    Those tasks total `credit0` fuel. `price` is in gwei per Mfuel.
+    """
+    max_gain = cost_wei(Fuel(params.credit0), GweiPerMfuel(price))
+    return _STAKE_DIVISOR * DETERRENCE_FACTOR * max_gain * BASIS_POINTS // max(params.audit_bps, 1)

@@ -1,0 +1,50 @@
+"""Reassigns the tasks of a server that has become unreachable (market.md 2).
+
+The time allowed for a task assumes the server's speed on the slowest WASM modules, so the normal timeout may take
+minutes. If f+1 validators report the server as unreachable, at least one of them is honest, and the server's tasks are
+reopened at once. The server keeps its credit, the limit on the work that it may take on, because it may only have lost
+its network connection. f is the number of faulty validators that the ledger tolerates.
+"""
+
+from edgora.market.model.execution import Execution
+from edgora.market.model.records import Absence, Server, Task
+from edgora.market.model.rules import require
+from edgora.market.tasks import lifecycle
+from edgora.wire.market.transactions import Code
+
+__all__ = ["REPORT_TTL_MS", "movable_tasks", "report"]
+
+REPORT_TTL_MS = 30_000
+"""A report expires after this time."""
+
+
+def movable_tasks(core: Execution, server: int) -> list[Task]:
+    """The tasks of a server that others could take now. A task is reopened at most once."""
+    tasks = (core.state.tasks[offer_id] for offer_id in core.state.assigned)
+    server_tasks = [task for task in tasks if task.executor == server and not task.reopened]
+    server_tasks.sort(key=lambda task: task.order)
+    return [task for task in server_tasks if lifecycle.can_reassign(core, task, server)]
+
+
+def report(core: Execution, reporter: Server, absent: int, *, dry: bool) -> None:
+    """Execute ABSENT: record the report, and reopen the tasks of `absent` once f+1 validators have reported it.
+
+    Raises Refusal if no task can be moved or the report is a repeat. With `dry`, only check the report.
+    """
+    require(absent != reporter.id and bool(movable_tasks(core, absent)), Code.NOTHING_TO_MOVE, absent)
+    absence = core.state.absences.get(absent) or Absence()
+    reports = tuple(  # the earlier reports that still count: unexpired, and from a current validator
+        (reporter_id, at_ms)
+        for reporter_id, at_ms in absence.reports
+        if at_ms + REPORT_TTL_MS > core.now_ms and core.validator_index(reporter_id) is not None
+    )
+    require(all(reporter_id != reporter.id for reporter_id, _ in reports), Code.ABSENCE_TOLD, absent)
+    if dry:
+        return
+    if len(reports) < core.f:  # with this one, still fewer than f+1
+        core.state.absences.put(absent, Absence((*reports, (reporter.id, core.now_ms))))
+        return
+    if absent in core.state.absences:
+        core.state.absences.delete(absent)
+    for task in movable_tasks(core, absent):
+        lifecycle.reopen(core, task, "ABSENT")

@@ -1,0 +1,399 @@
+"""Rounds of allocation: a round opens, validators propose plans, the best one takes effect (market.md 4).
+
+A round opens if some task can be placed, and its instance is then fixed. The built-in greedy plan always competes.
+- If no proposal could beat greedy by more than 0.1%, the round closes at once.
+- Otherwise it takes proposals for `proposal_ms`, or until each validator has an accepted one.
+- Between two rounds that take proposals, at least `round_ms` pass.
+
+`book` is a `RoundCache`, `outlook` a `PlacementCache`. In a `rules.Table`, j is a task's index and i a server's; `T`
+holds durations and `W` values. A voter is a validator that has proposed; a seller, a live server with its advert. Room
+is the fuel that a server can still take on; a task uses up its weight of it. The source is the server with the input.
+"""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from edgora.market.model import rules
+from edgora.market.model.execution import Execution
+from edgora.market.model.records import RoundRecord, Task, Voter
+from edgora.market.tasks.lifecycle import assign
+from edgora.wire.encoding.codec import to_u128
+from edgora.wire.market import events
+from edgora.wire.market.transactions import Allocation, Code, LiveServer, OpenTask, Reason, RoundInstance, TaskState
+from edgora.wire.units import Digest
+
+__all__ = [
+    "MAX_TRIES",
+    "PlacementCache",
+    "RoundCache",
+    "build_round_cache",
+    "close_due",
+    "close_round",
+    "next_opening_ms",
+    "open_round",
+    "placeable",
+    "propose",
+    "try_proposal",
+]
+
+MAX_TRIES = 4
+"""The number of proposals that one validator may make in one round, accepted or not."""
+GREEDY = "greedy"
+_FREE_REFUSALS = frozenset((Code.NO_ROUND, Code.WRONG_ROUND, Code.ALREADY_ACCEPTED, Code.TOO_MANY_TRIES))
+"""Refusals that do not count as a try, because they say nothing about the plan."""
+
+
+class RoundCache(NamedTuple):
+    """Data derived from the open round's instance. It is cached in memory and is not part of the state."""
+
+    table: rules.Table
+    digest: Digest
+    greedy: rules.Plan
+
+
+def build_round_cache(instance: RoundInstance) -> RoundCache:
+    table = rules.round_table(instance)
+    return RoundCache(table, rules.instance_digest(instance), rules.greedy(table))
+
+
+# ---- opening ---------------------------------------------------------------------------------------------------------
+
+
+class PlacementCache:
+    """A cache of the live servers that could take each OPEN task, ignoring room and deadline.
+
+    It keeps blocks cheap when thousands of open tasks find no server.
+    """
+
+    def __init__(self) -> None:
+        self._cache_key: tuple[object, ...] = ()
+        self._cache: dict[bytes, tuple[Task, tuple[tuple[int, int], ...]]] = {}
+
+    def renew(self, core: Execution, sellers: Sequence[LiveServer]) -> None:
+        """Clear the cache if the adverts or the bans have changed, or if most of its entries are stale."""
+        terms = tuple((s.id, s.speed, s.ask, s.uplink, s.forward) for s in sellers)
+        cache_key = (terms, *core.state.bans.ordered())
+        if cache_key != self._cache_key or len(self._cache) > 2 * len(core.state.open) + 64:
+            self._cache_key, self._cache = cache_key, {}
+
+    def options(self, core: Execution, task: Task, sellers: Sequence[LiveServer]) -> tuple[tuple[int, int], ...]:
+        """Return (index in `sellers`, milliseconds needed) for each server that could take the task."""
+        cached_task, cached_options = self._cache.get(task.offer_id, (None, ()))
+        if cached_task is task:  # records are immutable, so the same object means an unchanged task
+            return cached_options
+        open_task = core.as_open(task)
+        source = next((seller for seller in sellers if seller.id == open_task.source), None)
+        options = tuple(
+            (index, rules.pair_ms(open_task, seller, source))
+            for index, seller in enumerate(sellers)
+            if open_task.price >= seller.ask
+            and (source is not None or seller.id == open_task.source)
+            and seller.id not in open_task.excluded
+            and rules.pair_value(open_task, seller, source) >= 0
+        )
+        self._cache[task.offer_id] = (task, options)
+        return options
+
+    chances = options  # former name, kept for users' code
+
+
+def placeable(
+    core: Execution, outlook: PlacementCache, opening_ms: int, most: int = rules.MAX_ROUND_TASKS
+) -> tuple[list[OpenTask], list[LiveServer]]:
+    """Return the first `most` tasks that a round opening at `opening_ms` could place, and the live servers."""
+    sellers = core.sellers()
+    rooms = [(rules.slot_weight(seller), rules.room_of(seller)) for seller in sellers]
+    if all(room < max(1, min_weight) for min_weight, room in rooms):  # a task weighs at least one slot's share
+        return [], sellers
+    outlook.renew(core, sellers)
+    start_ms = opening_ms + core.params.proposal_ms + core.params.slack_ms
+    tasks: list[OpenTask] = []
+    count_by_ue: dict[bytes, int] = {}
+    for _, offer_id in core.state.open:
+        task = core.state.tasks[offer_id]
+        options = outlook.options(core, task, sellers)
+        if not options:
+            continue
+        offer = task.offer
+        if count_by_ue.get(offer.ue, 0) >= rules.MAX_ROUND_PER_UE:
+            continue
+        for index, time_ms in options:
+            min_weight, room = rooms[index]  # the task's weight is the larger of `min_weight` and its fuel limit
+            if offer.fuel_limit <= room and min_weight <= room and start_ms + time_ms <= offer.deadline_ms:
+                tasks.append(core.as_open(task))
+                count_by_ue[offer.ue] = count_by_ue.get(offer.ue, 0) + 1
+                break
+        if len(tasks) == most:
+            break
+    return tasks, sellers
+
+
+def open_round(core: Execution, outlook: PlacementCache) -> RoundCache | None:
+    """Open a round if one is due. Return its `RoundCache` if the round stays open for proposals.
+
+    Since rules version 2 a round closes at once if greedy's plan is unbeatable and no policy is preferred. Such rounds
+    do not wait for `round_ms`. A round's size is limited, so the loop opens further rounds for the tasks that are left.
+    """
+    params = core.params
+    is_due = core.now_ms >= core.state.meta.last_close_ms + params.round_ms
+    always_propose = core.version < 2 or bool(params.prefer)  # `prefer` names a policy whose proposals always win
+    while (is_due or not always_propose) and (instance := _next_instance(core, outlook)) is not None:
+        round_cache = build_round_cache(instance)
+        takes_proposals = always_propose or not rules.is_unbeatable(round_cache.table, round_cache.greedy)
+        if takes_proposals and not is_due:
+            return None
+        core.state.meta = replace(core.state.meta, round=instance.round)
+        core.state.round = RoundRecord(instance, opened_ms=core.now_ms, closes_ms=instance.now_ms)
+        core.emit(events.RoundOpened(instance, round_cache.digest, instance.now_ms))
+        if takes_proposals:
+            return round_cache
+        close_round(core, round_cache)
+    return None
+
+
+def _next_instance(core: Execution, placement_cache: PlacementCache) -> RoundInstance | None:
+    """The instance of a round that opens now (its `now_ms` is the close); None if a round is open or no task fits."""
+    state, params = core.state, core.params
+    if state.round is not None or not state.open or not state.placement_dirty:
+        return None
+    tasks, sellers = placeable(core, placement_cache, core.now_ms)
+    state.placement_dirty = bool(tasks)  # False skips this search until a change could allow a placement
+    if not tasks:
+        return None
+    return RoundInstance(
+        state.meta.round + 1, core.now_ms + params.proposal_ms, params.slack_ms, tuple(tasks), tuple(sellers)
+    )
+
+
+def next_opening_ms(core: Execution, outlook: PlacementCache) -> int | None:
+    """The time when the next round opens if no transaction arrives; None if a round is open or no task can be placed.
+
+    Waiting does not make a task placeable, because deadlines only come closer. The caller handles the two exceptions: a
+    ban expires, or a server's credit (the fuel that it may hold), lowered after a fault, is restored.
+    """
+    if core.state.round is not None or not core.state.open or not core.state.placement_dirty:
+        return None
+    opening_ms = core.state.meta.last_close_ms + core.params.round_ms
+    tasks, _ = placeable(core, outlook, opening_ms, most=1)
+    core.state.placement_dirty = bool(tasks)
+    return opening_ms if tasks else None
+
+
+# ---- proposals -------------------------------------------------------------------------------------------------------
+
+
+def _accepted_voters(core: Execution) -> list[Voter]:
+    """Validators with an accepted proposal, in ledger order."""
+    return sorted((v for v in core.state.voters.values() if v.pairs is not None), key=lambda v: v.order)
+
+
+def try_proposal(core: Execution, book: RoundCache | None, server: int, allocation: Allocation) -> int:
+    """Check a proposal without recording it, and return its value. Raises Refusal if the round would not accept it."""
+    if book is None:
+        raise rules.Refusal(Code.NO_ROUND)
+    voter = core.state.voters.get(server) or Voter(server)
+    rules.require(voter.pairs is None, Code.ALREADY_ACCEPTED)
+    rules.require(voter.tries < MAX_TRIES, Code.TOO_MANY_TRIES, MAX_TRIES)
+    plans: dict[int, rules.Pairs] = {v.server: v.pairs for v in _accepted_voters(core) if v.pairs is not None}
+    return rules.check_proposal(
+        book.table,
+        book.digest,
+        allocation,
+        greedy_value=book.greedy.value,
+        floor_bps=core.params.floor_bps,
+        accepted=plans,
+    )
+
+
+def propose(core: Execution, book: RoundCache | None, server: int, allocation: Allocation) -> None:
+    """Accept a proposal or raise Refusal. Either uses up one of the validator's tries, except for `_FREE_REFUSALS`."""
+    try:
+        value = try_proposal(core, book, server, allocation)
+    except rules.Refusal as refusal:
+        round_ = core.state.round
+        if round_ is not None and refusal.code not in _FREE_REFUSALS:
+            voter = core.state.voters.get(server) or Voter(server)
+            part = events.RefusedPart(server, allocation.policy[: rules.MAX_POLICY_OCTETS], refusal.reason)
+            core.state.voters.put(server, replace(voter, tries=voter.tries + 1, refused=(*voter.refused, part)))
+            core.emit(events.ProposalRefused(round_.instance.round, server, part.policy, refusal.reason))
+        raise
+    voter = core.state.voters.get(server) or Voter(server)
+    core.state.voters.put(
+        server,
+        replace(
+            voter,
+            tries=voter.tries + 1,
+            order=core.state.next_order(),
+            pairs=allocation.pairs,
+            value=to_u128(value),
+            bound=allocation.bound,
+            policy=allocation.policy,
+            solver_ms=allocation.solver_ms,
+        ),
+    )
+    core.emit(
+        events.ProposalAccepted(
+            allocation.round,
+            server,
+            allocation.policy,
+            to_u128(value),
+            allocation.bound,
+            len(allocation.pairs),
+            allocation.solver_ms,
+        )
+    )
+
+
+# ---- close -----------------------------------------------------------------------------------------------------------
+
+
+class _Candidate(NamedTuple):
+    """A plan that competes at the close. For greedy's plan, `server` and `voter` are None."""
+
+    server: int | None
+    policy: str
+    plan: rules.Plan
+    dropped: int  # the number of pairs that went stale while the round was open
+    voter: Voter | None
+
+
+def close_due(core: Execution) -> bool:
+    round_ = core.state.round
+    return round_ is not None and (core.now_ms >= round_.closes_ms or len(_accepted_voters(core)) >= core.validators)
+
+
+def _drop_stale_pairs(core: Execution, table: rules.Table, pairs: rules.Pairs) -> rules.Plan:
+    """Return the plan without the tasks that are no longer OPEN or can no longer meet their deadline."""
+    valid_pairs = []
+    for j, server in pairs:
+        open_task = table.instance.tasks[j]
+        task = core.state.tasks.get(open_task.offer_id)
+        done_ms = core.now_ms + table.T[j][table.place[server]] + core.params.slack_ms
+        if task is not None and task.state == TaskState.OPEN and done_ms <= open_task.deadline_ms:
+            valid_pairs.append((j, server))
+    return rules.Plan(tuple(valid_pairs), rules.plan_value(table, valid_pairs))
+
+
+def _candidates(core: Execution, round_cache: RoundCache) -> list[_Candidate]:
+    """Greedy first, then the accepted proposals in ledger order."""
+    plans: list[tuple[int | None, str, rules.Pairs, Voter | None]] = [(None, GREEDY, round_cache.greedy.pairs, None)]
+    plans += [(v.server, v.policy, v.pairs, v) for v in _accepted_voters(core) if v.pairs is not None]
+    candidates = []
+    for server, policy, pairs, voter in plans:
+        plan = _drop_stale_pairs(core, round_cache.table, pairs)
+        candidates.append(_Candidate(server, policy, plan, len(pairs) - len(plan.pairs), voter))
+    return candidates
+
+
+def _pick_winner(core: Execution, candidates: Sequence[_Candidate]) -> _Candidate:
+    """Pick the winning plan. The criteria, in order: preferred policy, higher value, more pairs, earlier candidate."""
+
+    def rank(candidate: _Candidate) -> tuple[bool, int, int]:
+        preferred = candidate.server is not None and bool(core.params.prefer) and candidate.policy == core.params.prefer
+        return preferred, candidate.plan.value, len(candidate.plan.pairs)
+
+    return max(candidates, key=rank)  # of equal ones, `max` returns the first
+
+
+def close_round(core: Execution, book: RoundCache) -> None:
+    """Close the open round and assign tasks according to the winning plan."""
+    round_, table = core.state.round, book.table
+    assert round_ is not None
+    candidates = _candidates(core, book)
+    winner = _pick_winner(core, candidates)
+    at_once = round_.opened_ms == core.now_ms
+    core.emit(_closed_event(core, table, candidates, winner, at_once=at_once))
+    for j, server in winner.plan.pairs:
+        i = table.place[server]
+        task = core.state.tasks[table.instance.tasks[j].offer_id]
+        assign(core, task, server, round_.instance.round, table.weight[j][i], table.T[j][i])
+    for server in core.state.voters.ordered():
+        core.state.voters.delete(server)
+    core.state.round = None
+    if not at_once:
+        core.state.meta = replace(core.state.meta, last_close_ms=core.now_ms)
+    core.state.placement_dirty = True
+
+
+def _closed_event(
+    core: Execution, table: rules.Table, candidates: Sequence[_Candidate], winner: _Candidate, *, at_once: bool
+) -> events.RoundClosed:
+    """Build the event that reports the round's winner and how the other plans compare."""
+    bounds = [int.from_bytes(c.voter.bound, "big") for c in candidates if c.voter and c.voter.bound is not None]
+    if at_once:
+        bounds = [winner.plan.value * 1_001 // 1_000]  # proved when the round opened: within 0.1%
+    valid_bounds = [bound for bound in bounds if bound >= winner.plan.value]
+    accepted = tuple(
+        events.ProposalPart(
+            c.voter.server, c.policy, _wei(c.plan.value), len(c.plan.pairs), c.dropped, c.voter.bound, c.voter.solver_ms
+        )
+        for c in candidates
+        if c.voter is not None
+    )
+    return events.RoundClosed(
+        table.instance.round,
+        winner.server,
+        winner.policy,
+        _wei(winner.plan.value),
+        _wei(candidates[0].plan.value),  # greedy's
+        to_u128(min(valid_bounds)) if valid_bounds else None,
+        len(bounds) - len(valid_bounds),
+        accepted,
+        tuple(part for voter in core.state.voters.values() for part in voter.refused),
+        _explain_choices(table, winner.plan.pairs),
+    )
+
+
+def _wei(value: int) -> bytes:
+    """Encode a value for an event. The field is unsigned, so a negative value becomes 0."""
+    return to_u128(max(0, value))
+
+
+def _explain_choices(table: rules.Table, pairs: rules.Pairs) -> tuple[events.Choice, ...]:
+    """For each task of the round, report the chosen server and why the three best alternatives lost."""
+    chosen = dict(pairs)
+    room_left = list(table.room)
+    for j, server in pairs:
+        room_left[table.place[server]] -= table.weight[j][table.place[server]]
+    choices = []
+    for j, task in enumerate(table.instance.tasks):
+        executor = chosen.get(j)
+        value = table.W[j][table.place[executor]] if executor is not None else None
+        ranked = sorted(  # allowed servers first, then by falling value
+            (not table.ok[j][i], -table.W[j][i], other) for i, other in enumerate(table.ids) if other != executor
+        )
+        alternatives = tuple(
+            events.Alternative(other, _wei(-negated_value), _why_not_chosen(table, j, other, value, room_left))
+            for _, negated_value, other in ranked[:3]
+        )
+        choices.append(events.Choice(task.offer_id, executor, alternatives))
+    return tuple(choices)
+
+
+def _why_not_chosen(table: rules.Table, j: int, server: int, chosen_value: int | None, room_left: list[int]) -> Reason:
+    """Explain why task `j` did not go to `server`.
+
+    `chosen_value` is the value of the task's chosen pair, if any. `room_left` is each server's room after the plan.
+    """
+    instance = table.instance
+    task = instance.tasks[j]
+    i = table.place[server]
+    source = instance.servers[table.place[task.source]] if task.source in table.place else None
+    obstacle = rules.exclusion(
+        task, instance.servers[i], source, now_ms=instance.now_ms, slack_ms=instance.slack_ms, room=table.room[i]
+    )
+    if obstacle is not None:
+        return obstacle
+    pair_value, weight = table.W[j][i], table.weight[j][i]
+    if chosen_value is not None and pair_value < chosen_value:
+        return Reason("LESS_VALUE", "", (pair_value // rules.GWEI, chosen_value // rules.GWEI))
+    if weight > room_left[i]:
+        return Reason("ROOM_TAKEN", "", (weight, max(0, room_left[i])))
+    return Reason("NOT_CHOSEN", "", (pair_value // rules.GWEI,))
+
+
+Book = RoundCache  # former name, kept for users' code
+Outlook = PlacementCache  # former name, kept for users' code
+open_book = build_round_cache  # former name, kept for users' code

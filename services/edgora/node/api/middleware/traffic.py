@@ -1,0 +1,182 @@
+"""Limits on the request and response bytes in flight, for each client and for all clients together.
+
+A large upload is buffered on disk until it is complete, and then queues to be loaded into memory. A large response
+counts against the limits until the client has read it. Large means more than `MAX_INLINE_OCTETS` (64 KiB). A stranger
+is whoever uploads without the signature of an account that the ledger knows.
+"""
+
+import asyncio
+import re
+from collections.abc import AsyncIterator, Sequence
+from contextlib import AbstractContextManager, ExitStack, asynccontextmanager
+from io import BytesIO
+from pathlib import Path
+from tempfile import TemporaryFile
+from typing import NamedTuple
+
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+from edgora.node.api.middleware.problems import problem, problem_response
+from edgora.node.api.middleware.uploaders import Uploader
+from edgora.node.limits.fair_share import FairShare
+from edgora.node.limits.threads import MAX_INLINE_OCTETS
+from edgora.wire.errors import Refused, TooLarge, TooMany
+
+__all__ = ["BodyRule", "TrafficLimits"]
+
+BASE_TIMEOUT_S = 30.0
+"""The base timeout for receiving a request body or sending a large response."""
+MIN_OCTETS_PER_S = 64 * 1024
+"""The minimum transfer rate. The timeout grows by the time that the bytes take at this rate."""
+REQUEST_OCTETS = 16 * 1024
+"""Bytes of memory that each pending request is charged, not counting its body."""
+_CONTENT_LENGTH = b"content-length"
+
+
+class SlowBody(Refused):
+    code = "slow_body"
+    status = 408
+
+
+class BodyRule(NamedTuple):
+    """The maximum body size for the paths that match a pattern."""
+
+    path: re.Pattern[str]
+    octets: int
+    max_in_memory: int = 0
+    """How many large bodies may be in memory at a time; the others wait on disk. 0 disables buffering on disk.
+
+    Strangers and known accounts each have a limit of this size.
+    """
+
+
+class _UploadLimits:
+    """The limits on large uploads for one group of clients: strangers or known accounts."""
+
+    def __init__(self, octets: int, rules: Sequence[BodyRule]) -> None:
+        self.in_flight = FairShare(octets, "octets of uploads in flight")
+        self.load_slots = {rule.path: asyncio.Semaphore(rule.max_in_memory) for rule in rules if rule.max_in_memory}
+        """By path pattern: limits how many complete bodies are loaded into memory at a time."""
+
+
+class TrafficLimits:
+    """Charges requests, their bodies and their responses to byte budgets that the clients share."""
+
+    def __init__(
+        self, rules: Sequence[BodyRule], max_body_octets: int, total_octets: int, folder: Path | None = None
+    ) -> None:
+        """Split the `total_octets` among small requests, large uploads and large responses.
+
+        `max_body_octets` applies to the paths that match no rule. `folder` holds the buffered uploads.
+        """
+        self._rules, self._folder = rules, folder
+        self._default_rule = BodyRule(re.compile(""), max_body_octets)  # its pattern is never used
+        self._small_requests = FairShare(total_octets // 8, "octets of uploads in flight")
+        self._account_uploads = _UploadLimits(total_octets // 2, rules)
+        self._stranger_uploads = _UploadLimits(total_octets // 8, rules)
+        self._responses = FairShare(total_octets // 4, "octets of answers")
+
+    def charge_request(self, client: str) -> AbstractContextManager[None]:
+        """Charge one pending request to `client` until the context exits. Raises TooMany."""
+        return self._small_requests.hold(client, REQUEST_OCTETS)
+
+    @asynccontextmanager
+    async def read_body(self, scope: Scope, receive: Receive, uploader: Uploader) -> AsyncIterator[bytes]:
+        """Yield the whole request body, and charge its size to the client until the context exits.
+
+        Raises TooLarge, TooMany, SlowBody or Refused.
+        """
+        rule = next((rule for rule in self._rules if rule.path.fullmatch(scope["path"])), self._default_rule)
+        # A body without a Content-Length is charged as the largest that the rule allows.
+        declared = dict(scope["headers"]).get(_CONTENT_LENGTH, str(rule.octets).encode())
+        if not declared.isdigit() or int(declared) > rule.octets:
+            raise _too_large(rule)
+        octets = int(declared)
+        on_disk = rule.max_in_memory > 0 and octets > MAX_INLINE_OCTETS
+        uploads = self._stranger_uploads if uploader.account is None else self._account_uploads
+        budget = uploads.in_flight if on_disk else self._small_requests
+        # A large upload is charged to the account that signed it, if any; everything else to the network address.
+        client = uploader.owner if on_disk else uploader.address
+        with budget.hold(client, octets), TemporaryFile(dir=self._folder) if on_disk else BytesIO() as file:
+            try:
+                async with asyncio.timeout(_timeout_s(octets)):
+                    async for chunk in _body_chunks(receive):
+                        if file.tell() + len(chunk) > octets:
+                            raise _too_large(rule)
+                        file.write(chunk)
+            except TimeoutError:
+                raise SlowBody(
+                    f"the body was not complete after {_timeout_s(octets):.0f} s",
+                    field="body",
+                    fix=f"send at least {MIN_OCTETS_PER_S // 1024} KiB a second",
+                ) from None
+            file.seek(0)
+            if on_disk:
+                async with uploads.load_slots[rule.path]:
+                    yield await asyncio.to_thread(file.read)
+            else:
+                yield file.read()
+
+    async def send_response(self, app: ASGIApp, scope: Scope, receive: Receive, send: Send, client: str) -> None:
+        """Run `app` and send its response. A large response becomes a 429 if too many response bytes are unread."""
+        aborted = False
+        with ExitStack() as stack:
+
+            async def send_limited(message: Message) -> None:
+                nonlocal aborted
+                if message["type"] == "http.response.start":
+                    octets = int(dict(message["headers"]).get(_CONTENT_LENGTH, 0))
+                    try:
+                        if octets > MAX_INLINE_OCTETS:
+                            stack.enter_context(self._responses.hold(client, octets))
+                    except TooMany as error:
+                        aborted = True
+                        await problem_response(problem(error))(scope, receive, send)
+                if aborted:
+                    return
+                if len(message.get("body", b"")) <= MAX_INLINE_OCTETS:
+                    await send(message)
+                    return
+                try:
+                    async with asyncio.timeout(_timeout_s(len(message["body"]))):
+                        for chunk in _split(message):
+                            await send(chunk)
+                except TimeoutError:
+                    aborted = True  # the HTTP server closes the connection, because the response is incomplete
+
+            await app(scope, receive, send_limited)
+
+
+def _timeout_s(octets: int) -> float:
+    return BASE_TIMEOUT_S + octets / MIN_OCTETS_PER_S
+
+
+def _split(message: Message) -> list[Message]:
+    """Split a large message into chunks. The HTTP server accepts the next chunk only as the client reads."""
+    body, more_body = message["body"], message.get("more_body", False)
+    return [
+        {
+            **message,
+            "body": body[start : start + MAX_INLINE_OCTETS],
+            "more_body": more_body or start + MAX_INLINE_OCTETS < len(body),
+        }
+        for start in range(0, len(body), MAX_INLINE_OCTETS)
+    ]
+
+
+async def _body_chunks(receive: Receive) -> AsyncIterator[bytes]:
+    more_body = True
+    while more_body:
+        message = await receive()
+        if message["type"] == "http.disconnect":
+            raise Refused("the client left before its body was complete", field="body")
+        yield message.get("body", b"")
+        more_body = message.get("more_body", False)
+
+
+def _too_large(rule: BodyRule) -> TooLarge:
+    return TooLarge(
+        f"the body has more than {rule.octets} octets",
+        field="body",
+        fix=f"send at most {rule.octets} octets to this path",
+    )

@@ -1,0 +1,78 @@
+"""Builds the REST application of a node from its services."""
+
+import importlib.metadata
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+
+from fastapi import FastAPI
+
+from edgora.node.api.app import build_app, prepare_schemas
+from edgora.node.api.fast_path import FastPath
+from edgora.node.api.middleware.ingress import RateLimits
+from edgora.node.api.middleware.uploaders import UploadAuthenticator
+from edgora.node.api.routes import bulk as bulk_routes
+from edgora.node.api.routes import events, ledger, market, operations, tasks, tx
+from edgora.node.api.routes import work as work_routes
+from edgora.node.chain.parts import ChainParts
+from edgora.node.data.parts import DataParts
+from edgora.node.host.settings import NodeSettings
+from edgora.node.serving.parts import Services
+from edgora.node.view.member import Member
+from edgora.ports.bus import Skipped
+from edgora.ports.consensus import Consensus
+from edgora.ports.runner import Runner
+
+__all__ = ["create_app"]
+
+
+def create_app(
+    member: Member,
+    settings: NodeSettings,
+    consensus: Consensus,
+    runner: Runner,
+    data: DataParts,
+    chain: ChainParts,
+    services: Services,
+    rate_limits: RateLimits,
+    skipped: Mapping[int, Sequence[Skipped]],
+    metrics_text: Callable[[], Awaitable[bytes]],
+) -> FastAPI:
+    version = importlib.metadata.version("edgora")
+    prepare_schemas()
+    routers = (
+        bulk_routes.router(member, services.deliveries, data.bulk, runner, services.uploads),
+        tasks.router(
+            member,
+            services.submissions,
+            services.queries,
+            services.proofs,
+            services.streams,
+            rate_limits.txs,
+            chain.exits,
+        ),
+        market.router(
+            member,
+            data.directory,
+            services.health,
+            skipped,
+            chain.settle.gas_used,
+            settings.limits,
+            version,
+            development=services.faucet is not None,
+        ),
+        work_routes.router(member),
+        ledger.router(member.genesis, member.follower, consensus, services.proofs, member.clock),
+        events.router(services.streams),
+        tx.router(services.gateway, rate_limits.txs),
+        operations.router(services.health.ready, metrics_text, services.faucet),
+    )
+    return build_app(
+        version,
+        routers,
+        rate_limits.requests,
+        settings.cors_origins,
+        FastPath(services.uploads, services.submissions, services.deliveries, rate_limits.txs),
+        UploadAuthenticator(member.genesis.ledger_domain(), member.follower),
+        settings.limits,
+        settings.data_dir,
+        settings.client_header,
+    )

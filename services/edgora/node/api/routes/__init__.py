@@ -1,0 +1,1 @@
+"""The REST routes, one module for each group of resources."""

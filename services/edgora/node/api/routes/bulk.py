@@ -1,0 +1,125 @@
+"""Routes for bulk data: inputs, WASM modules, results and logs. All but the modules are sealed (encrypted).
+
+An upload is charged to its owner: the account that signed its digest, or else the sender's network address.
+"""
+
+from typing import Any
+
+from fastapi import APIRouter, Request, Response
+
+from edgora.node.api.middleware.problems import errors, extra_response
+from edgora.node.api.middleware.uploaders import UPLOADER_PARAMETERS, uploader_of
+from edgora.node.api.routes.parameters import DEFAULT_TIMEOUT_MS, Hash, TimeoutMs
+from edgora.node.data.bulk import Bulk
+from edgora.node.data.deliveries import Deliveries
+from edgora.node.data.uploads import Uploads
+from edgora.node.view import resources
+from edgora.node.view.member import Member
+from edgora.ports.blobs import StorageArea
+from edgora.ports.runner import Runner
+from edgora.wire import rest
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.errors import NotFound, Refused
+
+__all__ = ["router"]
+
+_WASM_MEDIA_TYPE = "application/wasm"
+_WASM_CONTENT = {_WASM_MEDIA_TYPE: {"schema": {"type": "string", "format": "binary"}}}
+_WASM_BODY: dict[str, Any] = {"requestBody": {"required": True, "content": _WASM_CONTENT}}
+_WASM_RESPONSES: dict[int | str, dict[str, Any]] = {
+    200: {"description": "the module", "content": _WASM_CONTENT},
+    304: {"description": "the client has it already"},
+}
+
+
+def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, uploads: Uploads) -> APIRouter:
+    routes = APIRouter(prefix="/v1", tags=["tasks"])
+
+    @routes.put(
+        "/inputs/{digest}",
+        status_code=201,
+        response_model=rest.StoredInput,
+        openapi_extra={"parameters": [UPLOADER_PARAMETERS["offer"], UPLOADER_PARAMETERS["signature"]]},
+        responses=extra_response(200, rest.StoredInput, "It was stored already") | errors(413, 422),
+    )
+    async def put_input(
+        digest: Hash, upload: rest.InputUpload, request: Request, response: Response
+    ) -> rest.StoredInput:
+        """Upload a sealed input to its source server, which returns a signed `Stored` once the input is on disk."""
+        stored, is_new = await uploads.put(digest, upload, uploader_of(request.scope).owner_of)
+        response.status_code = 201 if is_new else 200
+        return stored
+
+    @routes.get("/tasks/{id}/result", responses=errors(404, 409))
+    async def get_result(id: Hash) -> rest.SealedResult:
+        """The sealed result, from this node or another holder. Check its digest against the certified receipt."""
+        return await deliveries.sealed_result(member.follower.archive.task(resources.unhex(id, "id")))
+
+    @routes.get("/tasks/{id}/delivery", responses=errors(404))
+    async def get_delivery(id: Hash, timeout_ms: TimeoutMs = DEFAULT_TIMEOUT_MS) -> rest.TaskDelivery:
+        """The task, its proofs and its sealed result in one response.
+
+        The request waits until the result is certified, the task ends without a result, or the timeout expires.
+        """
+        return await deliveries.wait_for_delivery(resources.unhex(id, "id"), timeout_ms)
+
+    @routes.get("/tasks/{id}/log", responses=errors(404))
+    async def get_log(id: Hash) -> rest.JweEnvelope:
+        """The log of the task's run on this server, sealed to the task's owner: end reason, exit status and stderr."""
+        log = await bulk.read_log(resources.unhex(id, "id"))
+        if log is None:
+            raise NotFound("no run of this task left a log on this server", field="id", fix="ask its executor")
+        return log.to_jwe()
+
+    @routes.put(
+        "/modules/{digest}",
+        status_code=201,
+        response_model=rest.Module,
+        openapi_extra=_WASM_BODY | {"parameters": [UPLOADER_PARAMETERS["signature"]]},
+        responses=extra_response(200, rest.Module, "It was stored already") | errors(413, 422),
+    )
+    async def put_module(digest: Hash, request: Request, response: Response) -> rest.Module:
+        """Upload a WASM module. The node validates and stores it, and compiles it if a known account signed."""
+        wasm = await request.body()
+        expected = resources.unhex(digest, "digest")
+        owner = uploader_of(request.scope).owner_of(expected)
+        if (actual := keccak(wasm)) != expected:
+            raise Refused(
+                f"the body hashes to 0x{actual.hex()}, the path names {digest}",
+                field="digest",
+                fix="put to /v1/modules/{keccak-256 of the body}",
+            )
+        signed_by_account = isinstance(owner, bytes)  # otherwise it is a network address, a str
+        try:
+            info = await (runner.prepare(wasm) if signed_by_account else runner.check(wasm))
+        except Refused as error:
+            error.field = error.field or "body"
+            raise
+        is_new = await bulk.store_upload(StorageArea.MODULES, expected, wasm, owner)
+        response.status_code = 201 if is_new else 200
+        return resources.build(rest.Module, info, digest=digest)
+
+    @routes.get("/modules/{digest}", responses=_WASM_RESPONSES | errors(404), response_class=Response)
+    async def get_module(digest: Hash, request: Request) -> Response:
+        """Download a module. Modules never change, so a request with the digest in If-None-Match gets a 304."""
+        key = resources.unhex(digest, "digest")
+        if digest in request.headers.get("if-none-match", "") and bulk.has(StorageArea.MODULES, key):
+            return Response(status_code=304, headers={"ETag": f'"{digest}"'})
+        wasm = await bulk.get(StorageArea.MODULES, key)
+        if wasm is None:
+            raise _no_module(digest)
+        return Response(wasm, media_type=_WASM_MEDIA_TYPE, headers={"ETag": f'"{digest}"'})
+
+    @routes.head("/modules/{digest}", responses={200: {"description": "stored"}, 404: {"description": "not stored"}})
+    async def head_module(digest: Hash) -> Response:
+        """Whether this node has a module."""
+        octets = bulk.size_of(StorageArea.MODULES, resources.unhex(digest, "digest"))
+        if octets is None:
+            raise _no_module(digest)
+        return Response(media_type=_WASM_MEDIA_TYPE, headers={"ETag": f'"{digest}"', "Content-Length": str(octets)})
+
+    return routes
+
+
+def _no_module(digest: str) -> NotFound:
+    return NotFound(f"this node does not have module {digest}", field="digest", fix="ask another node, or PUT it")

@@ -1,0 +1,72 @@
+"""Server-sent events (WHATWG HTML 9.2). Event ids come from the ledger, so a client can resume at any node."""
+
+from collections.abc import AsyncIterator
+from typing import Annotated, Any
+
+from fastapi import APIRouter, Header, Query, Response
+from starlette.responses import StreamingResponse
+from starlette.types import Receive, Scope, Send
+
+from edgora.node.api.middleware.ingress import client_address
+from edgora.node.serving.stream import EventStreams
+from edgora.wire.errors import Refused
+
+__all__ = ["EVENT_STREAM", "MAX_EVENT_ID", "event_stream", "resume_from", "router"]
+
+SSE_MEDIA_TYPE = "text/event-stream"
+MAX_EVENT_ID = 2**62
+_MAX_ID_DIGITS = len(str(MAX_EVENT_ID))
+EVENT_STREAM: dict[int | str, dict[str, Any]] = {
+    200: {
+        "description": "id: event id; event: its type; data: an Event in JSON",
+        "content": {SSE_MEDIA_TYPE: {"schema": {"type": "string"}}},
+    }
+}
+"""The `responses=` entry that declares an event stream in OpenAPI."""
+
+
+def resume_from(last_event_id: str | None, after: int | None) -> int | None:
+    """Return the event id after which to resume. The Last-Event-ID header, which browsers send, overrides `after`."""
+    if last_event_id is None:
+        return after
+    if not (last_event_id.isascii() and last_event_id.isdigit() and len(last_event_id) <= _MAX_ID_DIGITS):
+        raise Refused(
+            f"Last-Event-ID {last_event_id[:40]!r} is not an event id",
+            field="header.Last-Event-ID",
+            fix="send the id of the last event that you saw, or leave the header out",
+        )
+    return min(int(last_event_id), MAX_EVENT_ID)
+
+
+class _CountedStream(StreamingResponse):
+    """An event stream that counts against its client's limit of open streams until it ends."""
+
+    def __init__(self, streams: EventStreams, frames: AsyncIterator[bytes]) -> None:
+        headers = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}  # no proxy may hold events back
+        super().__init__(frames, media_type=SSE_MEDIA_TYPE, headers=headers)
+        self._streams = streams
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        with self._streams.stream_limit.hold(client_address(scope)):
+            await super().__call__(scope, receive, send)
+
+
+def event_stream(streams: EventStreams, frames: AsyncIterator[bytes]) -> Response:
+    """Return a response that streams `frames`. Sending it raises TooMany if the client has too many open streams."""
+    return _CountedStream(streams, frames)
+
+
+def router(streams: EventStreams) -> APIRouter:
+    """Build the route that streams all events."""
+    routes = APIRouter(prefix="/v1", tags=["events"])
+
+    @routes.get("/events", responses=EVENT_STREAM, response_class=Response)
+    async def get_events(
+        last_event_id: Annotated[str | None, Header()] = None,
+        after: Annotated[int | None, Query(ge=0, le=MAX_EVENT_ID)] = None,
+    ) -> Response:
+        """Stream all ledger events after the given event id. Without an id, stream only new events."""
+        start = resume_from(last_event_id, after)
+        return event_stream(streams, streams.all(streams.newest() if start is None else start))
+
+    return routes

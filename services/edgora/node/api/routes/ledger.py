@@ -1,0 +1,262 @@
+"""Routes for blocks, headers, transactions, proofs, state and the replica's history (ledger.md 8, 9, 10, 14, 18)."""
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import Annotated, Literal
+
+from fastapi import APIRouter, Path, Query
+
+from edgora.ledger.execution.proofs import prove_value
+from edgora.node.api.middleware.problems import errors
+from edgora.node.api.routes.parameters import DEFAULT_LIMIT, Cursor, Hash, Height, Limit
+from edgora.node.view import resources
+from edgora.node.view.follower import Follower
+from edgora.node.view.proofs import Proofs
+from edgora.node.view.queries import page
+from edgora.ports.clock import Clock
+from edgora.ports.consensus import Consensus, EvidenceView, ViewStep
+from edgora.wire import rest
+from edgora.wire.consortium.genesis import Genesis
+from edgora.wire.encoding.codec import encode
+from edgora.wire.errors import NotFound, Refused, Unavailable
+from edgora.wire.ledger.blocks import Epoch, quorum, validators_hash
+from edgora.wire.ledger.members import Handover, members_hash
+from edgora.wire.ledger.pbft import Offence
+from edgora.wire.units import Digest
+
+__all__ = ["router"]
+
+MAX_HEADERS = 256
+LINEAR_TIMEOUT_MS = 5_000
+"""How long a linear read (`read=linear`) waits for this node to catch up."""
+_MAX_SILENCE_MS = 2_000
+"""A linear read does not count a validator that has been silent for longer. Its last reported height is stale."""
+StateKey = Annotated[str, Path(pattern="^0x([0-9a-f]{2}){1,256}$", description="key of the state tree, 0x-hex")]
+
+
+def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: Proofs, clock: Clock) -> APIRouter:
+    """Build the routes that read the stored ledger and the status of the consensus half, which orders the blocks.
+
+    `follower` is the API's copy of the ledger state. It applies the blocks that the consensus half stores.
+    """
+    routes = APIRouter(prefix="/v1", tags=["ledger"])
+    store = follower.store
+
+    # ---- transactions
+
+    @routes.get("/tx/{hash}")
+    async def get_tx(hash: Hash) -> rest.TxStatus:
+        """The status of a transaction. Its level is UNKNOWN if no block on this node contains it."""
+        location = follower.locate_tx(resources.unhex(hash, "hash"))
+        if location is None:
+            return rest.TxStatus(tx_hash=hash, level="UNKNOWN", height=None, index=None, tx=None, receipt=None)
+        stored, index = location
+        receipt = stored.receipts[index]
+        return resources.build(
+            rest.TxStatus,
+            receipt,  # supplies the fields that are not named below
+            level="COMMITTED" if follower.certified_by(receipt.height) is None else "CERTIFIED",
+            tx=resources.tx(stored.block.txs[index], receipt.tx_hash),
+            receipt=resources.receipt(receipt),
+        )
+
+    @routes.get("/tx/{hash}/proof", responses=errors(404, 503))
+    async def get_tx_proof(hash: Hash) -> rest.Proof:
+        """A proof that a transaction is in a certified block."""
+        return proofs.of_tx(hash)
+
+    @routes.get("/receipt/{hash}/proof", responses=errors(404, 503))
+    async def get_receipt_proof(hash: Hash) -> rest.Proof:
+        """A proof that a certified header covers a transaction's receipt."""
+        return proofs.of_receipt(hash)
+
+    # ---- blocks
+
+    @routes.get("/blocks")
+    async def list_blocks(cursor: Cursor = None, limit: Limit = DEFAULT_LIMIT) -> rest.BlockPage:
+        """Blocks, newest first."""
+        top = follower.height if cursor is None else min(follower.height, int(cursor) - 1)
+        numbered = ((height, height) for height in range(top, 0, -1))  # `page` takes (number, item) pairs
+        heights, next_cursor = page(numbered, None, limit)
+        items = []
+        certified = False
+        for height in heights:
+            if (stored := store.block(height)) is not None:
+                # A certificate also covers all lower blocks, which come later in this loop.
+                certified = certified or store.certificate_from(height) is not None
+                header, certificate = stored.block.header, stored.certificate
+                validators = follower.executor.members.addresses_in(header.epoch)
+                kinds = Counter(resources.kind_name(signed.tx.kind) for signed in stored.block.txs)
+                summary = resources.build(
+                    rest.BlockSummary,
+                    header,
+                    proposer=validators.index(header.proposer) if header.proposer in validators else -1,
+                    kinds=dict(sorted(kinds.items())),
+                    refused=sum(receipt.code != 0 for receipt in stored.receipts),
+                    certified=certified,
+                    signers=certificate.signers() if certificate else [],
+                    view=certificate and certificate.vote.view,
+                )
+                items.append(summary)
+        return rest.BlockPage(items=items, cursor=next_cursor)
+
+    @routes.get("/blocks/{height}", responses=errors(404))
+    async def get_block(height: Height) -> rest.Block:
+        """A block with its transactions and receipts."""
+        stored = store.block(height) if 0 < height <= follower.height else None
+        if stored is None:
+            raise NotFound(
+                f"block {height} is not stored here; the newest is {follower.height}",
+                field="height",
+                fix="ask another node for older blocks, down to 1, or wait for newer ones",
+            )
+        return resources.block(stored, certified=store.certificate_from(height) is not None)
+
+    @routes.get("/headers")
+    async def list_headers(
+        from_: Annotated[int, Query(alias="from", ge=0, le=2**53)], to: Annotated[int, Query(ge=0, le=2**53)]
+    ) -> rest.HeaderList:
+        """The headers of heights `from` to `to`, both included. At most 256 per request."""
+        if not 0 <= to - from_ < MAX_HEADERS:
+            raise Refused(
+                f"{from_}..{to} is not a range of at most {MAX_HEADERS} headers",
+                field="query.to",
+                fix=f"ask for at most {MAX_HEADERS} at a time, from <= to",
+            )
+        return rest.HeaderList(items=[resources.header(h) for h in store.headers(from_, min(to, follower.height))])
+
+    @routes.get("/epochs/{epoch}", responses=errors(404, 503))
+    async def get_epoch(epoch: Height) -> rest.EpochInfo:
+        """Validators and parameters of an epoch."""
+        if epoch == 0:
+            return _epoch_info(genesis.epoch(), genesis.addresses, None)
+        members = follower.executor.members
+        term = members.terms.get(epoch)  # the epoch's validators and its first height
+        if term is None:
+            raise NotFound(f"epoch {epoch} has not begun", field="epoch", fix=f"the present epoch is {members.epoch}")
+        handover = follower.handover(epoch - 1)  # the proof that the previous epoch named these validators
+        if handover is None:
+            raise Unavailable(
+                f"the last block of epoch {epoch - 1} is not stored here", field="epoch", fix="ask another node"
+            )
+        record = Epoch(epoch, term.first_height, validators_hash(term.addresses), members_hash(term.members))
+        return _epoch_info(record, term.addresses, handover)
+
+    # ---- state
+
+    @routes.get("/state/{key}", responses=errors(503, 504))
+    async def get_state(
+        key: StateKey, read: Annotated[Literal["local", "certified", "linear"], Query()] = "local"
+    ) -> rest.StateValue:
+        """A value of the replicated state. With `read=certified` the value has a proof.
+
+        With `read=linear` the node first catches up with the heights that a quorum of validators last reported, which
+        they do twice a second. A node that is cut off from a quorum answers 503.
+        """
+        raw_key = resources.unhex(key, "key")
+        proof = None
+        if read == "certified":
+            certified = follower.certified_state()
+            proven = prove_value(certified.state, raw_key, certified.headers, certified.certificate)
+            value = proven.value
+            proof = resources.hex_of(encode(proven))
+            height, root = certified.height, certified.state.root
+            time_ms = certified.headers[-1].time_ms
+        else:
+            if read == "linear":
+                await catch_up_with_quorum()
+            value = follower.value(raw_key)
+            height, root = follower.height, Digest(follower.state_root)
+            time_ms = follower.header_time_ms
+        return rest.StateValue(
+            key=key,
+            value=None if value is None else resources.hex_of(value),
+            read=read,
+            height=height,
+            age_ms=max(0, clock.now_ms() - time_ms),
+            state_root=resources.hex_of(root),
+            proof=proof,
+        )
+
+    async def catch_up_with_quorum() -> None:
+        """Wait until this node has executed the highest block that a quorum of validators has lately reported."""
+        status = await consensus.status()
+        heights = [
+            voter.committed_height
+            for voter in status.voters
+            if voter.last_heard_ms is not None and voter.last_heard_ms <= _MAX_SILENCE_MS
+        ]
+        if len(heights) < status.quorum:
+            raise Unavailable(
+                f"{len(heights)} of {status.quorum} validators were heard; a linear read needs a quorum",
+                fix="read locally, or try again when links are back",
+            )
+        await follower.reach(max(heights), LINEAR_TIMEOUT_MS)
+
+    # ---- the replica's history
+
+    @routes.get("/evidence")
+    async def list_evidence() -> rest.EvidenceList:
+        """Evidence of misbehaviour. `items` are on the ledger; `held` is what this node's replica has collected."""
+        try:
+            held = (await consensus.status()).evidence
+        except Unavailable:
+            held = ()
+        items = [
+            resources.build(rest.EvidenceItem, item, payload=resources.hex_of(item.payload))
+            for item in follower.archive.evidence
+        ]
+        return rest.EvidenceList(items=items, held=[_held_evidence(item) for item in held])
+
+    @routes.get("/views", responses=errors(503))
+    async def list_views() -> rest.ViewHistory:
+        """The views that this validator entered or left, with the reasons for leaving, newest first."""
+        status = await consensus.status()
+        steps = [_view_step(step) for step in reversed(status.steps)]
+        return resources.build(rest.ViewHistory, status, server=status.own_index, items=steps)
+
+    @routes.get("/checkpoints", responses=errors(503))
+    async def list_checkpoints() -> rest.CheckpointList:
+        """The checkpoints (states that a quorum signed) that became stable on this node, newest first."""
+        status = await consensus.status()
+        every = genesis.consensus.checkpoint_every
+        return rest.CheckpointList(
+            server=status.own_index,
+            every=every,
+            stable=status.stable_checkpoint,
+            next=(status.executed_height // every + 1) * every,
+            items=[resources.build(rest.Checkpoint, c, stable_ms=c.at_ms) for c in reversed(status.checkpoints)],
+        )
+
+    return routes
+
+
+def _epoch_info(epoch: Epoch, validators: Sequence[bytes], handover: Handover | None) -> rest.EpochInfo:
+    encoded = None if handover is None else encode(handover)
+    return resources.build(
+        rest.EpochInfo, epoch, validators=validators, quorum=quorum(len(validators)), handover=encoded
+    )
+
+
+_OFFENCE_SENTENCES = {
+    Offence.DOUBLE_VOTE: "validator {0} signed votes for two different blocks at one place",
+    Offence.FORGOTTEN_TIP: "validator {0} asked for a new view but omitted a block that it had committed to",
+    Offence.DOUBLE_CHECKPOINT: "validator {0} signed two different states of one height",
+}
+
+
+def _held_evidence(item: EvidenceView) -> rest.HeldEvidence:
+    offence = Offence(item.offence)
+    return resources.build(
+        rest.HeldEvidence, item, offence=offence, sentence=_OFFENCE_SENTENCES[offence].format(item.accused)
+    )
+
+
+def _view_step(step: ViewStep) -> rest.ViewStep:
+    if step.entered:
+        sentence = f"view {step.view} began with primary {step.primary}; asked for by {', '.join(map(str, step.asked))}"
+    else:
+        sentence = f"left view {step.left} and asked for view {step.view} with primary {step.primary}: {step.why}"
+    return resources.build(
+        rest.ViewStep, step, step="ENTERED" if step.entered else "LEFT", reason=step.why, sentence=sentence
+    )

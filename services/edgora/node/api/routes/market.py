@@ -1,0 +1,270 @@
+"""Routes for platform information, node status, servers, allocation rounds and settlement batches."""
+
+from collections.abc import Mapping, Sequence
+from typing import Annotated, Literal
+
+from fastapi import APIRouter, Path, Query
+
+from edgora.ledger.execution.members import ValidatorSets
+from edgora.ledger.execution.proofs import prove_values
+from edgora.ledger.execution.upgrades import Upgrades
+from edgora.market.model.records import Server
+from edgora.market.reasons import explain_winner, skipped_sentence
+from edgora.node.api.middleware.problems import errors
+from edgora.node.api.routes.parameters import DEFAULT_LIMIT, Cursor, Height, Limit
+from edgora.node.api.routes.tx import MAX_TXS
+from edgora.node.data.directory import Directory
+from edgora.node.host.settings import LimitSettings
+from edgora.node.serving.gateway import TX_OCTETS
+from edgora.node.serving.health import Health
+from edgora.node.serving.membership import membership
+from edgora.node.view import resources
+from edgora.node.view.archive import BatchRecord, LateProposal, RoundRecord
+from edgora.node.view.member import Member
+from edgora.node.view.queries import page
+from edgora.ports.bus import Skipped
+from edgora.wire import rest
+from edgora.wire.encoding.codec import decode, encode
+from edgora.wire.errors import NotFound
+from edgora.wire.ledger.blocks import quorum
+from edgora.wire.market import transactions as market
+from edgora.wire.market.events import ProposalAccepted, ProposalRefused
+from edgora.wire.market.state_records import server_key
+from edgora.wire.market.transactions import TaskState
+from edgora.wire.versions import NEWEST_VERSION
+
+__all__ = ["router"]
+
+ServerId = Annotated[int, Path(ge=0, le=65_535)]
+
+
+def router(
+    member: Member,
+    directory: Directory,
+    health: Health,
+    skipped: Mapping[int, Sequence[Skipped]],
+    gas_used: Mapping[int, int],
+    limits: LimitSettings,
+    version: str,
+    *,
+    development: bool,
+) -> APIRouter:
+    """Build the market routes.
+
+    `skipped` maps a round to this node's allocators that made no proposal in it. `gas_used` maps a batch to the gas of
+    its settlement, if this node sent the settlement. `development` tells clients that the faucet is available.
+
+    `resources.build(Type, source, **overrides)` copies every field that is not overridden from `source`.
+    """
+    routes = APIRouter(prefix="/v1", tags=["market"])
+    genesis, follower, archive = member.genesis, member.follower, member.follower.archive
+
+    @routes.get("/info")
+    async def get_info() -> rest.Info:
+        """The platform's parameters, validators and limits. A client needs them before its first offer."""
+        now = member.clock.now_ms()
+        executor = follower.executor  # executes the ledger's blocks, not tasks
+        validators = executor.members.addresses
+        return resources.build(
+            rest.Info,
+            genesis,
+            version=version,
+            time_ms=now,
+            height=follower.height,
+            header_time_ms=follower.header_time_ms,
+            epoch=executor.members.epoch,
+            server=member.index,
+            genesis_id=genesis.id,
+            genesis=encode(genesis),
+            validators=validators,
+            quorum=quorum(len(validators)),
+            chain_seen=follower.chain_seen(now),
+            development=development,
+            params=resources.build(rest.MarketParams, genesis.market, audit_pay=str(genesis.market.audit_pay)),
+            consensus=resources.build(rest.ConsensusParams, genesis.consensus),
+            limits=rest.Limits(
+                fuel=market.MAX_FUEL,
+                desired_ms=market.MAX_DESIRED_MS,
+                input_octets=market.MAX_INPUT,
+                output_octets=market.MAX_OUTPUT,
+                memory_pages=market.MAX_PAGES,
+                module_octets=market.MAX_MODULE,
+                deadline_ms=market.MAX_DEADLINE_MS,
+                tasks_per_ue=market.MAX_OPEN_PER_UE,
+                tx_octets=TX_OCTETS,
+                txs_per_request=MAX_TXS,
+                requests_per_s=limits.tx_per_s,
+                burst=limits.tx_burst,
+            ),
+            rules=_rules(executor.upgrades, follower.height + 1, executor.members),
+            membership=membership(executor, genesis),
+            chain_lag_s=health.chain_lag_s(),
+        )
+
+    @routes.get("/status", responses=errors(503))
+    async def get_status() -> rest.Status:
+        """This node's status: what consensus waits for, whether the chain is seen, and what each duty is doing."""
+        return await health.status()
+
+    # ---- servers
+
+    def server_resource(server: Server) -> rest.Server:
+        advert = server.advert
+        document = directory.get(server.id)
+        position_mm = directory.position_mm(server.id)
+        if document is not None and document.hash != server.meta_hash:
+            document = None  # the server is replacing its key document
+        # Reputation: the time that UEs asked for, divided by the time that their tasks took.
+        score = server.desired_ms / server.actual_ms if server.actual_ms else None
+        key_document = document and resources.build(
+            rest.KeyDocument,
+            document,
+            document=encode(document),
+            meta_hash=document.hash,
+            signer=server.signer,
+            network_url=document.endpoint,
+        )
+        return resources.build(
+            rest.Server,
+            server,
+            live=follower.is_live(server, member.clock.now_ms()),
+            bonded=server.registered and not server.leaving,
+            advert=advert and resources.build(rest.Advert, advert, forward=str(advert.forward)),
+            tasks=sum(task.executor == server.id for task in member.market.tasks(TaskState.ASSIGNED)),
+            earned=str(archive.earned.get(server.id, 0)),
+            reputation=resources.build(rest.Reputation, server, score=score),
+            keys=key_document,
+            position_m=position_mm and [mm / 1000 for mm in position_mm],
+        )
+
+    @routes.get("/servers", responses=errors(503))
+    async def list_servers(read: Annotated[Literal["local", "certified"], Query()] = "local") -> rest.ServerList:
+        """All servers with their keys, adverts, load and reputation. With `read=certified` the list has a proof."""
+        servers = list(member.market.servers())
+        height, time_ms = follower.height, follower.header_time_ms
+        proof = None
+        if read == "certified":
+            certified = follower.certified_state()
+            keys = [server_key(server.id) for server in servers]
+            proofs = prove_values(certified.state, keys, certified.headers, certified.certificate)
+            servers = [decode(entry.value, Server) for entry in proofs.single_proofs() if entry.value is not None]
+            height, time_ms = certified.height, certified.headers[-1].time_ms
+            proof = resources.hex_of(encode(proofs))
+        return rest.ServerList(items=list(map(server_resource, servers)), height=height, time_ms=time_ms, proof=proof)
+
+    @routes.get("/servers/{id}", responses=errors(404))
+    async def get_server(id: ServerId) -> rest.Server:
+        """One server."""
+        server = member.market.server(id)
+        if server is None:
+            raise NotFound(f"there is no server {id}", field="id", fix="GET /v1/servers lists them")
+        return server_resource(server)
+
+    # ---- rounds and batches
+
+    def allocation_resource(record: RoundRecord, *, with_instance: bool) -> rest.Allocation:
+        closed = record.closed  # the event that closed the round; None while it is open
+        instance = record.instance
+        id_by_signer = {server.signer: server.id for server in member.market.servers()}
+        late_proposals = [_refused_proposal(id_by_signer.get(item.sender, 0), item) for item in record.late]
+        return resources.build(
+            rest.Allocation,
+            record,
+            round=instance.round,
+            tasks=len(instance.tasks),
+            servers=len(instance.servers),
+            instance=resources.instance(instance) if with_instance else None,
+            winner=closed and closed.policy,
+            winner_validator=closed and closed.winner,
+            value=closed and closed.value,
+            greedy_value=closed and closed.greedy,
+            bound=closed and closed.bound,
+            verdict=closed and explain_winner(closed, len(late_proposals), genesis.market.prefer),
+            pairs=[rest.Pair(task=resources.hex_of(a.offer_id), server=a.executor) for a in record.assigned],
+            proposals=[*map(_proposal, record.proposals), *late_proposals],
+            skipped=[
+                rest.SkippedRound(
+                    policy=item.policy, reason=resources.reason(item.reason, skipped_sentence(item.reason))
+                )
+                for item in skipped.get(instance.round, ())
+            ],
+            choices=[resources.choice(choice) for choice in closed.choices] if closed else [],
+        )
+
+    @routes.get("/allocations")
+    async def list_allocations(cursor: Cursor = None, limit: Limit = DEFAULT_LIMIT) -> rest.AllocationPage:
+        """Allocation rounds, newest first."""
+        records, next_cursor = page(archive.list_records(archive.rounds, cursor), cursor, limit)
+        return rest.AllocationPage(
+            items=[allocation_resource(record, with_instance=False) for record in records], cursor=next_cursor
+        )
+
+    @routes.get("/allocations/{round}", responses=errors(404))
+    async def get_allocation(round: Height) -> rest.Allocation:
+        """One round with its instance, proposals, refusals and alternatives."""
+        record = archive.rounds.get(round)
+        if record is None:
+            raise NotFound(f"round {round} is not known here", field="round", fix="GET /v1/allocations lists the last")
+        return allocation_resource(record, with_instance=True)
+
+    def batch_resource(record: BatchRecord) -> rest.Batch:
+        frozen = record.frozen  # the event that fixed the batch's contents
+        fact = record.fact  # the chain's report of the payment; None until the batch is settled
+        unsettled_state = "CERTIFIED" if record.certified else "FROZEN"
+        return resources.build(
+            rest.Batch,
+            record,
+            id=frozen.batch_id,
+            state="SETTLED" if fact else unsettled_state,
+            batch_hash=frozen.batch_hash,
+            task_root=frozen.task_root,
+            payload_octets=frozen.octets,
+            lines=frozen.lines,
+            gas=frozen.gas,
+            gas_used=gas_used.get(frozen.batch_id),
+            reason=frozen.reason,
+            paid=fact and fact.paid,
+            skipped_ues=fact.skipped_ues if fact else [],
+            skipped_locks=fact.skipped_locks if fact else [],
+        )
+
+    @routes.get("/batches")
+    async def list_batches(cursor: Cursor = None, limit: Limit = DEFAULT_LIMIT) -> rest.BatchPage:
+        """Settlement batches, newest first."""
+        records, next_cursor = page(archive.list_records(archive.batches, cursor), cursor, limit)
+        return rest.BatchPage(items=[batch_resource(record) for record in records], cursor=next_cursor)
+
+    @routes.get("/batches/{id}", responses=errors(404))
+    async def get_batch(id: Height) -> rest.Batch:
+        """One settlement batch."""
+        record = archive.batches.get(id)
+        if record is None:
+            raise NotFound(f"batch {id} is not known here", field="id", fix="GET /v1/batches lists the last")
+        return batch_resource(record)
+
+    return routes
+
+
+def _rules(upgrades: Upgrades, height: int, members: ValidatorSets) -> rest.Rules:
+    """Return the rule version at `height`, the next decided upgrade, and the validators' approvals of upgrades."""
+    upcoming = [upgrade for upgrade in upgrades.decided if upgrade.height > height]
+    id_by_address = dict(zip(members.addresses, members.server_ids, strict=True))
+    return rest.Rules(
+        version=upgrades.version_at(height),
+        newest=NEWEST_VERSION,
+        upcoming=resources.build(rest.Upgrade, upcoming[0], server=None) if upcoming else None,
+        approvals=[
+            resources.build(rest.Upgrade, upgrade, server=id_by_address[voter])
+            for voter, upgrade in upgrades.approvals.items()
+        ],
+    )
+
+
+def _proposal(item: ProposalAccepted | ProposalRefused) -> rest.Proposal:
+    if isinstance(item, ProposalRefused):
+        return _refused_proposal(item.server, item)
+    return resources.build(rest.Proposal, item, validator=item.server, accepted=True, reason=None)
+
+
+def _refused_proposal(validator: int, item: ProposalRefused | LateProposal) -> rest.Proposal:
+    return resources.build(rest.Proposal, item, validator=validator, accepted=False, value="0", bound=None, solver_ms=0)

@@ -1,0 +1,70 @@
+"""Routes for health, readiness, metrics and UE positions, and the faucet of development chains."""
+
+from collections.abc import Awaitable, Callable
+
+from fastapi import APIRouter, Response
+
+from edgora.node.api.middleware.problems import errors
+from edgora.node.serving.development import Faucet, Positions
+from edgora.wire import rest
+from edgora.wire.errors import NotFound
+
+__all__ = ["router"]
+
+_METRICS_MEDIA_TYPE = "text/plain; version=0.0.4; charset=utf-8"
+
+
+def router(
+    check_readiness: Callable[[], Awaitable[rest.Health]],
+    render_metrics: Callable[[], Awaitable[bytes]],
+    faucet: Faucet | None,
+) -> APIRouter:
+    """Build the operations routes. `faucet` is None except on a development chain."""
+    routes = APIRouter(tags=["operations"])
+    positions = Positions()
+
+    @routes.get("/healthz")
+    async def healthz() -> rest.Health:
+        """Whether the process is up."""
+        return rest.Health(ok=True, detail="up")
+
+    @routes.get("/readyz", responses={503: {"model": rest.Health, "description": "not ready"}})
+    async def readyz(response: Response) -> rest.Health:
+        """Whether this node is ready: it has an active view and no alarm, and lags by at most a window of blocks."""
+        health = await check_readiness()
+        response.status_code = 200 if health.ok else 503
+        return health
+
+    @routes.get(
+        "/metrics",
+        response_class=Response,
+        responses={200: {"content": {"text/plain": {"schema": {"type": "string"}}}}},
+        name="metrics",
+    )
+    async def get_metrics() -> Response:
+        """This node's metrics in the Prometheus text format."""
+        return Response(await render_metrics(), headers={"Content-Type": _METRICS_MEDIA_TYPE})
+
+    # A fleet is a set of simulated UEs. They "follow" a research paper if they use its method.
+    @routes.get("/v1/positions")
+    async def list_positions() -> rest.PositionList:
+        """The UEs' positions and the papers that they follow, as a fleet reported them. They are not on the ledger."""
+        return positions.list()
+
+    @routes.put("/v1/dev/positions", responses=errors(404, 413))
+    async def tell_positions(report: rest.PositionReport) -> rest.PositionList:
+        """Report the UEs' positions and the papers that they follow, for the board. On development chains only."""
+        if faucet is None:
+            raise NotFound("this is not a development chain", fix="nothing needs positions of UEs: leave them out")
+        return positions.update(report)
+
+    @routes.post("/v1/dev/faucet", responses=errors(404, 413, 504), name="faucet")
+    async def use_faucet(order: rest.FaucetOrder) -> rest.FaucetReceipt:
+        """Deposit play money for an address. On development chains only."""
+        if faucet is None:
+            raise NotFound(
+                "this is not a development chain", fix="deposit with a transaction of your own: depositFor(address)"
+            )
+        return await faucet.give(order)
+
+    return routes

@@ -1,0 +1,221 @@
+"""Files CHAIN_FACT transactions, which attest chain events and that this validator sees the chain (contracts.md 9).
+
+Rule 1: facts are attested in chain order and in one lane (a numbered sequence of our transactions), once their block is
+        deep enough. Deep enough means that `confirmations` blocks follow it. Without that setting the block must be
+        final, or 12 blocks deep if the chain does not report finality. On a development chain the block must have been
+        seen two seconds ago and still be canonical.
+Rule 2: the read cursor advances only after the attestations have their receipts. A fact that the ledger already has
+        from us is not attested again.
+Rule 3: a Head is a heartbeat that says that we see the chain. We file one at once when a task waits for one, and
+        whenever `market.duties.head_due` says so: periodically while the market is busy, and when another validator's
+        Head is much newer than ours.
+Rule 4: nothing is attested if the chain is not the one that the ledger knows (`node.chain.memory`).
+Rule 5: facts that a chain rollback has undone are retracted once the replacing blocks are deep enough.
+"""
+
+import asyncio
+import logging
+from collections.abc import Sequence
+
+from edgora.market.duties import head_due
+from edgora.node.chain.memory import ChainMemory
+from edgora.node.chain.rollback import cancelling_fact, describe_fatal_loss
+from edgora.node.view.member import Member, wait_at_most
+from edgora.ports.chain import Chain, ChainBlock
+from edgora.ports.journal import Journal
+from edgora.wire.errors import EdgoraError
+from edgora.wire.ledger.blocks import Kind, LedgerCode
+from edgora.wire.market.transactions import ChainFact, Code, Head, code_name
+
+__all__ = ["ChainFacts"]
+
+_log = logging.getLogger("edgora.duty.chain")
+DEV_CHAINS = frozenset((31337, 131277322940537))
+"""The chain ids of anvil and eth-tester. These chains have one block producer, which mines at once."""
+CONFIRM_AGE_MS = 2_000
+"""On a development chain, how long after we first see a block its facts are attested."""
+DEFAULT_CONFIRMATIONS = 12
+"""The default number of confirmations on a chain that does not report finality."""
+BLOCK_S = 2.0
+"""The polling interval, equal to a development chain's block interval. A slower chain is polled twice per block."""
+MAX_BACKOFF_S = 60.0
+"""The cap of the exponential backoff while the chain is unreachable."""
+TASK_WAIT_MS = 15_000
+"""Roughly how long a task waits for Heads. We may have to file several Heads in that time."""
+MIN_HEAD_GAP_MS = 1_000
+"""The minimum interval between Heads filed for waiting tasks. It gives the other validators time to answer."""
+MAX_POLL_S = 15.0
+"""The cap of the polling interval on a slow chain."""
+BLOCKS_PER_QUERY = 1_000
+"""The maximum number of blocks in one query for events."""
+MAX_IN_FLIGHT = 32
+"""The maximum number of attestations in flight. It is smaller than the gap that the ledger allows in a lane."""
+
+
+class ChainFacts:
+    """Watches the chain for this validator."""
+
+    name = "chain_facts"
+
+    def __init__(
+        self, member: Member, chain: Chain, journal: Journal, confirmations: int | None, first_block: int = 0
+    ) -> None:
+        """`confirmations=None` selects the default of rule 1. The contract was deployed in `first_block`."""
+        self._member, self._chain = member, chain
+        self.says = "the chain was not looked at yet"
+        """The duty's status line in /v1/status."""
+        self.latest: ChainBlock | None = None
+        """The chain's newest block; None before the first poll, and while the chain is not trusted (rule 4)."""
+        self._first_seen: dict[int, tuple[bytes, int]] = {}
+        """For each block number, the block's hash and when we first saw it. Used on development chains only."""
+        self._head_requested_ms = 0
+        """When a task last asked for a Head."""
+        self._wake = asyncio.Event()
+        self._confirms_by_age = confirmations is None and member.genesis.chain_id in DEV_CHAINS
+        """Whether a block is attested by its age, as on a development chain, instead of by its depth."""
+        self.memory = ChainMemory(journal, first_block, tolerates_rollback=self._confirms_by_age)
+        self._confirmations = confirmations
+        self.lag_s = CONFIRM_AGE_MS // 1000
+        """How long a fact is on the chain before it is attested."""
+
+    async def look(self) -> None:
+        """Wake the duty to file a Head now, because a task is waiting until the validators see the chain."""
+        self._head_requested_ms = self._member.clock.now_ms()
+        self._wake.set()
+
+    async def run(self) -> None:
+        """Poll the chain and attest new facts, until cancelled."""
+        delay_s = BLOCK_S
+        while True:
+            self._wake.clear()
+            try:
+                await self.poll_once()
+                delay_s = self._poll_delay_s()
+            except EdgoraError as error:
+                self.says = f"the chain is unreachable: {error.detail}"
+                delay_s = min(2 * delay_s, MAX_BACKOFF_S)
+            await wait_at_most(delay_s, self._wake.wait())
+
+    async def poll_once(self) -> None:
+        """Poll the chain once and attest new facts. Raises Unavailable if the chain is unreachable."""
+        latest = await self._chain.latest()
+        await self.memory.check_chain(self._chain, latest)
+        if self.memory.lost_fact_block:
+            await self._retract(latest)
+        if self.memory.trouble:  # a sentence that says why the chain is not trusted (rule 4)
+            self.latest = None
+            self.says = f"{self.memory.trouble}; {self.memory.fix}"
+            return
+        self.latest = latest
+        await self._file_head_if_due(latest)
+        await self._attest_new_facts(latest)
+        self.says = f"attested up to chain block {self.memory.last_read_block} of {latest.number}"
+        age_s = self._member.clock.now_ms() // 1000 - latest.time_s
+        stalled_after_s = MAX_BACKOFF_S + 10 * self._chain.block_ms // 1000
+        if age_s > stalled_after_s:
+            self.says += f"; the chain has made no block for {age_s} s, and tasks wait until it does"
+        if missing := self.memory.fact_log.lost_deposits_message:
+            self.says += f"; {missing}"
+
+    def _poll_delay_s(self) -> float:
+        """Return the seconds until the next poll: the usual interval, or less if a block gets old enough sooner."""
+        now = self._member.clock.now_ms()
+        waits_ms = [seen_ms + CONFIRM_AGE_MS - now for _, seen_ms in self._first_seen.values()]
+        half_block_s = self._chain.block_ms / 2000
+        interval_s = min(max(BLOCK_S, half_block_s), MAX_POLL_S)
+        return min([interval_s, *(wait_ms / 1000 for wait_ms in waits_ms if wait_ms > 0)])
+
+    # ---- Head
+
+    async def _file_head_if_due(self, latest: ChainBlock) -> None:
+        """File a Head if rule 3 asks for one."""
+        member = self._member
+        now = member.ledger_ms()
+        task_waits = self._member.clock.now_ms() - self._head_requested_ms < TASK_WAIT_MS
+        heads = member.market.heads()
+        own_head_ms = heads[member.index].filed_ms if member.index in heads else 0
+        urgent = task_waits and not member.follower.chain_seen(now) and now - own_head_ms >= MIN_HEAD_GAP_MS
+        if urgent or head_due(member.market, member.index, now, posted_ms=self._head_requested_ms):
+            # A Head is no event of the chain, so its two indices are placeholders.
+            fact = ChainFact(latest.hash, tx_index=0, log_index=0, fact=Head(latest.number, latest.time_s))
+            await member.submit_tx(Kind.CHAIN_FACT, fact)
+
+    # ---- facts
+
+    async def _retract(self, latest: ChainBlock) -> None:
+        """Retract the facts that a chain rollback has undone.
+
+        If the rollback goes beyond this node's log, or lost state that the contract needs to make payments, only set
+        `memory.trouble`. Development chains are exempt from this check.
+        """
+        memory = self.memory
+        if not self._confirms_by_age and await self._deep_enough(latest) < memory.lost_fact_block:
+            return  # the replacing blocks are not deep enough yet
+        rollback = await memory.fact_log.find_rollback(self._chain)
+        lost = () if rollback is None else rollback.lost
+        lost_state = await describe_fatal_loss(self._chain, lost)
+        if not self._confirms_by_age and (rollback is None or lost_state):
+            memory.trouble = f"the chain was rolled back and lost {lost_state or 'more than this node remembers'}"
+            memory.fix = (
+                "restore a state of the chain that has it, or begin a new consortium; until then nothing is paid"
+            )
+            return
+        retractions = [fact for fact in map(cancelling_fact, lost) if fact is not None]
+        await self._attest_all(
+            [fact for fact in retractions if not self._member.market.has_fact(fact, self._member.index)]
+        )
+        memory.rewind(rollback)
+        _log.warning(
+            "the chain was rolled back", extra={"lost": len(lost), "missing": memory.fact_log.lost_deposits_message}
+        )
+
+    async def _attest_new_facts(self, latest: ChainBlock) -> None:
+        """Attest the facts of all unread blocks that are now deep enough."""
+        confirmed = await self._deep_enough(latest)
+        if not self._confirms_by_age:
+            self.lag_s = max(0, latest.number - confirmed) * self._chain.block_ms // 1000
+        while self.memory.last_read_block < confirmed:
+            last = min(self.memory.last_read_block + BLOCKS_PER_QUERY, confirmed)
+            facts = await self._chain.events(self.memory.last_read_block + 1, last)
+            await self._attest_all(
+                [item.fact for item in facts if not self._member.market.has_fact(item.fact, self._member.index)]
+            )
+            await self.memory.mark_read(self._chain, last, facts)
+
+    async def _attest_all(self, facts: Sequence[ChainFact]) -> None:
+        for first in range(0, len(facts), MAX_IN_FLIGHT):
+            await asyncio.gather(*(self._attest(fact) for fact in facts[first : first + MAX_IN_FLIGHT]))
+
+    async def _attest(self, fact: ChainFact) -> None:
+        receipt = await self._member.submit_tx(Kind.CHAIN_FACT, fact)
+        if receipt.code not in {LedgerCode.OK, Code.FACT_GIVEN}:  # FACT_GIVEN: we have attested it before
+            extra = {"fact": type(fact.fact).__name__, "rule": code_name(receipt.code), "block": fact.block_hash}
+            _log.warning("fact refused", extra=extra)
+
+    async def _deep_enough(self, latest: ChainBlock) -> int:
+        """Return the number of the highest block whose facts may be attested now."""
+        if self._confirms_by_age:
+            return await self._old_enough(latest)
+        if self._confirmations is not None:
+            return latest.number - self._confirmations
+        final = await self._chain.finalised_block()
+        return latest.number - DEFAULT_CONFIRMATIONS if final is None else final
+
+    async def _old_enough(self, latest: ChainBlock) -> int:
+        """Return the number of the highest block that we saw at least CONFIRM_AGE_MS ago and is still canonical."""
+        now = self._member.clock.now_ms()
+        self._first_seen = {n: seen for n, seen in self._first_seen.items() if n > self.memory.last_read_block}
+        earlier_hash, _ = self._first_seen.get(latest.number, (None, 0))
+        if latest.number > self.memory.last_read_block and earlier_hash != latest.hash:
+            self._first_seen[latest.number] = (latest.hash, now)
+        old_blocks = sorted(number for number, (_, seen) in self._first_seen.items() if now - seen >= CONFIRM_AGE_MS)
+        confirmed = self.memory.last_read_block
+        known_hashes = {latest.number: latest.hash, latest.number - 1: latest.parent}  # known without a query
+        for number in reversed(old_blocks):
+            seen_hash, _ = self._first_seen[number]
+            is_known = seen_hash == known_hashes.get(number)
+            if is_known or ((block := await self._chain.block(number)) and seen_hash == block.hash):
+                confirmed = number
+                break
+            del self._first_seen[number]  # the chain has replaced this block
+        return min(confirmed, latest.number)

@@ -1,0 +1,56 @@
+"""Builds the parts of a server that read from the contract and write to it."""
+
+from edgora.node.chain.epochs import EpochDuty
+from edgora.node.chain.evidence import EvidenceDuty
+from edgora.node.chain.exits import MIN_DEPOSIT_WEI, ExitRelay
+from edgora.node.chain.facts import DEV_CHAINS, ChainFacts
+from edgora.node.chain.registration import Registration
+from edgora.node.chain.reward_pool import RewardPool
+from edgora.node.chain.settling import Settle
+from edgora.node.data.records import NodeKeys
+from edgora.node.duties.duty import Duty
+from edgora.node.host.settings import NodeSettings
+from edgora.node.view.member import Member
+from edgora.node.view.parts import create_outbox
+from edgora.node.view.proofs import Proofs
+from edgora.ports.chain import Chain
+from edgora.ports.consensus import Consensus
+from edgora.ports.journal import Journal
+from edgora.wire.consortium.genesis import work_params
+
+__all__ = ["ChainParts"]
+
+
+class ChainParts:
+    def __init__(
+        self,
+        member: Member,
+        keys: NodeKeys,
+        settings: NodeSettings,
+        document_hash: bytes,
+        chain: Chain,
+        consensus: Consensus,
+        journal: Journal,
+    ) -> None:
+        development = member.genesis.chain_id in DEV_CHAINS if settings.development is None else settings.development
+        self.chain = chain
+        self.faucet_key = keys.faucet if development else None
+        """The key that hands out test money and funds the reward pool, on a development chain."""
+        self.registration = Registration(member, chain, document_hash, settings.code_hash)
+        self.facts = ChainFacts(member, chain, journal, settings.confirmations, settings.contract_block)
+        self.settle = Settle(member, chain, Proofs(member.follower), self.facts)
+        min_exit_wei = 0 if development else MIN_DEPOSIT_WEI  # gas is free on a development chain
+        self.exits = ExitRelay(chain, member.signer, min_exit_wei, member.clock_s)
+        self.duties: list[Duty] = [
+            self.registration,
+            self.facts,
+            self.settle,
+            EvidenceDuty(member, consensus, chain),
+            EpochDuty(member, chain),
+        ]
+        params = work_params(member.genesis)
+        if params is None or params.fixed_gwei + params.line_gwei == 0:  # no reward, per batch or per task in it
+            return
+        if self.faucet_key is not None and member.index == 0:  # one server funds the pool for all
+            outbox = create_outbox(self.faucet_key, member.genesis, member.follower, consensus)
+            self.duties.append(RewardPool(member, chain, outbox, params))

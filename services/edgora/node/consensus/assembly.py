@@ -1,0 +1,188 @@
+"""Assembles the consensus half of a node: one replica with a data directory, a transport and a clock (ledger.md 1).
+
+The consensus half orders and stores transactions; the other half of a node serves the API.
+
+The data directory holds a lock, the write-ahead log (`wal/`) and the block store (`blocks.sqlite`). If execution
+results diverge between nodes, it also gets a dump of the state (`alarm.bin`).
+
+A validator that lost its log must never vote with its old key again, because it could contradict a forgotten vote. A
+validator that starts in an empty directory therefore checks the ledger. It votes if its key is new, and otherwise only
+observes (`ledger.recovery.first_start`). With `require_log = true`, it refuses to start without a log.
+"""
+
+import asyncio
+import contextlib
+import logging
+import secrets
+from pathlib import Path
+from typing import Any
+
+from edgora.adapters.disk.sqlite_store import SqliteStore
+from edgora.adapters.disk.wal_files import DataDirectory, WalFiles, is_log_complete, mark_log_complete, write_file
+from edgora.adapters.links.transport import Identity
+from edgora.crypto.links import LinkKey
+from edgora.crypto.sign import SigningKey
+from edgora.ledger.config import LedgerConfig, genesis_header, params_of
+from edgora.ledger.effects import DurableState, VotingStatus
+from edgora.ledger.replica import Replica
+from edgora.ledger.storage.wal import SEGMENT_OCTETS
+from edgora.node.consensus.driver import Driver
+from edgora.node.consensus.local_consensus import LocalConsensus
+from edgora.ports.clock import Clock
+from edgora.ports.transport import Transport
+from edgora.released import accepts_former_call
+from edgora.wire.consortium.genesis import Genesis, GenesisValidator
+from edgora.wire.encoding.codec import encode
+from edgora.wire.errors import Broken, Refused, Unavailable
+from edgora.wire.ledger.application import Application
+
+__all__ = ["ConsensusNode", "ledger_config"]
+
+_log = logging.getLogger(__name__)
+
+
+def ledger_config(genesis: Genesis, index: int, *, observer: bool = False) -> LedgerConfig:
+    """Build the replica's configuration from the genesis document. `index` is this node's server id."""
+    return LedgerConfig(
+        validators=genesis.addresses,
+        index=index if index < len(genesis.validators) else -1,  # -1: not a genesis validator, so no vote at first
+        domain=genesis.ledger_domain(),
+        genesis=genesis_header(genesis.id, genesis.time_ms),
+        params=params_of(genesis.consensus),
+        version=genesis.version,
+        voting=not observer,
+    )
+
+
+class ConsensusNode:
+    """One validator's consensus half. `consensus` and `store` exist between `start` and `stop`."""
+
+    consensus: LocalConsensus
+    store: SqliteStore
+
+    def _from_keys(  # the old signature of `__init__`; `accepts_former_call` sends such calls here
+        self,
+        genesis: Genesis,
+        index: int,
+        signing_key: SigningKey,
+        link_key: LinkKey,
+        data_dir: Path,
+        transport: Transport,
+        clock: Clock,
+        application: Application,
+        **options: Any,
+    ) -> None:
+        identity = Identity(genesis, index, signing_key, link_key)
+        ConsensusNode.__init__(self, identity, data_dir, transport, clock, application, **options)
+
+    @accepts_former_call(_from_keys)
+    def __init__(
+        self,
+        identity: Identity,
+        data_dir: Path,
+        transport: Transport,
+        clock: Clock,
+        application: Application,
+        *,
+        observer: bool = False,
+        require_log: bool = False,
+        segment_octets: int = SEGMENT_OCTETS,
+        check_threads: int = 2,
+    ) -> None:
+        """`application` must be in its genesis state. Raises Refused if a key differs from the genesis document.
+
+        A node that is not in the genesis document follows the ledger, and votes once it has been made a validator.
+        """
+        genesis, index, signer = identity.genesis, identity.index, identity.signing_key
+        is_joining = index >= len(genesis.validators)
+        if is_joining and signer.address in genesis.addresses:
+            founder = genesis.addresses.index(signer.address)
+            raise Refused(f"genesis names the signing key as validator {founder}, not {index}", field="index")
+        # The genesis document pins no keys for a joining node, so its own keys stand in and pass the checks below.
+        pinned = GenesisValidator(signer.address, identity.link_key.spki) if is_joining else genesis.validators[index]
+        if pinned.address != signer.address:
+            raise Refused(
+                f"the signing key is of 0x{signer.address.hex()}, genesis names 0x{pinned.address.hex()}"
+                f" as validator {index}",
+                field="signing_key",
+            )
+        if pinned.link_key != identity.link_key.spki:
+            raise Refused(f"the link key is not the one that genesis pins for validator {index}", field="link_key")
+        self._genesis, self._index, self._data_dir = genesis, index, data_dir
+        self._transport, self._clock, self._application = transport, clock, application
+        self._config = ledger_config(genesis, index, observer=observer)
+        self._signer = signer
+        self._require_log, self._segment_octets, self._check_threads = require_log, segment_octets, check_threads
+        self._cleanup = contextlib.ExitStack()
+        self._driver: Driver | None = None
+
+    async def start(self) -> None:
+        """Read the data directory, boot the replica and connect to the peers.
+
+        Raises Conflict if the data directory is in use, and Broken if its contents cannot be trusted.
+        """
+        with contextlib.ExitStack() as stack:
+            stack.callback(DataDirectory(self._data_dir).close)
+            log = WalFiles(self._data_dir / "wal", self._segment_octets)
+            stack.callback(log.close)
+            self.store = SqliteStore(self._data_dir / "blocks.sqlite", self._genesis.id)
+            stack.callback(self.store.close)
+            snapshot = self.store.newest_snapshot()
+            log_is_complete = is_log_complete(self._data_dir)  # True once this validator may vote from this directory
+            required_log_missing = self._require_log and not log_is_complete
+            if not log.records and (required_log_missing or snapshot is not None or self.store.height() > 0):
+                raise Broken(
+                    f"{self._data_dir} has no log, but this validator has voted before",
+                    fix="a validator that lost its log must not vote: start it in an empty directory, as an observer",
+                )
+            driver = Driver(
+                Replica(self._config, self._signer, self._application),
+                clock=self._clock,
+                transport=self._transport,
+                log=log,
+                store=self.store,
+                on_alarm=self._dump_state,
+                on_voting_status=self._record_voting_status,
+                check_threads=self._check_threads,
+            )
+            self.consensus = LocalConsensus(driver, self._transport, self._index)
+            try:
+                boot_nonce = secrets.randbits(63)  # lets peers notice two replicas that run with the same key
+                await driver.start(DurableState(snapshot, log.records, boot_nonce, log_is_complete))
+            except BaseException:
+                await driver.stop()
+                raise
+            log.records = ()  # the replica has read them, so free the memory
+            self._driver = driver
+            self._cleanup = stack.pop_all()  # the start succeeded, so everything stays open until `stop`
+
+    def _record_voting_status(self, voting_status: VotingStatus) -> None:
+        """Record on disk that this validator may vote from now on, or log an error if it has lost its log."""
+        if voting_status is VotingStatus.VOTES:
+            mark_log_complete(self._data_dir)
+        else:
+            _log.error(
+                "validator %d has voted before, and its log is not in %s: it only observes from now on. Restore its newest "
+                "backup, or give it a new key",
+                self._index,
+                self._data_dir,
+            )
+
+    def _dump_state(self, reason: str) -> None:
+        """Dump the state to `alarm.bin` after results diverged, so that operators can compare the nodes' states."""
+        state = sorted(self._application.snapshot().items())
+        write_file(self._data_dir / "alarm.bin", encode([reason, self._clock.now_ms(), state]))
+
+    async def failed(self) -> None:
+        """Wait until the replica stops. Return after `stop`, or raise the error that stopped the replica."""
+        if self._driver is None:
+            raise Unavailable("the node is not started")
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.shield(self._driver.failed)
+
+    async def stop(self) -> None:
+        """Stop immediately. A later start resumes from the data directory. Idempotent."""
+        driver, self._driver = self._driver, None
+        if driver is not None:
+            await driver.stop()
+        self._cleanup.close()

@@ -1,0 +1,395 @@
+"""Runs one replica, and performs the effects of its steps in the order that the replica relies on (ledger.md 1).
+
+Rule 1: only one asyncio task steps the replica. Frames (encoded messages from peers), timers, verified signatures and
+        client transactions queue in the inbox.
+Rule 2: the driver works in turns. A turn feeds the queued inputs to the replica, one step each. The replica records
+        them, and advances the protocol in the last step. The driver then fsyncs the log once, if any step requires it.
+        Only after that does it send messages, store blocks and answer clients, in step order. The fsync blocks the
+        event loop: a thread would cost more than the fsync itself, and all output has to wait for the fsync anyway.
+Rule 3: a snapshot is stored after the blocks up to its height, and before the messages of its own step are sent. The
+        log records that the snapshot replaces are deleted afterwards.
+Rule 4: after a failed write or fsync, the driver produces no more output. The process exits, and the next process
+        recovers from disk (ledger.md 12).
+"""
+
+import asyncio
+import logging
+from collections import deque
+from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
+from typing import NamedTuple, Protocol
+
+from edgora.ledger.effects import (
+    ALL,
+    Answer,
+    Boot,
+    ClientTx,
+    DurableState,
+    Effects,
+    Fault,
+    Input,
+    Recv,
+    Send,
+    TimerFired,
+    ViewLeft,
+    VotingStatus,
+)
+from edgora.ledger.progress.status import ReplicaStatus
+from edgora.node.consensus.driver_threads import SignatureChecks, StoreJob, StoreWriter
+from edgora.node.consensus.inbox import Frame, Inbox
+from edgora.ports.clock import Alarm, Clock
+from edgora.ports.consensus import Admission, CheckpointView, PeerHandler, ViewStep
+from edgora.ports.log import Log
+from edgora.ports.store import BlockStore
+from edgora.ports.transport import Transport
+from edgora.released import accepts_former_keywords
+from edgora.wire.errors import EdgoraError, Unavailable, WireError
+from edgora.wire.ledger.blocks import SignedTx
+from edgora.wire.ledger.pbft import TrafficClass, decode_message, encode_message, traffic_class
+
+__all__ = ["Core", "Driver", "StateMachine"]
+
+_log = logging.getLogger(__name__)
+
+_TURN_INPUTS = 64
+"""The maximum number of inputs per turn. The limit bounds latency, because output waits for the end of the turn."""
+_BYTES_PER_INPUT = 1024
+"""A frame counts as one extra input for each multiple of this many bytes."""
+_KEPT_VIEW_STEPS = 64
+"""The number of recent view transitions kept for status queries."""
+_KEPT_CHECKPOINTS = 16
+"""The number of recent stable checkpoints kept for status queries."""
+_FAULT_BURST = 10.0
+"""The number of protocol violations that a peer may commit in a burst before its links are cut."""
+
+
+class StateMachine(Protocol):
+    """The interface of `ledger.replica.Replica` that the driver uses. Tests substitute their own."""
+
+    def step(self, now_ms: int, event: Input, *, more: bool = False) -> Effects: ...
+
+    def status(self, now_ms: int) -> ReplicaStatus: ...
+
+
+class _HeldEffects(NamedTuple):
+    """A step's effects, held back until the end of the turn, and the log index of the step's first record."""
+
+    effects: Effects
+    first_record: int
+
+
+class Driver:
+    """Runs one replica over its ports. It is the transport's `Receiver`."""
+
+    def __init__(
+        self,
+        core: StateMachine,
+        *,
+        clock: Clock,
+        transport: Transport,
+        log: Log,
+        store: BlockStore,
+        on_alarm: Callable[[str], None],
+        on_voting_status: Callable[[VotingStatus], None] = lambda _: None,
+        check_threads: int = 2,
+    ) -> None:
+        """`on_alarm` is called with the reason when the replica stops voting permanently. It should dump the state.
+
+        `on_voting_status` is called when a replica without a log learns whether it may vote. The callback must persist
+        the decision before it returns.
+        """
+        self._core, self._clock, self._transport, self._log = core, clock, transport, log
+        self._on_alarm, self._on_voting_status = on_alarm, on_voting_status
+        self.failed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        """A future that raises the error that stopped the driver. `stop` cancels it."""
+        self.handler: PeerHandler | None = None
+        """Answers other nodes. The API half, the part of this node that serves clients, provides it."""
+        self.alarm: str | None = None
+        """Why the replica has stopped voting for good, or None."""
+        self.view_changes = 0
+        self.steps: deque[ViewStep] = deque(maxlen=_KEPT_VIEW_STEPS)
+        """The last views that the replica left and entered."""
+        self.checkpoints: deque[CheckpointView] = deque(maxlen=_KEPT_CHECKPOINTS)
+        """The last checkpoints that became stable here."""
+        self.stored_height = store.height()
+        self._last_stored_ms: int = clock.now_ms()
+        self._inbox = Inbox()
+        self._timers: dict[str, Alarm] = {}
+        self._held: list[_HeldEffects] = []
+        self._appended_end = self._synced_end = log.end
+        """The end of the log as appended, and the end of its part that is fsynced."""
+        self._want_sync = False
+        self._writer = StoreWriter(store, log, self._on_stored)
+        self._signature_checks = SignatureChecks(check_threads, self._inbox.put_own, self._fail)
+        self._height_changed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._admission_waiters: dict[bytes, list[asyncio.Future[Admission]]] = {}
+        """The `submit` calls that wait for an admission, by transaction hash."""
+        self._fault_credit: dict[int, tuple[float, int]] = {}
+        """By peer: (violations that it may still commit, time of the last update in ms)."""
+        self._tasks: list[asyncio.Task[None]] = []
+
+    # ---- lifecycle ---------------------------------------------------------------------------------------------------
+
+    async def start(self, state: DurableState) -> None:
+        """Boot the replica from its durable state and start running it. Return when the transport is up."""
+        self._step(Boot(state))
+        self._release()
+        self._tasks = [asyncio.ensure_future(self._run_guarded(work)) for work in (self._run(), self._writer.run())]
+        await self._transport.start(self, state.boot_nonce)
+
+    async def stop(self) -> None:
+        """Stop immediately, as a crash would. Return when all threads and tasks have ended."""
+        self.failed.cancel()
+        for timer in self._timers.values():
+            timer.cancel()
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await self._transport.stop()
+        self._fail_waiters(Unavailable("the consensus process is stopping"))
+        for end_threads in (self._writer.close, self._signature_checks.close):
+            await asyncio.to_thread(end_threads)
+        self._log.close()
+
+    def _fail(self, error: BaseException) -> None:
+        """Stop all output after a fatal error. The owner of the driver then ends the process."""
+        if not self.failed.done():
+            _log.critical("the replica stops: %s", error)
+            self.failed.set_exception(error)
+            self.failed.exception()  # marks the exception as retrieved, so awaiting `failed` is optional
+        self._held.clear()
+        self._fail_waiters(Unavailable(f"consensus has failed here: {error}"))
+        for task in self._tasks:
+            if task is not asyncio.current_task():
+                task.cancel()
+
+    def _fail_waiters(self, error: EdgoraError) -> None:
+        for futures in self._admission_waiters.values():
+            for future in futures:
+                if not future.done():
+                    future.set_exception(error)
+        self._admission_waiters.clear()
+        if not self._height_changed.done():
+            self._height_changed.set_exception(error)
+            self._height_changed.exception()  # marks the exception as retrieved, in case nobody waits
+
+    async def _run_guarded(self, work: Coroutine[object, object, None]) -> None:
+        try:
+            await work
+        except Exception as error:
+            self._fail(error)
+
+    # ---- inputs ------------------------------------------------------------------------------------------------------
+
+    @accepts_former_keywords(lane="traffic")
+    async def received(self, peer: int, traffic: TrafficClass, data: bytes) -> None:
+        await self._inbox.put_frame(peer, traffic, data)
+
+    async def asked(self, peer: int, request: bytes) -> bytes:
+        """Pass a peer's request to this node's API half, and return the answer."""
+        if self.handler is None:
+            raise Unavailable("the API half of this node is not up")
+        return await self.handler(peer, request)
+
+    async def submit(self, tx: SignedTx, tx_hash: bytes) -> Admission:
+        """Pass a transaction to the replica and wait for its admission. The caller must have verified the signature."""
+        if self.failed.done():
+            raise Unavailable("consensus has stopped here")
+        if self.alarm is not None:
+            return Admission(admitted=False, reason="ALARM")
+        admission: asyncio.Future[Admission] = asyncio.get_running_loop().create_future()
+        if not self._inbox.put_client(ClientTx(tx, tx_hash)):
+            return Admission(admitted=False, reason="POOL_FULL")
+        self._admission_waiters.setdefault(tx_hash, []).append(admission)
+        return await admission
+
+    async def heights(self) -> AsyncIterator[int]:
+        """Yield the stored height now and whenever it grows. A slow reader skips to the newest height."""
+        seen = -1
+        while True:
+            if self.stored_height > seen:
+                seen = self.stored_height
+                yield seen
+            else:
+                await asyncio.shield(self._height_changed)  # a cancelled reader must not cancel the shared future
+
+    def ms_since_block(self) -> int:
+        """Return the time since this node last stored a block."""
+        return max(0, self._clock.now_ms() - self._last_stored_ms)
+
+    def status(self) -> ReplicaStatus:
+        return self._core.status(self._clock.now_ms())
+
+    # ---- stepping ----------------------------------------------------------------------------------------------------
+
+    async def _run(self) -> None:
+        while True:
+            await self._inbox.ready()
+            await self._writer.wait_for_space()
+            events, budget = self._take_inputs(_TURN_INPUTS)
+            while events:
+                for position, event in enumerate(events, 1):
+                    self._step(event, more=position < len(events))
+                events, budget = self._take_inputs(budget)  # new inputs, such as signatures that were verified inline
+            self._release()
+            await asyncio.sleep(0)  # let other tasks run, even if the inbox never empties
+
+    def _take_inputs(self, budget: int) -> tuple[Sequence[Input], int]:
+        """Take inputs from the inbox until `budget` is used up. Return them and the remaining budget."""
+        events: list[Input] = []
+        while budget > 0 and (item := self._inbox.take()) is not None:
+            budget -= 1
+            if isinstance(item, Frame):
+                budget -= len(item.data) // _BYTES_PER_INPUT
+                try:
+                    events.append(Recv(item.peer, decode_message(item.data)))
+                except WireError as error:
+                    self._count_fault(Fault(item.peer, error.detail))
+            else:
+                events.append(item)
+        return events, budget
+
+    def _step(self, event: Input, *, more: bool = False) -> None:
+        """Step the replica and hold its output for `_release`. `more` tells it that another input follows at once."""
+        effects = self._core.step(self._clock.now_ms(), event, more=more)
+        first_record = self._appended_end
+        if effects.persist:
+            self._appended_end = self._log.append(effects.persist, compacted=effects.compacted)
+        self._want_sync |= effects.sync
+        if effects.voting_status is not None:
+            self._on_voting_status(effects.voting_status)
+        for member in effects.members:
+            self._transport.add_peer(member)
+        self._record_history(effects)
+        if effects.send or effects.executed or effects.answers or effects.snapshot or effects.compacted:
+            self._held.append(_HeldEffects(effects, first_record))
+        for timer in effects.timers:
+            self._set_timer(timer.name, timer.deadline_ms)
+        for verify in effects.verify:
+            self._signature_checks.check(verify)
+        for fault in effects.faults:
+            self._count_fault(fault)
+        for evidence in effects.evidence:
+            _log.error("evidence of offence %d against validator %d", evidence.offence, evidence.accused)
+        if effects.alarm is not None and self.alarm is None:
+            self.alarm = effects.alarm
+            _log.critical("voting has stopped for good: %s", effects.alarm)
+            self._on_alarm(effects.alarm)
+
+    def _record_history(self, effects: Effects) -> None:
+        """Record view transitions and stable checkpoints for later status queries."""
+        if not effects.views and effects.stable is None:
+            return
+        now = self._clock.now_ms()
+        for transition in effects.views:
+            if isinstance(transition, ViewLeft):
+                self.view_changes += 1
+                step = ViewStep(
+                    now,
+                    entered=False,
+                    view=transition.wanted,
+                    primary=transition.primary,
+                    left=transition.view,
+                    why=transition.why,
+                    asked=(),
+                )
+            else:
+                step = ViewStep(
+                    now,
+                    entered=True,
+                    view=transition.view,
+                    primary=transition.primary,
+                    left=None,
+                    why="",
+                    asked=transition.asked,
+                )
+            self.steps.append(step)
+        if effects.stable is not None:
+            body = effects.stable.body
+            signers = tuple(effects.stable.signers())
+            self.checkpoints.append(CheckpointView(now, body.height, body.block_hash, body.state_root, signers))
+
+    def _set_timer(self, name: str, deadline_ms: int | None) -> None:
+        previous = self._timers.pop(name, None)
+        if previous is not None:
+            previous.cancel()
+        if deadline_ms is not None:
+            self._timers[name] = self._clock.call_at(deadline_ms, lambda: self._inbox.put_own(TimerFired(name)))
+
+    def _count_fault(self, fault: Fault) -> None:
+        """Count a protocol violation by a peer (ledger.md 16).
+
+        A token bucket allows a burst of _FAULT_BURST violations and one more per second. Beyond that, the peer's
+        links are cut for a while.
+        """
+        now = self._clock.now_ms()
+        credit, updated_ms = self._fault_credit.get(fault.peer, (_FAULT_BURST, now))
+        credit = min(_FAULT_BURST, credit + (now - updated_ms) / 1000) - 1
+        _log.warning("validator %d: %s", fault.peer, fault.reason)
+        if credit < 0:
+            self._transport.cut(fault.peer, fault.reason)
+            credit = _FAULT_BURST
+        self._fault_credit[fault.peer] = (credit, now)
+
+    # ---- outputs -----------------------------------------------------------------------------------------------------
+
+    def _release(self) -> None:
+        """End a turn: write the log, fsync it if a step requires that, and then perform the held effects."""
+        held, self._held = self._held, []
+        if self._want_sync and self._synced_end < self._appended_end:
+            self._synced_end = self._log.flush()
+        else:
+            self._log.write()
+        self._want_sync = False
+        for item in held:
+            self._perform_effects(item)
+
+    def _perform_effects(self, held: _HeldEffects) -> None:
+        effects = held.effects
+        for answer in effects.answers:
+            for future in self._admission_waiters.pop(answer.hash, ()):
+                if not future.done():
+                    future.set_result(Admission(admitted=answer.admitted, reason=_admission_reason(answer)))
+        jobs = [StoreJob(executed=executed) for executed in effects.executed]
+        if effects.snapshot is not None:
+            jobs.append(StoreJob(snapshot=effects.snapshot, send=effects.send))
+        else:
+            self._send(effects.send)
+        if effects.compacted:
+            jobs.append(StoreJob(drop_before=held.first_record))
+        self._writer.put(jobs)
+
+    def _send(self, sends: Sequence[Send]) -> None:
+        for send in sends:
+            data = encode_message(send.message)
+            traffic = traffic_class(send.message)
+            if send.dest == ALL:
+                for peer in self._transport.peers:
+                    self._transport.send(peer, traffic, data)
+            else:
+                self._transport.send(send.dest, traffic, data)
+
+    def _on_stored(self, jobs: Sequence[StoreJob]) -> None:
+        """Send the messages that waited for these jobs (rule 3), and wake the readers of `heights`."""
+        height = self.stored_height
+        for job in jobs:
+            if job.executed is not None:
+                height = max(height, job.executed.block.header.height)
+            if job.snapshot is not None:
+                height = max(height, job.snapshot.height)  # a snapshot from peers may have no block after it yet
+            self._send(job.send)
+        if height > self.stored_height:
+            self.stored_height = height
+            self._last_stored_ms = self._clock.now_ms()
+            changed, self._height_changed = self._height_changed, asyncio.get_running_loop().create_future()
+            changed.set_result(None)
+
+
+def _admission_reason(answer: Answer) -> str:
+    """Translate the pool's answer into a reason of `ports.consensus.Admission`."""
+    if answer.admitted:
+        return ""
+    code = answer.reason.upper()
+    return "LANE_GAP" if code == "GAP" else code
+
+
+Core = StateMachine  # former name, kept for users' code

@@ -1,0 +1,52 @@
+"""The Unix socket between the two halves of a node: its messages and both of its ends (ledger.md 1).
+
+The consensus half orders and stores blocks; the API half follows them and serves clients. Either half can send requests
+to the other. Requests have ids, and answers may come in any order. Transactions that are submitted in the same
+iteration of the event loop are batched.
+
+Only the user who runs the node can open the socket (mode 0600). The consensus half therefore trusts the signature
+checks of the API half.
+
+If the consensus process restarts, the API half reconnects. Pending requests fail, and their outcome is unknown.
+"""
+
+from edgora.node.consensus.link.api_end import SocketConsensus
+from edgora.node.consensus.link.consensus_end import ConsensusSocket
+from edgora.node.consensus.link.frames import (
+    FROM_API,
+    Answer,
+    Asked,
+    AskStatus,
+    Call,
+    Message,
+    Serve,
+    Stored,
+    Submit,
+    read_frame,
+    write_frame,
+)
+from edgora.node.consensus.local_consensus import LocalConsensus
+
+__all__ = [
+    "FROM_API",
+    "Answer",
+    "AskStatus",
+    "Asked",
+    "Call",
+    "CallAnswer",
+    "ConsensusSocket",
+    "FromApi",
+    "FromConsensus",
+    "LocalConsensus",
+    "Serve",
+    "SocketConsensus",
+    "StatusIs",
+    "Stored",
+    "Submit",
+    "SubmitAnswer",
+    "read_frame",
+    "write_frame",
+]
+
+CallAnswer = SubmitAnswer = StatusIs = Answer  # former name, kept for users' code
+FromApi = FromConsensus = Message  # former name, kept for users' code

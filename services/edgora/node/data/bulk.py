@@ -1,0 +1,235 @@
+"""Access to bulk data (modules, sealed inputs and sealed results), stored locally or fetched from other servers.
+
+Sealed means encrypted for its recipients. Data from another server is verified against a digest on the ledger, and then
+cached in the local store. If the quota is full (TooMany), the data is returned without being cached.
+"""
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Sequence
+from itertools import islice
+from typing import TypeVar
+
+from edgora.crypto.seal import Envelope
+from edgora.node.data.peers import Peers
+from edgora.node.data.quota import Owner
+from edgora.node.data.records import InputRecord, ResultRecord
+from edgora.node.data.storage import Storage
+from edgora.node.limits.threads import MAX_INLINE_OCTETS
+from edgora.node.view.member import Member
+from edgora.ports.blobs import StorageArea
+from edgora.wire.encoding.codec import decode, encode
+from edgora.wire.errors import TooMany, Unavailable, WireError
+from edgora.wire.market.transactions import HeldPart, Offer
+from edgora.wire.tasks.peer import Kept
+
+__all__ = ["Bulk"]
+
+T = TypeVar("T")
+
+HOLD_PATIENCE_S = 1.0
+"""If no server confirms its copy of a result within this time, one more server is asked."""
+RETRY_S = 0.5
+"""The maximum delay before `Bulk.replicate_result` retries when too few servers hold a result."""
+MAX_LARGE_READS = 2
+"""The maximum number of concurrent reads of large files. The limit keeps requests from exhausting memory."""
+
+
+class Bulk:
+    """Reads, fetches and stores bulk data."""
+
+    def __init__(self, member: Member, storage: Storage, peers: Peers) -> None:
+        self._member, self._storage, self._peers = member, storage, peers
+        self._large_reads = asyncio.Semaphore(MAX_LARGE_READS)
+        self._fetching: dict[tuple[bytes, bytes], asyncio.Future[tuple[Envelope, int]]] = {}
+        """Pending fetches of results, by (offer id, cipher digest). Concurrent requests share one fetch."""
+
+    async def get(self, area: StorageArea, key: bytes) -> bytes | None:
+        """Return a blob from the local store, or None. No other server is asked."""
+        blobs = self._storage.blobs
+        octets = blobs.size_of(area, key)
+        self._storage.touch(area, key)
+        if octets is None:
+            return None
+        if octets <= MAX_INLINE_OCTETS:
+            return blobs.get(area, key)
+        async with self._large_reads:
+            return await asyncio.to_thread(blobs.get, area, key)
+
+    async def put(self, area: StorageArea, key: bytes, data: bytes, *, durable: bool = True) -> None:
+        """Store a blob. `durable=False` skips the fsync, for data that other servers also hold."""
+        await self._storage.put(area, key, data, durable=durable)
+
+    async def read_record(self, area: StorageArea, key: bytes, record_type: type[T]) -> T | None:
+        """Read and decode a local record. Return None if it is missing or was damaged by a power loss."""
+        data = await self.get(area, key)
+        try:
+            return None if data is None else decode(data, record_type)
+        except WireError:
+            return None
+
+    def has(self, area: StorageArea, key: bytes) -> bool:
+        """Return whether a blob is stored here. Asking counts as a use, which delays its eviction."""
+        self._storage.touch(area, key)
+        return self._storage.has(area, key)
+
+    def size_of(self, area: StorageArea, key: bytes) -> int | None:
+        """Return the size of a blob in bytes, or None if it is not stored here."""
+        return self._storage.blobs.size_of(area, key) if self.has(area, key) else None
+
+    async def store_upload(self, area: StorageArea, key: bytes, data: bytes, owner: Owner) -> bool:
+        """Store an upload unless it is already stored. Return whether it was new."""
+        is_new = not self.has(area, key)
+        if is_new:
+            await self._storage.put(area, key, data, owner)
+        elif isinstance(owner, bytes):  # an account takes over an anonymous upload; a str is an anonymous uploader
+            self._storage.claim(area, key, owner)
+        return is_new
+
+    async def fetch_module(self, digest: bytes, servers: Sequence[int]) -> bytes:
+        """Return a module from the local store, or else from the first of `servers` that has it. Raises Unavailable."""
+        local = await self.get(StorageArea.MODULES, digest)
+        if local is not None:
+            return local
+        wasm = await self._peers.first_of(
+            self._other_servers(servers), lambda server: self._peers.module(server, digest)
+        )
+        with contextlib.suppress(TooMany):
+            await self.put(StorageArea.MODULES, digest, wasm)
+        return wasm
+
+    async def sealed_input(self, offer_id: bytes, offer: Offer, servers: Sequence[int]) -> InputRecord:
+        """Return a task's input, sealed to this server. Fetch it from `servers` if necessary. Raises Unavailable."""
+        local = await self.read_record(StorageArea.INPUTS, offer_id, InputRecord)
+        if local is not None and local.envelope.cipher_digest == offer.input_digest:
+            return local
+        envelope, result_key = await self._peers.first_of(
+            self._other_servers(servers), lambda server: self._peers.sealed_input(server, offer_id, offer.input_digest)
+        )
+        record = InputRecord(offer, envelope, result_key)
+        with contextlib.suppress(TooMany):  # the caller has the input; the stored copy only serves other servers
+            await self.put(StorageArea.INPUTS, offer_id, encode(record), durable=False)
+        return record
+
+    async def sealed_result(
+        self, offer_id: bytes, code: int, cipher_digest: bytes, servers: Sequence[int]
+    ) -> tuple[Envelope, int]:
+        """Return a task's sealed result and the id of the server that supplied it. Raises Unavailable.
+
+        `code`, the run's ResultCode, is only stored with a fetched copy. `cipher_digest` identifies the ciphertext.
+        """
+        local = await self.read_record(StorageArea.RESULTS, offer_id, ResultRecord)
+        if local is not None and local.envelope.cipher_digest == cipher_digest:
+            return local.envelope, self._member.index
+        key = (offer_id, cipher_digest)
+        if key not in self._fetching:
+            fetch = asyncio.ensure_future(self._fetch_result(offer_id, code, cipher_digest, servers))
+            self._fetching[key] = fetch
+
+            def on_done(future: asyncio.Future[tuple[Envelope, int]]) -> None:
+                self._fetching.pop(key)
+                if not future.cancelled():
+                    future.exception()  # marks an error as retrieved, in case every caller has been cancelled
+
+            fetch.add_done_callback(on_done)
+        return await asyncio.shield(self._fetching[key])
+
+    async def _fetch_result(
+        self, offer_id: bytes, code: int, cipher_digest: bytes, servers: Sequence[int]
+    ) -> tuple[Envelope, int]:
+        for server in self._other_servers(servers):
+            try:
+                envelope, digest = await self._peers.sealed_result(server, offer_id, cipher_digest)
+            except Unavailable:
+                continue
+            copy = encode(ResultRecord(offer_id, code, digest, envelope))
+            with contextlib.suppress(TooMany):
+                await self.put(StorageArea.RESULTS, offer_id, copy, durable=False)
+            return envelope, server
+        raise Unavailable(
+            "no holder of the result can be reached, or all have cleared it", fix="ask one of the holders itself"
+        )
+
+    async def store_log(self, offer_id: bytes, log: Envelope) -> None:
+        """Store the sealed log of a run if there is space. A full store is not an error: logs are optional."""
+        with contextlib.suppress(TooMany):
+            await self.put(StorageArea.LOGS, offer_id, encode(log))
+
+    async def read_log(self, offer_id: bytes) -> Envelope | None:
+        """Return the sealed log of a run on this server, or None."""
+        return await self.read_record(StorageArea.LOGS, offer_id, Envelope)
+
+    def _other_servers(self, servers: Sequence[int]) -> list[int]:
+        return [server for server in servers if server != self._member.index]
+
+    # ---- copies of a result at other servers
+
+    async def replicate_result(
+        self, result: ResultRecord, on_progress: Callable[[int, int], None]
+    ) -> tuple[HeldPart, ...]:
+        """Store a result locally and replicate it to f+1 other servers. Return their signed confirmations.
+
+        At most f servers are faulty, so at least one holder is honest. `on_progress` is called with the number of
+        servers that hold the result and the number needed. The method retries until it succeeds or is cancelled.
+        """
+        await self.put(StorageArea.RESULTS, result.offer_id, encode(result), durable=False)
+        needed = self._member.market.core.f + 1
+        confirmations: dict[int, HeldPart] = {}
+        while True:
+            await self._request_holds(result, confirmations, needed, on_progress)
+            if len(confirmations) >= needed:
+                return tuple(confirmations[server] for server in sorted(confirmations))
+            await self._member.wait_for_block(RETRY_S)
+
+    async def _request_holds(
+        self,
+        result: ResultRecord,
+        confirmations: dict[int, HeldPart],
+        needed: int,
+        on_progress: Callable[[int, int], None],
+    ) -> None:
+        """Ask one server for each missing copy, and one more whenever a server fails or is slow.
+
+        The confirmations that arrive are added to `confirmations`, by server id.
+        """
+        candidates = iter(
+            [server for server in self._candidate_holders(result.offer_id) if server not in confirmations]
+        )
+        pending: set[asyncio.Task[Kept]] = set()
+
+        def request_copies(count: int) -> None:
+            for server in islice(candidates, count):
+                pending.add(asyncio.ensure_future(self._peers.hold(server, result)))
+
+        request_copies(needed - len(confirmations))
+        try:
+            while pending and len(confirmations) < needed:
+                done, _ = await asyncio.wait(pending, timeout=HOLD_PATIENCE_S, return_when=asyncio.FIRST_COMPLETED)
+                pending -= done
+                failures = 0
+                for task in done:
+                    try:
+                        reply = task.result()
+                    except Unavailable:
+                        failures += 1
+                    else:
+                        confirmations[reply.server] = HeldPart(reply.server, reply.seen_ms, reply.signature or b"")
+                on_progress(len(confirmations), needed)
+                request_copies(failures if done else 1)  # `done` is empty after a timeout
+        finally:
+            for task in pending:
+                task.cancel()
+            await asyncio.gather(*pending, return_exceptions=True)  # one may have failed meanwhile
+
+    def _candidate_holders(self, offer_id: bytes) -> list[int]:
+        """Return the other registered servers, in the order in which they are asked to hold a result.
+
+        The task's source, the server that the UE uploaded to, comes first, because the UE asks there. The rest are
+        rotated by the offer id to spread the load.
+        """
+        servers = self._other_servers([server.id for server in self._member.market.servers() if server.registered])
+        start = int.from_bytes(offer_id[:4], "big") % len(servers) if servers else 0
+        task = self._member.market.task(offer_id)
+        source = None if task is None else task.offer.source
+        rotated = servers[start:] + servers[:start]
+        return sorted(rotated, key=lambda server: server != source)  # False sorts first

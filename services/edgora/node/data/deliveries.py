@@ -1,0 +1,112 @@
+"""Delivers results to UEs: either the sealed result alone, or the task with its proofs and result in one response."""
+
+import asyncio
+import contextlib
+
+from edgora.node.data.bulk import Bulk
+from edgora.node.limits.bounded_map import BoundedMap
+from edgora.node.view import resources
+from edgora.node.view.archive import TaskRecord
+from edgora.node.view.follower import AppliedBlock, Follower
+from edgora.node.view.member import wait_at_most
+from edgora.node.view.proofs import Proofs
+from edgora.node.view.queries import Queries
+from edgora.wire import rest
+from edgora.wire.errors import Conflict, NotFound, Unavailable
+from edgora.wire.market.events import ResultFiled, TaskEnded
+from edgora.wire.market.transactions import ResultCode, TaskState
+
+__all__ = ["Deliveries"]
+
+WITHHELD_STATES = frozenset((TaskState.LATE, TaskState.DISPUTED))
+"""The states in which the UE pays nothing for a result, and so does not get it."""
+MAX_AWAITED = 16_384
+"""The maximum number of tasks with a wake-up event. A request whose event is evicted wakes after POLL_S."""
+POLL_S = 5.0
+"""The interval at which a waiting request checks its task even without a ledger event."""
+_UNFILED = frozenset((TaskState.OPEN, TaskState.ASSIGNED))
+"""The states before the executor has filed a result on the ledger."""
+
+
+class Deliveries:
+    """Gets results through `bulk`, from this node's own copy or from the servers that hold one."""
+
+    def __init__(self, follower: Follower, queries: Queries, proofs: Proofs, bulk: Bulk) -> None:
+        self._follower, self._queries, self._proofs, self._bulk = follower, queries, proofs, bulk
+        self._wakeups = BoundedMap[bytes, asyncio.Event](MAX_AWAITED)
+        follower.listen(self._on_block)
+
+    async def sealed_result(self, record: TaskRecord) -> rest.SealedResult:
+        """Return the sealed result of a task.
+
+        Raises Conflict if the result is withheld (WITHHELD_STATES), NotFound if there is no result, and Unavailable if
+        no holder can be reached.
+        """
+        filed = record.result
+        state = record.cause or self._queries.state(record)  # for a refunded task, the state that ended it
+        if state in WITHHELD_STATES:
+            raise Conflict(
+                f"the task is {state.name}: its result is not served",
+                field="id",
+                fix="nothing was charged; offer the task anew",
+            )
+        if filed is None or filed.cipher_digest is None:
+            why = self._queries.task(record).why
+            raise NotFound(f"there is no result: {why}", field="id", fix="wait for the ResultFiled event of the task")
+        servers = [*filed.holders, filed.executor]
+        envelope, server = await self._bulk.sealed_result(record.offer_id, filed.code, filed.cipher_digest, servers)
+        return resources.build(
+            rest.SealedResult,
+            filed,
+            task=record.offer_id,
+            code=ResultCode(filed.code),
+            envelope=envelope.to_jwe(),
+            server=server,
+        )
+
+    async def wait_for_delivery(self, offer_id: bytes, timeout_ms: int) -> rest.TaskDelivery:
+        """Return a task with its proofs and, if available, its result.
+
+        Waits until the result is certified, the task ends without a result, or the timeout expires.
+        """
+        archive = self._follower.archive
+        record = archive.task(offer_id)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(timeout_ms / 1000):
+                while not self._is_certified(record) and not self._ended_without_result(record):
+                    if record.result:
+                        await self._follower.wait_for_block()  # filed already; a later block certifies it
+                    else:
+                        await self._wait_for_change(offer_id)
+                    record = archive.task(offer_id)
+        proofs = self._proofs.of_task(resources.hex_of(offer_id))
+        result = None
+        if any(proof.name == "RESULT_HASH" for proof in proofs.items):
+            with contextlib.suppress(Conflict, NotFound, Unavailable):  # the client asks another node
+                result = await self.sealed_result(record)
+        return rest.TaskDelivery(task=self._queries.task(record), proofs=proofs, result=result)
+
+    async def _wait_for_change(self, offer_id: bytes) -> None:
+        """Wait until the task gets a result or ends, but at most POLL_S.
+
+        The timeout is needed because a state transfer can change the task without an event.
+        """
+        await wait_at_most(POLL_S, self._wakeups.setdefault(offer_id, asyncio.Event()).wait())
+
+    def _on_block(self, applied: AppliedBlock) -> None:
+        if self._wakeups:
+            for item in applied.events:
+                if isinstance(item.event, (ResultFiled, TaskEnded)) and item.event.offer_id in self._wakeups:
+                    self._wakeups.pop(item.event.offer_id).set()
+
+    def _ended_without_result(self, record: TaskRecord) -> bool:
+        """Return whether the task ended without a result to deliver."""
+        if record.cause is not None:  # it ended unpaid
+            return True
+        filed = record.result
+        return self._queries.state(record) not in _UNFILED and (filed is None or filed.cipher_digest is None)
+
+    def _is_certified(self, record: TaskRecord) -> bool:
+        """Return whether a quorum has certified the block in which the task's result was filed."""
+        is_filed = record.result_tx is not None and self._queries.state(record) not in _UNFILED
+        return is_filed and record.filed_height <= self._follower.certified_height

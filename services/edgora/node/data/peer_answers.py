@@ -1,0 +1,192 @@
+"""Answers other nodes' requests for modules, inputs and results (wire.peer, ledger.md 17). `node.data.peers` sends them.
+
+Rule 1: an input or result is handed out only if the ledger authorizes it, through an assignment, a drawn audit or a
+        filed result. This node may be a few blocks behind the caller, so it waits briefly for the authorization.
+Rule 2: an input's content key is resealed to the caller's certified RSA key and to no other key.
+Rule 3: `Held`, this server's statement that it has a copy of a result, is signed only after the copy is on disk.
+"""
+
+import asyncio
+import secrets
+from collections.abc import Callable
+from typing import TypeVar
+
+import msgspec
+
+from edgora.crypto.seal import Envelope, SealError, SharedKey, reseal_with_key
+from edgora.market import duties
+from edgora.node.data.bulk import Bulk
+from edgora.node.data.content_keys import ContentKeys
+from edgora.node.data.directory import Directory
+from edgora.node.data.peers import MAX_SEALED_RESULT, decode_request
+from edgora.node.data.records import InputRecord, ResultRecord
+from edgora.node.limits.bounded_map import BoundedMap
+from edgora.node.view.member import Member
+from edgora.ports.blobs import StorageArea
+from edgora.wire.encoding.codec import decode, encode
+from edgora.wire.errors import EdgoraError, NotFound, Refused, TooLarge, Unavailable
+from edgora.wire.market.transactions import Held, TaskState
+from edgora.wire.tasks import peer
+
+__all__ = ["Holds", "PeerAnswers"]
+
+T = TypeVar("T")
+AUTHORIZATION_WAIT_S = 2.0
+"""How long a request waits for its authorization to appear in this node's copy of the ledger."""
+CACHED_KEYS = 256
+"""The number of cached keys that are shared with other servers."""
+MAX_INCOMING = 64
+"""The maximum number of partly received results."""
+MAX_OUTGOING = 4
+"""The number of large inputs, and also of large results, that stay in memory while they are sent in chunks."""
+
+
+class PeerAnswers:
+    """The handler of calls from other nodes."""
+
+    def __init__(self, member: Member, directory: Directory, bulk: Bulk, keys: ContentKeys) -> None:
+        self._member, self._directory, self._bulk, self._keys = member, directory, bulk, keys
+        self._shared_keys = BoundedMap[bytes, SharedKey](CACHED_KEYS)
+        """The keys shared with other servers, by the digest of the other server's RSA key."""
+        self._incoming_results = BoundedMap[tuple[bytes, int], bytearray](MAX_INCOMING)
+        """Partly received results, by (offer id, executor)."""
+        self._outgoing_inputs = BoundedMap[tuple[bytes, int], InputRecord](MAX_OUTGOING)
+        """Inputs that are being sent, by (offer id, caller)."""
+        self._outgoing_results = BoundedMap[tuple[bytes, int], tuple[bytes, int, bytes]](MAX_OUTGOING)
+        """Results that are being sent, by (offer id, caller): (sealed result, result code, result digest)."""
+
+    async def answer(self, caller: int, data: bytes) -> bytes:
+        """Answer one encoded request. An EdgoraError is returned as an encoded `Refusal`."""
+        try:
+            return encode(await self._answer(caller, decode_request(data)))
+        except EdgoraError as error:
+            return encode(peer.Refusal(error.code, error.detail))
+
+    async def _answer(self, caller: int, request: peer.Request) -> peer.Answer:
+        match request:
+            case peer.Describe():
+                return peer.Description(
+                    encode(self._directory.own_document()), self._directory.position_mm(self._member.index)
+                )
+            case peer.GetModule():
+                return await self._serve_module(request)
+            case peer.GetInput() | peer.GetInputShared():
+                return await self._serve_input(caller, request)
+            case peer.HoldResult():
+                return await self._hold_result(caller, request)
+            case peer.GetResult():
+                return await self._serve_result(caller, request)
+
+    async def _wait_until(self, condition: Callable[[], bool], refusal: str) -> None:
+        """Wait until `condition` returns True. Raises Refused with the message `refusal` after AUTHORIZATION_WAIT_S."""
+        loop = asyncio.get_running_loop()
+        deadline = loop.time() + AUTHORIZATION_WAIT_S
+        while not condition():
+            remaining_s = deadline - loop.time()
+            if remaining_s <= 0:
+                raise Refused(refusal)
+            await self._member.wait_for_block(remaining_s)
+
+    async def _load_record(self, area: StorageArea, offer_id: bytes, kind: type[T], label: str) -> T:
+        record = await self._bulk.read_record(area, offer_id, kind)
+        if record is None:
+            raise NotFound(f"the {label} of task 0x{offer_id.hex()} is not here")
+        return record
+
+    async def _serve_module(self, request: peer.GetModule) -> peer.Chunk:
+        data = await self._bulk.get(StorageArea.MODULES, request.digest)
+        if data is None:
+            raise NotFound(f"module 0x{request.digest.hex()} is not here")
+        return peer.Chunk(len(data), data[request.offset : request.offset + peer.CHUNK])
+
+    async def _serve_input(self, caller: int, request: peer.GetInput | peer.GetInputShared) -> peer.InputAnswer:
+        member, offer_id = self._member, request.offer_id
+        reason = f"server {caller} has neither an assignment nor an audit of this task"
+        await self._wait_until(lambda: duties.may_fetch_input(member.market, offer_id, caller), reason)
+        record = self._outgoing_inputs.pop((offer_id, caller), None)
+        if record is None or request.offset == 0:
+            record = await self._load_record(StorageArea.INPUTS, offer_id, InputRecord, "input")
+        ciphertext = record.envelope.ciphertext
+        if request.offset + peer.CHUNK < len(ciphertext):  # more chunks follow
+            self._outgoing_inputs[offer_id, caller] = record
+        head = b""  # the envelope without its ciphertext; only the first chunk carries it
+        if request.offset == 0:
+            metadata = msgspec.structs.replace(record.envelope, ciphertext=b"")
+            head = encode(await self._reseal(caller, record, metadata, shared=isinstance(request, peer.GetInputShared)))
+        chunk = ciphertext[request.offset : request.offset + peer.CHUNK]
+        return peer.InputAnswer(head, len(ciphertext), chunk, record.result_key)
+
+    async def _reseal(self, caller: int, record: InputRecord, metadata: Envelope, *, shared: bool) -> Envelope:
+        """Reseal the envelope for the caller only.
+
+        With `shared`, use an AES key that is shared with the caller, which is faster. Otherwise use its RSA key.
+        """
+        caller_key = await self._directory.sealing_key(caller)
+        try:
+            key = await self._keys.unwrap(record)
+        except SealError as error:
+            raise Unavailable(error.detail) from None
+        if not shared:
+            return reseal_with_key(metadata, key, caller_key)
+        if caller_key.digest not in self._shared_keys:
+            self._shared_keys[caller_key.digest] = SharedKey(caller_key, secrets.token_bytes)
+        return self._shared_keys[caller_key.digest].reseal(metadata, key, secrets.token_bytes)
+
+    async def _hold_result(self, caller: int, request: peer.HoldResult) -> peer.Kept:
+        member, offer_id = self._member, request.offer_id
+        reason = f"server {caller} is not the executor of this task"
+        await self._wait_until(lambda: duties.may_hold_result(member.market, offer_id, caller), reason)
+        sealed = self._add_chunk(caller, request)
+        if sealed is None:
+            return peer.Kept(member.index, seen_ms=0, signature=None)  # more chunks must follow
+        envelope = decode(sealed, Envelope)
+        if envelope.cipher_digest != request.cipher_digest:
+            raise Refused("the sealed result is not the announced one")
+        record = encode(ResultRecord(offer_id, request.code, request.result_digest, envelope))
+        await self._bulk.put(StorageArea.RESULTS, offer_id, record)
+        seen_ms = member.clock.now_ms()
+        held = Held(offer_id, request.result_digest, request.cipher_digest, seen_ms)
+        return peer.Kept(member.index, seen_ms, member.signer.sign(held.digest(member.genesis.ledger_domain())))
+
+    def _add_chunk(self, caller: int, request: peer.HoldResult) -> bytes | None:
+        """Buffer one chunk. Return the whole sealed result after the last chunk, and None before it."""
+        if request.total > MAX_SEALED_RESULT or len(request.data) > peer.CHUNK:
+            raise TooLarge(f"a result of {request.total} octets in chunks of {len(request.data)}")
+        key = (request.offer_id, caller)
+        if request.offset == 0:
+            self._incoming_results.pop(key, None)
+            self._incoming_results[key] = bytearray()
+        partial = self._incoming_results.get(key)
+        if partial is None or len(partial) != request.offset:
+            raise Refused(f"chunk at {request.offset} is out of order; start again at 0")
+        partial += request.data
+        if len(partial) < request.total:
+            return None
+        del self._incoming_results[key]
+        if len(partial) > request.total:
+            raise Refused(f"{len(partial)} octets of an announced {request.total}")
+        return bytes(partial)
+
+    def _may_serve(self, offer_id: bytes) -> bool:
+        """Return whether the result may be handed out. The archive decides once the market has dropped the task."""
+        market = self._member.market
+        record = self._member.follower.archive.tasks.get(offer_id)
+        if market.task(offer_id) is not None or record is None:
+            return duties.may_serve_result(market, offer_id)
+        # `cause` is None for a paid task. Of the unpaid ones only UNPAYABLE is served: there just the payment failed.
+        return record.result is not None and record.cause in {None, TaskState.UNPAYABLE}
+
+    async def _serve_result(self, caller: int, request: peer.GetResult) -> peer.ResultAnswer:
+        offer_id = request.offer_id
+        await self._wait_until(lambda: self._may_serve(offer_id), "this task's result is not served")
+        transfer = self._outgoing_results.pop((offer_id, caller), None)
+        if transfer is None or request.offset == 0:
+            record = await self._load_record(StorageArea.RESULTS, offer_id, ResultRecord, "result")
+            transfer = encode(record.envelope), record.code, record.result_digest
+        sealed, code, digest = transfer
+        if request.offset + peer.CHUNK < len(sealed):  # more chunks follow
+            self._outgoing_results[offer_id, caller] = transfer
+        return peer.ResultAnswer(len(sealed), sealed[request.offset : request.offset + peer.CHUNK], code, digest)
+
+
+Holds = PeerAnswers  # former name, kept for users' code

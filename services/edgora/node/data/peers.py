@@ -1,0 +1,153 @@
+"""Sends requests to other nodes (wire.peer). Their API halves, which serve data, answer in `peer_answers`.
+
+Rule 1: no peer is trusted. Its data is verified against a digest on the ledger.
+Rule 2: a peer's refusal is raised as Unavailable, because another server may have the same data.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from typing import TypeVar
+
+import msgspec
+
+from edgora.crypto.seal import Envelope
+from edgora.node.data.records import ResultRecord
+from edgora.ports.consensus import Consensus
+from edgora.wire.encoding.codec import decode, decode_with, encode
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.errors import Unavailable, WireError
+from edgora.wire.market.transactions import MAX_INPUT, MAX_MODULE, MAX_OUTPUT
+from edgora.wire.tasks import peer
+
+__all__ = ["MAX_MODULE", "MAX_SEALED_RESULT", "Peers", "decode_answer", "decode_request"]
+
+T = TypeVar("T")
+Part = TypeVar("Part", peer.Chunk, peer.InputAnswer, peer.ResultAnswer)
+
+MAX_SEALED_RESULT = MAX_OUTPUT + 1024 * 1024
+"""The maximum size in bytes of a sealed result, including its envelope."""
+TIMEOUT_MS = 5_000
+_request_decoder: msgspec.msgpack.Decoder[peer.Request] = msgspec.msgpack.Decoder(peer.Request)
+_answer_decoder: msgspec.msgpack.Decoder[peer.Answer] = msgspec.msgpack.Decoder(peer.Answer)
+
+
+def decode_request(data: bytes) -> peer.Request:
+    """Decode a request. Raises WireError unless `data` is exactly one canonically encoded request."""
+    return decode_with(_request_decoder, data, "peer request")
+
+
+def decode_answer(data: bytes) -> peer.Answer:
+    try:
+        return decode_with(_answer_decoder, data, "a peer's answer")
+    except WireError as error:
+        raise Unavailable(error.detail) from None
+
+
+class _UnknownRequest(Unavailable):
+    """The other server could not decode the request, because it runs an older release."""
+
+
+@dataclass(frozen=True)
+class Peers:
+    """A client for the other nodes."""
+
+    consensus: Consensus
+    _legacy_servers: set[int] = field(default_factory=set)
+    """The servers that lack `GetInputShared`, the faster `GetInput` that uses a shared AES key instead of RSA."""
+
+    async def _call(self, server: int, request: peer.Request, kind: type[T]) -> T:
+        answer = decode_answer(await self.consensus.call(server, encode(request), TIMEOUT_MS))
+        if isinstance(answer, peer.Refusal):
+            error_type = _UnknownRequest if answer.code == WireError.code else Unavailable
+            raise error_type(f"server {server} refuses: {answer.detail}")
+        if not isinstance(answer, kind):
+            raise Unavailable(f"server {server} answered with a {type(answer).__name__}")
+        return answer
+
+    async def _download(
+        self, server: int, request_at: Callable[[int], peer.Request], kind: type[Part], limit: int
+    ) -> tuple[Part, bytes]:
+        """Download data in chunks, at most `limit` bytes. Return the first answer and the complete data.
+
+        `request_at` builds the request for the chunk at a given offset.
+        """
+        first = part = await self._call(server, request_at(0), kind)
+        data = bytearray()
+        while True:
+            data += part.data
+            stalled = not part.data and len(data) < part.total
+            if part.total > limit or len(data) > part.total or stalled:
+                raise Unavailable(f"a peer announced {part.total} octets and sent {len(data)}")
+            if len(data) == part.total:
+                return first, bytes(data)
+            part = await self._call(server, request_at(len(data)), kind)
+
+    async def describe(self, server: int) -> peer.Description:
+        return await self._call(server, peer.Describe(), peer.Description)
+
+    async def module(self, server: int, digest: bytes) -> bytes:
+        """Fetch a module and verify it against its digest."""
+        _, data = await self._download(server, lambda offset: peer.GetModule(digest, offset), peer.Chunk, MAX_MODULE)
+        if keccak(data) != digest:
+            raise Unavailable(f"server {server} sent a module that does not match {digest.hex()}")
+        return data
+
+    async def sealed_input(self, server: int, offer_id: bytes, input_digest: bytes) -> tuple[Envelope, bytes]:
+        """Fetch an input that `server` reseals for our node alone. Return it and the key (SPKI) for the result."""
+        if server not in self._legacy_servers:
+            try:
+                return await self._download_input(server, peer.GetInputShared, offer_id, input_digest)
+            except _UnknownRequest:
+                self._legacy_servers.add(server)
+        return await self._download_input(server, peer.GetInput, offer_id, input_digest)
+
+    async def _download_input(
+        self, server: int, request_type: type[peer.GetInput | peer.GetInputShared], offer_id: bytes, input_digest: bytes
+    ) -> tuple[Envelope, bytes]:
+        first, ciphertext = await self._download(
+            server, lambda offset: request_type(offer_id, offset), peer.InputAnswer, MAX_INPUT
+        )
+        try:
+            envelope = msgspec.structs.replace(decode(first.head, Envelope), ciphertext=ciphertext)
+        except WireError as error:
+            raise Unavailable(f"server {server}: {error.detail}") from None
+        if envelope.cipher_digest != input_digest:
+            raise Unavailable(f"server {server} sent an input that does not match {input_digest.hex()}")
+        return envelope, first.result_key
+
+    async def hold(self, server: int, result: ResultRecord) -> peer.Kept:
+        """Send a sealed result for `server` to hold. Return its last answer, which has its signed confirmation."""
+        offer_id, code, digest, envelope = result.offer_id, result.code, result.result_digest, result.envelope
+        data = encode(envelope)
+        for offset in range(0, len(data), peer.CHUNK):
+            chunk = data[offset : offset + peer.CHUNK]
+            request = peer.HoldResult(offer_id, code, digest, envelope.cipher_digest, len(data), offset, chunk)
+            reply = await self._call(server, request, peer.Kept)
+        if reply.signature is None:
+            raise Unavailable(f"server {server} did not confirm the whole result")
+        return reply
+
+    async def sealed_result(self, server: int, offer_id: bytes, cipher_digest: bytes) -> tuple[Envelope, bytes]:
+        """Fetch (envelope, result digest) from a holder. The envelope is verified against `cipher_digest`."""
+        first, data = await self._download(
+            server, lambda offset: peer.GetResult(offer_id, offset), peer.ResultAnswer, MAX_SEALED_RESULT
+        )
+        try:
+            envelope = decode(data, Envelope)
+        except WireError as error:
+            raise Unavailable(f"server {server}: {error.detail}") from None
+        if envelope.cipher_digest != cipher_digest:
+            raise Unavailable(f"server {server} sent a result that does not match {cipher_digest.hex()}")
+        return envelope, first.result_digest
+
+    async def first_of(self, servers: list[int], ask: Callable[[int], Awaitable[T]]) -> T:
+        """Try the servers in order and return the first answer. Raises Unavailable if all fail."""
+        errors: list[str] = []
+        for server in servers:
+            try:
+                return await ask(server)
+            except Unavailable as error:
+                errors.append(error.detail)
+                await asyncio.sleep(0)  # `ask` may fail without suspending, so let other tasks run
+        raise Unavailable("; ".join(errors) or "no server holds it")

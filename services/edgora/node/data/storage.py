@@ -1,0 +1,150 @@
+"""Stores bulk data for others and enforces the disk quotas (security.md).
+
+An account is authenticated by its signature on an upload, or by its task on the ledger. Every other uploader is a
+stranger. Each storage area (modules, inputs, results, logs) has a quota, and all strangers share a small part of it.
+When a quota is full, the least recently used blobs are evicted, except those that an unfinished task needs. An evicted
+module is fetched again from a server that has it.
+
+A module's key is its digest; any other blob's key is its task's offer id. An owner is an account's address (bytes) or a
+stranger's network address (str).
+"""
+
+import asyncio
+from collections.abc import Mapping
+
+from edgora.market.model.records import FINISHED, UNFINISHED
+from edgora.node.data.quota import Owner, Quota
+from edgora.node.limits.threads import to_thread_if_large
+from edgora.node.view.follower import AppliedBlock
+from edgora.node.view.member import Member
+from edgora.ports.blobs import Blobs, StorageArea
+from edgora.wire.errors import TooMany
+from edgora.wire.market.events import TaskOpened
+
+__all__ = ["Storage"]
+
+STRANGER_DIVISOR = 16
+"""All strangers together get 1/STRANGER_DIVISOR of each quota."""
+NOBODY = b""
+"""The placeholder owner of blobs that belong to no task, such as modules that this node fetched."""
+STARTUP_OWNER = ""
+"""The placeholder stranger who owns the inputs that were on disk at startup and belong to no task."""
+
+
+class Storage:
+    """Writes and deletes blobs within the quotas. To read, use `blobs`."""
+
+    def __init__(self, member: Member, blobs: Blobs, quota: Mapping[StorageArea, int]) -> None:
+        """`quota` is the size of each storage area in bytes."""
+        self._member, self.blobs = member, blobs
+        is_needed = dict.fromkeys(StorageArea, self._is_task_unfinished) | {StorageArea.MODULES: self._is_module_in_use}
+        self._account_quotas = {
+            area: Quota(quota[area] - quota[area] // STRANGER_DIVISOR, is_needed[area]) for area in StorageArea
+        }
+        self._stranger_quotas = {area: Quota(quota[area] // STRANGER_DIVISOR, is_needed[area]) for area in StorageArea}
+        self._evicted: set[tuple[StorageArea, bytes]] = set()
+        """Evicted blobs. Their files are deleted before the next write."""
+        self._write_lock = asyncio.Lock()
+        self._needed_modules = frozenset[bytes]()
+        """The modules of unfinished tasks, as of `_modules_height`."""
+        self._modules_height = -1
+        self._index_stored_blobs()
+        member.follower.listen(self._on_block)
+
+    def _index_stored_blobs(self) -> None:
+        """Charge the blobs that are already on disk to their owners, oldest first."""
+        for area in StorageArea:
+            for stored in sorted(self.blobs.all(area), key=lambda stored: stored.stored_ms):
+                payer = self._payer(stored.key)
+                if payer != NOBODY or area is not StorageArea.INPUTS:
+                    self._account_quotas[area].add_existing(payer, stored.key, stored.octets)
+                else:  # an uploaded input may never become a task
+                    self._stranger_quotas[area].add_existing(STARTUP_OWNER, stored.key, stored.octets)
+
+    async def put(
+        self, area: StorageArea, key: bytes, data: bytes, owner: Owner | None = None, *, durable: bool = True
+    ) -> None:
+        """Store a blob. Raises TooMany if it does not fit the quota.
+
+        If `owner` is None, the blob is charged to the UE of its task, or to NOBODY if there is no such task. A write
+        that has started completes even if the caller is cancelled.
+        """
+        owner = self._payer(key) if owner is None else owner
+        accounts, strangers = self._account_quotas[area], self._stranger_quotas[area]
+        if isinstance(owner, bytes):  # an account, not a stranger
+            self._evicted |= {(area, victim) for victim in accounts.add(owner, key, len(data))}
+            strangers.drop(key)
+        elif key not in accounts:  # a blob that an account pays for stays with that account
+            self._evicted |= {(area, victim) for victim in strangers.add(owner, key, len(data))}
+        await asyncio.shield(self._write_serialized(area, key, data, durable))
+
+    async def _write_serialized(self, area: StorageArea, key: bytes, data: bytes, durable: bool) -> None:
+        async with self._write_lock:
+            self._evicted.discard((area, key))
+            evicted = self._evicted.copy()
+            try:
+                await to_thread_if_large(len(data), self._write, evicted, area, key, data, durable)
+            except BaseException:
+                self._drop(area, key)
+                raise
+            self._evicted -= evicted
+            if key not in self._account_quotas[area] and key not in self._stranger_quotas[area]:
+                self._evicted.add((area, key))  # it was evicted during the write
+
+    def _write(
+        self, evicted: set[tuple[StorageArea, bytes]], area: StorageArea, key: bytes, data: bytes, durable: bool
+    ) -> None:
+        for victim_area, victim in evicted:
+            self.blobs.delete(victim_area, victim)
+        self.blobs.put(area, key, data, durable=durable)
+
+    def _drop(self, area: StorageArea, key: bytes) -> None:
+        self._account_quotas[area].drop(key)
+        self._stranger_quotas[area].drop(key)
+
+    async def delete(self, area: StorageArea, key: bytes) -> None:
+        self._drop(area, key)
+        await asyncio.to_thread(self.blobs.delete, area, key)
+
+    def has(self, area: StorageArea, key: bytes) -> bool:
+        return (area, key) not in self._evicted and self.blobs.has(area, key)
+
+    def touch(self, area: StorageArea, key: bytes) -> None:
+        """Mark a blob as recently used, so that it is evicted later than others."""
+        self._account_quotas[area].touch(key)
+        self._stranger_quotas[area].touch(key)
+
+    def claim(self, area: StorageArea, key: bytes, owner: bytes) -> None:
+        """Move a stranger's upload to the account `owner`, if it fits the quota for accounts."""
+        octets = self._stranger_quotas[area].size_of(key)
+        if octets:
+            try:
+                evicted = self._account_quotas[area].add(owner, key, octets)
+            except TooMany:
+                return
+            self._evicted |= {(area, victim) for victim in evicted}
+            self._stranger_quotas[area].drop(key)
+
+    def _on_block(self, applied: AppliedBlock) -> None:
+        for item in applied.events:
+            if isinstance(item.event, TaskOpened):
+                offer = item.event.offer
+                self.claim(StorageArea.INPUTS, item.event.offer_id, offer.ue)
+                self.claim(StorageArea.MODULES, offer.module_digest, offer.ue)
+
+    def _payer(self, key: bytes) -> bytes:
+        """Return the UE of the task whose offer id is `key`, or NOBODY if there is no such task."""
+        record = self._member.follower.archive.tasks.peek(key)
+        return NOBODY if record is None else record.offer.ue
+
+    def _is_task_unfinished(self, key: bytes) -> bool:
+        task = self._member.market.task(key)
+        return task is not None and task.state not in FINISHED
+
+    def _is_module_in_use(self, module: bytes) -> bool:
+        height = self._member.follower.height
+        if self._modules_height != height:
+            tasks = self._member.market.tasks(*UNFINISHED)
+            self._needed_modules = frozenset(task.offer.module_digest for task in tasks)
+            self._modules_height = height
+        return module in self._needed_modules

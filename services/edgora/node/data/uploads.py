@@ -1,0 +1,168 @@
+"""Validates and stores uploads of sealed inputs.
+
+A node accepts a task's input if the node is the source, the server that the offer names for the upload. It also accepts
+the input of a task that it must run, in case the source does not forward it. An upload is never decrypted: the node
+receives and stores only ciphertext (security.md).
+"""
+
+from collections.abc import Callable
+
+from edgora.crypto.keys import SealingPublicKey, parse_public_key
+from edgora.crypto.seal import Envelope, SealError
+from edgora.market.duties import may_fetch_input
+from edgora.node.data.bulk import Bulk
+from edgora.node.data.content_keys import ContentKeys
+from edgora.node.data.quota import Owner
+from edgora.node.data.records import InputRecord, context_of
+from edgora.node.limits.load_shedding import LoadShedder
+from edgora.node.view import resources
+from edgora.node.view.member import Member
+from edgora.node.view.queries import account_of
+from edgora.ports.blobs import StorageArea
+from edgora.ports.tracing import Stage
+from edgora.wire import rest
+from edgora.wire.encoding.codec import encode
+from edgora.wire.errors import EdgoraError, Refused, RuleRefused, TooLarge
+from edgora.wire.market.transactions import MAX_DEADLINE_MS, MAX_INPUT, Offer, Stored
+
+__all__ = ["Uploads", "parse_result_key", "validate_input"]
+
+
+def parse_result_key(spki: str, offer: Offer) -> SealingPublicKey:
+    """Parse the public key that a task's result is sealed to. Raises Refused unless the offer names this key."""
+    try:
+        key = parse_public_key(resources.unhex(spki, "result_key"))
+    except EdgoraError as error:
+        raise Refused(error.detail, field="result_key", fix="send the SPKI DER of an RSA-3072 key") from None
+    if key.digest != offer.result_key:
+        raise Refused(
+            f"result_key hashes to 0x{key.digest.hex()}, the offer names 0x{offer.result_key.hex()}",
+            field="result_key",
+            fix="send the key whose keccak equals offer.result_key",
+        )
+    return key
+
+
+def validate_input(member: Member, digest: str, upload: rest.InputUpload) -> InputRecord:
+    """Validate an upload to /v1/inputs/{digest} and return the record to store. Raises Refused."""
+    offer = resources.offer_of(upload.offer)
+    _check_offer(member, digest, offer)
+    try:
+        envelope = Envelope.from_jwe(upload.envelope)
+    except EdgoraError as error:
+        error.field = f"envelope.{error.field}" if error.field else "envelope"
+        raise
+    _check_envelope(member, offer, envelope)
+    return InputRecord(offer, envelope, parse_result_key(upload.result_key, offer).spki)
+
+
+def _check_offer(member: Member, digest: str, offer: Offer) -> None:
+    now = member.clock.now_ms()
+    if resources.unhex(digest, "digest") != offer.input_digest:
+        raise Refused(
+            "the path names another digest than the offer",
+            field="offer.input_digest",
+            fix="put to /v1/inputs/{offer.input_digest}",
+        )
+    if offer.source != member.index and not _must_run(member, offer):
+        raise Refused(
+            f"the offer's source is server {offer.source}, this is server {member.index}",
+            field="offer.source",
+            fix=f"upload to server {offer.source}, or sign an offer with source {member.index}",
+        )
+    if not 1 <= offer.input_octets <= MAX_INPUT:
+        raise TooLarge(
+            f"input_octets {offer.input_octets} is not within 1..{MAX_INPUT}",
+            field="offer.input_octets",
+            fix="send a smaller input",
+        )
+    if not now < offer.deadline_ms <= now + MAX_DEADLINE_MS:
+        raise Refused(
+            f"deadline {offer.deadline_ms} is not within the hour after now, {now}",
+            field="offer.deadline_ms",
+            fix="compute deadlines from time_ms of GET /v1/info",
+        )
+
+
+def _must_run(member: Member, offer: Offer) -> bool:
+    return may_fetch_input(member.market, offer.digest(member.genesis.market_domain()), member.index)
+
+
+def _check_envelope(member: Member, offer: Offer, envelope: Envelope) -> None:
+    if len(envelope.ciphertext) != offer.input_octets:
+        raise Refused(
+            f"the ciphertext has {len(envelope.ciphertext)} octets, the offer says {offer.input_octets}",
+            field="offer.input_octets",
+            fix="set input_octets to the ciphertext's length",
+        )
+    if envelope.cipher_digest != offer.input_digest:
+        raise Refused(
+            f"iv, ciphertext and tag hash to 0x{envelope.cipher_digest.hex()}, not to the offer's input digest",
+            field="envelope.ciphertext",
+            fix="set input_digest to keccak(iv || ciphertext || tag) of what you send",
+        )
+    if envelope.aad != context_of(member.genesis, offer).aad():
+        raise Refused(
+            "the envelope is sealed for another chain, consortium, UE, nonce or module",
+            field="envelope.aad",
+            fix="seal with aad = abi.encode(chainId, genesisId, ue, nonce, moduleDigest) of this offer",
+        )
+
+
+class Uploads:
+    """Accepts input uploads from clients."""
+
+    def __init__(self, member: Member, bulk: Bulk, keys: ContentKeys, shedder: LoadShedder) -> None:
+        self._member, self._bulk, self._keys, self._shedder = member, bulk, keys, shedder
+
+    async def put(
+        self, digest: str, upload: rest.InputUpload, owner_of: Callable[[bytes], Owner]
+    ) -> tuple[rest.StoredInput, bool]:
+        """Store an input. Return this server's signed confirmation, and whether the input is new. Raises Refused.
+
+        `owner_of` maps the offer id to the uploader whose quota is charged.
+        """
+        self._shedder.check_capacity()
+        with self._shedder.track_request():
+            return await self._put(digest, upload, owner_of)
+
+    async def _put(
+        self, digest: str, upload: rest.InputUpload, owner_of: Callable[[bytes], Owner]
+    ) -> tuple[rest.StoredInput, bool]:
+        member, genesis = self._member, self._member.genesis
+        start_ms = member.clock.now_ms()
+        record = validate_input(member, digest, upload)
+        offer, module = record.offer, record.offer.module_digest
+        if offer.source == member.index and not self._bulk.has(StorageArea.MODULES, module):
+            raise RuleRefused(
+                f"this source does not have module 0x{module.hex()}",
+                rule="MODULE_UNKNOWN",
+                field="offer.module_digest",
+                fix=f"PUT /v1/modules/0x{module.hex()} here first",
+            )
+        await self._check_key(record)
+        offer_id = offer.digest(genesis.market_domain())
+        is_new = await self._bulk.store_upload(StorageArea.INPUTS, offer_id, encode(record), owner_of(offer_id))
+        member.record_span(
+            offer_id, Stage.STORE, start_ms, source=member.index, input_octets=offer.input_octets, fresh=is_new
+        )
+        stored = resources.build(
+            rest.StoredInput,
+            task=offer_id,
+            server=member.index,
+            stored=member.signer.sign(Stored(offer_id).digest(genesis.ledger_domain())),
+            keep_until_ms=offer.deadline_ms + genesis.market.keep_ms,
+            account=account_of(member, offer.ue),
+        )
+        return stored, is_new
+
+    async def _check_key(self, record: InputRecord) -> None:
+        """Check that the content key, which encrypts the input, is sealed to this server and matches the offer."""
+        try:
+            await self._keys.unwrap(record)
+        except SealError as error:
+            raise Refused(
+                error.detail,
+                field="envelope.recipients",
+                fix=f"seal the content key to {self._keys.current.public.kid} and commit to it in key_commit",
+            ) from None

@@ -1,0 +1,40 @@
+"""Builds the duties with which a server sells, allocates, mines and cleans up."""
+
+from edgora.compute.meter import calibrated_speed
+from edgora.node.data.parts import DataParts
+from edgora.node.duties.absences import AbsenceDuty
+from edgora.node.duties.adverts import Adverts
+from edgora.node.duties.audit_chain import AuditChains
+from edgora.node.duties.cleanup import Cleanup
+from edgora.node.duties.duty import Duty
+from edgora.node.duties.mining import MiningDuty
+from edgora.node.duties.old_keys import OldKeyCleanup
+from edgora.node.duties.rounds import Rounds
+from edgora.node.host.settings import NodeSettings
+from edgora.node.view.member import Member
+from edgora.ports.bus import Bus
+from edgora.ports.consensus import Consensus
+from edgora.ports.journal import Journal
+from edgora.wire.consortium.genesis import work_params
+
+__all__ = ["MarketParts"]
+
+
+class MarketParts:
+    def __init__(
+        self, member: Member, settings: NodeSettings, data: DataParts, consensus: Consensus, bus: Bus, journal: Journal
+    ) -> None:
+        def measure_speed() -> int:
+            return settings.measured_speed or calibrated_speed(settings.advert.slots)
+
+        self.audit_chains = AuditChains(journal)
+        self.rounds = Rounds(member, bus)
+        self.duties: list[Duty] = [
+            Adverts(member, self.audit_chains, settings.advert, measure_speed),
+            self.rounds,
+            AbsenceDuty(member, consensus),
+            OldKeyCleanup(member, data.content_keys, data.storage.blobs, settings.sealing_key_file, data.document_hash),
+            Cleanup(member, data.storage),
+        ]
+        if (params := work_params(member.genesis)) is not None:
+            self.duties.append(MiningDuty(member, bus, params))

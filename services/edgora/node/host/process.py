@@ -1,0 +1,118 @@
+"""Helpers for a node's consensus and API processes: reading keys, stopping on a signal, reporting fatal errors."""
+
+import asyncio
+import re
+import signal
+import sys
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from pathlib import Path
+from typing import Any
+
+from edgora.crypto.keys import BadKey, SealingKey
+from edgora.crypto.sign import SigningKey
+from edgora.node.host.gc_tuning import short_gc_pauses
+from edgora.wire.consortium.genesis import Genesis
+from edgora.wire.errors import EdgoraError, Refused
+
+__all__ = [
+    "read_file",
+    "read_genesis",
+    "read_sealing_key",
+    "read_secret",
+    "read_signing_key",
+    "retired_key_files",
+    "run_main",
+    "stop_on_signal",
+    "wait_until_stopped",
+]
+
+
+def read_file(path: Path, setting: str) -> bytes:
+    """Read the file that `setting` names. Raises Refused if it cannot be read."""
+    try:
+        return path.read_bytes()
+    except OSError as error:
+        raise Refused(f"{setting}: {path} cannot be read: {error.strerror}", field=setting) from None
+
+
+def retired_key_files(sealing_key_file: Path) -> Sequence[Path]:
+    """Return the files of the retired sealing (RSA encryption) keys, newest first.
+
+    They are next to `sealing_key_file` and numbered: sealing.1.pem, sealing.2.pem and so on. The highest number is the
+    newest.
+    """
+    pattern = re.compile(rf"{re.escape(sealing_key_file.stem)}\.([0-9]+){re.escape(sealing_key_file.suffix)}")
+    numbered = {int(m[1]): path for path in sealing_key_file.parent.iterdir() if (m := pattern.fullmatch(path.name))}
+    return [numbered[number] for number in sorted(numbered, reverse=True)]
+
+
+def read_genesis(path: Path) -> Genesis:
+    return Genesis.from_bytes(read_file(path, "genesis_file"))
+
+
+def read_secret(path: Path, setting: str) -> bytes:
+    """Read a 32-byte secret that is stored in hex. Error messages never include the secret."""
+    try:
+        secret = bytes.fromhex(read_file(path, setting).decode().strip().removeprefix("0x"))
+    except ValueError:
+        secret = b""
+    if len(secret) != 32:
+        raise Refused(f"{setting}: {path} does not hold a secret of 32 octets in hex", field=setting)
+    return secret
+
+
+def read_signing_key(path: Path, setting: str) -> SigningKey:
+    try:
+        return SigningKey(read_secret(path, setting))
+    except ValueError:
+        raise Refused(f"{setting}: {path} does not hold a secp256k1 secret", field=setting) from None
+
+
+def read_sealing_key(path: Path, setting: str) -> SealingKey:
+    try:
+        return SealingKey.from_pem(read_file(path, setting))
+    except BadKey as error:
+        raise Refused(f"{setting}: {path}: {error.detail}", field=setting) from None
+
+
+def stop_on_signal() -> asyncio.Event:
+    """Return an event that is set on SIGTERM or SIGINT."""
+    stop = asyncio.Event()
+    loop = asyncio.get_running_loop()
+    for number in (signal.SIGTERM, signal.SIGINT):
+        loop.add_signal_handler(number, stop.set)
+    return stop
+
+
+async def wait_until_stopped(stop: asyncio.Event, *jobs: Awaitable[None]) -> None:
+    """Wait until `stop` is set or one of `jobs` finishes. If that job raised an error, raise it here."""
+    stopped = asyncio.ensure_future(stop.wait())
+    futures: list[asyncio.Future[Any]] = [stopped, *(asyncio.ensure_future(job) for job in jobs)]
+    try:
+        done, _ = await asyncio.wait(futures, return_when=asyncio.FIRST_COMPLETED)
+        for future in done:
+            await future
+    finally:
+        stopped.cancel()  # the caller ends the jobs
+
+
+def _new_loop() -> asyncio.AbstractEventLoop:
+    try:
+        import uvloop
+    except ImportError:  # uvloop is not available on Windows
+        return asyncio.new_event_loop()
+    return uvloop.new_event_loop()
+
+
+def run_main(work: Callable[[], Coroutine[object, object, None]]) -> int:
+    """Run `work` as the main coroutine of a process, and return the exit status.
+
+    The status is 0 after a normal stop, 2 if the node refused to start, and 1 if an error stopped the node.
+    """
+    try:
+        with short_gc_pauses(), asyncio.Runner(loop_factory=_new_loop) as runner:
+            runner.run(work())
+    except EdgoraError as error:
+        sys.stderr.write(f"{error.detail}\n" + (f"{error.fix}\n" if error.fix else ""))
+        return 2 if isinstance(error, Refused) else 1
+    return 0

@@ -1,0 +1,1 @@
+"""Computing tasks, as their executor or as an auditor."""

@@ -1,0 +1,163 @@
+"""Drawing auditors and auditing: how results are checked by computing them again (market.md 5).
+
+Each result has a witness: the server whose DRAW transaction decides whether the result is audited, and by whom. The
+DRAW reveals the next value of the witness's audit chain, a hash chain whose tip is on the ledger.
+
+As an auditor, this server gets the input's key from the executor, runs the task again and files its own result,
+whatever the executor filed. If it gets no key that opens the input, it files NO_KEY.
+
+The result codes WALL (out of wall-clock time) and UNAVAILABLE only mean that this machine could not run the task, so
+they are not filed. After a missed audit this server only has to file a new advert, but a wrong result would cost its
+stake.
+"""
+
+import asyncio
+import logging
+
+from msgspec.structs import replace
+
+from edgora.crypto.results import proof_of_run
+from edgora.market.duties import AuditDuty, audits_owed, draw_due
+from edgora.node.data.bulk import Bulk
+from edgora.node.duties.audit_chain import AuditChains
+from edgora.node.duties.workers import TaskWorkers
+from edgora.node.runs.task_run import NO_DIGEST, RunOutcome, TaskRunner
+from edgora.node.view.member import Member
+from edgora.ports.tracing import Stage
+from edgora.wire.errors import Unavailable
+from edgora.wire.ledger.blocks import Kind
+from edgora.wire.market.events import AdvertFiled, AuditDrawn, AuditMissed, Event, ResultFiled, TaskEnded, Verdict
+from edgora.wire.market.transactions import DETERMINISTIC_CODES, Draw, ResultCode, ResultHash, audit_digest, code_name
+
+__all__ = ["Audits", "Draws"]
+
+_log = logging.getLogger("edgora.duty.audits")
+RETRY_S = 0.5
+"""The pause before a failed fetch or a failed audit is tried again."""
+KEY_LEAD_MS = 1_000
+"""If the input is still unavailable this long before the audit's deadline, the auditor files NO_KEY."""
+MAX_DRAW_DELAY_MS = 250
+"""The maximum delay of a DRAW, so that one DRAW can cover several results."""
+
+
+class Draws:
+    """Files a DRAW for the results of which this server is the witness."""
+
+    name = "draws"
+
+    def __init__(self, member: Member, audit_chains: AuditChains) -> None:
+        self._member, self._audit_chains = member, audit_chains
+        self.says = "no result waits for our draw"  # the status line that /v1/status shows
+        self._alarm = member.follower.wakeup_on(ResultFiled, AdvertFiled, concerns=self._is_relevant)
+        """An asyncio event that each relevant ledger event sets, to wake `run`."""
+
+    async def run(self) -> None:
+        """File one DRAW for all waiting results. First wait for more, up to an eighth of the time limit `draw_ms`."""
+        member = self._member
+        while True:
+            if draw_due(member.market, member.index):
+                await asyncio.sleep(min(MAX_DRAW_DELAY_MS, member.genesis.market.draw_ms / 8) / 1_000)
+            self._alarm.clear()
+            server = member.own_record
+            waiting = draw_due(member.market, member.index)
+            if server is None or server.tip is None or not waiting:
+                await self._alarm.wait()
+                continue
+            preimage = self._audit_chains.preimage(server.tip)
+            if preimage is None:
+                self.says = "our audit chain is used up or its seed is lost; a new advert will renew it"
+                await self._alarm.wait()
+                continue
+            receipt = await member.submit_tx(Kind.DRAW, Draw(preimage, member.follower.height))
+            self.says = f"drew for {len(waiting)} results: {code_name(receipt.code)}"
+
+    def _is_relevant(self, event: Event) -> bool:
+        """Whether the event is a result that needs our DRAW, or our own advert, which may commit a new audit chain."""
+        if isinstance(event, ResultFiled):
+            return event.witness == self._member.index
+        return isinstance(event, AdvertFiled) and event.server == self._member.index
+
+
+class Audits:
+    """Runs the audits for which this server was drawn, and files their results."""
+
+    name = "audits"
+
+    def __init__(self, member: Member, bulk: Bulk, runner: TaskRunner) -> None:
+        self._member, self._bulk, self._runner = member, bulk, runner
+        self.says = "no audit to run"
+        self._alarm = member.follower.wakeup_on(AuditDrawn, AuditMissed, Verdict, TaskEnded, concerns=self._is_relevant)
+        self._workers = TaskWorkers(_log, "audit failed", self._alarm.set)
+        self._finished: set[AuditDuty] = set()
+        """The audits that we have run and that the ledger still lists. They are not started again."""
+
+    async def run(self) -> None:
+        """Start the audits for which this server was drawn, and cancel those that are no longer needed."""
+        member = self._member
+        try:
+            while True:
+                self._alarm.clear()
+                owed = {duty.offer_id: duty for duty in audits_owed(member.market, member.index)}
+                self._finished.intersection_update(owed.values())
+                self._workers.keep_only(owed)
+                for offer_id, duty in owed.items():
+                    if offer_id not in self._workers and duty not in self._finished:
+                        self._workers.start(offer_id, self._audit_and_file(duty))
+                self.says = f"{len(self._workers)} audits in progress" if self._workers else "no audit to run"
+                await self._alarm.wait()
+        finally:
+            await self._workers.stop()
+
+    def _is_relevant(self, event: Event) -> bool:
+        """Whether the event draws this server as an auditor, or concerns a task that this server is auditing."""
+        if isinstance(event, AuditDrawn):
+            return any(auditor.server == self._member.index for auditor in event.auditors)
+        return isinstance(event, (AuditMissed, Verdict, TaskEnded)) and event.offer_id in self._workers
+
+    async def _audit_and_file(self, duty: AuditDuty) -> None:
+        began_ms = self._member.clock.now_ms()
+        offer_id = duty.offer_id
+        try:
+            result = await self._run_again(duty)
+        except Exception:
+            await asyncio.sleep(RETRY_S)  # delay the retry: `run` restarts the audit as soon as this worker ends
+            raise
+        index = self._member.index
+        code = result.code.name
+        self._member.record_span(
+            offer_id, Stage.AUDIT, began_ms, index, code=code, fuel_used=result.fuel_used, executor=duty.executor
+        )
+        self._finished.add(duty)
+        if result.code not in DETERMINISTIC_CODES and result.code is not ResultCode.NO_KEY:
+            _log.warning("audit not filed", extra={"task": offer_id, "detail": result.detail})
+            return
+        filing = ResultHash(offer_id, int(result.code), result.digest, result.fuel_used)
+        # A proof of a run is a signature by a key that only running the task reveals; it travels in `held`. If the
+        # executor gave one, so do we, and our digest also covers the sealed (encrypted) result.
+        if duty.needs_proof and result.sealed_output is not None and result.proof_key is not None:
+            proof = proof_of_run(result.proof_key, offer_id, index, self._member.genesis.ledger_domain())
+            filing = replace(
+                filing, result_digest=audit_digest(result.digest, result.sealed_output.cipher_digest), held=(proof,)
+            )
+        receipt = await self._member.submit_tx(Kind.RESULT_HASH, filing, offer_id=offer_id)
+        _log.info("audit filed", extra={"task": offer_id, "result": code, "rule": code_name(receipt.code)})
+
+    async def _run_again(self, duty: AuditDuty) -> RunOutcome:
+        """Fetch the input and run the task. The outcome is NO_KEY if the input cannot be fetched in time or opened."""
+        member, offer = self._member, duty.offer
+        holders = [duty.executor, offer.source]
+        while True:
+            try:
+                record = await self._bulk.sealed_input(duty.offer_id, offer, holders)
+                break
+            except Unavailable as error:
+                if member.ledger_ms() + KEY_LEAD_MS >= duty.by_ms:
+                    return RunOutcome(ResultCode.NO_KEY, detail=error.detail)
+                await asyncio.sleep(RETRY_S)
+        module = offer.module_digest
+        servers = [*holders, *(server.id for server in member.market.servers())]
+        wasm = None if self._runner.has_module(module) else await self._bulk.fetch_module(module, servers)
+        result = await self._runner.run(record, wasm, duty.by_ms - member.ledger_ms())
+        if result.code is ResultCode.UNAVAILABLE and result.digest == NO_DIGEST:  # the input did not open
+            return RunOutcome(ResultCode.NO_KEY, detail=result.detail)
+        return result

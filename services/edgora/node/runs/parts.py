@@ -1,0 +1,29 @@
+"""Builds the duties that compute tasks and audit those of others."""
+
+from edgora.node.data.bulk import Bulk
+from edgora.node.duties.audit_chain import AuditChains
+from edgora.node.duties.duty import Duty
+from edgora.node.host.settings import NodeSettings
+from edgora.node.runs.audits import Audits, Draws
+from edgora.node.runs.pacing import Pacing
+from edgora.node.runs.runs import Runs
+from edgora.node.runs.task_run import TaskRunner
+from edgora.node.view.member import Member
+from edgora.ports.bus import Bus
+
+__all__ = ["RunParts"]
+
+
+class RunParts:
+    def __init__(
+        self,
+        member: Member,
+        settings: NodeSettings,
+        bulk: Bulk,
+        runner: TaskRunner,
+        audit_chains: AuditChains,
+        bus: Bus,
+    ) -> None:
+        self.pacing = Pacing(member, bus, settings.advert.speed)
+        self.runs = Runs(member, bulk, runner, self.pacing)
+        self.duties: list[Duty] = [self.runs, Draws(member, audit_chains), Audits(member, bulk, runner), self.pacing]

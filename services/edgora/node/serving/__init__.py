@@ -1,0 +1,1 @@
+"""What a server does for clients, without HTTP: transactions, tasks, event streams and its status."""

@@ -1,0 +1,109 @@
+"""The health of this node: /v1/status, /readyz and gauges for /metrics (ledger.md 18, market.md 7).
+
+A node has two halves. The consensus half orders blocks; the API half, where this code runs, follows them.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+
+from edgora.market.reasons import reason_sentence
+from edgora.node.chain.facts import ChainFacts
+from edgora.node.chain.memory import ChainMemory
+from edgora.node.duties.duty import Duty
+from edgora.node.view import resources
+from edgora.node.view.member import Member
+from edgora.node.view.queries import consensus_sentence
+from edgora.ports.consensus import Consensus
+from edgora.wire import rest
+from edgora.wire.errors import Unavailable
+from edgora.wire.market.transactions import Reason, TaskState
+
+__all__ = ["Health", "Standing"]
+
+
+class Health:
+    """Combines the status of consensus, of the ledger state and of the duties, the node's background jobs."""
+
+    def __init__(
+        self, member: Member, consensus: Consensus, duties: Sequence[Duty], running: Callable[[], int]
+    ) -> None:
+        """`running` returns the number of tasks that this node is working on."""
+        self._member, self._consensus, self._duties, self._count_running = member, consensus, duties, running
+
+    async def status(self) -> rest.Status:
+        """Return the body of /v1/status. Raises Unavailable if the consensus half cannot be reached."""
+        status = await self._consensus.status()
+        market, follower = self._member.market, self._member.follower
+        chain_seen = follower.chain_seen(self._member.clock.now_ms())
+        unseen_text = reason_sentence(Reason("CHAIN_NOT_SEEN_SINCE", "", (market.chain_seen_ms(),)))
+        seen_text = "a quorum of validators sees the chain" if chain_seen else unseen_text
+        round_ = market.round_state()
+        trouble = self._chain_trouble()
+        missing_deposits = self._missing_deposits()
+        return resources.build(
+            rest.Status,
+            status,
+            sentence=consensus_sentence(status),
+            server=self._member.index,
+            follower_height=follower.height,
+            chain_seen=chain_seen,
+            chain_sentence=trouble or missing_deposits or seen_text,
+            chain_trouble=trouble,
+            chain_missing=missing_deposits,
+            open_tasks=len(market.core.state.open),
+            running=self._count_running(),
+            round=None if round_ is None else round_.instance.round,
+            duties={duty.name: duty.says for duty in self._duties},
+            voters=[resources.build(rest.Voter, voter) for voter in status.voters],
+        )
+
+    def chain_lag_s(self) -> int:
+        """Return how long an event of the contract is on the chain before this node attests it."""
+        return next((duty.lag_s for duty in self._duties if isinstance(duty, ChainFacts)), 0)
+
+    def _chain_memories(self) -> Iterator[ChainMemory]:
+        return (duty.memory for duty in self._duties if isinstance(duty, ChainFacts))
+
+    def _chain_trouble(self) -> str:
+        """Return how the chain differs from the one that the ledger knows and what to do, or "" if it does not."""
+        return next((f"{memory.trouble}; {memory.fix}" for memory in self._chain_memories() if memory.trouble), "")
+
+    def _missing_deposits(self) -> str:
+        """Return a message that lists the deposits still lost to a rollback of the chain, or "" if there are none."""
+        return next((memory.fact_log.lost_deposits_message for memory in self._chain_memories()), "")
+
+    def gauges(self) -> dict[str, float]:
+        """Return the market and chain gauges for /metrics. Ages run to the later of local and ledger time."""
+        market, now = self._member.market, self._member.ledger_ms()
+        unpaid_since = [task.ended_ms for task in market.tasks(TaskState.FINAL, TaskState.CERTIFIED)]
+        round_ = market.round_state()
+        return {
+            "open_tasks": len(market.core.state.open),
+            "round_age_seconds": 0.0 if round_ is None else max(0, now - round_.opened_ms) / 1000,
+            "unsettled_receipts": len(unpaid_since),
+            "unsettled_age_seconds": max(0, now - min(unpaid_since, default=now)) / 1000,
+            "chain_seen": float(self._member.follower.chain_seen(now)),
+            "chain_trouble": float(bool(self._chain_trouble())),
+        }
+
+    async def ready(self) -> rest.Health:
+        """Return the body of /readyz.
+
+        The node is ready if it has an active view, no alarm and a connected quorum, is not syncing, and the API half
+        lags by at most one consensus window of blocks.
+        """
+        try:
+            status = await self._consensus.status()
+        except Unavailable as error:
+            return rest.Health(ok=False, detail=f"the consensus half is away: {error.detail}")
+        height = self._member.follower.height
+        behind = status.committed_height - height
+        if status.alarm is not None:
+            return rest.Health(ok=False, detail=f"alarm: {status.alarm}")
+        if not status.view_active:
+            return rest.Health(ok=False, detail=consensus_sentence(status))
+        if status.waiting in {"SYNCING", "NO_QUORUM"} or behind > self._member.genesis.consensus.window:
+            return rest.Health(ok=False, detail=f"{behind} blocks behind; {consensus_sentence(status)}")
+        return rest.Health(ok=True, detail=f"height {height}")
+
+
+Standing = Health  # former name, kept for users' code

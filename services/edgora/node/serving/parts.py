@@ -1,0 +1,50 @@
+"""Builds the services behind the REST routes."""
+
+from collections.abc import Sequence
+
+from edgora.node.chain.parts import ChainParts
+from edgora.node.data.deliveries import Deliveries
+from edgora.node.data.parts import DataParts
+from edgora.node.data.uploads import Uploads
+from edgora.node.duties.duty import Duty
+from edgora.node.host.settings import LimitSettings
+from edgora.node.limits.load_shedding import LoadShedder
+from edgora.node.limits.rate_limits import TokenBuckets
+from edgora.node.runs.runs import Runs
+from edgora.node.serving.development import Faucet
+from edgora.node.serving.gateway import Gateway
+from edgora.node.serving.health import Health
+from edgora.node.serving.stream import EventStreams
+from edgora.node.serving.submissions import Submissions
+from edgora.node.view.member import Member
+from edgora.node.view.proofs import Proofs
+from edgora.node.view.queries import Queries
+from edgora.ports.consensus import Consensus
+
+__all__ = ["Services"]
+
+
+class Services:
+    def __init__(
+        self,
+        member: Member,
+        limits: LimitSettings,
+        consensus: Consensus,
+        data: DataParts,
+        chain: ChainParts,
+        runs: Runs,
+        duties: Sequence[Duty],
+        shedder: LoadShedder,
+        tx_limits: TokenBuckets,
+    ) -> None:
+        follower = member.follower
+        self.queries = Queries(member, runs.progress)
+        self.proofs = Proofs(follower)
+        self.gateway = Gateway(member.genesis, follower, consensus, tx_limits)
+        self.submissions = Submissions(member, self.gateway, chain.facts, self.queries, shedder)
+        self.health = Health(member, consensus, duties, lambda: runs.running)
+        self.streams = EventStreams(follower, limits.streams)
+        key = chain.faucet_key
+        self.faucet = None if key is None else Faucet(chain.chain, key, limits.faucet_wei, member.clock_s)
+        self.deliveries = Deliveries(follower, self.queries, self.proofs, data.bulk)
+        self.uploads = Uploads(member, data.bulk, data.content_keys, shedder)

@@ -1,0 +1,128 @@
+"""Inclusion proofs for transactions and receipts. Anyone with the list of validators can verify them offline."""
+
+from dataclasses import dataclass
+from typing import Literal
+
+from edgora.ledger.execution.proofs import prove_receipt, prove_tx
+from edgora.node.view import resources
+from edgora.node.view.follower import Follower
+from edgora.ports.store import StoredBlock
+from edgora.wire import rest
+from edgora.wire.encoding.codec import encode
+from edgora.wire.errors import NotFound, Unavailable
+from edgora.wire.ledger.blocks import Header, Receipt, ReceiptProof, TxProof
+
+__all__ = ["Proofs"]
+
+ProofName = Literal["TASK", "RESULT_HASH", "SETTLEMENT", "TX", "RECEIPT"]
+
+
+@dataclass(frozen=True)
+class Proofs:
+    """Builds proofs from stored blocks.
+
+    A proof raises NotFound if its transaction is in no stored block, and Unavailable if it is not certified yet.
+    """
+
+    follower: Follower
+
+    def _locate(self, tx_hash: bytes) -> tuple[StoredBlock, int]:
+        location = self.follower.locate_tx(tx_hash)
+        if location is None:
+            raise NotFound(
+                f"transaction 0x{tx_hash.hex()} is in no block that is stored here",
+                field="hash",
+                fix="wait for its receipt, or ask another node if it is an old one",
+            )
+        return location
+
+    def of_tx(self, tx_hash: str, name: ProofName = "TX") -> rest.Proof:
+        """Prove that a certified block contains the transaction."""
+        digest = resources.unhex(tx_hash, "hash")
+        stored, index = self._locate(digest)
+        signed = self.follower.signed_headers_from(stored.block.header.height)
+        if signed is None:
+            raise _not_certified(digest)
+        proof = prove_tx(stored.block, [r.tx_hash for r in stored.receipts], index, *signed)
+        return _proof_body(name, "tx", proof, stored.receipts[index])
+
+    def of_receipt(self, tx_hash: str, name: ProofName = "RECEIPT") -> rest.Proof:
+        """Prove that a certified header commits to the transaction's receipt."""
+        proof = self.for_contract(resources.unhex(tx_hash, "hash"))
+        return _proof_body(name, "receipt", proof, proof.receipt)
+
+    def for_contract(self, tx_hash: bytes) -> ReceiptProof:
+        """Return the same proof as `of_receipt`, in the form that the Ethereum contract accepts."""
+        stored, index = self._locate(tx_hash)
+        receipt = stored.receipts[index]
+        signed = self.follower.certified_by(receipt.height)
+        if signed is None:
+            raise _not_certified(tx_hash)
+        headers, certificate = signed
+        receipts, position = self._committed_receipts(headers[0], receipt)
+        return prove_receipt(receipts, position, headers, certificate)
+
+    def _committed_receipts(self, header: Header, receipt: Receipt) -> tuple[list[Receipt], int]:
+        """Return all receipts that `header` commits to, and the index of `receipt` among them.
+
+        A header commits to the receipts of the blocks after its parent's `exec_height`, up to its own `exec_height`.
+        """
+        parent = self.follower.store.headers(header.height - 1, header.height - 1)
+        covered_by_parent = parent[0].exec_height if parent else 0
+        receipts: list[Receipt] = []
+        for height in range(covered_by_parent + 1, header.exec_height + 1):
+            stored = self.follower.store.block(height)
+            if stored is None:
+                raise _not_certified(receipt.tx_hash)
+            receipts += stored.receipts
+        return receipts, receipts.index(receipt)
+
+    def of_task(self, task_id: str) -> rest.TaskProofs:
+        """Return the proofs for a task's TASK, RESULT_HASH and SETTLEMENT transactions, as far as they are certified.
+
+        Each transaction gets two proofs. The receipt proof shows that the ledger accepted it, and the transaction proof
+        shows its content.
+        """
+        archive = self.follower.archive
+        task = archive.task(resources.unhex(task_id, "id"))
+        # The archive learns a task's batch only once it is settled. Until then, the market's state has it.
+        live_task = self.follower.market.task(task.offer_id)
+        live_batch = live_task.batch if live_task else 0
+        batch = archive.batches.get(live_batch or task.batch or 0)  # 0 stands for no batch
+        tx_hashes: dict[ProofName, bytes | None] = {
+            "TASK": task.tx_hash,
+            "RESULT_HASH": task.result_tx,
+            "SETTLEMENT": batch.settlement_tx if batch else None,
+        }
+        items: list[rest.Proof] = []
+        for name, digest in tx_hashes.items():
+            if digest is not None:
+                tx_hash = resources.hex_of(digest)
+                try:
+                    items += [self.of_receipt(tx_hash, name), self.of_tx(tx_hash, name)]
+                except (NotFound, Unavailable):
+                    continue  # not certified yet, or its block is older than this node's store
+        members = self.follower.executor.members
+        validators = members.addresses_in(items[-1].epoch if items else members.epoch)
+        return resources.build(rest.TaskProofs, task=task_id, validators=validators, items=items)
+
+
+def _proof_body(name: ProofName, kind: str, proof: ReceiptProof | TxProof, receipt: Receipt) -> rest.Proof:
+    return resources.build(
+        rest.Proof,
+        receipt,
+        name=name,
+        kind=kind,
+        certified_height=proof.headers[-1].height,
+        epoch=proof.headers[-1].epoch,
+        proof=encode(proof),
+        receipt=resources.receipt(receipt),
+    )
+
+
+def _not_certified(tx_hash: bytes) -> Unavailable:
+    return Unavailable(
+        f"transaction 0x{tx_hash.hex()} is executed, its receipt is not certified yet",
+        field="hash",
+        fix="ask again in a moment",
+    )

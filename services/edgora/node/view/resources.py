@@ -1,0 +1,218 @@
+"""Converts ledger values to REST resources (wire.rest), and request bodies to ledger values.
+
+A function named after a resource, such as `block`, builds that resource. `offer_of`, `voucher_of` and `tx_of` parse a
+request body.
+"""
+
+from dataclasses import fields
+from enum import Enum
+from functools import cache
+from typing import Any, TypeVar, cast
+
+import msgspec
+
+from edgora.market.reasons import reason_sentence
+from edgora.node.view.archive import ArchivedEvent
+from edgora.ports.store import StoredBlock
+from edgora.wire import rest
+from edgora.wire.codes import code_name, refusal_numbers, refusal_sentence
+from edgora.wire.encoding.codec import encode, from_u96, to_u96
+from edgora.wire.errors import Refused
+from edgora.wire.ledger.blocks import Header, Kind, Receipt, SignedTx, Tx
+from edgora.wire.market.events import Choice
+from edgora.wire.market.transactions import Offer, Reason, RoundInstance, TaskState, VoucherPart
+
+__all__ = [
+    "block",
+    "build",
+    "choice",
+    "event",
+    "header",
+    "hex_of",
+    "instance",
+    "jsonable",
+    "kind_name",
+    "offer_body",
+    "offer_of",
+    "reason",
+    "receipt",
+    "state_name",
+    "tx",
+    "tx_of",
+    "unhex",
+    "voucher_of",
+]
+
+T = TypeVar("T")
+_JSON_SCALARS = frozenset((int, str, bool, type(None)))
+_WIDE_INT_LENGTHS = frozenset((12, 16))
+"""Byte strings of these lengths encode integers on the wire: u96 and u128."""
+
+
+def hex_of(octets: bytes) -> str:
+    return "0x" + octets.hex()
+
+
+def unhex(text: str, field: str) -> bytes:
+    """Parse a lowercase 0x-hex string. Raises Refused, naming `field`."""
+    try:
+        octets = bytes.fromhex(text[2:])
+    except ValueError:
+        octets = b""
+    if hex_of(octets) != text:  # also catches upper case and a missing prefix
+        raise Refused(f"{field} is not 0x-hex", field=field, fix="write octets as lower-case 0x-hex")
+    return octets
+
+
+def jsonable(value: object) -> Any:
+    """Convert a wire value for JSON: bytes to hex, wide integers to decimal strings, and structs to dictionaries.
+
+    Every byte string of length 12 or 16 is treated as an integer. Use `hex_of` for byte strings of variable length.
+    """
+    if type(value) in _JSON_SCALARS:
+        return value
+    if isinstance(value, bytes):
+        return str(from_u96(value)) if len(value) in _WIDE_INT_LENGTHS else hex_of(value)
+    if isinstance(value, Reason):
+        return jsonable_fields(value) | {"sentence": reason_sentence(value)}
+    if isinstance(value, msgspec.Struct):
+        return jsonable_fields(value)
+    if isinstance(value, Enum):
+        return value.name
+    if isinstance(value, (tuple, list)):
+        return [jsonable(item) for item in value]
+    return value
+
+
+def jsonable_fields(value: msgspec.Struct) -> dict[str, Any]:
+    """Convert a struct's fields with `jsonable`. A member of a tagged union also gets its class name as "type"."""
+    fields = {name: jsonable(getattr(value, name)) for name in value.__struct_fields__}
+    tag = value.__struct_config__.tag
+    return {"type": type(value).__name__, **fields} if tag is not None else fields
+
+
+@cache
+def _field_names(kind: type[Any]) -> tuple[str, ...]:
+    return tuple(field.name for field in fields(kind))
+
+
+def build(resource_type: type[T], source: object = None, /, **overrides: object) -> T:
+    """Build the resource `resource_type` from the same-named attributes of `source`, converted with `jsonable`.
+
+    `overrides` replaces fields, or supplies those that `source` lacks.
+    """
+    values = {
+        name: overrides[name] if name in overrides else getattr(source, name)
+        for name in _field_names(cast(Any, resource_type))
+    }
+    return resource_type(
+        **{name: reason(item) if isinstance(item, Reason) else jsonable(item) for name, item in values.items()}
+    )
+
+
+# ---- offers, vouchers, transactions ----------------------------------------------------------------------------------
+
+
+def state_name(state: TaskState) -> rest.TaskStateName:
+    return cast(rest.TaskStateName, state.name)  # a test checks that both types list the same names
+
+
+def offer_body(offer: Offer) -> rest.OfferBody:
+    return build(rest.OfferBody, offer)
+
+
+def offer_of(body: rest.OfferBody) -> Offer:
+    values: dict[str, Any] = {name: getattr(body, name) for name in Offer.__struct_fields__}
+    octets = {name: unhex(text, f"offer.{name}") for name, text in values.items() if isinstance(text, str)}
+    return Offer(**(values | octets))
+
+
+def voucher_of(body: rest.VoucherBody) -> VoucherPart:
+    cap = int(body.cap)
+    if cap >= 2**96:
+        raise Refused(f"voucher.cap {cap} does not fit 96 bits", field="voucher.cap", fix="use a smaller cap")
+    return VoucherPart(to_u96(cap), body.valid_until_s, unhex(body.signature, "voucher.signature"))
+
+
+def tx_of(order: rest.TxOrder) -> SignedTx:
+    sender, payload = unhex(order.sender, "sender"), unhex(order.payload, "payload")
+    body = Tx(order.kind, sender, order.lane, order.seq, order.valid_until_height, payload)
+    return SignedTx(body, unhex(order.signature, "signature"))
+
+
+def kind_name(kind: int) -> str:
+    return Kind(kind).name if kind in Kind.__members__.values() else f"KIND_{kind}"
+
+
+def tx(signed: SignedTx, digest: bytes) -> rest.Tx:
+    return build(
+        rest.Tx,
+        signed.tx,
+        hash=digest,
+        kind_name=kind_name(signed.tx.kind),
+        valid_until_height=signed.tx.valid_until,
+        payload=hex_of(signed.tx.payload),
+        signature=signed.signature,
+    )
+
+
+def receipt(found: Receipt) -> rest.Receipt:
+    numbers = refusal_numbers(found.output[2:]) if found.code else ()  # skip the transaction's kind, 2 bytes
+    return build(
+        rest.Receipt,
+        found,
+        code=int(found.code),
+        rule=code_name(found.code),
+        sentence=refusal_sentence(found.code, numbers),
+        output=hex_of(found.output),
+    )
+
+
+# ---- blocks, reasons, events -----------------------------------------------------------------------------------------
+
+
+def header(found: Header) -> rest.Header:
+    return build(rest.Header, found)
+
+
+def block(stored: StoredBlock, *, certified: bool) -> rest.Block:
+    certificate = stored.certificate  # may be None even if `certified`: a later block's certificate covers this one
+    return build(
+        rest.Block,
+        stored,
+        header=header(stored.block.header),
+        txs=[tx(signed, r.tx_hash) for signed, r in zip(stored.block.txs, stored.receipts, strict=True)],
+        receipts=[receipt(r) for r in stored.receipts],
+        certified=certified,
+        signers=certificate.signers() if certificate else [],
+        view=certificate and certificate.vote.view,
+        certificate=certificate and hex_of(encode(certificate)),
+    )
+
+
+def reason(found: Reason, words: str | None = None) -> rest.ReasonBody:
+    """Convert a reason. `words` replaces the market's sentence, for a reason from elsewhere, such as an allocator."""
+    return build(rest.ReasonBody, found, sentence=words or reason_sentence(found))
+
+
+def choice(record: Choice) -> rest.Choice:
+    alternatives = [build(rest.Alternative, option) for option in record.alternatives]
+    return build(rest.Choice, record, task=record.offer_id, alternatives=alternatives)
+
+
+def event(found: ArchivedEvent) -> rest.Event:
+    """Convert an event. Its `server` is the server that the event names, in whichever role."""
+    data = jsonable_fields(found.event)
+    data.pop("type", None)
+    candidates = (getattr(found.event, name, None) for name in ("executor", "server", "auditor", "witness", "winner"))
+    server = next((number for number in candidates if isinstance(number, int)), None)
+    return build(
+        rest.Event, found, type=type(found.event).__name__, task=data.get("offer_id"), server=server, data=data
+    )
+
+
+def instance(found: RoundInstance) -> dict[str, Any]:
+    return jsonable_fields(found)
+
+
+plain = jsonable  # former name, kept for users' code

@@ -1,0 +1,1 @@
+"""The documents that found a consortium and describe its members."""

@@ -1,0 +1,1 @@
+"""What goes into the market and what comes out: transactions, parameters, events and records (market.md)."""

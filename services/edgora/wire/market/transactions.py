@@ -1,0 +1,485 @@
+"""The market's inputs: offers, signed statements and transaction payloads, with their limits (market.md 2 to 6).
+
+A UE (a user's device) uploads a task's input to a server, the source. The executor computes the task, and auditors may
+compute it again. Inputs and results are sealed, that is, encrypted. f is the number of faulty validators that the
+ledger tolerates.
+
+`events` has the market's outputs. Integers wider than 64 bits are fixed-length byte strings.
+"""
+
+from enum import IntEnum, IntFlag
+
+import msgspec
+
+from edgora.wire.chain.facts import (
+    BatchSettled,
+    ChainFact,
+    Deposited,
+    EpochAdvanced,
+    Exited,
+    ExitRequested,
+    Fact,
+    Head,
+    OfferOpened,
+    OfferRefunded,
+    ServerMetaChanged,
+    ServerRegistered,
+    ServerSlashed,
+    ServerUnbonding,
+)
+from edgora.wire.codes import Code, code_name, refusal_numbers, refusal_sentence
+from edgora.wire.encoding.codec import B20, B32, B65, U8, U16, U32, U40, U48, U64, U96, U128, WireStruct
+from edgora.wire.encoding.eip712 import Typed
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.units import Digest
+
+__all__ = [
+    "AUDITOR_CODES",
+    "DETERMINISTIC_CODES",
+    "EXECUTOR_CODES",
+    "MAX_DEADLINE_MS",
+    "MAX_DESIRED_MS",
+    "MAX_FUEL",
+    "MAX_INPUT",
+    "MAX_MODULE",
+    "MAX_OPEN",
+    "MAX_OPEN_PER_UE",
+    "MAX_OUTPUT",
+    "MAX_PAGES",
+    "MAX_SERVERS",
+    "PAID_CODES",
+    "Absent",
+    "Advert",
+    "Allocation",
+    "BatchSettled",
+    "Cancel",
+    "ChainFact",
+    "Code",
+    "Computed",
+    "Deposited",
+    "Dispute",
+    "Draw",
+    "EpochAdvanced",
+    "ExitRequested",
+    "Exited",
+    "Fact",
+    "Head",
+    "Held",
+    "HeldPart",
+    "Instance",
+    "LiveServer",
+    "MarketParams",
+    "Offer",
+    "OfferFlag",
+    "OfferOpened",
+    "OfferRefunded",
+    "OpenTask",
+    "Reason",
+    "ResultCode",
+    "ResultHash",
+    "RoundInstance",
+    "ServerMetaChanged",
+    "ServerRegistered",
+    "ServerSlashed",
+    "ServerUnbonding",
+    "SettlementPayload",
+    "Stored",
+    "TaskPayload",
+    "TaskState",
+    "Upload",
+    "VoucherPart",
+    "audit_digest",
+    "code_name",
+    "refusal_numbers",
+    "refusal_sentence",
+]
+
+
+class MarketParams(WireStruct, frozen=True):
+    """The market parameters of the consortium (market.md 9). All times are measured in ledger time."""
+
+    # A round assigns the open tasks to servers. A proposal is a plan for it, found by a validator's allocator.
+    round_ms: int = 200
+    """Minimum time from the close of a round that took proposals to the opening of the next round that takes them."""
+    proposal_ms: int = 150
+    """How long a round takes proposals."""
+    solve_ms: int = 60
+    """How much of `proposal_ms` an allocator may spend on solving."""
+    slack_ms: int = 500
+    """Safety margin that is added to a task's expected duration before it is checked against the deadline."""
+    file_ms: int = 20_000  # to file is to report a result to the ledger
+    """How long after a task's deadline its result may still be filed."""
+    batch_ms: int = 60_000  # freezing a batch fixes which tasks one transaction on the chain pays
+    """Longest time that an ended task waits for a batch to be frozen."""
+    floor_bps: int = 10_000
+    """Minimum value of a proposal, in 1/10,000 of the value of the built-in greedy plan."""
+    prefer: str = ""
+    """Name of a policy whose valid proposals win even against plans of higher value."""
+    credit0: int = 2_000_000_000
+    """Fuel that a server without history may hold at once."""
+    probe: int = 100_000_000
+    """Minimum credit: fuel that a server may hold at once, however often it was late."""
+    audit_bps: int = 500
+    """Share of the tasks that are audited, in 1/10,000."""
+    auditors: int = 2
+    """Number of servers that compute an audited task again."""
+    audit_max_ms: int = 60_000
+    """Longest time that an auditor gets. A server whose advertised speed is too low for this limit is not drawn."""
+    draw_ms: int = 2_000  # a task's witness is a server other than its executor and its source
+    """How long a witness may take to draw whether a task is audited."""
+    audit_pay: int = 10**15
+    """Minimum fine for a wrong filing, in wei. The auditors share this amount, and the rest of the fine is burnt."""
+    keep_ms: int = 3_600_000
+    """How long ended tasks and their inputs and results are kept."""
+    lambda_bps: int = 1_000  # the source is the server that the UE uploaded to
+    """Share of a payment that the source gets, in 1/10,000."""
+    margin_ms: int = 600_000
+    """Safety margin for the difference between ledger time and chain time."""
+    exit_delay_s: int = 7_200
+    """Delay between requesting a deposit back and being able to withdraw it."""
+
+    @property
+    def gas_price(self) -> int:
+        """Always 0, so settling is free. `wire.market.gas.PricedParams` overrides this."""
+        return 0
+
+
+# ---- limits ----------------------------------------------------------------------------------------------------------
+
+MAX_FUEL = 10**12
+MAX_DESIRED_MS = 3_600_000
+MAX_INPUT = 16 * 1024 * 1024
+MAX_OUTPUT = 16 * 1024 * 1024
+MAX_MODULE = 4 * 1024 * 1024
+"""The largest WASM module. Like the limits on input and output, it is in bytes."""
+MAX_PAGES = 1024
+"""The most memory for a task, in WASM pages of 64 KiB."""
+MAX_DEADLINE_MS = 3_600_000
+"""How far in the future a deadline or an advert's expiry may be."""
+MAX_OPEN = 10_000
+"""The most tasks in state OPEN."""
+MAX_OPEN_PER_UE = 256
+MAX_SERVERS = 64
+"""The most servers that can be live at once. Under version 1 of the rules, server ids are also below this number."""
+
+# ---- enumerations ----------------------------------------------------------------------------------------------------
+
+
+class ResultCode(IntEnum):
+    """How a run ended."""
+
+    OK = 0
+    TRAP = 1
+    OUT_OF_FUEL = 2
+    MEMORY = 3
+    """The run needed more memory than the offer allows."""
+    OUTPUT = 4
+    """The output was longer than the offer allows."""
+    WALL = 5
+    """The run exceeded its wall-clock time."""
+    BAD_INPUT = 6
+    BAD_MODULE = 7
+    UNAVAILABLE = 8
+    """The server could not run the task, e.g. because it could not fetch the input or the module."""
+    NO_KEY = 9
+    """Only auditors file this code. It means that the executor did not give the auditor the input's key."""
+
+
+PAID_CODES = frozenset((ResultCode.OK, ResultCode.TRAP, ResultCode.OUT_OF_FUEL, ResultCode.MEMORY, ResultCode.OUTPUT))
+"""The codes for which an executor is paid. They are deterministic, so the runs can be audited."""
+
+DETERMINISTIC_CODES = PAID_CODES | {ResultCode.BAD_INPUT, ResultCode.BAD_MODULE}
+"""The codes with which an auditor judges the task. Any other code only says that the auditor could not run it."""
+
+AUDITOR_CODES = frozenset(ResultCode)
+EXECUTOR_CODES = AUDITOR_CODES - {ResultCode.NO_KEY}
+
+
+class TaskState(IntEnum):
+    """The state of a task. SETTLED and REFUNDED are the two terminal states.
+
+    A paid task goes from OPEN to SETTLED in order. The states from EXPIRED to UNPAYABLE end a task without pay, and
+    lead to REFUNDED.
+    """
+
+    OPEN = 0
+    ASSIGNED = 1
+    DONE = 2
+    """The executor has filed a result, which may still be audited."""
+    FINAL = 3
+    """The result stands, and the task waits to be paid."""
+    CERTIFIED = 4
+    """A quorum has certified the batch that pays the task."""
+    SETTLED = 5
+    EXPIRED = 6
+    CANCELLED = 7
+    LATE = 8
+    FAILED = 9
+    DISPUTED = 10
+    UNPAYABLE = 11
+    REFUNDED = 12
+
+
+class OfferFlag(IntFlag):
+    AUDITABLE = 1
+    BY_LOCK = 2
+    """The task is paid from money locked for it alone. Otherwise a signed voucher pays it from the UE's deposit."""
+
+    LOCK_LANE = BY_LOCK  # former name, kept for users' code
+
+
+# ---- signed structures -----------------------------------------------------------------------------------------------
+
+
+class Offer(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """What a UE wants computed and what it pays. Its digest in the market domain is the offer's id."""
+
+    TYPE = (
+        "Offer(address ue,uint64 nonce,bytes32 moduleDigest,bytes32 inputDigest,uint32 inputOctets,uint32 outputOctets,"
+        "uint16 memoryPages,uint48 fuelLimit,uint32 price,uint32 desiredMs,uint48 deadlineMs,bytes32 resultKey,"
+        "bytes32 keyCommit,uint16 source,uint8 flags)"
+    )
+    ue: B20
+    nonce: U64
+    module_digest: B32
+    input_digest: B32
+    input_octets: U32
+    output_octets: U32
+    memory_pages: U16
+    fuel_limit: U48
+    price: U32
+    """Gwei per Mfuel."""
+    desired_ms: U32
+    """How long the UE wants the task to take. The executor's reputation is measured against it."""
+    deadline_ms: U48
+    """Unix time."""
+    result_key: B32
+    """Digest of the RSA key that the result is sealed to."""
+    key_commit: B32
+    """The commitment to the key that encrypts the input (`crypto.seal`)."""
+    source: U16
+    """The id of the server that the input was uploaded to."""
+    flags: U8
+    """The bits of `OfferFlag`."""
+
+
+class Stored(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """The source's statement that it stores the sealed input."""
+
+    TYPE = "Stored(bytes32 offerId)"
+    offer_id: B32
+
+
+class Held(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """The statement of a server other than the executor that it stores the sealed result."""
+
+    TYPE = "Held(bytes32 offerId,bytes32 resultDigest,bytes32 cipherDigest,uint64 seenMs)"
+    offer_id: B32
+    result_digest: B32
+    cipher_digest: B32
+    """The digest of the sealed result."""
+    seen_ms: U64
+    """When the server received the sealed result, in Unix time."""
+
+
+class Computed(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """A server's proof that it ran the task. Only running the task yields the key that signs this structure."""
+
+    TYPE = "Computed(bytes32 offerId,uint16 server)"
+    offer_id: B32
+    server: U16
+
+
+class Upload(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """An account's claim to an upload, so that the node attributes the upload to it. It never goes on the ledger."""
+
+    TYPE = "Upload(bytes32 content)"
+    content: B32
+    """A module's digest, or the id of the offer that an input is for."""
+
+
+# ---- payloads of transactions ----------------------------------------------------------------------------------------
+
+
+class Advert(WireStruct, frozen=True):
+    """The capacity that a server sells until `until_ms`, and its terms. A capacity of 0 withdraws the advert."""
+
+    speed: U48
+    """Fuel per second for each slot."""
+    capacity: U48
+    """The fuel that the server takes on at once."""
+    slots: U16
+    """The number of tasks that the server runs in parallel."""
+    ask: U32
+    """The lowest price that the server accepts, in gwei per Mfuel."""
+    uplink: U40
+    """Bytes per second."""
+    forward: U64
+    """Wei per KiB forwarded."""
+    until_ms: U48
+    tip: B32 | None = None
+    """The tip of a new audit hash chain (see `Draw`), if the server starts one."""
+
+
+class TaskPayload(WireStruct, frozen=True):
+    """The payload of TASK. `voucher` is None if the task is paid by lock."""
+
+    offer: Offer
+    stored: B65
+    """The source's signature over `Stored`."""
+    voucher: "VoucherPart | None" = None
+
+
+class VoucherPart(WireStruct, frozen=True):
+    """The fields of a `settlement.Voucher`, with the UE's signature over it."""
+
+    cap: U96
+    valid_until_s: U40
+    signature: B65
+
+
+class Allocation(WireStruct, frozen=True):
+    """A proposal for the open round: a plan that assigns its tasks to servers."""
+
+    round: U64
+    digest: B32
+    """The hash of the round's `RoundInstance`, which lists its tasks and servers."""
+    pairs: tuple[tuple[U16, U16], ...]
+    """Pairs of (task index in the instance, server id), in ascending order."""
+    value: U128
+    """The plan's value, in wei."""
+    bound: U128 | None
+    """The claimed upper bound on the value of any plan, if the policy has one."""
+    policy: str
+    solver_ms: U32
+
+
+class ResultHash(WireStruct, frozen=True):
+    """The payload of RESULT_HASH: the result that an executor or an auditor files.
+
+    The executor includes `cipher_digest` and f+1 `Held` signatures in `held`. An auditor includes neither. From version
+    2 of the rules on, both add one more part to `held`: their own server id, 0, and their signature over `Computed`.
+    """
+
+    offer_id: B32
+    code: U8
+    """A `ResultCode`."""
+    result_digest: B32
+    """From version 2 of the rules on, an auditor files `audit_digest(...)` here."""
+    fuel_used: U48
+    cipher_digest: B32 | None = None
+    """The digest of the sealed result."""
+    held: tuple["HeldPart", ...] = ()
+
+
+def audit_digest(result_digest: bytes, cipher_digest: bytes) -> Digest:
+    """Return the digest that an auditor files. It covers the result and its sealed form, so auditors compare both.
+
+    A filing proves a result to the UE through its `cipher_digest` field. An auditor leaves that field empty, so its
+    filing cannot be passed off as the result.
+    """
+    return keccak(result_digest + cipher_digest)
+
+
+class HeldPart(WireStruct, frozen=True):
+    """One server's signature over `Held`, with the `seen_ms` that it signed."""
+
+    server: U16
+    seen_ms: U64
+    signature: B65
+
+
+class SettlementPayload(WireStruct, frozen=True):
+    """The payload of SETTLEMENT, which identifies the frozen batch: the closed set of tasks to be paid together."""
+
+    batch_id: U64
+    batch_hash: B32
+
+
+class Draw(WireStruct, frozen=True):
+    """A witness (a server that draws whether results are audited) reveals the next preimage of its audit hash chain.
+
+    The preimage is the randomness for the results that were filed in blocks up to height `up_to`.
+    """
+
+    preimage: B32
+    up_to: U64
+
+
+class Cancel(WireStruct, frozen=True):
+    offer_id: B32
+
+
+class Dispute(WireStruct, frozen=True):
+    """A UE asks for an audit of its task, because it cannot open the result or doubts it."""
+
+    offer_id: B32
+
+
+class Absent(WireStruct, frozen=True):
+    """A validator reports that it has lost contact with a server that has tasks assigned."""
+
+    server: U16
+
+
+# ---- reasons ---------------------------------------------------------------------------------------------------------
+
+
+class Reason(msgspec.Struct, frozen=True, array_like=True):
+    """Why something was refused, is waiting or was chosen. `wire.reasons` turns a reason into a sentence."""
+
+    code: str
+    subject: str = ""
+    numbers: tuple[int, ...] = ()
+    """The values for the sentence. Amounts of money are in whole gwei."""
+
+
+class OpenTask(msgspec.Struct, frozen=True, array_like=True):
+    """An open task in a round's instance."""
+
+    offer_id: B32
+    ue: B20
+    source: U16
+    """The server that the input was uploaded to."""
+    fuel_limit: U48
+    price: U32
+    """Gwei per Mfuel."""
+    input_octets: U32
+    output_octets: U32
+    desired_ms: U32
+    """How long the UE wants the task to take."""
+    deadline_ms: U48
+    """Unix time."""
+    excluded: tuple[U16, ...]
+    """The servers that must not get this task."""
+
+
+class LiveServer(msgspec.Struct, frozen=True, array_like=True):
+    """A live server in a round's instance. The fields from `speed` to `forward` are those of its `market.Advert`."""
+
+    id: U16
+    speed: U48
+    capacity: U48
+    slots: U16
+    ask: U32
+    uplink: U40
+    forward: U64
+    credit: U48
+    """The fuel that the server may hold at once, given its record so far."""
+    used: U64
+    """The fuel that the server's current tasks and audits take up."""
+
+
+class RoundInstance(msgspec.Struct, frozen=True, array_like=True):
+    """The input of an allocation round: the open tasks and the live servers."""
+
+    round: U64
+    now_ms: U48
+    """When the round closes."""
+    slack_ms: U32
+    """The safety margin that is added to a task's expected duration (`MarketParams.slack_ms`)."""
+    tasks: tuple[OpenTask, ...]
+    servers: tuple[LiveServer, ...]
+
+
+Instance = RoundInstance  # former name, kept for users' code

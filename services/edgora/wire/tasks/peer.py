@@ -1,0 +1,136 @@
+"""Requests and answers between servers, for modules, inputs and results (ledger.md 17).
+
+Bulk data travels in chunks: the caller requests one offset after another until it has `total` bytes. The answering
+server checks access against its own ledger state (`market.duties`).
+"""
+
+import msgspec
+
+from edgora.wire.encoding.codec import B32, U8, U16, U32, U48
+
+__all__ = [
+    "CHUNK",
+    "Answer",
+    "Chunk",
+    "Describe",
+    "Description",
+    "GetInput",
+    "GetInputShared",
+    "GetModule",
+    "GetResult",
+    "HoldResult",
+    "InputAnswer",
+    "Kept",
+    "Refusal",
+    "Request",
+    "ResultAnswer",
+]
+
+CHUNK = 1024 * 1024
+"""The most bytes of bulk data in one answer or request."""
+
+
+# ---- requests --------------------------------------------------------------------------------------------------------
+
+
+class Describe(msgspec.Struct, frozen=True, array_like=True, tag=0, forbid_unknown_fields=True):
+    """Asks a server for its key document and position. Answered by Description."""
+
+
+class GetModule(msgspec.Struct, frozen=True, array_like=True, tag=1, forbid_unknown_fields=True):
+    """Asks for a kernel's WASM module. Answered by Chunk."""
+
+    digest: B32
+    offset: U32
+
+
+class GetInput(msgspec.Struct, frozen=True, array_like=True, tag=2, forbid_unknown_fields=True):
+    """Answered by InputAnswer."""
+
+    offer_id: B32
+    offset: U32
+
+
+class HoldResult(msgspec.Struct, frozen=True, array_like=True, tag=3, forbid_unknown_fields=True):
+    """The executor asks a server to store a sealed result. Each request carries one chunk of it. Answered by Kept."""
+
+    offer_id: B32
+    code: U8
+    """The run's `ResultCode`."""
+    result_digest: B32
+    cipher_digest: B32
+    """The digest of the sealed result."""
+    total: U32
+    offset: U32
+    data: bytes
+
+
+class GetResult(msgspec.Struct, frozen=True, array_like=True, tag=4, forbid_unknown_fields=True):
+    """Answered by ResultAnswer."""
+
+    offer_id: B32
+    offset: U32
+
+
+class GetInputShared(msgspec.Struct, frozen=True, array_like=True, tag=5, forbid_unknown_fields=True):
+    """Like GetInput, from a server that supports `crypto.seal.SharedKey`. Older servers refuse it as undecodable."""
+
+    offer_id: B32
+    offset: U32
+
+
+Request = Describe | GetModule | GetInput | HoldResult | GetResult | GetInputShared
+
+# ---- answers ---------------------------------------------------------------------------------------------------------
+
+
+class Description(msgspec.Struct, frozen=True, array_like=True, tag=0, forbid_unknown_fields=True):
+    document: bytes
+    """The encoded key document (`ServerMetadata`). Its hash must match the one that the ledger certifies."""
+    position_mm: tuple[int, int] | None
+    """The server's position, in millimetres."""
+
+
+class Chunk(msgspec.Struct, frozen=True, array_like=True, tag=1, forbid_unknown_fields=True):
+    total: U32
+    data: bytes
+
+
+class InputAnswer(msgspec.Struct, frozen=True, array_like=True, tag=2, forbid_unknown_fields=True):
+    """One chunk of an input that is sealed for the caller.
+
+    At offset 0, `head` is the sealed input's envelope without the ciphertext. At other offsets, `head` is empty.
+    """
+
+    head: bytes
+    total: U32
+    """The length of the whole ciphertext, in bytes."""
+    data: bytes
+    result_key: bytes
+    """SPKI DER of the key that the result must be sealed to."""
+
+
+class Kept(msgspec.Struct, frozen=True, array_like=True, tag=3, forbid_unknown_fields=True):
+    """The answer to HoldResult. `signature` signs `market.Held`. It is None until all chunks have arrived."""
+
+    server: U16
+    seen_ms: U48
+    """When `server` received the sealed result, in Unix time."""
+    signature: bytes | None
+
+
+class ResultAnswer(msgspec.Struct, frozen=True, array_like=True, tag=4, forbid_unknown_fields=True):
+    """One chunk of a sealed result. The fields are as in HoldResult."""
+
+    total: U32
+    data: bytes
+    code: U8
+    result_digest: B32
+
+
+class Refusal(msgspec.Struct, frozen=True, array_like=True, tag=5, forbid_unknown_fields=True):
+    code: str
+    detail: str
+
+
+Answer = Description | Chunk | InputAnswer | Kept | ResultAnswer | Refusal

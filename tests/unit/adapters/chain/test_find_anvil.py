@@ -1,0 +1,34 @@
+"""Where anvil is looked for, and the command that gets it."""
+
+import json
+import sys
+from pathlib import Path
+
+import pytest
+
+from edgora.adapters.chain import anvil_chain
+from edgora.adapters.chain.anvil_chain import ANVIL_INSTALL_COMMAND, find_anvil
+
+
+def test_the_command_names_the_version_that_a_checkout_has(request: pytest.FixtureRequest) -> None:
+    tools = json.loads((request.config.rootpath / "package.json").read_text())["devDependencies"]
+    assert ANVIL_INSTALL_COMMAND.endswith(f"@foundry-rs/anvil@{tools['@foundry-rs/anvil']}")
+
+
+def test_the_binary_behind_npms_launcher_is_taken(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """As `npm install --global` lays them out."""
+    packages = tmp_path / "lib/node_modules/@foundry-rs"
+    launcher = packages / "anvil/bin.mjs"
+    binary = packages / f"anvil-{sys.platform}-any/bin/anvil"
+    for file in (launcher, binary):
+        file.parent.mkdir(parents=True)
+        file.touch(0o755)
+    (tmp_path / "bin").mkdir()
+    (tmp_path / "bin/anvil").symlink_to(launcher)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("EDGORA_ANVIL", raising=False)
+    monkeypatch.setattr(anvil_chain, "__file__", str(tmp_path / "anvil_chain.py"))
+    monkeypatch.setenv("PATH", "")
+    assert find_anvil() is None
+    monkeypatch.setenv("PATH", str(tmp_path / "bin"))
+    assert find_anvil() == binary

@@ -1,0 +1,136 @@
+"""Connections that say nothing, or never come to an end, are closed; others are served as before."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from typing import Any
+
+import pytest
+from uvicorn import Config
+from uvicorn.server import ServerState
+
+from edgora.adapters.net import http_connections
+from edgora.adapters.net.http_connections import MAX_HEADER_OCTETS, HttpConnection
+from edgora.adapters.net.loopback import free_port
+from edgora.deploy.launch.web_server import WebServer
+
+HEAD = b"POST / HTTP/1.1\r\nHost: node\r\n"
+
+
+async def length(scope: Any, receive: Any, send: Any) -> None:
+    """Answers with how long the body is."""
+    octets, more = 0, True
+    while more:
+        message = await receive()
+        octets, more = octets + len(message.get("body", b"")), message.get("more_body", False)
+    body = str(octets).encode()
+    await send({"type": "http.response.start", "status": 200, "headers": [(b"content-length", b"%d" % len(body))]})
+    await send({"type": "http.response.body", "body": body})
+
+
+@pytest.fixture
+async def port() -> AsyncIterator[int]:
+    port = free_port()
+    server = await WebServer.start(port, length)
+    yield port
+    await server.stop()
+
+
+async def answered(port: int, *parts: bytes) -> bytes:
+    """All that comes back until the server closes the connection."""
+    reader, writer = await asyncio.open_connection("127.0.0.1", port)
+    try:
+        for part in parts:
+            writer.write(part)
+            await writer.drain()
+        return await reader.read()
+    except ConnectionError:
+        return b""
+    finally:
+        writer.close()
+
+
+async def test_a_head_has_an_end_and_a_body_may_be_large(port: int) -> None:
+    large = b"x" * 20 * MAX_HEADER_OCTETS
+    whole = await answered(port, HEAD + b"Connection: close\r\nContent-Length: %d\r\n\r\n" % len(large), large)
+    assert whole.endswith(b"\r\n\r\n%d" % len(large))
+    chunked = HEAD + b"Connection: close\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n"
+    assert (await answered(port, chunked + b"\r\n")).endswith(b"\r\n\r\n3")
+    for endless in (HEAD + b"X: ", HEAD, b"GET /", chunked + b"X: "):
+        assert await answered(port, endless, *([b"x" * MAX_HEADER_OCTETS] * 30)) == b""
+    assert not HttpConnection.open_per_client
+
+
+async def test_a_connection_that_asks_nothing_is_closed(port: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    reader, writer = await asyncio.open_connection("127.0.0.1", port)
+    writer.write(b"GET / HTTP/1.1\r\nHost: node\r\n\r\n")
+    assert (await reader.readuntil(b"\r\n\r\n0")).startswith(b"HTTP/1.1 200 OK")
+    monkeypatch.setattr(http_connections, "HEAD_SECONDS", 0.05)
+    writer.write(HEAD)
+    assert await reader.read() == b""
+    writer.close()
+    for silent in (b"", HEAD):
+        assert await answered(port, silent) == b""
+
+
+@pytest.mark.parametrize("more", [True, False])
+async def test_who_does_not_read_an_answer_is_cut_off(monkeypatch: pytest.MonkeyPatch, more: bool) -> None:
+    """more: whether the answer is complete, and the connection only waits to be closed."""
+    monkeypatch.setattr(http_connections, "TAKE_SECONDS", 0.05)
+    ended = asyncio.Event()
+
+    class Told(HttpConnection):
+        def connection_lost(self, exc: Exception | None) -> None:
+            super().connection_lost(exc)
+            ended.set()
+
+    async def large(scope: Any, receive: Any, send: Any) -> None:
+        await send({"type": "http.response.start", "status": 200, "headers": [(b"connection", b"close")]})
+        await send({"type": "http.response.body", "body": bytes(2**25), "more_body": more})
+        while more and (await receive())["type"] != "http.disconnect":
+            pass
+
+    monkeypatch.setattr("edgora.deploy.launch.web_server.HttpConnection", Told)
+    port = free_port()
+    server = await WebServer.start(port, large)
+    _, idle = await asyncio.open_connection("127.0.0.1", port)
+    idle.write(b"GET / HTTP/1.1\r\nHost: node\r\n\r\n")
+    await ended.wait()
+    idle.close()
+    await server.stop()
+
+
+class Peer(asyncio.Transport):
+    """A connection from this address."""
+
+    def __init__(self, host: str) -> None:
+        super().__init__({"peername": (host, 1)})
+        self.aborted = False
+
+    def abort(self) -> None:
+        self.aborted = True
+
+
+async def test_a_system_without_a_limit_on_open_files_refuses_nobody(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("os.sysconf", {"SC_OPEN_MAX": -1}.__getitem__)
+    connection, peer = HttpConnection(Config(length), ServerState(), {}), Peer("192.0.2.1")
+    connection.connection_made(peer)
+    connection.connection_lost(ConnectionResetError())
+    assert not peer.aborted
+
+
+async def test_an_address_gets_half_of_all_connections_and_this_machine_any(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(http_connections, "_most_of_one", lambda: 2)
+    config, state = Config(length), ServerState()
+
+    def opened(host: str) -> tuple[HttpConnection, bool]:
+        connection, peer = HttpConnection(config, state, {}), Peer(host)
+        connection.connection_made(peer)
+        return connection, peer.aborted
+
+    hosts = ("192.0.2.1",) * 3 + ("192.0.2.2",) + ("127.0.0.1",) * 3
+    one_network = ("2001:db8::1", "2001:db8::2", "2001:db8::ffff:3", "2001:db8:0:1::1")
+    opening = [opened(host) for host in hosts + one_network]
+    assert [aborted for _, aborted in opening] == [False, False, True, *[False] * 4, False, False, True, False]
+    for connection, _ in opening:
+        connection.connection_lost(ConnectionResetError())
+    assert not HttpConnection.open_per_client

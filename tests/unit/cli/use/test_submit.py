@@ -1,0 +1,43 @@
+"""`edgora submit` and `edgora verify`: what needs no platform."""
+
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from typer.testing import CliRunner
+
+from edgora.cli import app
+from edgora.cli.use.tasks import _readings
+from edgora.client.kernels import from_kernel_output
+from edgora.client.proofs import Strip
+from edgora.kernels import load
+
+
+@pytest.mark.parametrize("option", ["--out", "--proof"])
+@pytest.mark.parametrize("place", [".", "away/file"])
+def test_a_file_that_cannot_be_written_is_refused_before_a_task_is_paid(
+    option: str, place: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("edgora.cli.use.submit.open_client", lambda *_, **__: pytest.fail("a platform was asked"))
+    refused = CliRunner().invoke(app, ["submit", "--kernel", "spin", "--yes", option, place])
+    assert refused.exit_code == 2
+    assert "folder" in refused.stderr
+
+
+def proof_of(kernel: str, strip: Strip | None = None) -> Any:
+    """As much of a proof document as says what its task computed."""
+    return SimpleNamespace(offer=SimpleNamespace(module_digest=f"0x{load(kernel).digest.hex()}"), strip=strip)
+
+
+def test_a_result_is_known_again_in_the_file_that_submit_made_of_it() -> None:
+    output = (7).to_bytes(8, "little")
+    shown, _ = from_kernel_output("spin", output)
+    assert [output] in _readings([proof_of("spin")], shown)
+    assert [output] in _readings([proof_of("spin")], output), "and written with --raw"
+
+
+def test_a_file_that_is_no_picture_fits_no_tile() -> None:
+    tile = proof_of("sobel", Strip(rows=1, above=b"", below=b""))
+    assert _readings([tile, tile], b"no picture") == [[b"", b""]]

@@ -1,0 +1,70 @@
+"""Waiting for a deposit, driven by hand against one scripted node."""
+
+from collections.abc import Iterable
+from itertools import chain, repeat
+
+import pytest
+
+from edgora.client.account.funding import fund
+from edgora.client.account.session import Session
+from edgora.client.keys.trust import Trust
+from edgora.client.keys.wallet import Wallet
+from edgora.crypto.keys import SealingKey
+from edgora.crypto.sign import SigningKey
+from edgora.wire import rest
+from edgora.wire.errors import Unavailable
+from unit.client.account.test_quote import INFO
+from unit.client.certified import WORLD
+from unit.client.scripted import Nodes, play, status
+
+NODE = "http://node0"
+
+
+def account(balance: int, spent: int) -> rest.Account:
+    return rest.Account(
+        address="0x" + 40 * "0",
+        known=True,
+        balance=str(balance),
+        spent=str(spent),
+        reserved="0",
+        free=str(balance),
+        voucher=None,
+        exit_at_ms=None,
+        unfinished=0,
+        lanes=[],
+        height=5,
+        time_ms=900,
+    )
+
+
+def test_a_deposit_is_seen_though_an_earlier_task_is_paid_meanwhile() -> None:
+    accounts = iter((account(100, 0), account(60, 40), account(1_060, 40)))
+    seen = play(fund(payer(), 1_000), node(accounts))
+    assert seen.value().balance == "1060"
+
+
+def test_a_deposit_may_take_longer_than_it_used_to() -> None:
+    late = chain([account(0, 0)] * 200, [account(1_000, 0)])
+    seen = play(fund(payer(), 1_000), node(late))
+    assert seen.value().balance == "1000"
+    assert seen.clock_ms > 20_000
+    assert len(seen.told) == 2, "a wait is told once"
+
+
+def test_a_wait_that_ends_says_what_the_ledger_lacks() -> None:
+    words = "2 of 4 validators are connected, 3 are needed; silent: 2, 3"
+    seen = play(fund(payer(), 1_000, patience_ms=5_000), node(repeat(account(0, 0)), status("NO_QUORUM", words)))
+    assert 5_000 <= seen.clock_ms < 6_000
+    with pytest.raises(Unavailable, match=words):
+        seen.value()
+
+
+def payer() -> Session:
+    return Session([NODE], Wallet(SigningKey.derived("payer"), SealingKey.generate()), trust=Trust(WORLD.genesis))
+
+
+def node(accounts: Iterable[rest.Account], standing: rest.Status | None = None) -> Nodes:
+    told, receipt = iter(accounts), rest.FaucetReceipt(address="0x" + 40 * "0", wei="1000", chain_tx="0x" + 64 * "0")
+    servers = rest.ServerList(items=[], height=5, time_ms=900)
+    fixed = {"/v1/dev/faucet": receipt, "/v1/info": INFO, "/v1/status": standing or status(), "/v1/servers": servers}
+    return lambda step: fixed.get(step.url.removeprefix(NODE)) or next(told)

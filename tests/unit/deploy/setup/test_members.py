@@ -1,0 +1,152 @@
+"""Four members found a consortium by the command line, each with keys that nobody else sees."""
+
+import json
+import shutil
+import tomllib
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+from typer.testing import CliRunner
+
+from edgora.cli import app
+from edgora.crypto.keys import SealingKey
+from edgora.deploy.launch.supervise import LaunchConfig, node_children
+from edgora.deploy.setup.run_folder import read_genesis, read_scenario, write_genesis
+from edgora.node.host.process import retired_key_files
+from edgora.wire.errors import Refused
+
+MEMBERS = range(4)
+
+
+def edgora(*arguments: object) -> dict[str, object]:
+    """What a verb answers. An exit code other than 0 fails the test."""
+    done = CliRunner().invoke(app, [*map(str, arguments), "--json"])
+    assert done.exit_code == 0, done.output
+    return json.loads(done.stdout)
+
+
+def refusal(*arguments: object) -> str:
+    done = CliRunner().invoke(app, [*map(str, arguments), "--json"])
+    assert done.exit_code == 2, done.output
+    return json.loads(done.stdout)["error"]["detail"]
+
+
+def start(machine: Path, index: int) -> dict[str, object]:
+    """What the node would be started with."""
+    plan = LaunchConfig(
+        home=machine / "home",
+        genesis=machine / "genesis",
+        index=index,
+        links=["127.0.0.1:1"] * 4,
+        link_bind="127.0.0.1:1",
+        listen="127.0.0.1:8100",
+        chain_rpc="http://127.0.0.1:8545",
+    )
+    node_children(plan)
+    return tomllib.loads((machine / "home" / "consensus.toml").read_text())
+
+
+@pytest.fixture
+def machines(tmp_path: Path) -> list[Path]:
+    """Each member's machine with its keys; member 0 has everybody's document."""
+    found = [tmp_path / f"machine{i}" for i in MEMBERS]
+    for i, machine in enumerate(found):
+        edgora("keys", "new", "--home", machine / "home", "--url", f"http://n{i}:8100", "--links", f"n{i}:7000")
+        shutil.copy(machine / "home" / "member.json", found[0] / f"{i}.json")
+    return found
+
+
+def make_genesis(machines: list[Path]) -> None:
+    documents = [machines[0] / f"{i}.json" for i in MEMBERS]
+    edgora("genesis", *documents, "--folder", machines[0] / "genesis", "--homes", machines[0] / "secret")
+    for machine in machines[1:]:
+        shutil.copytree(machines[0] / "genesis", machine / "genesis")
+
+
+def test_a_node_starts_once_all_members_have_signed(machines: list[Path]) -> None:
+    make_genesis(machines)
+    secrets = {path.read_bytes() for machine in machines for path in (machine / "home").glob("*.key")}
+    public = [path.read_bytes() for path in (machines[0] / "genesis").rglob("*") if path.is_file()]
+    assert len(secrets) == 8
+    assert not any(secret in content for secret in secrets for content in public)
+    for i, machine in enumerate(machines):
+        with pytest.raises(Refused, match="not signed by the members") as refused:
+            start(machines[3], 3)
+        assert str(i) in refused.value.detail.rpartition("members")[2]
+        assert edgora("keys", "sign", "--home", machine / "home", "--folder", machine / "genesis")["member"] == i
+        for other in machines:
+            (other / "genesis" / "agreed").mkdir(exist_ok=True)
+            if other != machine:
+                shutil.copy(machine / "genesis" / "agreed" / f"{i}.txt", other / "genesis" / "agreed")
+    assert edgora("keys", "sign", "--folder", machines[2] / "genesis")["agreed"] == [True] * 4
+    assert start(machines[3], 3)["index"] == 3
+
+
+def test_what_a_member_did_not_say_is_refused(machines: list[Path]) -> None:
+    document = machines[0] / "2.json"
+    said = document.read_text()
+    for option in ("--network-url", "--public-url"):
+        assert f"{option} is in each member's document" in refusal("genesis", document, option, "http://n{i}:1")
+    genesis = (
+        "genesis",
+        *(machines[0] / f"{i}.json" for i in MEMBERS),
+        "--folder",
+        machines[0] / "genesis",
+        "--homes",
+        "s",
+    )
+    document.write_text(said.replace("n2:8100", "n9:8100"))
+    assert "not signed by its member" in refusal(*genesis)
+    document.write_text("{}")
+    assert "is not a member document" in refusal(*genesis)
+    document.write_text((machines[0] / "1.json").read_text())
+    assert "two members have the same signer" in refusal(*genesis)
+    document.write_text(said)
+    assert "holds keys already" in refusal(
+        "keys", "new", "--home", machines[2] / "home", "--url", "http://n9:8100", "--links", "n9:7000"
+    )
+
+
+def test_documents_are_read_once_so_one_may_come_on_stdin(machines: list[Path]) -> None:
+    first, *others = (machines[0] / f"{i}.json" for i in MEMBERS)
+    folder = machines[0] / "genesis"
+    command = ["genesis", "-", *map(str, others), "--folder", str(folder), "--homes", str(machines[0] / "secret")]
+    done = CliRunner().invoke(app, command, input=first.read_bytes())
+    assert done.exit_code == 0, done.output
+    assert (folder / "members/0.json").read_bytes() == first.read_bytes()
+
+
+def test_settings_that_are_refused_leave_no_deployers_key_behind(machines: list[Path]) -> None:
+    documents = [machines[0] / f"{i}.json" for i in MEMBERS]
+    to = ("--folder", machines[0] / "genesis", "--homes", machines[0] / "secret")
+    real = ("--set", "chain.kind=rpc", "--set", "chain.chain_id=1")
+    assert "no result is checked" in refusal("genesis", *documents, *to, *real, "--set", "market.audit_bps=0")
+    edgora("genesis", *documents, *to, *real)
+
+
+def test_a_member_does_not_sign_a_genesis_document_that_gives_it_another_address(machines: list[Path]) -> None:
+    make_genesis(machines)
+    folder = machines[1] / "genesis"
+    genesis = read_genesis(folder)
+    forged = replace(genesis.servers[1], meta_hash=bytes(32))
+    write_genesis(
+        folder, read_scenario(folder), replace(genesis, servers=(genesis.servers[0], forged, *genesis.servers[2:]))
+    )
+    assert "other keys or addresses" in refusal("keys", "sign", "--home", machines[1] / "home", "--folder", folder)
+
+
+def test_a_new_sealing_key_takes_the_place_of_the_old_one_which_stays(machines: list[Path]) -> None:
+    path = machines[0] / "home" / "sealing.pem"
+    drawn = [path.read_bytes()]
+    for _ in range(2):
+        told = edgora("keys", "rotate", "--home", path.parent)
+        drawn.append(path.read_bytes())
+        assert told["sealing_key"] == SealingKey.from_pem(drawn[-1]).public.kid
+        assert path.stat().st_mode & 0o777 == 0o600
+    assert [old.read_bytes() for old in retired_key_files(path)] == drawn[-2::-1]
+    bare = [path.with_name(name) for name in ("sealing key", "sealing key.1", "sealing key.10", "sealing key.old")]
+    for file in bare:
+        file.touch()
+    assert retired_key_files(bare[0]) == [bare[2], bare[1]]
+    assert "not a node's home" in refusal("keys", "rotate", "--home", machines[0])

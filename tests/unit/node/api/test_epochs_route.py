@@ -1,0 +1,33 @@
+"""A node tells the validators of each epoch, and proves those of later ones to its clients."""
+
+from types import SimpleNamespace
+from typing import Any
+
+from fastapi import FastAPI
+from fastapi.testclient import TestClient
+
+from edgora.client.keys.trust import Trust
+from edgora.node.api.middleware.problems import install
+from edgora.node.api.routes.ledger import router
+from edgora.wire.ledger.members import EpochRecord, members_hash
+from unit.client.certified import WORLD, handover
+
+
+def test_clients_learn_the_validators_of_an_epoch_from_the_answer() -> None:
+    proof = handover(0)
+    members = SimpleNamespace(epoch=2, terms={1: EpochRecord(1, 2, proof.members), 2: EpochRecord(2, 3, proof.members)})
+    follower: Any = SimpleNamespace(store=None, executor=SimpleNamespace(members=members), handover={0: proof}.get)
+    nothing: Any = None
+    app = FastAPI()
+    install(app)
+    app.include_router(router(WORLD.genesis, follower, nothing, nothing, nothing))
+    node, trust = TestClient(app), Trust(WORLD.genesis)
+    first, second = (node.get(f"/v1/epochs/{epoch}").json() for epoch in (0, 1))
+    assert (first["epoch"], first["first_height"], first["handover"]) == (0, 1, None)
+    assert first["validators"] == ["0x" + address.hex() for address in trust.validators]
+    trust.add_handover(second["handover"])
+    assert second["validators"] == ["0x" + address.hex() for address in trust.validators]
+    assert (second["epoch"], second["first_height"], second["quorum"]) == (1, 2, 3)
+    assert second["params_hash"] == "0x" + members_hash(proof.members).hex()
+    assert node.get("/v1/epochs/3").json()["code"] == "not_found"
+    assert node.get("/v1/epochs/2").json()["code"] == "unavailable"  # its proof is older than this node's store
