@@ -37,7 +37,7 @@ Imports = Mapping[str, set[str]]
 def room_of(module: str) -> str | None:
     """A room is a package below `edgora`; the papers' folders are drawn as one."""
     parts = module.split(".")[1:]
-    if not parts or parts[0] in ("renamed", "released"):  # modules for backward compatibility, not packages
+    if not parts or parts[0] == "compat":  # it knows every package, and none imports it
         return None
     return "papers" if parts[0] == "allocator" and len(parts) > 1 and parts[1] in PAPERS else parts[0]
 

@@ -8,10 +8,10 @@ the client is imported on first use.
 from pkgutil import extend_path
 from typing import TYPE_CHECKING
 
-from edgora import renamed
+from edgora import compat
 
 __path__ = extend_path(__path__, __name__)
-renamed.install()
+compat.install()
 __all__ = ["AsyncClient", "Client"]
 __version__ = "0.1.0"
 

@@ -34,7 +34,7 @@ async def test_servers_mine_publish_and_are_rewarded() -> None:
         pool = platform.faucet.address
         await platform.until(lambda: (a := platform.ledger.market.account(pool)) is not None and a.voucher is not None)
         await pay(platform, ue)
-        state = platform.ledger.market.core.state
+        state = platform.ledger.market.execution.state
         await platform.until(lambda: state.work_round is not None and state.work_round.winner is not None)
 
         requests: msgspec.msgpack.Decoder[Any] = msgspec.msgpack.Decoder(GrantsRequest)

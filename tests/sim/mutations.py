@@ -44,7 +44,7 @@ MUTANTS = (
         (
             Edit(
                 L + "agreement.views",
-                "    headers = _tip_headers(core)\n",
+                "    headers = _tip_headers(replica)\n",
                 "    headers: tuple[Header, ...] | None = ()\n",
             ),
         ),
@@ -83,10 +83,10 @@ MUTANTS = (
             Edit(
                 L + "agreement.views",
                 "        view.last_height, view.last_hash, view.pending_base = base.height - 1, tip_header.parent, base\n",
-                "        row = [base.hash] if chain.lowest_missing_block(core, base.hash) else chain.ancestry(core, base.hash)[::-1]\n"
-                "        view.rebase = [Base(base.view, core.chain.header(h).height, h, is_tip=True) for h in row]\n"
+                "        row = [base.hash] if chain.lowest_missing_block(replica, base.hash) else chain.ancestry(replica, base.hash)[::-1]\n"
+                "        view.rebase = [Base(base.view, replica.chain.header(h).height, h, is_tip=True) for h in row]\n"
                 "        base = view.rebase.pop(0)\n"
-                "        tip_header = core.chain.header(base.hash)\n"
+                "        tip_header = replica.chain.header(base.hash)\n"
                 "        view.last_height, view.last_hash, view.pending_base = base.height - 1, tip_header.parent, base\n",
             ),
             Edit(
@@ -99,7 +99,7 @@ MUTANTS = (
     Mutant(
         "parent_unchecked",
         "a proposal may hang on any parent",
-        (Edit(L + "agreement.normal_case", "(linked and header.parent == core.view.last_hash, ", "(linked, "),),
+        (Edit(L + "agreement.normal_case", "(linked and header.parent == replica.view.last_hash, ", "(linked, "),),
         "seed",
         "bad_blocks",
     ),
@@ -109,8 +109,8 @@ MUTANTS = (
         (
             Edit(
                 L + "agreement.normal_case",
-                "    core.persist(record, sync=True)\n    known.accepted_view",
-                "    core.persist(record)\n    known.accepted_view",
+                "    replica.persist(record, sync=True)\n    known.accepted_view",
+                "    replica.persist(record)\n    known.accepted_view",
             ),
         ),
         "seed",
@@ -122,7 +122,7 @@ MUTANTS = (
             Edit(
                 L + "agreement.normal_case",
                 "    slot = (message.PHASE, message.view, message.height)\n",
-                "    slot = (message.PHASE, core.view.view, message.height)\n",
+                "    slot = (message.PHASE, replica.view.view, message.height)\n",
             ),
             Edit(
                 L + "model.quorum",
@@ -135,7 +135,7 @@ MUTANTS = (
     Mutant(
         "view_change_tip_unchecked",
         "the tip certificate of a VIEW_CHANGE is believed as it comes",
-        (Edit(L + "agreement.views", " or not core.check.is_valid(tip, Phase.PREPARE):", ":"),),
+        (Edit(L + "agreement.views", "or not replica.check.is_valid(tip, Phase.PREPARE)", ""),),
     ),
     Mutant(
         "votes_after_leaving",
@@ -144,17 +144,17 @@ MUTANTS = (
             Edit(
                 L + "agreement.views",
                 "    view.view = new_view\n    view.active = False\n    view.own_change = change\n    view.left_because = why\n"
-                "    view.changes[core.me] = change\n    _forget_view(core)\n",
-                "    view.own_change, view.left_because = change, why\n    view.changes[core.me] = change\n"
+                "    view.changes[replica.me] = change\n    _forget_view(replica)\n",
+                "    view.own_change, view.left_because = change, why\n    view.changes[replica.me] = change\n"
                 # Its timers start again as well, and it asks once, else it would ask without end at one instant.
-                "    core.timers.progress_since = core.timers.heartbeat_ms = core.timers.rearmed_ms = core.now\n"
-                "    core.timers.overdue.clear()\n",
+                "    replica.timers.progress_since = replica.timers.heartbeat_ms = replica.timers.rearmed_ms = replica.now\n"
+                "    replica.timers.overdue.clear()\n",
             ),
             Edit(L + "agreement.views", "    if why and ", "    if why and view.own_change is None and "),
             Edit(
                 L + "agreement.views",
-                "    if len(later_views) > core.f:\n",
-                "    if len(later_views) > core.f and view.own_change is None:\n",
+                "    if len(later_views) > replica.f:\n",
+                "    if len(later_views) > replica.f and view.own_change is None:\n",
             ),
         ),
         "seed",
@@ -162,7 +162,7 @@ MUTANTS = (
     Mutant(
         "join_on_one",
         "one VIEW_CHANGE for a higher view is enough to follow",
-        (Edit(L + "agreement.views", "    if len(later_views) > core.f:\n", "    if later_views:\n"),),
+        (Edit(L + "agreement.views", "    if len(later_views) > replica.f:\n", "    if later_views:\n"),),
         "seed",
         "huge_views",
     ),
@@ -197,9 +197,9 @@ MUTANTS = (
         (
             Edit(
                 L + "recovery.boot",
-                "        executed_height = core.chain.head.height\n",
+                "        executed_height = replica.chain.head.height\n",
                 "        stable = [r for r in state.records if isinstance(r, pbft.WalStable)]\n"
-                "        executed_height = max(core.chain.head.height, *(r.certificate.body.height for r in stable), 0)\n",
+                "        executed_height = max(replica.chain.head.height, *(r.certificate.body.height for r in stable), 0)\n",
             ),
         ),
         "seed",
@@ -211,7 +211,7 @@ MUTANTS = (
         (
             Edit(
                 L + "agreement.normal_case",
-                "return header.epoch == core.config.epoch and header.next_epoch != bytes(32)",
+                "return header.epoch == replica.config.epoch and header.next_epoch != bytes(32)",
                 "return False",
             ),
         ),
@@ -235,8 +235,8 @@ MUTANTS = (
         (
             Edit(
                 L + "agreement.chain",
-                "    if header.next_epoch != core.executor",
-                "    if False and header.next_epoch != core.executor",
+                "    if header.next_epoch != replica.executor",
+                "    if False and header.next_epoch != replica.executor",
             ),
         ),
         "seed",

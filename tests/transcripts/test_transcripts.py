@@ -212,7 +212,7 @@ class Stage:
 
     def checkpoint(self, plain, _options):
         header, signer = self.blocks[plain[0]], int(plain[2])
-        own = self.solo.replica._core.checkpoints.own.body
+        own = self.solo.replica._state.checkpoints.own.body
         body = CheckpointBody(0, header.height, header.hash, own.state_root)
         return self.show(self.solo.recv(signer, CheckpointVote(0, body, KEYS[signer].sign(body.digest(DOMAIN)))))
 

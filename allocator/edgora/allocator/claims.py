@@ -10,10 +10,9 @@ from typing import Any, Generic, Literal, TypeVar
 import msgspec
 from numpy.typing import NDArray
 
-from edgora.allocator.formats.arrays import NotNegative, Seed
+from edgora.allocator.formats.arrays import NotNegative, Seed, StructMeta
 from edgora.allocator.formats.files import write_json
 from edgora.allocator.solvers import Found
-from edgora.released import FormerFieldOrder
 
 __all__ = [
     "Score",
@@ -33,7 +32,7 @@ PaperName = TypeVar("PaperName")
 class Solution(
     msgspec.Struct,
     Generic[PaperName],
-    metaclass=FormerFieldOrder,
+    metaclass=StructMeta,
     frozen=True,
     forbid_unknown_fields=True,
     omit_defaults=True,
@@ -56,7 +55,7 @@ class Solution(
     info: Mapping[str, object] | None = None
 
 
-class Score(msgspec.Struct, metaclass=FormerFieldOrder, frozen=True, kw_only=True):
+class Score(msgspec.Struct, metaclass=StructMeta, frozen=True, kw_only=True):
     """The fields that `edgora score` reports for every solution. A paper adds its own."""
 
     problem: str

@@ -28,7 +28,6 @@ from edgora.allocator.solvers import Found, Search, Solver
 from edgora.wire.errors import EdgoraError, NotFound, Refused
 
 __all__ = [
-    "PROBLEMS",
     "Policy",
     "PolicyError",
     "PolicyRunner",
@@ -45,7 +44,6 @@ __all__ = [
     "versions",
 ]
 
-PROBLEMS = papers.names()  # only kept for users' code
 
 _USER_BUDGET_S = 60.0
 """The `budget_s` that a user's policy gets when no time limit is given."""
@@ -109,15 +107,15 @@ class Problem(Solvers, Protocol):
 class PolicyRunner:
     """Wraps a configured solver or a user's policy as a `Policy` that returns a `Found`."""
 
-    def __init__(self, room: Solvers, name: str, seed: int, settings: Settings, user: Policy | None) -> None:
-        """`room` holds the problem's solvers. If there is no `user` policy, `name` selects one of them."""
-        self._solvers = room
+    def __init__(self, solvers: Solvers, name: str, seed: int, settings: Settings, user: Policy | None) -> None:
+        """If there is no `user` policy, `name` selects one of the solvers."""
+        self._solvers = solvers
         self._seed = seed
         self._user = user
         self.name = name
         self._solver: Solver | None = None
         if user is None:
-            self._solver = room.solver(name.rpartition(":")[2], settings)  # without a `PAPER:` prefix
+            self._solver = solvers.solver(name.rpartition(":")[2], settings)  # without a `PAPER:` prefix
         elif settings:
             raise Refused(f"{name} is a user's policy and takes no settings", field=next(iter(settings)))
         self.libraries = self._solver.libraries if self._solver else ()
@@ -280,6 +278,3 @@ def user_policy(name: str) -> Policy:
         raise Refused(f"policy {name} has no method propose(instance, budget_s)", field="solver")
     user: Policy = candidate
     return user
-
-
-Chosen = PolicyRunner  # former name, kept for users' code

@@ -15,7 +15,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, ClassVar, Literal, Protocol
 
-from edgora.allocator import papers
 from edgora.allocator.formats.arrays import Settings, StrictStruct
 from edgora.allocator.formats.files import check_writable, checked_indices, read_settings
 from edgora.allocator.table import Table
@@ -94,8 +93,6 @@ class Search:
         self.best = found
         self.report(worth, found.bound)
 
-    over = should_stop  # former name, kept for users' code
-
 
 class Solver(Protocol):
     """An immutable record of solver options, whose fields are the `--set` keys. Each problem adds a solving method."""
@@ -161,10 +158,6 @@ class TracedProblem(PaperProblem):
 
     def solver(self, name: str, settings: Settings) -> "Traced":
         return traced_of(self.name, self.solver_classes, name, settings)
-
-    @property
-    def learning(self) -> Any:  # only kept for users' code
-        return papers.load_part(self.name, "learners")
 
 
 @dataclass(frozen=True, slots=True)
@@ -240,6 +233,3 @@ def read_table_answer(answer: object, table: Table) -> Found:
     plan, bound = plan_and_bound(answer)
     # The range is wide on purpose: whether the servers exist is checked later, with the rest of the plan.
     return Found(checked_indices("plan", plan, table.m, -(10**15), 10**15), bound)
-
-
-answered = plan_and_bound  # former name, kept for users' code

@@ -156,6 +156,3 @@ def associate_greedily(value: Floats, max_users: int) -> Plan:
     ones = np.ones((servers, users), dtype=np.int64)
     # Each user weighs 1 on every server, and every pair is a candidate.
     return fill_greedily(np.full(users, REJECTED), value.T, ones, np.full(servers, max_users), ones > 0)
-
-
-completed = fill_greedily  # former name, kept for users' code

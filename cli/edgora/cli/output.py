@@ -196,7 +196,3 @@ def missing_extra(verb: str, extra: str, error: ImportError, *, as_json: bool = 
     """Exit with an error that names the package extra to install."""
     detail = f"edgora {verb} needs more than the client: {error.name} is not installed"
     fail(Refused(detail, fix=extras.install_command(extra)), as_json=as_json)
-
-
-show = print_json  # former name, kept for users' code
-table = print_table  # former name, kept for users' code

@@ -232,7 +232,5 @@ def main(arguments: list[str] | None = None) -> int:
     return 0
 
 
-policy = content_security_policy  # former name, kept for users' code
-
 if __name__ == "__main__":
     sys.exit(main())

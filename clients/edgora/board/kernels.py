@@ -46,7 +46,7 @@ class BoardKernel:
     title: str
     summary: str
     file: FileKind
-    args_octets: int  # only kept for users' code
+    args_octets: int
     """The length of the kernel's packed arguments."""
     options: list[KernelOption]
 

@@ -100,7 +100,3 @@ class BoardNodes:
             except EdgoraError as error:
                 _log.info("no node has returned the list of servers", extra={"detail": error.detail})
             await asyncio.sleep(POLL_S if self.learned.is_set() else STARTUP_POLL_S)
-
-
-Learned = ServerListing  # former name, kept for users' code
-ask_nodes = server_fetcher  # former name, kept for users' code

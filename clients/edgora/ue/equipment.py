@@ -25,7 +25,6 @@ import httpx2
 from edgora.allocator.fleet.plan_messages import UeShare
 from edgora.client import AsyncClient, Done, Order, Tell, Ticket, Wallet
 from edgora.client.keys.trust import hex0x, unhex
-from edgora.released import accepts_former_call
 from edgora.ue.miner import PUZZLE_KERNEL, Puzzle, SolvedPuzzle
 from edgora.ue.offloading import SplitTask, follow, record_measured_times
 from edgora.ue.plan import Arrival, Fleet
@@ -89,35 +88,6 @@ class Equipment:
     This class also implements `miner.MiningUe`.
     """
 
-    def _without_fleet(  # old signature of `__init__`: the fleet comes with each task
-        self,
-        index: int,
-        wallet: Wallet,
-        urls: list[str],
-        near: list[int],
-        rate: float,
-        genesis_id: str | None,
-        inside: bool,
-        works: TaskCache,
-        device: "Device | None",
-        on_done: Callable[[Done], None] | None,
-    ) -> None:
-        Equipment.__init__(
-            self,
-            Fleet(),
-            index,
-            wallet,
-            dict(enumerate(urls)),
-            rate,
-            works,
-            device,
-            genesis_id=genesis_id,
-            inside=inside,
-            on_done=on_done,
-        )
-        self.near = near
-
-    @accepts_former_call(_without_fleet)
     def __init__(
         self,
         fleet: Fleet,
@@ -185,18 +155,6 @@ class Equipment:
             active.record.ledger_ms.setdefault(progress.event.type, progress.event.time_ms)
             active.record_stage(progress.event.type)
 
-    async def _play_in(  # old signature of `play`
-        self,
-        fleet: Fleet,
-        arrival: Arrival,
-        record: TaskRecord,
-        planned: tuple[int, UeShare] | None,
-        changed: Callable[[TaskRecord], None],
-    ) -> None:
-        self._fleet = fleet
-        await self.play(arrival, record, planned, changed)
-
-    @accepts_former_call(_play_in)
     async def play(
         self,
         arrival: Arrival,
@@ -354,8 +312,6 @@ class Equipment:
     async def compute(self, puzzle: Puzzle) -> bytes:
         assert self.device is not None
         return (await self.device.run(PUZZLE_KERNEL, puzzle.plaintext, self._fleet.mining.clock)).output
-
-    have_done = run_order  # former name, kept for users' code
 
 
 def _is_transient(error: EdgoraError) -> bool:

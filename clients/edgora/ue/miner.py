@@ -14,7 +14,7 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from typing import NamedTuple, Protocol
 
 import msgspec
 import numpy as np
@@ -24,7 +24,6 @@ from edgora.allocator.fleet.mining import Miner, MinerFactory, SlotObservation
 from edgora.client import Order
 from edgora.client.kernels import order_for_kernel
 from edgora.kernels.bundled import verify_output
-from edgora.released import accepts_former_keywords
 from edgora.ue.plan import Mining
 from edgora.wire.errors import EdgoraError
 
@@ -33,7 +32,6 @@ __all__ = [
     "MinedSlot",
     "MiningUe",
     "PolicyMeans",
-    "Prepared",
     "Puzzle",
     "SolvedPuzzle",
     "compare_policies",
@@ -156,7 +154,6 @@ def load_miner(mining: Mining) -> Miner:
     return miners.create_miner(name, mining.beta)
 
 
-@accepts_former_keywords(ready="miner")
 async def mine(
     mining: Mining,
     miner: Miner,
@@ -280,21 +277,3 @@ def _means(policy: str, slots: Sequence[MinedSlot]) -> PolicyMeans:
     names = ("reward", "privacy", "cost", "energy_mj", "latency_ms", "sent")
     means: Mapping[str, float] = {name: float(np.mean([getattr(slot, name) for slot in slots])) for name in names}
     return PolicyMeans(policy=policy, slots=len(slots), **means)
-
-
-if not TYPE_CHECKING:
-
-    def __getattr__(name: str) -> object:
-        if name == "BESIDE":  # only kept for users' code
-            return _find_miners("")[0].baselines
-        raise AttributeError(name)
-
-
-Prepared = Miner  # former name, kept for users' code
-prepared = load_miner  # former name, kept for users' code
-beside = compare_policies  # former name, kept for users' code
-Means = PolicyMeans  # former name, kept for users' code
-Sent = SolvedPuzzle  # former name, kept for users' code
-Site = MiningUe  # former name, kept for users' code
-puzzle = draw_puzzle  # former name, kept for users' code
-KERNEL = PUZZLE_KERNEL  # former name, kept for users' code

@@ -51,9 +51,6 @@ class SplitTask:
             self.local.cancel()
             await asyncio.gather(self.local, return_exceptions=True)
 
-    whole = merge  # former name, kept for users' code
-    give_up = cancel_local  # former name, kept for users' code
-
 
 def follow(work: DrawnTask, record: TaskRecord, wave: int, share: UeShare, device: "Device | None") -> SplitTask:
     """Split the task as the plan says, start the UE's part, and write the planned times into `record`.
@@ -97,7 +94,3 @@ def record_measured_times(record: TaskRecord) -> None:
     if "delivered" in record.seen_ms:  # these times count from the task's arrival
         followed.met_ms["total"] = float(record.seen_ms["delivered"])
     followed.met_ms = {name: round(ms, 2) for name, ms in followed.met_ms.items()}
-
-
-Parts = SplitTask  # former name, kept for users' code
-measure = record_measured_times  # former name, kept for users' code

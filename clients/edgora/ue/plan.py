@@ -229,7 +229,3 @@ def draw_positions(fleet: Fleet, seed: int) -> list[tuple[float, float]]:
 def servers_by_distance(place: tuple[float, float], servers: Mapping[int, tuple[float, float]]) -> list[int]:
     """Return the server ids, nearest to `place` first. Ties go to the lower id."""
     return sorted(servers, key=lambda s: (math.dist(place, servers[s]), s))
-
-
-lasting = with_duration  # former name, kept for users' code
-nearest = servers_by_distance  # former name, kept for users' code

@@ -60,6 +60,3 @@ async def _send_reports(http: httpx2.AsyncClient, url: str, reports: Sequence[by
         if response.status_code == 404:
             return False
     return True
-
-
-AGAIN_S = REPORT_INTERVAL_S  # former name, kept for users' code

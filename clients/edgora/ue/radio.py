@@ -109,7 +109,3 @@ class RadioTransport(httpx2.AsyncBaseTransport):
 
     async def aclose(self) -> None:
         await self._inner.aclose()
-
-
-Aired = TransmissionCallback  # former name, kept for users' code
-rates = link_rates  # former name, kept for users' code

@@ -92,6 +92,3 @@ class FleetRun(msgspec.Struct, kw_only=True):
     """The plans that the fleet followed; none without an allocation policy."""
     mined: list[MinedSlot] = []
     """What mining UEs decided in each time slot; none without a mining policy."""
-
-
-Followed = FollowedPlan  # former name, kept for users' code

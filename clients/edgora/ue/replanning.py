@@ -111,8 +111,6 @@ class TaskCache:
         """Drop a finished task from the cache."""
         self._drawn.pop(number, None)
 
-    of = get  # former name, kept for users' code
-
 
 @dataclass
 class Waves:
@@ -271,15 +269,8 @@ class Waves:
             fading=tuple(self.fading[ue][server] for server in servers) if self.fading else (),
         )
 
-    arrived = replan_if_due  # former name, kept for users' code
-    share = latest_share  # former name, kept for users' code
-    request = build_request  # former name, kept for users' code
-
 
 def _punctuality(server: rest.Server) -> float:
     """Return the ratio of desired to actual time over the server's tasks, or 0.5 before its first task."""
     score = server.reputation.score
     return 0.5 if score is None else score
-
-
-Works = TaskCache  # former name, kept for users' code

@@ -7,7 +7,7 @@ from edgora.client import Order
 from edgora.client.kernels import demo_input, order_for_input
 from edgora.kernels.bundled import verify_output
 
-__all__ = ["DrawnTask", "Work", "air_bits", "draw_task"]
+__all__ = ["DrawnTask", "air_bits", "draw_task"]
 
 _OVERHEAD_OCTETS = 2_048
 """The bytes of overhead on a sealed (encrypted) input or result: keys, offer and header."""
@@ -33,7 +33,3 @@ def draw_task(kernel: str, seed: int) -> DrawnTask:
         return verify_output(kernel, plaintext, output)
 
     return DrawnTask(kernel, order_for_input(kernel, plaintext), check)
-
-
-Work = DrawnTask  # former name, kept for users' code
-draw_work = draw_task  # former name, kept for users' code

@@ -146,6 +146,3 @@ def expected_code(
         for offset in offsets:
             code[offset : offset + 32] = word
     return bytes(code)
-
-
-Parameters = ContractParameters  # former name, kept for users' code

@@ -303,6 +303,3 @@ def measure_on_fresh_anvil(profile: dict[str, dict[str, int]] | None = None) -> 
 def gas_json(table: Mapping[str, int]) -> str:
     """Format the table as it is committed in gas.json."""
     return json.dumps(dict(table), indent=1) + "\n"
-
-
-MUST = BUDGETS  # former name, kept for users' code

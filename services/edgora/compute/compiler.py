@@ -15,7 +15,6 @@ import threading
 
 from edgora.compute.engine import compile_module, validate
 from edgora.compute.limits import COMPILE_MEMORY, COMPILE_MS
-from edgora.released import accepts_former_keywords
 from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.module import BadModule
 from edgora.wire.units import Millis
@@ -33,7 +32,6 @@ _TIMEOUT_S = 120.0
 _CHILD_LIMIT = threading.BoundedSemaphore(2)
 
 
-@accepts_former_keywords(wall_ms="cpu_ms")
 def compile_bounded(wasm: bytes, cpu_ms: Millis = COMPILE_MS, memory: int = COMPILE_MEMORY) -> bytes:
     """Compile an untrusted module to machine code, within `cpu_ms` of CPU time and `memory` bytes of address space.
 

@@ -41,7 +41,7 @@ from edgora.wire.tasks.inputs import RunLog, TaskInput
 from edgora.wire.tasks.module import ABORT_IMPORT
 from edgora.wire.units import Fuel, ModuleDigest
 
-__all__ = ["Ended", "Stop", "Stopped", "execute"]
+__all__ = ["Stop", "Stopped", "execute"]
 
 _U32_MASK: Final = 0xFFFFFFFF
 """The mask of the low 32 bits. It makes an i32 unsigned."""
@@ -345,6 +345,3 @@ class _Run:
 @cache
 def _compile_adapter(text: str) -> bytes:
     return compile_module(assemble(text))
-
-
-Ended = RunResult  # former name, kept for users' code

@@ -25,7 +25,6 @@ __all__ = [
     "MAX_WALL_MS",
     "PAGE",
     "Limits",
-    "Outcome",
     "RunResult",
 ]
 
@@ -77,6 +76,3 @@ class RunResult:
     """The run's log. Only the task's owner may read it."""
     trace: bytes = field(default=b"", repr=False)
     """A deterministic digest of the final memory. Only a run reveals it, so it proves that a server ran the task."""
-
-
-Outcome = RunResult  # former name, kept for users' code

@@ -252,8 +252,3 @@ def _read_iovecs(memory: GuestMemory, address: int, count: int) -> list[tuple[in
         return None
     words = [int.from_bytes(table[i : i + 4], "little") for i in range(0, len(table), 4)]
     return list(zip(words[::2], words[1::2], strict=True))
-
-
-NAMESPACE = WASI_NAMESPACE  # former name, kept for users' code
-FUNCTIONS = WASI_FUNCTIONS  # former name, kept for users' code
-World = WasiHost  # former name, kept for users' code

@@ -29,7 +29,7 @@ class Replica:
         is_validator = config.index >= 0
         if config.voting and is_validator and signer.address != config.validators[config.index]:
             raise ValueError(f"the key of {signer.address.hex()} is not that of validator {config.index}")
-        self._core = ReplicaState(config, signer, application, recover)
+        self._state = ReplicaState(config, signer, application, recover)
         self._advance_deferred = False
         """Whether the last input was recorded without advancing the protocol."""
 
@@ -40,110 +40,114 @@ class Replica:
 
         The clock may jump. After a pause the timeouts restart, and setting the clock back delays none of them.
         """
-        core = self._core
-        core.out = out = Effects()
-        elapsed = core.set_clocks(now_ms)
-        if elapsed > max(core.params.timeout_ms, 2 * core.params.status_interval_ms):
+        replica = self._state
+        replica.out = out = Effects()
+        elapsed = replica.set_clocks(now_ms)
+        if elapsed > max(replica.params.timeout_ms, 2 * replica.params.status_interval_ms):
             # So long without a step counts as a pause of the process, or as a jump of its clock.
-            timers.on_clock_jump(core, elapsed)
+            timers.on_clock_jump(replica, elapsed)
         match event:
             case Boot(state):
-                if core.booted:
+                if replica.booted:
                     raise ValueError("a replica boots once")
-                boot.boot(core, state)
-            case _ if not core.booted:
+                boot.boot(replica, state)
+            case _ if not replica.booted:
                 raise ValueError("the first input of a replica is Boot")
             case Recv(server_id, message):
-                self._receive(core.peer_number_of(server_id), message)
+                self._receive(replica.peer_number_of(server_id), message)
                 is_vote = isinstance(message, pbft.Prepare | pbft.Commit)
-                if is_vote and not core.votes.ripe and not self._advance_deferred:
+                if is_vote and not replica.votes.ripe and not self._advance_deferred:
                     return out  # shortcut: this vote completed no quorum, so nothing can advance
             case TimerFired(name):
-                timers.on_timer(core, name)
+                timers.on_timer(replica, name)
             case ClientTx():
-                first_start.on_client_tx(core, event)  # passes it to `gossip`, or holds it back at a first start
+                first_start.on_client_tx(replica, event)  # passes it to `gossip`, or holds it back at a first start
             case Verified(token, ok):  # the answer to a Verify effect: whether each signature is valid
                 self._on_verified(token, ok)
         self._advance_deferred = more
         if not more:
             self._advance()
-            timers.update(core)
+            timers.update(replica)
         return out
 
     def status(self, now_ms: int) -> ReplicaStatus:
         """Return the replica's status, including what it is waiting for."""
-        return waiting.status(self._core, now_ms)
+        return waiting.status(self._state, now_ms)
 
     # ---- inputs -----------------------------------------------------------------------------------------------------
 
     def _receive(self, peer: int, message: pbft.Message) -> None:
         """`peer` is a validator's index in this epoch, GUEST_OFFSET + id for another known server, or else -1."""
-        core = self._core
-        if peer not in core.peers or message.epoch != core.config.epoch:
-            if peer >= GUEST_OFFSET or peer in core.peers:  # a validator of any epoch; unknown nodes are ignored
-                other_epochs.on_message(core, peer, message)
+        replica = self._state
+        if peer not in replica.peers or message.epoch != replica.config.epoch:
+            if peer >= GUEST_OFFSET or peer in replica.peers:  # a validator of any epoch; unknown nodes are ignored
+                other_epochs.on_message(replica, peer, message)
             return
         match message:
             case pbft.Prepare() | pbft.Commit():
-                normal_case.on_vote(core, peer, message)
+                normal_case.on_vote(replica, peer, message)
             case pbft.PrePrepare():
-                normal_case.on_pre_prepare(core, peer, message)
+                normal_case.on_pre_prepare(replica, peer, message)
             case pbft.TxGossip():
-                gossip.on_gossip(core, peer, message)
+                gossip.on_gossip(replica, peer, message)
             case pbft.Status():
-                if message.active and message.view == core.view.view and core.config.primary(message.view) == peer:
-                    timers.on_heartbeat(core)
-                sync.on_status(core, peer, message)
+                if (
+                    message.active
+                    and message.view == replica.view.view
+                    and replica.config.primary(message.view) == peer
+                ):
+                    timers.on_heartbeat(replica)
+                sync.on_status(replica, peer, message)
             case pbft.ViewChange():
-                views.on_view_change(core, peer, message)
+                views.on_view_change(replica, peer, message)
             case pbft.NewView():
-                views.on_new_view(core, peer, message)
+                views.on_new_view(replica, peer, message)
             case pbft.CheckpointVote():
-                checkpoints.on_checkpoint(core, peer, message)
+                checkpoints.on_checkpoint(replica, peer, message)
             case pbft.Evidence():
-                evidence.receive(core, peer, message)
+                evidence.receive(replica, peer, message)
             case pbft.PrimaryVote():
-                evidence.on_primary_vote(core, peer, message)
+                evidence.on_primary_vote(replica, peer, message)
             case pbft.GetBlocks():
-                sync.on_get_blocks(core, peer, message)
+                sync.on_get_blocks(replica, peer, message)
             case pbft.PutBlocks():
-                sync.on_put_blocks(core, peer, message)
+                sync.on_put_blocks(replica, peer, message)
             case pbft.GetBody():
-                sync.on_get_body(core, peer, message)
+                sync.on_get_body(replica, peer, message)
             case pbft.PutBody():
-                sync.on_put_body(core, peer, message)
+                sync.on_put_body(replica, peer, message)
             case pbft.PutCertificate():
-                sync.on_put_certificate(core, peer, message)
+                sync.on_put_certificate(replica, peer, message)
             case pbft.SnapshotOffer():
-                transfer.on_snapshot_offer(core, peer, message)
+                transfer.on_snapshot_offer(replica, peer, message)
             case pbft.GetChunk():
-                transfer.on_get_chunk(core, peer, message)
+                transfer.on_get_chunk(replica, peer, message)
             case pbft.PutChunk():
-                transfer.on_put_chunk(core, peer, message)
+                transfer.on_put_chunk(replica, peer, message)
             case pbft.PutHandovers():
-                other_epochs.on_put_handovers(core, peer, message)
+                other_epochs.on_put_handovers(replica, peer, message)
 
     def _on_verified(self, token: int, ok: tuple[bool, ...]) -> None:
-        work = self._core.verifying.pop(token, None)  # a proposal, or gossip as (peer, transactions)
+        work = self._state.verifying.pop(token, None)  # a proposal, or gossip as (peer, transactions)
         if isinstance(work, Proposal):
-            normal_case.on_verified(self._core, work, ok)
+            normal_case.on_verified(self._state, work, ok)
         elif work is not None:
             peer, txs = work
-            gossip.on_gossip_verified(self._core, peer, txs, ok)
+            gossip.on_gossip_verified(self._state, peer, txs, ok)
 
     # ---- advancing --------------------------------------------------------------------------------------------------
 
     def _advance(self) -> None:
         """Advance until nothing changes. The order is fixed, so effects do not depend on how inputs were grouped."""
-        core = self._core
+        replica = self._state
         progressed = True
         while progressed:
-            progressed = normal_case.advance_votes(core)
-            progressed |= chain.advance_commits(core)
-            progressed |= epochs.advance_epoch(core)
-            progressed |= first_start.advance_first_start(core)
-            progressed |= views.advance_views(core)
-            progressed |= normal_case.advance_accept(core)
-            progressed |= proposing.advance_propose(core)
-        sync.advance_sync(core)
-        gossip.flush(core)
+            progressed = normal_case.advance_votes(replica)
+            progressed |= chain.advance_commits(replica)
+            progressed |= epochs.advance_epoch(replica)
+            progressed |= first_start.advance_first_start(replica)
+            progressed |= views.advance_views(replica)
+            progressed |= normal_case.advance_accept(replica)
+            progressed |= proposing.advance_propose(replica)
+        sync.advance_sync(replica)
+        gossip.flush(replica)

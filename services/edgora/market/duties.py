@@ -100,7 +100,7 @@ def audits_owed(market: Market, server: int) -> list[AuditDuty]:
     """Audits to run, the most urgent first."""
     owed = [
         AuditDuty(
-            task.offer_id, task.offer, task.executor, auditor.by_ms, task.offer_id in market.core.state.run_proofs
+            task.offer_id, task.offer, task.executor, auditor.by_ms, task.offer_id in market.execution.state.run_proofs
         )
         for task in market.tasks(TaskState.DONE)
         if task.audit is not None and task.executor is not None
@@ -125,7 +125,7 @@ def draw_due(market: Market, server: int) -> list[Task]:
     """Results that wait for this server's DRAW, the random number that decides on their audits. One serves all."""
     return [
         task
-        for task in tasks_awaiting_draw(market.core, server)
+        for task in tasks_awaiting_draw(market.execution, server)
         if task.audit is not None and task.result is not None and task.audit.draw_by_ms >= market.now_ms
     ]
 
@@ -187,7 +187,7 @@ def head_due(market: Market, server: int, now_ms: int, *, posted_ms: int = 0) ->
 
 
 def _has_unfinished_work(market: Market) -> bool:
-    state = market.core.state
+    state = market.execution.state
     return bool(state.open or state.assigned or state.done or state.queue or state.batch is not None)
 
 
@@ -210,18 +210,18 @@ def _first_publisher(market: Market, batch_id: int) -> int:
 
     This is the winner of the proof-of-work race, or else the server paid for settling. Otherwise the turn rotates.
     """
-    state = market.core.state
+    state = market.execution.state
     index = None
     if state.publisher is not None and state.publisher.batch == batch_id:
-        index = market.core.validator_index(state.publisher.server)
+        index = market.execution.validator_index(state.publisher.server)
     elif state.settler is not None:
-        index = market.core.validator_index(state.settler.server)
-    return batch_id % market.core.validators if index is None else index
+        index = market.execution.validator_index(state.settler.server)
+    return batch_id % market.execution.validators if index is None else index
 
 
 def refundable_locks(market: Market, chain_now_s: int) -> list[Lock]:
     """Locks that the chain would refund now, except those whose task still waits to be paid."""
-    state = market.core.state
+    state = market.execution.state
     expired = state.lock_deadlines[: bisect_left(state.lock_deadlines, (chain_now_s, b""))]  # deadline_s < chain_now_s
     refundable = []
     for key in sorted(key for _, key in expired):

@@ -48,90 +48,90 @@ class BatchView(NamedTuple):
 class MarketView:
     """The read-only methods of `machine.Market`."""
 
-    core: Execution
+    execution: Execution
     _round_cache: rounds.RoundCache | None
     """Data derived from the open round's instance; None if no round is open."""
 
     @property
     def params(self) -> MarketParams:
-        return self.core.params
+        return self.execution.params
 
     @property
     def version(self) -> int:
         """The version of the rules that applied to the last block."""
-        return self.core.version
+        return self.execution.version
 
     @property
     def now_ms(self) -> int:
         """Header time of the last block."""
-        return self.core.now_ms
+        return self.execution.now_ms
 
     @property
     def height(self) -> int:
-        return self.core.height
+        return self.execution.height
 
     @property
     def meta(self) -> Meta:
-        return self.core.state.meta
+        return self.execution.state.meta
 
     def task(self, offer_id: bytes) -> Task | None:
-        return self.core.state.tasks.get(offer_id)
+        return self.execution.state.tasks.get(offer_id)
 
     def tasks(self, *states: TaskState) -> Iterator[Task]:
         """The tasks in the given states, in arrival order. Without arguments, all tasks."""
-        state = self.core.state
+        state = self.execution.state
         wanted_states = states or TaskState
         matching = (state.tasks[offer_id] for wanted in wanted_states for offer_id in state.tasks_by_state[wanted])
         return iter(sorted(matching, key=lambda task: task.order))
 
     def auditor_payments(self, task: Task) -> dict[int, int]:
         """The wei, by server id, that the task's UE pays auditors because it disputed a correct result."""
-        dispute = self.core.state.disputes.get(task.offer_id)
+        dispute = self.execution.state.disputes.get(task.offer_id)
         return {server: price_of(task.offer, fuel) for server, fuel in (dispute.auditor_fuel if dispute else ())}
 
     def max_task_cost(self, offer: Offer) -> int:
         """The most that a task with this offer can cost its UE, including gas."""
-        return gas.max_task_cost(self.core, offer)
+        return gas.max_task_cost(self.execution, offer)
 
     def payment_shares(self, task: Task) -> tuple[int, int]:
         """Split the payment for a task with a result: (the server that the UE uploaded to, the executor)."""
-        return lifecycle.payment_shares(self.core, task)
+        return lifecycle.payment_shares(self.execution, task)
 
     def conviction(self, signer: bytes) -> Conviction | None:
         """The conviction of the validator with this signer address; None if it has none."""
-        return self.core.state.convictions.get(signer)
+        return self.execution.state.convictions.get(signer)
 
     def account(self, ue: bytes) -> Account | None:
-        return self.core.state.accounts.get(ue)
+        return self.execution.state.accounts.get(ue)
 
     def accounts(self) -> Iterator[Account]:
-        return self.core.state.accounts.values()
+        return self.execution.state.accounts.values()
 
     def lock(self, ue: bytes, offer_id: bytes) -> Lock | None:
         """The money that the UE locked for this one task; None if there is none."""
-        return self.core.state.locks.get(lock_key(ue, offer_id))
+        return self.execution.state.locks.get(lock_key(ue, offer_id))
 
     def locks(self) -> Iterator[Lock]:
-        return self.core.state.locks.values()
+        return self.execution.state.locks.values()
 
     def server(self, server_id: int) -> Server | None:
-        return self.core.state.servers.get(server_id)
+        return self.execution.state.servers.get(server_id)
 
     def servers(self) -> Iterator[Server]:
         """All servers, sorted by id."""
-        return self.core.state.servers.values()
+        return self.execution.state.servers.values()
 
     def server_of(self, signer: bytes) -> Server | None:
-        return self.core.server_of(signer)
+        return self.execution.server_of(signer)
 
     def is_live(self, server: Server) -> bool:
-        return self.core.is_live(server)
+        return self.execution.is_live(server)
 
     def round_state(self) -> RoundView | None:
-        round_ = self.core.state.round
+        round_ = self.execution.state.round
         if round_ is None or self._round_cache is None:
             return None
-        voters = tuple(self.core.state.voters.values())
+        voters = tuple(self.execution.state.voters.values())
         return RoundView(round_.instance, self._round_cache.digest, round_.opened_ms, round_.closes_ms, voters)
 
     def book(self) -> rounds.RoundCache | None:
@@ -140,31 +140,31 @@ class MarketView:
 
     def batch(self, batch_id: int | None = None) -> BatchView | None:
         """The unsettled batch; None if there is none, or if `batch_id` is given and names another batch."""
-        record = self.core.state.batch
+        record = self.execution.state.batch
         if record is None or batch_id not in {None, record.id}:
             return None
-        return BatchView(record, tuple(settlement.batch_leaves(self.core, record)))
+        return BatchView(record, tuple(settlement.batch_leaves(self.execution, record)))
 
     def queue(self) -> Iterator[Entry]:
         """The payments and reputation updates that wait for a batch, in queue order."""
-        return (self.core.state.entries[order] for order in self.core.state.queue)
+        return (self.execution.state.entries[order] for order in self.execution.state.queue)
 
     def heads(self) -> Mapping[int, HeadSeen]:
         """The newest chain head that each validator reported, by server id."""
-        heads = self.core.state.heads
+        heads = self.execution.state.heads
         return {server: heads[server] for server in heads.ordered()}
 
     def chain_seen_ms(self) -> int:
         """The latest time since which a quorum of validators has reported a chain head; 0 if no quorum ever has."""
-        return self.core.chain_seen_ms()
+        return self.execution.chain_seen_ms()
 
     def chain_seen(self) -> bool:
         """Whether a quorum has reported a chain head recently."""
-        return self.core.chain_seen()
+        return self.execution.chain_seen()
 
     def has_fact(self, fact: ChainFact, server_id: int) -> bool:
         """Whether the fact has taken effect or this validator has attested it, so that it need not attest again."""
-        record = self.core.state.facts.get(facts.fact_key(fact))
+        record = self.execution.state.facts.get(facts.fact_key(fact))
         if record is None:
             return False
         return record.applied is not None or any(a.server == server_id for a in record.attestations)

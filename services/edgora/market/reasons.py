@@ -96,8 +96,8 @@ def _explain_open(market: Market, task: Task, subject: str, now_ms: int) -> Iter
         proposals = sum(voter.pairs is not None for voter in round_.voters)  # `pairs` is an accepted plan
         yield Reason("ROUND_OPEN", subject, (round_.instance.round, max(0, now_ms - round_.opened_ms), proposals))
         return
-    core = market.core
-    sellers = {seller.id: seller for seller in core.sellers()}
+    execution = market.execution
+    sellers = {seller.id: seller for seller in execution.sellers()}
     if not sellers:
         yield Reason("NO_ADVERT", subject)
         return
@@ -106,7 +106,7 @@ def _explain_open(market: Market, task: Task, subject: str, now_ms: int) -> Iter
     if lowest_ask > offer.price:
         yield Reason("EVERY_ASK_ABOVE_PRICE", subject, (offer.price, lowest_ask))
         return
-    open_task = core.as_open(task)
+    open_task = execution.as_open(task)
     source = sellers.get(offer.source)
     opening_ms = max(now_ms, market.meta.last_close_ms + market.params.round_ms)
     obstacles = [  # one for each server on which the task has no negative value; None if that server can take it
@@ -153,15 +153,15 @@ def _explain_audit(task: Task, subject: str) -> Reason:
 
 
 def _explain_final(market: Market, task: Task, subject: str) -> Iterator[Reason]:
-    batch = market.core.state.batch
+    batch = market.execution.state.batch
     if batch is not None and task.batch == batch.id:
         yield Reason("BATCH_FROZEN", subject, (batch.id,))
     elif batch is not None:
         yield Reason("BATCH_BEFORE", subject, (batch.id,))
         yield from _explain_unseen_chain(market, subject)
     else:
-        waiting = len(market.core.state.queue)
-        freeze_ms = freeze_at_ms(market.core) or 0
+        waiting = len(market.execution.state.queue)
+        freeze_ms = freeze_at_ms(market.execution) or 0
         yield Reason("BATCH_WAITS", subject, (waiting, freeze_ms))
 
 
@@ -179,9 +179,3 @@ def server_reason(market: Market, server: Server) -> str:
     if server.advert is None or server.advert.until_ms <= market.now_ms:
         return "it has no live advert"
     return "it has withdrawn" if not server.advert.capacity else "it must file a new advert after a fault"
-
-
-sentence = reason_sentence  # former name, kept for users' code
-NODE_CODES = NODE_REASON_CODES  # former name, kept for users' code
-verdict = explain_winner  # former name, kept for users' code
-why = explain_task  # former name, kept for users' code

@@ -167,7 +167,5 @@ def main(arguments: list[str] | None = None) -> int:
     return run_main(serve)
 
 
-no_more = no_extra_duties  # former name, kept for users' code
-
 if __name__ == "__main__":
     sys.exit(main())

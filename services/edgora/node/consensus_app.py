@@ -37,16 +37,7 @@ from edgora.wire.errors import Refused
 from edgora.wire.ledger.application import Application
 from edgora.wire.text import parse_toml
 
-__all__ = [
-    "ConsensusConfig",
-    "ConsensusNode",
-    "ConsensusSocket",
-    "ledger_config",
-    "main",
-    "market",
-    "read_config",
-    "run",
-]
+__all__ = ["ConsensusConfig", "ConsensusNode", "ConsensusSocket", "ledger_config", "main", "read_config", "run"]
 
 _log = logging.getLogger(__name__)
 
@@ -173,8 +164,6 @@ def main(
 
     return run_main(serve)
 
-
-market = Market.from_genesis  # former name, kept for users' code
 
 if __name__ == "__main__":
     sys.exit(main())

@@ -37,7 +37,6 @@ from edgora.node.view.member import Member
 from edgora.ports.faults import Lie
 from edgora.ports.runner import Job, Runner
 from edgora.ports.transport import LinkView, Receiver, Transport
-from edgora.released import accepts_former_keywords
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.encoding.codec import to_u128
 from edgora.wire.encoding.eip712 import Domain
@@ -168,7 +167,6 @@ class EquivocatingLinks:
     async def start(self, receiver: Receiver, boot_nonce: int) -> None:
         await self._links.start(receiver, boot_nonce)
 
-    @accepts_former_keywords(lane="traffic")
     def send(self, peer: int, traffic: TrafficClass, data: bytes) -> None:
         if traffic is TrafficClass.CONSENSUS and self._active_lie() is Lie.EQUIVOCATE:
             data = self._forge_proposal(peer, data)
@@ -320,7 +318,3 @@ class FalseSeals(TaskRunner):
     def seal_output(self, record: InputRecord, key: ContentKey, digest: bytes, output: bytes) -> Envelope:
         is_lying = self._active_lie() is Lie.FALSE_SEAL
         return super().seal_output(record, key, digest, output + b"\xff" if is_lying else output)
-
-
-Chosen = ActiveLie  # former name, kept for users' code
-chosen_lie = parse_lie  # former name, kept for users' code

@@ -27,27 +27,24 @@ class Stored(NamedTuple):
 
 
 class Blobs(Protocol):
-    def put(self, room: StorageArea, key: bytes, data: bytes, *, durable: bool = True) -> None:
-        """Store `data` under a 32-byte key in the area `room`, replacing any old value.
+    def put(self, area: StorageArea, key: bytes, data: bytes, *, durable: bool = True) -> None:
+        """Store `data` under a 32-byte key, replacing any old value.
 
         The blob is durable when the call returns. Pass `durable=False` for a copy of data that other nodes have too.
         A power failure may lose or damage that copy.
         """
         ...
 
-    def get(self, room: StorageArea, key: bytes) -> bytes | None: ...
+    def get(self, area: StorageArea, key: bytes) -> bytes | None: ...
 
-    def has(self, room: StorageArea, key: bytes) -> bool: ...
+    def has(self, area: StorageArea, key: bytes) -> bool: ...
 
-    def size_of(self, room: StorageArea, key: bytes) -> int | None:
+    def size_of(self, area: StorageArea, key: bytes) -> int | None:
         """The blob's size in bytes; None if it does not exist."""
         ...
 
-    def delete(self, room: StorageArea, key: bytes) -> None:
+    def delete(self, area: StorageArea, key: bytes) -> None:
         """Delete the blob if it exists."""
         ...
 
-    def all(self, room: StorageArea) -> Iterable[Stored]: ...
-
-
-Room = StorageArea  # former name, kept for users' code
+    def all(self, area: StorageArea) -> Iterable[Stored]: ...

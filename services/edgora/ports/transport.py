@@ -9,7 +9,6 @@ that matter. A frame that does arrive is complete, in order, from the named peer
 from collections.abc import Sequence
 from typing import NamedTuple, Protocol
 
-from edgora.released import accepts_former_keywords
 from edgora.wire.ledger.members import Member
 from edgora.wire.ledger.pbft import MAX_FRAME, TrafficClass
 
@@ -36,7 +35,6 @@ class LinkView(NamedTuple):
 class Receiver(Protocol):
     """The callbacks to which a transport delivers incoming frames and requests."""
 
-    @accepts_former_keywords(lane="traffic")
     async def received(self, peer: int, traffic: TrafficClass, data: bytes) -> None:
         """Handle a frame. The connection is not read until this returns, so back-pressure reaches the sender."""
         ...
@@ -63,7 +61,6 @@ class Transport(Protocol):
         """
         ...
 
-    @accepts_former_keywords(lane="traffic")
     def send(self, peer: int, traffic: TrafficClass, data: bytes) -> None:
         """Queue a frame without blocking.
 

@@ -17,18 +17,7 @@ from edgora.simulation.schedules import App, Schedule, draw_members_schedule, dr
 from edgora.simulation.signatures import KeyRegistry, StubRegistry
 from edgora.simulation.world import Figures, World
 
-__all__ = [
-    "Job",
-    "Outcome",
-    "SeedResult",
-    "Summary",
-    "campaign",
-    "jobs_of",
-    "run_job",
-    "shrink",
-    "summarise",
-    "to_json",
-]
+__all__ = ["Job", "SeedResult", "Summary", "campaign", "jobs_of", "run_job", "shrink", "summarise", "to_json"]
 
 # A failed run's `rule` is the id of the property that it violated. `Summary` counts these three separately.
 _AGREEMENT = "P1"
@@ -206,7 +195,3 @@ def _simplifications(options: Schedule) -> Iterator[Schedule]:
             yield variant
     if options.safety_ms > 1_000:
         yield replace(options, safety_ms=options.safety_ms // 2)
-
-
-Outcome = SeedResult  # former name, kept for users' code
-described = to_json  # former name, kept for users' code

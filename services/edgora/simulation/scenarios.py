@@ -369,6 +369,3 @@ class ScenarioWorld(World):
 def play(number: int, registry: KeyRegistry | None = None) -> Report:
     """Run one scenario."""
     return ScenarioWorld(draw_scenario(number), registry).run()
-
-
-draw = draw_scenario  # former name, kept for users' code

@@ -231,7 +231,3 @@ def draw_members_schedule(seed: int) -> Schedule:
         spares=rng.randint(1, 3),
         changes=tuple(sorted(rng.randrange(100, until_ms) for _ in range(rng.randint(2, 8)))),
     )
-
-
-Options = Schedule  # former name, kept for users' code
-expand = draw_schedule  # former name, kept for users' code

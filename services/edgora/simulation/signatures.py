@@ -11,7 +11,7 @@ from edgora.crypto.sign import SigningKey, recover
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.units import ZERO_ADDRESS, Address
 
-__all__ = ["KeyRegistry", "RealRegistry", "Signer", "StubRegistry"]
+__all__ = ["KeyRegistry", "Signer", "StubRegistry"]
 
 _PADDING = bytes(12) + b"\x1b"
 """The padding that extends address and digest to 65 bytes. Its last byte is a valid recovery id (v)."""
@@ -66,7 +66,3 @@ class StubRegistry(KeyRegistry):
         if signature[52:] != _PADDING or body[20:] != digest or body not in self._signed:
             return ZERO_ADDRESS
         return Address(body[:20])
-
-
-RealRegistry = KeyRegistry  # former name, kept for users' code
-Registry = KeyRegistry  # former name, kept for users' code

@@ -12,7 +12,6 @@ A `Host` is one simulated machine.
 import gc
 import time
 import traceback
-from collections.abc import Callable
 
 import msgspec
 
@@ -83,10 +82,6 @@ class Report(Figures, frozen=True, kw_only=True):
 
     options: Schedule
     virtual_ms: int
-
-    @property
-    def violation(self) -> Violation | None:  # only kept for users' code
-        return Violation(self.rule, self.detail) if self.rule else None
 
 
 class World(Environment):
@@ -195,14 +190,6 @@ class World(Environment):
         self.misfortunes.releasing(host, effects)
 
     # ---- the run -----------------------------------------------------------------------------------------------------
-
-    @property
-    def tell(self) -> Callable[[str], None] | None:  # only kept for users' code
-        return self.log
-
-    @tell.setter
-    def tell(self, log: Callable[[str], None] | None) -> None:
-        self.log = log
 
     def run(self) -> Report:
         """Run the schedule to its end or to the first violation."""

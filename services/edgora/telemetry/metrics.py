@@ -203,8 +203,3 @@ class NodeMetrics:
         self._gauges["height"].set(self._height)
         text: bytes = generate_latest(self.registry)
         return text
-
-    work = observe_work  # former name, kept for users' code
-    block = observe_block  # former name, kept for users' code
-    standing = set_gauges  # former name, kept for users' code
-    status = set_status  # former name, kept for users' code

@@ -286,8 +286,6 @@ class LedgerSpans:
         if self._now_ms() - span.end_ms <= STALE_MS:
             self._sink.span(span)
 
-    block = observe_block  # former name, kept for users' code
-
 
 def _put_bounded(table: "OrderedDict[K, V]", key: K, value: V) -> None:
     table[key] = value

@@ -11,7 +11,7 @@ from typing import Self
 from edgora.wire.encoding.codec import decode
 from edgora.wire.errors import WireError
 
-__all__ = ["LEDGER_CODES", "NOT_EXECUTED", "Code", "LedgerCode", "code_name", "refusal_numbers", "refusal_sentence"]
+__all__ = ["NOT_EXECUTED", "Code", "LedgerCode", "code_name", "refusal_numbers", "refusal_sentence"]
 
 
 class _ReceiptCode(IntEnum):
@@ -200,7 +200,6 @@ class Code(_ReceiptCode):
     POOL_SPENT = 182, "the voucher covers {0} gwei, {1} gwei are spent already; sign a larger one"
 
 
-LEDGER_CODES = {code: code.sentence for code in LedgerCode}  # only kept for users' code
 NOT_EXECUTED = frozenset(
     (LedgerCode.DUPLICATE, LedgerCode.SEQ_GAP, LedgerCode.UNKNOWN_SENDER, LedgerCode.TOO_MANY_LANES)
 )

@@ -14,16 +14,9 @@ from typer.core import TyperGroup
 
 from edgora import __version__, cli
 
-START = {"edgora", "edgora.cli", "edgora.renamed"}
+START = {"edgora", "edgora.cli", "edgora.compat"}
 MESSAGES = START | {"edgora.wire"}
-CLIENT = MESSAGES | {
-    "edgora.client",
-    "edgora.kernels",
-    "edgora.crypto",
-    "edgora.ports",
-    "edgora.telemetry",
-    "edgora.released",
-}
+CLIENT = MESSAGES | {"edgora.client", "edgora.kernels", "edgora.crypto", "edgora.ports", "edgora.telemetry"}
 
 LIST = """
 import atexit, sys
@@ -45,7 +38,7 @@ def imported(*arguments: str) -> tuple[list[str], set[str]]:
 def test_the_version_needs_typer_alone(argument: str) -> None:
     said, modules = imported(argument)
     assert said == [__version__]
-    assert {name for name in modules if name.startswith("edgora")} <= START
+    assert {name for name in modules if name.startswith("edgora") and not name.startswith("edgora.compat.")} <= START
     others = {name.partition(".")[0] for name in modules} - sys.stdlib_module_names
     assert others <= {"edgora", "typer", "click", "annotated_doc", "shellingham", "typing_extensions"}
 

@@ -180,7 +180,7 @@ def test_mistake_9_a_paused_replica_drops_its_backlog_by_height_and_catches_up()
     node = cluster.nodes[3]
     for event in held:
         real(3, event)
-        assert len(node.replica._core.votes._slots) <= 2 * 3 * (node.config.params.buffer + 1)
+        assert len(node.replica._state.votes._slots) <= 2 * 3 * (node.config.params.buffer + 1)
         assert node.status().view == 0  # the leap of the clock re-arms timers instead of firing them
     assert cluster.run(5_000, lambda: len(set(cluster.heights())) == 1)
 
@@ -189,7 +189,7 @@ def test_mistake_11_the_pool_is_not_checked_again_after_each_block():
     """A block costs what it holds, not what the pool holds."""
     solo = Solo(0, block_txs=20)
     looked_at = []
-    pool = solo.replica._core.pool
+    pool = solo.replica._state.pool
     refusal = pool.refusal
     pool.refusal = lambda *args: looked_at.append(args) or refusal(*args)
     for i in range(60):

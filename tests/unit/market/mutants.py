@@ -38,11 +38,11 @@ MUTANTS = {
         "edgora.market.audits.audit", "in_time = result.done_ms <= task.offer.deadline_ms", "in_time = True"
     ),
     "audit minority paid": Edit(
-        "edgora.market.audits.verdicts", "if len(agreeing) > core.f:", "if len(agreeing) >= 1:"
+        "edgora.market.audits.verdicts", "if len(agreeing) > execution.f:", "if len(agreeing) >= 1:"
     ),
     "reserved not freed": Edit(
         "edgora.market.tasks.lifecycle",
-        "reserved=account.reserved - gas.max_task_cost(core, offer)",
+        "reserved=account.reserved - gas.max_task_cost(execution, offer)",
         "reserved=account.reserved",
     ),
     "lambda dust lost": Edit(
@@ -55,7 +55,9 @@ MUTANTS = {
         "return max(0, offer.deadline_ms - self.params.slack_ms - shortest_ms) + 1",
         "return None",
     ),
-    "one Held enough": Edit("edgora.market.tasks.checks", "len(holder_times) > core.f, ", "len(holder_times) > 0, "),
+    "one Held enough": Edit(
+        "edgora.market.tasks.checks", "len(holder_times) > execution.f, ", "len(holder_times) > 0, "
+    ),
     "batch not frozen": Edit("edgora.market.payments.settlement", "    if reason is None:\n", "    if True:\n"),
 }
 

@@ -242,7 +242,7 @@ class MarketMachine(RuleBasedStateMachine):
             ue, source=source, price=price, fuel_limit=fuel, flags=flags, deadline_ms=w.now_ms + ahead, input_octets=100
         )
         if flags & OfferFlag.BY_LOCK:
-            until = (w.market.core.payable_by_ms(offer.deadline_ms) + w.market.params.margin_ms) // 1000 + 1
+            until = (w.market.execution.payable_by_ms(offer.deadline_ms) + w.market.params.margin_ms) // 1000 + 1
             w.attest(w.chain.open(ue.address, ue.offer_id(offer), fuel * price * 1000, until))
             w.send(ue.key, Kind.TASK, ue.task(offer, None))
         else:
@@ -275,7 +275,7 @@ class MarketMachine(RuleBasedStateMachine):
         seller = w.seller(number)
         w.send(seller.key, Kind.ALLOCATION, seller.proposal(w.market, pairs, max(0, value + lie)), after_ms=1)
 
-    @precondition(lambda self: self.world.market.core.state.assigned)
+    @precondition(lambda self: self.world.market.execution.state.assigned)
     @rule(
         pick=st.integers(0, 99),
         code=st.sampled_from([ResultCode.OK] * 9 + list(ResultCode)),
@@ -298,7 +298,7 @@ class MarketMachine(RuleBasedStateMachine):
         )
         w.send(seller.key, Kind.RESULT_HASH, filing)
 
-    @precondition(lambda self: self.world.market.core.state.done)
+    @precondition(lambda self: self.world.market.execution.state.done)
     @rule(
         pick=st.integers(0, 99),
         code=st.sampled_from((ResultCode.OK, ResultCode.OK, ResultCode.NO_KEY, ResultCode.WALL)),
@@ -313,7 +313,7 @@ class MarketMachine(RuleBasedStateMachine):
             filing = seller.audit(duty.offer_id, code=code, fuel_used=min(fuel, duty.offer.fuel_limit), output=output)
             w.send(seller.key, Kind.RESULT_HASH, filing)
 
-    @precondition(lambda self: self.world.market.core.state.assigned)
+    @precondition(lambda self: self.world.market.execution.state.assigned)
     @rule(lies=st.booleans())
     def everybody_files(self, lies):
         """Honest work, but for server 0 if it lies; then whoever is drawn audits honestly."""
@@ -326,7 +326,7 @@ class MarketMachine(RuleBasedStateMachine):
                 )
                 w.send(seller.key, Kind.RESULT_HASH, filing, after_ms=1)
 
-    @precondition(lambda self: self.world.market.core.state.done)
+    @precondition(lambda self: self.world.market.execution.state.done)
     @rule()
     def everybody_audits(self):
         w = self.world
@@ -334,7 +334,7 @@ class MarketMachine(RuleBasedStateMachine):
             for duty in audits_owed(w.market, seller.id):
                 w.send(seller.key, Kind.RESULT_HASH, seller.audit(duty.offer_id, fuel_used=10**6), after_ms=1)
 
-    @precondition(lambda self: self.world.market.core.state.done)
+    @precondition(lambda self: self.world.market.execution.state.done)
     @rule()
     def draw(self):
         w = self.world
@@ -349,7 +349,7 @@ class MarketMachine(RuleBasedStateMachine):
         if tasks and not rare:
             w.send(self.ues[who].key, Kind.CANCEL, Cancel(tasks[pick % len(tasks)].offer_id), after_ms=1)
 
-    @precondition(lambda self: self.world.market.core.state.done)
+    @precondition(lambda self: self.world.market.execution.state.done)
     @rule(pick=st.integers(0, 99), who=st.integers(0, 1))
     def dispute(self, pick, who):
         tasks = list(self.world.market.tasks(TaskState.DONE))

@@ -125,7 +125,7 @@ class World:
 
     def attest(self, fact: ChainFact, by: Sequence[int] | None = None) -> list[Outcome]:
         """Validators attest a fact, a quorum unless said otherwise; one block."""
-        signers = range(self.market.core.q) if by is None else by
+        signers = range(self.market.execution.q) if by is None else by
         return self.block(*(self.tx(self.consortium.keys[i], Kind.CHAIN_FACT, fact) for i in signers))
 
     def see_chain(self) -> None:
@@ -187,7 +187,7 @@ class World:
         """An admitted task that is paid by lock, with its lock opened and attested."""
         fields.setdefault("flags", OfferFlag.AUDITABLE | OfferFlag.BY_LOCK)
         offer = self.offer(ue, **fields)
-        deadline_s = (self.market.core.payable_by_ms(offer.deadline_ms) + self.market.params.margin_ms) // 1000 + 1
+        deadline_s = (self.market.execution.payable_by_ms(offer.deadline_ms) + self.market.params.margin_ms) // 1000 + 1
         self.attest(self.chain.open(ue.address, ue.offer_id(offer), wei or max_fuel_cost(offer), deadline_s))
         return self.accepted(ue.key, Kind.TASK, ue.task(offer, None))
 
@@ -209,13 +209,13 @@ class World:
         executor = self.task(offer_id).executor
         assert executor is not None
         fields.setdefault("seen_ms", self.now_ms)
-        fields.setdefault("holders", self.others(executor, self.market.core.f + 1))
+        fields.setdefault("holders", self.others(executor, self.market.execution.f + 1))
         seller = self.seller(executor)
         return self.send(seller.key, Kind.RESULT_HASH, seller.result(offer_id, **fields))
 
     def file_audit(self, offer_id: bytes, auditor: int, **fields: object) -> Outcome:
         seller = self.seller(auditor)
-        fields.setdefault("proven", offer_id in self.market.core.state.run_proofs)
+        fields.setdefault("proven", offer_id in self.market.execution.state.run_proofs)
         return self.send(seller.key, Kind.RESULT_HASH, seller.audit(offer_id, **fields))
 
     def draw(self, offer_id: bytes) -> Outcome:

@@ -115,7 +115,7 @@ class AllocatorWorker:
         self.status = WorkerStatus(engine.policy, node)
         self._stopped = False
 
-    def stop(self) -> None:  # only kept for users' code
+    def stop(self) -> None:
         self._stopped = True
 
     async def run(self) -> None:

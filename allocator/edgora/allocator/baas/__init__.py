@@ -32,21 +32,7 @@ reproduction  the paper's figures and tables
 """
 
 from edgora.allocator.baas.instance import Instance, draw
-from edgora.allocator.baas.model import Choice, Outcome, Params, SlotResult, Slots, play_slot
+from edgora.allocator.baas.model import Choice, Params, SlotResult, Slots, play_slot
 from edgora.allocator.baas.solution import Plan, Score, Solution
 
-__all__ = [
-    "Choice",
-    "Instance",
-    "Outcome",
-    "Params",
-    "Plan",
-    "Score",
-    "SlotResult",
-    "Slots",
-    "Solution",
-    "draw",
-    "play_slot",
-]
-
-settle = play_slot  # former name, kept for users' code
+__all__ = ["Choice", "Instance", "Params", "Plan", "Score", "SlotResult", "Slots", "Solution", "draw", "play_slot"]

@@ -37,7 +37,7 @@ from edgora.allocator.baas.training import Learner, Memory, Step, TrainingOption
 from edgora.allocator.formats.arrays import Count, Discount, Positive, Share
 from edgora.allocator.learn.network import Arrays, TrainableNetwork, Weights, initial_weights, with_prefix
 
-__all__ = ["ARGUMENTS", "Arguments", "DeepQ", "network", "train"]
+__all__ = ["Arguments", "DeepQ", "network", "train"]
 
 Width = Annotated[int, msgspec.Meta(ge=1, le=4096)]
 
@@ -145,5 +145,3 @@ class DeepQ(Learner):
 
 
 train = partial(training.train, DeepQ)
-
-ARGUMENTS = Arguments  # former name, kept for users' code

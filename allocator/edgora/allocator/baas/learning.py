@@ -29,18 +29,7 @@ from edgora.allocator.learn import intervals
 from edgora.allocator.learn.problem import Evaluation, Note, Progress, Proposer, Statistic, Stopped, Trained, Trial
 from edgora.wire.errors import NotFound, Refused
 
-__all__ = [
-    "ALGORITHMS",
-    "LEARNING",
-    "METRICS",
-    "REPLAYS",
-    "SCORE_SEEDS",
-    "BaasLearning",
-    "Rollout",
-    "Scale",
-    "play",
-    "score_scale",
-]
+__all__ = ["LEARNING", "METRICS", "REPLAYS", "SCORE_SEEDS", "BaasLearning", "Rollout", "Scale", "play", "score_scale"]
 
 SCORE_SEEDS = range(2000, 2064)
 """The seeds on which `goals.py` scores policies, usually for 200 slots. Each draws one layout of servers and UEs."""
@@ -253,6 +242,3 @@ def _prepare_evaluation(policy: str | Proposer, seeds: range, settings: Settings
 
 
 LEARNING = BaasLearning()
-
-ALGORITHMS = LEARNERS  # former name, kept for users' code
-scale = score_scale  # former name, kept for users' code

@@ -47,7 +47,6 @@ __all__ = [
     "Choice",
     "Floats",
     "Ints",
-    "Outcome",
     "Params",
     "Profile",
     "SlotResult",
@@ -220,8 +219,6 @@ class Slots:
         arrays = {name: getattr(self, name)[chosen] for name in (*SLOT_ARRAYS, "A", "B")}
         return replace(self, rate=None if self.rate is None else self.rate[chosen], **arrays)
 
-    of = select  # former name, kept for users' code
-
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Choice:
@@ -366,9 +363,3 @@ def play_slot(slots: Slots, choice: Choice) -> SlotResult:
 def _sum(rows: Floats) -> Floats:
     """Sum over the last axis. This is twice as fast as `sum` on short rows."""
     return rows @ np.ones(rows.shape[-1])
-
-
-Outcome = SlotResult  # former name, kept for users' code
-settle = play_slot  # former name, kept for users' code
-execute = drop_duplicates  # former name, kept for users' code
-read = read_params  # former name, kept for users' code

@@ -33,7 +33,7 @@ from edgora.allocator.formats.arrays import Count, Positive
 from edgora.allocator.learn.network import Arrays, TrainableNetwork, initial_weights, with_prefix
 from edgora.allocator.learn.replay import Replay
 
-__all__ = ["ARGUMENTS", "Arguments", "PairQ", "train"]
+__all__ = ["Arguments", "PairQ", "train"]
 
 LABEL_SCALES = np.array([1.0, 5.0], np.float32)
 """Divisors for the labels worth and latency, so that both have a similar weight in the loss."""
@@ -110,5 +110,3 @@ class PairQ(Learner):
 
 
 train = partial(training.train, PairQ)
-
-ARGUMENTS = Arguments  # former name, kept for users' code

@@ -25,7 +25,7 @@ from edgora.allocator.baas.training import Learner, Step, TrainingOptions
 from edgora.allocator.formats.arrays import Discount, Share
 from edgora.allocator.learn.network import Arrays
 
-__all__ = ["ARGUMENTS", "Arguments", "TableQ", "train"]
+__all__ = ["Arguments", "TableQ", "train"]
 
 
 class Arguments(TrainingOptions, frozen=True):
@@ -66,5 +66,3 @@ class TableQ(Learner):
 
 
 train = partial(training.train, TableQ)
-
-ARGUMENTS = Arguments  # former name, kept for users' code

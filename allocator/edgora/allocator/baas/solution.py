@@ -193,6 +193,3 @@ def _extract_plan(solution: Solution, instance: Instance) -> Plan:
     if solution.slots is None:
         return read_plan(solution, instance)
     return read_plan({name: [getattr(row, name) for row in solution.slots] for name in ("assign", "request")}, instance)
-
-
-plan = read_plan  # former name, kept for users' code

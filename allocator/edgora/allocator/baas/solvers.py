@@ -210,10 +210,3 @@ class Genetic:
         copy_index = np.arange(len(fitness))[:, None]
         fitter: Ints = np.where(fitness[copy_index, first] >= fitness[copy_index, second], first, second)
         return fitter
-
-
-explored = epsilon_greedy  # former name, kept for users' code
-best = best_choice  # former name, kept for users' code
-fill = split_power  # former name, kept for users' code
-match = match_pairs  # former name, kept for users' code
-bound = reward_bound  # former name, kept for users' code

@@ -43,7 +43,7 @@ from edgora.allocator.baas.training import HiddenUnits, Learner, Memory, Step, T
 from edgora.allocator.formats.arrays import Count, Positive, Share
 from edgora.allocator.learn.network import Arrays, Perceptron, TrainableNetwork, initial_weights, with_prefix
 
-__all__ = ["ARGUMENTS", "Arguments", "StructQ", "train"]
+__all__ = ["Arguments", "StructQ", "train"]
 
 
 class Arguments(TrainingOptions, frozen=True):
@@ -159,5 +159,3 @@ def _relative_power(power: Floats) -> Floats:
 
 
 train = partial(training.train, StructQ)
-
-ARGUMENTS = Arguments  # former name, kept for users' code

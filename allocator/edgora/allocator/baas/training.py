@@ -16,11 +16,10 @@ from numpy.typing import DTypeLike
 
 from edgora.allocator.baas.instance import Batch, Stream
 from edgora.allocator.baas.model import Choice, Floats, Ints, Params, SlotResult, Slots
-from edgora.allocator.formats.arrays import Count, Share, StrictStruct
+from edgora.allocator.formats.arrays import Count, Share, StrictStruct, StructMeta
 from edgora.allocator.learn.problem import Note, Stopped, Trained
 from edgora.allocator.learn.replay import Replay
 from edgora.allocator.learn.training import Agent, CheckpointArrays, LinearSchedule, Run, train_agent
-from edgora.released import FormerFieldOrder
 
 __all__ = ["HiddenUnits", "Learner", "Memory", "Step", "TrainingOptions", "Transitions", "train"]
 
@@ -28,7 +27,7 @@ HiddenUnits = Annotated[int, msgspec.Meta(ge=0, le=256)]
 """The width of a hidden layer, as an option."""
 
 
-class TrainingOptions(StrictStruct, metaclass=FormerFieldOrder, frozen=True):
+class TrainingOptions(StrictStruct, metaclass=StructMeta, frozen=True):
     """The `--set` options that all algorithms share, in addition to the environment's params."""
 
     slots: Count = 40_000

@@ -72,6 +72,3 @@ class BorderedLift(Lift):
         matrix = np.outer(y, y) + np.outer(q, q)
         matrix[self._block_rows[:, :, None], self._block_rows[:, None, :]] = blocks
         return LiftSolution(point.phi, point.x, point.product, matrix[None])
-
-
-Bordered = BorderedLift  # former name, kept for users' code

@@ -184,7 +184,3 @@ class Lift:
             indices.append(index)
             size += len(row)
         return np.array(indices), size
-
-
-Lifted = LiftSolution  # former name, kept for users' code
-affordable = check_lift_size  # former name, kept for users' code

@@ -125,9 +125,6 @@ class ConvexProgram:
         self._lock = threading.Lock()
         """Held during a solve, because all threads share one program for instances of the same size."""
 
-    def compile(self, solver: Solver = "clarabel") -> None:  # only kept for users' code
-        require_solver(solver)  # the first solve compiles
-
     def solve(
         self,
         solver: Solver = "clarabel",
@@ -281,9 +278,3 @@ def _checked_status(solver: str, status: str) -> str:
     if error is not None:
         raise error(f"{solver} ended with: {text}", solver=solver, solver_status=text)
     return text
-
-
-Program = ConvexProgram  # former name, kept for users' code
-Solved = SolveResult  # former name, kept for users' code
-compilable = check_compilable  # former name, kept for users' code
-require = require_solver  # former name, kept for users' code

@@ -105,7 +105,3 @@ def alternate(
         objectives.append(objective)
         gaps.append(rank_gap(lifted.matrices))
     return RankIterations(lifted, solves, objectives, gaps, "rank one" if gaps[-1] < closed else ended)
-
-
-Alternated = RankIterations  # former name, kept for users' code
-penalty = rank_penalty  # former name, kept for users' code

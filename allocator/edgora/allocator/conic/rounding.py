@@ -96,6 +96,3 @@ def rank_one(matrices: Floats, users: int, servers: int) -> Floats:
     phi_count = users // len(matrices)
     fractions: Floats = scaled[:, phi_count:-1].reshape(users, servers)
     return fractions
-
-
-crowd = users_per_server  # former name, kept for users' code

@@ -35,5 +35,3 @@ from edgora.allocator.dpe.instance import DrawSettings, Instance, draw, make_ins
 from edgora.allocator.dpe.model import Audit, Decision, Model, Terms
 
 __all__ = ["Audit", "Decision", "DrawSettings", "Instance", "Model", "Terms", "draw", "make_instance"]
-
-made = make_instance  # former name, kept for users' code

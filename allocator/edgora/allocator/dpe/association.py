@@ -33,7 +33,6 @@ from edgora.allocator.conic.program import ConvexProgram, Solver, SolveResult
 from edgora.allocator.conic.rank import RankIterations, alternate
 from edgora.allocator.dpe.model import Model
 from edgora.allocator.formats.arrays import Count, Floats, Ints, StrictStruct
-from edgora.released import accepts_former_keywords
 
 __all__ = [
     "AssociationResult",
@@ -246,7 +245,6 @@ def _offload_costs(model: Model, shares: Shares) -> Floats:
     return cost
 
 
-@accepts_former_keywords(kind="lift", how="rounding", tau="tau_w", rounds="dc_rounds")
 def associate(
     model: Model,
     assoc: Ints,
@@ -315,8 +313,3 @@ def clip_shares(phi: Floats, low: float, high: float) -> Floats:
     """Clip the offloaded shares phi to their range and away from 0. Those close to `high` are rounded up to it."""
     minimum = min(high, max(low, _MIN_SHARE))
     return np.where(phi > _ROUND_UP_ABOVE * high, high, np.clip(phi, minimum, high))
-
-
-Associated = AssociationResult  # former name, kept for users' code
-nominal = nominal_shares  # former name, kept for users' code
-share_range = clip_shares  # former name, kept for users' code

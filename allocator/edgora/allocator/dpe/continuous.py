@@ -270,8 +270,3 @@ def _finish(state: _Newton) -> GroupOptima:
     residual = max_residual / (state.prices * budgets).sum(axis=0)
     point = np.vstack((point[:1], point[1:] * scale_f))
     return GroupOptima(b * scale_b, point, state.prices, total, bound, residual, state.steps)
-
-
-continuous = optimise_resources  # former name, kept for users' code
-Continuous = ResourceOptimum  # former name, kept for users' code
-Solved = GroupOptima  # former name, kept for users' code

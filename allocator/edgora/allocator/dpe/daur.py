@@ -196,6 +196,3 @@ def cpu_split(model: Model, gamma: Gamma) -> Floats:
             return np.full(model.instance.M, 0.5)
         case float():
             return np.full(model.instance.M, gamma)
-
-
-split = cpu_split  # former name, kept for users' code

@@ -148,9 +148,6 @@ class LagrangianDual:
         upper += (clocks * np.maximum(gains[1:] / points[1:] - mu, 0.0)).sum(axis=0)
         return np.where(np.isfinite(upper), upper, np.inf)
 
-    look = evaluate  # former name, kept for users' code
-    certified = certify  # former name, kept for users' code
-
 
 @np.errstate(all="ignore")  # the multiplier of a slack budget tends to 0
 def minimise_dual(market: LagrangianDual, over: Callable[[], bool] = lambda: False) -> list[float]:
@@ -202,8 +199,3 @@ def _smoothed_dual(dual: LagrangianDual, current: Evaluation, heat: float) -> tu
     # The change to logarithms adds the gradient to the diagonal. Dropping negative entries keeps the matrix definite.
     hessian[diagonal, diagonal] += np.maximum(gradient, 0.0) + 1e-12 * np.trace(hessian)
     return value, gradient, np.maximum(np.linalg.solve(hessian, -gradient), -3.0)
-
-
-Look = Evaluation  # former name, kept for users' code
-Market = LagrangianDual  # former name, kept for users' code
-descend = minimise_dual  # former name, kept for users' code

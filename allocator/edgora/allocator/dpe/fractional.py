@@ -177,7 +177,3 @@ def fit_budgets(model: Model, decision: Decision) -> Decision:
         p=np.clip(decision.p, _MIN_SHARE * inst.p_max, inst.p_max),
         fs=within_budgets(decision.fs, inst.fs_max),
     )
-
-
-within = fit_budgets  # former name, kept for users' code
-Resourced = ResourceResult  # former name, kept for users' code

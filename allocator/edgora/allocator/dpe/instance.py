@@ -125,6 +125,3 @@ def draw(seed: int, settings: Settings | None = None, places: TracePositions | N
     fields["t_chain"] = 0.0 if params.M == 1 else chain_s  # a single server sends its block to nobody
     fields["N0"] = 10.0 ** ((params.n0_dbm_hz - 30.0) / 10.0)  # dBm/Hz to W/Hz
     return make_instance(gain, d, seed=seed, params=params, **fields)
-
-
-made = make_instance  # former name, kept for users' code

@@ -335,8 +335,6 @@ class Model:
         """Return the greedy baseline's association: each user in turn takes the least loaded server (dpe.md 3)."""
         return balanced_association(self.instance.gain)
 
-    average = equal_shares  # former name, kept for users' code
-
 
 def _best_clock(w_t: float, w_e: float, kappa: Floats) -> Floats:
     """Return the CPU frequency f that minimises w_t/f + w_e kappa f^2; inf if energy is free."""

@@ -268,6 +268,3 @@ def loops() -> Kernels:
 
 def newton_routines(all_pairs: Pairs) -> Kernels:
     return loops() if all_pairs.compiled else ARRAYS
-
-
-OFF = RESIDUAL  # former name, kept for users' code

@@ -223,7 +223,3 @@ def _log_snr_cap(ratio: Floats) -> Floats:
         if (step <= 1e-15 * log_snr).all():
             break
     return log_snr
-
-
-Air = Transmission  # former name, kept for users' code
-air = transmission_cost  # former name, kept for users' code

@@ -256,8 +256,3 @@ class Priced(SolverOptions, frozen=True):
             "curve": run.curve,
         }
         return run.found("optimal" if proven and status in {"optimal", "done"} else status, info)
-
-
-Book = GroupCache  # former name, kept for users' code
-Listing = AssociationEnumerator  # former name, kept for users' code
-Valued = AssociationValue  # former name, kept for users' code

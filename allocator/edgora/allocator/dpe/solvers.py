@@ -164,6 +164,3 @@ def _subsets(mask: int) -> Ints:
         subsets = np.concatenate((subsets, subsets | lowest_bit))
         mask ^= lowest_bit
     return subsets
-
-
-MOST_USERS = MAX_USERS  # former name, kept for users' code

@@ -12,7 +12,7 @@ the rest makes blocks. A bit of data takes `eta` fuel to process, and `omega_b *
 """
 
 import time
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
 
 import msgspec
 import numpy as np
@@ -171,14 +171,3 @@ def _share(request: PlanRequest, arrays: PlanArrays, plan: Resources, n: int) ->
 
 def _rate(band: float, snr: float) -> int:
     return max(1, int(shannon(band, snr)))
-
-
-if not TYPE_CHECKING:
-
-    def __getattr__(name: str) -> object:
-        if name == "PROBLEMS":  # only kept for users' code
-            return papers.names_offering("plans")
-        raise AttributeError(name)
-
-
-nearest_equal = fallback_plan  # former name, kept for users' code

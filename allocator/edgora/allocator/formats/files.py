@@ -213,9 +213,3 @@ def _refusal(message: str, what: str, hint: str = "") -> Refused:
 def _safe_line(text: str) -> str:
     """Replace unprintable characters and truncate the text, because a message may quote untrusted file contents."""
     return "".join(c if c.isprintable() else "?" for c in text)[:400]
-
-
-written_later = check_writable  # former name, kept for users' code
-number = checked_number  # former name, kept for users' code
-numbers = checked_numbers  # former name, kept for users' code
-indices = checked_indices  # former name, kept for users' code

@@ -10,9 +10,8 @@ import msgspec
 
 from edgora.allocator import papers
 
-__all__ = ["PROBLEMS", "GoalsResult", "Measure", "Measured", "Note", "cpu_timed", "goal_result", "run_goals"]
+__all__ = ["GoalsResult", "Measure", "Measured", "Note", "cpu_timed", "goal_result", "run_goals"]
 
-PROBLEMS = papers.names()  # only kept for users' code
 
 T = TypeVar("T")
 Note = Callable[[str], None]

@@ -101,16 +101,9 @@ def initial_weights(rng: np.random.Generator, *widths: int, skip: bool = False) 
 class Perceptron:
     """A network of fully connected layers with ReLU between them."""
 
-    def __init__(self, layers: Weights | list[tuple[Floats, Floats]]) -> None:
-        self.weights = layers if isinstance(layers, dict) else {}
-        if not isinstance(layers, dict):  # earlier releases took a list of (weight, bias) pairs
-            for k, (weight, bias) in enumerate(layers):
-                self.weights |= {f"{k}.weight": weight, f"{k}.bias": bias}
+    def __init__(self, layers: Weights) -> None:
+        self.weights = layers
         self._last_layer = sum(name.endswith("weight") for name in self.weights) - 1
-
-    @property
-    def layers(self) -> list[tuple[Floats, Floats]]:  # only kept for users' code
-        return [(self.weights[f"{k}.weight"].T, self.weights[f"{k}.bias"]) for k in range(self._last_layer + 1)]
 
     @classmethod
     def of(cls, arrays: Arrays, prefix: str) -> "Perceptron":

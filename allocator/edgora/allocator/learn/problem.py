@@ -172,7 +172,3 @@ class Learning(Protocol):
     def trial(self, settings: Settings) -> Trial:
         """Return the `Trial` for a policy that was trained with these settings."""
         ...
-
-
-never = never_stop  # former name, kept for users' code
-silent = ignore_progress  # former name, kept for users' code

@@ -181,8 +181,6 @@ class Run:
         write(self._out / "checkpoint.npz", arrays, {**state, "run": {**self._record, **info}})
         self._last_save_s = time.process_time()
 
-    over = should_stop  # former name, kept for users' code
-
 
 class _TensorBoardLog:
     """Writes the log as TensorBoard events."""
@@ -306,6 +304,3 @@ def train_agent(agent: Agent, run: Run, log_every: int, header: Mapping[str, obj
             run.log(slot, agent.updates, agent.pop_log_means(previous_slot, slot))
     if slot >= run.total:
         run.finish(slot, agent.updates, agent.policy_arrays(), header, get_state)
-
-
-Linear = LinearSchedule  # former name, kept for users' code

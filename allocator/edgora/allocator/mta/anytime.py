@@ -386,14 +386,3 @@ class Anytime:
         if (len(core.tasks) + len(joining)) * self.table.n > _MAX_LAGRANGIAN_PAIRS:
             return None
         return core_of(self.table, np.union1d(core.tasks, joining), core.room) if len(joining) else core
-
-    pairs = pair_count  # former name, kept for users' code
-    first = build_first_plan  # former name, kept for users' code
-    cool = refine_and_rebuild  # former name, kept for users' code
-    tighten = tighten_bound  # former name, kept for users' code
-    select = branch_and_bound  # former name, kept for users' code
-    reduced = reduced_table  # former name, kept for users' code
-    bounded = adopt_bound  # former name, kept for users' code
-
-
-ready = precompile  # former name, kept for users' code

@@ -174,6 +174,3 @@ def _choose_branch(sets: _Sets, u: Floats, path: _Path, depth: int) -> None:
     path.server[depth] = branch
     path.set_index[depth] = first_available[branch] - 1  # `_search` advances the index before it tries a set
     path.loss_ahead[depth] = total - branch_loss
-
-
-Selection = BranchAndBound  # former name, kept for users' code

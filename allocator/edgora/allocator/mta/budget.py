@@ -90,9 +90,3 @@ class Budget:
                 units = max(1, min(2 * units, int(units * slice_s / max(elapsed, 1e-7))))
             if done:
                 return
-
-    share = fraction_spent  # former name, kept for users' code
-    after = fraction_after  # former name, kept for users' code
-    cut = should_interrupt  # former name, kept for users' code
-    covers = has_time_for  # former name, kept for users' code
-    without = shortened_search  # former name, kept for users' code

@@ -349,7 +349,3 @@ def _add_assignments(models: BundleModels, assigned: Floats) -> None:
         for k in range(models.set_count[g]):
             for t in range(models.size[g, k]):
                 assigned[g, models.sets[g, k, t]] += models.share[g, k]
-
-
-learn = update_models  # former name, kept for users' code
-propose = propose_multipliers  # former name, kept for users' code

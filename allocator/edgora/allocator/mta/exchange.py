@@ -161,7 +161,3 @@ def _cancel_cycles(
                     room_left[u] -= size
         for k in range(count):
             _update_edges(value, tasks, size, plan, room_left, cycle[k], cost, moved_task)
-
-
-exchanged = apply_exchanges  # former name, kept for users' code
-worthwhile = exchanges_help  # former name, kept for users' code

@@ -21,7 +21,7 @@ import numpy as np
 from edgora.allocator.compiled import compiled
 from edgora.allocator.formats.arrays import Bools, Floats, Ints
 
-__all__ = ["Work", "Workspace", "solve_knapsack", "workspace"]
+__all__ = ["Workspace", "solve_knapsack", "workspace"]
 
 _MAX_VISITS = 300_000
 """Work limit of branch and bound, in items visited, when the caller needs a bound."""
@@ -264,7 +264,3 @@ def _dynamic_program(count: int, cells: int, cell_weight: float, to_beat: float,
             packed_count += 1
             c -= math.ceil(weight[at] / cell_weight)
     return best_profit, packed_count
-
-
-Work = Workspace  # former name, kept for users' code
-pack = solve_knapsack  # former name, kept for users' code

@@ -161,9 +161,6 @@ class Lagrangian:
             )
             yield sets, optimum - profits
 
-    probing = probe_after  # former name, kept for users' code
-    give = fix_assignments  # former name, kept for users' code
-
 
 def _max_set_size(core: CoreProblem) -> int:
     """Return the largest number of tasks that fit on any one server."""

@@ -336,8 +336,6 @@ class Model(Pairs):
         brokered = np.bincount(inst.origin[tasks], weights=fee - send_cost, minlength=inst.n)
         return (earned + brokered).astype(np.float64)
 
-    settle = admissible_part  # former name, kept for users' code
-
 
 def _malformed(violation: str) -> Audit:
     """Return the audit of a plan whose constraints cannot even be checked."""

@@ -211,12 +211,3 @@ def _initial_prices(core: CoreProblem) -> Floats:
     weight = np.where(useful, core.weight, 0.0).sum(axis=1)
     half: Floats = 0.5 * np.where(useful, core.value, 0.0).sum(axis=1) / np.maximum(weight, 1e-300)
     return half
-
-
-Core = CoreProblem  # former name, kept for users' code
-reachable = tightened_capacities  # former name, kept for users' code
-Priced = DualPrices  # former name, kept for users' code
-priced = compute_prices  # former name, kept for users' code
-colder = refine_prices  # former name, kept for users' code
-least = minimise_dual  # former name, kept for users' code
-COLD = FINAL_TEMPERATURE  # former name, kept for users' code

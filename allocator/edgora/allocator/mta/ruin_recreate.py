@@ -279,7 +279,3 @@ def _iterate(
                     plan[tasks[at]] = REJECTED
         for k in range(count):
             plan[removed[offsets[k] : offsets[k + 1]]] = freed[k]
-
-
-Rebuilder = RuinRecreate  # former name, kept for users' code
-build = construct_plan  # former name, kept for users' code

@@ -160,8 +160,6 @@ class SimulationResult:
         """Standard error of the mean reward."""
         return float(self.copies.std(ddof=1) / len(self.copies) ** 0.5)
 
-    error = standard_error  # former name, kept for users' code
-
 
 def is_exact(instance: Instance) -> bool:
     """Whether policies are evaluated without sampling."""
@@ -270,9 +268,3 @@ def _trace_columns(decide: Callable[[State], Bits], instance: Instance, seed: in
         rows.append((state.D1, state.D0, x, state.g, simulation.step(x).reward, state.level))
     columns = zip(("D1", "D0", "x", "g", "reward", "q"), zip(*rows, strict=True), strict=True)
     return {name: np.concatenate(values).astype(np.float64) for name, values in columns}
-
-
-exactly = exact_averages  # former name, kept for users' code
-Played = SimulationResult  # former name, kept for users' code
-decisions = offload_probabilities  # former name, kept for users' code
-score = reference_rewards  # former name, kept for users' code

@@ -109,7 +109,6 @@ class MinerTables:
         self.metrics = {name: np.stack([means[name] for means in metrics], axis=1) for name in metrics[0]}
         """The reward, privacy, cost, energy and latency of every state and action, each (S,A)."""
         self.reward = self.metrics["reward"]
-        self.metric = self.metrics.__getitem__  # only kept for users' code
         self.after = np.stack(after, axis=1)
         """Index of the afterstate of every state and action (S,A)."""
         self.moves = np.kron([[c.sigma, 1.0 - c.sigma], [1.0 - c.sigma, c.sigma]], LOAD_TRANSITIONS)
@@ -220,7 +219,3 @@ def best_average(instance: Instance) -> float:
     With several miners this is an upper bound, because it ignores the time that they wait for each other.
     """
     return miner_tables(instance).optimum[0]
-
-
-Miner = MinerTables  # former name, kept for users' code
-miner = miner_tables  # former name, kept for users' code

@@ -138,6 +138,3 @@ def _paired_gain(result: SimulationResult, baseline: SimulationResult) -> tuple[
     """Return the mean and the standard error of the paired reward differences. Both runs must use the same seed."""
     gain = result.copies - baseline.copies  # `copies` holds the mean reward of each simulated system
     return float(gain.mean()), float(gain.std(ddof=1) / len(gain) ** 0.5)
-
-
-many = measure_many_miners  # former name, kept for users' code

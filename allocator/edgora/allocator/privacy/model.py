@@ -34,10 +34,10 @@ from edgora.allocator.formats.arrays import (
     Settings,
     Share,
     StrictStruct,
+    StructMeta,
 )
 from edgora.allocator.formats.files import check_seed, read_instance, read_settings, write_json
 from edgora.allocator.privacy.slot import Bits, SlotResult, State, actions_to_bits, sum_of_others
-from edgora.released import FormerFieldOrder, accepts_former_order
 from edgora.wire.errors import Refused
 
 __all__ = [
@@ -49,7 +49,6 @@ __all__ = [
     "Instance",
     "Ints",
     "Model",
-    "Outcome",
     "Params",
     "SlotResult",
     "State",
@@ -64,7 +63,7 @@ __all__ = [
 ]
 
 
-class Constants(StrictStruct, metaclass=FormerFieldOrder, frozen=True, kw_only=True, rename={"lambda_": "lambda"}):
+class Constants(StrictStruct, metaclass=StructMeta, frozen=True, kw_only=True, rename={"lambda_": "lambda"}):
     """The constants of the model (privacy.md 1)."""
 
     C: Positive
@@ -262,10 +261,6 @@ class Model:
         privacy: Floats = np.where(state.g == 1, usage, c.lambda_ * location)
         return privacy
 
-    waiting = queued_work  # former name, kept for users' code
-    left = buffer_after  # former name, kept for users' code
-    caused = imposed_cost  # former name, kept for users' code
-
 
 MAX_STREAMS = 100_000
 """Upper limit on N * M. Larger sizes are refused so that they cannot exhaust memory."""
@@ -309,7 +304,6 @@ class InstanceFile(SystemSettings, frozen=True, kw_only=True):
     params: _Given  # type: ignore[valid-type]
 
 
-@accepts_former_order("usage C B D1_lo D1_hi grid sigma lambda_ S gamma X F cores kappa P_M P_C r_1 r_0")
 class Params(dict[str, Any]):
     """The constants that were set explicitly, readable as keys or as attributes.
 
@@ -361,7 +355,3 @@ def dump(instance: Instance) -> bytes:
     """Serialise the instance to JSON. `load` restores bit-identical values."""
     system = {name: getattr(instance, name) for name in ("seed", "params", *SystemSettings.__struct_fields__)}
     return write_json({"problem": "privacy", "version": 1, **system})
-
-
-Outcome = SlotResult  # former name, kept for users' code
-CHAIN = LOAD_TRANSITIONS  # former name, kept for users' code

@@ -343,8 +343,3 @@ RULES: Mapping[str, type[Rule]] = {
     "lookahead": Lookahead,
 }
 """The solvers that need no training, by name. They compute their policy from the instance."""
-
-flips = best_response  # former name, kept for users' code
-Stakes = RewardTerms  # former name, kept for users' code
-stakes = reward_terms  # former name, kept for users' code
-Planned = ValuePolicy  # former name, kept for users' code

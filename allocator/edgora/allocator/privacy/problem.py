@@ -13,11 +13,11 @@ from edgora.allocator.privacy import model
 from edgora.allocator.privacy import solution as solutions
 from edgora.allocator.privacy.evaluation import Simulation, checked_action, trace
 from edgora.allocator.privacy.model import Instance
-from edgora.allocator.privacy.policies import RULES, Constant, Plan, Policy, Rule, Table
+from edgora.allocator.privacy.policies import RULES, Constant, Plan, Policy, Table
 from edgora.allocator.solvers import Found, Search, Traced, TracedProblem
 from edgora.wire.errors import Refused
 
-__all__ = ["LEARNERS", "PRIVACY", "RULES", "SOLVERS", "PrivacyProblem", "Solver", "policy_of", "solve_policy"]
+__all__ = ["LEARNERS", "PRIVACY", "RULES", "SOLVERS", "PrivacyProblem", "policy_of", "solve_policy"]
 
 _PACKAGE = "edgora.allocator.privacy"
 LEARNERS: Mapping[str, str] = {
@@ -88,6 +88,3 @@ def policy_of(found: Found) -> Policy:
 
 
 PRIVACY = PrivacyProblem()
-
-Solver = Rule  # former name, kept for users' code
-planned = policy_of  # former name, kept for users' code

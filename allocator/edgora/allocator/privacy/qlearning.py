@@ -249,6 +249,3 @@ def min_cost_policy(tables: MinerTables, floor: float) -> tuple[Floats, float, f
     multiplier = -float(result.ineqlin.marginals[0])
     probabilities = occupancy[:, 1] / np.maximum(occupancy.sum(axis=1), 1e-300)  # 0 in states that are never entered
     return probabilities.reshape(tables.shape), float(result.fun), multiplier
-
-
-cheapest = min_cost_policy  # former name, kept for users' code

@@ -43,7 +43,6 @@ __all__ = [
     "Floats32",
     "Network",
     "QTablePolicy",
-    "Residual",
     "actions_to_bits",
     "bounds",
     "build_policy",
@@ -138,8 +137,6 @@ class QTablePolicy:
         values = self.Q[self.indices(state)]
         return values[..., 1] > values[..., 0]
 
-    places = indices  # former name, kept for users' code
-
 
 class AfterstatePolicy:
     """Maximises the exact reward of the slot plus the learned value of each stream's remaining buffer."""
@@ -225,14 +222,3 @@ def encode_policy(arrays: Arrays, head: Mapping[str, object]) -> str:
 def decode_policy(text: str, instance: Instance) -> Policy:
     """Decode the output of `encode_policy` into a policy. Raises Refused."""
     return build_policy(*network.decode_npz(text, "info.weights"), instance)
-
-
-Residual = Network  # former name, kept for users' code
-Afterstate = AfterstatePolicy  # former name, kept for users' code
-known = known_rewards  # former name, kept for users' code
-of = build_policy  # former name, kept for users' code
-width = feature_count  # former name, kept for users' code
-Streams = QTablePolicy  # former name, kept for users' code
-packed = encode_policy  # former name, kept for users' code
-unpacked = decode_policy  # former name, kept for users' code
-shipped = load_shipped  # former name, kept for users' code

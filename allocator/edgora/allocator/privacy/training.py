@@ -11,7 +11,7 @@ from typing import Annotated, Any, ClassVar
 import msgspec
 import numpy as np
 
-from edgora.allocator.formats.arrays import Count, Share
+from edgora.allocator.formats.arrays import Count, Share, StructMeta
 from edgora.allocator.learn import training
 from edgora.allocator.learn.network import Arrays
 from edgora.allocator.learn.problem import Progress
@@ -21,9 +21,8 @@ from edgora.allocator.privacy.model import Bits, Instance, SlotResult
 from edgora.allocator.privacy.policies import Plan, Policy
 from edgora.allocator.privacy.trained import build_policy, header
 from edgora.allocator.solvers import Found, Search, SolverOptions, Status
-from edgora.released import FormerFieldOrder
 
-__all__ = ["EVALUATION_INTERVAL", "Agent", "EpsilonGreedyLearner", "Learner", "Rate", "evaluate_greedy", "learned"]
+__all__ = ["EVALUATION_INTERVAL", "Agent", "EpsilonGreedyLearner", "Learner", "Rate", "evaluate_greedy"]
 
 Rate = Annotated[float, msgspec.Meta(gt=0, le=1)]
 
@@ -77,7 +76,7 @@ class Agent(training.Agent):
         return metrics
 
 
-class Learner(SolverOptions, metaclass=FormerFieldOrder, frozen=True):
+class Learner(SolverOptions, metaclass=StructMeta, frozen=True):
     """A learning algorithm with its options."""
 
     agent: ClassVar[type[Agent]]
@@ -141,8 +140,3 @@ def evaluate_greedy(policy: Policy, instance: Instance) -> dict[str, float]:
         if is_exact(instance)
         else {}
     )
-
-
-learned = Learner.solve  # former name, kept for users' code
-WATCHED = EVALUATION_INTERVAL  # former name, kept for users' code
-watch = evaluate_greedy  # former name, kept for users' code

@@ -10,20 +10,6 @@ page   generates docs/reproductions.md from the files committed in allocator/exp
 This package imports no paper. A new item is a function in its paper's `reproduction` module, listed in `Paper.items`.
 """
 
-from typing import TYPE_CHECKING
-
 from edgora.allocator.reproduce.item import Comparison, Reproducer, Reproduction, Setting, all_items, items, reproduce
 
 __all__ = ["Comparison", "Reproducer", "Reproduction", "Setting", "all_items", "items", "reproduce"]
-
-if not TYPE_CHECKING:
-
-    def __getattr__(name: str) -> object:
-        if name == "ITEMS":  # only kept for users' code
-            from edgora.allocator.reproduce import item
-
-            return item.ITEMS
-        raise AttributeError(name)
-
-
-Printed = Comparison  # former name, kept for users' code

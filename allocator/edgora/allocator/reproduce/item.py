@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 import numpy as np
@@ -225,14 +225,6 @@ def save_figure(out: Path, name: str, figure: Any) -> list[str]:
     return [png, svg]
 
 
-if not TYPE_CHECKING:  # with a module `__getattr__`, type checkers would accept any misspelt name
-
-    def __getattr__(name: str) -> object:
-        if name == "ITEMS":  # only kept for users' code
-            return {paper: papers.paper(paper).items for paper in papers.names_offering("items")}
-        raise AttributeError(name)
-
-
 COLORS: Mapping[str, str] = {
     "rucaa": "#9e9e9e",
     "gucaa": "#6d4c41",
@@ -336,6 +328,3 @@ def plot_lines(points: Iterable[tuple[str, str, Sequence[Any]]], xlabel: str, yl
         axis.set(title=title, xlabel=xlabel, ylabel=ylabel, **scales)
         axis.legend(fontsize=7, frameon=False)
     return drawing
-
-
-Printed = Comparison  # former name, kept for users' code

@@ -87,8 +87,6 @@ class PairResources:
         gamma = np.full(len(assoc), _GAMMA)
         return Decision(assoc, phi, gamma, self.b[index], self.pu[index], self.ps[index], self.fu, self.fs[index])
 
-    chosen = to_decision  # former name, kept for users' code
-
 
 @dataclass(frozen=True, slots=True)
 class Coefficients:
@@ -251,7 +249,3 @@ def optimal_phi(e: Instance, y: float, k: Coefficients, assoc: Ints, low: float)
     if result.x is None:  # a solver failure: T has no upper bound, so the program is always feasible
         raise ProgramFailed(f"highs ended with: {result.message}", solver="highs", solver_status=str(result.status))
     return np.clip(result.x[:-1], low, p.phi_max)
-
-
-Pairs = PairResources  # former name, kept for users' code
-offload = optimal_phi  # former name, kept for users' code

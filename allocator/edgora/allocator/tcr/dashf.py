@@ -24,12 +24,11 @@ import numpy as np
 
 from edgora.allocator.conic.lift import Kind, Tight, check_lift_size
 from edgora.allocator.conic.program import Solver, require_solver
-from edgora.allocator.formats.arrays import Count, Positive, StrictStruct
+from edgora.allocator.formats.arrays import Count, Positive, StrictStruct, StructMeta
 from edgora.allocator.solvers import Found, Search, Status
 from edgora.allocator.tcr.association import LEAST_PHI, Association, Coefficients, PairResources, Placed, optimal_phi
 from edgora.allocator.tcr.model import Decision, Instance
 from edgora.allocator.tcr.powers import Powers, ResourceResult
-from edgora.released import FormerFieldOrder
 
 __all__ = ["Aauco", "Dashf", "Gucro", "Incumbent", "place_record", "resource_record"]
 
@@ -57,7 +56,7 @@ class Incumbent:
         return Found(self.decision, status=self._search.status(status), info=info)
 
 
-class _Loop(StrictStruct, metaclass=FormerFieldOrder, frozen=True, kw_only=True):
+class _Loop(StrictStruct, metaclass=StructMeta, frozen=True, kw_only=True):
     """Dinkelbach's loop, and the options that DASHF, AAUCO and GUCRO share."""
 
     outer: Count = 10
@@ -190,7 +189,3 @@ def resource_record(climb: ResourceResult) -> dict[str, object]:
     """Return the record of part 2 for `info`."""
     solves = [solved.record() for solved in climb.solves]
     return {"surrogate": list(climb.surrogate), "worth": list(climb.worth), "solves": solves}
-
-
-Best = Incumbent  # former name, kept for users' code
-climb_record = resource_record  # former name, kept for users' code

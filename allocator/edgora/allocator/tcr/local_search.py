@@ -225,15 +225,8 @@ class LocalSearch:
         """Solve `point` to full accuracy by a warm start."""
         self.optimise(point.assoc, pull_inside(point.x), mu=_TRIAL_MU, final_mu=FINAL_MU)
 
-    settled = optimise  # former name, kept for users' code
-    climb = improve  # former name, kept for users' code
-    modes = try_power_modes  # former name, kept for users' code
-
 
 def _top_entries(table: Floats, count: int) -> list[tuple[int, int]]:
     """Return the row and column of the largest finite entries, at most `count` of them."""
     flat = np.argsort(-table, axis=None, kind="stable")[:count]
     return [divmod(at, table.shape[1]) for at in flat.tolist() if np.isfinite(table.flat[at])]
-
-
-Climb = LocalSearch  # former name, kept for users' code

@@ -60,9 +60,6 @@ class Leaves(NamedTuple):
         np.maximum.at(greatest, self.user, self.bound)
         return greatest
 
-    def most(self, users: int) -> Floats:  # only kept for users' code
-        return self.user_bounds(users)
-
 
 class FeasiblePoints(NamedTuple):
     """Feasible points of the subproblems. Their values are lower bounds on the optimum."""
@@ -308,7 +305,3 @@ def _best_cpu_shares(k: Floats, time: Floats, energy: Floats) -> Floats:
     for _ in range(7):
         g = g - (2.0 * energy * g**3 - k * g * g - time) / np.maximum(6.0 * energy * g * g - 2.0 * k * g, 1e-300)
     return np.minimum(g, 1.0)
-
-
-Pairs = Subproblems  # former name, kept for users' code
-Places = FeasiblePoints  # former name, kept for users' code

@@ -184,8 +184,6 @@ class Powers:
             amounts[name] = np.clip(solved.values[name] * getattr(at, name), cap * _MIN_SHARE, cap)
         return replace(at, **amounts)
 
-    climb = optimise  # former name, kept for users' code
-
 
 class _Parameters(dict[str, Any]):
     """A dictionary that creates a cvxpy parameter, with one entry per user, on the first use of each name."""
@@ -256,6 +254,3 @@ def _build_program(users: int, servers: int, ut_on_user: bool, fin_on_server: bo
 def _inverse(x: Any, u: Any) -> Any:
     """Return the elementwise constraint x u >= 1, x >= 0, u >= 0 as the second-order cone ||(2, x - u)|| <= x + u."""
     return cp.SOC(x + u, cp.vstack([np.full(x.size, 2.0), x - u]))
-
-
-Climb = ResourceResult  # former name, kept for users' code

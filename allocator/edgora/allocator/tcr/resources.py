@@ -203,12 +203,3 @@ def solve_subproblems(
         paid = (fixed.prices * budget_shares(evaluation.shares)).sum(axis=0)
         values[valid] = (evaluation.trust - y * evaluation.energy - paid)[:, 0]
     return values
-
-
-alone = solve_subproblems  # former name, kept for users' code
-settle = optimise_resources  # former name, kept for users' code
-resettle = reoptimise  # former name, kept for users' code
-inside = pull_inside  # former name, kept for users' code
-start = cold_start  # former name, kept for users' code
-variables = warm_start  # former name, kept for users' code
-decision = to_decision  # former name, kept for users' code

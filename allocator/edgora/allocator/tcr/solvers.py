@@ -123,6 +123,3 @@ def _initial_search(instance: Instance, search: Search) -> LocalSearch:
 def _found(local_search: LocalSearch, bound: float | None = None) -> Found:
     info = {"trials": local_search.trials, "objectives": local_search.objectives}
     return Found(local_search.best, bound, local_search.search.status(), info)
-
-
-MOST = MAX_ASSOCIATIONS  # former name, kept for users' code

@@ -372,11 +372,3 @@ def json_document(picture: Picture) -> dict[str, object]:
         },
         "servers": server_rows(picture.servers.items),
     }
-
-
-span = format_duration  # former name, kept for users' code
-token = format_tokens  # former name, kept for users' code
-short = short_hex  # former name, kept for users' code
-plain = sanitise  # former name, kept for users' code
-NodeView = StatusProbe  # former name, kept for users' code
-document = json_document  # former name, kept for users' code

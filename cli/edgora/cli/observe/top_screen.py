@@ -308,5 +308,3 @@ _PANELS: Mapping[Panel, Callable[[Picture, bool], Iterable[RenderableType]]] = {
     Panel.LEDGER: _ledger_panel,
     Panel.SERVERS: _servers_panel,
 }
-
-KEYS = PANEL_BY_KEY  # former name, kept for users' code

@@ -184,8 +184,6 @@ class NodePoller:
         self._server_ids[url] = status.server
         return StatusProbe(url=url, server=status.server, status=status, problem=None)
 
-    look = poll  # former name, kept for users' code
-
 
 def query_nodes(nodes: list[str] | None, timeout_s: float, fetch: Callable[[NodePoller], Awaitable[T]]) -> T:
     """Run `fetch` against the given nodes, or else the local ones, and block until it has returned."""
@@ -195,6 +193,3 @@ def query_nodes(nodes: list[str] | None, timeout_s: float, fetch: Callable[[Node
             return await fetch(NodePoller(http, nodes_or_local(nodes), timeout_s))
 
     return asyncio.run(run())
-
-
-Watch = NodePoller  # former name, kept for users' code

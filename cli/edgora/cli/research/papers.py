@@ -11,7 +11,6 @@ from rich.table import Table
 from edgora.cli.options import Workers
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
 from edgora.cli.research.allocate import PAPER_NAMES
-from edgora.released import accepts_former_order
 from edgora.wire.errors import Refused
 
 if TYPE_CHECKING:
@@ -20,7 +19,6 @@ if TYPE_CHECKING:
 __all__ = ["bench_allocator", "bench_env", "limit_to_one_thread", "reproduce"]
 
 
-@accepts_former_order("item out quick as_json")
 @cli_command(needs_extra="lab")
 def reproduce(
     item: Annotated[
@@ -82,7 +80,6 @@ def _reproduce_live(items: list[str], out: Path, setting: "Setting") -> CommandR
     return CommandResult({"items": results, "out": str(out)}, *parts, f"written to {out}")
 
 
-@accepts_former_order("only growth out as_json")
 @cli_command(needs_extra="lab")
 def bench_allocator(
     only: Annotated[
@@ -148,7 +145,6 @@ def bench_allocator(
     return CommandResult(document, goals, growth_table)
 
 
-@accepts_former_order("as_json")
 @cli_command(needs_extra="learn")
 def bench_env() -> CommandResult:
     """Measure the speed of the learning environments.
@@ -184,6 +180,3 @@ def limit_to_one_thread() -> None:
     """Default the numeric libraries to one thread. Call this before importing them: they read the variables once."""
     for name in ("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS", "RAYON_NUM_THREADS"):
         os.environ.setdefault(name, "1")
-
-
-one_thread = limit_to_one_thread  # former name, kept for users' code

@@ -394,6 +394,3 @@ def module_digest(order: Order) -> Digest:
 def module_name(order: Order) -> str:
     """Return the digest of the order's module in 0x-hex."""
     return hex0x(module_digest(order))
-
-
-reach = server_url  # former name, kept for users' code

@@ -21,12 +21,10 @@ from edgora.client.network.nodes import (
     connect,
     decode_reply,
     get,
-    is_reachable,
     weak_quorum_size,
 )
 from edgora.client.network.steps import Flow, Http, Now, Pause, Reply, Tell, UnixTime
 from edgora.crypto.seal import ContentKey, Envelope
-from edgora.released import accepts_former_order
 from edgora.wire import errors, rest
 from edgora.wire.ledger.state_proof import StateProof
 from edgora.wire.market.state_records import server_key
@@ -37,7 +35,6 @@ __all__ = [
     "Listing",
     "Session",
     "account",
-    "answers",
     "ask",
     "connect",
     "fetch_state_proof",
@@ -70,7 +67,6 @@ class Listing(NamedTuple):
         return self.info.time_ms + now_ms - self.fetched_ms
 
 
-@accepts_former_order("nodes wallet pinned trust info inside headers")
 @dataclass(slots=True)
 class Session(Nodes):
     """One client's view of a platform."""
@@ -240,6 +236,3 @@ def task(session: Session, task: bytes) -> Flow[rest.Task]:
 def why(session: Session, task: bytes) -> Flow[rest.Why]:
     """Explain why a task is waiting, or why it ended as it did."""
     return (yield from get(session, f"/v1/tasks/{hex0x(task)}/why", rest.Why))
-
-
-answers = is_reachable  # former name, kept for users' code

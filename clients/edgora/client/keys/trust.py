@@ -264,10 +264,6 @@ class Trust:
         servers |= {server.signer: server.id for server in self.genesis.servers}
         return servers.get(signer)
 
-    receipt = verify_receipt  # former name, kept for users' code
-    transaction = verify_transaction  # former name, kept for users' code
-    result = certified_result  # former name, kept for users' code
-
 
 def newest_epoch(proofs: Iterable[StatedProof]) -> int:
     """Return the newest epoch among the certificates of `proofs`."""

@@ -15,7 +15,6 @@ import msgspec
 
 from edgora.client.keys.trust import LaterEpoch, Trust, hex0x, unhex
 from edgora.client.network.steps import Flow, Http, Now, Pause, Race, Reply, Tell, Unreachable
-from edgora.released import accepts_former_keywords
 from edgora.wire import errors, rest
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.problems import error_from_response
@@ -113,7 +112,6 @@ class Nodes:
             self.preferred = order[1]
 
 
-@accepts_former_keywords(session="nodes")
 def ask(
     nodes: Nodes,
     method: str,
@@ -300,7 +298,6 @@ def _restore_demoted(nodes: Nodes) -> Flow[None]:
         nodes.demoted = {base: until_ms for base, until_ms in nodes.demoted.items() if until_ms > now_ms}
 
 
-@accepts_former_keywords(session="nodes")
 def get(nodes: Nodes, path: str, kind: type[R], node: str | None = None) -> Flow[R]:
     """Fetch any resource of the REST API.
 
@@ -322,7 +319,6 @@ def decode_reply(reply: Reply, kind: type[R]) -> R:
         raise errors.Unavailable(f"the node's answer is not a {kind.__name__}: {error}") from None
 
 
-@accepts_former_keywords(session="nodes")
 def connect(nodes: Nodes) -> Flow[rest.Info]:
     """Fetch the consortium's genesis document and return the platform's description.
 
@@ -356,7 +352,6 @@ def weak_quorum_size(nodes: Nodes) -> int:
     return max_faulty(len(trust.validators)) + 1
 
 
-@accepts_former_keywords(session="nodes")
 def is_reachable(nodes: Nodes, base: str) -> Flow[bool]:
     """Return whether a node answers within `PROBE_TIMEOUT_MS`. A `responsive` node is not probed."""
     if base in nodes.responsive:

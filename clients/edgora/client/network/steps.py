@@ -172,6 +172,3 @@ Step = (
     | Done
 )
 Flow = Generator[Step, Any, T]
-
-Note = WriteJournal  # former name, kept for users' code
-Follow = NextEvent  # former name, kept for users' code

@@ -91,6 +91,3 @@ class Journal(MemoryJournal):
 
     def close(self) -> None:
         os.close(self._fd)
-
-
-ENDED = FINAL_STAGES  # former name, kept for users' code

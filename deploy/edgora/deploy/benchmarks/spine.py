@@ -236,6 +236,3 @@ def _time_kernels(records: Sequence[TaskRecord]) -> list[KernelLatency]:
             )
         )
     return results
-
-
-Direct = KernelLatency  # former name, kept for users' code

@@ -140,14 +140,6 @@ class Cluster:
         return EmbeddedFaults(self.network, self.scenario.consortium.nodes, kill, restart, SystemClock())
 
     @property
-    def running_ground(self) -> Setup:  # only kept for users' code
-        return self.setup
-
-    @property
-    def ground(self) -> Setup | None:  # only kept for users' code
-        return getattr(self, "setup", None)
-
-    @property
     def urls(self) -> Mapping[int, str]:
         """The REST URL of each server."""
         return {i: endpoint.public_url for i, endpoint in enumerate(self.setup.endpoints)}

@@ -12,7 +12,6 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from itertools import combinations
-from typing import Any
 
 from msgspec.structs import replace
 
@@ -25,7 +24,6 @@ from edgora.ports.clock import Clock
 from edgora.ports.faults import Act, FaultOrder, Lie, NodeFault, State, allowed_order
 from edgora.ports.runner import Runner
 from edgora.ports.transport import Transport
-from edgora.released import accepts_former_call
 
 __all__ = ["EmbeddedFaults", "Gate"]
 
@@ -57,14 +55,6 @@ class Gate:
 class EmbeddedFaults:
     """Injects and heals faults one at a time, in the cluster's event loop."""
 
-    def _from_cluster(self, cluster: Any, clock: Clock) -> None:  # old signature of __init__
-        async def restart(index: int) -> None:
-            cluster.nodes[index] = await cluster.start_node(index)
-
-        count = cluster.scenario.consortium.nodes
-        EmbeddedFaults.__init__(self, cluster.network, count, lambda i: cluster.nodes[i].kill(), restart, clock)
-
-    @accepts_former_call(_from_cluster)
     def __init__(
         self,
         network: MemoryNetwork,
@@ -168,5 +158,3 @@ class EmbeddedFaults:
                 self._network.cut(a, b)
             else:
                 self._network.mend(a, b)
-
-    let_go = resume_all  # former name, kept for users' code

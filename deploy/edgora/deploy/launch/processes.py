@@ -46,7 +46,6 @@ from edgora.deploy.launch.web_server import bind_socket
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.setup import chain as chains
 from edgora.deploy.setup.run_folder import Setup, describe_differences, ensure_setup, loopback_endpoints, read_setup
-from edgora.released import accepts_former_keywords
 from edgora.wire.errors import Unavailable
 from edgora.wire.ledger.blocks import quorum
 
@@ -131,7 +130,6 @@ class _BackingService:
         self.running.stop()
 
 
-@accepts_former_keywords(ground="setup")
 async def prepare_chain(url: str, setup: Setup, folder: Path) -> None:
     """Fund the deployer and the validators, deploy the contract, and write deployment.json. Idempotent."""
     remote = RpcChain(url, setup.genesis.market_address)
@@ -142,7 +140,6 @@ async def prepare_chain(url: str, setup: Setup, folder: Path) -> None:
         await remote.close()
 
 
-@accepts_former_keywords(ground="setup")
 def launch_configs(
     setup: Setup, folder: Path, links: Sequence[int], rpc: str, redis_url: str, origins: Sequence[str] = ()
 ) -> list[LaunchConfig]:
@@ -370,6 +367,3 @@ def _choose_port(wanted: int, service: str, report: Callable[[str], None]) -> in
     if wanted:
         report(f"127.0.0.1:{wanted} is taken by {describe_listener(wanted)}; {service} gets port {port}")
     return port
-
-
-node_plans = launch_configs  # former name, kept for users' code

@@ -289,6 +289,3 @@ async def keep_running(name: str, run: Callable[[], Awaitable[tuple[str, int]]],
             return max(status, 1)
         notify(f"{process} {describe_exit(status)}; starting {name} again")
         await asyncio.sleep(PAUSE_S * (quick_exits - 1))
-
-
-NodePlan = LaunchConfig  # former name, kept for users' code

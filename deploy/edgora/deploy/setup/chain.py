@@ -24,7 +24,6 @@ from edgora.crypto.sign import SigningKey
 from edgora.deploy.setup.run_folder import Setup
 from edgora.deploy.setup.stakes import DEVELOPMENT_CHAIN_ID
 from edgora.ports.chain import Chain, Mined
-from edgora.released import accepts_former_keywords
 from edgora.wire.chain.coins import format_ether
 from edgora.wire.consortium.genesis import Genesis, RegionGenesis
 from edgora.wire.errors import Refused, Unavailable
@@ -177,7 +176,6 @@ async def deploy_once(chain: Chain, deployer: SigningKey, genesis: Genesis, fold
     return deployment
 
 
-@accepts_former_keywords(ground="setup")
 async def open_chain(kind: str, setup: Setup, port: int = 0) -> RunningChain:
     """Start a chain ("anvil", "evm") or connect to the scenario's ("rpc"). Then fund the accounts and deploy.
 

@@ -46,11 +46,9 @@ from edgora.wire.versions import NEWEST_VERSION
 
 __all__ = [
     "Endpoint",
-    "Ground",
     "NodeKeys",
     "Setup",
     "describe_differences",
-    "draw_ground",
     "ensure_setup",
     "generate_setup",
     "loopback_endpoints",
@@ -58,7 +56,6 @@ __all__ = [
     "read_deployer_key",
     "read_endpoint",
     "read_genesis",
-    "read_ground",
     "read_node_keys",
     "read_scenario",
     "read_setup",
@@ -376,8 +373,3 @@ def write_secret(path: Path, data: bytes) -> None:
 def _write_public(path: Path, data: bytes) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_bytes(data)
-
-
-Ground, draw_ground = Setup, generate_setup  # former name, kept for users' code
-read_ground = read_setup  # former name, kept for users' code
-lay_out = ensure_setup  # former name, kept for users' code

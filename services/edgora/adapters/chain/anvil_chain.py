@@ -10,12 +10,11 @@ from pathlib import Path
 
 import httpx2
 
-from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.adapters.child_group import ChildGroup, ServiceProcess, default_group
 from edgora.adapters.net.loopback import describe_listener, free_port, is_port_free
 from edgora.wire.errors import Unavailable
 
-__all__ = ["ANVIL_INSTALL_COMMAND", "Anvil", "AnvilChain", "find_anvil", "start_anvil"]
+__all__ = ["ANVIL_INSTALL_COMMAND", "Anvil", "find_anvil", "start_anvil"]
 
 
 ANVIL_INSTALL_COMMAND = "npm install --no-save @foundry-rs/anvil@1.7.1"
@@ -118,6 +117,3 @@ def start_anvil(
         if port is not None:
             break
     raise Unavailable(f"{executable} did not come up: {error_text or 'no answer'}")
-
-
-AnvilChain = RpcChain  # former name, kept for users' code

@@ -15,7 +15,6 @@ import rlp
 from edgora.adapters.chain.contract_abi import Interface, Log, facts_from_logs, interface
 from edgora.crypto.sign import SigningKey
 from edgora.ports.chain import AccountView, ChainBlock, EarnedView, FoundFact, HeadView, LockView, Mined, ServerView
-from edgora.released import accepts_former_call
 from edgora.wire.chain.region import ContractParameters, shared_contract_of
 from edgora.wire.chain.settlement import certificate_arguments, epoch_arguments, exact_quorum
 from edgora.wire.encoding.hashing import keccak
@@ -30,7 +29,6 @@ __all__ = [
     "ContractChain",
     "Interface",
     "Log",
-    "Reverted",
     "decode_transaction",
     "interface",
     "signed_transaction",
@@ -216,10 +214,9 @@ class ContractChain(ABC):
         vote_a: tuple[bytes, bytes],
         vote_b: tuple[bytes, bytes],
     ) -> Mined:
-        """`slash` with the arguments of earlier releases. `vote_a` and `vote_b` are (block hash, signature)."""
+        """`vote_a` and `vote_b` are (block hash, signature)."""
         return await self.transact(key, "slash", phase, epoch, view, height, *vote_a, *vote_b)
 
-    @accepts_former_call(_slash)
     async def slash(self, key: SigningKey, first: SignedVote, second: SignedVote) -> Mined:
         vote = first.vote
         votes = (vote.block_hash, first.signature), (second.vote.block_hash, second.signature)
@@ -228,11 +225,9 @@ class ContractChain(ABC):
     async def _advance_epoch(
         self, key: SigningKey, header: Header, certificate: Certificate, validators: Sequence[bytes], params_hash: bytes
     ) -> Mined:
-        """`advance_epoch` with the arguments of earlier releases."""
         quorum = exact_quorum(certificate, len(await self.validators()))
         return await self.transact(key, "advanceEpoch", *epoch_arguments(header, quorum, validators, params_hash))
 
-    @accepts_former_call(_advance_epoch)
     async def advance_epoch(self, key: SigningKey, handover: Handover) -> Mined:
         params_hash = members_hash(handover.members)
         return await self._advance_epoch(key, handover.header, handover.certificate, handover.addresses, params_hash)
@@ -282,27 +277,3 @@ class ContractChain(ABC):
     async def burnt_wei(self) -> int:
         _server_count, burnt_wei = await self._call_view("counters")
         return int(burnt_wei)
-
-    # ---- kept for callers of earlier releases
-
-    async def transfer(self, key: SigningKey, to: bytes, wei: int) -> Mined:
-        return await self._send(key, to, b"", wei)
-
-    async def request_exit(self, key: SigningKey) -> Mined:
-        return await self.transact(key, "requestExit")
-
-    async def withdraw(self, key: SigningKey, server: int, to: bytes) -> Mined:
-        return await self.transact(key, "withdraw", server, to)
-
-    async def unbond(self, key: SigningKey, server: int) -> Mined:
-        return await self.transact(key, "unbond", server)
-
-    async def withdraw_stake(self, key: SigningKey, server: int) -> Mined:
-        return await self.transact(key, "withdrawStake", server)
-
-    async def server_count(self) -> int:
-        server_count, _burnt_wei = await self._call_view("counters")
-        return int(server_count)
-
-
-Reverted = RuleRefused  # former name, kept for users' code

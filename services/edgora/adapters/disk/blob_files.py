@@ -1,7 +1,7 @@
-"""Blob storage on disk. Small blobs are rows of one SQLite file; larger ones are files, in one folder per kind of blob.
+"""Blob storage on disk. Small blobs are rows of one SQLite file; larger ones are files, in one folder per storage area.
 
 A durable file costs two fsyncs and a millisecond of CPU time. A durable row costs one fsync and a third of that time.
-After a crash, a blob is either complete or absent. A kind of blob is a `StorageArea`, called `room` in the code.
+After a crash, a blob is either complete or absent.
 """
 
 import sqlite3
@@ -14,7 +14,6 @@ from typing import Any
 
 from edgora.adapters.disk.durable import write_file
 from edgora.ports.blobs import StorageArea, Stored
-from edgora.wire.errors import TooMany
 
 __all__ = ["DEFAULT_QUOTA", "BlobFiles"]
 
@@ -65,33 +64,25 @@ class _Connection:
 class BlobFiles:
     """`ports.blobs.Blobs` in a folder. Any thread may read while one thread writes."""
 
-    def __init__(self, folder: Path, quota: Mapping[StorageArea, int] | None = None) -> None:
-        """`quota` limits the bytes of each kind of blob: above it, `put` raises TooMany.
-
-        The parameter is kept for backward compatibility. A node omits it, and enforces its quota itself.
-        """
-        self._folder, self._quota = folder, quota
-        for room in StorageArea:
-            room_folder = folder / room
-            room_folder.mkdir(parents=True, exist_ok=True)
-            for unfinished in room_folder.glob("*.*"):  # only unfinished files have a suffix
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        for area in StorageArea:
+            area_folder = folder / area
+            area_folder.mkdir(parents=True, exist_ok=True)
+            for unfinished in area_folder.glob("*.*"):  # only unfinished files have a suffix
                 unfinished.unlink()
         # With two connections, a read never waits for a write's fsync.
         self._writer = _Connection(folder / "small.sqlite")
         self._reader = _Connection(folder / "small.sqlite")
 
-    def _path(self, room: StorageArea, key: bytes) -> Path:
-        return self._folder / room / key.hex()
+    def _path(self, area: StorageArea, key: bytes) -> Path:
+        return self._folder / area / key.hex()
 
-    def put(self, room: StorageArea, key: bytes, data: bytes, *, durable: bool = True) -> None:
-        if self._quota is not None:
-            used = sum(blob.octets for blob in self.all(room) if blob.key != key)
-            if used + len(data) > self._quota[room]:
-                raise TooMany(f"the store for {room} is full ({self._quota[room]} octets)", retry_after_s=60)
+    def put(self, area: StorageArea, key: bytes, data: bytes, *, durable: bool = True) -> None:
         # The key may exist in the other form, as a file or as a row. Each branch deletes that copy last.
-        path = self._path(room, key)
+        path = self._path(area, key)
         if len(data) <= MAX_ROW_OCTETS:
-            row = (room, key, time.time_ns() // 1_000_000, data)
+            row = (area, key, time.time_ns() // 1_000_000, data)
             self._writer.write("INSERT OR REPLACE INTO small VALUES (?, ?, ?, ?)", *row, durable=durable)
             path.unlink(missing_ok=True)
             return
@@ -101,35 +92,35 @@ class BlobFiles:
             temporary = path.with_name(path.name + ".new")
             temporary.write_bytes(data)
             temporary.replace(path)
-        self._writer.write("DELETE FROM small WHERE key = ? AND room = ?", key, room)
+        self._writer.write("DELETE FROM small WHERE key = ? AND room = ?", key, area)
 
-    def get(self, room: StorageArea, key: bytes) -> bytes | None:
-        for (data,) in self._reader.read("SELECT data FROM small WHERE key = ? AND room = ?", key, room):
+    def get(self, area: StorageArea, key: bytes) -> bytes | None:
+        for (data,) in self._reader.read("SELECT data FROM small WHERE key = ? AND room = ?", key, area):
             return bytes(data)
         try:
-            return self._path(room, key).read_bytes()
+            return self._path(area, key).read_bytes()
         except FileNotFoundError:
             return None
 
-    def has(self, room: StorageArea, key: bytes) -> bool:
-        return self.size_of(room, key) is not None
+    def has(self, area: StorageArea, key: bytes) -> bool:
+        return self.size_of(area, key) is not None
 
-    def size_of(self, room: StorageArea, key: bytes) -> int | None:
-        for (octets,) in self._reader.read("SELECT length(data) FROM small WHERE key = ? AND room = ?", key, room):
+    def size_of(self, area: StorageArea, key: bytes) -> int | None:
+        for (octets,) in self._reader.read("SELECT length(data) FROM small WHERE key = ? AND room = ?", key, area):
             return int(octets)
         try:
-            return self._path(room, key).stat().st_size
+            return self._path(area, key).stat().st_size
         except FileNotFoundError:
             return None
 
-    def delete(self, room: StorageArea, key: bytes) -> None:
-        self._writer.write("DELETE FROM small WHERE key = ? AND room = ?", key, room)
-        self._path(room, key).unlink(missing_ok=True)
+    def delete(self, area: StorageArea, key: bytes) -> None:
+        self._writer.write("DELETE FROM small WHERE key = ? AND room = ?", key, area)
+        self._path(area, key).unlink(missing_ok=True)
 
-    def all(self, room: StorageArea) -> Iterable[Stored]:
-        for row in self._reader.read("SELECT key, length(data), stored_ms FROM small WHERE room = ?", room):
+    def all(self, area: StorageArea) -> Iterable[Stored]:
+        for row in self._reader.read("SELECT key, length(data), stored_ms FROM small WHERE room = ?", area):
             yield Stored(*row)
-        for file in sorted((self._folder / room).iterdir()):
+        for file in sorted((self._folder / area).iterdir()):
             with suppress(FileNotFoundError):  # it was deleted meanwhile
                 if not file.suffix:  # a file with a suffix is still being written
                     status = file.stat()

@@ -29,6 +29,3 @@ class JournalDb:
     def close(self) -> None:
         with self._lock:
             self._db.close()
-
-
-NodeDb = JournalDb  # former name, kept for users' code

@@ -16,7 +16,7 @@ Flushing all those pages together with the snapshot would stall the replica's lo
 import os
 import sqlite3
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Self
 
@@ -30,7 +30,7 @@ from edgora.wire.codes import NOT_EXECUTED
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import Broken
 from edgora.wire.ledger.application import Writes
-from edgora.wire.ledger.blocks import Block, Certificate, Header, Phase, Receipt, SignedTx
+from edgora.wire.ledger.blocks import Block, Certificate, Header, Receipt, SignedTx
 
 __all__ = ["SqliteReader", "SqliteStore"]
 
@@ -165,10 +165,6 @@ class SqliteReader:
         row = self._fetch_one("SELECT image FROM snapshots ORDER BY height DESC LIMIT 1")
         return None if row is None else decode_snapshot(row[0])
 
-    def snapshot(self) -> tuple[int, Mapping[bytes, bytes]] | None:  # only kept for users' code
-        newest = self.newest_snapshot()
-        return None if newest is None else (newest.height, newest.state)
-
 
 class SqliteStore(SqliteReader):
     """`BlockStore`: a reader that also owns the only writing connection. Only one thread may write at a time."""
@@ -239,15 +235,6 @@ class SqliteStore(SqliteReader):
         )
         if writes is not None:
             self._writer.execute("INSERT INTO writes VALUES (?, ?)", (height, encode(writes)))
-
-    def add_certificate(self, certificate: Certificate) -> None:  # only kept for users' code
-        """Add a commit certificate to a block that has none. Raises ValueError if it is not for a stored block."""
-        vote = certificate.vote
-        hash_query = "SELECT hash FROM blocks WHERE height = ?"
-        if vote.phase != Phase.COMMIT or self._fetch_one(hash_query, vote.height) != (vote.block_hash,):
-            raise ValueError(f"no stored block is committed by a certificate of height {vote.height}")
-        query = "UPDATE blocks SET certificate = ? WHERE height = ? AND certificate IS NULL"
-        self._writer.execute(query, (encode(certificate), vote.height))
 
     def sync_to_disk(self) -> None:
         try:

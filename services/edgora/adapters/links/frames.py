@@ -17,7 +17,6 @@ from enum import IntEnum
 import msgspec
 
 from edgora.crypto.links import SignedStatement
-from edgora.released import accepts_former_keywords
 from edgora.wire.encoding.codec import B32, U8, U64
 from edgora.wire.errors import WireError
 from edgora.wire.ledger.pbft import MAX_FRAME, TrafficClass
@@ -56,10 +55,6 @@ class Hello(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=
     statement: SignedStatement
     """The validator's signature that the key of its TLS certificate is its own."""
 
-    @property
-    def lane(self) -> int:  # only kept for users' code
-        return self.traffic
-
 
 def frame(kind: int, content: bytes) -> bytes:
     """Return `content` with a frame header. Raises WireError above 4 MiB, because the peer would cut the link."""
@@ -68,7 +63,6 @@ def frame(kind: int, content: bytes) -> bytes:
     return HEADER.pack(len(content), kind) + content
 
 
-@accepts_former_keywords(lane="traffic")
 def parse_header(data: bytes, traffic: TrafficClass | None) -> tuple[int, int]:
     """Return the length and the kind from a frame header. `traffic` is None until the HELLO has arrived.
 
@@ -104,7 +98,6 @@ class EgressQueue:
     def octets(self) -> int:
         return sum(self._sizes.values())
 
-    @accepts_former_keywords(lane="traffic")
     def push(self, traffic: TrafficClass, data: bytes) -> bool:
         """Queue a frame. Return False if consensus frames alone exceed the limit: the peer has stopped reading."""
         self._queues[traffic].append(data)
@@ -114,7 +107,6 @@ class EgressQueue:
                 self._drop(expendable)
         return self.octets <= self._limit
 
-    @accepts_former_keywords(lane="traffic")
     def take(self, traffic: TrafficClass, octets: int) -> bytes:
         """Remove and join the next frames of a class: as many as fit in `octets`, but at least one if any is queued."""
         queue = self._queues[traffic]
@@ -152,9 +144,6 @@ class LinkLimits(msgspec.Struct, frozen=True):
     gossip: int = 4 * 2**20
     penalty_s: float = 5.0
     """How long a peer that broke the protocol stays cut off."""
-
-    def of(self, lane: TrafficClass) -> int:  # only kept for users' code
-        return int(getattr(self, lane.name.lower()))
 
 
 class Pacer:

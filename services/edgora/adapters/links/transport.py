@@ -24,7 +24,6 @@ from edgora.adapters.links.handshake import Handshake, HandshakeError, Identity,
 from edgora.adapters.links.peer import Connection, Peer
 from edgora.ports.clock import Clock
 from edgora.ports.transport import MAX_ANSWER, LinkView, Receiver
-from edgora.released import accepts_former_keywords
 from edgora.wire.errors import EdgoraError, Refused, TooLarge, Unavailable, WireError
 from edgora.wire.ledger.members import Member
 from edgora.wire.ledger.pbft import TrafficClass
@@ -125,7 +124,6 @@ class Links:
             for traffic in TrafficClass:
                 self._background.start(self._dial_loop(peer, traffic))
 
-    @accepts_former_keywords(lane="traffic")
     def send(self, peer: int, traffic: TrafficClass, data: bytes) -> None:
         if peer in self._peers:  # `add_peer` may have failed for this peer
             self._enqueue(self._peers[peer], traffic, frame(traffic, data))

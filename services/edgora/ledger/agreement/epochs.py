@@ -4,9 +4,8 @@ The last header of an epoch names the next validators. Once its block is execute
 place of the genesis block. Votes, views and certificates of the old epoch are dropped, so they never mix with those of
 the new one. The state, the pool and the committed blocks in memory are kept.
 
-`core` is the replica's state, and `core.check` verifies certificates. The head is the last block committed and executed
-here. A term is the state's record of an epoch after the first. A handover is the proof of how an epoch ended, and of
-who came next.
+The head is the last block committed and executed here. A term is the state's record of an epoch after the first. A
+handover is the proof of how an epoch ended, and of who came next.
 """
 
 from msgspec.structs import replace
@@ -18,33 +17,35 @@ from edgora.wire.ledger.members import Handover
 __all__ = ["advance_epoch", "store_handover"]
 
 
-def advance_epoch(core: ReplicaState) -> bool:
+def advance_epoch(replica: ReplicaState) -> bool:
     """Enter the epoch that execution has reached. Return False if we are in that epoch already."""
-    members, chain = core.executor.members, core.chain
-    if members.term is None or members.epoch == core.config.epoch:
+    members, chain = replica.executor.members, replica.chain
+    if members.term is None or members.epoch == replica.config.epoch:
         return False
     certificate = chain.certificates.get(chain.head.height)
     last_height = members.term.first_height - 1  # of the epoch that has ended
     if certificate is not None and chain.head.height == last_height:
-        store_handover(core, Handover(chain.head, certificate, members.term.members))
+        store_handover(replica, Handover(chain.head, certificate, members.term.members))
     chain.end_epoch()
-    core.checkpoints.votes.clear()
-    core.checkpoints.own = None  # our own CHECKPOINT vote
-    core.pool.on_ready = None  # stop feeding the batch that we may have been filling as primary
-    index = members.addresses.index(core.address) if core.address in members.validators else -1  # -1: we only follow
-    config = replace(core.config, validators=members.addresses, index=index, epoch=members.epoch)
+    replica.checkpoints.votes.clear()
+    replica.checkpoints.own = None  # our own CHECKPOINT vote
+    replica.pool.on_ready = None  # stop feeding the batch that we may have been filling as primary
+    index = (
+        members.addresses.index(replica.address) if replica.address in members.validators else -1
+    )  # -1: we only follow
+    config = replace(replica.config, validators=members.addresses, index=index, epoch=members.epoch)
     # The new epoch builds on the old one's last block. `is_tip` is False because that block is committed.
     origin = Base(view=0, height=last_height, hash=members.term.parent, is_tip=False)
-    core.check.add_epoch(config.epoch, config.validators, origin.height)
-    core.enter_epoch(config, origin)
+    replica.check.add_epoch(config.epoch, config.validators, origin.height)
+    replica.enter_epoch(config, origin)
     return True
 
 
-def store_handover(core: ReplicaState, handover: Handover) -> None:
+def store_handover(replica: ReplicaState, handover: Handover) -> None:
     """Store and log a handover, so that we can send it to nodes that are in an older epoch."""
     epoch = handover.header.epoch
-    if epoch not in core.handovers:
-        core.handovers[epoch] = handover
-        core.check.add_handover(handover)
-        core.add_members(handover.members)
-        core.persist(pbft.WalHandover(core.config.epoch, handover))
+    if epoch not in replica.handovers:
+        replica.handovers[epoch] = handover
+        replica.check.add_handover(handover)
+        replica.add_members(handover.members)
+        replica.persist(pbft.WalHandover(replica.config.epoch, handover))

@@ -9,8 +9,8 @@ only one of them. So when a peer votes for a different block than ours, we send 
 PRIMARY_VOTE. We keep the earliest such conflict for each peer, and repeat the message until there is evidence against
 the primary. A certificate for the other block can also contain the primary's conflicting vote.
 
-`core` is the replica's state. There are `core.n` validators, of which at most f are faulty. A vote slot is a (phase,
-view, height), in which each validator may vote once.
+There are `replica.n` validators, of which at most f are faulty. A vote slot is a (phase, view, height), in which each
+validator may vote once.
 """
 
 from edgora.ledger.effects import ALL
@@ -43,132 +43,136 @@ message a second.
 """
 
 
-def proven(core: ReplicaState, item: pbft.Evidence) -> bool:
+def proven(replica: ReplicaState, item: pbft.Evidence) -> bool:
     """Whether the accused signed both messages, and they contradict each other."""
-    if item.epoch != core.config.epoch or item.accused >= core.n:
+    if item.epoch != replica.config.epoch or item.accused >= replica.n:
         return False
-    return find_offender(item, core.config.domain, core.recover) == core.config.validators[item.accused]
+    return find_offender(item, replica.config.domain, replica.recover) == replica.config.validators[item.accused]
 
 
-def _has_evidence(core: ReplicaState, accused: int, offence: int) -> bool:
-    key = core.config.epoch, accused, offence
-    return any((e.epoch, e.accused, e.offence) == key for e in core.evidence)
+def _has_evidence(replica: ReplicaState, accused: int, offence: int) -> bool:
+    key = replica.config.epoch, accused, offence
+    return any((e.epoch, e.accused, e.offence) == key for e in replica.evidence)
 
 
-def _store(core: ReplicaState, item: pbft.Evidence) -> bool:
+def _store(replica: ReplicaState, item: pbft.Evidence) -> bool:
     """Store new evidence. Return False if it is already known, exceeds the limit, or proves nothing."""
-    if _has_evidence(core, item.accused, item.offence) or len(core.evidence) >= _MAX_EVIDENCE or not proven(core, item):
+    if (
+        _has_evidence(replica, item.accused, item.offence)
+        or len(replica.evidence) >= _MAX_EVIDENCE
+        or not proven(replica, item)
+    ):
         return False
-    core.evidence.append(item)
-    core.out.evidence.append(item)
-    core.persist(pbft.WalEvidence(core.config.epoch, item))
+    replica.evidence.append(item)
+    replica.out.evidence.append(item)
+    replica.persist(pbft.WalEvidence(replica.config.epoch, item))
     return True
 
 
 def _report(
-    core: ReplicaState, offence: pbft.Offence, accused: int, first: pbft.SignedItem, second: pbft.SignedItem
+    replica: ReplicaState, offence: pbft.Offence, accused: int, first: pbft.SignedItem, second: pbft.SignedItem
 ) -> None:
-    item = pbft.Evidence(core.config.epoch, offence, accused, first, second)
-    if _store(core, item):
-        core.send(ALL, item)
+    item = pbft.Evidence(replica.config.epoch, offence, accused, first, second)
+    if _store(replica, item):
+        replica.send(ALL, item)
 
 
-def receive(core: ReplicaState, peer: int, item: pbft.Evidence) -> None:
+def receive(replica: ReplicaState, peer: int, item: pbft.Evidence) -> None:
     """Store evidence from a peer. It is not forwarded, because the finder broadcasts it."""
-    if _has_evidence(core, item.accused, item.offence):
+    if _has_evidence(replica, item.accused, item.offence):
         return
-    stored = _store(core, item)
-    if not stored and not proven(core, item):  # valid evidence beyond the limit is not the peer's fault
-        core.fault(peer, "evidence that proves nothing")
+    stored = _store(replica, item)
+    if not stored and not proven(replica, item):  # valid evidence beyond the limit is not the peer's fault
+        replica.fault(peer, "evidence that proves nothing")
 
 
-def _signed_vote(core: ReplicaState, slot: VoteSlot, block_hash: bytes, signature: bytes) -> pbft.SignedVote:
+def _signed_vote(replica: ReplicaState, slot: VoteSlot, block_hash: bytes, signature: bytes) -> pbft.SignedVote:
     phase, view, height = slot
-    return pbft.SignedVote(Vote(phase, core.config.epoch, view, height, block_hash), signature)
+    return pbft.SignedVote(Vote(phase, replica.config.epoch, view, height, block_hash), signature)
 
 
 def report_double_vote(
-    core: ReplicaState, signer: int, slot: VoteSlot, earlier: ReceivedVote, block_hash: bytes, signature: bytes
+    replica: ReplicaState, signer: int, slot: VoteSlot, earlier: ReceivedVote, block_hash: bytes, signature: bytes
 ) -> None:
     """Record and broadcast evidence that a validator voted for two blocks in one slot."""
-    first = _signed_vote(core, slot, earlier.block_hash, earlier.signature)
-    second = _signed_vote(core, slot, block_hash, signature)
-    _report(core, pbft.Offence.DOUBLE_VOTE, signer, first, second)
+    first = _signed_vote(replica, slot, earlier.block_hash, earlier.signature)
+    second = _signed_vote(replica, slot, block_hash, signature)
+    _report(replica, pbft.Offence.DOUBLE_VOTE, signer, first, second)
 
 
-def send_primary_vote(core: ReplicaState, dest: int, view: int, height: int, block_hash: bytes) -> None:
+def send_primary_vote(replica: ReplicaState, dest: int, view: int, height: int, block_hash: bytes) -> None:
     """Send `dest` the primary's vote if `dest` voted for a different block than the primary proposed to us."""
-    primary_vote = _primary_vote(core, view, height)
-    peer = core.peers.get(dest)
+    primary_vote = _primary_vote(replica, view, height)
+    peer = replica.peers.get(dest)
     if primary_vote is None or primary_vote.block_hash == block_hash:
         return
-    if peer is None or dest == core.config.primary(view):
+    if peer is None or dest == replica.config.primary(view):
         return
-    message = pbft.PrimaryVote(core.config.epoch, view, height, *primary_vote)
+    message = pbft.PrimaryVote(replica.config.epoch, view, height, *primary_vote)
     if peer.primary_vote is None or (view, height) < (peer.primary_vote.view, peer.primary_vote.height):
         peer.primary_vote = message
-    _send_throttled(core, dest, message)
+    _send_throttled(replica, dest, message)
 
 
-def resend_primary_vote(core: ReplicaState, dest: int) -> None:
+def resend_primary_vote(replica: ReplicaState, dest: int) -> None:
     """Resend the PRIMARY_VOTE of our earliest conflict with this peer, in case it was lost."""
-    message = core.peers[dest].primary_vote if dest in core.peers else None
-    if message is not None and _primary_vote(core, message.view, message.height) is not None:
-        _send_throttled(core, dest, message)
+    message = replica.peers[dest].primary_vote if dest in replica.peers else None
+    if message is not None and _primary_vote(replica, message.view, message.height) is not None:
+        _send_throttled(replica, dest, message)
 
 
-def _send_throttled(core: ReplicaState, dest: int, message: pbft.PrimaryVote) -> None:
-    peer = core.peers[dest]
-    if core.now - peer.primary_vote_ms >= _PRIMARY_VOTE_GAP_MS:
-        peer.primary_vote_ms = core.now
-        core.send(dest, message)
+def _send_throttled(replica: ReplicaState, dest: int, message: pbft.PrimaryVote) -> None:
+    peer = replica.peers[dest]
+    if replica.now - peer.primary_vote_ms >= _PRIMARY_VOTE_GAP_MS:
+        peer.primary_vote_ms = replica.now
+        replica.send(dest, message)
 
 
-def _primary_vote(core: ReplicaState, view: int, height: int) -> ReceivedVote | None:
+def _primary_vote(replica: ReplicaState, view: int, height: int) -> ReceivedVote | None:
     """Return the primary's vote for the block that it proposed to us at this view and height.
 
     Return None if we have no such vote, or already have evidence of a double vote by this primary.
     """
-    primary = core.config.primary(view)
-    cast = core.votes.verified_vote((Phase.PREPARE, view, height), primary)
+    primary = replica.config.primary(view)
+    cast = replica.votes.verified_vote((Phase.PREPARE, view, height), primary)
     if cast is None:  # the vote may have been pruned, but a PRIMARY_VOTE that we sent still holds a copy
-        sent_votes = (peer.primary_vote for peer in core.peers.values() if peer.primary_vote is not None)
+        sent_votes = (peer.primary_vote for peer in replica.peers.values() if peer.primary_vote is not None)
         copies = (
             ReceivedVote(vote.block_hash, vote.signature)
             for vote in sent_votes
             if (vote.view, vote.height) == (view, height)
         )
         cast = next(copies, None)
-    return None if cast is None or _has_evidence(core, primary, pbft.Offence.DOUBLE_VOTE) else cast
+    return None if cast is None or _has_evidence(replica, primary, pbft.Offence.DOUBLE_VOTE) else cast
 
 
-def on_primary_vote(core: ReplicaState, peer: int, message: pbft.PrimaryVote) -> None:
+def on_primary_vote(replica: ReplicaState, peer: int, message: pbft.PrimaryVote) -> None:
     """Compare what the primary proposed to a peer with what it proposed to us."""
     slot = (Phase.PREPARE, message.view, message.height)
-    primary = core.config.primary(message.view)
-    cast = _primary_vote(core, message.view, message.height)
+    primary = replica.config.primary(message.view)
+    cast = _primary_vote(replica, message.view, message.height)
     if cast is None or cast.block_hash == message.block_hash:
         return
-    if core.signed_by(primary, message.vote(), message.signature):
-        report_double_vote(core, primary, slot, cast, message.block_hash, message.signature)
+    if replica.signed_by(primary, message.vote(), message.signature):
+        report_double_vote(replica, primary, slot, cast, message.block_hash, message.signature)
     else:
-        core.fault(peer, "a vote of the primary with a bad signature")
+        replica.fault(peer, "a vote of the primary with a bad signature")
 
 
-def find_double_votes(core: ReplicaState, certificate: Certificate) -> None:
+def find_double_votes(replica: ReplicaState, certificate: Certificate) -> None:
     """Find double votes: signers of this valid certificate that sent us a different vote for the same slot."""
     vote = certificate.vote
     slot: VoteSlot = (Phase(vote.phase), *vote.rank)  # the rank is (view, height)
-    received_votes = core.votes.votes(slot)
+    received_votes = replica.votes.votes(slot)
     if not received_votes:
         return
     for signer, signature in zip(certificate.signers(), certificate.signatures, strict=True):
         cast = received_votes.get(signer)
         if cast is not None and cast.block_hash != vote.block_hash:
-            report_double_vote(core, signer, slot, cast, vote.block_hash, signature)
+            report_double_vote(replica, signer, slot, cast, vote.block_hash, signature)
 
 
-def halt_on_fork(core: ReplicaState, ours: Certificate, theirs: Certificate) -> None:
+def halt_on_fork(replica: ReplicaState, ours: Certificate, theirs: Certificate) -> None:
     """Collect evidence and halt, because two quorums committed different blocks at one height.
 
     At least f + 1 validators signed both certificates. If the views are equal, these validators voted twice. Otherwise
@@ -176,35 +180,30 @@ def halt_on_fork(core: ReplicaState, ours: Certificate, theirs: Certificate) -> 
     """
     older, newer = sorted((ours, theirs), key=lambda certificate: certificate.vote.view)
     slot = (Phase.COMMIT, *older.vote.rank)
-    view_changes = () if core.view.new_view is None else core.view.new_view.view_changes
+    view_changes = () if replica.view.new_view is None else replica.view.new_view.view_changes
     for signer, signature in zip(older.signers(), older.signatures, strict=True):
         cast = ReceivedVote(older.vote.block_hash, signature)
         if older.vote.view == newer.vote.view and signer in newer.signers():
             second_signature = newer.signatures[newer.signers().index(signer)]
-            report_double_vote(core, signer, slot, cast, newer.vote.block_hash, second_signature)
+            report_double_vote(replica, signer, slot, cast, newer.vote.block_hash, second_signature)
         for change in view_changes:
             if change.signer == signer:  # the pair is stored only if it proves the offence
-                report_forgotten_tip(core, slot, cast, change)
-    core.halt(f"two quorums committed different blocks at height {theirs.vote.height}")
+                report_forgotten_tip(replica, slot, cast, change)
+    replica.halt(f"two quorums committed different blocks at height {theirs.vote.height}")
 
 
-def report_forgotten_tip(core: ReplicaState, slot: VoteSlot, cast: ReceivedVote, change: pbft.ViewChange) -> None:
+def report_forgotten_tip(replica: ReplicaState, slot: VoteSlot, cast: ReceivedVote, change: pbft.ViewChange) -> None:
     """Record and broadcast evidence that a validator sent a COMMIT for a block, then left it out of its VIEW_CHANGE.
 
     The tip is a replica's highest prepare certificate, which its VIEW_CHANGE must report.
     """
     second = pbft.SignedViewChange(change.body, change.signature)
-    _report(core, pbft.Offence.FORGOTTEN_TIP, change.signer, _signed_vote(core, slot, *cast), second)
+    _report(replica, pbft.Offence.FORGOTTEN_TIP, change.signer, _signed_vote(replica, slot, *cast), second)
 
 
 def report_double_checkpoint(
-    core: ReplicaState, signer: int, first: pbft.CheckpointVote, second: pbft.CheckpointVote
+    replica: ReplicaState, signer: int, first: pbft.CheckpointVote, second: pbft.CheckpointVote
 ) -> None:
     """Record and broadcast evidence that a validator signed two different checkpoints of one height."""
     items = pbft.SignedCheckpoint(first.body, first.signature), pbft.SignedCheckpoint(second.body, second.signature)
-    _report(core, pbft.Offence.DOUBLE_CHECKPOINT, signer, *items)
-
-
-double_vote = report_double_vote  # former name, kept for users' code
-forgotten_tip = report_forgotten_tip  # former name, kept for users' code
-double_checkpoint = report_double_checkpoint  # former name, kept for users' code
+    _report(replica, pbft.Offence.DOUBLE_CHECKPOINT, signer, *items)

@@ -3,8 +3,6 @@
 Every replica must know a transaction, so that it can suspect a primary that does not order it. A transaction from our
 API is broadcast at once, or after a few milliseconds if another broadcast has just gone out. A transaction that is
 still in the pool after a timeout is broadcast again, because a link may have lost it.
-
-`core` is the replica's state, and `core.gossip` the queue of transaction hashes for the next broadcast.
 """
 
 from edgora.ledger.effects import ALL, Answer, ClientTx
@@ -25,86 +23,88 @@ _MAX_RESENT = 256
 """The maximum number of transactions that one call of `resend_waiting` resends."""
 
 
-def on_client_tx(core: ReplicaState, event: ClientTx) -> None:
+def on_client_tx(replica: ReplicaState, event: ClientTx) -> None:
     """Add a transaction from our API to the pool, and queue it for broadcast. The API has verified its signature."""
-    admission = core.pool.add(event.tx, event.hash, core.now, core.chain.head.height + 1, own=True)
+    admission = replica.pool.add(event.tx, event.hash, replica.now, replica.chain.head.height + 1, own=True)
     if admission is Admission.ADMITTED:
-        core.gossip.append(event.hash)
-    entry = core.pool.get(event.hash)
+        replica.gossip.append(event.hash)
+    entry = replica.pool.get(event.hash)
     if admission is Admission.KNOWN and entry is not None:
         entry.own = True  # it came by gossip first, but now our API waits for its fate
     admitted = admission in {Admission.ADMITTED, Admission.KNOWN}
-    core.out.answers.append(Answer(event.hash, admitted, admission.name))
+    replica.out.answers.append(Answer(event.hash, admitted, admission.name))
 
 
-def flush(core: ReplicaState) -> None:
+def flush(replica: ReplicaState) -> None:
     """Broadcast the queued transactions, or set the timer if the last broadcast was too recent."""
-    if core.gossip and core.now < core.gossiped_ms + _BROADCAST_GAP_MS and len(core.gossip) < pbft.MAX_BLOCK_TXS:
-        core.set_timer("gossip", core.gossiped_ms + _BROADCAST_GAP_MS)
+    if (
+        replica.gossip
+        and replica.now < replica.gossiped_ms + _BROADCAST_GAP_MS
+        and len(replica.gossip) < pbft.MAX_BLOCK_TXS
+    ):
+        replica.set_timer("gossip", replica.gossiped_ms + _BROADCAST_GAP_MS)
         return
-    core.set_timer("gossip", None)
-    if core.gossip:
-        _broadcast(core, core.gossip)
-        core.gossip = []
-        core.gossiped_ms = core.now
+    replica.set_timer("gossip", None)
+    if replica.gossip:
+        _broadcast(replica, replica.gossip)
+        replica.gossip = []
+        replica.gossiped_ms = replica.now
 
 
-def resend_waiting(core: ReplicaState) -> None:
+def resend_waiting(replica: ReplicaState) -> None:
     """Resend transactions that have waited for a timeout: our own, and the oldest ready one of any origin.
 
     Our own came from our API. A transaction is ready if it has the next sequence number of its lane. If no other
     replica knew the oldest ready one, we alone would suspect the primary, forever.
     """
-    cutoff_ms = core.now - core.params.timeout_ms
-    oldest, _ = core.pool.oldest_ready() or (None, 0)
+    cutoff_ms = replica.now - replica.params.timeout_ms
+    oldest, _ = replica.pool.oldest_ready() or (None, 0)
     hashes: list[bytes] = []
-    for entry in core.pool.entries():
+    for entry in replica.pool.entries():
         if (entry.own or entry is oldest) and entry.gossiped_ms <= cutoff_ms:
-            entry.gossiped_ms = core.now
+            entry.gossiped_ms = replica.now
             hashes.append(entry.hash)
             if len(hashes) == _MAX_RESENT:
                 break
-    _broadcast(core, hashes)
+    _broadcast(replica, hashes)
 
 
-def _broadcast(core: ReplicaState, hashes: list[bytes]) -> None:
+def _broadcast(replica: ReplicaState, hashes: list[bytes]) -> None:
     batch: list[SignedTx] = []
     octets = 0
-    for entry in filter(None, map(core.pool.get, hashes)):
+    for entry in filter(None, map(replica.pool.get, hashes)):
         if batch and (len(batch) == pbft.MAX_BLOCK_TXS or octets + entry.octets > _MAX_MESSAGE_OCTETS):
-            core.send(ALL, pbft.TxGossip(core.config.epoch, tuple(batch)))
+            replica.send(ALL, pbft.TxGossip(replica.config.epoch, tuple(batch)))
             batch, octets = [], 0
         batch.append(entry.signed)
         octets += entry.octets
     if batch:
-        core.send(ALL, pbft.TxGossip(core.config.epoch, tuple(batch)))
+        replica.send(ALL, pbft.TxGossip(replica.config.epoch, tuple(batch)))
 
 
-def on_gossip(core: ReplicaState, peer: int, message: pbft.TxGossip) -> None:
+def on_gossip(replica: ReplicaState, peer: int, message: pbft.TxGossip) -> None:
     """Request a signature check for the gossiped transactions that are new and could enter the pool."""
-    if len(core.verifying) >= _MAX_PENDING_CHECKS:
+    if len(replica.verifying) >= _MAX_PENDING_CHECKS:
         return
-    height = core.chain.head.height + 1
+    height = replica.chain.head.height + 1
     # The size counts as 0 here: `Pool.add` checks it after the signature.
     new_txs = tuple(
-        (signed, tx_hash(signed.tx, core.config.domain))
+        (signed, tx_hash(signed.tx, replica.config.domain))
         for signed in message.txs
-        if core.pool.find_identical(signed) is None and core.pool.refusal(signed, octets=0, next_height=height) is None
+        if replica.pool.find_identical(signed) is None
+        and replica.pool.refusal(signed, octets=0, next_height=height) is None
     )
     if new_txs:
-        core.request_verification(new_txs, work=(peer, new_txs))  # `work` is passed on to `on_gossip_verified`
+        replica.request_verification(new_txs, work=(peer, new_txs))  # `work` is passed on to `on_gossip_verified`
 
 
 def on_gossip_verified(
-    core: ReplicaState, peer: int, txs: tuple[tuple[SignedTx, bytes], ...], ok: tuple[bool, ...]
+    replica: ReplicaState, peer: int, txs: tuple[tuple[SignedTx, bytes], ...], ok: tuple[bool, ...]
 ) -> None:
     """Put the transactions with good signatures into the pool."""
-    height = core.chain.head.height + 1
+    height = replica.chain.head.height + 1
     for (signed, digest), is_valid in zip(txs, ok, strict=True):
         if is_valid:
-            core.pool.add(signed, digest, core.now, height)
+            replica.pool.add(signed, digest, replica.now, height)
         else:
-            core.fault(peer, "a gossiped transaction with a bad signature")
-
-
-repeat = resend_waiting  # former name, kept for users' code
+            replica.fault(peer, "a gossiped transaction with a bad signature")

@@ -7,8 +7,8 @@ Without transactions, the primary proposes an empty block to certify results (a 
 application's next deadline (`wake_at`), or to reach the height of a decided validator change. Under light load a seal
 is as urgent as a transaction, because a client may be waiting for the certificate.
 
-`core` is the replica's state. The head is the last block committed and executed here. A header certifies the execution
-results of all blocks up to its `exec_height`.
+The head is the last block committed and executed here. A header certifies the execution results of all blocks up to its
+`exec_height`.
 """
 
 from edgora.ledger.agreement import chain, normal_case
@@ -29,117 +29,119 @@ _MAX_GAP_FACTOR = 4
 """The next block waits at most this many times `block_gap_ms`, even if validators far apart take long to commit."""
 
 
-def seal_due(core: ReplicaState, above: Header) -> int | None:
+def seal_due(replica: ReplicaState, above: Header) -> int | None:
     """Return the time at which an empty block is due, or None if none is needed.
 
     `above` is the header that the empty block would follow. The block is needed to certify results which that header
     does not cover yet, or to reach the height of a decided validator change.
     """
-    if core.chain.results_height <= above.exec_height and core.executor.members.next_term is None:
+    if replica.chain.results_height <= above.exec_height and replica.executor.members.next_term is None:
         return None
-    return core.chain.results_since + core.params.seal_delay_ms
+    return replica.chain.results_since + replica.params.seal_delay_ms
 
 
-def advance_propose(core: ReplicaState) -> bool:
+def advance_propose(replica: ReplicaState) -> bool:
     """Propose a block if we are the primary and one is due. Return True if we did."""
-    normal_case.skip_committed(core)
-    view, head = core.view, core.chain.head
-    lacks_blocks = core.chain.best_height > head.height
-    if not view.active or not core.may_sign or not core.is_primary or lacks_blocks:
-        core.set_timer("propose", None)
+    normal_case.skip_committed(replica)
+    view, head = replica.view, replica.chain.head
+    lacks_blocks = replica.chain.best_height > head.height
+    if not view.active or not replica.may_sign or not replica.is_primary or lacks_blocks:
+        replica.set_timer("propose", None)
         return False
     if view.pending_base is not None:  # after a view change, first propose the carried-over block again
-        core.set_timer("propose", None)
-        base = core.chain.known.get(view.pending_base.hash)
-        if base is None or not normal_case.is_base_ready(core, base):
+        replica.set_timer("propose", None)
+        base = replica.chain.known.get(view.pending_base.hash)
+        if base is None or not normal_case.is_base_ready(replica, base):
             return False
-        _propose(core, base)
+        _propose(replica, base)
         return True
     height = view.last_height + 1
-    parent = core.chain.header(view.last_hash)
-    in_window = head.height < height <= head.height + core.params.window
+    parent = replica.chain.header(view.last_hash)
+    in_window = head.height < height <= head.height + replica.params.window
     if (
         parent is None
         or not in_window
-        or normal_case.too_far_ahead(core, height)
-        or normal_case.ends_epoch(core, parent)
+        or normal_case.too_far_ahead(replica, height)
+        or normal_case.ends_epoch(replica, parent)
     ):
-        core.set_timer("propose", None)
+        replica.set_timer("propose", None)
         return False
     if parent.exec_height > head.height:  # the parent certifies results of blocks that we have yet to commit
         return False
     if view.selection is None:
-        view.selection = Selection(core.pool, core.executor, core.params, _uncommitted_txs(core))
+        view.selection = Selection(replica.pool, replica.executor, replica.params, _uncommitted_txs(replica))
         view.batch_since = None
     view.selection.fill(height)
-    due_ms = _next_block_due(core, view.selection, parent)
-    if due_ms is None or due_ms > core.now:
-        core.set_timer("propose", due_ms)
+    due_ms = _next_block_due(replica, view.selection, parent)
+    if due_ms is None or due_ms > replica.now:
+        replica.set_timer("propose", due_ms)
         return False
-    core.set_timer("propose", None)
-    _propose(core, chain.store_block(core, _build_block(core, view.selection, parent)))
+    replica.set_timer("propose", None)
+    _propose(replica, chain.store_block(replica, _build_block(replica, view.selection, parent)))
     return True
 
 
-def _uncommitted_txs(core: ReplicaState) -> list[tuple[bytes, SignedTx]]:
+def _uncommitted_txs(replica: ReplicaState) -> list[tuple[bytes, SignedTx]]:
     """Return (hash, transaction) for all transactions of the blocks above the head, up to the last accepted one."""
-    blocks = [core.chain.known[block_hash] for block_hash in chain.ancestry(core, core.view.last_hash)]
+    blocks = [replica.chain.known[block_hash] for block_hash in chain.ancestry(replica, replica.view.last_hash)]
     return [pair for known in blocks for pair in zip(known.hashes, known.block.txs, strict=True)]
 
 
-def _next_block_due(core: ReplicaState, selection: Selection, parent: Header) -> int | None:
+def _next_block_due(replica: ReplicaState, selection: Selection, parent: Header) -> int | None:
     """Return the time at which the next block is due; None while there is nothing to propose."""
-    view, params = core.view, core.params
+    view, params = replica.view, replica.params
     if not selection.batch:
         view.batch_since = None
     elif view.batch_since is None:
-        view.batch_since = core.now
+        view.batch_since = replica.now
     if selection.full:
-        return core.now
-    earliest_ms = view.proposed_ms + _min_gap_ms(core)
+        return replica.now
+    earliest_ms = view.proposed_ms + _min_gap_ms(replica)
     # Under light load, nothing is gained by a pause between blocks.
-    none_in_flight = view.last_height == core.chain.head.height
+    none_in_flight = view.last_height == replica.chain.head.height
     light_load = view.last_batch_size <= 1 and none_in_flight
     due_times: list[int] = []
     if view.batch_since is not None:
         batch_due = view.batch_since + params.batch_delay_ms
-        gap_end = view.last_batch_ms + _min_gap_ms(core)
+        gap_end = view.last_batch_ms + _min_gap_ms(replica)
         due_times.append(batch_due if light_load else max(batch_due, gap_end))
-    elif (seal_ms := seal_due(core, parent)) is not None:
-        early_seal_ms = core.chain.results_since + params.batch_delay_ms  # as soon as a transaction would be proposed
+    elif (seal_ms := seal_due(replica, parent)) is not None:
+        early_seal_ms = (
+            replica.chain.results_since + params.batch_delay_ms
+        )  # as soon as a transaction would be proposed
         due_times.append(early_seal_ms if light_load else max(seal_ms, earliest_ms))
-    wake_at = core.chain.wake_at
+    wake_at = replica.chain.wake_at
     if wake_at is not None and parent.time_ms < wake_at:  # the application needs a block at that time
-        wake_ms = wake_at + core.shift  # from the wall clock to the clock of `core.now`
+        wake_ms = wake_at + replica.shift  # from the wall clock to the clock of `replica.now`
         due_times.append(max(wake_ms, earliest_ms))
     return min(due_times, default=None)
 
 
-def _min_gap_ms(core: ReplicaState) -> int:
+def _min_gap_ms(replica: ReplicaState) -> int:
     """Return the minimum gap in ms before the next block, unless that block is full.
 
     The gap grows with the last commit latency, within limits. A high latency means that the CPUs are busy, and then
     fewer, larger blocks give more throughput.
     """
-    gap = core.params.block_gap_ms
-    return min(max(_LATENCY_FACTOR * core.chain.commit_latency_ms, gap), _MAX_GAP_FACTOR * gap)
+    gap = replica.params.block_gap_ms
+    return min(max(_LATENCY_FACTOR * replica.chain.commit_latency_ms, gap), _MAX_GAP_FACTOR * gap)
 
 
-def _build_block(core: ReplicaState, selection: Selection, parent: Header) -> KnownBlock:
-    view = core.view
+def _build_block(replica: ReplicaState, selection: Selection, parent: Header) -> KnownBlock:
+    view = replica.view
     height = view.last_height + 1
-    exec_height = core.executor.height
+    exec_height = replica.executor.height
     batch = selection.take_batch(height)
     view.batch_since = None
     txs = tuple(entry.signed for entry in batch)
     hashes = tuple(entry.hash for entry in batch)
-    receipts = core.executor.receipts_between(parent.exec_height, exec_height)
-    root = core.executor.root_after(exec_height)
+    receipts = replica.executor.receipts_between(parent.exec_height, exec_height)
+    root = replica.executor.root_after(exec_height)
     assert receipts is not None
     assert root is not None
     receipt_root, receipt_count = receipts
     header = Header(
-        epoch=core.config.epoch,
+        epoch=replica.config.epoch,
         height=height,
         parent=view.last_hash,
         tx_root=merkle_root(tx_leaves(txs, hashes)),
@@ -148,20 +150,20 @@ def _build_block(core: ReplicaState, selection: Selection, parent: Header) -> Kn
         state_root=root,
         receipt_root=receipt_root,
         receipt_count=receipt_count,
-        next_epoch=core.executor.members.next_epoch_hash(height),
-        time_ms=max(core.wall, parent.time_ms + 1),
-        proposer=core.config.validators[core.me],
+        next_epoch=replica.executor.members.next_epoch_hash(height),
+        time_ms=max(replica.wall, parent.time_ms + 1),
+        proposer=replica.config.validators[replica.me],
     )
     block = Block(header, txs)
     return KnownBlock(block, header.hash, hashes, len(encode(block)))
 
 
-def build_pre_prepare(core: ReplicaState, known: KnownBlock, signature: bytes) -> pbft.PrePrepare:
+def build_pre_prepare(replica: ReplicaState, known: KnownBlock, signature: bytes) -> pbft.PrePrepare:
     """Build our PRE_PREPARE for a block. It carries a commit certificate, so backups can execute to `exec_height`."""
-    certificate = core.chain.certificates.get(known.header.exec_height) or core.chain.best
+    certificate = replica.chain.certificates.get(known.header.exec_height) or replica.chain.best
     return pbft.PrePrepare(
-        core.config.epoch,
-        core.view.view,
+        replica.config.epoch,
+        replica.view.view,
         known.header,
         known.block.txs,
         hashes=(),  # a reserved field, always empty
@@ -170,12 +172,12 @@ def build_pre_prepare(core: ReplicaState, known: KnownBlock, signature: bytes) -
     )
 
 
-def _propose(core: ReplicaState, known: KnownBlock) -> None:
-    view = core.view
-    signature = core.sign(Vote(Phase.PREPARE, core.config.epoch, view.view, known.header.height, known.hash))
-    message = build_pre_prepare(core, known, signature)
-    normal_case.accept_block(core, known, message, signature)
-    core.send(ALL, message)
-    view.proposed_ms = core.timers.heartbeat_ms = core.now  # a proposal also serves as a heartbeat
+def _propose(replica: ReplicaState, known: KnownBlock) -> None:
+    view = replica.view
+    signature = replica.sign(Vote(Phase.PREPARE, replica.config.epoch, view.view, known.header.height, known.hash))
+    message = build_pre_prepare(replica, known, signature)
+    normal_case.accept_block(replica, known, message, signature)
+    replica.send(ALL, message)
+    view.proposed_ms = replica.timers.heartbeat_ms = replica.now  # a proposal also serves as a heartbeat
     if known.hashes:
-        view.last_batch_size, view.last_batch_ms = len(known.hashes), core.now
+        view.last_batch_size, view.last_batch_ms = len(known.hashes), replica.now

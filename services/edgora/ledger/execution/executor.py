@@ -28,7 +28,7 @@ from edgora.wire.ledger.blocks import BlockContext, Header, Kind, LedgerCode, Or
 from edgora.wire.units import Digest
 from edgora.wire.versions import check_version
 
-__all__ = ["PREFIX", "BlockResult", "Executor", "Lane"]
+__all__ = ["BlockResult", "Executor", "Lane"]
 
 LANE_PREFIX = LEDGER_KEY_PREFIX + b"lane/"
 """Followed by the sender and the lane number (4 bytes). The value is the lane's next sequence number."""
@@ -265,8 +265,6 @@ class Executor:
         leaves = tuple(value[i : i + 32] for i in range(32, len(value), 32))  # skip the root before the block
         self._results_by_height[height] = _Results(Digest(root_after), leaves)
 
-    latest_receipts = last_receipts_height  # former name, kept for users' code
-
 
 def _lane_key(sender: bytes, lane: int) -> bytes:
     return LANE_PREFIX + sender + lane.to_bytes(_LANE_NUMBER_OCTETS, "big")
@@ -274,6 +272,3 @@ def _lane_key(sender: bytes, lane: int) -> bytes:
 
 def _result_key(height: int) -> bytes:
     return RESULT_PREFIX + height.to_bytes(8, "big")
-
-
-PREFIX = LEDGER_KEY_PREFIX  # former name, kept for users' code

@@ -123,6 +123,3 @@ class StateTree:
         """Return an immutable copy of the current state."""
         root = self.root  # from here on each bucket is copied before it is written
         return FrozenState(tuple(self._buckets), tuple(self._levels[0]), root)
-
-
-fold = root_of_buckets  # former name, kept for users' code

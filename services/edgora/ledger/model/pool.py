@@ -242,10 +242,6 @@ class Pool:
         self.ready = {lane: self.ready.get(lane, now) for lane in ready_lanes}
         return dropped
 
-    same = find_identical  # former name, kept for users' code
-    executed = remove_executed  # former name, kept for users' code
-    resettle = remove_stale  # former name, kept for users' code
-
 
 class Selection:
     """The primary's next batch: transactions of ready lanes, in order of arrival.
@@ -334,9 +330,3 @@ class Selection:
             entry = self._pool.at(lane, self._next_seq(lane))
             if entry is not None:
                 self._enqueue_if_next(entry)
-
-    close = take_batch  # former name, kept for users' code
-    committed = forget_committed  # former name, kept for users' code
-
-
-malformed = find_defect  # former name, kept for users' code

@@ -96,9 +96,6 @@ class CertificateCheck:
         self.trust(certificate)
         return True
 
-    good = is_valid  # former name, kept for users' code
-    good_checkpoint = is_valid_checkpoint  # former name, kept for users' code
-
 
 class ReceivedVote(NamedTuple):
     """One validator's vote as received. Its signature may be unverified."""
@@ -201,9 +198,3 @@ class VoteBook:
             self._verified.pop(slot, None)
             self._certified.discard(slot)
             self.ripe.pop(slot, None)
-
-    ripen = try_certify  # former name, kept for users' code
-
-
-Cast = ReceivedVote  # former name, kept for users' code
-Slot = VoteSlot  # former name, kept for users' code

@@ -1,9 +1,9 @@
 """The state that a replica keeps between steps (ledger.md 5).
 
 `ReplicaState` holds all of this state, and collects the effects of the current step. The protocol is implemented in the
-sibling modules, as functions that take a ReplicaState named `core`. After a crash, `boot` rebuilds the durable part
-from the log: the chain, the view, and everything that this replica has signed. The driver is the code around the
-replica that feeds it inputs and performs its effects.
+sibling modules, as functions that take a ReplicaState. After a crash, `boot` rebuilds the durable part from the log:
+the chain, the view, and everything that this replica has signed. The driver is the code around the replica that feeds
+it inputs and performs its effects.
 """
 
 from collections.abc import Iterable, Sequence
@@ -29,7 +29,6 @@ __all__ = [
     "Base",
     "ChainState",
     "CheckpointState",
-    "Core",
     "Fetch",
     "KnownBlock",
     "PeerState",
@@ -389,9 +388,3 @@ class ReplicaState:
         for key in [(v, h) for v, h in view.proposals if h <= height]:
             del view.proposals[key]
         self.votes.prune(height - self.params.window, view.view - 1)
-
-    turn = set_clocks  # former name, kept for users' code
-
-
-Core = ReplicaState  # former name, kept for users' code
-Known = KnownBlock  # former name, kept for users' code

@@ -1,8 +1,7 @@
 """Derive a replica's status, and the reason why it waits, from its state.
 
-`core` is the replica's state, `core.me` its validator index (-1 if it has none), and `core.q` the size of a quorum
-among `core.n` validators. The head is the last block committed and executed here. The code of each `WaitReason` has a
-sentence in `wire.reasons.CONSENSUS_WAITS`.
+The head is the last block committed and executed here. The code of each `WaitReason` has a sentence in
+`wire.reasons.CONSENSUS_WAITS`.
 """
 
 from edgora.ledger.agreement.normal_case import too_far_ahead
@@ -22,125 +21,125 @@ _NON_VOTING_REASONS = {
 }
 
 
-def _voters(core: ReplicaState, phase: Phase, height: int) -> tuple[int, ...]:
-    return tuple(sorted(core.votes.votes((phase, core.view.view, height))))
+def _voters(replica: ReplicaState, phase: Phase, height: int) -> tuple[int, ...]:
+    return tuple(sorted(replica.votes.votes((phase, replica.view.view, height))))
 
 
-def _silent_validators(core: ReplicaState, voters: tuple[int, ...]) -> tuple[int, ...]:
-    return tuple(i for i in range(core.n) if i not in voters)
+def _silent_validators(replica: ReplicaState, voters: tuple[int, ...]) -> tuple[int, ...]:
+    return tuple(i for i in range(replica.n) if i not in voters)
 
 
-def reason(core: ReplicaState) -> WaitReason:
+def reason(replica: ReplicaState) -> WaitReason:
     """Return what this replica is waiting for before its next commit."""
-    head = core.chain.head.height
-    if not core.booted:
+    head = replica.chain.head.height
+    if not replica.booted:
         return WaitReason("booting")
-    if core.halted is not None:
+    if replica.halted is not None:
         return WaitReason("halted", {"height": head})
-    target = sync.target_height(core)
+    target = sync.target_height(replica)
     if target > head:
-        fetch = core.sync.snapshot
+        fetch = replica.sync.snapshot
         if fetch is not None:
             numbers = {"height": fetch.offer.header.height, "have": len(fetch.buckets), "need": pbft.BUCKETS}
             return WaitReason("snapshot", numbers)
         return WaitReason("syncing", {"behind": target - head, "target": target})
-    is_validator = core.me >= 0
-    if core.voting_status is not VotingStatus.VOTES or not is_validator:
-        return WaitReason(_NON_VOTING_REASONS.get(core.voting_status, "observing"), {"height": head})
-    return _view_reason(core, head)
+    is_validator = replica.me >= 0
+    if replica.voting_status is not VotingStatus.VOTES or not is_validator:
+        return WaitReason(_NON_VOTING_REASONS.get(replica.voting_status, "observing"), {"height": head})
+    return _view_reason(replica, head)
 
 
-def _view_reason(core: ReplicaState, head: int) -> WaitReason:
+def _view_reason(replica: ReplicaState, head: int) -> WaitReason:
     """Return what a voting replica that is not behind waits for. `head` is the height of its last commit."""
-    view, quorum = core.view, core.q
+    view, quorum = replica.view, replica.q
     if not view.active:
         requesters = tuple(sorted(s for s, c in view.changes.items() if c.body.new_view >= view.view))
         numbers = {
             "view": view.view,
             "have": len(requesters),
             "need": quorum,
-            "primary": core.config.primary(view.view),
+            "primary": replica.config.primary(view.view),
         }
         code = "new_view" if len(requesters) >= quorum else "view_change"
-        return WaitReason(code, numbers, _silent_validators(core, requesters))
+        return WaitReason(code, numbers, _silent_validators(replica, requesters))
     if view.pending_base is not None:  # a block prepared in an earlier view must be proposed again first
-        return _vote_reason(core, "base", Phase.PREPARE, view.pending_base.height)
+        return _vote_reason(replica, "base", Phase.PREPARE, view.pending_base.height)
     height = head + 1
-    if too_far_ahead(core, height):
-        return WaitReason("checkpoint", {"height": height, "stable": core.checkpoints.stable_height})
+    if too_far_ahead(replica, height):
+        return WaitReason("checkpoint", {"height": height, "stable": replica.checkpoints.stable_height})
     if height in view.accepted:
         if height in view.commits:  # we have sent our COMMIT
-            return _vote_reason(core, "commit", Phase.COMMIT, height)
-        return _vote_reason(core, "prepare", Phase.PREPARE, height)
+            return _vote_reason(replica, "commit", Phase.COMMIT, height)
+        return _vote_reason(replica, "prepare", Phase.PREPARE, height)
     proposal = view.proposals.get((view.view, height))
     if proposal is not None:
         awaits_signatures = proposal.token is not None  # the token names a signature check that is still running
         if awaits_signatures:
             return WaitReason("signatures", {"height": height})
         header = proposal.message.header
-        numbers = {"height": height, "exec_height": header.exec_height, "executed": core.executor.height}
+        numbers = {"height": height, "exec_height": header.exec_height, "executed": replica.executor.height}
         return WaitReason("execution", numbers)
-    if not timers.has_pending_work(core):
+    if not timers.has_pending_work(replica):
         return WaitReason("idle", {"height": head})
-    if not core.is_primary:
-        return WaitReason("proposal", {"primary": core.config.primary(view.view), "height": height})
-    if view.last_height >= head + core.params.window:
-        return WaitReason("window", {"in_flight": view.last_height - head, "window": core.params.window})
-    if not core.pool.ready:  # what is pending is a "seal": a block that only certifies earlier results
-        return WaitReason("seal", {"height": core.chain.results_height})
-    return WaitReason("batch", {"waiting": len(core.pool)})
+    if not replica.is_primary:
+        return WaitReason("proposal", {"primary": replica.config.primary(view.view), "height": height})
+    if view.last_height >= head + replica.params.window:
+        return WaitReason("window", {"in_flight": view.last_height - head, "window": replica.params.window})
+    if not replica.pool.ready:  # what is pending is a "seal": a block that only certifies earlier results
+        return WaitReason("seal", {"height": replica.chain.results_height})
+    return WaitReason("batch", {"waiting": len(replica.pool)})
 
 
-def _vote_reason(core: ReplicaState, code: str, phase: Phase, height: int) -> WaitReason:
-    voters = _voters(core, phase, height)
-    numbers = {"view": core.view.view, "height": height, "have": len(voters), "need": core.q}
-    return WaitReason(code, numbers, _silent_validators(core, voters))
+def _vote_reason(replica: ReplicaState, code: str, phase: Phase, height: int) -> WaitReason:
+    voters = _voters(replica, phase, height)
+    numbers = {"view": replica.view.view, "height": height, "have": len(voters), "need": replica.q}
+    return WaitReason(code, numbers, _silent_validators(replica, voters))
 
 
-def status(core: ReplicaState, now: int) -> ReplicaStatus:
+def status(replica: ReplicaState, now: int) -> ReplicaStatus:
     """Return the replica's status. `now` and the reported timer deadlines are on the driver's wall clock."""
-    chain, view = core.chain, core.view
-    # The state keeps its times on a monotonic clock, which is `core.shift` ahead of the wall clock.
-    monotonic_now = now + core.shift
-    wall_deadlines = {name: deadline - core.shift for name, deadline in sorted(core.timers.armed.items())}
+    chain, view = replica.chain, replica.view
+    # The state keeps its times on a monotonic clock, which is `replica.shift` ahead of the wall clock.
+    monotonic_now = now + replica.shift
+    wall_deadlines = {name: deadline - replica.shift for name, deadline in sorted(replica.timers.armed.items())}
     height = chain.head.height + 1
-    prepared, committed = _voters(core, Phase.PREPARE, height), _voters(core, Phase.COMMIT, height)
+    prepared, committed = _voters(replica, Phase.PREPARE, height), _voters(replica, Phase.COMMIT, height)
     oldest_wait_ms = 0
-    if (oldest := core.pool.oldest_ready()) is not None:
+    if (oldest := replica.pool.oldest_ready()) is not None:
         _, ready_since = oldest
         oldest_wait_ms = monotonic_now - ready_since
     peers = tuple(
         PeerStatus(i, report.view, report.active, report.height, report.checkpoint, monotonic_now - peer.heard_ms)
-        for i, peer in core.peers.items()
+        for i, peer in replica.peers.items()
         if (report := peer.status) is not None
     )
     tip = chain.tip  # the highest prepare or commit certificate known here
     return ReplicaStatus(
-        index=core.me,
-        epoch=core.config.epoch,
+        index=replica.me,
+        epoch=replica.config.epoch,
         view=view.view,
         active=view.active,
-        primary=core.config.primary(view.view),
+        primary=replica.config.primary(view.view),
         height=chain.head.height,
         block_hash=chain.head_hash,
         time_ms=chain.head.time_ms,
-        state_root=core.executor.state_root,
+        state_root=replica.executor.state_root,
         certified=chain.head.exec_height,
         accepted=view.last_height,
         tip_view=0 if tip is None else tip.vote.view,
         tip_height=0 if tip is None else tip.vote.height,
-        checkpoint=core.checkpoints.stable_height,
-        pool=len(core.pool),
-        pool_octets=core.pool.octets,
+        checkpoint=replica.checkpoints.stable_height,
+        pool=len(replica.pool),
+        pool_octets=replica.pool.octets,
         oldest_wait_ms=oldest_wait_ms,
-        timeout_ms=core.timeout_ms,
+        timeout_ms=replica.timeout_ms,
         timers=wall_deadlines,
-        votes=VoteStatus(height, prepared, committed, _silent_validators(core, tuple({*prepared, *committed}))),
+        votes=VoteStatus(height, prepared, committed, _silent_validators(replica, tuple({*prepared, *committed}))),
         peers=peers,
-        waiting=reason(core),
+        waiting=reason(replica),
         left_because=view.left_because,
-        evidence=tuple(core.evidence),
-        halted=core.halted,
-        validators=core.config.validators,
-        servers=core.executor.members.server_ids,
+        evidence=tuple(replica.evidence),
+        halted=replica.halted,
+        validators=replica.config.validators,
+        servers=replica.executor.members.server_ids,
     )

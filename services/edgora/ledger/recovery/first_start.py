@@ -7,8 +7,6 @@ The ledger tells the two cases apart, because every node files a transaction at 
 the STATUS of enough peers to form a quorum with itself, and fetches the blocks that they have committed. If the ledger
 has no transaction from its key, the validator is new and votes. Otherwise it only observes. Until then, transactions
 from its own key are held back.
-
-`core` is the replica's state, `core.me` its validator index (-1 if it has none), and `core.q` the size of a quorum.
 """
 
 from edgora.ledger.agreement import gossip
@@ -19,30 +17,30 @@ from edgora.ledger.recovery import sync
 __all__ = ["advance_first_start", "on_client_tx"]
 
 
-def on_client_tx(core: ReplicaState, event: ClientTx) -> None:
+def on_client_tx(replica: ReplicaState, event: ClientTx) -> None:
     """Handle a transaction from our API. Hold back those from our own key until the voting status is decided."""
-    if core.voting_status is VotingStatus.UNKNOWN and event.tx.tx.sender == core.address:
-        core.held_txs.append(event)
+    if replica.voting_status is VotingStatus.UNKNOWN and event.tx.tx.sender == replica.address:
+        replica.held_txs.append(event)
     else:
-        gossip.on_client_tx(core, event)
+        gossip.on_client_tx(replica, event)
 
 
-def advance_first_start(core: ReplicaState) -> bool:
+def advance_first_start(replica: ReplicaState) -> bool:
     """Decide the voting status once we have caught up with enough peers. Return True if we start to vote."""
-    if core.voting_status is not VotingStatus.UNKNOWN:
+    if replica.voting_status is not VotingStatus.UNKNOWN:
         return False
-    head = core.chain.head.height
-    peers_not_ahead = sum(peer.status is not None and peer.status.height <= head for peer in core.peers.values())
-    is_validator = core.me >= 0
-    needed_peers = core.q - 1 if is_validator else core.q  # a validator counts towards the quorum itself
-    if peers_not_ahead < needed_peers or sync.target_height(core) > head:
+    head = replica.chain.head.height
+    peers_not_ahead = sum(peer.status is not None and peer.status.height <= head for peer in replica.peers.values())
+    is_validator = replica.me >= 0
+    needed_peers = replica.q - 1 if is_validator else replica.q  # a validator counts towards the quorum itself
+    if peers_not_ahead < needed_peers or sync.target_height(replica) > head:
         return False
-    has_filed = bool(core.executor.lanes(core.address))  # a lane is a sequence of one sender's transactions
-    core.voting_status = VotingStatus.LOST_LOG if has_filed else VotingStatus.VOTES
-    core.out.voting_status = core.voting_status
-    for event in core.held_txs:
-        gossip.on_client_tx(core, event)
-    core.held_txs.clear()
-    core.view.entered_ms = core.timers.heartbeat_ms = core.now  # the primary's timeouts start only now
-    core.send(ALL, sync.own_status(core))  # other validators on their first start are waiting for our STATUS
-    return core.may_sign
+    has_filed = bool(replica.executor.lanes(replica.address))  # a lane is a sequence of one sender's transactions
+    replica.voting_status = VotingStatus.LOST_LOG if has_filed else VotingStatus.VOTES
+    replica.out.voting_status = replica.voting_status
+    for event in replica.held_txs:
+        gossip.on_client_tx(replica, event)
+    replica.held_txs.clear()
+    replica.view.entered_ms = replica.timers.heartbeat_ms = replica.now  # the primary's timeouts start only now
+    replica.send(ALL, sync.own_status(replica))  # other validators on their first start are waiting for our STATUS
+    return replica.may_sign

@@ -5,8 +5,6 @@ An epoch is the period with one set of validators. Its handover is the proof of 
 A STATUS names the sender's epoch. If that epoch is older than ours, we reply with the handovers of that epoch and of
 all later ones. The sender can then verify every block and snapshot up to the present, and fetches them as usual
 (`sync`, `transfer`). A new validator, which starts with only the genesis document, catches up in the same way.
-
-`core` is the replica's state.
 """
 
 from edgora.ledger.agreement import chain, epochs, gossip
@@ -19,57 +17,57 @@ from edgora.wire.ledger.members import Handover
 __all__ = ["on_message", "on_put_handovers"]
 
 
-def on_message(core: ReplicaState, peer: int, message: pbft.Message) -> None:
+def on_message(replica: ReplicaState, peer: int, message: pbft.Message) -> None:
     """Handle a message from another epoch, or from a node that is not a current validator. Votes are ignored."""
-    same_epoch = message.epoch == core.config.epoch  # if so, the sender is not a validator
+    same_epoch = message.epoch == replica.config.epoch  # if so, the sender is not a validator
     match message:
         case pbft.TxGossip():
-            gossip.on_gossip(core, peer, message)
+            gossip.on_gossip(replica, peer, message)
         case pbft.Status():
             if same_epoch:
-                sync.resend_missing(core, peer, message)
-            elif message.epoch < core.config.epoch:
-                _send_handovers(core, peer, message.epoch)
-        case pbft.GetBlocks() if message.epoch <= core.config.epoch:
-            sync.on_get_blocks(core, peer, message)
-        case pbft.GetChunk() if message.epoch <= core.config.epoch:
-            transfer.on_get_chunk(core, peer, message)
+                sync.resend_missing(replica, peer, message)
+            elif message.epoch < replica.config.epoch:
+                _send_handovers(replica, peer, message.epoch)
+        case pbft.GetBlocks() if message.epoch <= replica.config.epoch:
+            sync.on_get_blocks(replica, peer, message)
+        case pbft.GetChunk() if message.epoch <= replica.config.epoch:
+            transfer.on_get_chunk(replica, peer, message)
         case pbft.PutHandovers() if same_epoch:
-            on_put_handovers(core, peer, message)
+            on_put_handovers(replica, peer, message)
         case pbft.PutBlocks() if same_epoch:
-            sync.on_put_blocks(core, peer, message)
+            sync.on_put_blocks(replica, peer, message)
         case pbft.SnapshotOffer() if same_epoch:
-            transfer.on_snapshot_offer(core, peer, message)
+            transfer.on_snapshot_offer(replica, peer, message)
         case pbft.PutChunk() if same_epoch:
-            transfer.on_put_chunk(core, peer, message)
+            transfer.on_put_chunk(replica, peer, message)
         case _:
             pass
 
 
-def _send_handovers(core: ReplicaState, peer: int, epoch: int) -> None:
+def _send_handovers(replica: ReplicaState, peer: int, epoch: int) -> None:
     """Send a peer the handovers of `epoch` and of later epochs, as many as fit in one message."""
     handovers: list[Handover] = []
-    while (next_epoch := epoch + len(handovers)) in core.handovers and len(handovers) < pbft.MAX_HANDOVERS:
-        handovers.append(core.handovers[next_epoch])
+    while (next_epoch := epoch + len(handovers)) in replica.handovers and len(handovers) < pbft.MAX_HANDOVERS:
+        handovers.append(replica.handovers[next_epoch])
     if handovers:
-        core.send(peer, pbft.PutHandovers(epoch, tuple(handovers)))
+        replica.send(peer, pbft.PutHandovers(epoch, tuple(handovers)))
 
 
-def on_put_handovers(core: ReplicaState, peer: int, message: pbft.PutHandovers) -> None:
+def on_put_handovers(replica: ReplicaState, peer: int, message: pbft.PutHandovers) -> None:
     """Verify and store handovers. Each needs a commit certificate from the validators of the epoch that it ends."""
     for handover in message.handovers:
         epoch = handover.header.epoch
-        if epoch in core.handovers:
+        if epoch in replica.handovers:
             continue
-        verifiable = core.check.knows_epoch(epoch) and handover.certificate.vote.epoch == epoch
+        verifiable = replica.check.knows_epoch(epoch) and handover.certificate.vote.epoch == epoch
         if (
             not verifiable
             or not handover.is_consistent()
-            or not core.check.is_valid(handover.certificate, Phase.COMMIT)
+            or not replica.check.is_valid(handover.certificate, Phase.COMMIT)
         ):
-            core.fault(peer, f"a false proof of how epoch {epoch} ended")
+            replica.fault(peer, f"a false proof of how epoch {epoch} ended")
             return
-        epochs.store_handover(core, handover)
-    own_handover = core.handovers.get(core.config.epoch)
+        epochs.store_handover(replica, handover)
+    own_handover = replica.handovers.get(replica.config.epoch)
     if own_handover is not None:  # our epoch has ended, and this certificate commits its last block
-        chain.learn_valid_certificate(core, own_handover.certificate)
+        chain.learn_valid_certificate(replica, own_handover.certificate)

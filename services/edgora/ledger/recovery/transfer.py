@@ -6,9 +6,9 @@ against its hash. We stay with one peer as long as it delivers the requested buc
 response without the requested one, we move to the next peer. If a newer checkpoint replaces the offered one meanwhile,
 we keep the buckets that did not change.
 
-`core` is the replica's state. The head is the last block committed and executed here. A bucket holds the state's (key,
-value) pairs under one leaf of its Merkle tree. `sync.blocks` is the pending request, for blocks or for a chunk.
-An offer also proves that its block is committed: the headers in `links` lead up from it to a commit `certificate`.
+The head is the last block committed and executed here. A bucket holds the state's (key, value) pairs under one leaf of
+its Merkle tree. `sync.blocks` is the pending request, for blocks or for a chunk. An offer also proves that its block is
+committed: the headers in `links` lead up from it to a commit `certificate`.
 """
 
 from edgora.ledger.agreement import chain, checkpoints, epochs
@@ -25,34 +25,34 @@ __all__ = ["build_snapshot_offer", "next_bucket", "on_get_chunk", "on_put_chunk"
 _EMPTY_BUCKET = bucket_hash(())
 
 
-def build_snapshot_offer(core: ReplicaState, epoch: int) -> pbft.SnapshotOffer | None:
+def build_snapshot_offer(replica: ReplicaState, epoch: int) -> pbft.SnapshotOffer | None:
     """Build the offer of our stable checkpoint for a peer in `epoch`. Return None if we lack its state or proof."""
-    stable = core.checkpoints.stable
+    stable = replica.checkpoints.stable
     if stable is None:
         return None
-    snapshot = core.checkpoints.states.get(stable.body.height)
+    snapshot = replica.checkpoints.states.get(stable.body.height)
     if snapshot is None:  # we restarted from a newer snapshot that is not stable yet
         return None
     header, frozen = snapshot
-    proof = chain.certified_links(core, header.height)
+    proof = chain.certified_links(replica, header.height)
     if proof is None:
         return None
     return pbft.SnapshotOffer(epoch, stable, header, *proof, b"".join(frozen.hashes))
 
 
-def on_snapshot_offer(core: ReplicaState, peer: int, offer: pbft.SnapshotOffer) -> None:
+def on_snapshot_offer(replica: ReplicaState, peer: int, offer: pbft.SnapshotOffer) -> None:
     """Begin to fetch the state that this peer offers in place of blocks."""
-    sync, body = core.sync, offer.checkpoint.body
-    if sync.blocks is None or sync.blocks.peer != peer or body.height <= core.chain.head.height:
+    sync, body = replica.sync, offer.checkpoint.body
+    if sync.blocks is None or sync.blocks.peer != peer or body.height <= replica.chain.head.height:
         return
-    if not core.check.knows_epoch(body.epoch):
+    if not replica.check.knows_epoch(body.epoch):
         return  # we do not know the validators of that epoch yet
     current_fetch = sync.snapshot
     if current_fetch is not None and current_fetch.offer.checkpoint.body.height >= body.height:
         return
-    error = _offer_error(core, offer)
+    error = _offer_error(replica, offer)
     if error is not None:
-        core.fault(peer, error)
+        replica.fault(peer, error)
         return
     fetch = SnapshotFetch(offer)
     if current_fetch is not None:
@@ -63,12 +63,12 @@ def on_snapshot_offer(core: ReplicaState, peer: int, offer: pbft.SnapshotOffer) 
         if bucket not in fetch.buckets and _offered_hash(offer, bucket) == _EMPTY_BUCKET:
             fetch.buckets[bucket] = ()
     sync.snapshot = fetch
-    _next_chunk_or_install(core, peer, fetch)
+    _next_chunk_or_install(replica, peer, fetch)
 
 
-def _offer_error(core: ReplicaState, offer: pbft.SnapshotOffer) -> str | None:
+def _offer_error(replica: ReplicaState, offer: pbft.SnapshotOffer) -> str | None:
     body = offer.checkpoint.body
-    if not core.check.is_valid_checkpoint(offer.checkpoint):
+    if not replica.check.is_valid_checkpoint(offer.checkpoint):
         return "a snapshot without a quorum of checkpoints"
     if offer.header.hash != body.block_hash or offer.header.height != body.height:
         return "a snapshot with another header"
@@ -76,7 +76,7 @@ def _offer_error(core: ReplicaState, offer: pbft.SnapshotOffer) -> str | None:
     if root_of_buckets(hashes) != body.state_root:
         return "bucket hashes that do not give the state root"
     top_hash = chain_end_hash(offer.links, body.block_hash, body.height)
-    if offer.certificate.vote.block_hash != top_hash or not core.check.is_valid(offer.certificate, Phase.COMMIT):
+    if offer.certificate.vote.block_hash != top_hash or not replica.check.is_valid(offer.certificate, Phase.COMMIT):
         return "a snapshot without a commit certificate above it"
     return None
 
@@ -91,14 +91,14 @@ def next_bucket(fetch: SnapshotFetch) -> int:
     return next(bucket for bucket in range(pbft.BUCKETS) if bucket not in fetch.buckets)
 
 
-def on_get_chunk(core: ReplicaState, peer: int, message: pbft.GetChunk) -> None:
+def on_get_chunk(replica: ReplicaState, peer: int, message: pbft.GetChunk) -> None:
     """Answer with buckets of the requested snapshot, or offer the newer snapshot that has replaced it."""
-    snapshot = core.checkpoints.states.get(message.height)
-    stable_height = core.checkpoints.stable_height
+    snapshot = replica.checkpoints.states.get(message.height)
+    stable_height = replica.checkpoints.stable_height
     if snapshot is None or message.height > stable_height or message.first >= pbft.BUCKETS:
-        offer = build_snapshot_offer(core, message.epoch)
+        offer = build_snapshot_offer(replica, message.epoch)
         if offer is not None and message.height < stable_height:
-            core.send(peer, offer)
+            replica.send(peer, offer)
         return
     _, frozen = snapshot
     buckets: list[tuple[tuple[bytes, bytes], ...]] = []
@@ -106,16 +106,16 @@ def on_get_chunk(core: ReplicaState, peer: int, message: pbft.GetChunk) -> None:
     for bucket in range(message.first, pbft.BUCKETS):
         pairs = frozen.pairs(bucket)
         size = len(encode(pairs))
-        if buckets and octets + size > core.params.sync_octets:
+        if buckets and octets + size > replica.params.sync_octets:
             break
         buckets.append(pairs)
         octets += size
-    core.send(peer, pbft.PutChunk(message.epoch, message.height, message.first, tuple(buckets)))
+    replica.send(peer, pbft.PutChunk(message.epoch, message.height, message.first, tuple(buckets)))
 
 
-def on_put_chunk(core: ReplicaState, peer: int, message: pbft.PutChunk) -> None:
+def on_put_chunk(replica: ReplicaState, peer: int, message: pbft.PutChunk) -> None:
     """Check and store the buckets that we requested from this peer."""
-    sync = core.sync
+    sync = replica.sync
     fetch = sync.snapshot
     if fetch is None or sync.blocks is None or sync.blocks.peer != peer:
         return
@@ -125,66 +125,63 @@ def on_put_chunk(core: ReplicaState, peer: int, message: pbft.PutChunk) -> None:
     honest = True
     for bucket, pairs in enumerate(message.buckets, message.first):
         if bucket >= pbft.BUCKETS or bucket_hash(pairs) != _offered_hash(fetch.offer, bucket):
-            core.fault(peer, f"bucket {bucket} of the snapshot of height {message.height} is forged")
+            replica.fault(peer, f"bucket {bucket} of the snapshot of height {message.height} is forged")
             honest = False
             break
         fetch.buckets[bucket] = pairs
     delivered = honest and requested_bucket in fetch.buckets
     if delivered or len(fetch.buckets) == pbft.BUCKETS:
-        _next_chunk_or_install(core, peer, fetch)  # otherwise we ask the next peer at the deadline
+        _next_chunk_or_install(replica, peer, fetch)  # otherwise we ask the next peer at the deadline
 
 
-def _next_chunk_or_install(core: ReplicaState, peer: int, fetch: SnapshotFetch) -> None:
+def _next_chunk_or_install(replica: ReplicaState, peer: int, fetch: SnapshotFetch) -> None:
     height = fetch.offer.checkpoint.body.height
     if len(fetch.buckets) == pbft.BUCKETS:
-        _install(core, fetch)
+        _install(replica, fetch)
         return
-    core.send(peer, pbft.GetChunk(core.config.epoch, height, next_bucket(fetch)))
-    core.sync.blocks = Fetch(peer, height, core.fetch_deadline_ms)
+    replica.send(peer, pbft.GetChunk(replica.config.epoch, height, next_bucket(fetch)))
+    replica.sync.blocks = Fetch(peer, height, replica.fetch_deadline_ms)
 
 
-def _install(core: ReplicaState, fetch: SnapshotFetch) -> None:
+def _install(replica: ReplicaState, fetch: SnapshotFetch) -> None:
     """Install the fetched state. If the epoch stays the same, keep our view, certificates and accepted blocks."""
     offer = fetch.offer
     header, body = offer.header, offer.checkpoint.body
     state = {key: value for bucket in range(pbft.BUCKETS) for key, value in fetch.buckets[bucket]}
-    core.executor.restore(header, state, body.state_root)
-    core.add_decided_members()
-    old_chain = core.chain
-    core.chain = ChainState(
+    replica.executor.restore(header, state, body.state_root)
+    replica.add_decided_members()
+    old_chain = replica.chain
+    replica.chain = ChainState(
         header,
         body.block_hash,
         best=old_chain.best,
         tip=old_chain.tip,
-        wake_at=core.application.wake_at(),
-        committed_ms=core.now,
-        results_height=core.executor.last_receipts_height(),
-        results_since=core.now,
+        wake_at=replica.application.wake_at(),
+        committed_ms=replica.now,
+        results_height=replica.executor.last_receipts_height(),
+        results_since=replica.now,
         heard={block_hash: c for block_hash, c in old_chain.heard.items() if c.vote.height > header.height},
     )
     if offer.certificate.vote.block_hash == body.block_hash:
-        core.chain.certificates[header.height] = offer.certificate
-    epochs.advance_epoch(core)
+        replica.chain.certificates[header.height] = offer.certificate
+    epochs.advance_epoch(replica)
     for known in old_chain.known.values():
         if known.header.height > header.height:
-            core.chain.keep(known)
-    core.chain.keep_headers((*old_chain.headers.values(), *offer.links))
-    if offer.certificate.vote.epoch == core.config.epoch:
-        chain.learn_valid_certificate(core, offer.certificate)
-    core.report_dropped(core.pool.remove_stale(core.now, header.height))
-    core.view.selection = None  # the primary's next batch was chosen for the old state
-    core.forget_up_to(header.height)
-    for height in [h for h in core.checkpoints.votes if h <= header.height]:
-        del core.checkpoints.votes[height]
-    frozen = core.executor.freeze()
-    core.checkpoints.states = {header.height: (header, frozen)}
-    core.checkpoints.stable = core.out.stable = offer.checkpoint
-    core.out.snapshot = SnapshotImage(header, frozen.root, state, installed=True)
-    if core.chain.best is not None:
-        core.persist(pbft.WalCommit(core.config.epoch, core.chain.best))
-    checkpoints.compact(core)
-    core.sync.snapshot = core.sync.blocks = core.sync.behind_since = None
-    core.timers.progress_since = core.now
-
-
-offer_of = build_snapshot_offer  # former name, kept for users' code
+            replica.chain.keep(known)
+    replica.chain.keep_headers((*old_chain.headers.values(), *offer.links))
+    if offer.certificate.vote.epoch == replica.config.epoch:
+        chain.learn_valid_certificate(replica, offer.certificate)
+    replica.report_dropped(replica.pool.remove_stale(replica.now, header.height))
+    replica.view.selection = None  # the primary's next batch was chosen for the old state
+    replica.forget_up_to(header.height)
+    for height in [h for h in replica.checkpoints.votes if h <= header.height]:
+        del replica.checkpoints.votes[height]
+    frozen = replica.executor.freeze()
+    replica.checkpoints.states = {header.height: (header, frozen)}
+    replica.checkpoints.stable = replica.out.stable = offer.checkpoint
+    replica.out.snapshot = SnapshotImage(header, frozen.root, state, installed=True)
+    if replica.chain.best is not None:
+        replica.persist(pbft.WalCommit(replica.config.epoch, replica.chain.best))
+    checkpoints.compact(replica)
+    replica.sync.snapshot = replica.sync.blocks = replica.sync.behind_since = None
+    replica.timers.progress_since = replica.now

@@ -55,31 +55,38 @@ _DISPUTE_WINDOW_MS = 2_000
 # ---- the executor ----------------------------------------------------------------------------------------------------
 
 
-def file_result(core: Execution, given: ExecutorFiling) -> None:
+def file_result(execution: Execution, given: ExecutorFiling) -> None:
     """Execute the executor's RESULT_HASH. `given` is the filing as `checks.result` accepted it."""
     task, payload = given.task, given.filing
     code = ResultCode(payload.code)
     executor = task.executor
     assert executor is not None
     filing = Filing(code, payload.result_digest, payload.fuel_used)
-    order = core.state.next_order()
+    order = execution.state.next_order()
     result = Result(
-        filing, payload.cipher_digest, given.done_ms, given.holders, core.now_ms, core.height, core.block_hash, order
+        filing,
+        payload.cipher_digest,
+        given.done_ms,
+        given.holders,
+        execution.now_ms,
+        execution.height,
+        execution.block_hash,
+        order,
     )
     task = replace(task, result=result)
     if given.run_key is not None:
-        core.state.run_proofs.put(task.offer_id, RunProof(given.run_key))
+        execution.state.run_proofs.put(task.offer_id, RunProof(given.run_key))
     if code in PAID_CODES:
-        _handle_paid_code(core, task, executor)
+        _handle_paid_code(execution, task, executor)
     else:
-        _emit_filed(core, task, executor, audit=None)
-        _handle_unpaid_code(core, task, executor, code)
+        _emit_filed(execution, task, executor, audit=None)
+        _handle_unpaid_code(execution, task, executor, code)
 
 
-def _emit_filed(core: Execution, task: Task, executor: int, audit: Audit | None) -> None:
+def _emit_filed(execution: Execution, task: Task, executor: int, audit: Audit | None) -> None:
     result = task.result
     assert result is not None
-    core.emit(
+    execution.emit(
         events.ResultFiled(
             task.offer_id,
             executor,
@@ -95,130 +102,130 @@ def _emit_filed(core: Execution, task: Task, executor: int, audit: Audit | None)
     )
 
 
-def _handle_paid_code(core: Execution, task: Task, executor: int) -> None:
+def _handle_paid_code(execution: Execution, task: Task, executor: int) -> None:
     """Handle a result code that earns pay: the task becomes DONE, FINAL if it is not auditable, or LATE."""
     result = task.result
     assert result is not None
-    lifecycle.free_room(core, executor, task.weight)
+    lifecycle.free_room(execution, executor, task.weight)
     in_time = result.done_ms <= task.offer.deadline_ms
     audit = None
     if in_time and auditable(task.offer):
-        audit = Audit(witness_of(core, task), draw_by_ms=core.now_ms + core.params.draw_ms)
-    _emit_filed(core, task, executor, audit)
+        audit = Audit(witness_of(execution, task), draw_by_ms=execution.now_ms + execution.params.draw_ms)
+    _emit_filed(execution, task, executor, audit)
     if task.accused is not None:  # the first executor blamed the task, but the second one could run it
-        lifecycle.count_late(core, task, task.accused, "LATE")
+        lifecycle.count_late(execution, task, task.accused, "LATE")
         task = replace(task, accused=None)
     if not in_time:
         late_by_ms = result.done_ms - task.offer.deadline_ms
-        end_late(core, task, Reason("DONE_LATE", task.offer_id.hex(), (executor, late_by_ms)))
+        end_late(execution, task, Reason("DONE_LATE", task.offer_id.hex(), (executor, late_by_ms)))
         return
     task = replace(task, state=TaskState.DONE, audit=audit)
-    core.state.put_task(task)
+    execution.state.put_task(task)
     if audit is None:
-        lifecycle.finalise(core, task)
+        lifecycle.finalise(execution, task)
 
 
-def _handle_unpaid_code(core: Execution, task: Task, executor: int, code: ResultCode) -> None:
+def _handle_unpaid_code(execution: Execution, task: Task, executor: int, code: ResultCode) -> None:
     """Handle an unpaid result code: a timeout, a bad input or module, or a failed fetch. One retry is possible."""
     if code == ResultCode.WALL:  # the run exceeded its wall-clock limit
-        lifecycle.count_late(core, task, executor, "WALL")
+        lifecycle.count_late(execution, task, executor, "WALL")
     elif code == ResultCode.UNAVAILABLE:  # the executor could not fetch the input
-        core.state.put_ban(task.offer.source, executor, core.now_ms + BAN_MS)  # it gets no tasks from this source
-    elif core.now_ms > task.offer.deadline_ms:  # BAD_INPUT or BAD_MODULE, filed too late
-        lifecycle.free_room(core, executor, task.weight)
-        late_by_ms = core.now_ms - task.offer.deadline_ms
-        end_late(core, task, Reason("DONE_LATE", task.offer_id.hex(), (executor, late_by_ms)))
+        execution.state.put_ban(
+            task.offer.source, executor, execution.now_ms + BAN_MS
+        )  # it gets no tasks from this source
+    elif execution.now_ms > task.offer.deadline_ms:  # BAD_INPUT or BAD_MODULE, filed too late
+        lifecycle.free_room(execution, executor, task.weight)
+        late_by_ms = execution.now_ms - task.offer.deadline_ms
+        end_late(execution, task, Reason("DONE_LATE", task.offer_id.hex(), (executor, late_by_ms)))
         return
     source_withheld = code == ResultCode.UNAVAILABLE and executor != task.offer.source
-    if source_withheld and core.version >= 2 and not task.reopened:
+    if source_withheld and execution.version >= 2 and not task.reopened:
         task = replace(task, excluded=(task.offer.source,))  # a source must gain nothing by withholding an input
-    if not task.reopened and lifecycle.can_reassign(core, task, executor):
-        lifecycle.reopen(core, replace(task, result=None), code.name, accused=code in _BAD_TASK_CODES)
+    if not task.reopened and lifecycle.can_reassign(execution, task, executor):
+        lifecycle.reopen(execution, replace(task, result=None), code.name, accused=code in _BAD_TASK_CODES)
         return
-    lifecycle.free_room(core, executor, task.weight)
-    server = core.state.servers[executor]
-    core.state.put_server(replace(server, failed=server.failed + 1))
+    lifecycle.free_room(execution, executor, task.weight)
+    server = execution.state.servers[executor]
+    execution.state.put_server(replace(server, failed=server.failed + 1))
     if code in _BAD_TASK_CODES:
-        lifecycle.update_reputation(core, task, executor, lifecycle.measured_ms(task))
-    lifecycle.end_unpaid(core, task, TaskState.FAILED, Reason(code.name, task.offer_id.hex(), (executor,)))
+        lifecycle.update_reputation(execution, task, executor, lifecycle.measured_ms(task))
+    lifecycle.end_unpaid(execution, task, TaskState.FAILED, Reason(code.name, task.offer_id.hex(), (executor,)))
 
 
-def end_late(core: Execution, task: Task, reason: Reason) -> None:
+def end_late(execution: Execution, task: Task, reason: Reason) -> None:
     """The task ends as LATE: the executor is not paid, and loses credit and reputation."""
     assert task.executor is not None
-    lifecycle.count_late(core, task, task.executor, "LATE")
-    lifecycle.mark_not_live(core, task.executor, "LATE", task.offer_id.hex())
-    lifecycle.end_unpaid(core, task, TaskState.LATE, reason)
+    lifecycle.count_late(execution, task, task.executor, "LATE")
+    lifecycle.mark_not_live(execution, task.executor, "LATE", task.offer_id.hex())
+    lifecycle.end_unpaid(execution, task, TaskState.LATE, reason)
 
 
 # ---- the draw --------------------------------------------------------------------------------------------------------
 
 
-def draw(core: Execution, witness: Server, payload: Draw) -> None:
+def draw(execution: Execution, witness: Server, payload: Draw) -> None:
     """Execute DRAW: the witness's revealed number decides which of the results that wait for it are audited."""
-    core.state.put_server(replace(witness, tip=payload.preimage))  # the next number it reveals must hash to this one
-    waiting = checks.tasks_awaiting_draw(core, witness.id)
-    rates = stakes.audit_rates(core, waiting)
+    execution.state.put_server(
+        replace(witness, tip=payload.preimage)
+    )  # the next number it reveals must hash to this one
+    waiting = checks.tasks_awaiting_draw(execution, witness.id)
+    rates = stakes.audit_rates(execution, waiting)
     for task in waiting:
         result, audit = task.result, task.audit
         assert result is not None
         assert audit is not None
         assert task.executor is not None
         # A result filed above height `up_to` is left out: its executor may have seen the revealed number.
-        if result.height <= payload.up_to and core.now_ms <= audit.draw_by_ms:
+        if result.height <= payload.up_to and execution.now_ms <= audit.draw_by_ms:
             seed = keccak(payload.preimage + result.block_hash + task.offer_id)
             if hash_to_int(seed) % BASIS_POINTS < rates[task.executor]:
-                draw_auditors(core, task, number=1, seed=seed, witness=witness.id)
+                draw_auditors(execution, task, number=1, seed=seed, witness=witness.id)
             else:
-                core.emit(events.AuditDrawn(task.offer_id, 1, witness.id, audited=False, auditors=()))
-                _skip_audit(core, task, seed)
+                execution.emit(events.AuditDrawn(task.offer_id, 1, witness.id, audited=False, auditors=()))
+                _skip_audit(execution, task, seed)
 
 
-def _skip_audit(core: Execution, task: Task, seed: bytes) -> None:
+def _skip_audit(execution: Execution, task: Task, seed: bytes) -> None:
     """Handle a result that the draw spares. Since rules version 2 it stays DONE until its dispute window ends."""
     result, audit = task.result, task.audit
     assert result is not None
     assert audit is not None
-    window_ms = min(core.params.batch_ms, _DISPUTE_WINDOW_MS + task.offer.output_octets // 1024)
+    window_ms = min(execution.params.batch_ms, _DISPUTE_WINDOW_MS + task.offer.output_octets // 1024)
     until_ms = result.filed_ms + window_ms
-    if core.version < 2 or core.now_ms >= until_ms:
-        lifecycle.finalise(core, task)
+    if execution.version < 2 or execution.now_ms >= until_ms:
+        lifecycle.finalise(execution, task)
     else:  # storing the seed makes `Audit.is_spared` true
-        core.state.put_task(replace(task, audit=replace(audit, witness=None, seed=seed, draw_by_ms=until_ms)))
+        execution.state.put_task(replace(task, audit=replace(audit, witness=None, seed=seed, draw_by_ms=until_ms)))
 
 
-def dispute(core: Execution, task: Task) -> None:
+def dispute(execution: Execution, task: Task) -> None:
     """Execute DISPUTE: start an audit at the UE's request. Does nothing if the task is already under audit."""
     assert task.audit is not None
     if task.audit.number == 0:  # no auditors were drawn yet
-        core.state.disputes.put(task.offer_id, DisputeRecord())
-        core.emit(events.ResultDisputed(task.offer_id))
-        draw_auditors(core, task, number=1, seed=keccak(core.block_hash + task.offer_id), witness=None)
+        execution.state.disputes.put(task.offer_id, DisputeRecord())
+        execution.emit(events.ResultDisputed(task.offer_id))
+        draw_auditors(execution, task, number=1, seed=keccak(execution.block_hash + task.offer_id), witness=None)
 
 
 # ---- time ------------------------------------------------------------------------------------------------------------
 
 
-def handle_timeout(core: Execution, task: Task) -> None:
+def handle_timeout(execution: Execution, task: Task) -> None:
     """Handle the timeout of a DONE task: the deadline for a dispute, the verdict, the DRAW or an auditor has passed."""
     audit = task.audit
     assert audit is not None
     if audit.is_spared:  # nobody disputed it
-        lifecycle.finalise(core, task)
-    elif core.now_ms >= core.resolved_ms(task.offer.deadline_ms):
-        end_without_verdict(core, task)
+        lifecycle.finalise(execution, task)
+    elif execution.now_ms >= execution.resolved_ms(task.offer.deadline_ms):
+        end_without_verdict(execution, task)
     elif audit.number == 0:  # no DRAW came, so the result is audited
         if audit.witness is not None:
-            core.emit(events.DrawMissed(task.offer_id, audit.witness))
-            lifecycle.mark_not_live(core, audit.witness, "DRAW_MISSED", task.offer_id.hex())
-        draw_auditors(core, task, number=1, seed=keccak(core.block_hash + task.offer_id), witness=None)
+            execution.emit(events.DrawMissed(task.offer_id, audit.witness))
+            lifecycle.mark_not_live(execution, audit.witness, "DRAW_MISSED", task.offer_id.hex())
+        draw_auditors(execution, task, number=1, seed=keccak(execution.block_hash + task.offer_id), witness=None)
     else:
-        missed = {a.server for a in audit.auditors if not a.closed and a.by_ms < core.now_ms}
+        missed = {a.server for a in audit.auditors if not a.closed and a.by_ms < execution.now_ms}
         for server in sorted(missed):
-            core.emit(events.AuditMissed(task.offer_id, server))
-            lifecycle.mark_not_live(core, server, "AUDIT_MISSED", task.offer_id.hex())
-        evaluate_filings(core, close_auditors(core, task, missed))
-
-
-give_up = end_late  # former name, kept for users' code
-pass_time = handle_timeout  # former name, kept for users' code
+            execution.emit(events.AuditMissed(task.offer_id, server))
+            lifecycle.mark_not_live(execution, server, "AUDIT_MISSED", task.offer_id.hex())
+        evaluate_filings(execution, close_auditors(execution, task, missed))

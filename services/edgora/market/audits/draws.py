@@ -40,5 +40,3 @@ class AuditChain:
     def draws_left(self, tip: bytes) -> int:
         """The number of draws left after `tip`; 0 if the hash chain does not contain `tip`."""
         return self._index_of.get(tip, 0)
-
-    left = draws_left  # former name, kept for users' code

@@ -1,8 +1,8 @@
 """Evaluates auditors' filings, which lead to a verdict, a second draw, or no verdict (market.md 5).
 
 The `audit` module describes the whole procedure. A filing is a server's report of its run, and f is the number of
-faulty validators that the ledger tolerates. An auditor files NO_KEY if the executor did not give it the input's key.
-A draw is a random choice of auditors. `core.version` is the version of the market's rules.
+faulty validators that the ledger tolerates. An auditor files NO_KEY if the executor did not give it the input's key. A
+draw is a random choice of auditors.
 """
 
 from msgspec.structs import replace
@@ -23,7 +23,7 @@ _WRONG_RESULT_FACTOR = 4
 """For the executor's reputation, a lost audit counts as having taken this many times the desired time."""
 
 
-def file_audit(core: Execution, given: AuditFiling) -> None:
+def file_audit(execution: Execution, given: AuditFiling) -> None:
     """Execute an auditor's RESULT_HASH. `given` is the filing as `checks.result` accepted it."""
     task, payload, auditor = given.task, given.filing, given.auditor
     result = task.result
@@ -32,33 +32,33 @@ def file_audit(core: Execution, given: AuditFiling) -> None:
     if given.run_key is not None:
         # A run key is one that only running the task yields. Filings agree only if digests and run keys are equal.
         expected_digest = audit_digest(result.filing.result_digest, result.cipher_digest or b"")
-        executor_key = core.state.run_proofs[task.offer_id].address
+        executor_key = execution.state.run_proofs[task.offer_id].address
         agrees = digest == expected_digest and given.run_key == executor_key
         # Store the executor's digest for an agreeing filing, so that comparing `Filing`s is enough from here on.
         digest = result.filing.result_digest if agrees else keccak(digest + given.run_key)
     filing = Filing(payload.code, digest, payload.fuel_used)
-    core.emit(events.AuditFiled(task.offer_id, auditor.server, payload.code, digest, payload.fuel_used))
-    task = close_auditors(core, task, {auditor.server}, filing)
-    evaluate_filings(core, task)
+    execution.emit(events.AuditFiled(task.offer_id, auditor.server, payload.code, digest, payload.fuel_used))
+    task = close_auditors(execution, task, {auditor.server}, filing)
+    evaluate_filings(execution, task)
 
 
-def close_auditors(core: Execution, task: Task, servers: set[int], filing: Filing | None = None) -> Task:
+def close_auditors(execution: Execution, task: Task, servers: set[int], filing: Filing | None = None) -> Task:
     """Close the audits of `servers`: free their reserved fuel, store `filing` if given, and return the updated task."""
     audit = task.audit
     assert audit is not None
     auditors = []
     for auditor in audit.auditors:
         if auditor.server in servers and not auditor.closed:
-            lifecycle.free_room(core, auditor.server, auditor.weight)
+            lifecycle.free_room(execution, auditor.server, auditor.weight)
             auditors.append(replace(auditor, filing=filing, closed=True))
         else:
             auditors.append(auditor)
     task = replace(task, audit=replace(audit, auditors=tuple(auditors)))
-    core.state.put_task(task)
+    execution.state.put_task(task)
     return task
 
 
-def evaluate_filings(core: Execution, task: Task) -> None:
+def evaluate_filings(execution: Execution, task: Task) -> None:
     """Reach a verdict if f+1 filings agree. If the draw is over without one, draw a second time or end the task."""
     audit, result, executor = task.audit, task.result, task.executor
     assert audit is not None
@@ -69,60 +69,64 @@ def evaluate_filings(core: Execution, task: Task) -> None:
     claims = [(server, filing) for server, filing in filings.items() if filing.code in DETERMINISTIC_CODES]
     for _, filing in claims:
         agreeing = [server for server, other in claims if other == filing]
-        if len(agreeing) > core.f:
+        if len(agreeing) > execution.f:
             against = [server for server, other in claims if other != filing]
-            _apply_verdict(core, task, filing, agreeing, against)
+            _apply_verdict(execution, task, filing, agreeing, against)
             return
-    without_key = _count_without_key(core, audit)
-    if core.version >= 2 and without_key:  # auditors that got a key and contradict the executor count, too
+    without_key = _count_without_key(execution, audit)
+    if execution.version >= 2 and without_key:  # auditors that got a key and contradict the executor count, too
         without_key += sum(filing != result.filing for _, filing in claims)
-    if without_key > core.f:
-        _end_for_missing_key(core, task, executor, without_key)
-    elif _is_draw_over(core, audit):
+    if without_key > execution.f:
+        _end_for_missing_key(execution, task, executor, without_key)
+    elif _is_draw_over(execution, audit):
         if audit.number == 1:  # it was the first draw
-            draw_auditors(core, task, number=2, seed=keccak(audit.seed + core.block_hash), witness=None)
+            draw_auditors(execution, task, number=2, seed=keccak(audit.seed + execution.block_hash), witness=None)
         else:
-            end_without_verdict(core, task)
+            end_without_verdict(execution, task)
 
 
-def _end_for_missing_key(core: Execution, task: Task, executor: int, without_key: int) -> None:
+def _end_for_missing_key(execution: Execution, task: Task, executor: int, without_key: int) -> None:
     """End the task as DISPUTED and penalise the executor, whose key `without_key` auditors did not get."""
-    task = _release_auditors(core, task)
-    lifecycle.lose_dispute(core, executor)
-    fines = stakes.split_fine(core, task, executor, auditors=()) if core.version >= 2 else ()
-    lifecycle.update_reputation(core, task, executor, _WRONG_RESULT_FACTOR * task.offer.desired_ms, penalties=fines)
-    lifecycle.end_unpaid(core, task, TaskState.DISPUTED, Reason("NO_KEY", task.offer_id.hex(), (executor, without_key)))
+    task = _release_auditors(execution, task)
+    lifecycle.lose_dispute(execution, executor)
+    fines = stakes.split_fine(execution, task, executor, auditors=()) if execution.version >= 2 else ()
+    lifecycle.update_reputation(
+        execution, task, executor, _WRONG_RESULT_FACTOR * task.offer.desired_ms, penalties=fines
+    )
+    lifecycle.end_unpaid(
+        execution, task, TaskState.DISPUTED, Reason("NO_KEY", task.offer_id.hex(), (executor, without_key))
+    )
 
 
-def _count_without_key(core: Execution, audit: Audit) -> int:
+def _count_without_key(execution: Execution, audit: Audit) -> int:
     """Count the auditors that filed NO_KEY. Since rules version 2 only the second draw counts, once it is over."""
-    if core.version >= 2 and not (audit.number == 2 and _is_draw_over(core, audit)):
+    if execution.version >= 2 and not (audit.number == 2 and _is_draw_over(execution, audit)):
         return 0
     return sum(
         a.filing is not None and a.filing.code == ResultCode.NO_KEY
         for a in audit.auditors
-        if core.version < 2 or a.number == 2
+        if execution.version < 2 or a.number == 2
     )
 
 
-def _is_draw_over(core: Execution, audit: Audit) -> bool:
+def _is_draw_over(execution: Execution, audit: Audit) -> bool:
     """Whether the current draw can get no more filings. A draw that found no auditor lasts until `audit.ends_ms`."""
     drawn = [a for a in audit.auditors if a.number == audit.number]
-    return all(a.closed for a in drawn) and (bool(drawn) or core.now_ms > audit.ends_ms)
+    return all(a.closed for a in drawn) and (bool(drawn) or execution.now_ms > audit.ends_ms)
 
 
-def _release_auditors(core: Execution, task: Task) -> Task:
+def _release_auditors(execution: Execution, task: Task) -> Task:
     assert task.audit is not None
-    return close_auditors(core, task, {a.server for a in task.audit.auditors})
+    return close_auditors(execution, task, {a.server for a in task.audit.auditors})
 
 
-def end_without_verdict(core: Execution, task: Task) -> None:
+def end_without_verdict(execution: Execution, task: Task) -> None:
     """End the task as DISPUTED without fining anyone."""
     executor = task.executor
     assert executor is not None
-    task = _release_auditors(core, task)
-    lifecycle.update_reputation(core, task, executor, lifecycle.measured_ms(task))
-    lifecycle.end_unpaid(core, task, TaskState.DISPUTED, Reason("NO_VERDICT", task.offer_id.hex(), (executor,)))
+    task = _release_auditors(execution, task)
+    lifecycle.update_reputation(execution, task, executor, lifecycle.measured_ms(task))
+    lifecycle.end_unpaid(execution, task, TaskState.DISPUTED, Reason("NO_VERDICT", task.offer_id.hex(), (executor,)))
 
 
 def _idle_auditors(audit: Audit) -> list[int]:
@@ -133,20 +137,20 @@ def _idle_auditors(audit: Audit) -> list[int]:
     return sorted(closed.difference(answered))
 
 
-def _apply_verdict(core: Execution, task: Task, filing: Filing, agreeing: list[int], against: list[int]) -> None:
+def _apply_verdict(execution: Execution, task: Task, filing: Filing, agreeing: list[int], against: list[int]) -> None:
     """Fine the servers `against` the winning `filing`. The task becomes FINAL if its executor agrees, else DISPUTED."""
     executor = task.executor
     assert executor is not None
     assert task.audit is not None
-    idle = _idle_auditors(task.audit) if core.version >= 2 else []
-    task = _release_auditors(core, task)
+    idle = _idle_auditors(task.audit) if execution.version >= 2 else []
+    task = _release_auditors(execution, task)
     auditors = sorted(server for server in agreeing if server != executor)
-    penalties = [part for server in sorted(against) for part in stakes.split_fine(core, task, server, auditors)]
+    penalties = [part for server in sorted(against) for part in stakes.split_fine(execution, task, server, auditors)]
     penalties += stakes.idle_penalties(task, filing.fuel_used, idle)
     upheld = executor in agreeing
     for server in sorted(against):
-        lifecycle.lose_dispute(core, server)
-    core.emit(
+        lifecycle.lose_dispute(execution, server)
+    execution.emit(
         events.Verdict(
             task.offer_id,
             upheld,
@@ -159,10 +163,12 @@ def _apply_verdict(core: Execution, task: Task, filing: Filing, agreeing: list[i
         )
     )
     if upheld:
-        lifecycle.finalise(core, task, tuple(penalties))
-        if task.offer_id in core.state.disputes:  # the UE asked for this audit, so it pays
-            lifecycle.pay_auditors(core, task, auditors)
+        lifecycle.finalise(execution, task, tuple(penalties))
+        if task.offer_id in execution.state.disputes:  # the UE asked for this audit, so it pays
+            lifecycle.pay_auditors(execution, task, auditors)
     else:
         counted_ms = _WRONG_RESULT_FACTOR * task.offer.desired_ms
-        lifecycle.update_reputation(core, task, executor, counted_ms, penalties=tuple(penalties))
-        lifecycle.end_unpaid(core, task, TaskState.DISPUTED, Reason("LOST_DISPUTE", task.offer_id.hex(), (executor,)))
+        lifecycle.update_reputation(execution, task, executor, counted_ms, penalties=tuple(penalties))
+        lifecycle.end_unpaid(
+            execution, task, TaskState.DISPUTED, Reason("LOST_DISPUTE", task.offer_id.hex(), (executor,))
+        )

@@ -50,11 +50,13 @@ class ChosenGrants(NamedTuple):
     score: int
 
 
-def eligible_miners(core: Execution) -> tuple[ServerReputation, ...]:
+def eligible_miners(execution: Execution) -> tuple[ServerReputation, ...]:
     """The servers that may mine, each with its reputation. These are the validators that are not leaving."""
-    servers = (server for server in core.state.servers.values() if not server.leaving)
+    servers = (server for server in execution.state.servers.values() if not server.leaving)
     return tuple(
-        (s.id, reputation_ppm(miner_of(core, s.id))) for s in servers if core.validator_index(s.id) is not None
+        (s.id, reputation_ppm(miner_of(execution, s.id)))
+        for s in servers
+        if execution.validator_index(s.id) is not None
     )
 
 
@@ -96,36 +98,36 @@ def check_proposal(params: WorkParams, miners: Sequence[ServerReputation], propo
     return score(proposal.grants, miners)
 
 
-def propose(core: Execution, server: int, proposal: GrantsPayload, *, dry: bool) -> None:
+def propose(execution: Execution, server: int, proposal: GrantsPayload, *, dry: bool) -> None:
     """Execute GRANTS: store a validator's proposal for the next work round. With `dry`, only check it."""
-    params = core.work_params
-    round_ = core.state.work_round
+    params = execution.work_params
+    round_ = execution.state.work_round
     if params is None or round_ is None:
         raise Refusal(Code.NO_WORK_ROUND)
     require(proposal.round == round_.number + 1, Code.GRANTS_ROUND, proposal.round, round_.number + 1)
-    require(server not in core.state.grant_proposals, Code.GRANTS_GIVEN, proposal.round)
+    require(server not in execution.state.grant_proposals, Code.GRANTS_GIVEN, proposal.round)
     proposal_score = to_u128(check_proposal(params, round_.next_miners, proposal))
     if not dry:
-        record = ProposedGrants(core.state.next_order(), proposal.grants, proposal.policy, proposal_score)
-        core.state.grant_proposals.put(server, record)
-        core.emit(GrantsProposed(proposal.round, server, proposal.policy, proposal_score, proposal.grants))
+        record = ProposedGrants(execution.state.next_order(), proposal.grants, proposal.policy, proposal_score)
+        execution.state.grant_proposals.put(server, record)
+        execution.emit(GrantsProposed(proposal.round, server, proposal.policy, proposal_score, proposal.grants))
 
 
-def choose(core: Execution, params: WorkParams, miners: Sequence[ServerReputation]) -> ChosenGrants:
+def choose(execution: Execution, params: WorkParams, miners: Sequence[ServerReputation]) -> ChosenGrants:
     """Pick the best grants for the round that opens now, restricted to `miners`. Deletes all stored proposals."""
-    last_round = core.state.work_round
+    last_round = execution.state.work_round
     # Proposals were scored against the reputations at the last round's opening, so the built-in grants are, too.
     ranked_miners = miners if last_round is None else last_round.next_miners
     best = _built_in_choice(params, ranked_miners)
     proposals = sorted(
-        (core.state.grant_proposals[server].order, server) for server in core.state.grant_proposals.ordered()
+        (execution.state.grant_proposals[server].order, server) for server in execution.state.grant_proposals.ordered()
     )
     for _, server in proposals:
-        proposal = core.state.grant_proposals[server]
+        proposal = execution.state.grant_proposals[server]
         candidate = ChosenGrants(server, proposal.policy, proposal.grants, from_u128(proposal.score))
         if _rank(params, candidate) > _rank(params, best):
             best = candidate
-        core.state.grant_proposals.delete(server)
+        execution.state.grant_proposals.delete(server)
     miner_ids = {server for server, _ in miners}
     grants = tuple((server, power) for server, power in best.grants if server in miner_ids)
     if grants:

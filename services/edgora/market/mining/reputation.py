@@ -43,20 +43,20 @@ def add_latency(params: WorkParams, miner: Miner, desired_ms: int, actual_ms: in
     )
 
 
-def miner_of(core: Execution, server: int) -> Miner:
-    return core.state.miners.get(server) or Miner()
+def miner_of(execution: Execution, server: int) -> Miner:
+    return execution.state.miners.get(server) or Miner()
 
 
-def record_latency(core: Execution, server: int, sample: LatencySample) -> None:
+def record_latency(execution: Execution, server: int, sample: LatencySample) -> None:
     """Add an ended task to a server's reputation.
 
     Does nothing in a consortium without work rounds, the races by proof of work for the first turn to publish a batch.
     """
-    if core.work_params is None or not core.has_work_rounds:
+    if execution.work_params is None or not execution.has_work_rounds:
         return
-    miner = add_latency(core.work_params, miner_of(core, server), sample.desired_ms, sample.actual_ms)
+    miner = add_latency(execution.work_params, miner_of(execution, server), sample.desired_ms, sample.actual_ms)
     miner = miner._replace(samples=(*miner.samples, sample)[-MAX_SAMPLES:])
-    core.state.miners.put(server, miner)
-    core.emit(
+    execution.state.miners.put(server, miner)
+    execution.emit(
         TrustChanged(server, sample.offer_id, sample.desired_ms, sample.actual_ms, sample.paid, reputation_ppm(miner))
     )

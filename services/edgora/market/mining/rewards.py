@@ -35,62 +35,62 @@ class Reward(NamedTuple):
         return self.gwei * 10**9
 
 
-def _pool_account(core: Execution) -> Account:
-    return core.state.accounts.get(core.deployer) or Account(core.deployer)
+def _pool_account(execution: Execution) -> Account:
+    return execution.state.accounts.get(execution.deployer) or Account(execution.deployer)
 
 
-def set_pool_voucher(core: Execution, sender: bytes, voucher: VoucherPart, *, dry: bool) -> None:
+def set_pool_voucher(execution: Execution, sender: bytes, voucher: VoucherPart, *, dry: bool) -> None:
     """Execute POOL: store the voucher that caps the total paid from the deployer's deposit. With `dry`, only check.
 
     The voucher replaces the account's current one, so it must also cover the deployer's own unfinished tasks.
     """
-    require(core.has_work_rounds, Code.NO_WORK_ROUND)
-    require(sender == core.deployer, Code.NOT_THE_POOL)
-    pool = _pool_account(core)
+    require(execution.has_work_rounds, Code.NO_WORK_ROUND)
+    require(sender == execution.deployer, Code.NOT_THE_POOL)
+    pool = _pool_account(execution)
     cap = from_u96(voucher.cap)
     committed = pool.spent + pool.reserved
     require(cap >= committed, Code.POOL_SPENT, gwei_down(cap), gwei_up(committed))
     previous_until_s = pool.voucher.valid_until_s if pool.voucher is not None and pool.unfinished else 0
     require(voucher.valid_until_s >= previous_until_s, Code.VOUCHER_TOO_EARLY, voucher.valid_until_s, previous_until_s)
-    digest = Voucher(cap, voucher.valid_until_s).digest(core.market_domain)
+    digest = Voucher(cap, voucher.valid_until_s).digest(execution.market_domain)
     require(recover(digest, voucher.signature) == sender, Code.VOUCHER_SIGNATURE)
     if not dry:
-        core.put_account(pool._replace(voucher=voucher))
+        execution.put_account(pool._replace(voucher=voucher))
 
 
-def next_reward(core: Execution, task_count: int) -> Reward | None:
+def next_reward(execution: Execution, task_count: int) -> Reward | None:
     """The reward for a batch of `task_count` tasks whose content is fixed now; None without a winner or money."""
-    params = core.work_params
-    winner = work_rounds.next_publisher(core)
-    pool = _pool_account(core)
+    params = execution.work_params
+    winner = work_rounds.next_publisher(execution)
+    pool = _pool_account(execution)
     if params is None or winner is None or pool.voucher is None or pool.exit_at_s:
         return None
     reward = Reward(winner, params.fixed_gwei + params.line_gwei * task_count)
     needed = pool.reserved + reward.wei
     is_funded = pool.balance >= needed and min(from_u96(pool.voucher.cap), MAX_WEI) >= pool.spent + needed
-    is_unexpired = pool.voucher.valid_until_s * 1_000 >= core.now_ms + core.params.margin_ms
+    is_unexpired = pool.voucher.valid_until_s * 1_000 >= execution.now_ms + execution.params.margin_ms
     return reward if reward.gwei and is_funded and is_unexpired else None
 
 
-def pool_section(core: Execution, reward: Reward, row: int) -> Section:
+def pool_section(execution: Execution, reward: Reward, row: int) -> Section:
     """The batch section that pays the reward. `row` is the winner's index in the batch's table of servers."""
-    voucher = _pool_account(core).voucher
+    voucher = _pool_account(execution).voucher
     if voucher is None:
         raise Refusal(Code.VOUCHER_MISSING)
     line = Line(receiver=row, executor=row, fuel=reward.gwei, price=_GWEI_PER_FUEL_PRICE)
     return Section(voucher.signature, from_u96(voucher.cap), voucher.valid_until_s, (line,))
 
 
-def book_payment(core: Execution, batch_id: int, skipped_ues: frozenset[bytes]) -> None:
+def book_payment(execution: Execution, batch_id: int, skipped_ues: frozenset[bytes]) -> None:
     """Book the reward of a batch that the chain has settled, unless the chain skipped the pool's section."""
-    publisher = core.state.publisher
+    publisher = execution.state.publisher
     if publisher is None or publisher.batch != batch_id or not from_u96(publisher.reward):
         return
     wei = from_u96(publisher.reward)
-    pool = _pool_account(core)
+    pool = _pool_account(execution)
     if pool.ue in skipped_ues:
         return
-    core.put_account(pool._replace(balance=max(pool.balance - wei, 0), spent=pool.spent + wei))
-    miner = miner_of(core, publisher.server)
-    core.state.miners.put(publisher.server, miner._replace(reward=miner.reward + wei))
-    core.emit(RewardPaid(batch_id, publisher.server, to_u96(wei)))
+    execution.put_account(pool._replace(balance=max(pool.balance - wei, 0), spent=pool.spent + wei))
+    miner = miner_of(execution, publisher.server)
+    execution.state.miners.put(publisher.server, miner._replace(reward=miner.reward + wei))
+    execution.emit(RewardPaid(batch_id, publisher.server, to_u96(wei)))

@@ -72,13 +72,13 @@ def earliest_proof_ms(params: WorkParams, round_: WorkRound, nonce: int) -> int:
 # ---- proofs ----------------------------------------------------------------------------------------------------------
 
 
-def file_proof(core: Execution, server: int, proof: WorkPayload, *, dry: bool) -> None:
+def file_proof(execution: Execution, server: int, proof: WorkPayload, *, dry: bool) -> None:
     """Execute WORK: the first valid proof wins the round. With `dry`, only check the proof.
 
     Raises Refusal for every other proof. A valid proof that comes after the winner's is also counted as an orphan.
     """
-    params = core.work_params
-    round_ = core.state.work_round
+    params = execution.work_params
+    round_ = execution.state.work_round
     if params is None or round_ is None:
         raise Refusal(Code.NO_WORK_ROUND)
     claimed = (proof.round, proof.previous, proof.batch, proof.server)
@@ -86,58 +86,58 @@ def file_proof(core: Execution, server: int, proof: WorkPayload, *, dry: bool) -
     require(server != round_.winner and server not in round_.orphans, Code.WORK_GIVEN, server, round_.number)
     own_target = target(round_, server)
     require(own_target > 0, Code.NO_GRANT, server, round_.number)
-    wait_ms = earliest_proof_ms(params, round_, proof.nonce) - core.now_ms
+    wait_ms = earliest_proof_ms(params, round_, proof.nonce) - execution.now_ms
     require(wait_ms <= 0, Code.TOO_MANY_HASHES, proof.nonce, wait_ms)
     digest = proof.digest
     require(int.from_bytes(digest, "big") < own_target, Code.WORK_WEAK, dict(round_.grants)[server])
-    miner = miner_of(core, server)
+    miner = miner_of(execution, server)
     if round_.winner is not None:
         if not dry:
-            core.state.work_round = replace(round_, orphans=(*round_.orphans, server))
-            core.state.miners.put(server, miner._replace(orphans=miner.orphans + 1))
-            core.emit(WorkOrphaned(round_.number, server, round_.winner))
+            execution.state.work_round = replace(round_, orphans=(*round_.orphans, server))
+            execution.state.miners.put(server, miner._replace(orphans=miner.orphans + 1))
+            execution.emit(WorkOrphaned(round_.number, server, round_.winner))
         raise Refusal(Code.WORK_ORPHANED, round_.winner, round_.number)
     if dry:
         return
-    took_ms = max(core.now_ms - round_.opened_ms, 1)
-    core.state.work_round = replace(round_, winner=server, proof=digest, spent_ms=round_.spent_ms + took_ms)
-    core.state.miners.put(server, miner._replace(wins=miner.wins + 1))
-    core.emit(WorkWon(round_.number, server, proof.nonce, digest, took_ms))
+    took_ms = max(execution.now_ms - round_.opened_ms, 1)
+    execution.state.work_round = replace(round_, winner=server, proof=digest, spent_ms=round_.spent_ms + took_ms)
+    execution.state.miners.put(server, miner._replace(wins=miner.wins + 1))
+    execution.emit(WorkWon(round_.number, server, proof.nonce, digest, took_ms))
 
 
 # ---- batches ---------------------------------------------------------------------------------------------------------
 
 
-def next_publisher(core: Execution) -> int | None:
+def next_publisher(execution: Execution) -> int | None:
     """The server with the first turn to publish the next batch: the newest round's winner, if still a validator."""
-    round_ = core.state.work_round
-    winner = None if round_ is None or not core.has_work_rounds else round_.winner
-    return winner if winner is not None and core.validator_index(winner) is not None else None
+    round_ = execution.state.work_round
+    winner = None if round_ is None or not execution.has_work_rounds else round_.winner
+    return winner if winner is not None and execution.validator_index(winner) is not None else None
 
 
-def on_batch_frozen(core: Execution, batch_id: int, batch_hash: bytes, reward_wei: int) -> None:
+def on_batch_frozen(execution: Execution, batch_id: int, batch_hash: bytes, reward_wei: int) -> None:
     """Make the last winner the publisher of the batch that just froze. Open the next round, unless one is open."""
-    params = core.work_params
-    last_round = core.state.work_round
-    if params is None or not core.has_work_rounds:
+    params = execution.work_params
+    last_round = execution.state.work_round
+    if params is None or not execution.has_work_rounds:
         return
-    winner = next_publisher(core)
+    winner = next_publisher(execution)
     if winner is not None and last_round is not None:
-        core.state.publisher = Publisher(batch_id, winner, last_round.number, to_u96(reward_wei))
-        miner = miner_of(core, winner)
-        core.state.miners.put(winner, miner._replace(published=miner.published + 1))
-        core.emit(BatchPublisher(batch_id, winner, last_round.number, to_u96(reward_wei)))
+        execution.state.publisher = Publisher(batch_id, winner, last_round.number, to_u96(reward_wei))
+        miner = miner_of(execution, winner)
+        execution.state.miners.put(winner, miner._replace(published=miner.published + 1))
+        execution.emit(BatchPublisher(batch_id, winner, last_round.number, to_u96(reward_wei)))
     if last_round is None or last_round.winner is not None:
-        _open_round(core, params, batch_hash)
+        _open_round(execution, params, batch_hash)
 
 
-def _open_round(core: Execution, params: WorkParams, batch_hash: bytes) -> None:
-    miners = grants.eligible_miners(core)
-    last_round = core.state.work_round
-    chosen = grants.choose(core, params, miners)
+def _open_round(execution: Execution, params: WorkParams, batch_hash: bytes) -> None:
+    miners = grants.eligible_miners(execution)
+    last_round = execution.state.work_round
+    chosen = grants.choose(execution, params, miners)
     if last_round is None:
         number = 1
-        previous_proof = bytes(core.genesis_id)
+        previous_proof = bytes(execution.genesis_id)
         spent_ms = 0
         base = initial_base_target(params, len(miners))
     else:
@@ -149,10 +149,10 @@ def _open_round(core: Execution, params: WorkParams, batch_hash: bytes) -> None:
             base = adjusted_base_target(params, base, spent_ms)
             spent_ms = 0
     encoded_base = base.to_bytes(32, "big")
-    core.state.work_round = WorkRound(
-        number, core.now_ms, previous_proof, batch_hash, encoded_base, chosen.grants, miners, spent_ms
+    execution.state.work_round = WorkRound(
+        number, execution.now_ms, previous_proof, batch_hash, encoded_base, chosen.grants, miners, spent_ms
     )
-    core.emit(
+    execution.emit(
         WorkRoundOpened(
             number,
             previous_proof,

@@ -10,7 +10,6 @@ __all__ = [
     "gwei_down",
     "gwei_up",
     "is_paid_by_lock",
-    "lock_lane",
     "max_fuel_cost",
     "penalty_shares",
     "price_of",
@@ -55,7 +54,3 @@ def gwei_down(wei: int) -> int:
 def gwei_up(wei: int) -> int:
     """Convert wei to gwei, rounding up. Use this for required amounts."""
     return -(-wei // GWEI)
-
-
-lock_lane = is_paid_by_lock  # former name, kept for users' code
-maximum = max_fuel_cost  # former name, kept for users' code

@@ -1,7 +1,7 @@
 """The execution context of the market: its state, the current block, and the events of that block so far.
 
 The only clock is `now_ms`, the time in the block's header. The other modules of this package consist of functions that
-take an `Execution`, which they call `core`. `machine` calls these functions in the right order.
+take an `Execution`. `machine` calls these functions in the right order.
 
 A server's credit limits the fuel that it may hold; it starts at the parameter `credit0`. A seller is a live server in
 the form that a round takes as input, a `LiveServer`. A task's source is the server that its input was uploaded to. To
@@ -13,7 +13,7 @@ import msgspec
 from edgora.market.model.records import Account, Server, Task, ValidatorSet
 from edgora.market.model.rules import run_ms, transfer_ms
 from edgora.market.model.state import State
-from edgora.wire.consortium.genesis import Genesis, GenesisServer, work_params
+from edgora.wire.consortium.genesis import Genesis, work_params
 from edgora.wire.encoding.codec import to_u96
 from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.ledger.blocks import max_faulty, quorum
@@ -21,7 +21,7 @@ from edgora.wire.market import events
 from edgora.wire.market.transactions import LiveServer, MarketParams, OpenTask, TaskState
 from edgora.wire.market.work import WorkParams
 
-__all__ = ["BAN_MS", "FORGIVE_MS", "U48_MAX", "Core", "Execution", "ServerKey", "check_params", "check_work_params"]
+__all__ = ["BAN_MS", "FORGIVE_MS", "U48_MAX", "Execution", "check_params", "check_work_params"]
 
 FORGIVE_MS = 600_000
 """A reduced credit is restored to `credit0` this long after it was last halved."""
@@ -261,10 +261,3 @@ class Execution:
                 account.exit_at_s,
             )
         )
-
-    least_ms = shortest_ms  # former name, kept for users' code
-    end_ms = payable_by_ms  # former name, kept for users' code
-
-
-ServerKey = GenesisServer  # former name, kept for users' code
-Core = Execution  # former name, kept for users' code

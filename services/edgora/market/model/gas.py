@@ -32,43 +32,43 @@ _MIN_PAY_PER_GAS_COST = 10
 """Settling is worthwhile once the tasks pay at least this many times the cost of the gas."""
 
 
-def is_priced(core: Execution) -> bool:
+def is_priced(execution: Execution) -> bool:
     """Whether gas has a price, so that UEs pay for settlement."""
-    return core.params.gas_price > 0
+    return execution.params.gas_price > 0
 
 
-def max_task_cost(core: Execution, offer: Offer) -> Wei:
+def max_task_cost(execution: Execution, offer: Offer) -> Wei:
     """The most that a task can cost its UE: its whole fuel limit, plus the gas of a batch that holds only this task."""
-    return Wei(max_fuel_cost(offer) + max_settlement_fee(core.params, core.genesis_validators))
+    return Wei(max_fuel_cost(offer) + max_settlement_fee(execution.params, execution.genesis_validators))
 
 
-def check_offer(core: Execution, offer: Offer) -> None:
+def check_offer(execution: Execution, offer: Offer) -> None:
     """Where gas has a price, raise Refusal for an offer that is not worth its gas or is paid by lock.
 
     A lock, money set aside for one task, cannot pay for gas.
     """
-    if not is_priced(core):
+    if not is_priced(execution):
         return
     require(not is_paid_by_lock(offer), Code.LOCK_UNPRICED)
-    min_pay = min_task_pay(core.params, core.genesis_validators)
+    min_pay = min_task_pay(execution.params, execution.genesis_validators)
     max_pay = max_fuel_cost(offer)
     min_price = ceil_div(min_pay, 1000 * offer.fuel_limit)  # 1 gwei per Mfuel is 1000 wei per fuel
     require(max_pay >= min_pay, Code.TASK_TOO_SMALL, gwei_down(max_pay), gwei_up(min_pay), min_price)
 
 
-def settler_in_turn(core: Execution, batch_id: int) -> int:
+def settler_in_turn(execution: Execution, batch_id: int) -> int:
     """The server that is paid for settling this batch: the first live validator, from the one whose turn it is.
 
     The turn rotates with `batch_id`. If no validator is live, the first one in that order is paid.
     """
-    by_index = {core.validator_index(server.id): server for server in core.state.servers.values()}
-    turn_order = [(batch_id + step) % core.validators for step in range(core.validators)]
+    by_index = {execution.validator_index(server.id): server for server in execution.state.servers.values()}
+    turn_order = [(batch_id + step) % execution.validators for step in range(execution.validators)]
     candidates = [by_index[index] for index in turn_order if index in by_index]
-    return next((server for server in candidates if core.is_live(server)), candidates[0]).id
+    return next((server for server in candidates if execution.is_live(server)), candidates[0]).id
 
 
 def add_gas_lines(
-    core: Execution, payload: Payload, task_counts: Sequence[int], server: int
+    execution: Execution, payload: Payload, task_counts: Sequence[int], server: int
 ) -> tuple[Payload, Settler]:
     """Append a line to each UE's section that pays `server` the UE's share of the gas.
 
@@ -76,26 +76,26 @@ def add_gas_lines(
     payload's server table.
     """
     total_tasks = sum(task_counts)
-    batch_gas = payload_gas(payload, core.validators, links=_CERTIFICATE_LINKS) + GAS_LINE * len(task_counts)
-    reserved_gas = task_gas(tasks=1, validators=core.genesis_validators)  # the gas in `max_task_cost`
+    batch_gas = payload_gas(payload, execution.validators, links=_CERTIFICATE_LINKS) + GAS_LINE * len(task_counts)
+    reserved_gas = task_gas(tasks=1, validators=execution.genesis_validators)  # the gas in `max_task_cost`
     gas_per_task = min(ceil_div(batch_gas, total_tasks), reserved_gas)
     row = next(index for index, server_row in enumerate(payload.servers) if server_row.id == server)
     # In these lines `server` is both source and executor, and gas takes the place of fuel.
     sections = tuple(
-        section._replace(lines=(*section.lines, Line(row, row, gas_per_task * count, core.params.gas_price)))
+        section._replace(lines=(*section.lines, Line(row, row, gas_per_task * count, execution.params.gas_price)))
         for section, count in zip(payload.sections, task_counts, strict=True)
     )
     return payload._replace(sections=sections), Settler(server, gas_per_task)
 
 
-def fee_per_task(core: Execution) -> Wei:
+def fee_per_task(execution: Execution) -> Wei:
     """The wei that each task pays for gas in the frozen batch, the one that is being settled."""
-    settling = core.state.settler
-    return Wei(0) if settling is None else cost_wei(settling.gas_per_task, core.params.gas_price)
+    settling = execution.state.settler
+    return Wei(0) if settling is None else cost_wei(settling.gas_per_task, execution.params.gas_price)
 
 
-def is_worth_settling(core: Execution, settling: Settler, task_costs: Sequence[int]) -> bool:
+def is_worth_settling(execution: Execution, settling: Settler, task_costs: Sequence[int]) -> bool:
     """Whether the gas of a batch costs at most a tenth of what its tasks pay. `task_costs` has the wei of each task."""
-    return _MIN_PAY_PER_GAS_COST * len(task_costs) * cost_wei(settling.gas_per_task, core.params.gas_price) <= sum(
+    return _MIN_PAY_PER_GAS_COST * len(task_costs) * cost_wei(settling.gas_per_task, execution.params.gas_price) <= sum(
         task_costs
     )

@@ -57,11 +57,11 @@ def _content_hash(fact: ChainFact) -> Digest:
     return keccak(encode(fact.fact))
 
 
-def check_attestation(core: Execution, server: Server, fact: ChainFact) -> None:
+def check_attestation(execution: Execution, server: Server, fact: ChainFact) -> None:
     """Raises Refusal if the attestation repeats or contradicts the validator's own, or contradicts the applied fact."""
     if isinstance(fact.fact, Head):
         return
-    record = core.state.facts.get(fact_key(fact)) or FactRecord()
+    record = execution.state.facts.get(fact_key(fact)) or FactRecord()
     content = _content_hash(fact)
     own_content = next((a.content for a in record.attestations if a.server == server.id), None)
     require(own_content != content, Code.FACT_GIVEN)
@@ -69,121 +69,122 @@ def check_attestation(core: Execution, server: Server, fact: ChainFact) -> None:
     require(earlier_content is None or earlier_content == content, Code.FACT_CONFLICT)
 
 
-def attest(core: Execution, server: Server, fact: ChainFact) -> None:
+def attest(execution: Execution, server: Server, fact: ChainFact) -> None:
     """Execute CHAIN_FACT: record a validator's attestation, and apply the fact if that completes a quorum."""
     if isinstance(fact.fact, Head):
-        core.state.heads.put(server.id, HeadSeen(fact.fact.number, fact.fact.time_s, core.now_ms))
+        execution.state.heads.put(server.id, HeadSeen(fact.fact.number, fact.fact.time_s, execution.now_ms))
         return
     try:
-        check_attestation(core, server, fact)
+        check_attestation(execution, server, fact)
     except Refusal as refusal:
         if refusal.code == Code.FACT_CONFLICT:
-            core.emit(events.FactConflict(server.id, fact.block_hash, fact.tx_index, fact.log_index))
+            execution.emit(events.FactConflict(server.id, fact.block_hash, fact.tx_index, fact.log_index))
         raise
     key = fact_key(fact)
     content = _content_hash(fact)
-    record = core.state.facts.get(key) or FactRecord()
+    record = execution.state.facts.get(key) or FactRecord()
     if record.applied is not None:
         return
-    matching = [a for a in record.attestations if a.content == content and core.validator_index(a.server) is not None]
-    if len(matching) + 1 >= core.q:  # with this attestation, a quorum
-        _apply(core, fact.fact)
-        core.state.put_fact(key, FactRecord(applied=content))
-        core.emit(events.FactApplied(fact.block_hash, fact.tx_index, fact.log_index, fact.fact))
+    matching = [
+        a for a in record.attestations if a.content == content and execution.validator_index(a.server) is not None
+    ]
+    if len(matching) + 1 >= execution.q:  # with this attestation, a quorum
+        _apply(execution, fact.fact)
+        execution.state.put_fact(key, FactRecord(applied=content))
+        execution.emit(events.FactApplied(fact.block_hash, fact.tx_index, fact.log_index, fact.fact))
         return
-    attestation = Attestation(server.id, content, core.state.next_order())
-    core.state.put_fact(key, replace(record, attestations=(*record.attestations, attestation)))
-    _limit_pending(core, server)
+    attestation = Attestation(server.id, content, execution.state.next_order())
+    execution.state.put_fact(key, replace(record, attestations=(*record.attestations, attestation)))
+    _limit_pending(execution, server)
 
 
-def _limit_pending(core: Execution, server: Server) -> None:
+def _limit_pending(execution: Execution, server: Server) -> None:
     """Drop the validator's oldest attestation if more than MAX_PENDING wait for a quorum."""
-    pending = core.state.pending[server.id]  # fact keys, by order of attestation
+    pending = execution.state.pending[server.id]  # fact keys, by order of attestation
     if len(pending) > MAX_PENDING:
         oldest_key = pending[min(pending)]
-        record = core.state.facts[oldest_key]
+        record = execution.state.facts[oldest_key]
         remaining = tuple(a for a in record.attestations if a.server != server.id)
-        core.state.put_fact(oldest_key, replace(record, attestations=remaining))
+        execution.state.put_fact(oldest_key, replace(record, attestations=remaining))
 
 
 # ---- effects ---------------------------------------------------------------------------------------------------------
 
 
-def _apply(core: Execution, fact: Fact) -> None:
+def _apply(execution: Execution, fact: Fact) -> None:
     """Raises Refusal with FACT_UNFIT if the fact does not fit the state."""
     if isinstance(fact, Deposited):
-        _apply_deposit(core, fact)
+        _apply_deposit(execution, fact)
     elif isinstance(fact, OfferOpened):
-        _apply_lock(core, fact)
+        _apply_lock(execution, fact)
     elif isinstance(fact, OfferRefunded):
-        _apply_refund(core, fact)
+        _apply_refund(execution, fact)
     elif isinstance(fact, ExitRequested):
-        core.put_account(_account(core, fact.ue)._replace(exit_at_s=fact.when_s))
+        execution.put_account(_account(execution, fact.ue)._replace(exit_at_s=fact.when_s))
     elif isinstance(fact, Exited):
-        account = _account(core, fact.ue)
+        account = _account(execution, fact.ue)
         balance = account.balance - from_u96(fact.wei)
-        core.put_account(
+        execution.put_account(
             account._replace(balance=max(balance, 0), shortfall=account.shortfall + max(-balance, 0), exit_at_s=0)
         )
     elif isinstance(fact, BatchSettled):
-        close_batch(core, fact)
+        close_batch(execution, fact)
     elif isinstance(fact, ServerRegistered):
-        _apply_registration(core, fact)
+        _apply_registration(execution, fact)
     elif isinstance(fact, ServerMetaChanged):
-        core.state.put_server(replace(_server(core, fact.id), meta_hash=fact.meta_hash))
+        execution.state.put_server(replace(_server(execution, fact.id), meta_hash=fact.meta_hash))
     elif isinstance(fact, ServerUnbonding | ServerSlashed):
-        core.state.put_server(replace(_server(core, fact.id), leaving=True))
+        execution.state.put_server(replace(_server(execution, fact.id), leaving=True))
     elif isinstance(fact, EpochAdvanced):
-        epoch = max(core.state.meta.chain_epoch, fact.epoch)
-        core.state.meta = replace(core.state.meta, chain_epoch=epoch)
+        epoch = max(execution.state.meta.chain_epoch, fact.epoch)
+        execution.state.meta = replace(execution.state.meta, chain_epoch=epoch)
 
 
-def _account(core: Execution, ue: bytes) -> Account:
-    return core.state.accounts.get(ue) or Account(ue)
+def _account(execution: Execution, ue: bytes) -> Account:
+    return execution.state.accounts.get(ue) or Account(ue)
 
 
-def _server(core: Execution, server_id: int) -> Server:
-    server = core.state.servers.get(server_id)
+def _server(execution: Execution, server_id: int) -> Server:
+    server = execution.state.servers.get(server_id)
     if server is None:
         raise Refusal(Code.FACT_UNFIT)
     return server
 
 
-def _apply_deposit(core: Execution, fact: Deposited) -> None:
-    account = _account(core, fact.ue)
+def _apply_deposit(execution: Execution, fact: Deposited) -> None:
+    account = _account(execution, fact.ue)
     wei = from_u96(fact.wei)
     repaid = min(wei, account.shortfall)
     balance = account.balance + wei - repaid
     require(balance <= MAX_WEI, Code.FACT_UNFIT)
-    core.put_account(account._replace(balance=balance, shortfall=account.shortfall - repaid))
+    execution.put_account(account._replace(balance=balance, shortfall=account.shortfall - repaid))
 
 
-def _apply_lock(core: Execution, fact: OfferOpened) -> None:
-    core.state.put_lock(lock_key(fact.ue, fact.offer), Lock(fact.ue, fact.offer, from_u96(fact.wei), fact.deadline_s))
-    core.emit(events.LockChanged(fact.offer, fact.ue, fact.wei, fact.deadline_s))
+def _apply_lock(execution: Execution, fact: OfferOpened) -> None:
+    execution.state.put_lock(
+        lock_key(fact.ue, fact.offer), Lock(fact.ue, fact.offer, from_u96(fact.wei), fact.deadline_s)
+    )
+    execution.emit(events.LockChanged(fact.offer, fact.ue, fact.wei, fact.deadline_s))
 
 
-def _apply_refund(core: Execution, fact: OfferRefunded) -> None:
+def _apply_refund(execution: Execution, fact: OfferRefunded) -> None:
     key = lock_key(fact.ue, fact.offer)
-    require(key in core.state.locks, Code.FACT_UNFIT)
-    core.state.delete_lock(key)
-    core.emit(events.LockChanged(fact.offer, fact.ue, wei=to_u96(0), deadline_s=0))
-    task = core.state.tasks.get(fact.offer)
+    require(key in execution.state.locks, Code.FACT_UNFIT)
+    execution.state.delete_lock(key)
+    execution.emit(events.LockChanged(fact.offer, fact.ue, wei=to_u96(0), deadline_s=0))
+    task = execution.state.tasks.get(fact.offer)
     if task is not None and task.offer.ue == fact.ue and task.state in ENDED_UNPAID:
-        mark_refunded(core, task)
+        mark_refunded(execution, task)
 
 
-def _apply_registration(core: Execution, fact: ServerRegistered) -> None:
+def _apply_registration(execution: Execution, fact: ServerRegistered) -> None:
     """Add or update a server that registered on the chain. A known server must register with its known signer."""
-    server = core.state.servers.get(fact.id)
+    server = execution.state.servers.get(fact.id)
     if server is None:
         # Only version 1 of the market's rules limits the server id.
-        if (core.version < 2 and fact.id >= MAX_SERVERS) or fact.signer in core.state.signers:
+        if (execution.version < 2 and fact.id >= MAX_SERVERS) or fact.signer in execution.state.signers:
             raise Refusal(Code.FACT_UNFIT)
-        server = Server(fact.id, fact.signer, fact.meta_hash, credit=core.params.credit0)
+        server = Server(fact.id, fact.signer, fact.meta_hash, credit=execution.params.credit0)
     elif server.signer != fact.signer:
         raise Refusal(Code.FACT_UNFIT)
-    core.state.put_server(replace(server, registered=True, meta_hash=fact.meta_hash))
-
-
-place_of = fact_key  # former name, kept for users' code
+    execution.state.put_server(replace(server, registered=True, meta_hash=fact.meta_hash))

@@ -51,7 +51,7 @@ from edgora.wire.market import events
 from edgora.wire.market.gas import FULL_BATCH_TASKS, max_settlement_fee
 from edgora.wire.market.transactions import BatchSettled, Code, Reason, TaskState
 
-__all__ = ["FULL_QUEUE", "batch_leaves", "certify_batch", "close_batch", "freeze", "freeze_at_ms", "task_leaf"]
+__all__ = ["batch_leaves", "certify_batch", "close_batch", "freeze", "freeze_at_ms", "task_leaf"]
 
 _LATENCY_LIMIT = 2**31
 """In one payload, a server's sums of desired and of actual latency in ms, for its reputation, must stay below this."""
@@ -94,30 +94,30 @@ def task_leaf(task: Task) -> TaskLeaf:
     )
 
 
-def batch_leaves(core: Execution, batch: BatchRecord) -> list[TaskLeaf]:
+def batch_leaves(execution: Execution, batch: BatchRecord) -> list[TaskLeaf]:
     """The Merkle leaves of the unsettled batch. All of its tasks are still in the state."""
-    return [task_leaf(core.state.tasks[offer_id]) for offer_id in batch.lines]
+    return [task_leaf(execution.state.tasks[offer_id]) for offer_id in batch.lines]
 
 
-def _first_entries(core: Execution, count: int) -> list[Entry]:
-    return [core.state.entries[order] for order in core.state.queue[:count]]
+def _first_entries(execution: Execution, count: int) -> list[Entry]:
+    return [execution.state.entries[order] for order in execution.state.queue[:count]]
 
 
-def _draft_batch(core: Execution, count: int) -> BatchDraft | None:
+def _draft_batch(execution: Execution, count: int) -> BatchDraft | None:
     """Draft a batch from the first `count` entries of the queue; None if they exceed the contract's limits."""
-    entries = _first_entries(core, count)  # each updates a reputation; one with `line` set also pays a task
-    paid_tasks = [core.state.tasks[entry.offer_id] for entry in entries if entry.line]
+    entries = _first_entries(execution, count)  # each updates a reputation; one with `line` set also pays a task
+    paid_tasks = [execution.state.tasks[entry.offer_id] for entry in entries if entry.line]
     lock_tasks = [task for task in paid_tasks if is_paid_by_lock(task.offer)]
     tasks_by_ue: dict[bytes, list[Task]] = {}
     for task in paid_tasks:
         if not is_paid_by_lock(task.offer):
             tasks_by_ue.setdefault(task.offer.ue, []).append(task)
     penalties = [part for entry in entries for part in entry.penalties]
-    settler = _settler(core) if gas.is_priced(core) and paid_tasks else None
-    reward = rewards.next_reward(core, len(paid_tasks))
+    settler = _settler(execution) if gas.is_priced(execution) and paid_tasks else None
+    reward = rewards.next_reward(execution, len(paid_tasks))
     payees = [settler, None if reward is None else reward.server, *(part.to for part in penalties)]
     for task in paid_tasks:
-        payees += [task.receiver, *(auditor for auditor, _ in _auditor_pays(core, task))]
+        payees += [task.receiver, *(auditor for auditor, _ in _auditor_pays(execution, task))]
     sums = _latency_sums(entries, payees)
     if len(sums) > MAX_SERVERS or len(penalties) > MAX_PENALTIES or max(len(tasks_by_ue), len(lock_tasks)) > _MAX_COUNT:
         return None
@@ -126,7 +126,7 @@ def _draft_batch(core: Execution, count: int) -> BatchDraft | None:
     row_of = {server: i for i, server in enumerate(sorted(sums))}
     payload = Payload(
         tuple(ServerRow(server, *sums[server]) for server in sorted(sums)),
-        tuple(_section(core, ue, tasks, row_of) for ue, tasks in tasks_by_ue.items()),
+        tuple(_section(execution, ue, tasks, row_of) for ue, tasks in tasks_by_ue.items()),
         tuple(LockLine(lock_key(task.offer.ue, task.offer_id), _line(task, row_of)) for task in lock_tasks),
         tuple(
             Penalty(penalty.server, BURN if penalty.to is None else row_of[penalty.to], from_u96(penalty.wei))
@@ -136,12 +136,12 @@ def _draft_batch(core: Execution, count: int) -> BatchDraft | None:
     settler_record = None
     if settler is not None:
         payload, settler_record = gas.add_gas_lines(
-            core, payload, [len(tasks) for tasks in tasks_by_ue.values()], settler
+            execution, payload, [len(tasks) for tasks in tasks_by_ue.values()], settler
         )
     if reward is not None:
-        pool_section = rewards.pool_section(core, reward, row_of[reward.server])
+        pool_section = rewards.pool_section(execution, reward, row_of[reward.server])
         payload = payload._replace(sections=(*payload.sections, pool_section))
-    if any(len(section.lines) > MAX_LINES for section in payload.sections) or not fits(payload, core.validators):
+    if any(len(section.lines) > MAX_LINES for section in payload.sections) or not fits(payload, execution.validators):
         return None
     return BatchDraft(payload, tuple(paid_tasks), settler_record, 0 if reward is None else reward.wei)
 
@@ -155,10 +155,10 @@ def _latency_sums(entries: Sequence[Entry], payees: Sequence[int | None]) -> dic
     return sums
 
 
-def _settler(core: Execution) -> int:
+def _settler(execution: Execution) -> int:
     """The server that UEs pay for settling the next batch: the proof-of-work winner, or else the validator in turn."""
-    winner = work_rounds.next_publisher(core)
-    return gas.settler_in_turn(core, core.state.meta.last_batch + 1) if winner is None else winner
+    winner = work_rounds.next_publisher(execution)
+    return gas.settler_in_turn(execution, execution.state.meta.last_batch + 1) if winner is None else winner
 
 
 def _line(task: Task, row_of: dict[int, int]) -> Line:
@@ -167,115 +167,117 @@ def _line(task: Task, row_of: dict[int, int]) -> Line:
     return Line(row_of[task.receiver], row_of[task.executor], task.result.filing.fuel_used, task.offer.price)
 
 
-def _auditor_pays(core: Execution, task: Task) -> tuple[tuple[int, int], ...]:
+def _auditor_pays(execution: Execution, task: Task) -> tuple[tuple[int, int], ...]:
     """The pairs of (auditor, fuel) that a UE pays for because it disputed a correct result."""
-    dispute = core.state.disputes.get(task.offer_id)
+    dispute = execution.state.disputes.get(task.offer_id)
     return dispute.auditor_fuel if dispute else ()
 
 
-def _task_and_auditor_lines(core: Execution, task: Task, row_of: dict[int, int]) -> Iterator[Line]:
+def _task_and_auditor_lines(execution: Execution, task: Task, row_of: dict[int, int]) -> Iterator[Line]:
     yield _line(task, row_of)
-    for auditor, fuel in _auditor_pays(core, task):
+    for auditor, fuel in _auditor_pays(execution, task):
         yield Line(row_of[auditor], row_of[auditor], fuel, task.offer.price)
 
 
-def _section(core: Execution, ue: bytes, tasks: list[Task], row_of: dict[int, int]) -> Section:
-    voucher = core.state.accounts[ue].voucher
+def _section(execution: Execution, ue: bytes, tasks: list[Task], row_of: dict[int, int]) -> Section:
+    voucher = execution.state.accounts[ue].voucher
     assert voucher is not None  # the task was admitted with a voucher, and the account keeps the newest
-    lines = tuple(line for task in tasks for line in _task_and_auditor_lines(core, task, row_of))
+    lines = tuple(line for task in tasks for line in _task_and_auditor_lines(execution, task, row_of))
     return Section(voucher.signature, from_u96(voucher.cap), voucher.valid_until_s, lines)
 
 
 # ---- freezing --------------------------------------------------------------------------------------------------------
 
 
-def _expiry_ms(core: Execution, task: Task) -> int:
+def _expiry_ms(execution: Execution, task: Task) -> int:
     """The time when the voucher or lock that pays the task expires; 0 if there is none."""
     if is_paid_by_lock(task.offer):
-        lock = core.state.locks.get(lock_key(task.offer.ue, task.offer_id))
+        lock = execution.state.locks.get(lock_key(task.offer.ue, task.offer_id))
         return lock.deadline_s * 1000 if lock is not None else 0
-    voucher = core.state.accounts[task.offer.ue].voucher
+    voucher = execution.state.accounts[task.offer.ue].voucher
     return voucher.valid_until_s * 1000 if voucher is not None else 0
 
 
-def _freeze_timeouts(core: Execution) -> list[tuple[int, str]]:
+def _freeze_timeouts(execution: Execution) -> list[tuple[int, str]]:
     """Return (time, reason code) for each timeout that freezes a batch. Empty if nothing waits or one is unsettled."""
-    if not core.state.queue or core.state.batch is not None:
+    if not execution.state.queue or execution.state.batch is not None:
         return []
-    waiting = (core.state.entries[order] for order in core.state.queue)
+    waiting = (execution.state.entries[order] for order in execution.state.queue)
     # Where gas has a price, only an entry that pays a task can trigger a batch.
-    oldest = next((entry for entry in waiting if entry.line or not gas.is_priced(core)), None)
+    oldest = next((entry for entry in waiting if entry.line or not gas.is_priced(execution)), None)
     if oldest is None:
         return []
-    timeouts = [(oldest.queued_ms + core.params.batch_ms, "AGE")]
+    timeouts = [(oldest.queued_ms + execution.params.batch_ms, "AGE")]
     expiries = [
-        _expiry_ms(core, core.state.tasks[e.offer_id]) for e in _first_entries(core, FULL_BATCH_TASKS) if e.line
+        _expiry_ms(execution, execution.state.tasks[e.offer_id])
+        for e in _first_entries(execution, FULL_BATCH_TASKS)
+        if e.line
     ]
     if expiries:  # `margin_ms` allows for the difference between ledger time and chain time
-        timeouts.append((min(expiries) - core.params.margin_ms // 2, "EXPIRY"))
+        timeouts.append((min(expiries) - execution.params.margin_ms // 2, "EXPIRY"))
     return timeouts
 
 
-def freeze_at_ms(core: Execution) -> int | None:
+def freeze_at_ms(execution: Execution) -> int | None:
     """The time when a timeout freezes the next batch; None if no timeout is pending."""
-    return min((instant for instant, _ in _freeze_timeouts(core)), default=None)
+    return min((instant for instant, _ in _freeze_timeouts(execution)), default=None)
 
 
-def _freeze_reason(core: Execution, timeouts: Sequence[tuple[int, str]]) -> Reason | None:
-    state = core.state
+def _freeze_reason(execution: Execution, timeouts: Sequence[tuple[int, str]]) -> Reason | None:
+    state = execution.state
     if not timeouts:
         return None
     waiting = len(state.queue)
     if waiting >= FULL_BATCH_TASKS:
         return Reason("FULL", "", (waiting,))
     for instant, reason in timeouts:
-        if instant <= core.now_ms:
+        if instant <= execution.now_ms:
             return Reason(reason, "", (waiting,))
-    if gas.is_priced(core):
-        _, draft = _longest_draft(core)
-        pay = [lifecycle.task_cost(core, task) for task in draft.tasks]
-        if draft.settler and gas.is_worth_settling(core, draft.settler, pay):
+    if gas.is_priced(execution):
+        _, draft = _longest_draft(execution)
+        pay = [lifecycle.task_cost(execution, task) for task in draft.tasks]
+        if draft.settler and gas.is_worth_settling(execution, draft.settler, pay):
             return Reason("WORTH", "", (waiting,))
         return None
     is_busy = state.open or state.assigned or state.done
     return None if is_busy else Reason("IDLE", "", (waiting,))
 
 
-def freeze(core: Execution) -> int | None:
+def freeze(execution: Execution) -> int | None:
     """Freeze a batch if one is due. Otherwise return the time when a timeout will freeze one, if any."""
-    timeouts = _freeze_timeouts(core)
-    reason = _freeze_reason(core, timeouts)
+    timeouts = _freeze_timeouts(execution)
+    reason = _freeze_reason(execution, timeouts)
     if reason is None:
         return min((instant for instant, _ in timeouts), default=None)
-    count, draft = _longest_draft(core)
+    count, draft = _longest_draft(execution)
     root = task_root([task_leaf(task) for task in draft.tasks])
     data = encode_payload(draft.payload)
-    batch_id = core.state.meta.last_batch + 1
-    digest = Batch(core.chain_id, core.market_address, batch_id, root, payload_hash(data)).struct_hash()
-    core.state.drop_entries(count)
+    batch_id = execution.state.meta.last_batch + 1
+    digest = Batch(execution.chain_id, execution.market_address, batch_id, root, payload_hash(data)).struct_hash()
+    execution.state.drop_entries(count)
     for task in draft.tasks:
-        core.state.put_task(replace(task, batch=batch_id))
+        execution.state.put_task(replace(task, batch=batch_id))
     offer_ids = tuple(task.offer_id for task in draft.tasks)
-    core.state.batch = BatchRecord(batch_id, data, root, digest, offer_ids, core.now_ms)
-    core.state.settler = draft.settler
-    core.state.meta = replace(core.state.meta, last_batch=batch_id)
-    batch_gas = payload_gas(draft.payload, core.validators)
-    core.emit(events.BatchFrozen(batch_id, digest, root, len(draft.tasks), len(data), batch_gas, reason))
-    work_rounds.on_batch_frozen(core, batch_id, digest, draft.reward_wei)
+    execution.state.batch = BatchRecord(batch_id, data, root, digest, offer_ids, execution.now_ms)
+    execution.state.settler = draft.settler
+    execution.state.meta = replace(execution.state.meta, last_batch=batch_id)
+    batch_gas = payload_gas(draft.payload, execution.validators)
+    execution.emit(events.BatchFrozen(batch_id, digest, root, len(draft.tasks), len(data), batch_gas, reason))
+    work_rounds.on_batch_frozen(execution, batch_id, digest, draft.reward_wei)
     return None
 
 
-def _longest_draft(core: Execution) -> tuple[int, BatchDraft]:
+def _longest_draft(execution: Execution) -> tuple[int, BatchDraft]:
     """Find the longest prefix of the queue that fits into a batch, by bisection. Return its length and its draft."""
-    max_count = min(len(core.state.queue), _MAX_ENTRIES)
-    draft = _draft_batch(core, max_count)
+    max_count = min(len(execution.state.queue), _MAX_ENTRIES)
+    draft = _draft_batch(execution, max_count)
     if draft is not None:
         return max_count, draft
     good, bad = 0, max_count  # `good` entries fit, `bad` entries do not
     best = None
     while bad - good > 1:
         middle = (good + bad) // 2
-        draft = _draft_batch(core, middle)
+        draft = _draft_batch(execution, middle)
         if draft is None:
             bad = middle
         else:
@@ -287,67 +289,66 @@ def _longest_draft(core: Execution) -> tuple[int, BatchDraft]:
 # ---- certification and settlement ------------------------------------------------------------------------------------
 
 
-def certify_batch(core: Execution) -> bytes:
+def certify_batch(execution: Execution) -> bytes:
     """Execute SETTLEMENT. Return the frozen batch's hash: it becomes the receipt's output, which a quorum certifies."""
-    batch = core.state.batch
+    batch = execution.state.batch
     assert batch is not None
     if batch.certified_epoch is None:  # a batch is certified again when the contract enters a new epoch
         for offer_id in batch.lines:
-            lifecycle.certify(core, core.state.tasks[offer_id])
-        core.emit(events.BatchCertified(batch.id))
-    core.state.batch = replace(batch, certified_epoch=core.state.meta.chain_epoch)
+            lifecycle.certify(execution, execution.state.tasks[offer_id])
+        execution.emit(events.BatchCertified(batch.id))
+    execution.state.batch = replace(batch, certified_epoch=execution.state.meta.chain_epoch)
     return batch.hash
 
 
-def close_batch(core: Execution, fact: BatchSettled) -> None:
+def close_batch(execution: Execution, fact: BatchSettled) -> None:
     """Apply the fact that the chain settled a batch. Raises Refusal unless that is the currently certified batch."""
-    batch = core.state.batch
+    batch = execution.state.batch
     if batch is None or batch.id != fact.batch_id or batch.certified_epoch is None or fact.task_root != batch.task_root:
         raise Refusal(Code.FACT_UNFIT)
     skipped_ues, skipped_locks = frozenset(fact.skipped_ues), frozenset(fact.skipped_locks)
-    core.state.batch = None
+    execution.state.batch = None
     skipped = []
     for offer_id in batch.lines:
-        task = core.state.tasks[offer_id]
+        task = execution.state.tasks[offer_id]
         ue = task.offer.ue
         was_skipped = (lock_key(ue, offer_id) in skipped_locks) if is_paid_by_lock(task.offer) else (ue in skipped_ues)
         if was_skipped:
             skipped.append(task)
         else:
-            lifecycle.settle(core, task, batch.id)
-    for task in _still_payable(core, skipped):
-        lifecycle.requeue(core, task, batch.id)
+            lifecycle.settle(execution, task, batch.id)
+    for task in _still_payable(execution, skipped):
+        lifecycle.requeue(execution, task, batch.id)
     for task in skipped:
-        if core.state.tasks[task.offer_id].state == TaskState.CERTIFIED:  # it was not requeued
-            lifecycle.end_unpaid(core, task, TaskState.UNPAYABLE, Reason("UNPAYABLE", task.offer_id.hex(), (batch.id,)))
-    if core.state.settler is not None:
-        paid = gas.fee_per_task(core) * (len(batch.lines) - len(skipped))
-        core.emit(events.SettlerPaid(batch.id, core.state.settler.server, to_u96(paid)))
-        core.state.settler = None
-    rewards.book_payment(core, batch.id, skipped_ues)
-    core.emit(events.BatchClosed(batch.id, fact.paid, len(skipped)))
+        if execution.state.tasks[task.offer_id].state == TaskState.CERTIFIED:  # it was not requeued
+            lifecycle.end_unpaid(
+                execution, task, TaskState.UNPAYABLE, Reason("UNPAYABLE", task.offer_id.hex(), (batch.id,))
+            )
+    if execution.state.settler is not None:
+        paid = gas.fee_per_task(execution) * (len(batch.lines) - len(skipped))
+        execution.emit(events.SettlerPaid(batch.id, execution.state.settler.server, to_u96(paid)))
+        execution.state.settler = None
+    rewards.book_payment(execution, batch.id, skipped_ues)
+    execution.emit(events.BatchClosed(batch.id, fact.paid, len(skipped)))
 
 
-def _still_payable(core: Execution, skipped: list[Task]) -> list[Task]:
+def _still_payable(execution: Execution, skipped: list[Task]) -> list[Task]:
     """The skipped tasks that another batch can still pay."""
-    min_expiry_ms = core.now_ms + core.params.margin_ms // 2
+    min_expiry_ms = execution.now_ms + execution.params.margin_ms // 2
     needed: dict[bytes, int] = {}  # for each UE, the cost of its tasks in `payable`
     payable = []
     for task in skipped:
-        cost = lifecycle.task_cost(core, task) + max_settlement_fee(core.params, core.genesis_validators)
-        if _expiry_ms(core, task) < min_expiry_ms:
+        cost = lifecycle.task_cost(execution, task) + max_settlement_fee(execution.params, execution.genesis_validators)
+        if _expiry_ms(execution, task) < min_expiry_ms:
             continue
         if is_paid_by_lock(task.offer):
-            lock = core.state.locks.get(lock_key(task.offer.ue, task.offer_id))
+            lock = execution.state.locks.get(lock_key(task.offer.ue, task.offer_id))
             if lock is not None and lock.wei >= cost:
                 payable.append(task)
             continue
-        account = core.state.accounts[task.offer.ue]
+        account = execution.state.accounts[task.offer.ue]
         total = needed.get(account.ue, 0) + cost
         if account.spent + total <= account.cap and total <= account.balance:
             needed[account.ue] = total
             payable.append(task)
     return payable
-
-
-FULL_QUEUE = FULL_BATCH_TASKS  # former name, kept for users' code

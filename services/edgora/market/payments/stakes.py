@@ -3,8 +3,6 @@
 Only a fraction of the results, `audit_bps`, is audited. A fine is therefore twice the possible gain of the lie, divided
 by that fraction. In one settlement batch the contract takes at most a tenth of a server's stake. If that does not cover
 the fine, more of the server's results are audited.
-
-`core` is the market's state, and `core.version` the version of its rules.
 """
 
 from collections.abc import Sequence
@@ -36,22 +34,24 @@ _MAX_COUNTED_DISPUTES = 400
 """Bounds a loop. After this many lost disputes, next to nothing is left of a stake."""
 
 
-def fine(core: Execution, task: Task) -> int:
+def fine(execution: Execution, task: Task) -> int:
     """The fine in wei for a wrong filing about this task. It is at least `audit_pay`, the auditors' reward."""
-    pay = core.params.audit_pay
-    if core.version < 2:
+    pay = execution.params.audit_pay
+    if execution.version < 2:
         return pay
-    deterrent = DETERRENCE_FACTOR * max_fuel_cost(task.offer) * BASIS_POINTS // max(core.params.audit_bps, 1)
+    deterrent = DETERRENCE_FACTOR * max_fuel_cost(task.offer) * BASIS_POINTS // max(execution.params.audit_bps, 1)
     return max(pay, min(deterrent, MAX_WEI))
 
 
-def split_fine(core: Execution, task: Task, server: int, auditors: Sequence[int]) -> tuple[events.PenaltyPart, ...]:
+def split_fine(
+    execution: Execution, task: Task, server: int, auditors: Sequence[int]
+) -> tuple[events.PenaltyPart, ...]:
     """Split a server's fine: the agreeing auditors share `audit_pay`, and the rest is burnt.
 
     If auditors got more, a liar could recover much of its fine through a colluding auditor.
     """
-    share, _ = penalty_shares(core.params.audit_pay, len(auditors))
-    burnt = fine(core, task) - share * len(auditors)
+    share, _ = penalty_shares(execution.params.audit_pay, len(auditors))
+    burnt = fine(execution, task) - share * len(auditors)
     parts = [events.PenaltyPart(server, auditor, to_u96(share)) for auditor in auditors if share]
     return (*parts, events.PenaltyPart(server, to=None, wei=to_u96(burnt))) if burnt else tuple(parts)
 
@@ -65,37 +65,39 @@ def idle_penalties(task: Task, fuel: int, idle: Sequence[int]) -> list[events.Pe
     return [events.PenaltyPart(server, to=None, wei=wei) for server in idle if fuel]
 
 
-def min_remaining_stake(core: Execution, server: Server) -> int:
+def min_remaining_stake(execution: Execution, server: Server) -> int:
     """A lower bound on a server's remaining stake, in wei.
 
     Each lost dispute or audit costs at most a tenth of the stake. A leaving server may have no stake left.
     """
     if server.leaving:
         return 0
-    stake = core.min_stake
+    stake = execution.min_stake
     for _ in range(min(server.disputed, _MAX_COUNTED_DISPUTES)):
         stake -= stake // _STAKE_DIVISOR
     return stake
 
 
-def audit_rates(core: Execution, drawn: Sequence[Task]) -> dict[int, int]:
+def audit_rates(execution: Execution, drawn: Sequence[Task]) -> dict[int, int]:
     """The audit rate in basis points for each executor in `drawn`: `audit_bps`, or more if its stake is small.
 
     The rate times the largest fine that the next batch can collect must be twice the executor's possible gain. That
     gain is the maximum cost of its tasks that are under audit or in `drawn`, the tasks from which audits are now drawn.
     """
-    base_rate = core.params.audit_bps
+    base_rate = execution.params.audit_bps
     rates = {task.executor: base_rate for task in drawn if task.executor is not None}
-    if core.version < 2 or not base_rate:
+    if execution.version < 2 or not base_rate:
         return rates
     gains = dict.fromkeys(rates, 0)
-    in_audit = [core.state.tasks[offer_id] for offer_id in core.state.in_audit]
+    in_audit = [execution.state.tasks[offer_id] for offer_id in execution.state.in_audit]
     for task in (*in_audit, *drawn):
         if task.executor in gains:
             gains[task.executor] += max_fuel_cost(task.offer)
-    collectable = {server: min_remaining_stake(core, core.state.servers[server]) // _STAKE_DIVISOR for server in rates}
-    for order in core.state.queue:  # fines that are queued already reduce what is left to collect
-        for part in core.state.entries[order].penalties:
+    collectable = {
+        server: min_remaining_stake(execution, execution.state.servers[server]) // _STAKE_DIVISOR for server in rates
+    }
+    for order in execution.state.queue:  # fines that are queued already reduce what is left to collect
+        for part in execution.state.entries[order].penalties:
             if part.server in collectable:
                 collectable[part.server] -= from_u96(part.wei)
     for server, gain in gains.items():

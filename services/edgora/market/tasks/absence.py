@@ -18,33 +18,33 @@ REPORT_TTL_MS = 30_000
 """A report expires after this time."""
 
 
-def movable_tasks(core: Execution, server: int) -> list[Task]:
+def movable_tasks(execution: Execution, server: int) -> list[Task]:
     """The tasks of a server that others could take now. A task is reopened at most once."""
-    tasks = (core.state.tasks[offer_id] for offer_id in core.state.assigned)
+    tasks = (execution.state.tasks[offer_id] for offer_id in execution.state.assigned)
     server_tasks = [task for task in tasks if task.executor == server and not task.reopened]
     server_tasks.sort(key=lambda task: task.order)
-    return [task for task in server_tasks if lifecycle.can_reassign(core, task, server)]
+    return [task for task in server_tasks if lifecycle.can_reassign(execution, task, server)]
 
 
-def report(core: Execution, reporter: Server, absent: int, *, dry: bool) -> None:
+def report(execution: Execution, reporter: Server, absent: int, *, dry: bool) -> None:
     """Execute ABSENT: record the report, and reopen the tasks of `absent` once f+1 validators have reported it.
 
     Raises Refusal if no task can be moved or the report is a repeat. With `dry`, only check the report.
     """
-    require(absent != reporter.id and bool(movable_tasks(core, absent)), Code.NOTHING_TO_MOVE, absent)
-    absence = core.state.absences.get(absent) or Absence()
+    require(absent != reporter.id and bool(movable_tasks(execution, absent)), Code.NOTHING_TO_MOVE, absent)
+    absence = execution.state.absences.get(absent) or Absence()
     reports = tuple(  # the earlier reports that still count: unexpired, and from a current validator
         (reporter_id, at_ms)
         for reporter_id, at_ms in absence.reports
-        if at_ms + REPORT_TTL_MS > core.now_ms and core.validator_index(reporter_id) is not None
+        if at_ms + REPORT_TTL_MS > execution.now_ms and execution.validator_index(reporter_id) is not None
     )
     require(all(reporter_id != reporter.id for reporter_id, _ in reports), Code.ABSENCE_TOLD, absent)
     if dry:
         return
-    if len(reports) < core.f:  # with this one, still fewer than f+1
-        core.state.absences.put(absent, Absence((*reports, (reporter.id, core.now_ms))))
+    if len(reports) < execution.f:  # with this one, still fewer than f+1
+        execution.state.absences.put(absent, Absence((*reports, (reporter.id, execution.now_ms))))
         return
-    if absent in core.state.absences:
-        core.state.absences.delete(absent)
-    for task in movable_tasks(core, absent):
-        lifecycle.reopen(core, task, "ABSENT")
+    if absent in execution.state.absences:
+        execution.state.absences.delete(absent)
+    for task in movable_tasks(execution, absent):
+        lifecycle.reopen(execution, task, "ABSENT")

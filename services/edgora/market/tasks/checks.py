@@ -5,7 +5,7 @@ is the most expensive step.
 
 Each check is named after its transaction kind and returns what the execution needs. A filing is a server's report of
 its run of a task. The task's executor files first. Then its witness, a server, reveals a random number in a DRAW. That
-decides whether auditors run the task again. `core.f` is the number of faulty validators that the ledger tolerates.
+decides whether auditors run the task again. `execution.f` is the number of faulty validators that the ledger tolerates.
 
 A seller is a live server with its advert. A UE pays by a voucher, a signed cap on all payments from its deposit, or by
 a lock, money set aside for one task. `margin_ms` allows for the difference between ledger time and chain time.
@@ -56,7 +56,6 @@ from edgora.wire.market.transactions import (
 from edgora.wire.units import ZERO_ADDRESS
 
 __all__ = [
-    "Admission",
     "AuditFiling",
     "CheckedOffer",
     "ExecutorFiling",
@@ -83,66 +82,66 @@ class CheckedOffer(NamedTuple):
     voucher: VoucherPart | None
 
 
-def task(core: Execution, sender: bytes, payload: TaskPayload) -> CheckedOffer:
+def task(execution: Execution, sender: bytes, payload: TaskPayload) -> CheckedOffer:
     """Check a TASK. Raises Refusal for the first broken rule."""
     offer = payload.offer
     require(sender == offer.ue, Code.WRONG_UE)
-    _check_limits(core, offer)
-    offer_id = offer.digest(core.market_domain)
-    require(offer_id not in core.state.tasks, Code.OFFER_SEEN)
-    source = core.state.servers.get(offer.source)
+    _check_limits(execution, offer)
+    offer_id = offer.digest(execution.market_domain)
+    require(offer_id not in execution.state.tasks, Code.OFFER_SEEN)
+    source = execution.state.servers.get(offer.source)
     if source is None or not source.registered:
         raise Refusal(Code.SOURCE_UNKNOWN, offer.source)
-    require(len(core.state.open) < MAX_OPEN, Code.TASKS_FULL, len(core.state.open))
-    if (open_tasks := core.state.open_of.get(offer.ue, 0)) >= MAX_OPEN_PER_UE:
+    require(len(execution.state.open) < MAX_OPEN, Code.TASKS_FULL, len(execution.state.open))
+    if (open_tasks := execution.state.open_of.get(offer.ue, 0)) >= MAX_OPEN_PER_UE:
         raise Refusal(Code.UE_TASKS_FULL, open_tasks)
-    _check_settlement_lag(core)
-    _check_placeable(core, offer)
-    gas.check_offer(core, offer)
+    _check_settlement_lag(execution)
+    _check_placeable(execution, offer)
+    gas.check_offer(execution, offer)
     if auditable(offer):
-        _check_auditable(core, offer)
+        _check_auditable(execution, offer)
     if is_paid_by_lock(offer):
-        _check_lock(core, offer, offer_id, payload.voucher)
+        _check_lock(execution, offer, offer_id, payload.voucher)
     else:
-        _check_voucher(core, offer, payload.voucher)
-    stored_by = recover(Stored(offer_id).digest(core.ledger_domain), payload.stored)
+        _check_voucher(execution, offer, payload.voucher)
+    stored_by = recover(Stored(offer_id).digest(execution.ledger_domain), payload.stored)
     require(stored_by == source.signer, Code.STORED_INVALID, offer.source)
     if payload.voucher is not None:
         signed = Voucher(from_u96(payload.voucher.cap), payload.voucher.valid_until_s)
-        signer = recover(signed.digest(core.market_domain), payload.voucher.signature)
+        signer = recover(signed.digest(execution.market_domain), payload.voucher.signature)
         require(signer == offer.ue, Code.VOUCHER_SIGNATURE)
     return CheckedOffer(offer_id, offer, payload.voucher)
 
 
-def _check_limits(core: Execution, offer: Offer) -> None:
+def _check_limits(execution: Execution, offer: Offer) -> None:
     require(1 <= offer.fuel_limit <= MAX_FUEL, Code.FUEL_LIMIT, offer.fuel_limit, MAX_FUEL)
     require(1 <= offer.desired_ms <= MAX_DESIRED_MS, Code.DESIRED_TIME, offer.desired_ms)
     require(1 <= offer.input_octets <= MAX_INPUT, Code.INPUT_SIZE, offer.input_octets)
     require(offer.output_octets <= MAX_OUTPUT, Code.OUTPUT_SIZE, offer.output_octets)
     require(offer.memory_pages <= MAX_PAGES, Code.MEMORY, offer.memory_pages)
     require(not offer.flags & ~_ALL_FLAGS, Code.FLAGS, offer.flags)
-    if offer.deadline_ms > core.now_ms + MAX_DEADLINE_MS:
-        raise Refusal(Code.DEADLINE_TOO_FAR, offer.deadline_ms, core.now_ms + MAX_DEADLINE_MS)
-    fastest_ms = core.shortest_ms(offer.fuel_limit, offer.input_octets, offer.output_octets, offer.source)
-    earliest_ms = core.now_ms + core.params.slack_ms + fastest_ms
+    if offer.deadline_ms > execution.now_ms + MAX_DEADLINE_MS:
+        raise Refusal(Code.DEADLINE_TOO_FAR, offer.deadline_ms, execution.now_ms + MAX_DEADLINE_MS)
+    fastest_ms = execution.shortest_ms(offer.fuel_limit, offer.input_octets, offer.output_octets, offer.source)
+    earliest_ms = execution.now_ms + execution.params.slack_ms + fastest_ms
     if offer.deadline_ms < earliest_ms:  # it would be EXPIRED at once
         raise Refusal(Code.DEADLINE_TOO_SOON, offer.deadline_ms, earliest_ms)
 
 
-def _check_settlement_lag(core: Execution) -> None:
+def _check_settlement_lag(execution: Execution) -> None:
     """Refuse new tasks while some task has been FINAL, and so waiting to be paid, for too long."""
-    oldest_final_ms = core.state.finals.next_ms()
-    max_lag_ms = core.params.margin_ms // 2 + core.params.batch_ms
-    if oldest_final_ms is not None and core.now_ms - oldest_final_ms > max_lag_ms:
-        raise Refusal(Code.SETTLEMENT_BEHIND, core.now_ms - oldest_final_ms)
+    oldest_final_ms = execution.state.finals.next_ms()
+    max_lag_ms = execution.params.margin_ms // 2 + execution.params.batch_ms
+    if oldest_final_ms is not None and execution.now_ms - oldest_final_ms > max_lag_ms:
+        raise Refusal(Code.SETTLEMENT_BEHIND, execution.now_ms - oldest_final_ms)
 
 
-def _check_placeable(core: Execution, offer: Offer) -> None:
+def _check_placeable(execution: Execution, offer: Offer) -> None:
     """Require that some live server accepts the price and that some can hold the fuel limit.
 
     If no server is live, the offer passes and the task waits for one.
     """
-    sellers = core.sellers()
+    sellers = execution.sellers()
     if not sellers:
         return
     if all(seller.ask > offer.price for seller in sellers):
@@ -161,33 +160,35 @@ def _min_price(offer: Offer, sellers: list[LiveServer]) -> int:
     return min(seller.ask + (surcharge if seller is not source else 0) for seller in sellers)
 
 
-def _check_auditable(core: Execution, offer: Offer) -> None:
+def _check_auditable(execution: Execution, offer: Offer) -> None:
     """Require f+1 servers that could run the task within the time limit of an audit."""
-    adverts = (server.advert for server in core.state.servers.values() if not server.leaving)
-    fast_servers = sum(a is not None and run_ms(offer.fuel_limit, a.speed) <= core.params.audit_max_ms for a in adverts)
-    require(fast_servers > core.f, Code.NOT_AUDITABLE, fast_servers, core.f + 1)
+    adverts = (server.advert for server in execution.state.servers.values() if not server.leaving)
+    fast_servers = sum(
+        a is not None and run_ms(offer.fuel_limit, a.speed) <= execution.params.audit_max_ms for a in adverts
+    )
+    require(fast_servers > execution.f, Code.NOT_AUDITABLE, fast_servers, execution.f + 1)
 
 
-def _check_lock(core: Execution, offer: Offer, offer_id: bytes, voucher: VoucherPart | None) -> None:
+def _check_lock(execution: Execution, offer: Offer, offer_id: bytes, voucher: VoucherPart | None) -> None:
     require(voucher is None, Code.VOUCHER_UNEXPECTED)
-    lock = core.state.locks.get(lock_key(offer.ue, offer_id))
+    lock = execution.state.locks.get(lock_key(offer.ue, offer_id))
     if lock is None:
         raise Refusal(Code.LOCK_UNKNOWN)
     require(lock.wei >= max_fuel_cost(offer), Code.LOCK_SHORT, gwei_down(lock.wei), gwei_up(max_fuel_cost(offer)))
-    min_expiry_ms = core.payable_by_ms(offer.deadline_ms) + core.params.margin_ms
+    min_expiry_ms = execution.payable_by_ms(offer.deadline_ms) + execution.params.margin_ms
     require(lock.deadline_s * 1000 >= min_expiry_ms, Code.LOCK_DEADLINE, lock.deadline_s, ceil_div(min_expiry_ms, 1000))
 
 
-def _check_voucher(core: Execution, offer: Offer, voucher: VoucherPart | None) -> None:
+def _check_voucher(execution: Execution, offer: Offer, voucher: VoucherPart | None) -> None:
     """Require that deposit and voucher cover this task in addition to the UE's unfinished ones.
 
     The voucher must stay valid beyond the latest time at which the task can become payable.
     """
     if voucher is None:
         raise Refusal(Code.VOUCHER_MISSING)
-    require(core.chain_seen(), Code.CHAIN_NOT_SEEN, core.now_ms - core.chain_seen_ms())
-    account = core.state.accounts.get(offer.ue)
-    max_cost = gas.max_task_cost(core, offer)
+    require(execution.chain_seen(), Code.CHAIN_NOT_SEEN, execution.now_ms - execution.chain_seen_ms())
+    account = execution.state.accounts.get(offer.ue)
+    max_cost = gas.max_task_cost(execution, offer)
     if account is None:
         raise Refusal(Code.DEPOSIT_SHORT, 0, gwei_up(max_cost))
     require(not account.exit_at_s, Code.EXIT_PENDING, account.exit_at_s)
@@ -206,10 +207,10 @@ def _check_voucher(core: Execution, offer: Offer, voucher: VoucherPart | None) -
         gwei_up(account.spent + needed),
         previous_until_s,
     )
-    min_expiry_ms = core.payable_by_ms(offer.deadline_ms) + core.params.margin_ms
+    min_expiry_ms = execution.payable_by_ms(offer.deadline_ms) + execution.params.margin_ms
     require(until_s * 1000 >= min_expiry_ms, Code.VOUCHER_TOO_EARLY, until_s, ceil_div(min_expiry_ms, 1000))
     # The voucher must expire before the UE could get its deposit back by an exit that it requests now.
-    max_expiry_ms = core.now_ms + core.params.exit_delay_s * 1000 - core.params.margin_ms
+    max_expiry_ms = execution.now_ms + execution.params.exit_delay_s * 1000 - execution.params.margin_ms
     require(until_s * 1000 <= max_expiry_ms, Code.VOUCHER_TOO_LATE, until_s, max_expiry_ms // 1000)
 
 
@@ -241,15 +242,15 @@ class AuditFiling(NamedTuple):
     run_key: bytes | None = None
 
 
-def sender_server(core: Execution, sender: bytes) -> Server:
-    server = core.server_of(sender)
+def sender_server(execution: Execution, sender: bytes) -> Server:
+    server = execution.server_of(sender)
     if server is None:
         raise Refusal(Code.NOT_A_SERVER)
     return server
 
 
-def sender_validator(core: Execution, sender: bytes) -> Server:
-    server = core.validator_of(sender)
+def sender_validator(execution: Execution, sender: bytes) -> Server:
+    server = execution.validator_of(sender)
     if server is None:
         raise Refusal(Code.NOT_A_VALIDATOR)
     return server
@@ -258,14 +259,14 @@ def sender_validator(core: Execution, sender: bytes) -> Server:
 # ---- EVIDENCE --------------------------------------------------------------------------------------------------------
 
 
-def evidence(core: Execution, sender: bytes, item: Evidence) -> Server:
+def evidence(execution: Execution, sender: bytes, item: Evidence) -> Server:
     """Check EVIDENCE that a server signed conflicting messages. Return that server."""
-    sender_server(core, sender)
-    offender = find_offender(item, core.ledger_domain, recover)
-    server = core.server_of(offender or b"")
+    sender_server(execution, sender)
+    offender = find_offender(item, execution.ledger_domain, recover)
+    server = execution.server_of(offender or b"")
     if server is None:
         raise Refusal(Code.EVIDENCE_WEAK)
-    conviction = core.state.convictions.get(server.signer)
+    conviction = execution.state.convictions.get(server.signer)
     if conviction is not None:
         raise Refusal(Code.GUILTY_ALREADY, server.id, conviction.height)
     return server
@@ -274,83 +275,86 @@ def evidence(core: Execution, sender: bytes, item: Evidence) -> Server:
 # ---- ADVERT ----------------------------------------------------------------------------------------------------------
 
 
-def advert(core: Execution, sender: bytes, advert: Advert) -> Server:
-    server = sender_server(core, sender)
+def advert(execution: Execution, sender: bytes, advert: Advert) -> Server:
+    server = sender_server(execution, sender)
     require(server.registered, Code.SERVER_UNREGISTERED, server.id)
     require(not server.leaving, Code.SERVER_UNBONDING, server.id)
     require(min(advert.speed, advert.slots, advert.ask, advert.uplink) > 0, Code.ADVERT_ZERO)
     require(
-        core.now_ms < advert.until_ms <= core.now_ms + MAX_DEADLINE_MS, Code.ADVERT_UNTIL, advert.until_ms, core.now_ms
+        execution.now_ms < advert.until_ms <= execution.now_ms + MAX_DEADLINE_MS,
+        Code.ADVERT_UNTIL,
+        advert.until_ms,
+        execution.now_ms,
     )
-    if server.advert is not None and core.now_ms - server.advert_ms < ADVERT_GAP_MS:
-        raise Refusal(Code.ADVERT_TOO_SOON, core.now_ms - server.advert_ms)
+    if server.advert is not None and execution.now_ms - server.advert_ms < ADVERT_GAP_MS:
+        raise Refusal(Code.ADVERT_TOO_SOON, execution.now_ms - server.advert_ms)
     # The first advert must commit to a hash chain's tip (`draws`). A later one may replace it if no DRAW is awaited.
     if advert.tip is None:
         if server.tip is None:
             raise Refusal(Code.TIP_MISSING)
-    elif server.tip is not None and (waiting := tasks_awaiting_draw(core, server.id)):
+    elif server.tip is not None and (waiting := tasks_awaiting_draw(execution, server.id)):
         raise Refusal(Code.TIP_BUSY, len(waiting))
-    if core.version >= 2 and advert.capacity:  # a capacity of 0 withdraws the server
-        _check_server_limit(core, server)
+    if execution.version >= 2 and advert.capacity:  # a capacity of 0 withdraws the server
+        _check_server_limit(execution, server)
     return server
 
 
-def _check_server_limit(core: Execution, server: Server) -> None:
+def _check_server_limit(execution: Execution, server: Server) -> None:
     """Refuse a non-validator that would exceed MAX_SERVERS live servers. Each validator has a reserved place."""
-    if core.validator_index(server.id) is None and not core.is_live(server):
-        non_validators = sum(core.validator_index(other.id) is None for other in core.live())
-        require(non_validators + core.validators < MAX_SERVERS, Code.SERVERS_FULL, non_validators)
+    if execution.validator_index(server.id) is None and not execution.is_live(server):
+        non_validators = sum(execution.validator_index(other.id) is None for other in execution.live())
+        require(non_validators + execution.validators < MAX_SERVERS, Code.SERVERS_FULL, non_validators)
 
 
-def tasks_awaiting_draw(core: Execution, server_id: int) -> list[Task]:
+def tasks_awaiting_draw(execution: Execution, server_id: int) -> list[Task]:
     """DONE tasks whose result waits for this witness's DRAW, in ledger order."""
-    waiting = (core.state.tasks[offer_id] for offer_id in core.state.awaiting_draw.get(server_id, ()))
+    waiting = (execution.state.tasks[offer_id] for offer_id in execution.state.awaiting_draw.get(server_id, ()))
     return sorted(waiting, key=lambda task: task.result.order if task.result else 0)
 
 
 # ---- RESULT_HASH -----------------------------------------------------------------------------------------------------
 
 
-def result(core: Execution, sender: bytes, filing: ResultHash) -> ExecutorFiling | AuditFiling:
+def result(execution: Execution, sender: bytes, filing: ResultHash) -> ExecutorFiling | AuditFiling:
     """Check a RESULT_HASH. The executor may file while the task is ASSIGNED, an auditor until its own deadline."""
-    server = sender_server(core, sender)
-    task = core.state.tasks.get(filing.offer_id)
+    server = sender_server(execution, sender)
+    task = execution.state.tasks.get(filing.offer_id)
     if task is None:
         raise Refusal(Code.TASK_UNKNOWN)
     require(filing.fuel_used <= task.offer.fuel_limit, Code.FUEL_OVER, filing.fuel_used, task.offer.fuel_limit)
     if task.executor == server.id:
-        return _check_executor_filing(core, server, task, filing)
-    return _check_audit_filing(core, server, task, filing)
+        return _check_executor_filing(execution, server, task, filing)
+    return _check_audit_filing(execution, server, task, filing)
 
 
-def _check_executor_filing(core: Execution, server: Server, task: Task, filing: ResultHash) -> ExecutorFiling:
+def _check_executor_filing(execution: Execution, server: Server, task: Task, filing: ResultHash) -> ExecutorFiling:
     require(task.result is None, Code.RESULT_GIVEN, server.id)
     require(filing.code in EXECUTOR_CODES, Code.RESULT_CODE, filing.code)
-    closes_ms = task.offer.deadline_ms + core.params.file_ms
-    require(task.state == TaskState.ASSIGNED and core.now_ms <= closes_ms, Code.FILING_CLOSED, closes_ms)
+    closes_ms = task.offer.deadline_ms + execution.params.file_ms
+    require(task.state == TaskState.ASSIGNED and execution.now_ms <= closes_ms, Code.FILING_CLOSED, closes_ms)
     if filing.code not in PAID_CODES:  # there is no result that others could hold
-        return ExecutorFiling(task, filing, done_ms=core.now_ms, holders=())
+        return ExecutorFiling(task, filing, done_ms=execution.now_ms, holders=())
     if filing.cipher_digest is None:
         raise Refusal(Code.AUDIT_FORM)
-    holder_times = _holder_times(core, server, filing, filing.cipher_digest)
-    require(len(holder_times) > core.f, Code.HELD_SHORT, len(holder_times), core.f + 1)
-    done_ms = min(core.now_ms, max(holder_times.values()))
+    holder_times = _holder_times(execution, server, filing, filing.cipher_digest)
+    require(len(holder_times) > execution.f, Code.HELD_SHORT, len(holder_times), execution.f + 1)
+    done_ms = min(execution.now_ms, max(holder_times.values()))
     run_key = None
-    if core.version >= 2:
-        run_key = _recover_run_key(core, server, filing)
+    if execution.version >= 2:
+        run_key = _recover_run_key(execution, server, filing)
         require(run_key is not None, Code.AUDIT_FORM)
     return ExecutorFiling(task, filing, done_ms, tuple(sorted(holder_times)), run_key)
 
 
-def _recover_run_key(core: Execution, server: Server, filing: ResultHash) -> bytes | None:
+def _recover_run_key(execution: Execution, server: Server, filing: ResultHash) -> bytes | None:
     """Recover the address of the key with which the server proves its run; None unless there is exactly one proof."""
-    digest = Computed(filing.offer_id, server.id).digest(core.ledger_domain)
+    digest = Computed(filing.offer_id, server.id).digest(execution.ledger_domain)
     # The proof travels in `held`, as the entry under the server's own id.
     proofs = [recover(digest, part.signature) for part in filing.held if part.server == server.id]
     return proofs[0] if len(proofs) == 1 and proofs[0] != ZERO_ADDRESS else None
 
 
-def _holder_times(core: Execution, executor: Server, filing: ResultHash, cipher_digest: bytes) -> dict[int, int]:
+def _holder_times(execution: Execution, executor: Server, filing: ResultHash, cipher_digest: bytes) -> dict[int, int]:
     """Map each other server with a valid Held signature to the time at which it received the result.
 
     Only the first Held of each server counts.
@@ -358,98 +362,96 @@ def _holder_times(core: Execution, executor: Server, filing: ResultHash, cipher_
     seen_ms: dict[int, int] = {}
     checked = {executor.id}
     for part in filing.held:
-        holder = core.state.servers.get(part.server)
+        holder = execution.state.servers.get(part.server)
         if holder is None or holder.id in checked or not holder.registered:
             continue
         checked.add(holder.id)
         held = Held(filing.offer_id, filing.result_digest, cipher_digest, part.seen_ms)
-        if recover(held.digest(core.ledger_domain), part.signature) == holder.signer:
+        if recover(held.digest(execution.ledger_domain), part.signature) == holder.signer:
             seen_ms[holder.id] = part.seen_ms
     return seen_ms
 
 
-def _check_audit_filing(core: Execution, server: Server, task: Task, filing: ResultHash) -> AuditFiling:
+def _check_audit_filing(execution: Execution, server: Server, task: Task, filing: ResultHash) -> AuditFiling:
     drawn = [a for a in task.audit.auditors if a.server == server.id] if task.audit is not None else []
     require(bool(drawn), Code.NOT_YOURS, server.id)
     require(drawn[-1].filing is None, Code.RESULT_GIVEN, server.id)  # a second draw may pick it again
     require(filing.code in AUDITOR_CODES, Code.RESULT_CODE, filing.code)
-    needs_proof = filing.code in PAID_CODES and task.offer_id in core.state.run_proofs
-    run_key = _recover_run_key(core, server, filing) if needs_proof else None
+    needs_proof = filing.code in PAID_CODES and task.offer_id in execution.state.run_proofs
+    run_key = _recover_run_key(execution, server, filing) if needs_proof else None
     # In an auditor's filing, `held` carries the proof of its run if one is needed, and nothing else.
     held_ok = (len(filing.held) == 1 and run_key is not None) if needs_proof else not filing.held
     require(filing.cipher_digest is None and held_ok, Code.AUDIT_FORM)
     for auditor in drawn:
-        if not auditor.closed and core.now_ms <= auditor.by_ms:
+        if not auditor.closed and execution.now_ms <= auditor.by_ms:
             return AuditFiling(task, filing, auditor, run_key)
     raise Refusal(Code.AUDIT_CLOSED)
 
 
-def audit_time_ms(core: Execution, fuel: int, speed: int) -> int:
+def audit_time_ms(execution: Execution, fuel: int, speed: int) -> int:
     """The time that an auditor of this speed gets for a task of `fuel`."""
-    return min(_AUDIT_RUN_FACTOR * run_ms(fuel, speed) + _AUDIT_EXTRA_MS, core.params.audit_max_ms)
+    return min(_AUDIT_RUN_FACTOR * run_ms(fuel, speed) + _AUDIT_EXTRA_MS, execution.params.audit_max_ms)
 
 
 # ---- DRAW, CANCEL, DISPUTE, SETTLEMENT -------------------------------------------------------------------------------
 
 
-def draw(core: Execution, sender: bytes, payload: Draw, height: int) -> Server:
+def draw(execution: Execution, sender: bytes, payload: Draw, height: int) -> Server:
     """Check a DRAW: the preimage must hash to the sender's tip, the last known number of its hash chain (`draws`).
 
     A DRAW is accepted even if no result waits for it, because its number is now public and must not be used later.
     It covers the results filed up to the block `up_to`, which must precede the DRAW's own block, at `height`.
     """
-    server = sender_server(core, sender)
+    server = sender_server(execution, sender)
     if server.tip is None or keccak(payload.preimage) != server.tip:
         raise Refusal(Code.BAD_PREIMAGE)
     require(payload.up_to < height, Code.UP_TO, payload.up_to, height)
     return server
 
 
-def cancel(core: Execution, sender: bytes, payload: Cancel) -> Task:
-    task = _sender_task(core, sender, payload.offer_id)
+def cancel(execution: Execution, sender: bytes, payload: Cancel) -> Task:
+    task = _sender_task(execution, sender, payload.offer_id)
     require(task.state == TaskState.OPEN, Code.NOT_OPEN, task.state)
     return task
 
 
-def dispute(core: Execution, sender: bytes, payload: Dispute) -> Task:
+def dispute(execution: Execution, sender: bytes, payload: Dispute) -> Task:
     """Check a DISPUTE. It is refused while the state holds an earlier dispute in which this UE underpaid auditors."""
-    task = _sender_task(core, sender, payload.offer_id)
+    task = _sender_task(execution, sender, payload.offer_id)
     require(task.state == TaskState.DONE, Code.NOT_DISPUTABLE, task.state)
-    disputed_tasks = (core.state.tasks[offer_id] for offer_id in core.state.disputes.ordered())
-    has_underpaid = any(other.offer.ue == sender and _has_underpaid_auditors(core, other) for other in disputed_tasks)
+    disputed_tasks = (execution.state.tasks[offer_id] for offer_id in execution.state.disputes.ordered())
+    has_underpaid = any(
+        other.offer.ue == sender and _has_underpaid_auditors(execution, other) for other in disputed_tasks
+    )
     require(not has_underpaid, Code.DISPUTE_UNPAID)
     return task
 
 
-def _has_underpaid_auditors(core: Execution, task: Task) -> bool:
+def _has_underpaid_auditors(execution: Execution, task: Task) -> bool:
     """Whether auditors upheld a disputed result and got less than the price of their runs.
 
     The UE pays them only from the unused part of the task's fuel limit (`lifecycle.pay_auditors`).
     """
     if task.state not in {TaskState.FINAL, TaskState.CERTIFIED, TaskState.SETTLED} or task.result is None:
         return False
-    paid_fuel = core.state.disputes[task.offer_id].auditor_fuel
+    paid_fuel = execution.state.disputes[task.offer_id].auditor_fuel
     return not paid_fuel or any(fuel < task.result.filing.fuel_used for _, fuel in paid_fuel)
 
 
-def _sender_task(core: Execution, sender: bytes, offer_id: bytes) -> Task:
-    task = core.state.tasks.get(offer_id)
+def _sender_task(execution: Execution, sender: bytes, offer_id: bytes) -> Task:
+    task = execution.state.tasks.get(offer_id)
     if task is None:
         raise Refusal(Code.TASK_UNKNOWN)
     require(task.offer.ue == sender, Code.NOT_YOUR_TASK)
     return task
 
 
-def settlement(core: Execution, sender: bytes, payload: SettlementPayload) -> None:
+def settlement(execution: Execution, sender: bytes, payload: SettlementPayload) -> None:
     """Check a SETTLEMENT: it must name the batch that awaits payment. It is certified only once per contract epoch."""
-    sender_validator(core, sender)
-    batch = core.state.batch
+    sender_validator(execution, sender)
+    batch = execution.state.batch
     if batch is None:
         raise Refusal(Code.NO_BATCH)
     require((payload.batch_id, payload.batch_hash) == (batch.id, batch.hash), Code.WRONG_BATCH, batch.id)
-    if batch.certified_epoch is not None and batch.certified_epoch >= core.state.meta.chain_epoch:
+    if batch.certified_epoch is not None and batch.certified_epoch >= execution.state.meta.chain_epoch:
         raise Refusal(Code.BATCH_CERTIFIED, batch.id)
-
-
-Admission = CheckedOffer  # former name, kept for users' code
-waiting_for = tasks_awaiting_draw  # former name, kept for users' code

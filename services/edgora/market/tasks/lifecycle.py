@@ -66,37 +66,37 @@ _U32_MAX = 2**32 - 1
 # ---- servers: credit, liveness, reputation ---------------------------------------------------------------------------
 
 
-def mark_not_live(core: Execution, server_id: int, reason: str, subject: str = "") -> None:
+def mark_not_live(execution: Execution, server_id: int, reason: str, subject: str = "") -> None:
     """Give this server no new work until it files a new ADVERT."""
-    server = core.state.servers[server_id]
+    server = execution.state.servers[server_id]
     if server.fit:  # no failure since its newest advert
-        core.state.put_server(replace(server, fit=False))
-        core.emit(events.ServerNotLive(server_id, Reason(reason, subject)))
+        execution.state.put_server(replace(server, fit=False))
+        execution.emit(events.ServerNotLive(server_id, Reason(reason, subject)))
 
 
-def _store_credit(core: Execution, server: Server, reason: str) -> None:
-    core.state.put_server(server)
-    core.emit(events.CreditChanged(server.id, server.credit, Reason(reason)))
+def _store_credit(execution: Execution, server: Server, reason: str) -> None:
+    execution.state.put_server(server)
+    execution.emit(events.CreditChanged(server.id, server.credit, Reason(reason)))
 
 
-def _halve_credit(core: Execution, server: Server) -> Server:
+def _halve_credit(execution: Execution, server: Server) -> Server:
     """Return the server with half its credit, but at least the parameter `probe`."""
-    return replace(server, credit=max(server.credit // 2, core.params.probe), fault_ms=core.now_ms)
+    return replace(server, credit=max(server.credit // 2, execution.params.probe), fault_ms=execution.now_ms)
 
 
-def recover_credits(core: Execution) -> None:
+def recover_credits(execution: Execution) -> None:
     """Restore a reduced credit to `credit0`, that of a new server, once it has not been halved for `FORGIVE_MS`."""
-    for server in core.state.servers.values():
-        if server.fault_ms and server.fault_ms + FORGIVE_MS <= core.now_ms:
+    for server in execution.state.servers.values():
+        if server.fault_ms and server.fault_ms + FORGIVE_MS <= execution.now_ms:
             forgiven = replace(server, fault_ms=0)
-            if server.credit < core.params.credit0:
-                _store_credit(core, replace(forgiven, credit=core.params.credit0), "RECOVERED")
+            if server.credit < execution.params.credit0:
+                _store_credit(execution, replace(forgiven, credit=execution.params.credit0), "RECOVERED")
             else:
-                core.state.put_server(forgiven)
+                execution.state.put_server(forgiven)
 
 
 def update_reputation(
-    core: Execution,
+    execution: Execution,
     task: Task,
     server_id: int,
     actual_ms: int,
@@ -108,9 +108,9 @@ def update_reputation(
 
     If `line` is true, the batch that carries the update also gets a payment line for the task.
     """
-    server = core.state.servers[server_id]
+    server = execution.state.servers[server_id]
     desired_ms = task.offer.desired_ms
-    core.state.put_server(
+    execution.state.put_server(
         replace(
             server,
             desired_ms=min(server.desired_ms + desired_ms, _U56_MAX),
@@ -118,106 +118,106 @@ def update_reputation(
         )
     )
     capped_ms = min(actual_ms, _U32_MAX)
-    record_latency(core, server_id, LatencySample(task.offer_id, desired_ms, capped_ms, paid=line))
-    entry = Entry(task.offer_id, server_id, desired_ms, capped_ms, line, core.now_ms, penalties[:MAX_PENALTIES])
-    core.state.put_entry(core.state.next_order(), entry)
+    record_latency(execution, server_id, LatencySample(task.offer_id, desired_ms, capped_ms, paid=line))
+    entry = Entry(task.offer_id, server_id, desired_ms, capped_ms, line, execution.now_ms, penalties[:MAX_PENALTIES])
+    execution.state.put_entry(execution.state.next_order(), entry)
     for first in range(MAX_PENALTIES, len(penalties), MAX_PENALTIES):  # split off what one batch cannot hold
         part = penalties[first : first + MAX_PENALTIES]
         entry = Entry(
-            task.offer_id, server_id, desired_ms=0, actual_ms=0, line=False, queued_ms=core.now_ms, penalties=part
+            task.offer_id, server_id, desired_ms=0, actual_ms=0, line=False, queued_ms=execution.now_ms, penalties=part
         )
-        core.state.put_entry(core.state.next_order(), entry)
+        execution.state.put_entry(execution.state.next_order(), entry)
 
 
-def count_late(core: Execution, task: Task, server_id: int, reason: str) -> None:
+def count_late(execution: Execution, task: Task, server_id: int, reason: str) -> None:
     """Penalise a late server: halve its credit, and lower its reputation."""
-    server = core.state.servers[server_id]
-    _store_credit(core, _halve_credit(core, replace(server, late=server.late + 1)), reason)
-    update_reputation(core, task, server_id, _LATE_FACTOR * task.offer.desired_ms)
+    server = execution.state.servers[server_id]
+    _store_credit(execution, _halve_credit(execution, replace(server, late=server.late + 1)), reason)
+    update_reputation(execution, task, server_id, _LATE_FACTOR * task.offer.desired_ms)
 
 
-def lose_dispute(core: Execution, server_id: int) -> None:
+def lose_dispute(execution: Execution, server_id: int) -> None:
     """Halve the credit of a server whose filed result lost an audit, and count the lost dispute."""
-    server = core.state.servers[server_id]
-    _store_credit(core, _halve_credit(core, replace(server, disputed=server.disputed + 1)), "LOST_DISPUTE")
+    server = execution.state.servers[server_id]
+    _store_credit(execution, _halve_credit(execution, replace(server, disputed=server.disputed + 1)), "LOST_DISPUTE")
 
 
-def free_room(core: Execution, server_id: int, weight: int) -> None:
-    server = core.state.servers[server_id]
-    core.state.put_server(replace(server, used=server.used - weight))
+def free_room(execution: Execution, server_id: int, weight: int) -> None:
+    server = execution.state.servers[server_id]
+    execution.state.put_server(replace(server, used=server.used - weight))
 
 
 # ---- money -----------------------------------------------------------------------------------------------------------
 
 
-def _reserve(core: Execution, offer: Offer, voucher: VoucherPart) -> None:
-    account = core.state.accounts[offer.ue]
-    core.put_account(
+def _reserve(execution: Execution, offer: Offer, voucher: VoucherPart) -> None:
+    account = execution.state.accounts[offer.ue]
+    execution.put_account(
         account._replace(
-            reserved=account.reserved + gas.max_task_cost(core, offer),
+            reserved=account.reserved + gas.max_task_cost(execution, offer),
             unfinished=account.unfinished + 1,
             voucher=voucher,
         )
     )
 
 
-def _release(core: Execution, offer: Offer, paid: int = 0) -> None:
+def _release(execution: Execution, offer: Offer, paid: int = 0) -> None:
     """Release the reservation of a finished voucher task, and deduct `paid` wei from the deposit.
 
     A payment can be attested before the deposit that funded it. The missing amount is kept as `shortfall`.
     """
-    account = core.state.accounts[offer.ue]
+    account = execution.state.accounts[offer.ue]
     balance = account.balance - paid
-    core.put_account(
+    execution.put_account(
         account._replace(
             balance=max(balance, 0),
             shortfall=account.shortfall + max(-balance, 0),
             spent=account.spent + paid,
-            reserved=account.reserved - gas.max_task_cost(core, offer),
+            reserved=account.reserved - gas.max_task_cost(execution, offer),
             unfinished=account.unfinished - 1,
         )
     )
 
 
-def _pay_from_lock(core: Execution, task: Task, paid: int) -> None:
+def _pay_from_lock(execution: Execution, task: Task, paid: int) -> None:
     """Deduct the chain's payment from the task's lock. The remainder becomes refundable at once."""
     key = lock_key(task.offer.ue, task.offer_id)
-    lock = core.state.locks.get(key)
+    lock = execution.state.locks.get(key)
     if lock is None:
         return
     remainder = max(lock.wei - paid, 0)
     if remainder:
-        core.state.put_lock(key, lock._replace(wei=remainder, deadline_s=0))
+        execution.state.put_lock(key, lock._replace(wei=remainder, deadline_s=0))
     else:
-        core.state.delete_lock(key)
-    core.emit(events.LockChanged(task.offer_id, lock.ue, to_u96(remainder), deadline_s=0))
+        execution.state.delete_lock(key)
+    execution.emit(events.LockChanged(task.offer_id, lock.ue, to_u96(remainder), deadline_s=0))
 
 
 # ---- opening and placing ---------------------------------------------------------------------------------------------
 
 
-def open_task(core: Execution, offer_id: bytes, offer: Offer, voucher: VoucherPart | None) -> None:
+def open_task(execution: Execution, offer_id: bytes, offer: Offer, voucher: VoucherPart | None) -> None:
     """Create an OPEN task from an admitted offer. If a voucher pays it, reserve its maximum cost."""
     if voucher is not None:
-        _reserve(core, offer, voucher)
-    core.state.put_task(Task(offer_id, offer, core.state.next_order(), core.now_ms))
-    core.state.meta = replace(core.state.meta, last_task_ms=core.now_ms)
-    core.emit(events.TaskOpened(offer_id, offer, to_u96(gas.max_task_cost(core, offer))))
+        _reserve(execution, offer, voucher)
+    execution.state.put_task(Task(offer_id, offer, execution.state.next_order(), execution.now_ms))
+    execution.state.meta = replace(execution.state.meta, last_task_ms=execution.now_ms)
+    execution.emit(events.TaskOpened(offer_id, offer, to_u96(gas.max_task_cost(execution, offer))))
 
 
-def assign(core: Execution, task: Task, executor: int, round_: int, weight: int, expected_ms: int) -> None:
+def assign(execution: Execution, task: Task, executor: int, round_: int, weight: int, expected_ms: int) -> None:
     """OPEN -> ASSIGNED. A task is reassigned only once, so a reopened one gets a `file_by_ms` of 0, meaning never."""
-    params = core.params
-    file_by_ms = 0 if task.reopened else core.now_ms + expected_ms + params.slack_ms + params.file_ms
-    server = core.state.servers[executor]
-    core.state.put_server(replace(server, used=server.used + weight))
-    core.state.put_task(
+    params = execution.params
+    file_by_ms = 0 if task.reopened else execution.now_ms + expected_ms + params.slack_ms + params.file_ms
+    server = execution.state.servers[executor]
+    execution.state.put_server(replace(server, used=server.used + weight))
+    execution.state.put_task(
         replace(
             task,
             state=TaskState.ASSIGNED,
             executor=executor,
             round=round_,
-            assigned_ms=core.now_ms,
+            assigned_ms=execution.now_ms,
             expected_ms=expected_ms,
             file_by_ms=file_by_ms,
             weight=weight,
@@ -225,30 +225,32 @@ def assign(core: Execution, task: Task, executor: int, round_: int, weight: int,
     )
     closes_ms = task.offer.deadline_ms + params.file_ms
     due_ms = min(file_by_ms or closes_ms, closes_ms)
-    core.emit(events.TaskAssigned(task.offer_id, executor, round_, expected_ms, due_ms, weight))
+    execution.emit(events.TaskAssigned(task.offer_id, executor, round_, expected_ms, due_ms, weight))
 
 
-def can_reassign(core: Execution, task: Task, without: int) -> bool:
+def can_reassign(execution: Execution, task: Task, without: int) -> bool:
     """Whether a live server other than `without` could take the task in the next round."""
-    candidate = core.as_open(replace(task, excluded=(*task.excluded, without)))
-    sellers = {seller.id: seller for seller in core.sellers()}
+    candidate = execution.as_open(replace(task, excluded=(*task.excluded, without)))
+    sellers = {seller.id: seller for seller in execution.sellers()}
     source = sellers.get(candidate.source)
-    round_close_ms = core.now_ms + core.params.proposal_ms
+    round_close_ms = execution.now_ms + execution.params.proposal_ms
     return any(
-        pair_ok(candidate, seller, source, now_ms=round_close_ms, slack_ms=core.params.slack_ms, room=room_of(seller))
+        pair_ok(
+            candidate, seller, source, now_ms=round_close_ms, slack_ms=execution.params.slack_ms, room=room_of(seller)
+        )
         for seller in sellers.values()
     )
 
 
-def reopen(core: Execution, task: Task, reason: str, *, accused: bool = False) -> None:
+def reopen(execution: Execution, task: Task, reason: str, *, accused: bool = False) -> None:
     """ASSIGNED -> OPEN, at most once per task. The executor is excluded from the task and stops being live.
 
     `accused` means that the executor blamed the task's input or module.
     """
     executor = task.executor
     assert executor is not None
-    free_room(core, executor, task.weight)
-    core.state.put_task(
+    free_room(execution, executor, task.weight)
+    execution.state.put_task(
         replace(
             task,
             state=TaskState.OPEN,
@@ -262,49 +264,51 @@ def reopen(core: Execution, task: Task, reason: str, *, accused: bool = False) -
             accused=executor if accused else None,
         )
     )
-    core.emit(events.TaskReopened(task.offer_id, executor, Reason(reason, task.offer_id.hex(), (executor,))))
-    mark_not_live(core, executor, "REOPENED", task.offer_id.hex())
+    execution.emit(events.TaskReopened(task.offer_id, executor, Reason(reason, task.offer_id.hex(), (executor,))))
+    mark_not_live(execution, executor, "REOPENED", task.offer_id.hex())
 
 
 # ---- ends ------------------------------------------------------------------------------------------------------------
 
 
-def end_unpaid(core: Execution, task: Task, state: TaskState, reason: Reason) -> None:
+def end_unpaid(execution: Execution, task: Task, state: TaskState, reason: Reason) -> None:
     """End the task without pay. It becomes REFUNDED at once, or stays in `state` until the chain refunds its lock."""
     offer = task.offer
-    core.emit(events.TaskEnded(task.offer_id, state, reason))
+    execution.emit(events.TaskEnded(task.offer_id, state, reason))
     if is_paid_by_lock(offer):
-        refunded = lock_key(offer.ue, task.offer_id) not in core.state.locks
+        refunded = lock_key(offer.ue, task.offer_id) not in execution.state.locks
     else:
-        _release(core, offer)
+        _release(execution, offer)
         refunded = True
     if refunded:
-        core.emit(events.TaskRefunded(task.offer_id, to_u96(gas.max_task_cost(core, offer))))
-    core.state.put_task(
-        replace(task, state=TaskState.REFUNDED if refunded else state, cause=state, reason=reason, ended_ms=core.now_ms)
+        execution.emit(events.TaskRefunded(task.offer_id, to_u96(gas.max_task_cost(execution, offer))))
+    execution.state.put_task(
+        replace(
+            task, state=TaskState.REFUNDED if refunded else state, cause=state, reason=reason, ended_ms=execution.now_ms
+        )
     )
 
 
-def finalise(core: Execution, task: Task, penalties: tuple[events.PenaltyPart, ...] = ()) -> None:
+def finalise(execution: Execution, task: Task, penalties: tuple[events.PenaltyPart, ...] = ()) -> None:
     """DONE -> FINAL: the task is to be paid, and its executor's credit grows by the fuel used."""
     result, executor = task.result, task.executor
     assert result is not None
     assert executor is not None
-    server = core.state.servers[executor]
+    server = execution.state.servers[executor]
     credit = min(server.credit + result.filing.fuel_used, U48_MAX)
     server = replace(server, done=server.done + 1)
     if credit != server.credit:
-        _store_credit(core, replace(server, credit=credit), "DONE")
+        _store_credit(execution, replace(server, credit=credit), "DONE")
     else:
-        core.state.put_server(server)
+        execution.state.put_server(server)
     amount = price_of(task.offer, result.filing.fuel_used)
-    source_share, executor_share = payment_shares(core, task)
-    update_reputation(core, task, executor, measured_ms(task), line=True, penalties=penalties)
-    core.state.put_task(replace(task, state=TaskState.FINAL, ended_ms=core.now_ms))
-    core.emit(events.TaskFinal(task.offer_id, to_u96(amount), to_u96(source_share), to_u96(executor_share)))
+    source_share, executor_share = payment_shares(execution, task)
+    update_reputation(execution, task, executor, measured_ms(task), line=True, penalties=penalties)
+    execution.state.put_task(replace(task, state=TaskState.FINAL, ended_ms=execution.now_ms))
+    execution.emit(events.TaskFinal(task.offer_id, to_u96(amount), to_u96(source_share), to_u96(executor_share)))
 
 
-def pay_auditors(core: Execution, task: Task, auditors: Sequence[int]) -> None:
+def pay_auditors(execution: Execution, task: Task, auditors: Sequence[int]) -> None:
     """Charge the UE for disputing a correct result: each auditor gets the price of its run.
 
     The total is capped at the unused part of the task's fuel limit. A task paid by lock pays no auditors, because the
@@ -314,27 +318,29 @@ def pay_auditors(core: Execution, task: Task, auditors: Sequence[int]) -> None:
     fuel_used = task.result.filing.fuel_used
     fuel = 0 if is_paid_by_lock(task.offer) else min(fuel_used, (task.offer.fuel_limit - fuel_used) // len(auditors))
     if fuel:
-        core.state.disputes.put(task.offer_id, DisputeRecord(tuple((auditor, fuel) for auditor in auditors)))
+        execution.state.disputes.put(task.offer_id, DisputeRecord(tuple((auditor, fuel) for auditor in auditors)))
         wei = to_u96(price_of(task.offer, fuel))
         pays = tuple(events.AuditorPay(auditor, wei) for auditor in auditors)
-        core.emit(events.AuditorsPaid(task.offer_id, pays))
+        execution.emit(events.AuditorsPaid(task.offer_id, pays))
 
 
-def task_cost(core: Execution, task: Task) -> Wei:
+def task_cost(execution: Execution, task: Task) -> Wei:
     """The amount that the UE pays for a task with a result, including auditors' pay and excluding gas."""
     assert task.result is not None
-    dispute = core.state.disputes.get(task.offer_id)
+    dispute = execution.state.disputes.get(task.offer_id)
     audit_fuel = sum(fuel for _, fuel in dispute.auditor_fuel) if dispute else 0
     return price_of(task.offer, task.result.filing.fuel_used + audit_fuel)
 
 
-def payment_shares(core: Execution, task: Task) -> tuple[Wei, Wei]:
+def payment_shares(execution: Execution, task: Task) -> tuple[Wei, Wei]:
     """Return the source's and the executor's share of the payment.
 
     The source is the server that the UE uploaded the input to. It gets nothing if it withheld the input.
     """
     assert task.result is not None
-    source_share, executor_share = split(price_of(task.offer, task.result.filing.fuel_used), core.params.lambda_bps)
+    source_share, executor_share = split(
+        price_of(task.offer, task.result.filing.fuel_used), execution.params.lambda_bps
+    )
     return (Wei(0), Wei(source_share + executor_share)) if task.input_withheld else (source_share, executor_share)
 
 
@@ -344,49 +350,46 @@ def measured_ms(task: Task) -> int:
     return max(1, task.result.done_ms - task.assigned_ms)
 
 
-def certify(core: Execution, task: Task) -> None:
+def certify(execution: Execution, task: Task) -> None:
     """FINAL -> CERTIFIED."""
-    core.state.put_task(replace(task, state=TaskState.CERTIFIED))
+    execution.state.put_task(replace(task, state=TaskState.CERTIFIED))
 
 
-def settle(core: Execution, task: Task, batch_id: int) -> None:
+def settle(execution: Execution, task: Task, batch_id: int) -> None:
     """CERTIFIED -> SETTLED: the chain paid the task."""
-    paid = Wei(task_cost(core, task) + gas.fee_per_task(core))
+    paid = Wei(task_cost(execution, task) + gas.fee_per_task(execution))
     if is_paid_by_lock(task.offer):
-        _pay_from_lock(core, task, paid)
+        _pay_from_lock(execution, task, paid)
     else:
-        _release(core, task.offer, paid)
-    core.state.put_task(replace(task, state=TaskState.SETTLED))
-    core.emit(
-        events.TaskSettled(task.offer_id, batch_id, to_u96(paid), to_u96(gas.max_task_cost(core, task.offer) - paid))
+        _release(execution, task.offer, paid)
+    execution.state.put_task(replace(task, state=TaskState.SETTLED))
+    execution.emit(
+        events.TaskSettled(
+            task.offer_id, batch_id, to_u96(paid), to_u96(gas.max_task_cost(execution, task.offer) - paid)
+        )
     )
 
 
-def requeue(core: Execution, task: Task, batch_id: int) -> None:
+def requeue(execution: Execution, task: Task, batch_id: int) -> None:
     """CERTIFIED -> FINAL: the chain skipped the task, and a later batch can pay it."""
     assert task.executor is not None
-    entry = Entry(task.offer_id, task.executor, desired_ms=0, actual_ms=0, line=True, queued_ms=core.now_ms)
-    core.state.put_entry(core.state.next_order(), entry)
-    core.state.put_task(replace(task, state=TaskState.FINAL, ended_ms=core.now_ms, batch=0))
-    core.emit(events.TaskRequeued(task.offer_id, batch_id))
+    entry = Entry(task.offer_id, task.executor, desired_ms=0, actual_ms=0, line=True, queued_ms=execution.now_ms)
+    execution.state.put_entry(execution.state.next_order(), entry)
+    execution.state.put_task(replace(task, state=TaskState.FINAL, ended_ms=execution.now_ms, batch=0))
+    execution.emit(events.TaskRequeued(task.offer_id, batch_id))
 
 
-def mark_refunded(core: Execution, task: Task) -> None:
+def mark_refunded(execution: Execution, task: Task) -> None:
     """Mark an unpaid task as REFUNDED, after the chain has refunded its lock."""
-    core.state.put_task(replace(task, state=TaskState.REFUNDED))
-    core.emit(events.TaskRefunded(task.offer_id, to_u96(gas.max_task_cost(core, task.offer))))
+    execution.state.put_task(replace(task, state=TaskState.REFUNDED))
+    execution.emit(events.TaskRefunded(task.offer_id, to_u96(gas.max_task_cost(execution, task.offer))))
 
 
-def delete_old_tasks(core: Execution) -> None:
+def delete_old_tasks(execution: Execution) -> None:
     """Delete finished tasks some time after their deadline. By then the deadline prevents a replay of the offer."""
-    retention_ms = core.params.keep_ms if core.version < 2 else min(core.params.keep_ms, MAX_RETENTION_MS)
-    while (offer_id := core.state.ends.pop_due(core.now_ms - retention_ms - 1)) is not None:
-        core.state.delete_task(offer_id)
-        core.emit(events.TaskForgotten(offer_id))
-
-
-not_live = mark_not_live  # former name, kept for users' code
-reputation = update_reputation  # former name, kept for users' code
-another_pair_ok = can_reassign  # former name, kept for users' code
-lock_refunded = mark_refunded  # former name, kept for users' code
-forget = delete_old_tasks  # former name, kept for users' code
+    retention_ms = (
+        execution.params.keep_ms if execution.version < 2 else min(execution.params.keep_ms, MAX_RETENTION_MS)
+    )
+    while (offer_id := execution.state.ends.pop_due(execution.now_ms - retention_ms - 1)) is not None:
+        execution.state.delete_task(offer_id)
+        execution.emit(events.TaskForgotten(offer_id))

@@ -5,9 +5,9 @@ A round opens if some task can be placed, and its instance is then fixed. The bu
 - Otherwise it takes proposals for `proposal_ms`, or until each validator has an accepted one.
 - Between two rounds that take proposals, at least `round_ms` pass.
 
-`book` is a `RoundCache`, `outlook` a `PlacementCache`. In a `rules.Table`, j is a task's index and i a server's; `T`
-holds durations and `W` values. A voter is a validator that has proposed; a seller, a live server with its advert. Room
-is the fuel that a server can still take on; a task uses up its weight of it. The source is the server with the input.
+In a `rules.Table`, j is a task's index and i a server's; `T` holds durations and `W` values. A voter is a validator
+that has proposed; a seller, a live server with its advert. Room is the fuel that a server can still take on; a task
+uses up its weight of it. The source is the server with the input.
 """
 
 from collections.abc import Sequence
@@ -71,19 +71,21 @@ class PlacementCache:
         self._cache_key: tuple[object, ...] = ()
         self._cache: dict[bytes, tuple[Task, tuple[tuple[int, int], ...]]] = {}
 
-    def renew(self, core: Execution, sellers: Sequence[LiveServer]) -> None:
+    def drop_if_stale(self, execution: Execution, sellers: Sequence[LiveServer]) -> None:
         """Clear the cache if the adverts or the bans have changed, or if most of its entries are stale."""
         terms = tuple((s.id, s.speed, s.ask, s.uplink, s.forward) for s in sellers)
-        cache_key = (terms, *core.state.bans.ordered())
-        if cache_key != self._cache_key or len(self._cache) > 2 * len(core.state.open) + 64:
+        cache_key = (terms, *execution.state.bans.ordered())
+        if cache_key != self._cache_key or len(self._cache) > 2 * len(execution.state.open) + 64:
             self._cache_key, self._cache = cache_key, {}
 
-    def options(self, core: Execution, task: Task, sellers: Sequence[LiveServer]) -> tuple[tuple[int, int], ...]:
+    def servers_for(
+        self, execution: Execution, task: Task, sellers: Sequence[LiveServer]
+    ) -> tuple[tuple[int, int], ...]:
         """Return (index in `sellers`, milliseconds needed) for each server that could take the task."""
         cached_task, cached_options = self._cache.get(task.offer_id, (None, ()))
         if cached_task is task:  # records are immutable, so the same object means an unchanged task
             return cached_options
-        open_task = core.as_open(task)
+        open_task = execution.as_open(task)
         source = next((seller for seller in sellers if seller.id == open_task.source), None)
         options = tuple(
             (index, rules.pair_ms(open_task, seller, source))
@@ -96,24 +98,22 @@ class PlacementCache:
         self._cache[task.offer_id] = (task, options)
         return options
 
-    chances = options  # former name, kept for users' code
-
 
 def placeable(
-    core: Execution, outlook: PlacementCache, opening_ms: int, most: int = rules.MAX_ROUND_TASKS
+    execution: Execution, placements: PlacementCache, opening_ms: int, most: int = rules.MAX_ROUND_TASKS
 ) -> tuple[list[OpenTask], list[LiveServer]]:
     """Return the first `most` tasks that a round opening at `opening_ms` could place, and the live servers."""
-    sellers = core.sellers()
+    sellers = execution.sellers()
     rooms = [(rules.slot_weight(seller), rules.room_of(seller)) for seller in sellers]
     if all(room < max(1, min_weight) for min_weight, room in rooms):  # a task weighs at least one slot's share
         return [], sellers
-    outlook.renew(core, sellers)
-    start_ms = opening_ms + core.params.proposal_ms + core.params.slack_ms
+    placements.drop_if_stale(execution, sellers)
+    start_ms = opening_ms + execution.params.proposal_ms + execution.params.slack_ms
     tasks: list[OpenTask] = []
     count_by_ue: dict[bytes, int] = {}
-    for _, offer_id in core.state.open:
-        task = core.state.tasks[offer_id]
-        options = outlook.options(core, task, sellers)
+    for _, offer_id in execution.state.open:
+        task = execution.state.tasks[offer_id]
+        options = placements.servers_for(execution, task, sellers)
         if not options:
             continue
         offer = task.offer
@@ -122,7 +122,7 @@ def placeable(
         for index, time_ms in options:
             min_weight, room = rooms[index]  # the task's weight is the larger of `min_weight` and its fuel limit
             if offer.fuel_limit <= room and min_weight <= room and start_ms + time_ms <= offer.deadline_ms:
-                tasks.append(core.as_open(task))
+                tasks.append(execution.as_open(task))
                 count_by_ue[offer.ue] = count_by_ue.get(offer.ue, 0) + 1
                 break
         if len(tasks) == most:
@@ -130,102 +130,102 @@ def placeable(
     return tasks, sellers
 
 
-def open_round(core: Execution, outlook: PlacementCache) -> RoundCache | None:
+def open_round(execution: Execution, placements: PlacementCache) -> RoundCache | None:
     """Open a round if one is due. Return its `RoundCache` if the round stays open for proposals.
 
     Since rules version 2 a round closes at once if greedy's plan is unbeatable and no policy is preferred. Such rounds
     do not wait for `round_ms`. A round's size is limited, so the loop opens further rounds for the tasks that are left.
     """
-    params = core.params
-    is_due = core.now_ms >= core.state.meta.last_close_ms + params.round_ms
-    always_propose = core.version < 2 or bool(params.prefer)  # `prefer` names a policy whose proposals always win
-    while (is_due or not always_propose) and (instance := _next_instance(core, outlook)) is not None:
+    params = execution.params
+    is_due = execution.now_ms >= execution.state.meta.last_close_ms + params.round_ms
+    always_propose = execution.version < 2 or bool(params.prefer)  # `prefer` names a policy whose proposals always win
+    while (is_due or not always_propose) and (instance := _next_instance(execution, placements)) is not None:
         round_cache = build_round_cache(instance)
         takes_proposals = always_propose or not rules.is_unbeatable(round_cache.table, round_cache.greedy)
         if takes_proposals and not is_due:
             return None
-        core.state.meta = replace(core.state.meta, round=instance.round)
-        core.state.round = RoundRecord(instance, opened_ms=core.now_ms, closes_ms=instance.now_ms)
-        core.emit(events.RoundOpened(instance, round_cache.digest, instance.now_ms))
+        execution.state.meta = replace(execution.state.meta, round=instance.round)
+        execution.state.round = RoundRecord(instance, opened_ms=execution.now_ms, closes_ms=instance.now_ms)
+        execution.emit(events.RoundOpened(instance, round_cache.digest, instance.now_ms))
         if takes_proposals:
             return round_cache
-        close_round(core, round_cache)
+        close_round(execution, round_cache)
     return None
 
 
-def _next_instance(core: Execution, placement_cache: PlacementCache) -> RoundInstance | None:
+def _next_instance(execution: Execution, placement_cache: PlacementCache) -> RoundInstance | None:
     """The instance of a round that opens now (its `now_ms` is the close); None if a round is open or no task fits."""
-    state, params = core.state, core.params
+    state, params = execution.state, execution.params
     if state.round is not None or not state.open or not state.placement_dirty:
         return None
-    tasks, sellers = placeable(core, placement_cache, core.now_ms)
+    tasks, sellers = placeable(execution, placement_cache, execution.now_ms)
     state.placement_dirty = bool(tasks)  # False skips this search until a change could allow a placement
     if not tasks:
         return None
     return RoundInstance(
-        state.meta.round + 1, core.now_ms + params.proposal_ms, params.slack_ms, tuple(tasks), tuple(sellers)
+        state.meta.round + 1, execution.now_ms + params.proposal_ms, params.slack_ms, tuple(tasks), tuple(sellers)
     )
 
 
-def next_opening_ms(core: Execution, outlook: PlacementCache) -> int | None:
+def next_opening_ms(execution: Execution, placements: PlacementCache) -> int | None:
     """The time when the next round opens if no transaction arrives; None if a round is open or no task can be placed.
 
     Waiting does not make a task placeable, because deadlines only come closer. The caller handles the two exceptions: a
     ban expires, or a server's credit (the fuel that it may hold), lowered after a fault, is restored.
     """
-    if core.state.round is not None or not core.state.open or not core.state.placement_dirty:
+    if execution.state.round is not None or not execution.state.open or not execution.state.placement_dirty:
         return None
-    opening_ms = core.state.meta.last_close_ms + core.params.round_ms
-    tasks, _ = placeable(core, outlook, opening_ms, most=1)
-    core.state.placement_dirty = bool(tasks)
+    opening_ms = execution.state.meta.last_close_ms + execution.params.round_ms
+    tasks, _ = placeable(execution, placements, opening_ms, most=1)
+    execution.state.placement_dirty = bool(tasks)
     return opening_ms if tasks else None
 
 
 # ---- proposals -------------------------------------------------------------------------------------------------------
 
 
-def _accepted_voters(core: Execution) -> list[Voter]:
+def _accepted_voters(execution: Execution) -> list[Voter]:
     """Validators with an accepted proposal, in ledger order."""
-    return sorted((v for v in core.state.voters.values() if v.pairs is not None), key=lambda v: v.order)
+    return sorted((v for v in execution.state.voters.values() if v.pairs is not None), key=lambda v: v.order)
 
 
-def try_proposal(core: Execution, book: RoundCache | None, server: int, allocation: Allocation) -> int:
+def try_proposal(execution: Execution, round_cache: RoundCache | None, server: int, allocation: Allocation) -> int:
     """Check a proposal without recording it, and return its value. Raises Refusal if the round would not accept it."""
-    if book is None:
+    if round_cache is None:
         raise rules.Refusal(Code.NO_ROUND)
-    voter = core.state.voters.get(server) or Voter(server)
+    voter = execution.state.voters.get(server) or Voter(server)
     rules.require(voter.pairs is None, Code.ALREADY_ACCEPTED)
     rules.require(voter.tries < MAX_TRIES, Code.TOO_MANY_TRIES, MAX_TRIES)
-    plans: dict[int, rules.Pairs] = {v.server: v.pairs for v in _accepted_voters(core) if v.pairs is not None}
+    plans: dict[int, rules.Pairs] = {v.server: v.pairs for v in _accepted_voters(execution) if v.pairs is not None}
     return rules.check_proposal(
-        book.table,
-        book.digest,
+        round_cache.table,
+        round_cache.digest,
         allocation,
-        greedy_value=book.greedy.value,
-        floor_bps=core.params.floor_bps,
+        greedy_value=round_cache.greedy.value,
+        floor_bps=execution.params.floor_bps,
         accepted=plans,
     )
 
 
-def propose(core: Execution, book: RoundCache | None, server: int, allocation: Allocation) -> None:
+def propose(execution: Execution, round_cache: RoundCache | None, server: int, allocation: Allocation) -> None:
     """Accept a proposal or raise Refusal. Either uses up one of the validator's tries, except for `_FREE_REFUSALS`."""
     try:
-        value = try_proposal(core, book, server, allocation)
+        value = try_proposal(execution, round_cache, server, allocation)
     except rules.Refusal as refusal:
-        round_ = core.state.round
+        round_ = execution.state.round
         if round_ is not None and refusal.code not in _FREE_REFUSALS:
-            voter = core.state.voters.get(server) or Voter(server)
+            voter = execution.state.voters.get(server) or Voter(server)
             part = events.RefusedPart(server, allocation.policy[: rules.MAX_POLICY_OCTETS], refusal.reason)
-            core.state.voters.put(server, replace(voter, tries=voter.tries + 1, refused=(*voter.refused, part)))
-            core.emit(events.ProposalRefused(round_.instance.round, server, part.policy, refusal.reason))
+            execution.state.voters.put(server, replace(voter, tries=voter.tries + 1, refused=(*voter.refused, part)))
+            execution.emit(events.ProposalRefused(round_.instance.round, server, part.policy, refusal.reason))
         raise
-    voter = core.state.voters.get(server) or Voter(server)
-    core.state.voters.put(
+    voter = execution.state.voters.get(server) or Voter(server)
+    execution.state.voters.put(
         server,
         replace(
             voter,
             tries=voter.tries + 1,
-            order=core.state.next_order(),
+            order=execution.state.next_order(),
             pairs=allocation.pairs,
             value=to_u128(value),
             bound=allocation.bound,
@@ -233,7 +233,7 @@ def propose(core: Execution, book: RoundCache | None, server: int, allocation: A
             solver_ms=allocation.solver_ms,
         ),
     )
-    core.emit(
+    execution.emit(
         events.ProposalAccepted(
             allocation.round,
             server,
@@ -259,66 +259,72 @@ class _Candidate(NamedTuple):
     voter: Voter | None
 
 
-def close_due(core: Execution) -> bool:
-    round_ = core.state.round
-    return round_ is not None and (core.now_ms >= round_.closes_ms or len(_accepted_voters(core)) >= core.validators)
+def close_due(execution: Execution) -> bool:
+    round_ = execution.state.round
+    return round_ is not None and (
+        execution.now_ms >= round_.closes_ms or len(_accepted_voters(execution)) >= execution.validators
+    )
 
 
-def _drop_stale_pairs(core: Execution, table: rules.Table, pairs: rules.Pairs) -> rules.Plan:
+def _drop_stale_pairs(execution: Execution, table: rules.Table, pairs: rules.Pairs) -> rules.Plan:
     """Return the plan without the tasks that are no longer OPEN or can no longer meet their deadline."""
     valid_pairs = []
     for j, server in pairs:
         open_task = table.instance.tasks[j]
-        task = core.state.tasks.get(open_task.offer_id)
-        done_ms = core.now_ms + table.T[j][table.place[server]] + core.params.slack_ms
+        task = execution.state.tasks.get(open_task.offer_id)
+        done_ms = execution.now_ms + table.T[j][table.place[server]] + execution.params.slack_ms
         if task is not None and task.state == TaskState.OPEN and done_ms <= open_task.deadline_ms:
             valid_pairs.append((j, server))
     return rules.Plan(tuple(valid_pairs), rules.plan_value(table, valid_pairs))
 
 
-def _candidates(core: Execution, round_cache: RoundCache) -> list[_Candidate]:
+def _candidates(execution: Execution, round_cache: RoundCache) -> list[_Candidate]:
     """Greedy first, then the accepted proposals in ledger order."""
     plans: list[tuple[int | None, str, rules.Pairs, Voter | None]] = [(None, GREEDY, round_cache.greedy.pairs, None)]
-    plans += [(v.server, v.policy, v.pairs, v) for v in _accepted_voters(core) if v.pairs is not None]
+    plans += [(v.server, v.policy, v.pairs, v) for v in _accepted_voters(execution) if v.pairs is not None]
     candidates = []
     for server, policy, pairs, voter in plans:
-        plan = _drop_stale_pairs(core, round_cache.table, pairs)
+        plan = _drop_stale_pairs(execution, round_cache.table, pairs)
         candidates.append(_Candidate(server, policy, plan, len(pairs) - len(plan.pairs), voter))
     return candidates
 
 
-def _pick_winner(core: Execution, candidates: Sequence[_Candidate]) -> _Candidate:
+def _pick_winner(execution: Execution, candidates: Sequence[_Candidate]) -> _Candidate:
     """Pick the winning plan. The criteria, in order: preferred policy, higher value, more pairs, earlier candidate."""
 
     def rank(candidate: _Candidate) -> tuple[bool, int, int]:
-        preferred = candidate.server is not None and bool(core.params.prefer) and candidate.policy == core.params.prefer
+        preferred = (
+            candidate.server is not None
+            and bool(execution.params.prefer)
+            and candidate.policy == execution.params.prefer
+        )
         return preferred, candidate.plan.value, len(candidate.plan.pairs)
 
     return max(candidates, key=rank)  # of equal ones, `max` returns the first
 
 
-def close_round(core: Execution, book: RoundCache) -> None:
+def close_round(execution: Execution, round_cache: RoundCache) -> None:
     """Close the open round and assign tasks according to the winning plan."""
-    round_, table = core.state.round, book.table
+    round_, table = execution.state.round, round_cache.table
     assert round_ is not None
-    candidates = _candidates(core, book)
-    winner = _pick_winner(core, candidates)
-    at_once = round_.opened_ms == core.now_ms
-    core.emit(_closed_event(core, table, candidates, winner, at_once=at_once))
+    candidates = _candidates(execution, round_cache)
+    winner = _pick_winner(execution, candidates)
+    at_once = round_.opened_ms == execution.now_ms
+    execution.emit(_closed_event(execution, table, candidates, winner, at_once=at_once))
     for j, server in winner.plan.pairs:
         i = table.place[server]
-        task = core.state.tasks[table.instance.tasks[j].offer_id]
-        assign(core, task, server, round_.instance.round, table.weight[j][i], table.T[j][i])
-    for server in core.state.voters.ordered():
-        core.state.voters.delete(server)
-    core.state.round = None
+        task = execution.state.tasks[table.instance.tasks[j].offer_id]
+        assign(execution, task, server, round_.instance.round, table.weight[j][i], table.T[j][i])
+    for server in execution.state.voters.ordered():
+        execution.state.voters.delete(server)
+    execution.state.round = None
     if not at_once:
-        core.state.meta = replace(core.state.meta, last_close_ms=core.now_ms)
-    core.state.placement_dirty = True
+        execution.state.meta = replace(execution.state.meta, last_close_ms=execution.now_ms)
+    execution.state.placement_dirty = True
 
 
 def _closed_event(
-    core: Execution, table: rules.Table, candidates: Sequence[_Candidate], winner: _Candidate, *, at_once: bool
+    execution: Execution, table: rules.Table, candidates: Sequence[_Candidate], winner: _Candidate, *, at_once: bool
 ) -> events.RoundClosed:
     """Build the event that reports the round's winner and how the other plans compare."""
     bounds = [int.from_bytes(c.voter.bound, "big") for c in candidates if c.voter and c.voter.bound is not None]
@@ -341,7 +347,7 @@ def _closed_event(
         to_u128(min(valid_bounds)) if valid_bounds else None,
         len(bounds) - len(valid_bounds),
         accepted,
-        tuple(part for voter in core.state.voters.values() for part in voter.refused),
+        tuple(part for voter in execution.state.voters.values() for part in voter.refused),
         _explain_choices(table, winner.plan.pairs),
     )
 
@@ -392,8 +398,3 @@ def _why_not_chosen(table: rules.Table, j: int, server: int, chosen_value: int |
     if weight > room_left[i]:
         return Reason("ROOM_TAKEN", "", (weight, max(0, room_left[i])))
     return Reason("NOT_CHOSEN", "", (pair_value // rules.GWEI,))
-
-
-Book = RoundCache  # former name, kept for users' code
-Outlook = PlacementCache  # former name, kept for users' code
-open_book = build_round_cache  # former name, kept for users' code

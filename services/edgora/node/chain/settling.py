@@ -176,7 +176,7 @@ class Settle:
         locks = {bytes(lock_key(lock.ue, lock.offer)): lock for lock in refundable_locks(member.market, chain_s)}
         self._refund_turns.keep_only(locks)
         for key, lock in locks.items():
-            first = int.from_bytes(key[:8], "big") % member.market.core.validators  # the same on all validators
+            first = int.from_bytes(key[:8], "big") % member.market.execution.validators  # the same on all validators
             our_turn = self._refund_turns.is_our_turn(key, first, self._chain.block_ms)
             if our_turn and now - self._sent_ms.get(key, 0) >= RESEND_MS:
                 self._sent_ms[key] = now

@@ -15,13 +15,10 @@ import contextlib
 import logging
 import secrets
 from pathlib import Path
-from typing import Any
 
 from edgora.adapters.disk.sqlite_store import SqliteStore
 from edgora.adapters.disk.wal_files import DataDirectory, WalFiles, is_log_complete, mark_log_complete, write_file
 from edgora.adapters.links.transport import Identity
-from edgora.crypto.links import LinkKey
-from edgora.crypto.sign import SigningKey
 from edgora.ledger.config import LedgerConfig, genesis_header, params_of
 from edgora.ledger.effects import DurableState, VotingStatus
 from edgora.ledger.replica import Replica
@@ -30,7 +27,6 @@ from edgora.node.consensus.driver import Driver
 from edgora.node.consensus.local_consensus import LocalConsensus
 from edgora.ports.clock import Clock
 from edgora.ports.transport import Transport
-from edgora.released import accepts_former_call
 from edgora.wire.consortium.genesis import Genesis, GenesisValidator
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Broken, Refused, Unavailable
@@ -60,22 +56,6 @@ class ConsensusNode:
     consensus: LocalConsensus
     store: SqliteStore
 
-    def _from_keys(  # the old signature of `__init__`; `accepts_former_call` sends such calls here
-        self,
-        genesis: Genesis,
-        index: int,
-        signing_key: SigningKey,
-        link_key: LinkKey,
-        data_dir: Path,
-        transport: Transport,
-        clock: Clock,
-        application: Application,
-        **options: Any,
-    ) -> None:
-        identity = Identity(genesis, index, signing_key, link_key)
-        ConsensusNode.__init__(self, identity, data_dir, transport, clock, application, **options)
-
-    @accepts_former_call(_from_keys)
     def __init__(
         self,
         identity: Identity,

@@ -41,12 +41,11 @@ from edgora.ports.consensus import Admission, CheckpointView, PeerHandler, ViewS
 from edgora.ports.log import Log
 from edgora.ports.store import BlockStore
 from edgora.ports.transport import Transport
-from edgora.released import accepts_former_keywords
 from edgora.wire.errors import EdgoraError, Unavailable, WireError
 from edgora.wire.ledger.blocks import SignedTx
 from edgora.wire.ledger.pbft import TrafficClass, decode_message, encode_message, traffic_class
 
-__all__ = ["Core", "Driver", "StateMachine"]
+__all__ = ["Driver", "StateMachine"]
 
 _log = logging.getLogger(__name__)
 
@@ -180,7 +179,6 @@ class Driver:
 
     # ---- inputs ------------------------------------------------------------------------------------------------------
 
-    @accepts_former_keywords(lane="traffic")
     async def received(self, peer: int, traffic: TrafficClass, data: bytes) -> None:
         await self._inbox.put_frame(peer, traffic, data)
 
@@ -390,6 +388,3 @@ def _admission_reason(answer: Answer) -> str:
         return ""
     code = answer.reason.upper()
     return "LANE_GAP" if code == "GAP" else code
-
-
-Core = StateMachine  # former name, kept for users' code

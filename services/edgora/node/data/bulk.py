@@ -173,7 +173,7 @@ class Bulk:
         servers that hold the result and the number needed. The method retries until it succeeds or is cancelled.
         """
         await self.put(StorageArea.RESULTS, result.offer_id, encode(result), durable=False)
-        needed = self._member.market.core.f + 1
+        needed = self._member.market.execution.f + 1
         confirmations: dict[int, HeldPart] = {}
         while True:
             await self._request_holds(result, confirmations, needed, on_progress)

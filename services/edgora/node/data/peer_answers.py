@@ -28,7 +28,7 @@ from edgora.wire.errors import EdgoraError, NotFound, Refused, TooLarge, Unavail
 from edgora.wire.market.transactions import Held, TaskState
 from edgora.wire.tasks import peer
 
-__all__ = ["Holds", "PeerAnswers"]
+__all__ = ["PeerAnswers"]
 
 T = TypeVar("T")
 AUTHORIZATION_WAIT_S = 2.0
@@ -187,6 +187,3 @@ class PeerAnswers:
         if request.offset + peer.CHUNK < len(sealed):  # more chunks follow
             self._outgoing_results[offer_id, caller] = transfer
         return peer.ResultAnswer(len(sealed), sealed[request.offset : request.offset + peer.CHUNK], code, digest)
-
-
-Holds = PeerAnswers  # former name, kept for users' code

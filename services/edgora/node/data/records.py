@@ -66,9 +66,6 @@ class NodeKeys:
                     fix="use the key that the genesis document was made from",
                 )
 
-    def document(self, network_url: str, public_url: str) -> ServerMetadata:  # only kept for users' code
-        return self.documents(network_url, public_url)[0]
-
     def documents(self, network_url: str, public_url: str) -> Sequence[ServerMetadata]:
         """Return a key document (URLs and public keys) for the current sealing key, then one for each retired key.
 

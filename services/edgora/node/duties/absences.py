@@ -36,9 +36,9 @@ class AbsenceDuty:
         while True:
             member = self._member
             # Version 1 of the market's rules has no ABSENT.
-            if member.market.version >= 2 and any(member.market.core.state.assigned):
+            if member.market.version >= 2 and any(member.market.execution.state.assigned):
                 for voter in (await self._consensus.status()).voters:
-                    server = member.market.core.state.signers.get(voter.address)
+                    server = member.market.execution.state.signers.get(voter.address)
                     if server is not None and _is_absent(voter):
                         await self._report(Absent(server))
             await asyncio.sleep(POLL_S)

@@ -107,7 +107,7 @@ class Adverts:
         if server.tip is None:
             return self._audit_chains.tip
         if self._audit_chains.draws_left(server.tip) >= MIN_DRAWS_LEFT or tasks_awaiting_draw(
-            self._member.market.core, server.id
+            self._member.market.execution, server.id
         ):
             return None
         # If our newest chain is not on the ledger yet, it will do. Otherwise start another one.

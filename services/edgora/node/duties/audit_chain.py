@@ -54,5 +54,3 @@ class AuditChains:
         self._seeds = [*self._seeds[-1:], secrets.token_bytes(_SEED_OCTETS)]
         self._journal.put(_SEEDS_KEY, b"".join(self._seeds))
         self._chains = [*self._chains[-1:], AuditChain(self._seeds[-1], self._length)]
-
-    left = draws_left  # former name, kept for users' code

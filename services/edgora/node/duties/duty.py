@@ -9,11 +9,10 @@ import logging
 from collections.abc import Callable
 from typing import Protocol
 
-from edgora.node.view.member import Member
 from edgora.ports.bus import Bus
 from edgora.wire.errors import Broken, EdgoraError, Unavailable
 
-__all__ = ["Duty", "Post", "consume", "supervise"]
+__all__ = ["Duty", "consume", "supervise"]
 
 _log = logging.getLogger("edgora.duty")
 FIRST_BACKOFF_S = 0.2
@@ -76,7 +75,3 @@ async def consume(duty: Duty, bus: Bus, topic: str, node: int, on_message: Calla
         except Unavailable as error:
             duty.says = f"the bus is unreachable: {error.detail}"
             await asyncio.sleep(BUS_RETRY_S)
-
-
-Post = Member  # former name, kept for users' code
-keep = supervise  # former name, kept for users' code

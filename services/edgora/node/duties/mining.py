@@ -84,7 +84,7 @@ class MiningDuty:
         next_nonce = 0
         while True:
             self._alarm.clear()
-            round_ = self._member.market.core.state.work_round
+            round_ = self._member.market.execution.state.work_round
             target = 0 if round_ is None else work_rounds.target(round_, self._member.index)
             if round_ is not None and round_.winner is not None:
                 self.says = f"work round {round_.number} was won by server {round_.winner}; a batch opens the next one"

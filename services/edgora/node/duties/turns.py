@@ -27,13 +27,13 @@ class Turns:
         a turn.
         """
         turn_ms = min(max(self._turn_ms, 2 * block_ms), MAX_TURN_MS)
-        core = self._member.market.core
+        execution = self._member.market.execution
         now = self._member.clock.now_ms()
-        position = core.validator_index(self._member.index)
+        position = execution.validator_index(self._member.index)
         start_ms = self._start_ms.setdefault(job, now)
         if position is None:
             return False
-        turns_before_ours = (position - first) % core.validators
+        turns_before_ours = (position - first) % execution.validators
         return now - start_ms >= turns_before_ours * turn_ms
 
     def postpone(self, job: Hashable) -> None:
@@ -41,7 +41,7 @@ class Turns:
 
         Call this after doing the job, because the ledger may not show the effect yet.
         """
-        self._start_ms[job] = self._member.clock.now_ms() + self._member.market.core.validators * self._turn_ms
+        self._start_ms[job] = self._member.clock.now_ms() + self._member.market.execution.validators * self._turn_ms
 
     def keep_only(self, jobs: Container[Hashable]) -> None:
         """Forget all other jobs."""

@@ -22,7 +22,7 @@ from edgora.wire.market.transactions import PAID_CODES, ResultCode
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.units import Fuel, Millis, ModuleDigest, Octets
 
-__all__ = ["NO_DIGEST", "RunOutcome", "TaskRunner", "Workbench"]
+__all__ = ["NO_DIGEST", "RunOutcome", "TaskRunner"]
 
 NO_DIGEST = bytes(32)
 """The result digest that a server files if it could not open the task's input. A real digest needs the input's key."""
@@ -92,7 +92,3 @@ class TaskRunner:
         offer_id = record.offer.digest(self._genesis.market_domain())
         context = context_of(self._genesis, record.offer)
         return seal_result(output, digest, result_secret(key), offer_id, owner_key, context)
-
-
-Workbench = TaskRunner  # former name, kept for users' code
-Ran = RunOutcome  # former name, kept for users' code

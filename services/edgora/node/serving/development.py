@@ -63,5 +63,3 @@ class Positions:
         return rest.PositionList(
             items=[*self._positions.values()], parts=[part for _, part in sorted(self._parts.items())]
         )
-
-    tell = update  # former name, kept for users' code

@@ -210,6 +210,3 @@ class Gateway:
                 return rule_refused(Receipt(tx_hash=bytes(32), height=0, index=0, code=LedgerCode[rule], output=b""))
             case reason:
                 return Unavailable(f"consensus takes no transactions here: {reason}", fix="use another node")
-
-
-Ordered = TxProgress  # former name, kept for users' code

@@ -17,7 +17,7 @@ from edgora.wire import rest
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import Reason, TaskState
 
-__all__ = ["Health", "Standing"]
+__all__ = ["Health"]
 
 
 class Health:
@@ -49,7 +49,7 @@ class Health:
             chain_sentence=trouble or missing_deposits or seen_text,
             chain_trouble=trouble,
             chain_missing=missing_deposits,
-            open_tasks=len(market.core.state.open),
+            open_tasks=len(market.execution.state.open),
             running=self._count_running(),
             round=None if round_ is None else round_.instance.round,
             duties={duty.name: duty.says for duty in self._duties},
@@ -77,7 +77,7 @@ class Health:
         unpaid_since = [task.ended_ms for task in market.tasks(TaskState.FINAL, TaskState.CERTIFIED)]
         round_ = market.round_state()
         return {
-            "open_tasks": len(market.core.state.open),
+            "open_tasks": len(market.execution.state.open),
             "round_age_seconds": 0.0 if round_ is None else max(0, now - round_.opened_ms) / 1000,
             "unsettled_receipts": len(unpaid_since),
             "unsettled_age_seconds": max(0, now - min(unpaid_since, default=now)) / 1000,
@@ -104,6 +104,3 @@ class Health:
         if status.waiting in {"SYNCING", "NO_QUORUM"} or behind > self._member.genesis.consensus.window:
             return rest.Health(ok=False, detail=f"{behind} blocks behind; {consensus_sentence(status)}")
         return rest.Health(ok=True, detail=f"height {height}")
-
-
-Standing = Health  # former name, kept for users' code

@@ -27,7 +27,7 @@ from edgora.wire.ledger.blocks import Kind, LedgerCode, OrderedTx, Receipt, Sign
 from edgora.wire.market.transactions import MAX_MODULE as MODULE_OCTETS
 from edgora.wire.market.transactions import Cancel, Code, Dispute, Offer, OfferFlag, Reason, Stored, TaskPayload
 
-__all__ = ["MODULE_OCTETS", "ChainWatch", "Service", "Submissions"]
+__all__ = ["MODULE_OCTETS", "ChainWatch", "Submissions"]
 
 IDEMPOTENCY_KEYS = 4_096
 """The number of recent Idempotency-Key headers that are remembered."""
@@ -208,6 +208,3 @@ def _require_accepted(ordered: TxProgress) -> Receipt:
     if ordered.receipt.code != LedgerCode.OK:
         raise rule_refused(ordered.receipt)
     return ordered.receipt
-
-
-Service = Submissions  # former name, kept for users' code

@@ -393,6 +393,3 @@ def _result_filed_event(task: Task) -> events.ResultFiled:
         audit.witness if audit else None,
         audit.draw_by_ms if audit else 0,
     )
-
-
-BATCHES = CACHED_RECORDS  # former name, kept for users' code

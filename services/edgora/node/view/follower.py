@@ -108,13 +108,13 @@ class Follower:
 
         The caller supplies `now_ms`, because ledger time does not advance while the ledger is idle.
         """
-        core = self.market.core
-        ledger_ms = core.now_ms
-        core.now_ms = max(ledger_ms, now_ms)
+        execution = self.market.execution
+        ledger_ms = execution.now_ms
+        execution.now_ms = max(ledger_ms, now_ms)
         try:
             return self.market.precheck(tx)
         finally:
-            core.now_ms = ledger_ms
+            execution.now_ms = ledger_ms
 
     def lanes_of(self, sender: bytes) -> list[tuple[int, int]]:
         """Return (lane, next sequence number) for each lane of a sender."""
@@ -153,7 +153,9 @@ class Follower:
         self.market = Market.from_genesis(self._genesis)
         self.executor = MirrorExecutor(self.market, self._genesis.addresses, self._params, self._genesis.version)
         self.executor.restore(snapshot.header, dict(snapshot.state), snapshot.state_root)
-        self.market.core.version = self.executor.upgrades.version_at(height + 1)  # `market.duties` needs it at once
+        self.market.execution.version = self.executor.upgrades.version_at(
+            height + 1
+        )  # `market.duties` needs it at once
         self.header_time_ms, self.certified_height = snapshot.header.time_ms, snapshot.header.exec_height
         if self.archive.height < height:
             self._archive_stored_events(height)
@@ -390,9 +392,3 @@ class Follower:
     def value(self, key: bytes) -> bytes | None:
         """Return the value of a state key after the last applied block."""
         return self.executor.value(key)
-
-    advise = predict  # former name, kept for users' code
-    moved = wait_for_block  # former name, kept for users' code
-
-
-Step = AppliedBlock  # former name, kept for users' code

@@ -26,7 +26,7 @@ from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.errors import Unavailable
 from edgora.wire.ledger.blocks import Kind, LedgerCode, Receipt, SignedTx, Tx
 
-__all__ = ["FIRST_RESULT_LANE", "Lanes", "Outbox", "Sequences", "lane_of"]
+__all__ = ["FIRST_RESULT_LANE", "Outbox", "Sequences", "lane_of"]
 
 FIRST_RESULT_LANE = 100
 """The first of the lanes for RESULT_HASH."""
@@ -154,9 +154,3 @@ class Outbox:
             except TimeoutError:
                 submitted.clear()
             self._newly_signed.clear()
-
-    executed = process_receipts  # former name, kept for users' code
-
-
-Lanes = Outbox  # former name, kept for users' code
-RESULT_LANES = FIRST_RESULT_LANE  # former name, kept for users' code

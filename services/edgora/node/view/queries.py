@@ -18,7 +18,7 @@ from edgora.wire import rest
 from edgora.wire.market.transactions import Reason, ResultCode, TaskState
 from edgora.wire.reasons import CONSENSUS_WAITS
 
-__all__ = ["PAGE", "Explainer", "Queries", "account_of", "consensus_sentence", "page"]
+__all__ = ["PAGE", "Queries", "account_of", "consensus_sentence", "page"]
 
 PAGE = 50
 """The default number of items on a page of a list."""
@@ -144,6 +144,3 @@ def consensus_sentence(status: ConsensusStatus) -> str:
     since_text = "" if status.waiting == "IDLE" else f"; since {status.waiting_since_ms} ms"
     problems = "".join(f"; {voter.index}: {voter.problem}" for voter in silent if voter.problem)
     return text + silent_text + since_text + problems
-
-
-Explainer = Queries  # former name, kept for users' code

@@ -213,6 +213,3 @@ def event(found: ArchivedEvent) -> rest.Event:
 
 def instance(found: RoundInstance) -> dict[str, Any]:
     return jsonable_fields(found)
-
-
-plain = jsonable  # former name, kept for users' code

@@ -88,6 +88,3 @@ class Agreement:
         receipt_height = next((h for h in range(reference.height, 0, -1) if reference.receipts[h]), 0)
         certified_height = max(self.certificates, default=0)
         return receipt_height == 0 or reference.headers[certified_height].exec_height >= receipt_height
-
-    published = check_block  # former name, kept for users' code
-    installed = check_snapshot  # former name, kept for users' code

@@ -101,10 +101,3 @@ class FaultInjector:
     def _crash_if_merging(self, host: Host) -> None:
         if host.disk.is_merging:
             self.crash(host, down_ms=50)
-
-    plan = schedule_faults  # former name, kept for users' code
-    end = cancel_nemeses  # former name, kept for users' code
-    hear = on_send  # former name, kept for users' code
-
-
-Misfortunes = FaultInjector  # former name, kept for users' code

@@ -150,10 +150,3 @@ class MessageChecker:
         if self._checkpoints.setdefault(body.height, body.state_root) != body.state_root:
             raise Violation("P3", f"replica {self.index} signs two checkpoints at height {body.height}")
         self._require_durable(("checkpoint", body.height, body.state_root), f"CHECKPOINT {body.height}")
-
-    durable = note_durable  # former name, kept for users' code
-    sends = check_outgoing  # former name, kept for users' code
-
-
-Conduct = MessageChecker  # former name, kept for users' code
-Frontier = SharedObservations  # former name, kept for users' code

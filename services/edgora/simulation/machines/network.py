@@ -95,5 +95,3 @@ class Network:
         if options.duplicate and rng.randrange(1_000) < options.duplicate:
             return (delay, delay + rng.randint(0, 300))
         return (delay,)
-
-    fates = draw_delays  # former name, kept for users' code

@@ -349,5 +349,3 @@ class Reference:
             return LedgerCode.DUPLICATE if tx.seq < next_seq else LedgerCode.SEQ_GAP
         self._next_seq.setdefault(tx.sender, {})[tx.lane] = next_seq + 1
         return LedgerCode.OK
-
-    due = expected_seq  # former name, kept for users' code

@@ -19,7 +19,7 @@ from edgora.simulation.machines.host import Host
 from edgora.wire.errors import WireError
 from edgora.wire.ledger import pbft
 
-__all__ = ["Envelope", "Gate", "Transport", "twin_talks_to"]
+__all__ = ["Envelope", "Transport", "twin_talks_to"]
 
 
 class Envelope(NamedTuple):
@@ -145,8 +145,3 @@ def _describe(message: pbft.Message | None) -> str:
             return f"Status view {message.view}{'' if message.active else ' (leaving)'} height {message.height}"
         case _:
             return type(message).__name__
-
-
-Gate = Environment  # former name, kept for users' code
-Post = Transport  # former name, kept for users' code
-on_side = twin_talks_to  # former name, kept for users' code

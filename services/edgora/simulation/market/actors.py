@@ -393,6 +393,3 @@ class DevChain:
                 account.balance -= total
                 paid += total
         return skipped, paid
-
-
-ordered = make_ordered_tx  # former name, kept for users' code

@@ -124,7 +124,7 @@ def _check_reservations(market: Market, tasks: Sequence[Task]) -> Iterator[str]:
 def _check_task(market: Market, task: Task) -> Iterator[str]:
     """J1, J6: a task's state fits its fields and the time. `cause` is the state in which it ended unpaid, or 0."""
     params, now = market.params, market.now_ms
-    f = max_faulty(market.core.validators)
+    f = max_faulty(market.execution.validators)
     deadline = task.offer.deadline_ms
     if task.state in {S.OPEN, S.ASSIGNED} and task.result is not None:
         yield "J1: has a result already"
@@ -183,8 +183,10 @@ def _check_queue(market: Market, tasks: Sequence[Task]) -> Iterator[str]:
             yield "J6: nothing is under way, ended tasks wait, and no batch is frozen"
     if batch is not None:
         record = batch.record
-        core = market.core
-        rebuilt = Batch(core.chain_id, core.market_address, record.id, record.task_root, keccak(record.payload))
+        execution = market.execution
+        rebuilt = Batch(
+            execution.chain_id, execution.market_address, record.id, record.task_root, keccak(record.payload)
+        )
         if rebuilt.struct_hash() != record.hash:
             yield f"J4: batch {record.id} is not what its hash says"
         if users_pay_gas:
@@ -196,7 +198,7 @@ def _check_settler_pay(market: Market, data: bytes, tasks: int) -> Iterator[str]
     payload = decode_payload(data, server_count=2**16)  # accept any server id
     # A section holds one UE's payments, and its last line pays for gas.
     paid = sum(section.lines[-1].fuel * section.lines[-1].price * 1000 for section in payload.sections)
-    gas_cost = payload_gas(payload, market.core.validators) * market.params.gas_price * 1000
+    gas_cost = payload_gas(payload, market.execution.validators) * market.params.gas_price * 1000
     if paid < min(gas_cost, tasks * max_gas_cost(market)):
         yield f"J4: users pay {paid} wei for settling, which takes {gas_cost}"
 
@@ -303,12 +305,12 @@ class Watch:
 
     def _check_verdict(self, event: events.Verdict) -> Iterator[str]:
         """Each server against the verdict pays a fine, of which the agreeing auditors get `audit_pay`."""
-        f = max_faulty(self._market.core.validators)
+        f = max_faulty(self._market.execution.validators)
         if len(set(event.agreeing)) < f + 1:
             yield f"J4: a verdict of {len(event.agreeing)} filings, {f + 1} are needed"
         params = self._market.params
         fine_due = params.audit_pay
-        if self._market.core.version >= 2:  # twice the possible gain of a lie, divided by the audit rate
+        if self._market.execution.version >= 2:  # twice the possible gain of a lie, divided by the audit rate
             fine_due = max(fine_due, 2 * 10_000 * self._max_costs[event.offer_id] // (params.audit_bps or 1))
         for server in event.against:
             fines = [from_u96(part.wei) for part in event.penalties if part.server == server]

@@ -149,7 +149,7 @@ class MarketLoad:
             offer = self._draw_offer(ue, market, now_ms)
             if is_paid_by_lock(offer):
                 # The earliest expiry that the market accepts, rounded down: adding 0 below usually gets a refusal.
-                ends_s = (market.core.payable_by_ms(offer.deadline_ms) + market.params.margin_ms) // 1000
+                ends_s = (market.execution.payable_by_ms(offer.deadline_ms) + market.params.margin_ms) // 1000
                 self.chain.open(ue.address, ue.offer_id(offer), max_fuel_cost(offer), ends_s + rng.choice((0, 1, 60)))
                 self._pending_locks.append((ue, offer))
             else:
@@ -163,7 +163,7 @@ class MarketLoad:
     def _cancel_and_dispute(self, market: Market) -> Iterator[Order]:
         """Now and then, have a UE cancel an open task or dispute a finished one."""
         rng = self._rng
-        state = market.core.state
+        state = market.execution.state
         owners: dict[bytes, Ue] = {ue.address: ue for ue in self._ues}
         if state.open and rng.random() < 0.05:
             _, offer_id = rng.choice(state.open)
@@ -364,8 +364,6 @@ class MarketLoad:
             kind = rng.choice(list(Kind))
             garbage = rng.choice((b"", b"\xc1", rng.randbytes(40), encode((1, 2, 3))))
             yield Order(seller.key, kind, lane=37, payload=garbage)
-
-    truth = honest_outcome  # former name, kept for users' code
 
 
 def _order(sender: Ue | Seller, kind: Kind, payload: object, lane: int | None = None) -> Order:

@@ -95,7 +95,7 @@ class MarketWorldLoad(Load):
     def _submit(self, order: Order) -> None:
         """Sign and send an order. Skip it if the current rules lack its kind, because a pool would refuse it."""
         needs_version_2 = order.kind >= Kind.DISPUTE  # the first kind that version 2 of the rules added
-        if needs_version_2 and self._market.core.version < 2:
+        if needs_version_2 and self._market.execution.version < 2:
             return
         sender = order.key.address
         valid_until = self._world.height + self._rng.choice((60, 150, 250))  # in blocks

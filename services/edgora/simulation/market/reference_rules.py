@@ -24,7 +24,7 @@ def max_gas_cost(market: Market) -> int:
     """The wei that a task pays for gas if it is settled alone. Gas is priced like fuel, in gwei per million."""
     batch_gas = 102_100  # with four validators, five servers and one user
     lines_gas = 4 * 456  # the four lines of the settlement's payload that a task is charged for
-    extra_validators_gas = 3_100 * max(market.core.genesis_validators - 4, 0)
+    extra_validators_gas = 3_100 * max(market.execution.genesis_validators - 4, 0)
     return (batch_gas + lines_gas + extra_validators_gas) * market.params.gas_price * 1000
 
 

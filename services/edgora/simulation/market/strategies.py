@@ -158,7 +158,7 @@ class _MarketRun:
         self.chain.deposit(self._ue.address, 10**24)
 
     def run(self) -> None:
-        state = self.market.core.state
+        state = self.market.execution.state
         while self._tasks_left or state.open or state.assigned or state.done or state.queue or state.batch:
             self._height += 1
             self._now_ms += TICK_MS
@@ -199,7 +199,7 @@ class _MarketRun:
                 record = duty.batch.record
                 yield self._tx(seller, Kind.SETTLEMENT, SettlementPayload(record.id, record.hash))
             yield from self._file_results(market, seller)
-        if self._tasks_left and market.chain_seen() and len(market.core.live()) == SERVERS:
+        if self._tasks_left and market.chain_seen() and len(market.execution.live()) == SERVERS:
             self._tasks_left -= 1
             offer = self._ue.offer(
                 deadline_ms=now + 60_000,

@@ -144,6 +144,3 @@ class CounterApp:
         writes[key] = None
         self._put(_FIRED_KEY, _encode_u64(self._read_counter(_FIRED_KEY) + 1), writes)
         events.append(AlarmRang(due, block.height))
-
-
-Do = CounterAction  # former name, kept for users' code

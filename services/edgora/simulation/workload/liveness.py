@@ -107,6 +107,3 @@ def _accused_index(world: Environment, evidence: Evidence) -> int:
 def _longest_timeout_ms(world: Environment) -> int:
     """Return the largest current view timeout T of any live correct machine, in ms."""
     return max(world.options.timeout_ms, *(host.status().timeout_ms for host in world.live))
-
-
-check_together = check_same_view  # former name, kept for users' code

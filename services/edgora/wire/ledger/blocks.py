@@ -9,14 +9,13 @@ from enum import IntEnum
 
 import msgspec
 
-from edgora.wire.codes import LEDGER_CODES, LedgerCode
+from edgora.wire.codes import LedgerCode
 from edgora.wire.encoding.codec import B20, B32, B65, U8, U16, U32, U64
 from edgora.wire.encoding.eip712 import Domain, Typed
 from edgora.wire.encoding.hashing import keccak, merkle_verify
 from edgora.wire.units import Digest
 
 __all__ = [
-    "LEDGER_CODES",
     "Block",
     "BlockContext",
     "Certificate",
@@ -304,6 +303,3 @@ def chain_end_hash(headers: Iterable[Header], parent_hash: bytes, height: int) -
             return None
         parent_hash = header.hash
     return parent_hash
-
-
-faulty = max_faulty  # former name, kept for users' code

@@ -15,7 +15,6 @@ from typing import Annotated, ClassVar
 
 import msgspec
 
-from edgora.released import accepts_former_keywords
 from edgora.wire.encoding.codec import B32, B65, U8, U16, U32, U64, decode_with, encode
 from edgora.wire.encoding.eip712 import Domain, Typed
 from edgora.wire.encoding.hashing import keccak
@@ -39,7 +38,6 @@ __all__ = [
     "GetBlocks",
     "GetBody",
     "GetChunk",
-    "Lane",
     "LinkingHeaders",
     "Message",
     "NewView",
@@ -80,7 +78,6 @@ __all__ = [
     "encode_message",
     "encode_record",
     "find_offender",
-    "lane_of",
     "traffic_class",
     "view_changes_hash",
 ]
@@ -446,7 +443,7 @@ def traffic_class(message: Message) -> TrafficClass:
 # ---- encoding --------------------------------------------------------------------------------------------------------
 
 _message_decoder: msgspec.msgpack.Decoder[Message] = msgspec.msgpack.Decoder(Message)
-encode_message = accepts_former_keywords(message="value")(encode)  # `encode`, which also accepts `message=`
+encode_message = encode
 
 
 def decode_message(data: bytes) -> Message:
@@ -454,10 +451,6 @@ def decode_message(data: bytes) -> Message:
     if len(data) > MAX_FRAME:
         raise WireError(f"message of {len(data)} octets; at most {MAX_FRAME} are read")
     return decode_with(_message_decoder, data, "message")
-
-
-Lane = TrafficClass  # former name, kept for users' code
-lane_of = traffic_class  # former name, kept for users' code
 
 
 class WalBlock(EpochStruct, frozen=True, tag=1):
@@ -548,7 +541,7 @@ WalRecord = (
 
 
 _record_decoder: msgspec.msgpack.Decoder[WalRecord] = msgspec.msgpack.Decoder(WalRecord)
-encode_record = accepts_former_keywords(record="value")(encode)
+encode_record = encode
 
 
 def decode_record(data: bytes) -> WalRecord:

@@ -66,7 +66,6 @@ __all__ = [
     "Head",
     "Held",
     "HeldPart",
-    "Instance",
     "LiveServer",
     "MarketParams",
     "Offer",
@@ -224,8 +223,6 @@ class OfferFlag(IntFlag):
     AUDITABLE = 1
     BY_LOCK = 2
     """The task is paid from money locked for it alone. Otherwise a signed voucher pays it from the UE's deposit."""
-
-    LOCK_LANE = BY_LOCK  # former name, kept for users' code
 
 
 # ---- signed structures -----------------------------------------------------------------------------------------------
@@ -480,6 +477,3 @@ class RoundInstance(msgspec.Struct, frozen=True, array_like=True):
     """The safety margin that is added to a task's expected duration (`MarketParams.slack_ms`)."""
     tasks: tuple[OpenTask, ...]
     servers: tuple[LiveServer, ...]
-
-
-Instance = RoundInstance  # former name, kept for users' code

@@ -34,7 +34,7 @@ def test_bodies_accepted_in_views_without_a_commit_are_kept_up_to_a_bound_the_ol
             continue  # its own turn
         header = solo.forge.header(view=view, time_ms=START + view)
         assert sent(solo.recv(view % 4, solo.forge.pre_prepare(view, header)), Prepare)
-    known = solo.replica._core.chain.known
+    known = solo.replica._state.chain.known
     views = sorted(k.accepted_view for k in known.values())
     assert len(known) <= 16 * 3 + 1
     assert views[0] > 0 or len(views) == 45
@@ -56,7 +56,7 @@ def test_a_certified_fork_is_an_alarm():
     changes = [solo.forge.view_change(i, 9, None, prepared, theirs) for i in (0, 2, 3)]
     solo.recv(2, PutCertificate(0, solo.forge.certificate(Phase.COMMIT, 5, theirs[1])))
     solo.recv(1, solo.forge.new_view(9, changes))
-    assert solo.replica._core.chain.head_hash == ours[0].hash  # whatever they sign, nothing is rolled back
+    assert solo.replica._state.chain.head_hash == ours[0].hash  # whatever they sign, nothing is rolled back
 
 
 def test_a_prepared_base_with_other_results_than_ours_stops_the_replica():
@@ -108,7 +108,7 @@ def test_an_observer_settles_checkpoints_by_the_others_votes():
 def test_blocks_without_certificates_of_their_own_are_served_with_links():
     cluster = Cluster(4, block_txs=1)
     cluster.order_all(6)
-    core = cluster.nodes[0].replica._core
+    core = cluster.nodes[0].replica._state
     for height in (2, 3, 4):
         del core.chain.certificates[height]
     core.params = msgspec.structs.replace(core.params, sync_octets=1)
@@ -128,7 +128,7 @@ def _get(first):
 
 def test_much_gossip_is_cut_into_messages():
     solo = Solo(1, pool_per_sender=600, lane_gap=600)
-    core = solo.replica._core
+    core = solo.replica._state
     big = [solo.tx(i % 8, b"a=" + bytes(15_000)) for i in range(80)]
     for signed in big:
         core.gossip.append(signed.tx.digest(DOMAIN))
@@ -160,7 +160,7 @@ def test_a_compaction_while_a_view_is_left_keeps_the_leaving():
         solo.recv(0, solo.forge.pre_prepare(0, header))
     solo.recv(0, PutCertificate(0, solo.forge.certificate(Phase.COMMIT, 0, chain[1])))
     solo.gives_up("heartbeat")
-    own = solo.replica._core.checkpoints.own.body
+    own = solo.replica._state.checkpoints.own.body
     for signer in (0, 3):
         effects = solo.recv(signer, CheckpointVote(0, own, KEYS[signer].sign(own.digest(DOMAIN))))
     assert effects.compacted
@@ -194,7 +194,7 @@ def test_a_state_transfer_keeps_what_was_accepted_above_it():
     [offer] = [s.message for s in cluster.nodes[0].replica.step(cluster.now, _get(1)).send]
     assert isinstance(offer, SnapshotOffer)
     node = cluster.start(3)
-    core = node.replica._core
+    core = node.replica._state
     waiting = cluster.tx(7, b"late=1")
     cluster.submit(3, waiting)
     cluster.run(10_000, lambda: node.status().height >= 40)

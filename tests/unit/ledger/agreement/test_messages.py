@@ -229,7 +229,7 @@ def test_no_message_of_one_byzantine_peer_harms_a_replica(seed):
             solo.world.now += 40
     assert solo.status.height == 0
     assert solo.status.view in {0, 1}  # its own heartbeat timer may not fire by itself here
-    core = solo.replica._core
+    core = solo.replica._state
     assert core.votes.slots() <= 2 * 3 * core.params.buffer
     assert len(core.chain.known) + len(core.chain.headers) + len(core.view.proposals) <= 64
     assert all(item.accused == 3 for item in core.evidence)

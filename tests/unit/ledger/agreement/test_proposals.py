@@ -276,7 +276,7 @@ def test_a_primary_that_ignores_a_wake_up_is_replaced_although_it_orders_other_t
     cluster.submit(1, cluster.tx(0, b"wake %d" % wake))
     cluster.run(500)
     cluster.nodes[0].app.wake_at = lambda: None  # the primary's application hides it
-    cluster.nodes[0].replica._core.chain.wake_at = None
+    cluster.nodes[0].replica._state.chain.wake_at = None
     cluster.run(4_000)
     assert cluster.nodes[1].status().view >= 1
     assert b"woken" in cluster.nodes[1].app.state

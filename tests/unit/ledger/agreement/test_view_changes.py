@@ -513,9 +513,9 @@ def test_a_primary_that_censors_loses_its_view_though_it_goes_on_proposing(censo
     }[censored]
     liar = cluster.nodes[0]
     liar.app.wake_at = lambda: cluster.now + 1  # it always finds a reason for an empty block
-    liar.replica._core.chain.wake_at = cluster.now + 1
-    add = liar.replica._core.pool.add
-    liar.replica._core.pool.add = lambda signed, *rest, **named: (
+    liar.replica._state.chain.wake_at = cluster.now + 1
+    add = liar.replica._state.pool.add
+    liar.replica._state.pool.add = lambda signed, *rest, **named: (
         Admission.UNKNOWN_SENDER if left_out(signed.tx) else add(signed, *rest, **named)
     )
     cluster.run(1_000)

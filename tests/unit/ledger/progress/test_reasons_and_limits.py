@@ -244,7 +244,7 @@ def test_transactions_and_values_are_provable_from_what_a_replica_published():
     proof = proofs.prove_tx(first.block, hashes, place, [first.block.header], first.certificate)
     assert check_tx_proof(proof, VALIDATORS, DOMAIN) is None
     seal = executed[1]
-    core = cluster.nodes[2].replica._core
+    core = cluster.nodes[2].replica._state
     state = StateTree(_state_after(cluster, first.block.header.height)).freeze()
     assert state.root == seal.block.header.state_root == first.state_root
     for key, value in ((b"door", b"open"), (b"window", None)):

@@ -298,7 +298,7 @@ def test_an_older_transfer_goes_on_with_the_buckets_that_did_not_change():
     cluster.lose = lambda _src, dest, m: isinstance(m, PutChunk) and dest == 3 and (lost.append(m) or len(lost) > 1)
     cluster.start(3)
     cluster.run(2_000)
-    core = cluster.nodes[3].replica._core
+    core = cluster.nodes[3].replica._state
     before = dict(core.sync.snapshot.buckets)
     first = core.sync.snapshot.offer.checkpoint.body.height
     names = [cluster.submit(0, cluster.tx(1, b"late=1")) for _ in range(20)]
@@ -327,7 +327,7 @@ def test_a_replica_whose_state_differs_from_a_stable_checkpoint_stops_for_good()
     cluster = Cluster(4, checkpoint_interval=4, block_txs=1)
     cluster.order_all(2)
     node = cluster.nodes[3]
-    node.replica._core.executor._tree.write({b"bit": b"rot"})
+    node.replica._state.executor._tree.write({b"bit": b"rot"})
     for i in range(6):
         cluster.submit(1, cluster.tx(0, b"a=%d" % i))
     cluster.run(1_000)
@@ -358,7 +358,7 @@ def test_far_future_checkpoint_votes_are_bounded():
     for height in range(4, 4_000, 4):
         body = CheckpointBody(0, height, header.hash, bytes(32))
         solo.recv(2, CheckpointVote(0, body, KEYS[2].sign(body.digest(domain))))
-    assert len(solo.replica._core.checkpoints.votes) == 4
+    assert len(solo.replica._state.checkpoints.votes) == 4
 
 
 def test_nobody_runs_too_far_ahead_of_its_stable_checkpoint():
@@ -390,7 +390,7 @@ def test_memory_of_committed_blocks_is_bounded():
     cluster.order_all(60)
     cluster.run(100)
     for node in cluster.nodes.values():
-        core = node.replica._core
+        core = node.replica._state
         assert len(core.chain.known) < 20
         assert len(core.executor._results_by_height) < 20
 
@@ -398,7 +398,7 @@ def test_memory_of_committed_blocks_is_bounded():
 def test_the_state_tree_and_the_application_hold_the_same_state():
     cluster = Cluster(4, block_txs=3)
     cluster.order_all(20)
-    core = cluster.nodes[2].replica._core
+    core = cluster.nodes[2].replica._state
     merged = core.executor.freeze().merged()
     assert {k: v for k, v in merged.items() if not k.startswith(b"\0ledger/")} == cluster.nodes[2].app.state
     assert StateTree(merged).root == cluster.nodes[2].status().state_root

@@ -50,7 +50,7 @@ def batch(w: World) -> int:
 
 
 def opened(w: World) -> WorkRound:
-    return w.market.core.state.work_round
+    return w.market.execution.state.work_round
 
 
 def tries(w: World, server: int, wins: bool = True, start: int = 0) -> WorkPayload:
@@ -100,7 +100,7 @@ def test_later_valid_proofs_are_counted_as_orphans(world):
     assert send(world, 2, late) == ("WORK_GIVEN", (2, 1)), "counted once"
     assert send(world, 1, tries(world, 1)) == ("WORK_GIVEN", (1, 1))
     assert of(world, WorkOrphaned) == [WorkOrphaned(1, 2, 1)]
-    miners = world.market.core.state.miners
+    miners = world.market.execution.state.miners
     assert [(miners[i].wins, miners[i].orphans) for i in (1, 2)] == [(1, 0), (0, 1)]
 
 
@@ -164,7 +164,7 @@ def test_the_base_target_follows_the_stated_pace(took, factor):
 def test_the_base_target_is_set_anew_after_64_rounds(world):
     batch(world)
     before = opened(world).base_target
-    state = world.market.core.state
+    state = world.market.execution.state
     state.work_round = replace(
         opened(world), number=work_rounds.RETARGET_ROUNDS, spent_ms=work_rounds.RETARGET_ROUNDS * 500
     )
@@ -189,7 +189,7 @@ def grant(w: World, server: int, powers, policy: str = "mine", round_: int = 2) 
 def with_trust(w: World, **fields) -> None:
     """Round 1 has opened with reputations of 1.5, 1, 1 and 0.5."""
     batch(w)
-    state = w.market.core.state
+    state = w.market.execution.state
     state.work_round = replace(
         opened(w), next_miners=((0, 1_500_000), (1, 1_000_000), (2, 1_000_000), (3, 500_000)), **fields
     )
@@ -341,7 +341,7 @@ def test_the_pool_pays_a_fixed_part_and_one_for_each_task(paying):
     tasks = sum(int.from_bytes(event.paid, "big") for event in of(paying, TaskSettled))
     assert paying.chain.earned - earned == tasks + reward, "to the wei"
     assert [(e.server, int.from_bytes(e.wei, "big")) for e in of(paying, RewardPaid)] == [(3, reward)]
-    assert paying.market.core.state.miners[3].reward == reward
+    assert paying.market.execution.state.miners[3].reward == reward
     pool = paying.market.account(paying.pool.address)
     assert (pool.balance, pool.spent) == (10**18 - reward, reward)
     won_batch(paying)

@@ -149,7 +149,7 @@ def test_later_validators_take_their_turns_by_their_places(world):
     final(world)
     world.validators = (keys[3].address, stranger, keys[0].address, keys[2].address)
     world.run(60_000)
-    assert world.market.core.state.settler.server == 0, "at place 1 is nobody that the contract could pay"
+    assert world.market.execution.state.settler.server == 0, "at place 1 is nobody that the contract could pay"
     assert settlement_duty(world.market).first == 2
 
 

@@ -199,7 +199,7 @@ def test_a_validator_has_a_stake_and_stays(world):
     assert not market.may_validate(key.address, 5)
     assert not market.may_validate(key.address, 6)
     for lost, may in ((6, True), (7, False)):  # each dispute costs a tenth; half must be left
-        market.core.state.put_server(replace(market.server(4), disputed=lost))
+        market.execution.state.put_server(replace(market.server(4), disputed=lost))
         assert market.may_validate(key.address, 4) is may
     world.attest(at(1, ServerUnbonding(5, 5)))
     assert not market.may_validate(other.address, 5)
@@ -299,4 +299,4 @@ def test_after_a_change_the_new_validators_decide_alone(world):
     assert world.market.account(ue.address).balance == 100
     restored = world.consortium.market()
     restored.restore(world.market.snapshot())
-    assert [restored.core.validator_index(server) for server in range(5)] == [1, 2, 3, None, 0]
+    assert [restored.execution.validator_index(server) for server in range(5)] == [1, 2, 3, None, 0]

@@ -101,7 +101,7 @@ def test_a_batch_freezes_half_a_margin_before_the_first_money_expires():
     w.see_chain()
     offer = w.offer(ue, source=3, flags=0, deadline_ms=w.now_ms + 2_000)
     half = w.market.params.margin_ms // 2
-    until_s = -(-(w.market.core.payable_by_ms(offer.deadline_ms) + 2 * half) // 1000)
+    until_s = -(-(w.market.execution.payable_by_ms(offer.deadline_ms) + 2 * half) // 1000)
     offer_id = w.accepted(ue.key, Kind.TASK, ue.task(offer, ue.voucher(10**18, until_s)))
     w.until_state(offer_id, TaskState.ASSIGNED)
     assert w.file(offer_id).code == 0

@@ -407,7 +407,7 @@ def test_records_stand_under_keys_that_a_certified_read_can_name(world):
 
 def votes(world, *numbers, key=None):
     """Evidence of two votes of server 2, by default. Block 7 is of another height than all others."""
-    key, domain = key or world.consortium.keys[2], world.market.core.ledger_domain
+    key, domain = key or world.consortium.keys[2], world.market.execution.ledger_domain
     cast = [Vote(Phase.COMMIT, 0, 3, 9 + (number == 7), keccak(b"%d" % number)) for number in numbers]
     first, second = (SignedVote(vote, key.sign(vote.digest(domain))) for vote in cast)
     return Evidence(0, Offence.DOUBLE_VOTE, 2, first, second)

@@ -136,8 +136,6 @@ class Folder:
             os.truncate(self._events, end)
         return events
 
-    complaint = last_log_line  # former name, kept for users' code
-
 
 def folders(root: Path) -> Iterator[Folder]:
     """Yield every job folder under `root`. Folders without a record come from aborted submissions and are deleted."""

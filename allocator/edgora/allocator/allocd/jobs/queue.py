@@ -368,8 +368,6 @@ class Jobs:
             entry.update(event=event.id)
             entry.changed.notify_all()
 
-    over = is_drained  # former name, kept for users' code
-
 
 def _summary(job: Job) -> str:
     """Summarize the result of a finished job in a few words."""

@@ -18,7 +18,6 @@ from edgora.allocator import papers
 from edgora.allocator.formats.arrays import Seed, StrictStruct
 from edgora.allocator.formats.files import read_json
 from edgora.wire.errors import Refused
-from edgora.wire.problems import problem_from_error  # only kept for users' code
 from edgora.wire.rest import Problem
 
 __all__ = [
@@ -37,7 +36,6 @@ __all__ = [
     "TrainJob",
     "check_id",
     "label",
-    "problem_from_error",
     "read_job",
     "referenced_job_id",
     "to_json_object",
@@ -226,8 +224,3 @@ def to_json_object(value: object) -> dict[str, Any]:
     """Convert a Struct, dataclass or mapping to a JSON object."""
     fields: dict[str, Any] = msgspec.to_builtins(value, str_keys=True)
     return fields
-
-
-problem_of = problem_from_error  # former name, kept for users' code
-reference = referenced_job_id  # former name, kept for users' code
-document = to_json_object  # former name, kept for users' code

@@ -16,26 +16,10 @@ from typing import Any
 from edgora.allocator.dpe import Decision, Model, draw
 from edgora.allocator.dpe.problem import DPE
 from edgora.allocator.goals.measured import cpu_timed
-from edgora.allocator.reproduce.item import COLORS, SIZES, Cell, Spread, figure, spread  # also kept for users' code
+from edgora.allocator.reproduce.item import Cell
 from edgora.allocator.solvers import Found, Search
 
-__all__ = [
-    "COLORS",
-    "COLUMNS",
-    "LABELS",
-    "METHODS",
-    "PAPER",
-    "SIZES",
-    "Run",
-    "Spread",
-    "compare",
-    "figure",
-    "rows",
-    "run",
-    "run_optimum",
-    "spread",
-    "warm",
-]
+__all__ = ["COLUMNS", "LABELS", "METHODS", "PAPER", "Run", "compare", "rows", "run", "run_optimum", "warm"]
 
 COLUMNS = ("item", "x", "method", "seed", "dpe", "server_part", "cpu_s")
 """The columns of the CSV tables. `item` names the figure or table, and `x` is the value on the horizontal axis."""
@@ -98,6 +82,3 @@ def rows(item: str, x: Cell, seed: int, runs: Mapping[str, Run]) -> Iterator[tup
     """Yield one CSV row per method."""
     for method, result in runs.items():
         yield item, x, method, seed, result.dpe, result.server_part, result.cpu_s
-
-
-ours = run_optimum  # former name, kept for users' code

@@ -116,9 +116,6 @@ class Learner:
         loop(self._rng, self._state, curve, *arrays)
         self.curve += [float(total) for total in curve]
 
-    feasible = run_repaired  # former name, kept for users' code
-    paper = run_printed  # former name, kept for users' code
-
 
 def _container(array: NDArray[Any]) -> Any:
     """Return the container that is faster in the inner loops: a contiguous array under numba, else a list."""
@@ -333,7 +330,3 @@ def train(
         if search.should_stop():
             break
     return Found(learner.best, status=search.status(), info={"episodes": len(learner.curve), "curve": learner.curve})
-
-
-learned = train  # former name, kept for users' code
-ready = precompile  # former name, kept for users' code

@@ -10,23 +10,19 @@ from dataclasses import dataclass
 from functools import lru_cache, partial
 
 from edgora.allocator.reproduce import item
-from edgora.allocator.reproduce.item import COLORS, SIZES, Cell, Setting, Spread, figure  # also kept for users' code
+from edgora.allocator.reproduce.item import Cell, Setting
 from edgora.allocator.solvers import Found, Search
 from edgora.allocator.tcr import Decision, Instance, draw
 from edgora.allocator.tcr.problem import TCR
 
 __all__ = [
-    "COLORS",
     "COLUMNS",
     "LABELS",
     "METHODS",
     "PAPER_ORDER",
     "PROFILES",
-    "SIZES",
     "Run",
-    "Spread",
     "compare",
-    "figure",
     "instance",
     "profiles",
     "rows",
@@ -122,7 +118,3 @@ def rows(item: str, profile: str, x: Cell, seed: int, runs: Mapping[str, Run]) -
     """Yield one CSV row per method. `item` names the figure or table, and `x` is the point on its x-axis."""
     for name, r in runs.items():
         yield item, profile, x, name, seed, r.tcr, r.T, r.E, r.trust, r.cost, r.found.bound, r.cpu_s, r.wall_s
-
-
-bound = run_with_bound  # former name, kept for users' code
-warm = warm_up  # former name, kept for users' code

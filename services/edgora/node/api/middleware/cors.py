@@ -42,6 +42,3 @@ def _cors(app: ASGIApp, origins: Sequence[str], methods: Sequence[str], headers:
         expose_headers=["Retry-After"],
         max_age=_PREFLIGHT_MAX_AGE_S,
     )
-
-
-Pages = CorsMiddleware  # former name, kept for users' code

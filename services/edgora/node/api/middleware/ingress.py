@@ -141,7 +141,3 @@ def _replay_body(body: bytes, receive: Receive) -> Receive:
         return await receive()
 
     return replay
-
-
-Buckets = TokenBuckets  # former name, kept for users' code
-Edge = IngressMiddleware  # former name, kept for users' code

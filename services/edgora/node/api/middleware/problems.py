@@ -154,6 +154,3 @@ def install(app: FastAPI) -> None:
     """Register the exception handlers that turn every error into a problem document."""
     for kind in (EdgoraError, RequestValidationError, HTTPException, Exception):
         app.add_exception_handler(kind, _handle_error)
-
-
-also = extra_response  # former name, kept for users' code

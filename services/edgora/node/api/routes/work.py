@@ -27,15 +27,15 @@ def router(member: Member) -> APIRouter:
     archive = member.follower.archive
 
     def miners() -> list[rest.Miner]:
-        core = member.market.core
-        round_ = core.state.work_round
-        params = core.work_params  # None if this platform has no work rounds
+        execution = member.market.execution
+        round_ = execution.state.work_round
+        params = execution.work_params  # None if this platform has no work rounds
         if round_ is None or params is None:
             return []
         powers = dict(round_.grants)
         items = []
         for server, _ in round_.next_miners:
-            miner = miner_of(core, server)
+            miner = miner_of(execution, server)
             trust = reputation_ppm(miner)
             items.append(
                 rest.Miner(

@@ -13,12 +13,10 @@ If the consensus process restarts, the API half reconnects. Pending requests fai
 from edgora.node.consensus.link.api_end import SocketConsensus
 from edgora.node.consensus.link.consensus_end import ConsensusSocket
 from edgora.node.consensus.link.frames import (
-    FROM_API,
     Answer,
     Asked,
     AskStatus,
     Call,
-    Message,
     Serve,
     Stored,
     Submit,
@@ -28,25 +26,16 @@ from edgora.node.consensus.link.frames import (
 from edgora.node.consensus.local_consensus import LocalConsensus
 
 __all__ = [
-    "FROM_API",
     "Answer",
     "AskStatus",
     "Asked",
     "Call",
-    "CallAnswer",
     "ConsensusSocket",
-    "FromApi",
-    "FromConsensus",
     "LocalConsensus",
     "Serve",
     "SocketConsensus",
-    "StatusIs",
     "Stored",
     "Submit",
-    "SubmitAnswer",
     "read_frame",
     "write_frame",
 ]
-
-CallAnswer = SubmitAnswer = StatusIs = Answer  # former name, kept for users' code
-FromApi = FromConsensus = Message  # former name, kept for users' code

@@ -14,7 +14,6 @@ from edgora.wire.errors import WireError
 from edgora.wire.ledger.blocks import SignedTx
 
 __all__ = [
-    "FROM_API",
     "Answer",
     "AskStatus",
     "Asked",
@@ -106,6 +105,3 @@ async def read_frame(reader: asyncio.StreamReader) -> Message:
 def write_frame(writer: asyncio.StreamWriter, message: Message) -> None:
     data = _encoder.encode(message)
     writer.write(len(data).to_bytes(4, "big") + data)
-
-
-FROM_API = _decoder  # former name, kept for users' code

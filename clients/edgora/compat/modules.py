@@ -4,15 +4,9 @@ Each entry of `RENAMED` is one alias. The alias of a package also covers its sub
 exists. A package that took the name of a module offers that module's names as well (`TAKEN_BY_ROOMS`).
 """
 
-import importlib
-import importlib.abc
-import importlib.util
-import sys
-from collections.abc import Mapping, Sequence
-from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
-from types import CodeType, ModuleType
+from collections.abc import Mapping
 
-__all__ = ["RENAMED", "TAKEN_BY_ROOMS", "install"]
+__all__ = ["RENAMED", "TAKEN_BY_ROOMS", "today"]
 
 RENAMED = {
     "edgora.adapters.anvil_chain": "edgora.adapters.chain.anvil_chain",
@@ -383,6 +377,8 @@ RENAMED = {
     "edgora.node.views": "edgora.node.view.resources",
     "edgora.node.why": "edgora.node.view.queries",
     "edgora.node.workbench": "edgora.node.runs.task_run",
+    "edgora.released": "edgora.compat.arguments",
+    "edgora.renamed": "edgora.compat.modules",
     "edgora.simulation.agreement": "edgora.simulation.machines.agreement",
     "edgora.simulation.byzantine": "edgora.simulation.machines.byzantine",
     "edgora.simulation.counter": "edgora.simulation.workload.counter",
@@ -483,80 +479,3 @@ def today(name: str) -> str | None:
     """Return the current name of a module from an earlier release, or None if it never moved."""
     moved = _resolve(name, _ALIASES)
     return moved and (today(moved) or moved)  # a module may have moved on within its renamed package
-
-
-class _AliasLoader(importlib.abc.InspectLoader):
-    """Loads a module under its old name. Both names refer to one module object, so classes and state exist once."""
-
-    def __init__(self, target: str) -> None:
-        self._target = target
-
-    def exec_module(self, module: ModuleType) -> None:
-        """Register the target under the old name, along with its submodules that are already loaded.
-
-        Otherwise Python would import such a submodule again under its old name and assign it to the package attribute
-        of the same name. That could overwrite a function, such as `table2` from the module `table2`.
-        """
-        old_name = module.__name__
-        sys.modules[old_name] = importlib.import_module(self._target)
-        for name, submodule in list(sys.modules.items()):
-            alias = old_name + name.removeprefix(self._target)
-            if name.startswith(self._target + ".") and today(alias) == name:
-                sys.modules.setdefault(alias, submodule)
-
-    def get_code(self, fullname: str) -> CodeType | None:  # noqa: ARG002 - `python -m` asks for it
-        spec = importlib.util.find_spec(self._target)
-        loader = spec.loader if spec else None
-        return loader.get_code(self._target) if isinstance(loader, importlib.abc.InspectLoader) else None
-
-    def get_source(self, fullname: str) -> str | None:  # noqa: ARG002
-        return None
-
-    def is_package(self, fullname: str) -> bool:  # noqa: ARG002
-        spec = importlib.util.find_spec(self._target)
-        return spec is not None and spec.submodule_search_locations is not None
-
-
-class _RoomLoader(SourceFileLoader):
-    """Loads a package of `TAKEN_BY_ROOMS`. The module that had its name is imported when a program asks for a name."""
-
-    def exec_module(self, module: ModuleType) -> None:
-        room = module.__name__
-
-        def released_name(name: str) -> object:
-            # `from room import submodule` asks for the attribute first, and tools probe for special names.
-            is_special = name.startswith("__") and name != "__all__"
-            if is_special or PathFinder.find_spec(f"{room}.{name}", module.__path__):
-                raise AttributeError(f"module {room!r} has no attribute {name!r}")
-            return getattr(importlib.import_module(TAKEN_BY_ROOMS[room]), name)
-
-        vars(module)["__getattr__"] = released_name
-        super().exec_module(module)
-
-
-class _AliasFinder(importlib.abc.MetaPathFinder):
-    def find_spec(
-        self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
-    ) -> ModuleSpec | None:
-        del target
-        if not fullname.startswith("edgora."):
-            return None
-        if fullname in TAKEN_BY_ROOMS:
-            spec = PathFinder.find_spec(fullname, path)
-            if spec is not None and spec.origin is not None:
-                spec.loader = _RoomLoader(fullname, spec.origin)
-            return spec
-        name = today(fullname)
-        if name is None or importlib.util.find_spec(name) is None:
-            return None
-        return importlib.util.spec_from_loader(fullname, _AliasLoader(name))
-
-
-def install() -> None:
-    """Make the old names importable.
-
-    The finder goes first in `sys.meta_path`, because the standard finder would load the submodules of an aliased
-    package a second time.
-    """
-    if not any(isinstance(finder, _AliasFinder) for finder in sys.meta_path):
-        sys.meta_path.insert(0, _AliasFinder())

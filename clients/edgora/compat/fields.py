@@ -1,24 +1,14 @@
-"""Keeps the calls of earlier releases working where arguments have changed. `renamed.py` keeps module names.
-
-accepts_former_keywords  an argument was renamed
-accepts_former_order     positional arguments were reordered, or became keyword-only
-accepts_former_call      the arguments changed altogether, and an adapter function converts the old ones
-FormerFieldOrder     the fields of a msgspec struct were reordered
-
-"Released" means "as in an earlier release". Each decorator stores its argument in the wrapper's attribute `released`,
-from which `tests/released` reconstructs the old signature.
-"""
+"""Structs whose fields were reordered take positional arguments in the released order."""
 
 import functools
-import inspect
 from collections.abc import Callable, Sequence
-from typing import Any, TypeVar, cast
+from typing import Any
 
 import msgspec
 
-__all__ = ["FormerFieldOrder", "accepts_former_call", "accepts_former_keywords", "accepts_former_order"]
+from edgora.compat.arguments import to_keywords
 
-F = TypeVar("F", bound=Callable[..., Any])
+__all__ = ["FormerFieldOrder"]
 
 _FIELD_ORDERS = {
     "baas.ddqn.Arguments": (
@@ -86,85 +76,6 @@ These structs now inherit some of their fields, and that changed the order.
 """
 
 
-def _disguise(wrapper: Callable[..., Any], *, as_function: F, released: object) -> F:
-    """Give `wrapper` the name, docstring and type of `as_function`, and the attribute `released`."""
-    functools.update_wrapper(wrapper, as_function)
-    vars(wrapper)["released"] = released
-    return cast(F, wrapper)
-
-
-def _to_keywords(names: Sequence[str], args: Sequence[object]) -> dict[str, object]:
-    """Pair positional arguments with their names. Raises TypeError if there are more arguments than names."""
-    if len(args) > len(names):
-        raise TypeError(f"{len(args)} positional arguments were given for: {', '.join(names)}")
-    return dict(zip(names, args, strict=False))
-
-
-def accepts_former_keywords(**new_names: str) -> Callable[[F], F]:
-    """Accept the old names of arguments too: `@accepts_former_keywords(old="new")`."""
-
-    def decorate(function: F) -> F:
-        def wrapper(*args: object, **kwargs: object) -> object:
-            if kwargs:  # a shortcut for positional calls
-                for old in kwargs.keys() & new_names:
-                    new = new_names[old]
-                    if new in kwargs:
-                        raise TypeError(f"{old} is the old name of {new}: give only one of them")
-                    kwargs[new] = kwargs.pop(old)
-            return function(*args, **kwargs)
-
-        return _disguise(wrapper, as_function=function, released=new_names)
-
-    return decorate
-
-
-def accepts_former_order(order: str) -> Callable[[F], F]:
-    """Take positional arguments in this order, whatever the signature says: `@accepts_former_order("first second")`.
-
-    Decorate a function, or a class that defines `__init__`.
-    """
-    names = order.split()
-
-    def decorate(target: F) -> F:
-        constructor: Any = vars(target).get("__init__")
-
-        def function_wrapper(*args: object, **kwargs: object) -> object:
-            return target(**_to_keywords(names, args), **kwargs)
-
-        def constructor_wrapper(self: object, /, *args: object, **kwargs: object) -> None:
-            constructor(self, **_to_keywords(names, args), **kwargs)
-
-        if constructor is None:
-            return _disguise(function_wrapper, as_function=target, released=names)
-        new_constructor = _disguise(constructor_wrapper, as_function=constructor, released=names)
-        setattr(target, "__init__", new_constructor)  # noqa: B010 - mypy forbids the assignment
-        return target
-
-    return decorate
-
-
-def accepts_former_call(adapter: Callable[..., Any]) -> Callable[[F], F]:
-    """Send the calls that fit the signature of `adapter` to it, and all others to the decorated function.
-
-    `adapter` has the released signature. No call may fit both signatures.
-    """
-    old_signature = inspect.signature(adapter)
-
-    def decorate(function: F) -> F:
-        def wrapper(*args: object, **kwargs: object) -> object:
-            try:
-                old_signature.bind(*args, **kwargs)
-            except TypeError:
-                callee: Callable[..., object] = function
-            else:
-                callee = adapter
-            return callee(*args, **kwargs)
-
-        return _disguise(wrapper, as_function=function, released=adapter)
-
-    return decorate
-
-
 class FormerFieldOrder(msgspec.StructMeta):
     """A metaclass: the structs in `_FIELD_ORDERS`, and their subclasses, take positional fields in the released order.
 
@@ -189,7 +100,7 @@ class FormerFieldOrder(msgspec.StructMeta):
             return super().__call__(*args, **kwargs)
         fields = cls.__struct_fields__
         newer_fields = [name for name in fields if name not in cls._released]
-        values = dict(**_to_keywords([*cls._released, *newer_fields], args), **kwargs)
+        values = dict(**to_keywords([*cls._released, *newer_fields], args), **kwargs)
         overrides = []
         for name in cls._released:
             if name in values and name not in fields:  # this field has become a class attribute
@@ -211,5 +122,5 @@ def _subclass_with(cls: Any, overrides: tuple[tuple[str, object], ...]) -> Any:
 def _pickle_by_name(struct: Any) -> tuple[Callable[[], object], tuple[()]]:
     """Serve as `__reduce__`. msgspec's own passes fields by position, which `FormerFieldOrder` would misread."""
     cls = vars(type(struct)).get("_original_class", type(struct))  # pickle cannot import a `_subclass_with`
-    names = (*struct.__struct_fields__, *struct._released)  # noqa: SLF001 - of this module's metaclass
+    names = (*struct.__struct_fields__, *struct._released)
     return functools.partial(cls, **{name: getattr(struct, name) for name in names}), ()
