@@ -1,7 +1,7 @@
 """The compose project under test: the repository's own file with every profile, under a name and on ports of its own.
 
-Everything is done with the `docker` and `docker compose` commands that a user has. What was started is removed with
-its volumes; nothing else is touched. Times in here only end a wait that would be endless; no test judges by them.
+The project is run with the `docker compose` commands that a user has, and single containers with the docker SDK. What
+was started is removed with its volumes; nothing else is touched. Times in here only end a wait that would be endless.
 """
 
 import asyncio
@@ -12,10 +12,11 @@ import secrets
 import subprocess
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
-from functools import cached_property
+from functools import cache, cached_property
 from pathlib import Path
 from typing import Any, TypeVar
 
+import docker
 import httpx2
 import msgspec
 
@@ -35,20 +36,37 @@ SERVICES = (*PLATFORM, "faults", "prometheus")
 VOLUMES = ("genesis", "deployer", "chain", "node0", "node1", "node2", "node3")
 _POLL_S = 0.2
 _POLL_ENGINE_S = 1.0
-"""Each look at the containers starts two programs."""
 _ENDLESS_S = 600.0
 PATIENCE_MS = 600_000
 """For tasks: a busy machine is no reason to refuse one."""
 
 
+@cache
+def docker_client() -> docker.DockerClient:
+    return docker.from_env(timeout=int(_ENDLESS_S))
+
+
 def engine_answers() -> bool:
     """Whether a container engine with compose is there."""
     try:
-        for command in (["docker", "info"], ["docker", "compose", "version"]):
-            subprocess.run(command, check=True, capture_output=True, timeout=_ENDLESS_S)
-    except (OSError, subprocess.SubprocessError):
+        docker_client().ping()
+        subprocess.run(["docker", "compose", "version"], check=True, capture_output=True, timeout=_ENDLESS_S)
+    except (OSError, subprocess.SubprocessError, docker.errors.DockerException):
         return False
     return True
+
+
+def run_container(image: str, *command: str, statuses: Sequence[int] = (0,), **options: Any) -> str:
+    """Run a command in a new container without a network, and return all that it printed."""
+    container = docker_client().containers.create(image, list(command), network_mode="none", **options)
+    try:
+        container.start()
+        status = container.wait()["StatusCode"]
+        said = container.logs().decode()
+    finally:
+        container.remove(force=True, v=True)
+    assert status in statuses, f"{image} {command} ended with {status}:\n{said[-4000:]}"
+    return said
 
 
 def run(
@@ -128,16 +146,19 @@ class Stack:
     # ---- containers
 
     def containers(self) -> dict[str, dict[str, Any]]:
-        """Service -> what `docker inspect` says of its container, running or not."""
-        labels = (f"com.docker.compose.project={self.project}", "com.docker.compose.oneoff=False")
-        filters = [word for label in labels for word in ("--filter", f"label={label}")]
-        ids = run("docker", "ps", "--all", "--quiet", *filters).stdout.decode().split()
-        found = json.loads(run("docker", "inspect", *ids, check=False).stdout) if ids else []
-        return {item["Config"]["Labels"]["com.docker.compose.service"]: item for item in found}
+        """Service -> what the engine says of its container, running or not."""
+        labels = [f"com.docker.compose.project={self.project}", "com.docker.compose.oneoff=False"]
+        found = docker_client().containers.list(all=True, filters={"label": labels}, ignore_removed=True)
+        return {container.labels["com.docker.compose.service"]: container.attrs for container in found}
+
+    def container(self, service: str) -> docker.models.containers.Container:
+        return docker_client().containers.get(self.containers()[service]["Id"])
 
     def exec(self, service: str, *command: str) -> bytes:
         """What a command in a running container says."""
-        return run("docker", "exec", self.containers()[service]["Id"], *command).stdout
+        status, (output, errors) = self.container(service).exec_run(list(command), demux=True)
+        assert status == 0, f"{service}: {command} ended with {status}: {output} {errors}"
+        return output or b""
 
     def sick(self) -> dict[str, str]:
         """Services that are not as they must be, with their state; empty when all is well. The fleet is apart."""
@@ -287,9 +308,7 @@ def told(text: bytes, marker: bytes) -> bool:
 def volumes_tell(volumes: Sequence[str], marker: bytes) -> list[str]:
     """Files of these volumes that have the marker in any disguise."""
     patterns = [word for form in disguises(marker) for word in ("-e", form.decode())]
-    mounts = [word for volume in volumes for word in ("--volume", f"{volume}:/v/{volume}:ro")]
-    search = ["--recursive", "--files-with-matches", "--text", "--fixed-strings"]
-    container = ["docker", "run", "--rm", "--network", "none", "--user", "0", "--entrypoint", "grep"]
-    done = run(*container, *mounts, "edgora-node", *search, *patterns, "/v", check=False)
-    assert done.returncode in {0, 1}, done.stderr.decode()  # 2: grep could not read something
-    return done.stdout.decode().split()
+    mounts = [f"{volume}:/v/{volume}:ro" for volume in volumes]
+    search = ["--recursive", "--files-with-matches", "--text", "--fixed-strings", *patterns, "/v"]
+    # grep ends with 1 if it found nothing, and with 2 if it could not read something.
+    return run_container("edgora-node", *search, statuses=(0, 1), entrypoint="grep", user="0", volumes=mounts).split()

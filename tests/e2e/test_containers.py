@@ -22,7 +22,8 @@ from e2e.stack import (
     VOLUMES,
     Stack,
     disguises,
-    run,
+    docker_client,
+    run_container,
     told,
     until,
     volumes_tell,
@@ -127,8 +128,7 @@ def test_a_node_mounts_its_own_secrets_only(stack: Stack) -> None:
 )
 def test_an_image_holds_what_it_needs(stack: Stack, image: str, present: list[str], absent: list[str]) -> None:
     program = "import importlib.util as u, json, sys; print(json.dumps([bool(u.find_spec(m)) for m in sys.argv[1:]]))"
-    command = ("docker", "run", "--rm", "--network", "none", "--entrypoint", "python", image, "-c", program)
-    found = json.loads(run(*command, *present, *absent).stdout)
+    found = json.loads(run_container(image, "-c", program, *present, *absent, entrypoint="python"))
     assert found == [True] * len(present) + [False] * len(absent)
 
 
@@ -224,19 +224,18 @@ async def test_what_a_task_is_about_is_found_nowhere(stack: Stack) -> None:
 
     # The search finds what is there: beside the platform's volumes stands one with the control in every disguise.
     scratch = f"{stack.project}_control"
-    run("docker", "volume", "create", scratch)
+    control_volume = docker_client().volumes.create(scratch)
     try:
         forms = [form.decode() for form in disguises(control)]
         program = (
             "import sys; [open(f'/v/{i}', 'wb').write(bytes(5000) + w.encode()) for i, w in enumerate(sys.argv[1:])]"
         )
-        plant = f"docker run --rm --user 0 --volume {scratch}:/v --entrypoint python edgora-node -c".split()
-        run(*plant, program, *forms)
+        run_container("edgora-node", "-c", program, *forms, entrypoint="python", user="0", volumes=[f"{scratch}:/v"])
         volumes = [scratch, *(f"{stack.project}_{volume}" for volume in VOLUMES)]
         assert sorted(volumes_tell(volumes, control)) == [f"/v/{scratch}/{i}" for i in range(len(forms))]
         assert volumes_tell(volumes, marker) == []
     finally:
-        run("docker", "volume", "rm", scratch)
+        control_volume.remove()
     assert not told(stack.compose("logs", "--no-color"), marker)
 
     # Redis keeps nothing on disk; what is in its streams now is all there is.
@@ -312,7 +311,7 @@ async def test_restarts_and_a_move_lose_nothing(stack: Stack) -> None:
     await asyncio.to_thread(stack.compose, "down")
     assert stack.containers() == {}
     archive = stack.compose(*export)
-    run("docker", "volume", "rm", f"{stack.project}_node1")
+    docker_client().volumes.get(f"{stack.project}_node1").remove()
     broken = bytearray(archive)
     broken[len(broken) // 2] ^= 1
     assert stack.composed(*restore, "--votes", data=bytes(broken)).returncode == 2

@@ -4,12 +4,12 @@ import asyncio
 from collections.abc import Sequence
 from contextlib import AsyncExitStack
 from dataclasses import replace
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import httpx2
 import pytest
 
-from e2e.stack import NODES, PATIENCE_MS, Stack, run, until
+from e2e.stack import NODES, PATIENCE_MS, Stack, docker_client, until
 from edgora.client import AsyncClient, Ticket, Wallet
 from edgora.client.kernels import demo_input, order_for_input
 from edgora.wire import rest
@@ -146,16 +146,11 @@ def test_the_sidecar_is_out_of_everybodys_reach(stack: Stack) -> None:
         if any(mount["Destination"] == "/var/run/docker.sock" for mount in container["Mounts"])
     ]
     assert with_socket == ["faults"]
-    network = f"{stack.project}_faults"
-    told = run(
-        "docker", "network", "inspect", "--format", "{{.Internal}} {{json .Containers}}", network
-    ).stdout.decode()
-    assert told.startswith("true ")
-    members: dict[str, Any] = {containers[name]["Id"]: name for name in ("board", "faults")}
-    assert all(member in told for member in members)
-    assert told.count('"EndpointID"') == len(members)
+    network = docker_client().networks.get(f"{stack.project}_faults").attrs
+    assert network["Internal"]
+    assert set(network["Containers"]) == {containers[name]["Id"] for name in ("board", "faults")}
 
     reach = "import socket; socket.create_connection(('faults', 8090), 3)"
     for service, reaches in (("board", True), ("node0", False)):
-        done = run("docker", "exec", containers[service]["Id"], "python", "-I", "-c", reach, check=False)
-        assert (done.returncode == 0) is reaches, done.stderr
+        status, said = stack.container(service).exec_run(["python", "-I", "-c", reach])
+        assert (status == 0) is reaches, said

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from e2e.stack import Stack, run, until
+from e2e.stack import Stack, until
 
 pytestmark = pytest.mark.docker
 
@@ -40,9 +40,10 @@ async def test_a_job_outlives_its_container(stack: Stack) -> None:
     long = jobs(stack, "submit", "train", "baas", "--algo", "pair-q", "--seed", "7", "--set", "slots=1000000")["id"]
     await reaches(stack, long, "running", with_file="log.jsonl")
 
-    container = stack.containers()["allocator"]["Id"]
-    run("docker", "kill", "--signal", "KILL", container)
-    run("docker", "start", container)
+    container = stack.container("allocator")
+    container.kill()
+    container.wait()
+    container.start()
     await stack.all_well()
 
     cut = await reaches(stack, long, "interrupted")

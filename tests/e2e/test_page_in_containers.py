@@ -8,7 +8,7 @@ import pytest
 from playwright.sync_api import Locator, Page, expect, sync_playwright
 
 from browser import chromium
-from e2e.stack import Stack, run
+from e2e.stack import Stack
 from e2e.test_faults_in_containers import act
 from edgora.kernels.images import photo
 
@@ -28,7 +28,7 @@ def test_photos_are_computed_though_a_node_lies_and_one_dies(stack: Stack, tmp_p
     first, second, proof = tmp_path / "first.png", tmp_path / "second.png", tmp_path / "proof.json"
     for file in (first, second):
         file.write_bytes(photo())
-    node = stack.containers()["node2"]["Id"]
+    node = stack.container("node2")
     with sync_playwright() as playwright:
         browser = chromium.launch(playwright.chromium)
         try:
@@ -40,7 +40,7 @@ def test_photos_are_computed_though_a_node_lies_and_one_dies(stack: Stack, tmp_p
             assert act(stack, 1, "heal").status_code == 200
             card = _compute(page, second)
             expect(card).to_be_visible()
-            run("docker", "kill", node)
+            node.kill()
             page.reload()
             expect(card).to_have_attribute("data-state", "settled")
             with page.expect_download() as download:
@@ -48,6 +48,6 @@ def test_photos_are_computed_though_a_node_lies_and_one_dies(stack: Stack, tmp_p
             download.value.save_as(proof)
         finally:
             browser.close()
-            run("docker", "start", node)
+            node.start()
     command = [Path(sys.executable).parent / "edgora", "verify", proof, "--genesis-id", stack.genesis_id]
     assert subprocess.run(command, check=False).returncode == 0

@@ -5,7 +5,7 @@ from pathlib import Path
 import httpx2
 import pytest
 
-from e2e.stack import ROOT, Stack, run, until
+from e2e.stack import ROOT, Stack, run_container, until
 
 pytestmark = pytest.mark.docker
 
@@ -25,26 +25,16 @@ ALERTS = {
 
 
 def promtool(*arguments: str, folder: Path = FOLDER, check: bool = True) -> str:
-    done = run(
-        "docker",
-        "run",
-        "--rm",
-        "--network",
-        "none",
-        "--read-only",
-        "--tmpfs",
-        "/tmp",
-        "--volume",
-        f"{folder}:/rules:ro",
-        "--workdir",
-        "/rules",
-        "--entrypoint",
-        "promtool",
+    return run_container(
         IMAGE,
         *arguments,
-        check=check,
+        statuses=(0,) if check else (0, 1),
+        entrypoint="promtool",
+        read_only=True,
+        tmpfs={"/tmp": ""},
+        volumes=[f"{folder}:/rules:ro"],
+        working_dir="/rules",
     )
-    return (done.stdout + done.stderr).decode()
 
 
 def test_rules_do_what_their_tests_say(engine: None) -> None:

@@ -12,7 +12,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from e2e.stack import run
+from e2e.stack import docker_client, run, run_container
 
 ROOT = Path(__file__).parents[2]
 UV = (sys.executable, "-m", "uv")
@@ -121,11 +121,13 @@ def test_images_load_under_the_digests_that_are_written_down(engine: None, tmp_p
     out = release(tmp_path)
     listed = dict(line.split() for line in (out / "images.txt").read_text().splitlines())
     assert {name.split(":")[0] for name in listed} == {"edgora-node", "edgora-allocator", "edgora-fleet"}
-    run("docker", "image", "rm", *listed)  # their names alone: other names keep the layers
+    images = docker_client().images
+    for name in listed:
+        images.remove(name)  # their names alone: other names keep the layers
     [archive] = out.glob("*-images.tar.gz")
-    run("docker", "load", "--input", str(archive))
+    with archive.open("rb") as file:
+        images.load(file)
     for name, digest in listed.items():
-        assert run("docker", "image", "inspect", "--format", "{{.Id}}", name).stdout.decode().strip() == digest
-        version = run("docker", "run", "--rm", "--network", "none", name, "--version").stdout.decode()
-        assert name.split(":")[1] in version
-    run("docker", "image", "rm", *listed)
+        assert images.get(name).id == digest
+        assert name.split(":")[1] in run_container(name, "--version")
+        images.remove(name)

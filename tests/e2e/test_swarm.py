@@ -3,13 +3,15 @@
 import os
 import shutil
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import httpx2
 import pytest
+from docker.errors import APIError
 
 from e2e.local_platform import EDGORA
-from e2e.stack import NODES, ROOT, run, until
+from e2e.stack import NODES, ROOT, docker_client, run, until
 from edgora.adapters.net.loopback import free_port
 from edgora.kernels.images import photo
 
@@ -22,19 +24,19 @@ LABELS = [f"edgora.node{i}" for i in NODES]
 @pytest.fixture
 def swarm(engine: None) -> Iterator[str]:
     """A swarm of this engine alone, whose host has every label; its id."""
-    state = run("docker", "info", "--format", "{{.Swarm.LocalNodeState}}").stdout.decode().strip()
-    if state != "inactive":
+    client = docker_client()
+    if client.info()["Swarm"]["LocalNodeState"] != "inactive":
         pytest.skip("this engine is part of a swarm, which is not ours to change")
-    run("docker", "swarm", "init", "--advertise-addr", "127.0.0.1")
+    host = client.nodes.get(client.swarm.init(advertise_addr="127.0.0.1"))
     try:
-        host = run("docker", "info", "--format", "{{.Swarm.NodeID}}").stdout.decode().strip()
-        run("docker", "node", "update", *(f"--label-add={label}=yes" for label in LABELS), host)
-        yield host
+        host.update({**host.attrs["Spec"], "Labels": dict.fromkeys(LABELS, "yes")})
+        yield host.id
     finally:
         run("docker", "stack", "rm", NAME, check=False)
-        run("docker", "swarm", "leave", "--force")
-        for index in NODES:
-            run("docker", "volume", "rm", "--force", f"{NAME}_node{index}", check=False)
+        client.swarm.leave(force=True)
+        for volume in client.volumes.list(filters={"name": f"{NAME}_node"}):
+            with suppress(APIError):  # a container that is still ending holds it
+                volume.remove(force=True)
 
 
 async def test_a_stack_has_a_task_computed_and_paid(swarm: str, tmp_path: Path) -> None:

@@ -1,27 +1,24 @@
-"""`ports.faults.Faults` on the containers of one compose project, through Docker's HTTP API.
+"""`ports.faults.Faults` on the containers of one compose project, through the docker SDK.
 
 Rule 1: only containers of this project whose service is named node<i> are touched. Their ids come from the Docker
         engine's list, never from a caller.
 Rule 2: a node's state (running, paused, exited, on the network or not) is read from the engine. Only its lie, the
         Byzantine behaviour that it was told to show, is read from the node itself, once.
 
-    kill    POST /containers/{id}/kill         heal   POST /containers/{id}/start
-    pause   POST /containers/{id}/pause               POST /containers/{id}/unpause
-    cut     POST /networks/{id}/disconnect            POST /networks/{id}/connect, under the service's name again
-    lie     `edgora node lie WORD` in the container: the command writes a file in the node's home (node.lies). It
-            refuses if the scenario, the deployment's TOML file, does not allow faults
-
-A container that is off the network publishes no port, so the host cannot reach its REST API.
+A lie is set by `edgora node lie WORD` in the container, which refuses unless the scenario allows faults. A container
+that is cut off the network publishes no port, so the host cannot reach its REST API.
 """
 
 import asyncio
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Sequence
+from functools import cached_property
 from pathlib import Path
 from typing import Any, TypeVar
 
-import httpx2
+import docker
 import msgspec
+from docker.errors import APIError, DockerException
 
 from edgora.ports.clock import Clock
 from edgora.ports.faults import Act, FaultOrder, Lie, NodeFault, State, allowed_order
@@ -36,7 +33,7 @@ _PROJECT_LABEL = "com.docker.compose.project"
 _SERVICE_LABEL = "com.docker.compose.service"
 _ONE_OFF_LABEL = "com.docker.compose.oneoff"
 _NETWORK_LABEL = "com.docker.compose.network"
-_TIMEOUT_S = 30.0
+_TIMEOUT_S = 30
 _SET_LIE_COMMAND = ("edgora", "node", "lie")
 _READ_LIE_COMMAND = ("cat", "/node/lie")
 """The command that reads a node's lie. It runs when a node is first listed, so it must be fast."""
@@ -58,35 +55,25 @@ class _Network(msgspec.Struct, rename="pascal"):
     name: str
 
 
-class _ExecCreated(msgspec.Struct, rename="pascal"):
-    id: str
-
-
-class _ExecStatus(msgspec.Struct, rename="pascal"):
-    exit_code: int | None = None
-
-
 class DockerFaults:
     """Injects faults into the nodes' containers, one `FaultOrder` at a time."""
 
-    def __init__(
-        self, socket: Path, project: str, clock: Clock, transport: httpx2.AsyncBaseTransport | None = None
-    ) -> None:
-        """`project` is the nodes' compose project. Tests pass `transport` to replace the Docker socket."""
-        self._project, self._clock = project, clock
-        self._http = httpx2.AsyncClient(
-            transport=transport or httpx2.AsyncHTTPTransport(uds=str(socket)),
-            base_url="http://engine",
-            timeout=_TIMEOUT_S,
-            trust_env=False,
-        )
+    def __init__(self, socket: Path, project: str, clock: Clock) -> None:
+        """`project` is the nodes' compose project."""
+        self._socket, self._project, self._clock = socket, project, clock
         self._order_lock = asyncio.Lock()
         self._load_lie_lock = asyncio.Lock()
         self._lies: dict[int, Lie | None] = {}
         self._last_faults: dict[int, NodeFault] = {}
 
+    @cached_property
+    def _engine(self) -> docker.APIClient:
+        """Made at the first call, because the SDK asks the engine for its version as it is made."""
+        return docker.APIClient(f"unix://{self._socket}", timeout=_TIMEOUT_S)
+
     async def close(self) -> None:
-        await self._http.aclose()
+        if "_engine" in vars(self):
+            self._engine.close()
 
     # ---- the port
 
@@ -101,13 +88,15 @@ class DockerFaults:
             match order.act:
                 case Act.KILL if current.state is not State.KILLED:
                     if current.state is State.PAUSED:  # a paused process does not receive signals
-                        await self._post(f"/containers/{container.id}/unpause")
-                    await self._post(f"/containers/{container.id}/kill?signal=KILL")
+                        await self._call(lambda engine: engine.unpause(container.id))
+                    await self._call(lambda engine: engine.kill(container.id, "KILL"))
                 case Act.PAUSE if current.state is State.UP:
-                    await self._post(f"/containers/{container.id}/pause")
+                    await self._call(lambda engine: engine.pause(container.id))
                 case Act.CUT if current.state is State.UP:
                     network = await self._network()
-                    await self._post(f"/networks/{network.id}/disconnect", {"Container": container.id, "Force": True})
+                    await self._call(
+                        lambda engine: engine.disconnect_container_from_network(container.id, network.id, force=True)
+                    )
                 case Act.LIE:
                     await self._set_lie(order.node, container, order.lie)
                 case Act.HEAL:
@@ -120,12 +109,14 @@ class DockerFaults:
     async def _heal(self, index: int, current: NodeFault, container: _Container) -> None:
         network = await self._network()
         if network.name not in container.network_settings.networks:
-            alias = {"Aliases": [container.labels[_SERVICE_LABEL]]}
-            await self._post(f"/networks/{network.id}/connect", {"Container": container.id, "EndpointConfig": alias})
+            names = [container.labels[_SERVICE_LABEL]]
+            await self._call(
+                lambda engine: engine.connect_container_to_network(container.id, network.id, aliases=names)
+            )
         if current.state is State.PAUSED:
-            await self._post(f"/containers/{container.id}/unpause")
+            await self._call(lambda engine: engine.unpause(container.id))
         elif current.state is State.KILLED:
-            await self._post(f"/containers/{container.id}/start")
+            await self._call(lambda engine: engine.start(container.id))
         if current.lie is not None:
             await self._set_lie(index, container, None)
 
@@ -134,7 +125,9 @@ class DockerFaults:
     async def _list_nodes(self) -> dict[int, tuple[NodeFault, _Container]]:
         """Return the fault state and the container of every node of the project, by node index."""
         labels = [f"{_PROJECT_LABEL}={self._project}", f"{_ONE_OFF_LABEL}=False"]
-        containers = await self._get("/containers/json", list[_Container], all="1", filters=_label_filter(labels))
+        containers = await self._call(
+            lambda engine: msgspec.convert(engine.containers(all=True, filters={"label": labels}), list[_Container])
+        )
         network = await self._network()
         nodes: dict[int, tuple[NodeFault, _Container]] = {}
         for container in containers:
@@ -160,7 +153,9 @@ class DockerFaults:
     async def _network(self) -> _Network:
         """Return the project's default network, which the nodes share."""
         labels = [f"{_PROJECT_LABEL}={self._project}", f"{_NETWORK_LABEL}=default"]
-        networks = await self._get("/networks", list[_Network], filters=_label_filter(labels))
+        networks = await self._call(
+            lambda engine: msgspec.convert(engine.networks(filters={"label": labels}), list[_Network])
+        )
         if not networks:
             raise Unavailable(f"the engine knows no network of the project {self._project}")
         return networks[0]
@@ -168,8 +163,8 @@ class DockerFaults:
     # ---- lies
 
     async def _set_lie(self, index: int, container: _Container, lie: Lie | None) -> None:
-        status, output = await self._exec(container, (*_SET_LIE_COMMAND, lie or "none"))
-        if status != 0:
+        succeeded, output = await self._exec(container, (*_SET_LIE_COMMAND, lie or "none"))
+        if not succeeded:
             raise Unavailable(f"node {index} could not be told to lie: {output}")
         self._lies[index] = lie
 
@@ -177,40 +172,27 @@ class DockerFaults:
         """Read a node's lie once, because it may have been set before this process started."""
         async with self._load_lie_lock:
             if index not in self._lies:
-                status, output = await self._exec(container, _READ_LIE_COMMAND)
-                self._lies[index] = Lie(output) if status == 0 and output in set(Lie) else None
+                succeeded, output = await self._exec(container, _READ_LIE_COMMAND)
+                self._lies[index] = Lie(output) if succeeded and output in set(Lie) else None
 
-    async def _exec(self, container: _Container, command: Sequence[str]) -> tuple[int, str]:
-        """Run a command in a container. Return its exit status, 1 if it has none, and its last line of output."""
-        # With a TTY, the engine returns plain output instead of framed streams.
-        config = {"AttachStdout": True, "AttachStderr": True, "Tty": True, "Cmd": list(command)}
-        created = _decode(await self._post(f"/containers/{container.id}/exec", config), _ExecCreated)
-        output = await self._post(f"/exec/{created.id}/start", {"Detach": False, "Tty": True})
-        status = await self._get(f"/exec/{created.id}/json", _ExecStatus)
-        lines = output.decode(errors="replace").split("\n")
-        last_line = next((line.strip() for line in reversed(lines) if line.strip()), "")
-        return (1 if status.exit_code is None else status.exit_code), last_line
+    async def _exec(self, container: _Container, command: Sequence[str]) -> tuple[bool, str]:
+        """Run a command in a container. Return whether it ended with status 0, and its last line of output."""
+        created = await self._call(lambda engine: engine.exec_create(container.id, list(command), tty=True))
+        output = await self._call(lambda engine: engine.exec_start(created["Id"], tty=True))
+        ended = await self._call(lambda engine: engine.exec_inspect(created["Id"]))
+        last_line = output.decode(errors="replace").strip().rpartition("\n")[2].strip()
+        return ended.get("ExitCode") == 0, last_line
 
-    # ---- HTTP
-
-    async def _get(self, path: str, kind: type[T], **query: str) -> T:
-        return _decode(await self._send("GET", path, query=query), kind)
-
-    async def _post(self, path: str, body: object = None) -> bytes:
-        return await self._send("POST", path, body)
-
-    async def _send(self, method: str, path: str, body: object = None, query: Mapping[str, str] | None = None) -> bytes:
+    async def _call(self, call: Callable[[docker.APIClient], T]) -> T:
+        """Make a blocking call of the SDK in a thread. Raises Unavailable."""
         try:
-            reply = await self._http.request(method, path, json=body, params=query)
-        except httpx2.HTTPError as error:
+            return await asyncio.to_thread(lambda: call(self._engine))
+        except APIError as error:
+            raise Unavailable(f"the container engine refuses: {error.explanation}") from None
+        except (DockerException, OSError) as error:
             raise Unavailable(f"the container engine does not answer: {type(error).__name__}") from None
-        if reply.is_error:
-            raise Unavailable(f"the container engine refuses: {_error_message(reply.content)}")
-        return bytes(reply.content)
-
-
-def _label_filter(labels: Sequence[str]) -> str:
-    return msgspec.json.encode({"label": labels}).decode()
+        except msgspec.ValidationError as error:
+            raise Unavailable(f"unexpected response from the container engine: {error}") from None
 
 
 def _node_state(container: _Container, network: _Network) -> State:
@@ -219,17 +201,3 @@ def _node_state(container: _Container, network: _Network) -> State:
     if container.state != "running":
         return State.KILLED
     return State.UP if network.name in container.network_settings.networks else State.CUT
-
-
-def _decode(data: bytes, kind: type[T]) -> T:
-    try:
-        return msgspec.json.decode(data, type=kind)
-    except msgspec.DecodeError as error:
-        raise Unavailable(f"unexpected response from the container engine: {error}") from None
-
-
-def _error_message(data: bytes) -> str:
-    try:
-        return str(msgspec.json.decode(data, type=dict[str, Any]).get("message", ""))
-    except msgspec.DecodeError:
-        return data[:200].decode(errors="replace")
