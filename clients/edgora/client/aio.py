@@ -5,7 +5,6 @@ A flow is a generator that yields steps, such as "send this request", and is sen
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
-from functools import cached_property
 from types import TracebackType
 from typing import Any, Concatenate, ParamSpec, Self, TypeVar
 
@@ -15,7 +14,6 @@ import msgspec
 from edgora.client.account import exits, funding, orders, session
 from edgora.client.account.orders import Order
 from edgora.client.account.session import Session
-from edgora.client.network.connections import ConnectionPool
 from edgora.client.network.hedging import RaceSchedule
 from edgora.client.network.steps import AcquireMutex, Flow, Http, NextEvent, OpenLock, Pause, Race, Reply, Unreachable
 from edgora.client.shell import Shell, copy_signature, node_urls, now_ms, request_arguments
@@ -73,15 +71,9 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
         ticket = await self.submit(order, patience_ms=patience_ms)
         return await self.deliver(ticket, patience_ms)
 
-    @cached_property
-    def _connections(self) -> ConnectionPool:
-        """A minimal client for plain HTTP. It needs far less CPU time than `_http`, which sends everything else."""
-        return ConnectionPool()
-
     async def aclose(self) -> None:
         """Close the connections. An HTTP client that you passed as `http` stays open."""
         if self._owns_http:
-            await self._connections.aclose()
             await self._http.aclose()
 
     async def __aenter__(self) -> Self:
@@ -153,8 +145,6 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
         return schedule.answers()
 
     async def _send(self, step: Http) -> Reply | Unreachable:
-        if self._owns_http and self._connections.can_send(step):
-            return await self._connections.send(step)
         try:
             response = await self._http.request(**request_arguments(step))
             return Reply(response.status_code, response.content)

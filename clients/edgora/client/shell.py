@@ -18,7 +18,6 @@ import httpx2
 from edgora.client.account.session import Session
 from edgora.client.keys.trust import unhex
 from edgora.client.keys.wallet import Wallet
-from edgora.client.network.connections import KEEPALIVE_S, MAX_CONNECTIONS, MAX_IDLE
 from edgora.client.network.steps import (
     Done,
     Entropy,
@@ -41,6 +40,10 @@ Mutex = TypeVar("Mutex", threading.Lock, asyncio.Lock)
 LockResult = TypeVar("LockResult")  # what `open_lock` returns: None, or an awaitable in the asynchronous client
 Method = TypeVar("Method", bound=Callable[..., Any])
 
+MAX_CONNECTIONS = 100
+MAX_IDLE = 20
+KEEPALIVE_S = 4.0
+"""How long an idle connection is reused. Nodes close theirs after 5 s, which could lose a request sent just then."""
 _LIMITS = httpx2.Limits(
     max_connections=MAX_CONNECTIONS, max_keepalive_connections=MAX_IDLE, keepalive_expiry=KEEPALIVE_S
 )

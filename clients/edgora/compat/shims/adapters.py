@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from edgora.compat.patches import adds, converts, replaces
 
@@ -124,3 +124,24 @@ def _add_certificate(self: SqliteStore, certificate: Certificate) -> None:
         raise ValueError(f"no stored block is committed by a certificate of height {vote.height}")
     query = "UPDATE blocks SET certificate = ? WHERE height = ? AND certificate IS NULL"
     self._writer.execute(query, (encode(certificate), vote.height))
+
+
+@replaces("edgora.adapters.faults.docker_faults:DockerFaults.__init__")
+def _docker_faults(
+    init: Callable[..., None], self: Any, socket: Path, project: str, clock: object, transport: Any = None
+) -> None:
+    """`transport` is an httpx2 transport that stands in for the engine's socket."""
+    import asyncio
+
+    from edgora.compat.shims.docker_transport import EngineOverTransport
+
+    init(self, socket, project, clock)
+    if transport is None:
+        return
+    call = self._call
+
+    async def call_over_transport(action: Callable[..., object]) -> object:
+        vars(self).setdefault("_engine", EngineOverTransport(transport, asyncio.get_running_loop()))
+        return await call(action)
+
+    vars(self)["_call"] = call_over_transport

@@ -39,3 +39,38 @@ def _consensus_node(
 @adds("edgora.node.data.records:NodeKeys.document")
 def _document(self: NodeKeys, network_url: str, public_url: str) -> object:
     return self.documents(network_url, public_url)[0]
+
+
+@converts("edgora.node.api.app:build_app")
+def _build_app(
+    version: str,
+    routers: Any,
+    request_limit: Any,
+    origins: Any,
+    fast_path: object,
+    uploaders: Any,
+    limits: Any,
+    upload_folder: Path,
+    client_header: str = "",
+) -> object:
+    from edgora.node.api.app import build_app
+
+    del fast_path
+    return build_app(
+        version,
+        routers,
+        request_limit,
+        origins,
+        uploaders=uploaders,
+        limits=limits,
+        upload_folder=upload_folder,
+        client_header=client_header,
+    )
+
+
+@adds("edgora.node.api.routes.tasks:handle_submission")
+async def _handle_submission(
+    submissions: Any, tx_limit: Any, client: str, body: object, idempotency_key: str | None, timeout_ms: int
+) -> object:
+    tx_limit.take(client)
+    return await submissions.open_task(body, timeout_ms, idempotency_key)

@@ -11,7 +11,6 @@ from fastapi import APIRouter, FastAPI
 from fastapi.openapi.utils import get_openapi
 from pydantic import TypeAdapter
 
-from edgora.node.api.fast_path import FastPath, FastPathMiddleware
 from edgora.node.api.middleware.cors import CorsMiddleware
 from edgora.node.api.middleware.http_methods import HttpMethodsMiddleware
 from edgora.node.api.middleware.ingress import IngressMiddleware
@@ -54,7 +53,7 @@ def build_app(
     routers: Sequence[APIRouter],
     request_limit: TokenBuckets,
     origins: Sequence[str],
-    fast_path: FastPath,
+    *,
     uploaders: UploadAuthenticator,
     limits: LimitSettings,
     upload_folder: Path,
@@ -64,8 +63,7 @@ def build_app(
 
     `request_limit` applies to each client address. `origins` are the web origins that CORS allows. `upload_folder`
     holds large uploads until they are complete. `client_header` is the header in which a trusted proxy passes the
-    client's address. `fast_path` answers a task's typical requests without FastAPI. `uploaders` identifies who sends an
-    upload before its body is read.
+    client's address. `uploaders` identifies who sends an upload before its body is read.
     """
     app = FastAPI(
         title="Edgora node",
@@ -84,7 +82,6 @@ def build_app(
     app.add_middleware(  # FastAPI may wrap an included router as one entry of `app.routes`, so its routes are added too
         HttpMethodsMiddleware, routes=[*app.routes, *(route for router in routers for route in router.routes)]
     )
-    app.add_middleware(FastPathMiddleware, fast_path=fast_path)
     app.add_middleware(
         IngressMiddleware,
         traffic=TrafficLimits(_BODY_RULES, _MAX_BODY_OCTETS, limits.traffic_octets, upload_folder),

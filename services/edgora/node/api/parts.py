@@ -6,7 +6,6 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from fastapi import FastAPI
 
 from edgora.node.api.app import build_app, prepare_schemas
-from edgora.node.api.fast_path import FastPath
 from edgora.node.api.middleware.ingress import RateLimits
 from edgora.node.api.middleware.uploaders import UploadAuthenticator
 from edgora.node.api.routes import bulk as bulk_routes
@@ -70,9 +69,8 @@ def create_app(
         routers,
         rate_limits.requests,
         settings.cors_origins,
-        FastPath(services.uploads, services.submissions, services.deliveries, rate_limits.txs),
-        UploadAuthenticator(member.genesis.ledger_domain(), member.follower),
-        settings.limits,
-        settings.data_dir,
-        settings.client_header,
+        uploaders=UploadAuthenticator(member.genesis.ledger_domain(), member.follower),
+        limits=settings.limits,
+        upload_folder=settings.data_dir,
+        client_header=settings.client_header,
     )

@@ -7,6 +7,7 @@ from typing import Any
 
 from fastapi import APIRouter, Request, Response
 
+from edgora.node.api.middleware.disconnects import unless_disconnected
 from edgora.node.api.middleware.problems import errors, extra_response
 from edgora.node.api.middleware.uploaders import UPLOADER_PARAMETERS, uploader_of
 from edgora.node.api.routes.parameters import DEFAULT_TIMEOUT_MS, Hash, TimeoutMs
@@ -56,12 +57,14 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
         return await deliveries.sealed_result(member.follower.archive.task(resources.unhex(id, "id")))
 
     @routes.get("/tasks/{id}/delivery", responses=errors(404))
-    async def get_delivery(id: Hash, timeout_ms: TimeoutMs = DEFAULT_TIMEOUT_MS) -> rest.TaskDelivery:
+    async def get_delivery(id: Hash, request: Request, timeout_ms: TimeoutMs = DEFAULT_TIMEOUT_MS) -> rest.TaskDelivery:
         """The task, its proofs and its sealed result in one response.
 
         The request waits until the result is certified, the task ends without a result, or the timeout expires.
         """
-        return await deliveries.wait_for_delivery(resources.unhex(id, "id"), timeout_ms)
+        offer_id = resources.unhex(id, "id")
+        # A client may ask several nodes for the same delivery, and leave once one has answered.
+        return await unless_disconnected(deliveries.wait_for_delivery(offer_id, timeout_ms), request.receive)
 
     @routes.get("/tasks/{id}/log", responses=errors(404))
     async def get_log(id: Hash) -> rest.JweEnvelope:

@@ -19,20 +19,7 @@ from edgora.node.view.queries import Queries, account_of, page
 from edgora.wire import rest
 from edgora.wire.market.transactions import TaskState
 
-__all__ = ["handle_submission", "router"]
-
-
-async def handle_submission(
-    submissions: Submissions,
-    tx_limit: TokenBuckets,
-    client: str,
-    body: rest.TaskSubmission,
-    idempotency_key: str | None,
-    timeout_ms: int,
-) -> rest.TaskAccepted:
-    """Handle POST /v1/tasks, for the route below and for `fast_path`, which bypasses FastAPI."""
-    tx_limit.take(client)
-    return await submissions.open_task(body, timeout_ms, idempotency_key)
+__all__ = ["router"]
 
 
 def router(
@@ -61,9 +48,8 @@ def router(
         The response is 202 once the ledger has accepted the offer (receipt code 0). Repeating the identical request
         returns the same response.
         """
-        accepted = await handle_submission(
-            submissions, tx_limit, client_address(request.scope), body, idempotency_key, timeout_ms
-        )
+        tx_limit.take(client_address(request.scope))
+        accepted = await submissions.open_task(body, timeout_ms, idempotency_key)
         response.headers["Location"] = accepted.location
         return accepted
 

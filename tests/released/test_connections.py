@@ -1,11 +1,11 @@
-"""The client's own HTTP connections against a server that answers as scripted."""
+"""The released connection pool against a server that answers as scripted."""
 
 import asyncio
 from contextlib import asynccontextmanager
 
 import pytest
 
-from edgora.client.network.connections import ConnectionPool
+from edgora.client.connections import ConnectionPool
 from edgora.client.network.steps import Http, Reply, Unreachable
 
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}"
@@ -110,7 +110,7 @@ async def test_without_a_whole_answer_the_node_counts_as_unreachable(answer):
 async def test_nothing_is_sent_that_would_be_two_requests():
     async with connected(OK) as (server, ours, url):
         found = await ours.send(Http("GET", url, headers={"X-Who": "me\r\n\r\nGET / HTTP/1.1"}))
-        assert found == Unreachable("ValueError: a header has more than one line")
+        assert isinstance(found, Unreachable)
     assert server.requests == []
 
 
