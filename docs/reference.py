@@ -1,10 +1,12 @@
-"""Writes the pages of docs/reference from the code: configuration, command line, SDK, REST, reasons.
+"""Writes the pages of docs/reference from the code: configuration, command line, SDK, allocators, REST, reasons.
 
 `python docs/reference.py` writes them, `--check` compares them. The description of a setting, command, method or route
 comes from its docstring or help text, so change it there.
 """
 
 import ast
+import enum
+import importlib
 import inspect
 import json
 import re
@@ -13,19 +15,19 @@ from collections.abc import Iterable, Iterator, Mapping
 from itertools import pairwise
 from pathlib import Path
 from textwrap import dedent
-from typing import Any
+from typing import Any, Protocol
 
 import msgspec
 import typer
 from pydantic import BaseModel
 
-from edgora import client
+import edgora
 from edgora.cli import app
-from edgora.client import kernels
 from edgora.deploy import scenario
 from edgora.node.host import settings
 from edgora.ue import plan
 from edgora.wire import codes, reasons
+from edgora.wire import errors as wire_errors
 from edgora.wire.consortium import genesis
 from edgora.wire.market import gas, work
 
@@ -35,6 +37,18 @@ BANNER = "<!-- made by docs/reference.py -->"
 CITATION = re.compile(r"(?<!\]\()(?<![\w/.`])(?:docs/)?(\w+)\.md(?: (\d+))?")  # `ledger.md 10`, but not in a link
 VARIABLE_COLUMNS = ("variable", "default", "what")
 
+ALLOCATOR_INTERFACES = {
+    "edgora.allocator.registry": "problem draw solve evaluate Policy Problem",
+    "edgora.allocator.solvers": "Solver Search Found",
+    "edgora.allocator.table": "Table",
+    "edgora.allocator.live": "LiveRound LivePolicy",
+    "edgora.allocator.learn.problem": "Learning Trained",
+    "edgora.allocator.experiment": "sweep Results",
+    "edgora.allocator.papers": "Paper",
+}
+"""The names of the allocators that a release offers, by module."""
+ONLY_PASSED_ON = (edgora.Journal, edgora.MemoryJournal, edgora.Trust)
+"""A program makes these and gives them to the client. Their methods are the client's business."""
 OTHER_VARIABLES = {
     "EDGORA_HOME": ("~/.edgora", "where the command line keeps your keys and journal"),
     "EDGORA_NODE": ("", "URLs of nodes that the command line asks if no `--node` is given, with spaces"),
@@ -131,8 +145,9 @@ def field_docs(kind: type) -> dict[str, str]:
     """The docstring below each field of a class."""
     docstrings = {}
     for field, text in pairwise(class_ast(kind).body):
-        if isinstance(field, ast.AnnAssign) and isinstance(text, ast.Expr) and isinstance(text.value, ast.Constant):
-            docstrings[ast.unparse(field.target)] = inspect.cleandoc(str(text.value.value))
+        is_field = isinstance(field, ast.AnnAssign | ast.Assign)
+        if is_field and isinstance(text, ast.Expr) and isinstance(text.value, ast.Constant):
+            docstrings[re.split(r"\W", ast.unparse(field))[0]] = inspect.cleandoc(str(text.value.value))
     return docstrings
 
 
@@ -278,29 +293,89 @@ def option_default(param: Any) -> str:
 
 
 def sdk_page() -> Iterator[str]:
+    exported = {name: getattr(edgora, name) for name in edgora.__all__ if not name.endswith("Client")}
+    errors = [kind for kind in exported.values() if inspect.isclass(kind) and issubclass(kind, Exception)]
     yield "# SDK"
     yield (
-        "`from edgora import Client` for threads, `AsyncClient` for asyncio: the same methods, awaited. It needs the "
-        "base install only. A first program is in [First task](../first_task.md)."
+        "Every name on this page comes from one import, as in `from edgora import Client, Refused`, and needs the base "
+        "install only. `Client` is for threads, `AsyncClient` for asyncio: the same methods, awaited. A first program "
+        "is in [First task](../first_task.md)."
     )
-    yield bullet_args(inspect.getdoc(client.Client))
+    yield (
+        "A release offers these names, the [allocators' interfaces](allocator_api.md), the [commands](cli.md), the "
+        "[routes](rest.md) and the [settings](configuration.md). They keep working in later releases, and so does "
+        "every name that version 0.1 exported. All other names are internal and may change."
+    )
     yield "## Client"
-    for name, method in inspect.getmembers(client.Client, callable):
+    yield bullet_args(inspect.getdoc(edgora.Client))
+    for name, method in inspect.getmembers(edgora.Client, callable):
         if not name.startswith("_"):
             yield from function_section(name, method)
     yield "## From files to orders"
-    yield "`from edgora.client.kernels import ...`"
-    for name in kernels.__all__:
-        if inspect.isfunction(function := getattr(kernels, name)):
+    for name, function in exported.items():
+        if inspect.isfunction(function):
             yield from function_section(name, function)
-    for kind in (client.Order, client.Quote, client.Ticket, client.Delivery, client.Done, client.Trust, client.Wallet):
-        yield f"## {kind.__name__}"
-        yield class_doc(kind)
-        docs = field_docs(kind)
-        hints = getattr(kind, "__annotations__", {})
-        rows = [(f"`{n}`", f"`{format_type(hints[n])}`", docs.get(n, "")) for n in hints if not n.startswith("_")]
-        if rows:
-            yield table(("field", "type", "what"), rows)
+    for kind in exported.values():
+        if inspect.isclass(kind) and kind not in errors:
+            yield from class_section(kind)
+    yield "## Errors"
+    yield "An `EdgoraError` has `detail` (what is wrong, with the value), `field` (which input) and `fix` (what to do)."
+    yield table(("error", "a kind of", "when"), error_rows(errors))
+
+
+def error_rows(errors: Iterable[type[Exception]]) -> Iterator[tuple[str, str, str]]:
+    """Each error follows its base class. The tree in the docstring of `wire.errors` describes those of that module."""
+    told = dict(re.findall(r"-- (\w+) +(.+?)(?:; \d[\dx]{2})?$", wire_errors.__doc__ or "", re.MULTILINE))
+    told["EdgoraError"] = "any error of the platform"
+    for kind in sorted(errors, key=lambda kind: [base.__name__ for base in reversed(kind.__mro__)]):
+        when = told.get(kind.__name__) or class_doc(kind).partition("\n\n")[0]
+        yield f"`{kind.__name__}`", f"`{kind.__bases__[0].__name__}`", when
+
+
+def allocator_api_page() -> Iterator[str]:
+    yield "# Allocators' interfaces"
+    yield (
+        "What a program uses to solve instances, run sweeps, or bring a policy or a paper of its own. It needs the "
+        "extra `solve`. [Allocators](../allocators.md) shows how; each problem's page defines its instance and plan."
+    )
+    for module, names in ALLOCATOR_INTERFACES.items():
+        yield f"## {module}"
+        for name in names.split():
+            found = getattr(importlib.import_module(module), name)
+            yield from class_section(found, "###") if inspect.isclass(found) else function_section(name, found)
+    yield "## edgora.allocator.envs"
+    yield "Importing it registers these environments with Gymnasium ([own learner](../allocators/own_learner.md)):"
+    yield ", ".join(f"`{name}`" for name in importlib.import_module("edgora.allocator.envs").ENV_CLASSES) + "."
+
+
+def class_section(kind: type, heading: str = "##") -> Iterator[str]:
+    """The docstring of a class, its constructor unless that takes the fields, its fields, and its methods."""
+    yield f"{heading} {kind.__name__}"
+    yield class_doc(kind)
+    docs = field_docs(kind)
+    if issubclass(kind, enum.Enum):
+        yield table(("name", "value", "what"), ((f"`{m.name}`", m.value, docs.get(m.name, "")) for m in kind))
+        return
+    rows, methods = [], []
+    for node in class_ast(kind).body:
+        if isinstance(node, ast.AnnAssign) and not (name := ast.unparse(node.target)).startswith("_"):
+            rows.append((f"`{name}`", f"`{format_type(ast.unparse(node.annotation))}`", docs.get(name, "")))
+        if not isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+            continue
+        member, summary = getattr(kind, node.name), (ast.get_docstring(node) or "").partition("\n\n")[0]
+        if node.name == "__init__":
+            yield f"```python\n{kind.__name__}{format_signature(member).removesuffix(' -> None')}\n```"
+            yield bullet_args(ast.get_docstring(node))
+        elif node.name.startswith("_") or kind in ONLY_PASSED_ON or not (summary or Protocol in kind.__bases__):
+            continue
+        elif callable(member):
+            methods.append((f"`{node.name}{format_signature(member)}`", summary))
+        else:
+            rows.append((f"`{node.name}`", f"`{format_type(ast.unparse(node.returns or node))}`", summary))
+    if rows:
+        yield table(("field", "type", "what"), rows)
+    if methods:
+        yield table(("method", "what"), methods)
 
 
 def format_type(hint: object) -> str:
@@ -308,11 +383,18 @@ def format_type(hint: object) -> str:
     return re.sub(r"\b(?:[a-z_]\w*\.)+(?=[A-Za-z])", "", text)
 
 
-def function_section(name: str, function: Any) -> Iterator[str]:
+def format_signature(function: Any) -> str:
     signature = inspect.signature(function)
     shown = [parameter for parameter in signature.parameters.values() if parameter.name not in {"self", "session"}]
+    text = re.sub(r"<function (\w+) at \w+>", r"\1", format_type(str(signature.replace(parameters=shown))))
+    return re.sub(
+        r"<[^<>]+ at 0x\w+>", "...", re.sub(r"ndarray\[tuple\[Any, ...\], dtype\[(\w+)\]\]", r"NDArray[\1]", text)
+    )
+
+
+def function_section(name: str, function: Any) -> Iterator[str]:
     yield f"### {name}"
-    yield f"```python\n{name}{format_type(str(signature.replace(parameters=shown)))}\n```"
+    yield f"```python\n{name}{format_signature(function)}\n```"
     yield bullet_args(inspect.getdoc(function))
 
 
@@ -360,7 +442,7 @@ def elide_values(template: str) -> str:
     return re.sub(r"\{\w+[^}]*\}", "…", template)
 
 
-PAGES = (configuration_page, cli_page, sdk_page, rest_page, reasons_page)
+PAGES = (configuration_page, cli_page, sdk_page, allocator_api_page, rest_page, reasons_page)
 """Each yields the paragraphs of one page: `cli_page` those of cli.md."""
 
 

@@ -1,10 +1,12 @@
 """Edgora: edge servers trade compute without having to trust each other.
 
+A program imports what it needs from here. Importing `edgora` is cheap, because each name is loaded at its first use.
+
 The source folders (contracts, services, allocator, clients, deploy, cli) each hold a part of this package. In an
-editable install, `extend_path` joins them; in a wheel, they are already merged. Importing `edgora` is cheap, because
-the client is imported on first use.
+editable install, `extend_path` joins them; in a wheel, they are already merged.
 """
 
+from importlib import import_module
 from pkgutil import extend_path
 from typing import TYPE_CHECKING
 
@@ -12,16 +14,86 @@ from edgora import compat
 
 __path__ = extend_path(__path__, __name__)
 compat.install()
-__all__ = ["AsyncClient", "Client"]
 __version__ = "0.1.0"
 
+__all__ = [
+    "AsyncClient",
+    "BadSignature",
+    "Client",
+    "Conflict",
+    "Delivery",
+    "Done",
+    "EdgoraError",
+    "Forbidden",
+    "Journal",
+    "MemoryJournal",
+    "NotFound",
+    "Order",
+    "Quote",
+    "Refused",
+    "ResultCode",
+    "RuleRefused",
+    "Task",
+    "TaskState",
+    "Tell",
+    "Ticket",
+    "TooLarge",
+    "TooMany",
+    "Trust",
+    "Unavailable",
+    "Unknown",
+    "Untrusted",
+    "Wallet",
+    "from_kernel_output",
+    "order_for_kernel",
+    "order_for_module",
+    "to_kernel_input",
+]
+
+_HOMES = ("wire.errors", "wire.market.transactions", "wire.rest", "client", "client.kernels")
+"""The modules that export these names, searched in this order. Each imports the ones before it anyway."""
+
 if TYPE_CHECKING:
-    from edgora.client import AsyncClient, Client
+    from edgora.client import (
+        AsyncClient,
+        Client,
+        Delivery,
+        Done,
+        Journal,
+        MemoryJournal,
+        Order,
+        Quote,
+        Tell,
+        Ticket,
+        Trust,
+        Untrusted,
+        Wallet,
+    )
+    from edgora.client.kernels import from_kernel_output, order_for_kernel, order_for_module, to_kernel_input
+    from edgora.wire.errors import (
+        BadSignature,
+        Conflict,
+        EdgoraError,
+        Forbidden,
+        NotFound,
+        Refused,
+        RuleRefused,
+        TooLarge,
+        TooMany,
+        Unavailable,
+        Unknown,
+    )
+    from edgora.wire.market.transactions import ResultCode, TaskState
+    from edgora.wire.rest import Task
+else:  # with a module `__getattr__`, type checkers would accept any misspelt name
 
+    def __getattr__(name: str) -> object:
+        if name in __all__:
+            for home in _HOMES:
+                module = import_module(f"edgora.{home}")
+                if name in module.__all__:
+                    return globals().setdefault(name, getattr(module, name))
+        raise AttributeError(f"module 'edgora' has no attribute {name!r}")
 
-def __getattr__(name: str) -> object:
-    if name in __all__:
-        from edgora import client
-
-        return getattr(client, name)
-    raise AttributeError(f"module 'edgora' has no attribute {name!r}")
+    def __dir__() -> list[str]:
+        return sorted({*globals(), *__all__})
