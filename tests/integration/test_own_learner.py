@@ -1,7 +1,9 @@
-"""docs/allocators/own_learner.md is executed: PPO learns every problem for a moment, solves, and plays a live round."""
+"""docs/allocators/own_learner.md is executed: PPO, a torch module and a changed copy of a paper's learner train, solve and play live."""
 
+import os
 import re
 import shlex
+import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -25,7 +27,7 @@ def blocks(kind: str) -> list[str]:
     return re.findall(rf"^```{kind}\n(.*?)^```$", PAGE, re.DOTALL | re.MULTILINE)
 
 
-[PROGRAM] = blocks("python")
+PROGRAM, SCORER = blocks("python")
 
 
 def replaced(text: str, old: str, new: str) -> str:
@@ -35,12 +37,13 @@ def replaced(text: str, old: str, new: str) -> str:
 
 @pytest.fixture(autouse=True)
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
-    """Where the reader works; `ppo` is imported from there, and anew."""
+    """Where the reader works; the reader's modules are imported from there, and anew."""
     pytest.importorskip("stable_baselines3", reason="make quick installs stable-baselines3")
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(tmp_path)
     yield tmp_path
-    sys.modules.pop("ppo", None)
+    for module in ("ppo", "scorer", "my_dqn"):
+        sys.modules.pop(module, None)
 
 
 def learn(folder: Path, name: str, settings: str, program: str) -> None:
@@ -84,3 +87,28 @@ def test_ppo_stands_in_the_table_and_plays_a_live_round(folder: Path) -> None:
     assert "ppo:Learnt" in table
     rounds = msgspec.json.decode(report)["rounds"]
     assert "ppo:Learnt" in {row["winner"] for row in rounds}, [row["why"] for row in rounds]
+
+
+def test_a_torch_module_learns_and_plays_a_live_round(folder: Path) -> None:
+    (folder / "scorer.py").write_text(SCORER)
+    exec(compile(SCORER, "scorer.py", "exec"), {"__name__": "__main__"})
+    instances = [registry.problem("mta").draw(seed, {"n": 4, "m": 12}) for seed in range(20)]
+    greedy, learnt = (
+        sum(registry.solve("mta", solver, instance).objective for instance in instances)
+        for solver in ("greedy", "scorer:Learnt")
+    )
+    assert learnt > greedy
+
+    (folder / "learnt.toml").write_text(blocks("toml")[0].replace("ppo:Learnt", "scorer:Learnt"))
+    _, experiment, demo = (shlex.split(line)[1:] for line in blocks("sh")[2].splitlines())
+    assert "scorer:Learnt" in run(*experiment, "--seeds", "0..2")
+    rounds = msgspec.json.decode(run(*demo, "--json", *unhurried("scorer:Learnt")))["rounds"]
+    assert "scorer:Learnt" in {row["winner"] for row in rounds}, [row["why"] for row in rounds]
+
+
+def test_a_changed_copy_of_a_papers_learner_learns(folder: Path) -> None:
+    *commands, evaluate = blocks("sh")[3].splitlines()
+    path = os.pathsep.join((str(Path(sys.executable).parent), os.environ["PATH"]))
+    subprocess.run(["sh", "-ec", "\n".join(commands)], check=True, env={**os.environ, "PATH": path})
+    assert "nn.GELU()" in (folder / "my_dqn.py").read_text()
+    assert msgspec.json.decode(run(*shlex.split(evaluate)[1:], "--json"))["score"]["low"] > 0.0  # random scores 0

@@ -39,7 +39,7 @@ def first_weights() -> dict[str, np.ndarray]:
 
 def trained(out: Path) -> dict[str, np.ndarray]:
     """DRLO's networks after 40 updates."""
-    settings = {"hidden": HIDDEN, "slots": 167}
+    settings = {"hidden": HIDDEN, "slots": 167, "library": "numpy"}
     run = registry.learning("privacy").train("DRLO", out, 5, settings, lambda _: None, lambda: False)
     assert run.updates == 40
     return read(out / "checkpoint.npz", "checkpoint")[0]

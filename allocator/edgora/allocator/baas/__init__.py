@@ -15,7 +15,8 @@ Learning. A new algorithm is one file, with an entry in `policies.LEARNERS`:
 
 training      the base class, options and replay buffer that the learners share
 qlearning     the paper's tabular baseline
-ddqn          the paper's DQN and double DQN, and their ablations
+dqn_torch     the paper's DQN and double DQN, and their ablations: a torch program to copy
+ddqn          the same in numpy, for installations without torch
 pair_q        regression on the results of served pairs of a user and a server
 struct_ddqn   double DQN with one small network that all pairs share
 

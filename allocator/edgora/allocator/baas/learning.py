@@ -26,6 +26,7 @@ from edgora.allocator.baas.solvers import Random, reward_bound
 from edgora.allocator.formats.arrays import Count, Seed, Settings, StrictStruct
 from edgora.allocator.formats.files import check_seed, read_settings
 from edgora.allocator.learn import intervals
+from edgora.allocator.learn.libraries import choose_library
 from edgora.allocator.learn.problem import Evaluation, Note, Progress, Proposer, Statistic, Stopped, Trained, Trial
 from edgora.wire.errors import NotFound, Refused
 
@@ -164,12 +165,20 @@ class BaasLearning:
     """Implements `learn.problem.Learning`."""
 
     algorithms = tuple(sorted(LEARNERS))
+    torch_algorithms = tuple(algo for algo in algorithms if LEARNERS[algo] == "ddqn")
+    """The algorithms that `dqn_torch` trains."""
     weights = WEIGHTS
 
     def train(self, algo: str, out: Path, seed: int, settings: Settings, note: Note, stopped: Stopped) -> Trained:
         if algo not in LEARNERS:
             raise NotFound(f"baas trains no {algo!r}: use one of {', '.join(self.algorithms)}", field="--algo")
         check_seed(seed)
+        library, settings = choose_library(algo, settings, has_torch_program=algo in self.torch_algorithms, out=out)
+        if library.name == "torch":
+            from edgora.allocator.baas import dqn_torch
+            from edgora.allocator.learn.torch_training import Request
+
+            return dqn_torch.train(Request(algo, out, seed, settings, note, stopped, library.device))
         model_settings, algo_settings = split(settings)
         params = read_params(model_settings, f"baas train {algo}")
         module: Any = importlib.import_module(f"edgora.allocator.baas.{LEARNERS[algo]}")

@@ -23,6 +23,7 @@ from matplotlib.figure import Figure
 from edgora.allocator.baas.learning import LEARNING, SCORE_SEEDS, play
 from edgora.allocator.baas.model import Params
 from edgora.allocator.baas.policies import LEARNERS, SOLVERS, Policy, load_policy
+from edgora.allocator.learn.libraries import Library
 from edgora.allocator.learn.problem import ignore_progress, never_stop
 from edgora.allocator.reproduce.item import Comparison, Note, Reproduction, Setting, learning_curve, plot_lines
 from edgora.contracts import gas_table
@@ -57,10 +58,11 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
     """Fig. 4: utility against the number of training slots."""
     slots, seeds = (400, range(1)) if setting.quick else (2_000, range(5))
     params = Params(profile="paper")
+    library = setting.deep_library()
     rows = []
     for scheme in ("qlearning", "dqn", "ddqn", "pair-q"):
-        warm_up = {"warm_slots": 128} if "dqn" in scheme else {}
-        settings = {"profile": "paper", "copies": 1, "log_slots": _WINDOW_SLOTS, "slots": slots} | warm_up
+        deep = {"warm_slots": 128, **library.settings()} if scheme in LEARNING.torch_algorithms else {}
+        settings = {"profile": "paper", "copies": 1, "log_slots": _WINDOW_SLOTS, "slots": slots} | deep
         curve = learning_curve(LEARNING, scheme, settings, "reward", seeds, note, f"baas.fig4: {scheme}")
         rows += [(scheme, *point) for point in curve]
     optimum = play(params, SOLVERS["exact"]().policy(0), SCORE_SEEDS[:4], slots=50).metrics["utility"].mean()
@@ -69,7 +71,8 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
     return Reproduction(
         title="Convergence: utility over slots of training",
         how=f"Profile paper, U = 20, M = 10, {len(seeds)} seeds, one environment, one update a slot, epsilon 1 to 0.05 "
-        f"over the first 40 %. Means of {_WINDOW_SLOTS} slots, with the deviation over seeds.",
+        f"over the first 40 %. Means of {_WINDOW_SLOTS} slots, with the deviation over seeds. "
+        f"DQNs trained with {library}.",
         columns=("scheme", "slot", "utility", "std_over_seeds"),
         rows=rows,
         paragraph="The gap between double and plain DQN does not return. Rewards are additive and nearly myopic, so "
@@ -208,13 +211,14 @@ def _evaluate_schemes(
 ) -> list[SchemeResult]:
     """Evaluate every scheme at every point on the same held-out layouts. Learners are trained first."""
     train_slots, layouts, slots = (640, 4, 20) if setting.quick else (8_000, 16, 60)
+    library = setting.deep_library()  # before the clock starts: importing torch is no part of a running time
     rows = []
     for point, params in points:
         for scheme in schemes:
             note(f"baas.{item}: {params.profile}, {point:g}, {scheme}")
             began = time.process_time()
             if scheme in LEARNERS:
-                policy = _train_policy(scheme, params, 1_000 if scheme == "pair-q" else train_slots)
+                policy = _train_policy(scheme, params, 1_000 if scheme == "pair-q" else train_slots, library)
             else:
                 policy = SOLVERS[scheme]().policy(0)
             statistics = play(params, policy, SCORE_SEEDS[:layouts], slots).statistics()
@@ -226,8 +230,10 @@ def _evaluate_schemes(
     return rows
 
 
-def _train_policy(scheme: str, params: Params, slots: int) -> Policy:
+def _train_policy(scheme: str, params: Params, slots: int, library: Library) -> Policy:
     settings = {**msgspec.to_builtins(params), "slots": slots}
+    if scheme in LEARNING.torch_algorithms:
+        settings |= library.settings()
     with tempfile.TemporaryDirectory() as folder:
         trained = LEARNING.train(scheme, Path(folder), 0, settings, ignore_progress, never_stop)
         return load_policy(Path(str(trained.policy)))
@@ -251,7 +257,7 @@ def _sweep_reproduction(
     return Reproduction(
         title=title,
         how=f"Learners: one training seed, {train_slots} slots of 32 environments; {layouts} slots that no training "
-        "saw, the same for all. Intervals of 95 % over layouts.",
+        f"saw, the same for all. Intervals of 95 % over layouts. DQNs trained with {setting.deep_library()}.",
         columns=SchemeResult._fields,
         rows=rows,
         paragraph=paragraph,

@@ -9,6 +9,8 @@ Parts of a learner. Add one here when two papers need it:
 training     the `Agent` base class, the training loop, and the run folder with its checkpoints
 network      multi-layer perceptrons in numpy, and their file format
 replay       a replay buffer
+libraries    chooses between torch and numpy for a training
+torch_training   checkpoints, policy files and the command line of the torch programs; the only file here with torch
 
 Reporting:
 

@@ -111,7 +111,7 @@ def _build_card(learning: Learning, trained: Trained, policy: Path, settings: Se
         updates=trained.updates,
         settings=trained.settings,
         command=_command("train", trained.problem, settings, algo=trained.algo, seed=trained.seed, out=out),
-        versions={name: version(name) for name in ("edgora", "numpy")},
+        versions={name: version(name) for name in ("edgora", "numpy", trained.library or "numpy")},
         results=_run_trial(learning, trained, policy, trial, stopped),
     )
 

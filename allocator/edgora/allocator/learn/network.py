@@ -18,6 +18,7 @@ from edgora.allocator.formats.files import write_atomically
 from edgora.wire.errors import Refused
 
 __all__ = [
+    "MODULE",
     "Arrays",
     "Floats",
     "Perceptron",
@@ -27,6 +28,7 @@ __all__ = [
     "encode_npz",
     "initial_weights",
     "read",
+    "read_header",
     "with_prefix",
     "write",
 ]
@@ -35,6 +37,8 @@ __all__ = [
 Arrays = Mapping[str, NDArray[Any]]
 
 _HEADER_KEY = "header"
+MODULE = "module"
+"""The prefix of the arrays that hold a torch module's own state. Only the program that defines it can run them."""
 
 
 def encode_npz(arrays: Arrays, header: Mapping[str, object]) -> bytes:
@@ -75,6 +79,15 @@ def read(path: Path, what: str, field: str = "policy") -> tuple[dict[str, NDArra
         raise Refused(f"{what} {path} cannot be read: {error}", field=field) from None
 
 
+def read_header(path: Path) -> dict[str, Any]:
+    """Read the header without the arrays. It is empty if the file is missing or damaged; `read` would say which."""
+    try:
+        with np.load(path, allow_pickle=False) as file:
+            return dict(json.loads(file[_HEADER_KEY].tobytes()))
+    except Exception:  # as in `decode_npz`
+        return {}
+
+
 def with_prefix(prefix: str, arrays: Arrays) -> dict[str, NDArray[Any]]:
     """Return the arrays with each name changed to `prefix.name`."""
     return {f"{prefix}.{name}": array for name, array in arrays.items()}
@@ -109,6 +122,11 @@ class Perceptron:
     def of(cls, arrays: Arrays, prefix: str) -> "Perceptron":
         """Load the network stored as `PREFIX.0.weight` and so on. Raises Refused if layers are missing or invalid."""
         weights = {name.removeprefix(f"{prefix}."): w for name, w in arrays.items() if name.startswith(f"{prefix}.")}
+        if not weights and any(name.startswith(f"{MODULE}.") for name in arrays):
+            detail = (
+                "policy: its torch module is more than linear layers with ReLU between them, so numpy cannot run it"
+            )
+            raise Refused(detail, field="policy", fix="name the class of the program that trained it: MODULE:Policy")
         if "0.weight" not in weights:
             raise Refused(f"policy: no layers {prefix}.*", field="policy")
         try:

@@ -87,6 +87,10 @@ class Trained(msgspec.Struct, frozen=True, kw_only=True):
     """CPU seconds of the run over all its resumptions, imports excluded."""
     figures: Mapping[str, float]
     """The values of the last log entry."""
+    library: str | None = None
+    """The library that trained, numpy or torch. Null if a paper of a user's own does not say."""
+    device: str = "cpu"
+    """The device of the run's latest part."""
 
 
 class Evaluation(msgspec.Struct, frozen=True, kw_only=True):

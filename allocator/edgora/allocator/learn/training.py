@@ -1,6 +1,7 @@
 """The base class of all learning agents, the training loop, and the folder of a training run.
 
-An algorithm is one module, such as `baas.ddqn`, with its options and an `Agent`. The folder of a run contains
+An algorithm is one module with its options and an `Agent`, such as `baas.ddqn`, or a program that iterates over a
+`Loop`, such as `baas.dqn_torch`. The folder of a run contains
 
     policy.npz       the trained policy; written only when the run finishes
     log.jsonl        one line per log entry
@@ -15,7 +16,7 @@ A folder belongs to one run: a different algorithm, seed or setting is refused. 
 import json
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol
@@ -36,7 +37,9 @@ __all__ = [
     "CheckpointArrays",
     "Checkpointable",
     "LinearSchedule",
+    "Loop",
     "Run",
+    "TrainingState",
     "train_agent",
 ]
 
@@ -71,6 +74,8 @@ class Run:
         *,
         tensorboard: bool = False,
         checkpoint_s: float = CHECKPOINT_S,
+        library: str = "numpy",
+        device: str = "cpu",
     ) -> None:
         """`settings` must include the defaults. `total` is the number of slots (environment steps) to train for.
 
@@ -102,6 +107,8 @@ class Run:
             self._log = (out / "log.jsonl").open("ab")
         except OSError as error:
             raise Refused(f"--out {out} cannot be written: {error}", field="--out") from None
+        if not self.finished:
+            self._record |= {"library": library, "device": device}
         self._log.truncate(self._record["log"])
         self._log.seek(self._record["log"])  # otherwise `tell` would return the length before truncation
         self._last_save_s = time.process_time()
@@ -170,6 +177,8 @@ class Run:
             policy=str(self._out / "policy.npz") if self.finished else None,
             cpu_s=self._cpu_s(),
             figures=self._record["figures"],
+            library=self._record.get("library", "numpy"),  # older checkpoints name neither
+            device=self._record.get("device", "cpu"),
         )
 
     def _cpu_s(self) -> float:
@@ -222,7 +231,10 @@ class Checkpointable(Protocol):
     """A component whose state goes into checkpoints, such as a network, a replay buffer or an environment."""
 
     def arrays(self) -> Arrays:
-        """Return the state arrays themselves, not copies. Resuming a run overwrites them in place."""
+        """Return the state arrays themselves, not copies. Resuming a run overwrites them in place.
+
+        A component that can return only copies also has a method `load_arrays(arrays)`, which is called instead.
+        """
         ...
 
 
@@ -233,8 +245,8 @@ class CheckpointArrays(dict[str, NDArray[Any]]):
         return self
 
 
-class Agent(ABC):
-    """Base class of a learning algorithm, which chooses actions and learns from their results."""
+class TrainingState:
+    """What a checkpoint stores of a learning algorithm, and the values that it logs."""
 
     updates = 0
     """The number of gradient steps or table updates so far."""
@@ -250,14 +262,6 @@ class Agent(ABC):
         self.log_sums: dict[str, tuple[float, int]] = {}
         """The sum and count of each logged value since the last log entry."""
 
-    @abstractmethod
-    def step(self, slot: int) -> None:
-        """Play a slot in every copy of the environment, and learn from it. `slot` counts the slots of all copies."""
-
-    @abstractmethod
-    def policy_arrays(self) -> Arrays:
-        """Return the arrays to store in the policy file."""
-
     def log_values(self, **figures: ArrayLike) -> None:
         """Accumulate values for the next log entry, which reports their means."""
         for name, values in figures.items():
@@ -270,37 +274,85 @@ class Agent(ABC):
         return {name: total / max(count, 1) for name, (total, count) in sums.items()}
 
 
+class Agent(TrainingState, ABC):
+    """Base class of a learning algorithm, which chooses actions and learns from their results."""
+
+    @abstractmethod
+    def step(self, slot: int) -> None:
+        """Play a slot in every copy of the environment, and learn from it. `slot` counts the slots of all copies."""
+
+    @abstractmethod
+    def policy_arrays(self) -> Arrays:
+        """Return the arrays to store in the policy file."""
+
+
+class Loop:
+    """Yields the first slot of each step that a run has left. Between steps it writes the log and the checkpoints."""
+
+    def __init__(self, state: TrainingState, run: Run, log_every: int) -> None:
+        """Restore `state` from the run's checkpoint, if there is one. A log entry is due every `log_every` slots."""
+        self._state, self._run, self._log_every = state, run, log_every
+        self._slot = state.first_slot
+        if run.checkpoint is not None:
+            try:
+                self._restore(run.checkpoint)
+            except KeyError as missing:
+                detail = f"--out holds an unfinished run of another release (no {missing}): choose another folder"
+                raise Refused(detail, field="--out") from None
+
+    def __iter__(self) -> Iterator[int]:
+        state, run = self._state, self._run
+        while not self.is_complete and not run.should_stop(max(self._slot, 0), state.updates, self._snapshot):
+            slot = self._slot
+            yield slot
+            self._slot += state.copies
+            if self.logs_after(slot):
+                run.log(self._slot, state.updates, state.pop_log_means(slot, self._slot))
+
+    def logs_after(self, slot: int) -> bool:
+        """Return whether the step that begins at `slot` ends with a log entry."""
+        end = slot + self._state.copies
+        return end > 0 and (end // self._log_every > slot // self._log_every or end >= self._run.total)
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether all slots are played. False after a run was stopped early."""
+        return self._slot >= self._run.total
+
+    def finish(self, policy: Arrays, header: Mapping[str, object]) -> None:
+        """Write the last checkpoint and the policy file."""
+        self._run.finish(self._slot, self._state.updates, policy, header, self._snapshot)
+
+    def _snapshot(self) -> tuple[Arrays, dict[str, object]]:
+        state = self._state
+        arrays: dict[str, NDArray[Any]] = {}
+        for name, part in state.parts.items():
+            arrays |= with_prefix(name, part.arrays())
+        generators = [rng.bit_generator.state for rng in state.generators]
+        return arrays, {"slot": self._slot, "updates": state.updates, "sums": state.log_sums, "generators": generators}
+
+    def _restore(self, checkpoint: Checkpoint) -> None:
+        state = self._state
+        saved, counters = checkpoint
+        for name, part in state.parts.items():
+            prefix = f"{name}."
+            if hasattr(part, "load_arrays"):
+                part.load_arrays({key.removeprefix(prefix): saved[key] for key in saved if key.startswith(prefix)})
+            else:
+                for key, array in part.arrays().items():
+                    array[...] = saved[prefix + key]
+        self._slot, state.updates, state.log_sums = (counters[name] for name in ("slot", "updates", "sums"))
+        for rng, rng_state in zip(state.generators, counters["generators"], strict=True):
+            rng.bit_generator.state = rng_state
+
+
 def train_agent(agent: Agent, run: Run, log_every: int, header: Mapping[str, object]) -> None:
     """Train the agent until the run finishes or is stopped, resuming from the run's checkpoint if there is one.
 
     A log entry is written every `log_every` slots. `header` goes into the policy file.
     """
-    slot = agent.first_slot
-
-    def get_state() -> tuple[Arrays, dict[str, object]]:
-        arrays: dict[str, NDArray[Any]] = {}
-        for name, part in agent.parts.items():
-            arrays |= with_prefix(name, part.arrays())
-        generators = [rng.bit_generator.state for rng in agent.generators]
-        return arrays, {"slot": slot, "updates": agent.updates, "sums": agent.log_sums, "generators": generators}
-
-    if run.checkpoint is not None:
-        saved, state = run.checkpoint
-        try:
-            live_arrays, _ = get_state()  # the agent's own arrays, not copies
-            for name, array in live_arrays.items():
-                array[...] = saved[name]
-            slot, agent.updates, agent.log_sums = (state[name] for name in ("slot", "updates", "sums"))
-        except KeyError as missing:
-            detail = f"--out holds an unfinished run of another release (no {missing}): choose another folder"
-            raise Refused(detail, field="--out") from None
-        for rng, rng_state in zip(agent.generators, state["generators"], strict=True):
-            rng.bit_generator.state = rng_state
-    while slot < run.total and not run.should_stop(max(slot, 0), agent.updates, get_state):
+    loop = Loop(agent, run, log_every)
+    for slot in loop:
         agent.step(slot)
-        previous_slot = slot
-        slot += agent.copies
-        if slot > 0 and (slot // log_every > previous_slot // log_every or slot >= run.total):
-            run.log(slot, agent.updates, agent.pop_log_means(previous_slot, slot))
-    if slot >= run.total:
-        run.finish(slot, agent.updates, agent.policy_arrays(), header, get_state)
+    if loop.is_complete:
+        loop.finish(agent.policy_arrays(), header)

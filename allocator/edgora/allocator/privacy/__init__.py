@@ -16,7 +16,8 @@ trained     learned policies and their file format, policy.npz
 learning    the entry points for training and evaluation
 
 qlearning   the paper's tabular learners: RLO, RL-privacy and CMDP
-deep_q      the paper's deep learner DRLO, and our ddqn-vec
+drlo_torch  the paper's deep learner DRLO: a torch program to copy
+deep_q      DRLO in numpy, and our ddqn-vec
 afterstate  our learner of the value of a slot's remaining buffer
 
 goals         the speed and quality goals of the benchmarks

@@ -17,23 +17,22 @@ from contextlib import suppress
 from pathlib import Path
 from timeit import timeit
 
-import msgspec
 import numpy as np
 
 from edgora.allocator.formats.arrays import Count, CountOrZero, Settings, StrictStruct
 from edgora.allocator.formats.files import read_settings
 from edgora.allocator.learn.intervals import mean, ratio
+from edgora.allocator.learn.libraries import choose_library
 from edgora.allocator.learn.problem import Evaluation, Note, Progress, Proposer, Stopped, Trained, Trial
 from edgora.allocator.learn.training import Run
 from edgora.allocator.privacy import evaluation
 from edgora.allocator.privacy.evaluation import Simulation, evaluate_policy, is_exact, reference_rewards
-from edgora.allocator.privacy.model import Constants, Instance, SystemSettings, draw
+from edgora.allocator.privacy.model import Instance, draw
 from edgora.allocator.privacy.policies import Policy
 from edgora.allocator.privacy.problem import LEARNERS, PRIVACY, SOLVERS, policy_of, solve_policy
 from edgora.allocator.privacy.solution import copies_of
 from edgora.allocator.privacy.trained import SHIPPED, load, load_shipped
-from edgora.allocator.privacy.training import Learner
-from edgora.allocator.solvers import solver_of
+from edgora.allocator.privacy.training import describe_instance, read_training, split_settings
 from edgora.wire.errors import NotFound, Refused
 
 __all__ = ["LEARNING", "PrivacyLearning"]
@@ -55,22 +54,20 @@ class PrivacyLearning:
     """Implements `learn.problem.Learning`."""
 
     algorithms = tuple(sorted(LEARNERS))
+    torch_algorithms = ("DRLO",)
+    """The algorithms that `drlo_torch` trains."""
     weights = SHIPPED
 
     def train(self, algo: str, out: Path, seed: int, settings: Settings, note: Note, stopped: Stopped) -> Trained:
         if algo not in LEARNERS:
             raise NotFound(f"privacy has no algorithm {algo!r}: use one of {', '.join(self.algorithms)}", field="algo")
-        instance_settings, options = _split_settings(settings)
-        tensorboard = options.pop("tensorboard", False)
-        if not isinstance(tensorboard, bool):
-            raise Refused(f"tensorboard is {tensorboard!r}: must be true or false", field="tensorboard")
-        instance = draw(0, instance_settings)
-        if "slots" in instance_settings:  # it also sets the length of the run
-            options["slots"] = instance_settings["slots"]
-        learner: Learner = solver_of("privacy", LEARNERS, algo, options)
-        total = learner.slots or learner.default_slots[instance.N > 1]  # for one miner, or for several
-        learner = msgspec.structs.replace(learner, slots=total)
-        all_settings = {**_describe_instance(instance), **msgspec.to_builtins(learner)}
+        library, settings = choose_library(algo, settings, has_torch_program=algo in self.torch_algorithms, out=out)
+        if library.name == "torch":
+            from edgora.allocator.learn.torch_training import Request
+            from edgora.allocator.privacy import drlo_torch
+
+            return drlo_torch.train(Request(algo, out, seed, settings, note, stopped, library.device))
+        instance, learner, total, all_settings, tensorboard = read_training(algo, LEARNERS[algo], settings)
         run = Run(out, "privacy", algo, seed, all_settings, total, note, stopped, tensorboard=tensorboard)
         if not run.finished:
             learner.learn(instance, seed, run)
@@ -105,7 +102,7 @@ class PrivacyLearning:
             policy=name,
             seeds=(seeds[0], seeds[-1]),
             slots=0 if exact else slots * copies,
-            settings={**_describe_instance(instance), "copies": copies, "settling": options.settling},
+            settings={**describe_instance(instance), "copies": copies, "settling": options.settling},
             metrics={key: mean(values) for key, values in metrics.items()},
             score=ratio(np.array(metrics["reward"]) - low, high - low) if references else None,
             scale={"random": float(low.mean()), high_name: float(high.mean())} if references else {},
@@ -121,7 +118,7 @@ class PrivacyLearning:
 
     def trial(self, settings: Settings) -> Trial:
         """Describe a short evaluation of a trained policy against the baseline `myopic`."""
-        instance_settings, _ = _split_settings(settings)
+        instance_settings, _ = split_settings(settings)
         instance_settings.pop("slots", None)  # the length of the training does not apply to the trial
         instance = draw(0, instance_settings)
         data = f"{instance.N} x {instance.M} drawn streams, beta {instance.beta:g}"
@@ -134,23 +131,10 @@ def _prepare_evaluation(seeds: range, settings: Settings) -> tuple[Instance, _Ev
     """Validate an evaluation request. Return the instance, the evaluation's settings, and `slots` if it was set."""
     if len(seeds) == 0:
         raise Refused("seeds: at least one is needed", field="seeds")
-    instance_settings, other_settings = _split_settings(settings)
+    instance_settings, other_settings = split_settings(settings)
     options = read_settings(other_settings, _EvaluationSettings, "privacy evaluation")
     instance = draw(seeds[0], instance_settings)
     return instance, options, instance.slots if "slots" in instance_settings else None
-
-
-def _split_settings(settings: Settings) -> tuple[dict[str, object], dict[str, object]]:
-    """Split the settings into those of the instance and the rest."""
-    instance_keys = {
-        field.encode_name for kind in (SystemSettings, Constants) for field in msgspec.structs.fields(kind)
-    }
-    remaining = dict(settings)
-    return {key: remaining.pop(key) for key in instance_keys if key in settings}, remaining
-
-
-def _describe_instance(instance: Instance) -> dict[str, object]:
-    return {"N": instance.N, "M": instance.M, "beta": instance.beta, "w_P": instance.w_P, **instance.params}
 
 
 def _resolve_policy(policy: str | Proposer, instance: Instance) -> tuple[str, Policy]:

@@ -15,14 +15,21 @@ the exact optimum. "Printed" values are the paper's.
 
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
+from edgora.allocator.formats.arrays import Settings
+from edgora.allocator.learn.problem import ignore_progress, never_stop
 from edgora.allocator.privacy.evaluation import exact_averages, offload_probabilities, play, reference_rewards
 from edgora.allocator.privacy.exact import miner_tables
 from edgora.allocator.privacy.learning import LEARNING
 from edgora.allocator.privacy.model import Instance, Params, make
+from edgora.allocator.privacy.policies import Policy
 from edgora.allocator.privacy.problem import solve_policy
 from edgora.allocator.privacy.qlearning import FLOOR_SHARE, min_cost_policy
+from edgora.allocator.privacy.trained import load
+from edgora.allocator.privacy.training import describe_instance
 from edgora.allocator.reproduce.item import (
     Comparison,
     Note,
@@ -44,12 +51,14 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
     points: Points = []
     paper_values = {("DRLO", 0.5): "4.5", ("DRLO", 0.8): "5", ("RLO", 0.5): "4", ("RLO", 0.8): "4.3"}
     printed = []
+    library = setting.deep_library()
     for beta in (0.5, 0.8):
         references = dict(zip(("random", "best average"), reference_rewards(make(beta=beta), 0), strict=True))
         points += [(f"beta = {beta:g}", name, (slot, y)) for name, y in references.items() for slot in (0, slots)]
         for algo in ("RLO", "DRLO"):
             label = f"privacy.fig4: {algo}, beta {beta:g}"
-            curve = learning_curve(LEARNING, algo, {"beta": beta, "slots": slots}, "greedy", seeds, note, label)
+            settings = {"beta": beta, "slots": slots, **(library.settings() if algo == "DRLO" else {})}
+            curve = learning_curve(LEARNING, algo, settings, "greedy", seeds, note, label)
             rows += [(beta, algo, *point) for point in curve]
             points += [(f"beta = {beta:g}", algo, point) for point in curve]
             ours = f"{curve[-1][1]:.2f} of {references['best average']:.2f}"  # a point is (slot, mean, deviation)
@@ -57,7 +66,7 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
     return Reproduction(
         title="Fig. 4: reward over training, RLO and DRLO",
         how=f"N = M = 1, w_P = 50, {slots:,} slots, seeds 0..{seeds[-1]}. Greedy policies, evaluated exactly every 500 "
-        "slots; means and deviations over seeds.",
+        f"slots; means and deviations over seeds. DRLO trained with {library}.",
         columns=("beta", "algorithm", "slot", "greedy_exact", "std_over_seeds"),
         rows=rows,
         paragraph="DRLO is above RLO, as printed. The paper's levels are near the best average, so its axis fits these "
@@ -83,6 +92,16 @@ class Row(NamedTuple):
     """The model's cost c per slot and miner (privacy.md 1)."""
 
 
+def _policy(name: str, instance: Instance, options: Settings, setting: Setting) -> Policy:
+    """Compute or train the named policy, with seed 0."""
+    if name not in LEARNING.torch_algorithms:
+        return solve_policy(name, instance, options)
+    settings = {**describe_instance(instance), **options, **setting.deep_library().settings()}
+    with TemporaryDirectory() as folder:
+        trained = LEARNING.train(name, Path(folder), 0, settings, ignore_progress, never_stop)
+        return load(Path(str(trained.policy)), instance)[0]
+
+
 def _evaluate_algorithms(item: str, systems: Iterable[Instance], setting: Setting, note: Note) -> list[Row]:
     """Evaluate every algorithm on every system. Learners are trained first. `item` is a name such as "fig5"."""
     slots = 400 if setting.quick else 10_000
@@ -96,7 +115,7 @@ def _evaluate_algorithms(item: str, systems: Iterable[Instance], setting: Settin
             options = {"slots": slots, "log_every": slots} if name in LEARNING.algorithms else {}
             if name == "afterstate":
                 options["copies"] = 20
-            run = play(solve_policy(name, instance, options), instance, 1_000, *size)  # no training uses this seed
+            run = play(_policy(name, instance, options, setting), instance, 1_000, *size)  # no training uses this seed
             latency_ms = 1e3 * run.averages.latency
             rows.append(Row(instance.N, instance.M, name, run.power, latency_ms, run.table_cost, run.averages.cost))
     return rows
@@ -121,7 +140,8 @@ def _comparison(
     sizes = "32 copies x 60 slots, learners 400 slots" if setting.quick else "10^5 miner-slots, learners 10,000 slots"
     return Reproduction(
         title=title,
-        how=f"{setup}, w_P = 0; {sizes}, one training seed, common draws. Power is the system's energy over 47.5 ms.",
+        how=f"{setup}, w_P = 0; {sizes}, one training seed, common draws. Power is the system's energy over 47.5 ms. "
+        f"DRLO trained with {setting.deep_library()}.",
         columns=Row._fields,
         rows=rows,
         paragraph=paragraph,
@@ -225,7 +245,7 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
         _, afterstate_values = tables.optimum
         averages = {"RVI": tables.averages(tables.table(tables.greedy(afterstate_values, discount=1.0)))}
         for name, pretraining in (("DRLO", {}), ("RL-privacy", {"past_slots": slots})):
-            policy = solve_policy(name, instance, {"slots": slots, "log_every": slots, **pretraining})
+            policy = _policy(name, instance, {"slots": slots, "log_every": slots, **pretraining}, setting)
             averages[name] = exact_averages(offload_probabilities(policy, instance), instance)
         # CMDP is the cheapest policy that keeps FLOOR_SHARE of DRLO's privacy.
         averages["CMDP"] = exact_averages(min_cost_policy(tables, FLOOR_SHARE * averages["DRLO"].privacy)[0], instance)
@@ -238,7 +258,7 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
     return Reproduction(
         title="Fig. 7: privacy against the size of new data",
         how=f"N = M = 1, D1 uniform on x/2..3x/2 kb in steps of 5, {slots:,} slots of training, one seed, exact "
-        "evaluation.",
+        f"evaluation. DRLO trained with {setting.deep_library()}.",
         columns=("kb", "algorithm", "privacy", "cost_c", "reward"),
         rows=rows,
         paragraph="Privacy rises with the data, as printed. That DRLO is above CMDP is no finding: CMDP keeps whatever "

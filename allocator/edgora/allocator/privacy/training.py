@@ -6,23 +6,35 @@ A slot is one step of time. In it, each miner offloads each of its data streams 
 
 import tempfile
 from pathlib import Path
-from typing import Annotated, Any, ClassVar
+from typing import Annotated, Any, ClassVar, NamedTuple
 
 import msgspec
 import numpy as np
 
-from edgora.allocator.formats.arrays import Count, Share, StructMeta
+from edgora.allocator.formats.arrays import Count, Settings, Share, StructMeta
 from edgora.allocator.learn import training
 from edgora.allocator.learn.network import Arrays
 from edgora.allocator.learn.problem import Progress
 from edgora.allocator.learn.training import CheckpointArrays, LinearSchedule, Run
 from edgora.allocator.privacy.evaluation import Simulation, exact_averages, is_exact, offload_probabilities
-from edgora.allocator.privacy.model import Bits, Instance, SlotResult
+from edgora.allocator.privacy.model import Bits, Constants, Instance, SlotResult, SystemSettings, draw
 from edgora.allocator.privacy.policies import Plan, Policy
 from edgora.allocator.privacy.trained import build_policy, header
-from edgora.allocator.solvers import Found, Search, SolverOptions, Status
+from edgora.allocator.solvers import Found, Search, SolverOptions, Status, solver_of
+from edgora.wire.errors import Refused
 
-__all__ = ["EVALUATION_INTERVAL", "Agent", "EpsilonGreedyLearner", "Learner", "Rate", "evaluate_greedy"]
+__all__ = [
+    "EVALUATION_INTERVAL",
+    "Agent",
+    "EpsilonGreedyLearner",
+    "Learner",
+    "Rate",
+    "Training",
+    "describe_instance",
+    "evaluate_greedy",
+    "read_training",
+    "split_settings",
+]
 
 Rate = Annotated[float, msgspec.Meta(gt=0, le=1)]
 
@@ -131,6 +143,48 @@ class EpsilonGreedyLearner(Learner, frozen=True):
     epsilon_last: Share = 0.05
     explore: Share = 0.5
     """Fraction of the run over which epsilon decays."""
+
+
+class Training(NamedTuple):
+    """The settings of a training, validated."""
+
+    instance: Instance
+    options: Any
+    """The algorithm's `Learner`."""
+    slots: int
+    settings: Settings
+    """The settings that identify the run, including defaults."""
+    tensorboard: bool
+
+
+def read_training(algo: str, learner_class: str | type[Learner], settings: Settings) -> Training:
+    """Read the settings of `edgora train`. `learner_class` may be a `module:class` path. Raises Refused."""
+    instance_settings, options = split_settings(settings)
+    tensorboard = options.pop("tensorboard", False)
+    if not isinstance(tensorboard, bool):
+        raise Refused(f"tensorboard is {tensorboard!r}: must be true or false", field="tensorboard")
+    instance = draw(0, instance_settings)
+    if "slots" in instance_settings:  # it also sets the length of the run
+        options["slots"] = instance_settings["slots"]
+    learner: Learner = solver_of("privacy", {algo: learner_class}, algo, options)
+    slots = learner.slots or learner.default_slots[instance.N > 1]  # for one miner, or for several
+    learner = msgspec.structs.replace(learner, slots=slots)
+    all_settings = {**describe_instance(instance), **msgspec.to_builtins(learner)}
+    return Training(instance, learner, slots, all_settings, tensorboard)
+
+
+def split_settings(settings: Settings) -> tuple[dict[str, object], dict[str, object]]:
+    """Split the settings into those of the instance and the rest."""
+    instance_keys = {
+        field.encode_name for kind in (SystemSettings, Constants) for field in msgspec.structs.fields(kind)
+    }
+    remaining = dict(settings)
+    return {key: remaining.pop(key) for key in instance_keys if key in settings}, remaining
+
+
+def describe_instance(instance: Instance) -> dict[str, object]:
+    """Return the settings that draw this instance."""
+    return {"N": instance.N, "M": instance.M, "beta": instance.beta, "w_P": instance.w_P, **instance.params}
 
 
 def evaluate_greedy(policy: Policy, instance: Instance) -> dict[str, float]:

@@ -18,6 +18,7 @@ from PIL import Image
 
 from edgora.allocator import papers
 from edgora.allocator.formats.arrays import Settings
+from edgora.allocator.learn.libraries import Library, choose_library
 from edgora.allocator.learn.problem import Learning, Progress, never_stop
 from edgora.ports.workers import IN_PROCESS, PieceLost, Workers
 from edgora.wire.errors import NotFound, Refused
@@ -63,10 +64,17 @@ _DPI = 120
 
 @dataclass(frozen=True, slots=True)
 class Setting:
-    """How much work an item may do."""
+    """How much work an item may do, and with what."""
 
     quick: bool = False
     """Whether to use fewer seeds and points, to finish in seconds. `Reproduction.how` says what was left out."""
+    library: str | None = None
+    """The library that trains the papers' deep learners: numpy or torch. None means torch if it is installed."""
+    device: str = "cpu"
+
+    def deep_library(self) -> Library:
+        """Return the library that trains the papers' deep learners, imported. Raises Refused."""
+        return choose_library("reproduce", {"library": self.library, "device": self.device}, has_torch_program=True)[0]
 
     def seeds(self, full: int, quick: int = 2) -> range:
         """Return the instance seeds, counting from 0: `quick` seeds in a quick run, else `full` seeds."""

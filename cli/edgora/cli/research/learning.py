@@ -19,7 +19,7 @@ import typer
 from edgora.cli.options import parse_range
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
 from edgora.cli.research.allocate import Seed, Settings, interruptible, progress_limiter, settings_of
-from edgora.cli.research.papers import limit_to_one_thread
+from edgora.cli.research.papers import Device, LibraryName, limit_to_one_thread
 from edgora.wire.errors import Refused
 
 if TYPE_CHECKING:
@@ -48,9 +48,13 @@ def train(
     ],
     seed: Seed = 0,
     settings: Settings = None,
+    *,
+    library: LibraryName = None,
+    device: Device = None,
 ) -> CommandResult:
     """Train a policy.
 
+    The papers' deep learners train in torch where it is installed, and otherwise in numpy.
     Ctrl-C saves a checkpoint. Run the same command again to resume from it.
     """
     limit_to_one_thread()
@@ -58,19 +62,22 @@ def train(
     from edgora.allocator.learn import card as model_cards
 
     learning = registry.learning(problem)
-    overrides = settings_of(settings)
+    overrides = settings_of(settings) | {
+        key: value for key, value in (("library", library), ("device", device)) if value
+    }
     with interruptible(stoppable=True) as stop:
         trained, card = model_cards.train_with_card(
             learning, algo, out, seed, overrides, _progress_reporter(), stop.is_set
         )
     metrics = ", ".join(f"{name} {value:.4g}" for name, value in trained.figures.items())
+    trained_with = [f"trained with {trained.library} on {trained.device}"] if trained.library else []
     if not trained.finished:
         stopped = f"{algo}: stopped after {trained.slots} slots ({metrics}); the same command goes on from here"
-        return CommandResult(trained, stopped)
+        return CommandResult(trained, stopped, *trained_with)
     summary = f"{algo}: {trained.slots} slots, {trained.updates} updates, {trained.cpu_s:.1f} s CPU; {metrics}"
     scores = [] if card is None else [f"score of {_format_score(result)}" for result in card.results]
     document = {**msgspec.to_builtins(trained), "card": card}
-    return CommandResult(document, summary, *scores, f"policy written to {trained.policy}")
+    return CommandResult(document, summary, *trained_with, *scores, f"policy written to {trained.policy}")
 
 
 @cli_command(needs_extra="solve")

@@ -16,7 +16,21 @@ from edgora.wire.errors import Refused
 if TYPE_CHECKING:
     from edgora.allocator.reproduce.item import Setting
 
-__all__ = ["bench_allocator", "bench_env", "limit_to_one_thread", "reproduce"]
+__all__ = ["Device", "LibraryName", "bench_allocator", "bench_env", "limit_to_one_thread", "reproduce"]
+
+LibraryName = Annotated[
+    str | None,
+    typer.Option(
+        "--library",
+        metavar="numpy|torch",
+        help="What trains the papers' deep learners. Default: torch if it is installed.",
+        show_default=False,
+    ),
+]
+Device = Annotated[
+    str | None,
+    typer.Option("--device", metavar="NAME", help="Where torch trains: cpu (the default), cuda, cuda:1, mps."),
+]
 
 
 @cli_command(needs_extra="lab")
@@ -35,6 +49,9 @@ def reproduce(
         ),
     ] = False,
     on: Workers = "here",
+    *,
+    library: LibraryName = None,
+    device: Device = None,
 ) -> CommandResult:
     """Reproduce a table or figure of a paper.
 
@@ -49,8 +66,11 @@ def reproduce(
         if on != "here":
             raise Refused(f"--on is {on}, and --live runs on this machine", field="on", fix="leave out --on or --live")
         return _reproduce_live(names, out, Setting(quick=quick))
+    setting = Setting(quick=quick, library=library, device=device or "cpu")
+    if (library or device) and on == "here":
+        setting.deep_library()  # refuses now, not minutes later at the first item that trains
     with open_workers(on) as pool:
-        documents = reproduce_all(names, out, Setting(quick=quick), _print_progress, pool)
+        documents = reproduce_all(names, out, setting, _print_progress, pool)
     parts: list[str | Table] = []
     for document in documents:
         parts += ["", f"{document.item}: {document.title} ({document.cpu_s:g} s CPU)", document.how, document.paragraph]

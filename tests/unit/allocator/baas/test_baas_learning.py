@@ -52,7 +52,7 @@ def train(
     note: Callable[[Progress], None] = ignore_progress,
     **settings: object,
 ) -> Trained:
-    return LEARNING.train(algo, out, seed, settings, note, stopped)
+    return LEARNING.train(algo, out, seed, {"library": "numpy", **settings}, note, stopped)
 
 
 def score(policy: Policy, params: Params, slots: int = 50) -> float:

@@ -10,7 +10,7 @@ import pytest
 from edgora.allocator import registry
 
 SMALL = {"U": 5, "M": 3, "horizon": 20, "slots": 96, "copies": 8, "log_slots": 24}
-FLAT = {**SMALL, "warm_slots": 24, "batch": 16, "hidden": [8], "updates_per_slot": 0.5}
+FLAT = {**SMALL, "warm_slots": 24, "batch": 16, "hidden": [8], "updates_per_slot": 0.5, "library": "numpy"}
 RUNS: dict[str, dict[str, dict[str, object]]] = {
     "baas": {
         "pair-q": {**SMALL, "updates_per_slot": 0.5},
@@ -23,7 +23,16 @@ RUNS: dict[str, dict[str, dict[str, object]]] = {
         "RL-privacy": {"slots": 24, "past_slots": 12, "log_every": 6},
         "CMDP": {"slots": 36, "log_every": 9},
         "afterstate": {"slots": 160, "copies": 8, "log_every": 40, "N": 2, "M": 2},
-        "DRLO": {"slots": 45, "hidden": [16, 8], "batch": 16, "N": 2, "M": 2, "replay": 50, "log_every": 9},
+        "DRLO": {
+            "slots": 45,
+            "hidden": [16, 8],
+            "batch": 16,
+            "N": 2,
+            "M": 2,
+            "replay": 50,
+            "log_every": 9,
+            "library": "numpy",
+        },
         "ddqn-vec": {"slots": 600, "hidden": [16, 8], "batch": 32, "copies": 20, "ratio": 0.2, "log_every": 100},
     },
 }

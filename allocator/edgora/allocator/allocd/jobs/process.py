@@ -37,7 +37,7 @@ from edgora.allocator.allocd.jobs.requests import (
 from edgora.allocator.formats.arrays import Settings
 from edgora.allocator.formats.files import write_atomically, write_json
 from edgora.allocator.learn.card import train_with_card
-from edgora.allocator.learn.problem import Note, Progress, Stopped, ignore_progress
+from edgora.allocator.learn.problem import Learning, Note, Progress, Stopped, ignore_progress
 from edgora.wire.errors import NotFound, Refused, Unavailable
 
 __all__ = ["GRACE_S", "JobOutcome", "check_in_child", "run_in_child", "validate_request"]
@@ -139,6 +139,7 @@ def validate_request(request: JobRequest, root: Path) -> None:
             with tempfile.TemporaryDirectory() as folder, _field_prefix("settings", settings):
                 learning = registry.learning(request.problem)
                 out = Path(folder) / "run"
+                settings = _in_numpy_by_default(learning, request.algo, settings)
                 learning.train(request.algo, out, request.seed, settings, ignore_progress, lambda: True)
         case EvaluateJob():
             learning = registry.learning(request.problem)
@@ -206,9 +207,16 @@ def _watch_stdin(stop: threading.Event) -> None:
     os._exit(3)
 
 
+def _in_numpy_by_default(learning: Learning, algo: str, settings: dict[str, object]) -> dict[str, object]:
+    """Choose numpy unless the job names a library or a device: torch alone can exceed a job's memory limit."""
+    if algo not in getattr(learning, "torch_algorithms", ()) or "device" in settings:
+        return settings
+    return {"library": "numpy", **settings}
+
+
 def _train(request: TrainJob, folder: Path, note: Note, stopped: Stopped) -> JobOutcome:
     learning = registry.learning(request.problem)
-    settings = _resolve_settings(request.settings, folder.parent)
+    settings = _in_numpy_by_default(learning, request.algo, _resolve_settings(request.settings, folder.parent))
     trained, _ = train_with_card(learning, request.algo, folder / "files", request.seed, settings, note, stopped)
     policy = "policy.npz" if trained.finished else None
     return JobOutcome(trained.finished, {**to_json_object(trained), "policy": policy})
