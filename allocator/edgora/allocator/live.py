@@ -36,10 +36,12 @@ from edgora.allocator.formats.arrays import Bools, Ints
 from edgora.allocator.solvers import Found
 from edgora.allocator.table import REJECTED, Plan, Table, fill_greedily
 from edgora.market.mining import grants
-from edgora.market.model.rules import MAX_POLICY_OCTETS, Refusal
+from edgora.market.model.rules import MAX_POLICY_OCTETS, Refusal, memory_weight
 from edgora.wire.encoding.codec import encode, to_u128
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import EdgoraError, Refused
+from edgora.wire.market.terms import WHOLE_CORE
+from edgora.wire.market.times import LONG_MS
 from edgora.wire.market.transactions import Allocation, Reason, RoundInstance, refusal_sentence
 from edgora.wire.market.work import GrantsInstance, GrantsPayload
 from edgora.wire.units import Digest
@@ -76,16 +78,28 @@ class LiveRound:
         self.digest: Digest = keccak(encode(instance))
         index = {server.id: i for i, server in enumerate(servers)}
         # Task arrays have shape (m,) and server arrays (n,1), so that they broadcast to (n,m).
-        fuel, price, deadline, inputs, outputs = (
+        fuel, price, deadline, inputs, outputs, files, most_ms = (
             np.array([getattr(task, name) for task in tasks], dtype=np.int64)
-            for name in ("fuel_limit", "price", "deadline_ms", "input_octets", "output_octets")
+            for name in (
+                "fuel_limit",
+                "fine_price",
+                "deadline_ms",
+                "input_octets",
+                "output_octets",
+                "file_bytes",
+                "run_ms",
+            )
         )
-        speed, slots, used, uplink, ask, capacity, credit = (
+        speed, slots, used, uplink, ask, capacity, credit, cores = (
             np.array([getattr(server, name) for server in servers], dtype=np.int64).reshape(-1, 1)
-            for name in ("speed", "slots", "used", "uplink", "ask", "capacity", "credit")
+            for name in ("speed", "slots", "used", "uplink", "fine_ask", "capacity", "credit", "cores")
         )
         limit = np.minimum(capacity, credit)
-        self.weight: Ints = np.maximum(fuel, _ceil_div(limit, slots))
+        run_ms = _ceil_div(1000 * fuel, speed)
+        run_ms = np.where((cores > 0) & (most_ms > 0), np.minimum(run_ms, most_ms), run_ms)
+        core_weight = np.where((cores > 0) & (run_ms > LONG_MS), limit // (-(-cores // WHOLE_CORE) + 1) + 1, 0)
+        weight = np.maximum(np.maximum(fuel, _ceil_div(limit, slots)), core_weight)
+        self.weight: Ints = np.maximum(weight, _memory_weights(instance))
         """The fuel that the task would take from the server's room (n,m)."""
         self.room: Ints = (limit - used)[:, 0]
         """Fuel each server can still take on (n,); negative after a loss of credit."""
@@ -94,8 +108,7 @@ class LiveRound:
         source_live = self.home != REJECTED
         is_source = np.arange(len(servers))[:, None] == self.home
         forward_ms = np.zeros(len(tasks), dtype=np.int64)
-        forward_ms[source_live] = _ceil_div(1000 * inputs[source_live], uplink[self.home[source_live], 0])
-        run_ms = _ceil_div(1000 * fuel, speed)
+        forward_ms[source_live] = _ceil_div(1000 * (inputs + files)[source_live], uplink[self.home[source_live], 0])
         output_ms = _ceil_div(1000 * outputs, uplink)
         self.time_ms: Ints = run_ms + np.where(is_source, 0, forward_ms) + output_ms
         """T_ij (n,m). It omits the forwarding time if the task's source is not live."""
@@ -109,9 +122,9 @@ class LiveRound:
             0 if o == REJECTED else servers[o].forward * ((task.input_octets + 1023) // 1024)
             for task, o in zip(tasks, self.home.tolist(), strict=True)
         ]
-        max_margin = 1000 * max(fuel.tolist(), default=0) * max([*price.tolist(), *ask[:, 0].tolist(), 0])
+        max_margin = max(fuel.tolist(), default=0) * max([*price.tolist(), *ask[:, 0].tolist(), 0])
         dtype: type[Any] = np.int64 if max_margin + max(forward_cost, default=0) < 2**63 else np.object_
-        margin = 1000 * fuel.astype(dtype) * (price.astype(dtype) - ask.astype(dtype))
+        margin = fuel.astype(dtype) * (price.astype(dtype) - ask.astype(dtype))
         self.worth: Ints | NDArray[np.object_] = margin - np.where(is_source, 0, np.array(forward_cost, dtype=dtype))
         """The exact W_ij in wei (n,m). The array holds Python integers if int64 could overflow."""
 
@@ -197,6 +210,18 @@ def propose(
         policy=policy.name,
         solver_ms=min(int((time.monotonic() - started) * 1000.0), 2**32 - 1),  # the field is a u32
     )
+
+
+def _memory_weights(instance: RoundInstance) -> Ints:
+    """The room that each task's memory takes on each server (n,m). The products can be too wide for int64."""
+    sizes, size_of_task = np.unique(
+        np.array([task.memory_mib for task in instance.tasks], np.int64), return_inverse=True
+    )
+    weights = [
+        [min(memory_weight(size, server), 2**62) if server.memory_mib else 0 for size in sizes.tolist()]
+        for server in instance.servers
+    ]
+    return np.array(weights, dtype=np.int64).reshape(len(instance.servers), len(sizes))[:, size_of_task]
 
 
 def _is_in_range(plan: Plan, table: Table) -> bool:

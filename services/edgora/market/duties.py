@@ -7,10 +7,25 @@ is the server to which its UE uploaded the input.
 from bisect import bisect_left
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from edgora.market.machine import BatchView, Market
+from edgora.market.model import rules
 from edgora.market.model.records import ENDED_UNPAID, Lock, Task
 from edgora.market.tasks.checks import tasks_awaiting_draw
-from edgora.wire.market.transactions import PAID_CODES, Offer, SettlementPayload, TaskState
+from edgora.wire.encoding.codec import to_u128
+from edgora.wire.market import times
+from edgora.wire.market.instances import LongInstance, short_form
+from edgora.wire.market.transactions import (
+    SEALED_CODES,
+    STOPPED_CODES,
+    Allocation,
+    Offer,
+    ResultCode,
+    SettlementPayload,
+    TaskState,
+)
+from edgora.wire.units import ceil_div
 
 __all__ = [
     "AuditDuty",
@@ -24,6 +39,7 @@ __all__ = [
     "may_fetch_input",
     "may_hold_result",
     "may_serve_result",
+    "proposal_for",
     "refundable_locks",
     "reseals_owed",
     "runs_owed",
@@ -32,6 +48,10 @@ __all__ = [
 
 IDLE_MS = 600_000
 """Validators keep reporting the chain's newest block, its head, for this long after the last new task."""
+
+
+_AUDIT_BUDGETS = 4
+"""A run that just met the executor's budget must also end on an auditor whose memory is slower."""
 
 
 class RunDuty(NamedTuple):
@@ -46,6 +66,14 @@ class RunDuty(NamedTuple):
     """The filing deadline. After it the server counts as late."""
     input_withheld: bool = False
     """Whether the source failed to forward the input to the first executor. If so, the UE may upload it directly."""
+    engine: str = ""
+    speed: int = 0
+    """The speed at which the run's processor time is valued."""
+    budget_ms: int = 0
+    """The processor time after which the run is stopped as SLOW; 0 if rules before version 3 assigned it."""
+    promised_ms: int = 0
+    """The processor time after which it may be stopped as SLOW at its deadline."""
+    cancelled: bool = False
 
 
 class AuditDuty(NamedTuple):
@@ -58,6 +86,15 @@ class AuditDuty(NamedTuple):
     """The deadline for the auditor's filing."""
     needs_proof: bool
     """Whether the executor signed with a key derived from its run. If so, the auditors must do so too."""
+    engine: str = ""
+    speed: int = 0
+    budget_ms: int = 0
+    """The processor time after which the auditor gives up with WALL; 0 if rules before version 3 assigned the task."""
+    stopped: ResultCode | None = None
+    """The executor's code if it stopped the run. The auditor then checks that the program gets as far as `fuel`."""
+    fuel: int = 0
+    stop_ms: int = 0
+    """The processor time of the stopped run at this server's speed, for a runtime that cannot stop at a given fuel."""
 
 
 class SettlementDuty(NamedTuple):
@@ -81,8 +118,25 @@ def runs_owed(market: Market, server: int) -> list[RunDuty]:
         if task.executor == server:
             closes_ms = task.offer.deadline_ms + market.params.file_ms
             file_by_ms = min(task.file_by_ms or closes_ms, closes_ms)
+            offer, run = task.offer, task.run
+            budget_ms = times.budget_ms(offer.fuel_limit, offer.run_ms, run.speed) if run.speed else 0
+            promised_ms = (
+                times.promised_ms(offer.fuel_limit, offer.run_ms, run.speed, run.cores) if run.cores else budget_ms
+            )
             owed.append(
-                RunDuty(task.offer_id, task.offer, task.assigned_ms, task.expected_ms, file_by_ms, task.input_withheld)
+                RunDuty(
+                    task.offer_id,
+                    offer,
+                    task.assigned_ms,
+                    task.expected_ms,
+                    file_by_ms,
+                    task.input_withheld,
+                    market.execution.engine_of(task),
+                    run.speed,
+                    budget_ms,
+                    min(promised_ms, budget_ms),
+                    bool(run.cancel_ms),
+                )
             )
     return sorted(owed, key=lambda duty: (duty.offer.deadline_ms, duty.offer_id))
 
@@ -99,15 +153,33 @@ def forwards_owed(market: Market, server: int) -> list[tuple[bytes, int]]:
 def audits_owed(market: Market, server: int) -> list[AuditDuty]:
     """Audits to run, the most urgent first."""
     owed = [
-        AuditDuty(
-            task.offer_id, task.offer, task.executor, auditor.by_ms, task.offer_id in market.execution.state.run_proofs
-        )
+        _audit_duty(market, task, server, auditor.by_ms)
         for task in market.tasks(TaskState.DONE)
-        if task.audit is not None and task.executor is not None
+        if task.audit is not None
         for auditor in task.audit.auditors
         if auditor.server == server and not auditor.closed
     ]
     return sorted(owed, key=lambda duty: (duty.by_ms, duty.offer_id))
+
+
+def _audit_duty(market: Market, task: Task, server: int, by_ms: int) -> AuditDuty:
+    execution, offer, run = market.execution, task.offer, task.run
+    advert = execution.state.servers[server].advert
+    assert advert is not None
+    assert task.executor is not None
+    assert task.result is not None
+    needs_proof = task.offer_id in execution.state.run_proofs
+    duty = AuditDuty(task.offer_id, offer, task.executor, by_ms, needs_proof, execution.engine_of(task), advert.speed)
+    if not run.speed:
+        return duty
+    budget_ms = _AUDIT_BUDGETS * times.budget_ms(offer.fuel_limit, offer.run_ms, advert.speed)
+    stop_ms = times.BASE_MS + ceil_div(1000 * run.spent, max(1, times.spent_fuel(1000, advert.speed)))
+    return duty._replace(
+        budget_ms=budget_ms,
+        stopped=task.code if task.code in STOPPED_CODES else None,
+        fuel=task.result.filing.fuel_used,
+        stop_ms=min(stop_ms, budget_ms),
+    )
 
 
 def reseals_owed(market: Market, server: int) -> list[tuple[bytes, int]]:
@@ -153,10 +225,28 @@ def may_hold_result(market: Market, offer_id: bytes, executor: int) -> bool:
 def may_serve_result(market: Market, offer_id: bytes) -> bool:
     """Whether a stored result may be served: its code must be a paid one, and the task neither LATE nor DISPUTED."""
     task = market.task(offer_id)
-    if task is None or task.result is None or task.code not in PAID_CODES:
+    if task is None or task.result is None or task.code not in SEALED_CODES or not task.result.holders:
         return False
     barred = {TaskState.LATE, TaskState.DISPUTED}
     return task.state not in barred and task.cause not in barred  # `cause` is the state before REFUNDED
+
+
+# ---- allocation ------------------------------------------------------------------------------------------------------
+
+
+def proposal_for(market: Market, allocation: Allocation) -> Allocation:
+    """Restate the plan of an allocation service that saw only the leading fields of the open round's instance.
+
+    It keeps the pairs that still fit, and greedy places the other tasks. Any other proposal is returned as it is.
+    """
+    cache = market.book()
+    if cache is None or allocation.digest == cache.digest or not isinstance(cache.table.instance, LongInstance):
+        return allocation
+    table = cache.table
+    if allocation.digest != rules.instance_digest(short_form(table.instance)):
+        return allocation
+    plan = rules.greedy(table, allocation.pairs)
+    return replace(allocation, digest=cache.digest, pairs=plan.pairs, value=to_u128(plan.value), bound=None)
 
 
 # ---- adverts and heads -----------------------------------------------------------------------------------------------

@@ -16,10 +16,10 @@ from typing import Self, TypeVar
 
 from msgspec.structs import replace
 
-from edgora.market.audits import audit
+from edgora.market.audits import audit, engines
 from edgora.market.mining import grants, rewards, work_rounds
 from edgora.market.model.execution import FORGIVE_MS, Execution
-from edgora.market.model.records import Conviction, Task
+from edgora.market.model.records import Conviction, Server, Task
 from edgora.market.model.rules import Refusal
 from edgora.market.payments import facts, settlement, stakes
 from edgora.market.queries import BatchView, MarketView, RoundView
@@ -29,9 +29,10 @@ from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.errors import WireError
 from edgora.wire.ledger.application import Applied, Outcome, Writes
-from edgora.wire.ledger.blocks import BlockContext, Kind, LedgerCode, OrderedTx
+from edgora.wire.ledger.blocks import BlockContext, Kind, LedgerCode, OrderedTx, first_version
 from edgora.wire.ledger.pbft import Evidence
 from edgora.wire.market import events
+from edgora.wire.market.terms import AnyAdvert, LongAdvert, RaiseCredit, Terms
 from edgora.wire.market.transactions import (
     Absent,
     Advert,
@@ -54,8 +55,6 @@ from edgora.wire.units import Millis
 __all__ = ["BatchView", "Market", "RoundView"]
 
 P = TypeVar("P")
-_VERSION_2_KINDS = frozenset((Kind.DISPUTE, Kind.EVIDENCE, Kind.WORK, Kind.GRANTS, Kind.POOL, Kind.ABSENT))
-"""The transaction kinds that version 1 of the rules does not have."""
 
 
 class Market(MarketView):
@@ -69,7 +68,7 @@ class Market(MarketView):
         self._speeds_changed = False
         """Whether an advert in this block changed a speed or an uplink, and with it the expiry of OPEN tasks."""
         self._handlers: dict[int, Callable[[OrderedTx, bool], bytes]] = {
-            Kind.ADVERT: self._with_payload(Advert, self._advert),
+            Kind.ADVERT: self._with_payload(AnyAdvert, self._advert),
             Kind.TASK: self._with_payload(TaskPayload, self._task),
             Kind.ALLOCATION: self._with_payload(Allocation, self._allocation),
             Kind.RESULT_HASH: self._with_payload(ResultHash, self._result),
@@ -83,6 +82,7 @@ class Market(MarketView):
             Kind.WORK: self._with_payload(WorkPayload, self._work),
             Kind.GRANTS: self._with_payload(GrantsPayload, self._grants),
             Kind.POOL: self._with_payload(VoucherPart, self._pool),
+            Kind.RAISE: self._with_payload(RaiseCredit, self._raise),
         }
 
     @classmethod
@@ -158,6 +158,8 @@ class Market(MarketView):
         execution.recount_validators()
         execution.now_ms, execution.height = execution.state.meta.time_ms, execution.state.meta.height
         execution.events = []
+        if execution.state.terms:  # so that long offers are not refused until the next block names the version
+            execution.version = max(execution.version, 3)
         self._rebuild_round_cache()
 
     def _rebuild_round_cache(self) -> None:
@@ -174,7 +176,7 @@ class Market(MarketView):
         if kind == Kind.NOOP:
             return Outcome(LedgerCode.OK)
         handler = self._handlers.get(kind)
-        if handler is None or (kind in _VERSION_2_KINDS and self.execution.version < 2):
+        if handler is None or self.execution.version < first_version(kind):
             return Outcome(Code.KIND_UNSUPPORTED, encode((kind,)))
         try:
             return Outcome(LedgerCode.OK, handler(tx, dry))
@@ -192,6 +194,8 @@ class Market(MarketView):
     def _advert(self, sender: bytes, advert: Advert, dry: bool) -> bytes:
         server = checks.advert(self.execution, sender, advert)
         if not dry:
+            terms = advert.terms if isinstance(advert, LongAdvert) else None
+            advert = Advert(*(getattr(advert, name) for name in Advert.__struct_fields__))  # as every client reads it
             previous = server.advert
             self.execution.state.put_server(
                 replace(
@@ -205,7 +209,16 @@ class Market(MarketView):
             self.execution.emit(events.AdvertFiled(server.id, advert))
             if previous is None or (previous.speed, previous.uplink) != (advert.speed, advert.uplink):
                 self._speeds_changed = True
+            if terms != self.execution.state.terms.get(server.id):
+                self._change_terms(self.execution.state.servers[server.id], terms)
         return b""
+
+    def _change_terms(self, server: Server, terms: Terms | None) -> None:
+        execution = self.execution
+        execution.put_terms(server.id, terms)
+        execution.emit(events.TermsFiled(server.id, execution.terms_of(server)))
+        engines.release_work(execution, server)
+        self._speeds_changed = True
 
     def _task(self, sender: bytes, payload: TaskPayload, dry: bool) -> bytes:
         admitted = checks.task(self.execution, sender, payload)
@@ -252,8 +265,12 @@ class Market(MarketView):
 
     def _cancel(self, sender: bytes, payload: Cancel, dry: bool) -> bytes:
         task = checks.cancel(self.execution, sender, payload)
-        if not dry:
-            lifecycle.end_unpaid(self.execution, task, TaskState.CANCELLED, Reason("CANCELLED", task.offer_id.hex()))
+        if dry:
+            return b""
+        if task.state == TaskState.OPEN:
+            lifecycle.end_cancelled(self.execution, task)
+        else:
+            lifecycle.ask_to_stop(self.execution, task)
         return b""
 
     def _dispute(self, sender: bytes, payload: Dispute, dry: bool) -> bytes:
@@ -286,6 +303,10 @@ class Market(MarketView):
         rewards.set_pool_voucher(self.execution, sender, voucher, dry=dry)
         return b""
 
+    def _raise(self, sender: bytes, vote: RaiseCredit, dry: bool) -> bytes:
+        stakes.vote_for_credit(self.execution, checks.sender_validator(self.execution, sender).id, vote, dry=dry)
+        return b""
+
     # ---- time
 
     def _lift_sanctions(self) -> None:
@@ -304,6 +325,8 @@ class Market(MarketView):
             lifecycle.end_unpaid(execution, task, TaskState.EXPIRED, reason)
         elif task.state == TaskState.DONE:
             audit.handle_timeout(execution, task)
+        elif task.run.cancel_ms:
+            lifecycle.end_cancelled(execution, task)
         elif task.executor is not None:  # ASSIGNED
             if execution.now_ms > offer.deadline_ms + execution.params.file_ms:
                 lifecycle.free_room(execution, task.executor, task.weight)
@@ -332,7 +355,7 @@ class Market(MarketView):
                 instants += [
                     server.fault_ms + FORGIVE_MS
                     for server in state.servers.values()
-                    if server.fault_ms and server.credit < execution.params.credit0
+                    if server.fault_ms and server.credit < execution.credit0
                 ]
         return min((instant for instant in instants if instant is not None), default=0)
 

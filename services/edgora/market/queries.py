@@ -18,9 +18,10 @@ from edgora.market.model.records import (
     Task,
     Voter,
 )
-from edgora.market.payments import facts, settlement
+from edgora.market.payments import facts, settlement, stakes
 from edgora.market.tasks import lifecycle, rounds
 from edgora.wire.chain.settlement import TaskLeaf, lock_key
+from edgora.wire.market.terms import Terms
 from edgora.wire.market.transactions import ChainFact, MarketParams, Offer, RoundInstance, TaskState
 from edgora.wire.units import Digest
 
@@ -85,9 +86,33 @@ class MarketView:
         return iter(sorted(matching, key=lambda task: task.order))
 
     def auditor_payments(self, task: Task) -> dict[int, int]:
-        """The wei, by server id, that the task's UE pays auditors because it disputed a correct result."""
-        dispute = self.execution.state.disputes.get(task.offer_id)
-        return {server: price_of(task.offer, fuel) for server, fuel in (dispute.auditor_fuel if dispute else ())}
+        """The wei, by server id, that the task's UE pays auditors: for a dispute, a verification or a slow run."""
+        return {server: price_of(task.offer, fuel) for server, fuel in lifecycle.auditor_fuel(self.execution, task)}
+
+    def charged_fuel(self, task: Task) -> int:
+        """The fuel that the executor of a task with a result is paid for. Until FINAL it is the least."""
+        return task.charged_fuel
+
+    def task_cost(self, task: Task) -> int:
+        """What a task with a result costs, with auditors and without gas. Until FINAL it is the least."""
+        return lifecycle.task_cost(self.execution, task)
+
+    @property
+    def credit0(self) -> int:
+        """The credit of a server without history, as a quorum may have raised it."""
+        return self.execution.credit0
+
+    def max_raise(self) -> int:
+        """The most credit that a RAISE may vote for now."""
+        return stakes.max_raise(self.execution)
+
+    def terms(self, server_id: int) -> Terms | None:
+        """The terms of the server's newest advert; None if that has none."""
+        return self.execution.state.terms.get(server_id)
+
+    def engines(self) -> Mapping[str, str]:
+        """The engine of each runtime for which one counts."""
+        return self.execution.engines()
 
     def max_task_cost(self, offer: Offer) -> int:
         """The most that a task with this offer can cost its UE, including gas."""

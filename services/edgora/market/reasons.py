@@ -3,6 +3,7 @@
 Reasons are values (market.md 7). `wire.reasons` turns them into sentences.
 """
 
+from collections import Counter
 from collections.abc import Iterator
 
 from edgora.market.machine import Market
@@ -15,6 +16,8 @@ from edgora.wire.encoding.codec import from_u128
 from edgora.wire.market import events
 from edgora.wire.market.transactions import Reason, TaskState
 from edgora.wire.reasons import NODE_REASON_CODES, reason_sentence, skipped_sentence
+from edgora.wire.tasks.runtimes import CLASSIC
+from edgora.wire.units import FINE_PER_WHOLE
 
 __all__ = [
     "NODE_REASON_CODES",
@@ -61,6 +64,8 @@ def _task_reasons(market: Market, task: Task, subject: str, now_ms: int) -> Iter
     state = TaskState(task.state)
     if state == TaskState.OPEN:
         yield from _explain_open(market, task, subject, now_ms)
+    elif state == TaskState.ASSIGNED and task.executor is not None and task.run.cancel_ms:
+        yield Reason("CANCELLING", subject, (task.executor, task.file_by_ms))
     elif state == TaskState.ASSIGNED and task.executor is not None:
         server = market.server(task.executor)
         speed = server.advert.speed if server is not None and server.advert is not None else 0
@@ -102,9 +107,18 @@ def _explain_open(market: Market, task: Task, subject: str, now_ms: int) -> Iter
         yield Reason("NO_ADVERT", subject)
         return
     offer = task.offer
-    lowest_ask = min(seller.ask for seller in sellers.values())
-    if lowest_ask > offer.price:
-        yield Reason("EVERY_ASK_ABOVE_PRICE", subject, (offer.price, lowest_ask))
+    if offer.runtime not in market.engines():
+        implied = execution.genesis_engine if offer.runtime == CLASSIC else None
+        counts = Counter(terms.engine(offer.runtime) if terms else implied for terms in execution.validator_terms())
+        most = max((count for engine, count in counts.items() if engine), default=0)
+        yield Reason("NO_ENGINE", subject, (most, 2 * execution.f + 1))
+        return
+    cheapest = min(sellers.values(), key=lambda seller: seller.fine_ask)
+    if cheapest.fine_ask > offer.fine_price:
+        if cheapest.fine_ask % FINE_PER_WHOLE or offer.fine_price % FINE_PER_WHOLE:
+            yield Reason("EVERY_FINE_ASK_ABOVE_PRICE", subject, (offer.fine_price, cheapest.fine_ask))
+        else:
+            yield Reason("EVERY_ASK_ABOVE_PRICE", subject, (offer.price, cheapest.ask))
         return
     open_task = execution.as_open(task)
     source = sellers.get(offer.source)

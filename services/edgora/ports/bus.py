@@ -20,6 +20,7 @@ from typing import NamedTuple, Protocol
 import msgspec
 
 from edgora.wire.encoding.codec import B20, U16, U32, U48, U64
+from edgora.wire.market.instances import LongInstance
 from edgora.wire.market.transactions import Allocation, Reason, RoundInstance
 from edgora.wire.market.work import GrantsInstance, GrantsPayload
 
@@ -29,6 +30,7 @@ __all__ = [
     "Delivery",
     "GrantsAnswer",
     "GrantsRequest",
+    "LongRoundRequest",
     "Proposed",
     "RoundRequest",
     "Share",
@@ -78,6 +80,12 @@ class RoundRequest(msgspec.Struct, frozen=True, array_like=True, tag=0, forbid_u
     """The time of publication, by the node's clock. `budget_ms` counts from this time."""
     budget_ms: U32
     """The time that an allocator has to answer (the setting `solve_ms`)."""
+
+
+class LongRoundRequest(RoundRequest, frozen=True, tag=6):
+    """The same with a long instance. A `RoundRequest` with its short form follows, for services that know only that."""
+
+    instance: LongInstance
 
 
 class Proposed(msgspec.Struct, frozen=True, array_like=True, tag=1, forbid_unknown_fields=True):

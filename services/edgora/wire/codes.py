@@ -10,6 +10,7 @@ from typing import Self
 
 from edgora.wire.encoding.codec import decode
 from edgora.wire.errors import WireError
+from edgora.wire.units import shown_price
 
 __all__ = ["NOT_EXECUTED", "Code", "LedgerCode", "code_name", "refusal_numbers", "refusal_sentence"]
 
@@ -73,6 +74,14 @@ class Code(_ReceiptCode):
         "{0} other servers sell already, and the rest of the 64 places is reserved for validators; try again later",
     )
 
+    ADVERT_TERMS = 26, "ask must be the fine ask rounded up, {0}, and each runtime may be listed once"
+    ENGINE_DROPPED = 27, "this server gave up work when it dropped that engine; list it again in {0} ms"
+    RAISE_LOW = 28, "credit {0} is not above the present {1}; nothing to do"
+    RAISE_UNCOVERED = (
+        29,
+        "the stakes do not cover a credit of {0} at the present asks; vote for at most {1}, or ask less",
+    )
+
     # Offers and their payment. A Stored is a server's signed statement that it has the input.
     WRONG_UE = 32, "the offer names another UE than the sender; sign the transaction with the offer's ue key"
     OFFER_SEEN = 33, "this very offer is on the ledger already; use a new nonce for a new task"
@@ -83,7 +92,7 @@ class Code(_ReceiptCode):
     MEMORY = 38, "memoryPages {0} is above 1,024; ask for less memory"
     DEADLINE_TOO_SOON = 39, "deadlineMs {0} cannot be met: the fastest server would be done at {1}; choose a later one"
     DEADLINE_TOO_FAR = 40, "deadlineMs {0} is more than an hour after ledger time; choose at most {1}"
-    FLAGS = 41, "flags {0} has unknown bits; only 1 (may be audited) and 2 (payment by lock) exist"
+    FLAGS = 41, "flags {0} has unknown bits; 1 (may be audited), 2 (by lock) and, in a long offer, 4 (verify) exist"
     SOURCE_UNKNOWN = 42, "no registered server has id {0}; name the server that the input was uploaded to"
     STORED_INVALID = 43, "server {0} did not sign the Stored for this offer; upload the input there and use its answer"
     TASKS_FULL = 44, "{0} tasks are open, the limit is 10,000; try again later"
@@ -114,6 +123,26 @@ class Code(_ReceiptCode):
     )
     LOCK_UNPRICED = 64, "users pay for settling here, and a lock cannot; pay from a deposit, and clear flag 2"
 
+    # The long offer.
+    RUNTIME_UNKNOWN = 65, "no validator has the runtime that the offer names; choose one that servers list"
+    RUN_TIME = 66, "runMs {0} is not within 1..{1}; choose one that is"
+    RUNS = 67, "the reserve covers {0} runs, {1} are needed so that auditors can be paid; raise runs"
+    MODULE_SIZE = 68, "the module has {0} bytes, this runtime takes {1}; strip it or split the work"
+    FILE_COUNT = 69, "the offer names {0} files, at most {1} are allowed; send them as one folder"
+    FILES_SIZE = 70, "the files have {0} bytes, this runtime takes {1}; send less"
+    OUTPUT_ABOVE = 71, "an output of {0} bytes is above this runtime's {1}; ask for less output"
+    MEMORY_ABOVE = 72, "{0} pages of memory are above this runtime's {1}; ask for less memory"
+    PRICE_FORM = 73, "price {0} is not the fine price rounded up; set it to {1}"
+    VERIFY_FLAGS = 74, "a verified task must allow audits and be paid from a deposit; set flag 1 and clear flag 2"
+    FINE_PRICE_TOO_LOW = (
+        75,
+        "price {0:price} is below every server's ask; {1:price} gwei/Mfuel is the least that can be placed",
+    )
+    NO_SERVER_FITS = (
+        76,
+        "{0} servers allow this much fuel, time, memory, output, module and files, {1} are needed; see their limits",
+    )
+
     # Proposals in a round, which allocates the open tasks to servers.
     NO_ROUND = 80, "no round is open; wait for the next one"
     WRONG_ROUND = 81, "the proposal is for round {0}, open is round {1}; propose for that one"
@@ -135,7 +164,10 @@ class Code(_ReceiptCode):
     TASK_UNKNOWN = 112, "no task of this offer id is on the ledger, or it has left the state"
     NOT_YOURS = 113, "server {0} is neither this task's executor nor drawn to audit it"
     RESULT_GIVEN = 114, "server {0} has filed for this task already; nothing to do"
-    RESULT_CODE = 115, "result code {0} is unknown here; executors file 0..8, auditors 0..9"
+    RESULT_CODE = (
+        115,
+        "result code {0} is unknown here; executors file 0..8, auditors 0..9, and both 10 or 11 for a stopped run",
+    )
     FUEL_OVER = 116, "fuel_used {0} is above the offer's limit {1}"
     HELD_SHORT = 117, "{0} valid Held by other servers, {1} are needed; spread the sealed result further"
     AUDIT_FORM = (
@@ -178,6 +210,7 @@ class Code(_ReceiptCode):
     ABSENCE_TOLD = 159, "this validator has just reported server {0}; nothing to do"
 
     KIND_UNSUPPORTED = 160, "kind {0} is not executed by this version"
+    CANCEL_GIVEN = 161, "the task's server has been told to stop already; nothing to do"
 
     # Work rounds: races by proof of work for the first turn to publish a batch. A grant is a server's hash power.
     NO_WORK_ROUND = 168, "no work round is open; the next one opens when a batch freezes"
@@ -226,9 +259,14 @@ def refusal_numbers(output: bytes) -> tuple[int, ...]:
         return ()
 
 
+class _Number(int):
+    def __format__(self, form: str) -> str:
+        return f"{shown_price(self) if form == 'price' else int(self):,}"
+
+
 def refusal_sentence(code: int, numbers: tuple[int, ...] = ()) -> str:
     """Return the code's sentence, filled with `numbers`."""
     try:
-        return _lookup(code).sentence.format(*(f"{number:,}" for number in numbers))
+        return _lookup(code).sentence.format(*map(_Number, numbers))
     except (ValueError, IndexError):
         return f"refused with code {code}"

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from edgora.wire.codes import Code, LedgerCode, refusal_sentence
 from edgora.wire.market.transactions import Reason
+from edgora.wire.units import shown_price
 
 __all__ = [
     "CONSENSUS_WAITS",
@@ -68,12 +69,15 @@ SENTENCES = {
     # why a task ("it") waits
     "NO_ADVERT": "no server has a live advert",
     "EVERY_ASK_ABOVE_PRICE": "every ask is above its price of {0:,} gwei/Mfuel, the lowest is {1:,}",
+    "EVERY_FINE_ASK_ABOVE_PRICE": "every ask is above its price of {0:price} gwei/Mfuel, the lowest is {1:price}",
+    "NO_ENGINE": "too few servers could audit it: {0} validators have the same engine for its runtime, {1} are needed",
     "NO_ROOM_YET": "no server has room for {0:,} fuel now",
     "ROOM_EXPECTED": "no server has room for {0:,} fuel now, the first room is expected at {1:unix_ms}",
     "NOTHING_FITS": "no live server may take it: price, time, its source or an earlier failure forbid each",
     "ROUND_OPEN": "round {0} has been open for {1:,} ms, with {2} proposals",
     "NEXT_ROUND": "the next round opens within {0:,} ms",
     "RUNNING": "server {0} runs it, about {1:,} of {2:,} fuel",
+    "CANCELLING": "it is cancelled, and server {0} has until {1:unix_ms} to file what the run used",
     "DRAW_AWAITED": "server {0} draws by {1:unix_ms} whether it is audited",
     "DRAW_BY_BLOCK": "the next block after {0:unix_ms} decides by whom it is audited",
     "DISPUTABLE": "its UE may dispute the result until {0:unix_ms}",
@@ -96,6 +100,9 @@ SENTENCES = {
     "EXPIRED": "expired: no server could have met the deadline of {0:unix_ms} any more at {1:unix_ms}",
     "CANCELLED": "cancelled by its UE",
     "DONE_LATE": "late: server {0} was done {1:,} ms after the deadline",
+    "DEADLINE_SHORT": "late: its deadline left server {0} less time than a busy server may take; set a later one",
+    "ENGINE_CHANGED": "server {0} changed its engine",
+    "STOP_REFUTED": "disputed: server {0} stopped it as slow, and the auditors found that it is not",
     "NOTHING_FILED": "late: server {0} filed nothing in time",
     "OVERDUE": "server {0} filed nothing in the time that it needed",
     "ABSENT": "server {0} went away",
@@ -108,7 +115,8 @@ SENTENCES = {
     "BAD_MODULE": "failed: server {0} could not load the module",
     "UNAVAILABLE": "failed: server {0} could not fetch input or module",
     # why a server did not get the task
-    "EXCLUDED": "server {0} failed this task before or cannot fetch from its source",
+    "EXCLUDED": "server {0} failed this task before, cannot fetch from its source, or lacks its runtime or size",
+    "FINE_ASK_ABOVE_PRICE": "its ask of {0:price} is above the price of {1:price} gwei/Mfuel",
     "SOURCE_NOT_LIVE": "source {0} has no live advert, so nothing is known of its uplink",
     "ASK_ABOVE_PRICE": "its ask of {0:,} is above the price of {1:,} gwei/Mfuel",
     "TOO_SLOW": "it would be done at {0:unix_ms}, after the deadline of {1:unix_ms}",
@@ -141,6 +149,7 @@ STANDING_SENTENCES = {
     "DRAW_MISSED": "it missed a draw",
     "AUDIT_MISSED": "it missed an audit",
     "DONE": "a task done in time",
+    "RAISED": "a quorum raised the credit of all servers",
     "RECOVERED": "ten minutes without a fault",
     "GUILTY": "as a validator it signed contradictory messages",
     "WALL": "it ran out of wall time",
@@ -195,9 +204,11 @@ def skipped_sentence(reason: Reason) -> str:
 
 
 class _Number(int):
-    """An integer with two extra format specs, `unix_ms` and `unix_s`, which show it as a UTC date and time."""
+    """An integer with extra format specs: `unix_ms` and `unix_s` show a UTC date and time, `price` a fine price."""
 
     def __format__(self, form: str) -> str:
+        if form == "price":
+            return f"{shown_price(self):,}"
         if form not in {"unix_ms", "unix_s"}:
             return super().__format__(form)
         try:

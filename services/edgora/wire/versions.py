@@ -25,6 +25,13 @@ VERSIONS: Mapping[int, str] = {
     "A source that does not forward an input gets neither the task nor its fee. "
     "Validators can be replaced by others, and servers' numbers may pass 63. "
     "A consortium can have work rounds: proof of work finds who may publish a batch first.",
+    3: "A longer offer names a runtime, files and processor time, and allows minutes and gigabytes. "
+    "Prices and asks have three decimals. "
+    "Adverts list cores, memory, limits and runtimes; an engine counts while enough validators have it. "
+    "Memory is allocated, and long tasks leave room for short ones. "
+    "A run that is slow for its fuel is paid by its time if auditors find the same. "
+    "A running task can be cancelled, and a user can have a result verified. "
+    "A quorum can raise the credit of servers as far as their stakes cover.",
 }
 """What each version changed."""
 

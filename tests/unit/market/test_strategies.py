@@ -4,7 +4,8 @@ from edgora.simulation.market.strategies import STRATEGIES, compare_strategies
 
 
 def test_lying_earns_less_than_honest_work():
-    honest, *lies = compare_strategies(tasks=100)
+    # Fines fall as audits rise, so a lie is worth the same on average. But a short run then depends less on luck.
+    honest, *lies = compare_strategies(tasks=60, audit_bps=4_000)
     assert honest.gain > 0
     assert {o.strategy: o.gain - o.honest for o in lies if o.gain >= o.honest} == {}
 

@@ -35,6 +35,7 @@ from edgora.ports.bus import (
     Delivery,
     GrantsAnswer,
     GrantsRequest,
+    LongRoundRequest,
     Proposed,
     RoundRequest,
     Skipped,
@@ -51,7 +52,9 @@ from edgora.wire.market.work import GrantsPayload
 __all__ = ["AllocatorWorker", "WorkerStatus"]
 
 _log = logging.getLogger(__name__)
-_decoder: msgspec.msgpack.Decoder[RoundRequest | GrantsRequest] = msgspec.msgpack.Decoder(RoundRequest | GrantsRequest)
+_decoder: msgspec.msgpack.Decoder[RoundRequest | GrantsRequest] = msgspec.msgpack.Decoder(
+    RoundRequest | LongRoundRequest | GrantsRequest
+)
 
 _BATCH_SIZE = 16
 """Maximum number of bus entries read at once. All rounds in a batch except the newest are superseded."""
@@ -114,6 +117,8 @@ class AllocatorWorker:
         self._tracing = tracing
         self.status = WorkerStatus(engine.policy, node)
         self._stopped = False
+        self._long_round: int | None = None
+        """The number of the last round that came in its long form. The short form that follows is passed over."""
 
     def stop(self) -> None:
         self._stopped = True
@@ -177,11 +182,16 @@ class AllocatorWorker:
 
     def _decode(self, delivery: Delivery) -> RoundRequest | GrantsRequest | None:
         try:
-            return decode_with(_decoder, delivery.data, "request")
+            request = decode_with(_decoder, delivery.data, "request")
         except WireError as error:
             self.status.unreadable += 1
             _log.warning("policy %s passes over an unreadable entry: %s", self._engine.policy, error.detail)
             return None
+        if isinstance(request, LongRoundRequest):
+            self._long_round = request.instance.round
+        elif isinstance(request, RoundRequest) and request.instance.round == self._long_round:
+            return None
+        return request
 
     async def _answer_round(self, request: RoundRequest, newer_round: int | None) -> Allocation | Reason:
         """Run the policy on a round. `newer_round` is the number of the round that supersedes it, if there is one."""

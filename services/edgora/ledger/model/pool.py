@@ -15,7 +15,7 @@ from enum import StrEnum, auto
 from edgora.ledger.config import Params
 from edgora.ledger.execution.executor import Executor, Lane
 from edgora.wire.encoding.codec import encode
-from edgora.wire.ledger.blocks import Kind, SignedTx, Tx
+from edgora.wire.ledger.blocks import Kind, SignedTx, Tx, first_version
 
 __all__ = ["Admission", "Entry", "Pool", "Selection", "find_defect"]
 
@@ -43,9 +43,8 @@ class Admission(StrEnum):
     POOL_FULL = auto()
 
 
-_V1_KINDS = frozenset(range(Kind.ADVERT, Kind.CANCEL + 1))
-"""The kinds that version 1 of the rules allows. Nodes of release 398c6e2 vote for no block with any other kind."""
-_KINDS = frozenset(int(kind) for kind in Kind)
+_FIRST_VERSIONS = {int(kind): first_version(kind) for kind in Kind}
+"""Nodes of an earlier release vote for no block with a kind that their rules lack."""
 
 
 def find_defect(signed: SignedTx, octets: int, height: int, version: int, params: Params) -> Admission | None:
@@ -56,7 +55,7 @@ def find_defect(signed: SignedTx, octets: int, height: int, version: int, params
     tx = signed.tx
     if octets > params.tx_octets:
         return Admission.TOO_LARGE
-    if tx.kind not in (_KINDS if version >= 2 else _V1_KINDS):
+    if tx.kind not in _FIRST_VERSIONS or version < _FIRST_VERSIONS[tx.kind]:
         return Admission.BAD_KIND
     if tx.valid_until < height:
         return Admission.EXPIRED

@@ -28,10 +28,17 @@ Version 2 of the rules adds the following. A result that was filed under version
 - A result that the draw spares becomes FINAL only after its UE has had time to decrypt and dispute it.
 - A UE that disputes a correct result pays the auditors from the rest of the task's reservation.
 - UNAVAILABLE also excludes the source, which did not forward the input. The new executor gets the source's fee.
+
+Version 3 adds the following, for tasks that were assigned under it. `slow_runs` and `engines` have the rest.
+
+- A run that was stopped for its time or by a CANCEL is filed, audited and paid like one with a result.
+- A claim that a run was slow, and a result that its UE wants verified, are audited at once.
+- A server that sells whole cores is not at fault for a deadline that left it less time than it may take.
 """
 
 from msgspec.structs import replace
 
+from edgora.market.audits import slow_runs
 from edgora.market.audits.auditors import draw_auditors, hash_to_int, witness_of
 from edgora.market.audits.verdicts import close_auditors, end_without_verdict, evaluate_filings, file_audit
 from edgora.market.model.costs import auditable
@@ -43,7 +50,7 @@ from edgora.market.tasks import checks, lifecycle
 from edgora.market.tasks.checks import ExecutorFiling
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.market import events
-from edgora.wire.market.transactions import PAID_CODES, Draw, Reason, ResultCode, TaskState
+from edgora.wire.market.transactions import PAID_CODES, STOPPED_CODES, Draw, Reason, ResultCode, TaskState
 
 __all__ = ["dispute", "draw", "end_late", "file_audit", "file_result", "handle_timeout", "witness_of"]
 
@@ -61,6 +68,8 @@ def file_result(execution: Execution, given: ExecutorFiling) -> None:
     code = ResultCode(payload.code)
     executor = task.executor
     assert executor is not None
+    if code == ResultCode.SLOW and not slow_runs.may_stop(execution, task, given.spent, given.done_ms):
+        code = ResultCode.WALL  # it gave up too early
     filing = Filing(code, payload.result_digest, payload.fuel_used)
     order = execution.state.next_order()
     result = Result(
@@ -76,8 +85,8 @@ def file_result(execution: Execution, given: ExecutorFiling) -> None:
     task = replace(task, result=result)
     if given.run_key is not None:
         execution.state.run_proofs.put(task.offer_id, RunProof(given.run_key))
-    if code in PAID_CODES:
-        _handle_paid_code(execution, task, executor)
+    if code in PAID_CODES or (code in STOPPED_CODES and given.holders):
+        _handle_paid_code(execution, slow_runs.with_filing(task, given.spent), executor)
     else:
         _emit_filed(execution, task, executor, audit=None)
         _handle_unpaid_code(execution, task, executor, code)
@@ -107,14 +116,19 @@ def _handle_paid_code(execution: Execution, task: Task, executor: int) -> None:
     result = task.result
     assert result is not None
     lifecycle.free_room(execution, executor, task.weight)
-    in_time = result.done_ms <= task.offer.deadline_ms
+    in_time = result.done_ms <= task.offer.deadline_ms or task.code in STOPPED_CODES
+    at_once = slow_runs.is_audited_at_once(task)
     audit = None
     if in_time and auditable(task.offer):
-        audit = Audit(witness_of(execution, task), draw_by_ms=execution.now_ms + execution.params.draw_ms)
+        witness = None if at_once else witness_of(execution, task)
+        audit = Audit(witness, draw_by_ms=execution.now_ms + execution.params.draw_ms)
     _emit_filed(execution, task, executor, audit)
     if task.accused is not None:  # the first executor blamed the task, but the second one could run it
         lifecycle.count_late(execution, task, task.accused, "LATE")
         task = replace(task, accused=None)
+    if not in_time and result.done_ms <= task.run.excused_ms:
+        _end_excused(execution, task, executor)
+        return
     if not in_time:
         late_by_ms = result.done_ms - task.offer.deadline_ms
         end_late(execution, task, Reason("DONE_LATE", task.offer_id.hex(), (executor, late_by_ms)))
@@ -123,10 +137,20 @@ def _handle_paid_code(execution: Execution, task: Task, executor: int) -> None:
     execution.state.put_task(task)
     if audit is None:
         lifecycle.finalise(execution, task)
+    elif at_once:  # whoever picks this seed can pick at most f - 1 accomplices of the executor
+        draw_auditors(execution, task, number=1, seed=keccak(execution.block_hash + task.offer_id), witness=None)
 
 
 def _handle_unpaid_code(execution: Execution, task: Task, executor: int, code: ResultCode) -> None:
     """Handle an unpaid result code: a timeout, a bad input or module, or a failed fetch. One retry is possible."""
+    if task.run.cancel_ms:
+        lifecycle.end_cancelled(execution, task)
+        return
+    now_ms = execution.now_ms
+    if code == ResultCode.WALL and task.offer.deadline_ms - execution.params.slack_ms <= now_ms <= task.run.excused_ms:
+        lifecycle.free_room(execution, executor, task.weight)
+        _end_excused(execution, task, executor)
+        return
     if code == ResultCode.WALL:  # the run exceeded its wall-clock limit
         lifecycle.count_late(execution, task, executor, "WALL")
     elif code == ResultCode.UNAVAILABLE:  # the executor could not fetch the input
@@ -150,6 +174,10 @@ def _handle_unpaid_code(execution: Execution, task: Task, executor: int, code: R
     if code in _BAD_TASK_CODES:
         lifecycle.update_reputation(execution, task, executor, lifecycle.measured_ms(task))
     lifecycle.end_unpaid(execution, task, TaskState.FAILED, Reason(code.name, task.offer_id.hex(), (executor,)))
+
+
+def _end_excused(execution: Execution, task: Task, executor: int) -> None:
+    lifecycle.end_unpaid(execution, task, TaskState.LATE, Reason("DEADLINE_SHORT", task.offer_id.hex(), (executor,)))
 
 
 def end_late(execution: Execution, task: Task, reason: Reason) -> None:
@@ -216,7 +244,7 @@ def handle_timeout(execution: Execution, task: Task) -> None:
     assert audit is not None
     if audit.is_spared:  # nobody disputed it
         lifecycle.finalise(execution, task)
-    elif execution.now_ms >= execution.resolved_ms(task.offer.deadline_ms):
+    elif execution.now_ms >= execution.resolved_ms(task.offer.deadline_ms, task.offer.run_ms):
         end_without_verdict(execution, task)
     elif audit.number == 0:  # no DRAW came, so the result is audited
         if audit.witness is not None:

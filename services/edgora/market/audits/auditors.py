@@ -7,15 +7,17 @@ executor ran the task, and the source is the server that its UE uploaded to. "Ve
 
 from msgspec.structs import replace
 
+from edgora.market.audits import slow_runs
 from edgora.market.model.execution import Execution
-from edgora.market.model.records import Audit, Auditor, Server, Task
-from edgora.market.model.rules import pair_weight, run_ms
-from edgora.market.tasks.checks import audit_time_ms
+from edgora.market.model.records import Audit, Auditor, Server, Task, with_run
+from edgora.market.model.rules import pair_weight, room_of
+from edgora.market.tasks import lifecycle
+from edgora.market.tasks.checks import AUDIT_EXTRA_MS, AUDIT_RUN_FACTOR, audit_time_ms, can_audit_in_time
 from edgora.wire.encoding.hashing import keccak
-from edgora.wire.market import events
-from edgora.wire.market.transactions import ResultCode
+from edgora.wire.market import events, times
+from edgora.wire.market.transactions import DETERMINISTIC_CODES, STOPPED_CODES, OfferFlag, ResultCode
 
-__all__ = ["draw_auditors", "hash_to_int", "witness_of"]
+__all__ = ["draw_auditors", "hash_to_int", "let_stand", "may_stand", "witness_of"]
 
 _OFFLINE_GRACE_MS = 60_000
 """The minimum duration of a second draw, and the duration of a draw without auditors. `audit_max_ms` caps it."""
@@ -51,14 +53,37 @@ def _eligible_auditors(execution: Execution, task: Task, audit: Audit, seed: byt
         for a in audit.auditors
         if a.filing is not None and (execution.version < 2 or a.filing.code != ResultCode.NO_KEY)
     }
-    eligible = []
-    for server in servers[first:] + servers[:first]:
-        if server.id != task.executor and server.id not in already_filed and execution.is_live(server):
-            fuel = task.offer.fuel_limit
-            speed = execution.as_seller(server).speed
-            if run_ms(fuel, speed) <= audit_time_ms(execution, fuel, speed):
-                eligible.append(server)
-    return sorted(eligible, key=lambda server: server.id == task.offer.source)
+    offer, engine = task.offer, execution.engine_of(task)
+    eligible = [
+        server
+        for server in servers[first:] + servers[:first]
+        if server.id != task.executor
+        and server.id not in already_filed
+        and execution.is_live(server)
+        and can_audit_in_time(execution, server, offer)
+        and (not execution.is_long(offer) or execution.can_run(server, offer, engine))
+    ]
+    eligible.sort(key=lambda server: server.id == offer.source)
+    if slow_runs.is_audited_at_once(task):  # somebody waits for this audit, and a paced server cannot time a run
+        open_task = execution.as_open(task)
+
+        def rank(server: Server) -> tuple[bool, bool]:
+            seller = execution.as_seller(server)
+            return not seller.cores, pair_weight(open_task, seller) > room_of(seller)
+
+        eligible.sort(key=rank)
+    return eligible
+
+
+def _audit_duration_ms(execution: Execution, task: Task, auditor: Server) -> int:
+    offer, advert, cores = task.offer, auditor.advert, execution.terms_of(auditor).cores
+    assert advert is not None
+    if not cores and not offer.run_ms:
+        return audit_time_ms(execution, offer.fuel_limit, advert.speed)
+    run_time_ms = times.allowed_ms(offer.fuel_limit, offer.run_ms, offer.module_bytes, advert, cores)
+    fetch_ms = times.transfer_ms(offer.input_octets + offer.file_bytes, advert.uplink)
+    duration_ms = AUDIT_RUN_FACTOR * (run_time_ms + fetch_ms) + AUDIT_EXTRA_MS
+    return min(duration_ms, times.audit_max_ms(execution.params, offer.run_ms))
 
 
 def draw_auditors(execution: Execution, task: Task, number: int, seed: bytes, witness: int | None) -> None:
@@ -68,11 +93,17 @@ def draw_auditors(execution: Execution, task: Task, number: int, seed: bytes, wi
     """
     audit = task.audit
     assert audit is not None
+    eligible = _eligible_auditors(execution, task, audit, seed)
+    if len(eligible) < execution.f and may_stand(execution, task):
+        let_stand(execution, task)
+        return
+    # The UE pays for an audit that is drawn at once, so it begins with as few auditors as can confirm the result.
+    count = execution.f if number == 1 and slow_runs.is_audited_at_once(task) else execution.params.auditors
     drawn = []
-    for server in _eligible_auditors(execution, task, audit, seed)[: execution.params.auditors]:
+    for server in eligible[:count]:
         seller = execution.as_seller(server)
         weight = pair_weight(execution.as_open(task), seller)
-        duration_ms = audit_time_ms(execution, task.offer.fuel_limit, seller.speed)
+        duration_ms = _audit_duration_ms(execution, task, server)
         if number == 2 and execution.version >= 2:
             duration_ms = max(duration_ms, _offline_grace_ms(execution))
         by_ms = execution.now_ms + duration_ms
@@ -83,6 +114,24 @@ def draw_auditors(execution: Execution, task: Task, number: int, seed: bytes, wi
     execution.state.put_task(replace(task, audit=audit))
     drawn_parts = tuple(events.AuditorDrawn(a.server, a.by_ms) for a in drawn)
     execution.emit(events.AuditDrawn(task.offer_id, number, witness, audited=True, auditors=drawn_parts))
+
+
+def may_stand(execution: Execution, task: Task) -> bool:
+    """Whether the consortium has left the task's engine, and neither an auditor nor the UE doubts the result."""
+    assert task.audit is not None
+    assert task.result is not None
+    if execution.version < 3 or execution.engines().get(task.offer.runtime) == execution.engine_of(task):
+        return False
+    if task.offer.flags & OfferFlag.VERIFY or task.offer_id in execution.state.disputes:
+        return False
+    doubts = DETERMINISTIC_CODES | STOPPED_CODES | {ResultCode.NO_KEY}
+    filings = (auditor.filing for auditor in task.audit.auditors if auditor.filing is not None)
+    return all(filing == task.result.filing or filing.code not in doubts for filing in filings)
+
+
+def let_stand(execution: Execution, task: Task) -> None:
+    """DONE -> FINAL without a verdict. No auditor may be at work."""
+    lifecycle.finalise(execution, with_run(task, replace(task.run, unaudited=True)))
 
 
 def _offline_grace_ms(execution: Execution) -> int:

@@ -7,20 +7,33 @@ draw is a random choice of auditors.
 
 from msgspec.structs import replace
 
-from edgora.market.audits.auditors import draw_auditors
+from edgora.market.audits import slow_runs
+from edgora.market.audits.auditors import draw_auditors, let_stand, may_stand
 from edgora.market.model.execution import Execution
-from edgora.market.model.records import Audit, Filing, Task
+from edgora.market.model.records import Audit, Filing, Task, with_run
 from edgora.market.payments import stakes
 from edgora.market.tasks import lifecycle
 from edgora.market.tasks.checks import AuditFiling
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.market import events
-from edgora.wire.market.transactions import DETERMINISTIC_CODES, Reason, ResultCode, TaskState, audit_digest
+from edgora.wire.market.transactions import (
+    DETERMINISTIC_CODES,
+    STOPPED_CODES,
+    OfferFlag,
+    Reason,
+    ResultCode,
+    TaskState,
+    audit_digest,
+)
 
 __all__ = ["close_auditors", "end_without_verdict", "evaluate_filings", "file_audit"]
 
 _WRONG_RESULT_FACTOR = 4
 """For the executor's reputation, a lost audit counts as having taken this many times the desired time."""
+
+
+_JUDGING_CODES = DETERMINISTIC_CODES | STOPPED_CODES
+"""Other codes, such as a timeout, depend on the server and say nothing about the task."""
 
 
 def file_audit(execution: Execution, given: AuditFiling) -> None:
@@ -38,6 +51,7 @@ def file_audit(execution: Execution, given: AuditFiling) -> None:
         digest = result.filing.result_digest if agrees else keccak(digest + given.run_key)
     filing = Filing(payload.code, digest, payload.fuel_used)
     execution.emit(events.AuditFiled(task.offer_id, auditor.server, payload.code, digest, payload.fuel_used))
+    task = slow_runs.with_timing(execution, task, auditor.server, given.spent)
     task = close_auditors(execution, task, {auditor.server}, filing)
     evaluate_filings(execution, task)
 
@@ -65,13 +79,20 @@ def evaluate_filings(execution: Execution, task: Task) -> None:
     assert result is not None
     assert executor is not None
     filings = {executor: result.filing} | {a.server: a.filing for a in audit.auditors if a.filing is not None}
-    # Other codes, such as a timeout, depend on the server and say nothing about the task.
-    claims = [(server, filing) for server, filing in filings.items() if filing.code in DETERMINISTIC_CODES]
+    claims = [(server, filing) for server, filing in filings.items() if filing.code in _JUDGING_CODES]
     for _, filing in claims:
         agreeing = [server for server, other in claims if other == filing]
         if len(agreeing) > execution.f:
             against = [server for server, other in claims if other != filing]
-            _apply_verdict(execution, task, filing, agreeing, against)
+            judgement = None
+            if executor in agreeing and slow_runs.is_claim(task):
+                is_over = _is_draw_over(execution, audit)
+                judgement = slow_runs.judge(execution, task, agreeing[1:], last=is_over and audit.number == 2)
+                if judgement is None:  # the result is right, but more auditors must time it
+                    if is_over:
+                        _draw_again(execution, task, audit)
+                    return
+            _apply_verdict(execution, task, filing, agreeing, against, judgement=judgement)
             return
     without_key = _count_without_key(execution, audit)
     if execution.version >= 2 and without_key:  # auditors that got a key and contradict the executor count, too
@@ -80,9 +101,13 @@ def evaluate_filings(execution: Execution, task: Task) -> None:
         _end_for_missing_key(execution, task, executor, without_key)
     elif _is_draw_over(execution, audit):
         if audit.number == 1:  # it was the first draw
-            draw_auditors(execution, task, number=2, seed=keccak(audit.seed + execution.block_hash), witness=None)
+            _draw_again(execution, task, audit)
         else:
             end_without_verdict(execution, task)
+
+
+def _draw_again(execution: Execution, task: Task, audit: Audit) -> None:
+    draw_auditors(execution, task, number=2, seed=keccak(audit.seed + execution.block_hash), witness=None)
 
 
 def _end_for_missing_key(execution: Execution, task: Task, executor: int, without_key: int) -> None:
@@ -121,10 +146,13 @@ def _release_auditors(execution: Execution, task: Task) -> Task:
 
 
 def end_without_verdict(execution: Execution, task: Task) -> None:
-    """End the task as DISPUTED without fining anyone."""
+    """End the task as DISPUTED without fining anyone, unless the verdict is missing because engines changed."""
     executor = task.executor
     assert executor is not None
     task = _release_auditors(execution, task)
+    if may_stand(execution, task):
+        let_stand(execution, task)
+        return
     lifecycle.update_reputation(execution, task, executor, lifecycle.measured_ms(task))
     lifecycle.end_unpaid(execution, task, TaskState.DISPUTED, Reason("NO_VERDICT", task.offer_id.hex(), (executor,)))
 
@@ -132,17 +160,28 @@ def end_without_verdict(execution: Execution, task: Task) -> None:
 def _idle_auditors(audit: Audit) -> list[int]:
     """Auditors that filed nothing in time, or filed that they could not run the task."""
     latest = {auditor.server: auditor for auditor in audit.auditors}
-    answered = (server for server, a in latest.items() if a.filing is not None and a.filing.code in DETERMINISTIC_CODES)
+    answered = (server for server, a in latest.items() if a.filing is not None and a.filing.code in _JUDGING_CODES)
     closed = {server for server, auditor in latest.items() if auditor.closed}
     return sorted(closed.difference(answered))
 
 
-def _apply_verdict(execution: Execution, task: Task, filing: Filing, agreeing: list[int], against: list[int]) -> None:
+def _apply_verdict(
+    execution: Execution,
+    task: Task,
+    filing: Filing,
+    agreeing: list[int],
+    against: list[int],
+    *,
+    judgement: slow_runs.Judgement | None,
+) -> None:
     """Fine the servers `against` the winning `filing`. The task becomes FINAL if its executor agrees, else DISPUTED."""
     executor = task.executor
     assert executor is not None
     assert task.audit is not None
     idle = _idle_auditors(task.audit) if execution.version >= 2 else []
+    if execution.version >= 3:  # a server that has changed its engine could not run the task
+        terms = {server: execution.terms_of(execution.state.servers[server]) for server in idle}
+        idle = [server for server in idle if terms[server].engine(task.offer.runtime) == execution.engine_of(task)]
     task = _release_auditors(execution, task)
     auditors = sorted(server for server in agreeing if server != executor)
     penalties = [part for server in sorted(against) for part in stakes.split_fine(execution, task, server, auditors)]
@@ -162,9 +201,11 @@ def _apply_verdict(execution: Execution, task: Task, filing: Filing, agreeing: l
             tuple(penalties),
         )
     )
-    if upheld:
+    if judgement is not None:
+        _apply_judgement(execution, task, auditors, judgement, tuple(penalties))
+    elif upheld:
         lifecycle.finalise(execution, task, tuple(penalties))
-        if task.offer_id in execution.state.disputes:  # the UE asked for this audit, so it pays
+        if _ue_asked(execution, task):
             lifecycle.pay_auditors(execution, task, auditors)
     else:
         counted_ms = _WRONG_RESULT_FACTOR * task.offer.desired_ms
@@ -172,3 +213,32 @@ def _apply_verdict(execution: Execution, task: Task, filing: Filing, agreeing: l
         lifecycle.end_unpaid(
             execution, task, TaskState.DISPUTED, Reason("LOST_DISPUTE", task.offer_id.hex(), (executor,))
         )
+
+
+def _ue_asked(execution: Execution, task: Task) -> bool:
+    """Whether the UE asked for this audit, and so pays for it."""
+    is_verified = bool(task.offer.flags & OfferFlag.VERIFY) and task.code not in STOPPED_CODES
+    return is_verified or task.offer_id in execution.state.disputes
+
+
+def _apply_judgement(
+    execution: Execution,
+    task: Task,
+    auditors: list[int],
+    judgement: slow_runs.Judgement,
+    fines: tuple[events.PenaltyPart, ...],
+) -> None:
+    """End the audit of a right result that came with a claim. `fines` are those of other auditors."""
+    executor = task.executor
+    assert executor is not None
+    charge, timed, penalties, refuted = judgement
+    execution.emit(events.SlowRunJudged(task.offer_id, task.run.spent, charge, refuted, penalties))
+    if refuted and task.code == ResultCode.SLOW:  # the UE would have had a result
+        lifecycle.count_late(execution, task, executor, "LOST_DISPUTE", fines + penalties)
+        reason = Reason("STOP_REFUTED", task.offer_id.hex(), (executor,))
+        lifecycle.end_unpaid(execution, task, TaskState.DISPUTED, reason)
+        return
+    task = with_run(task, replace(task.run, charge=charge))
+    lifecycle.finalise(execution, task, fines + penalties)
+    if timed or (_ue_asked(execution, task) and not refuted):
+        lifecycle.pay_auditors(execution, task, auditors, timed)

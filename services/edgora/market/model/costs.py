@@ -2,7 +2,7 @@
 
 from edgora.wire.chain.settlement import split
 from edgora.wire.market.transactions import Offer, OfferFlag
-from edgora.wire.units import Fuel, GweiPerMfuel, Wei, cost_wei
+from edgora.wire.units import Wei
 
 __all__ = [
     "MAX_WEI",
@@ -13,6 +13,7 @@ __all__ = [
     "max_fuel_cost",
     "penalty_shares",
     "price_of",
+    "spare_fuel",
     "split",
 ]
 
@@ -22,13 +23,24 @@ GWEI = 10**9
 
 
 def max_fuel_cost(offer: Offer) -> Wei:
-    """The maximum cost of the offer: its whole fuel limit at its price."""
-    return cost_wei(Fuel(offer.fuel_limit), GweiPerMfuel(offer.price))
+    """The most that the executor can get: the whole fuel limit at the offer's price."""
+    return offer.cost(offer.fuel_limit)
 
 
 def price_of(offer: Offer, fuel_used: int) -> Wei:
     """The cost of `fuel_used` at the offer's price."""
-    return cost_wei(Fuel(fuel_used), GweiPerMfuel(offer.price))
+    return offer.cost(fuel_used)
+
+
+def spare_fuel(offer: Offer, charge: int, auditors: int) -> int:
+    """The most fuel that each auditor can be paid for, from what the executor's charge leaves of the reserve.
+
+    A lock pays no auditors, because the contract accepts only one line for it.
+    """
+    if is_paid_by_lock(offer):
+        return 0
+    spare_units = offer.runs * offer.line(offer.fuel_limit)[0] - offer.line(charge)[0]
+    return spare_units // auditors * offer.LINE_FUEL
 
 
 def penalty_shares(pay: int, agreeing: int) -> tuple[int, int]:

@@ -8,18 +8,24 @@ the form that a round takes as input, a `LiveServer`. A task's source is the ser
 file is to report to the ledger, and a draw decides whether a result is audited, and by whom.
 """
 
+from collections.abc import Mapping
+
 import msgspec
+from msgspec.structs import astuple, replace
 
 from edgora.market.model.records import Account, Server, Task, ValidatorSet
-from edgora.market.model.rules import run_ms, transfer_ms
+from edgora.market.model.rules import memory_weight
 from edgora.market.model.state import State
 from edgora.wire.consortium.genesis import Genesis, work_params
 from edgora.wire.encoding.codec import to_u96
 from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.ledger.blocks import max_faulty, quorum
-from edgora.wire.market import events
-from edgora.wire.market.transactions import LiveServer, MarketParams, OpenTask, TaskState
+from edgora.wire.market import events, times
+from edgora.wire.market.instances import LongLiveServer, LongOpenTask
+from edgora.wire.market.terms import Terms, counting_engine, memory_mib
+from edgora.wire.market.transactions import LiveServer, LongOffer, MarketParams, Offer, OpenTask, TaskState
 from edgora.wire.market.work import WorkParams
+from edgora.wire.tasks.runtimes import CLASSIC
 
 __all__ = ["BAN_MS", "FORGIVE_MS", "U48_MAX", "Execution", "check_params", "check_work_params"]
 
@@ -89,6 +95,8 @@ class Execution:
         """The address that deployed the contract. Its deposit is the pool that pays the rewards of work rounds."""
         self.min_stake = genesis.min_stake_gwei * 10**9
         """The minimum stake of a server, in wei."""
+        self.genesis_engine = genesis.engine
+        self._engines: dict[str, str] | None = None
         self.state = State(self.due_ms)
         self.recount_validators()
         self.now_ms = 0
@@ -104,6 +112,12 @@ class Execution:
     @property
     def has_work_rounds(self) -> bool:
         return self.work_params is not None and self.version >= 2
+
+    @property
+    def credit0(self) -> int:
+        """The credit of a server without history: the parameter, unless a quorum has raised it."""
+        raised = self.state.raised_credit
+        return self.params.credit0 if raised is None else raised.credit
 
     def emit(self, event: msgspec.Struct) -> None:
         self.events.append(event)
@@ -131,6 +145,7 @@ class Execution:
         """Make `addresses` the validator set, starting with the current block."""
         if self.state.validator_set is None or self.state.validator_set.addresses != addresses:
             self.state.validator_set = ValidatorSet(addresses)
+            self.state.placement_dirty = True  # other engines may count now
             self.recount_validators()
 
     def recount_validators(self) -> None:
@@ -139,6 +154,7 @@ class Execution:
         self.validators = self.genesis_validators if electorate is None else len(electorate.addresses)
         self.f = max_faulty(self.validators)
         self.q = quorum(self.validators)
+        self._engines = None
 
     def is_live(self, server: Server) -> bool:
         """Whether the server may get new work."""
@@ -148,12 +164,51 @@ class Execution:
         """The live servers, sorted by id."""
         return [server for server in self.state.servers.values() if self.is_live(server)]
 
+    # ---- terms and engines
+
+    def terms_of(self, server: Server) -> Terms:
+        """The terms of a server that has an advert."""
+        assert server.advert is not None
+        return self.state.terms.get(server.id) or Terms.of_released(server.advert, self.genesis_engine)
+
+    def put_terms(self, server: int, terms: Terms | None) -> None:
+        self.state.terms.put(server, terms)
+        self._engines = None
+
+    def validator_terms(self) -> list[Terms | None]:
+        """Each validator's newest terms. They count while it is away, so that a restart stops nobody's tasks."""
+        terms = self.state.terms
+        listed: list[Terms | None] = [terms[i] for i in terms.ordered() if self.validator_index(i) is not None]
+        return listed + [None] * (self.validators - len(listed))
+
+    def engines(self) -> Mapping[str, str]:
+        """The engine of each runtime for which one counts."""
+        if self._engines is None:
+            listed = self.validator_terms()
+            names = {CLASSIC, *(name for terms in listed if terms for name, _ in terms.runtimes)}
+            found = {name: counting_engine(name, listed, self.genesis_engine) for name in sorted(names)}
+            self._engines = {name: engine for name, engine in found.items() if engine is not None}
+        return self._engines
+
+    def engine_of(self, task: Task) -> str:
+        """The engine that an assigned task is bound to."""
+        return task.run.engine or self.genesis_engine
+
+    def can_run(self, server: Server, offer: Offer, engine: str | None) -> bool:
+        """Whether a server with an advert has this engine for the offer's runtime, and allows a task of its size."""
+        terms = self.terms_of(server)
+        return engine is not None and terms.engine(offer.runtime) == engine and terms.holds(offer)
+
     # ---- servers and tasks as the input of a round
+
+    def is_long(self, offer: Offer) -> bool:
+        """Whether a round must know more of this task than the rules before version 3 do."""
+        return bool(self.state.terms) or isinstance(offer, LongOffer)
 
     def as_seller(self, server: Server) -> LiveServer:
         advert = server.advert
         assert advert is not None
-        return LiveServer(
+        seller = LiveServer(
             server.id,
             advert.speed,
             advert.capacity,
@@ -164,15 +219,30 @@ class Execution:
             server.credit,
             server.used,
         )
+        if not self.state.terms:
+            return seller
+        seller = self.as_long_seller(seller)
+        if seller.memory_mib:  # weights are shares of a room that may have grown since, so they can understate memory
+            used = memory_weight(self.state.memory_used.get(server.id, 0), seller)
+            if used > seller.used:
+                return replace(seller, used=min(used, U48_MAX))
+        return seller
+
+    def as_long_seller(self, seller: LiveServer) -> LongLiveServer:
+        if isinstance(seller, LongLiveServer):
+            return seller
+        terms = self.terms_of(self.state.servers[seller.id])
+        return LongLiveServer(*astuple(seller), terms.fine_ask, terms.cores, terms.memory_mib)  # type: ignore[call-arg]
 
     def sellers(self) -> list[LiveServer]:
         return [self.as_seller(server) for server in self.live()]
 
-    def as_open(self, task: Task) -> OpenTask:
-        """The task as a round sees it. Servers that are banned from its source count as excluded."""
+    def as_open(self, task: Task, *, long: bool = False) -> OpenTask:
+        """The task as a round sees it. Servers that are banned from its source or cannot run it count as excluded."""
         offer = task.offer
-        banned = {executor for source, executor in self.state.bans.ordered() if source == offer.source}
-        return OpenTask(
+        excluded = {executor for source, executor in self.state.bans.ordered() if source == offer.source}
+        excluded.update(task.excluded)
+        leading = (
             task.offer_id,
             offer.ue,
             offer.source,
@@ -182,42 +252,56 @@ class Execution:
             offer.output_octets,
             offer.desired_ms,
             offer.deadline_ms,
-            tuple(sorted(banned.union(task.excluded))),
+        )
+        if not long and not self.is_long(offer):
+            return OpenTask(*leading, tuple(sorted(excluded)))
+        engine = self.engines().get(offer.runtime)
+        excluded.update(server.id for server in self.live() if not self.can_run(server, offer, engine))
+        return LongOpenTask(
+            *leading, tuple(sorted(excluded)), offer.fine_price, offer.run_ms, memory_mib(offer), offer.file_bytes
         )
 
     # ---- time
 
-    def shortest_ms(self, fuel: int, input_octets: int, output_octets: int, source: int) -> int:
+    def shortest_ms(self, fuel: int, input_octets: int, output_octets: int, source: int, run_ms: int = 0) -> int:
         """The shortest time in which any server with an advert could finish such a task; 0 if there is no advert."""
         source_server = self.state.servers.get(source)
-        forward_ms = 0
-        if source_server is not None and source_server.advert:
-            forward_ms = transfer_ms(input_octets, source_server.advert.uplink)
+        uplink = source_server.advert.uplink if source_server is not None and source_server.advert else None
         return min(
             (
-                run_ms(fuel, server.advert.speed)
-                + transfer_ms(output_octets, server.advert.uplink)
-                + (forward_ms if server.id != source else 0)
+                times.expected_ms(
+                    fuel,
+                    run_ms,
+                    input_octets,
+                    output_octets,
+                    server.advert,
+                    self.terms_of(server).cores if run_ms else 0,
+                    None if server.id == source else uplink,
+                )
                 for server in self.state.servers.values()
                 if server.advert is not None
             ),
             default=0,
         )
 
-    def payable_by_ms(self, deadline_ms: int) -> int:
-        """The latest time at which a task with this deadline can become payable."""
-        return self.resolved_ms(deadline_ms) + self.params.batch_ms
+    def quickest_ms(self, offer: Offer) -> int:
+        """`shortest_ms` of an offer."""
+        sent_bytes = offer.input_octets + offer.file_bytes
+        return self.shortest_ms(offer.fuel_limit, sent_bytes, offer.output_octets, offer.source, offer.run_ms)
 
-    def resolved_ms(self, deadline_ms: int) -> int:
+    def payable_by_ms(self, deadline_ms: int, run_ms: int = 0) -> int:
+        """The latest time at which a task with this deadline can become payable."""
+        return times.payable_by_ms(self.params, deadline_ms, run_ms)
+
+    def resolved_ms(self, deadline_ms: int, run_ms: int = 0) -> int:
         """The time by which every task with this deadline is FINAL (its result stands) or has ended without pay."""
-        params = self.params
-        return deadline_ms + params.file_ms + 2 * (params.draw_ms + params.audit_max_ms)  # up to two draws
+        return times.resolved_ms(self.params, deadline_ms, run_ms)
 
     def due_ms(self, task: Task) -> int | None:
         """The time of the task's next timeout, which is 1 ms after a time limit; None if its state has no timeout."""
         offer = task.offer
         if task.state == TaskState.OPEN:
-            shortest_ms = self.shortest_ms(offer.fuel_limit, offer.input_octets, offer.output_octets, offer.source)
+            shortest_ms = self.quickest_ms(offer)
             return max(0, offer.deadline_ms - self.params.slack_ms - shortest_ms) + 1
         if task.state == TaskState.ASSIGNED:
             closes_ms = offer.deadline_ms + self.params.file_ms
@@ -228,7 +312,7 @@ class Execution:
                 due = audit.draw_by_ms + 1
             else:
                 due = min((a.by_ms for a in audit.auditors if not a.closed), default=audit.ends_ms) + 1
-            return min(due, self.resolved_ms(offer.deadline_ms))
+            return min(due, self.resolved_ms(offer.deadline_ms, offer.run_ms))
         return None
 
     def chain_seen_ms(self) -> int:

@@ -13,7 +13,7 @@ from edgora.market.model.records import Settler
 from edgora.market.model.rules import ceil_div, require
 from edgora.wire.chain.settlement import GAS_LINE, Line, Payload, payload_gas
 from edgora.wire.market.gas import max_settlement_fee, min_task_pay, task_gas
-from edgora.wire.market.transactions import Code, Offer
+from edgora.wire.market.transactions import Code, LongOffer, Offer
 from edgora.wire.units import Wei, cost_wei
 
 __all__ = [
@@ -38,8 +38,8 @@ def is_priced(execution: Execution) -> bool:
 
 
 def max_task_cost(execution: Execution, offer: Offer) -> Wei:
-    """The most that a task can cost its UE: its whole fuel limit, plus the gas of a batch that holds only this task."""
-    return Wei(max_fuel_cost(offer) + max_settlement_fee(execution.params, execution.genesis_validators))
+    """The most that a task can cost its UE: all runs of its reserve, plus the gas of a batch that holds only this task."""
+    return Wei(offer.max_cost + max_settlement_fee(execution.params, execution.genesis_validators))
 
 
 def check_offer(execution: Execution, offer: Offer) -> None:
@@ -50,6 +50,8 @@ def check_offer(execution: Execution, offer: Offer) -> None:
     if not is_priced(execution):
         return
     require(not is_paid_by_lock(offer), Code.LOCK_UNPRICED)
+    if isinstance(offer, LongOffer):
+        return  # at fine prices only a minute of a core would be worth its gas, and each task repays its gas anyway
     min_pay = min_task_pay(execution.params, execution.genesis_validators)
     max_pay = max_fuel_cost(offer)
     min_price = ceil_div(min_pay, 1000 * offer.fuel_limit)  # 1 gwei per Mfuel is 1000 wei per fuel

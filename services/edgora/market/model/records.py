@@ -8,10 +8,11 @@ from typing import NamedTuple
 
 import msgspec
 
-from edgora.wire.encoding.codec import B20, B32, U8, U16, U32, U40, U48, U56, U64, U96, U128, from_u96, to_u96
+from edgora.wire.encoding.codec import B20, B32, U8, U16, U32, U40, U48, U56, U64, U96, U128, decode, from_u96, to_u96
 from edgora.wire.market import events
+from edgora.wire.market.instances import AnyInstance
 from edgora.wire.market.state_records import AccountTotals, ServerTerms
-from edgora.wire.market.transactions import Offer, Reason, ResultCode, RoundInstance, TaskState, VoucherPart
+from edgora.wire.market.transactions import AnyOffer, Reason, ResultCode, TaskState, VoucherPart
 
 __all__ = [
     "ENDED_UNPAID",
@@ -26,19 +27,24 @@ __all__ = [
     "BatchRecord",
     "Conviction",
     "DisputeRecord",
+    "DroppedEngines",
     "Entry",
     "FactRecord",
     "Filing",
     "HeadSeen",
     "Lock",
+    "LongTask",
     "Meta",
     "Result",
     "RoundRecord",
+    "Run",
     "RunProof",
     "Server",
     "Settler",
     "Task",
     "Voter",
+    "decode_task",
+    "with_run",
 ]
 
 FINISHED = frozenset((TaskState.SETTLED, TaskState.REFUNDED))
@@ -86,6 +92,13 @@ class Absence(_Record, frozen=True):
 
     reports: tuple[tuple[U16, U48], ...] = ()
     """Pairs of (server id of the reporter, time of the report in ms)."""
+
+
+class DroppedEngines(_Record, frozen=True):
+    """Engines that a server may not list for now, because it gave up work by dropping them."""
+
+    engines: tuple[str, ...]
+    until_ms: U48
 
 
 class Ban(_Record, frozen=True):
@@ -234,9 +247,36 @@ class Audit(_Record, frozen=True):
         return not self.number and self.seed != bytes(32)
 
 
+class Run(_Record, frozen=True):
+    """What version 3 of the rules knows of a task's run. The defaults stand for a run that earlier rules assigned."""
+
+    engine: str = ""
+    speed: U48 = 0
+    """The executor's advertised speed at the assignment. A later advert does not change what the run is worth."""
+    cores: U32 = 0
+    """Likewise its share of cores; 0 if it is paced."""
+    excused_ms: U64 = 0
+    """Until this time a busy executor can miss the deadline without a fault."""
+    cancel_ms: U48 = 0
+    """When the UE cancelled the running task; 0 if it has not."""
+    spent: U48 = 0
+    """What the executor says that the run's processor time is worth, in fuel."""
+    timings: tuple[tuple[U16, U48], ...] = ()
+    """The same by the auditors that are not paced, as (server, spent)."""
+    charge: U48 = 0
+    """The fuel that the executor is paid for. Only a verdict on a slow run changes it after the filing."""
+    auditor_fuel: tuple[tuple[U16, U48], ...] = ()
+    """Pairs of (auditor, fuel) that the UE pays for because the run was slow or verified."""
+    unaudited: bool = False
+    """Whether the result stands without its audit, because too few servers still had its engine."""
+
+
+_EARLIER_RUN = Run()
+
+
 class Task(_Record, frozen=True):
     offer_id: B32
-    offer: Offer
+    offer: AnyOffer
     order: U64
     """The task's position in the order of arrival. It never changes."""
     opened_ms: U48
@@ -277,6 +317,35 @@ class Task(_Record, frozen=True):
     @property
     def code(self) -> ResultCode | None:
         return ResultCode(self.result.filing.code) if self.result else None
+
+    @property
+    def run(self) -> Run:
+        return _EARLIER_RUN
+
+    @property
+    def charged_fuel(self) -> int:
+        """The fuel that the executor of a task with a result is paid for."""
+        assert self.result is not None
+        return self.run.charge if self.run.speed else self.result.filing.fuel_used
+
+
+class LongTask(Task, frozen=True):
+    """A task that was assigned under version 3 of the rules."""
+
+    run: Run = _EARLIER_RUN
+
+
+def with_run(task: Task, run: Run) -> Task:
+    if isinstance(task, LongTask):
+        return msgspec.structs.replace(task, run=run)
+    return LongTask(*msgspec.structs.astuple(task), run)  # type: ignore[call-arg]
+
+
+_LONG_TASK_HEADER = b"\xdc" + len(LongTask.__struct_fields__).to_bytes(2, "big")  # of a MessagePack array
+
+
+def decode_task(data: bytes) -> Task:
+    return decode(data, LongTask if data.startswith(_LONG_TASK_HEADER) else Task)
 
 
 class DisputeRecord(_Record, frozen=True):
@@ -330,7 +399,7 @@ class Settler(_Record, frozen=True):
 class RoundRecord(_Record, frozen=True):
     """The open allocation round."""
 
-    instance: RoundInstance
+    instance: AnyInstance
     opened_ms: U48
     closes_ms: U48
 

@@ -16,6 +16,9 @@ Prices are in gwei per Mfuel, so 1000 x fuel x price is wei. A server advertises
 in parallel), its ask (lowest price) and forward (wei per KiB passed on). Its credit is the fuel that its record so far
 allows it to hold.
 
+In a `LongInstance` prices and asks are fine ones, files travel with the input, and a run lasts at most its processor
+time. A weight is also at least the task's share of the server's memory, and for a long run a core's share.
+
 A task may exclude servers. If a task's source is not in the instance, no other server can run the task.
 """
 
@@ -25,8 +28,11 @@ from typing import NamedTuple
 
 from edgora.wire.encoding.codec import encode, from_u128
 from edgora.wire.encoding.hashing import keccak
+from edgora.wire.market import times
+from edgora.wire.market.terms import WHOLE_CORE
+from edgora.wire.market.times import transfer_ms
 from edgora.wire.market.transactions import Allocation, Code, LiveServer, OpenTask, Reason, RoundInstance
-from edgora.wire.units import Digest
+from edgora.wire.units import FINE_PER_WHOLE, Digest, ceil_div
 
 __all__ = [
     "BASIS_POINTS",
@@ -37,12 +43,14 @@ __all__ = [
     "Plan",
     "Refusal",
     "Table",
+    "ceil_div",
     "check_plan",
     "check_proposal",
     "exclusion",
     "greedy",
     "instance_digest",
     "is_unbeatable",
+    "memory_weight",
     "pair_ms",
     "pair_ok",
     "pair_value",
@@ -85,21 +93,12 @@ def require(holds: bool, code: Code, *numbers: int) -> None:
         raise Refusal(code, *numbers)
 
 
-def ceil_div(a: int, b: int) -> int:
-    return -(-a // b)
-
-
 # ---- one pair --------------------------------------------------------------------------------------------------------
 
 
 def run_ms(fuel: int, speed: int) -> int:
     """The milliseconds needed to run `fuel` at `speed`, which is in fuel/s."""
     return ceil_div(1000 * fuel, speed)
-
-
-def transfer_ms(octets: int, uplink: int) -> int:
-    """The milliseconds needed to send `octets` bytes over `uplink`, which is in bytes/s."""
-    return ceil_div(1000 * octets, uplink)
 
 
 def slot_weight(server: LiveServer) -> int:
@@ -109,7 +108,18 @@ def slot_weight(server: LiveServer) -> int:
 
 def pair_weight(task: OpenTask, server: LiveServer) -> int:
     """The room that the task would occupy on the server."""
-    return max(task.fuel_limit, slot_weight(server))
+    weight = max(task.fuel_limit, slot_weight(server))
+    if server.memory_mib:
+        weight = max(weight, memory_weight(task.memory_mib, server))
+    if server.cores and times.promised_ms(task.fuel_limit, task.run_ms, server.speed, server.cores) > times.LONG_MS:
+        # One such task fits for each core, and nearly as much room again stays free for short ones.
+        weight = max(weight, min(server.capacity, server.credit) // (ceil_div(server.cores, WHOLE_CORE) + 1) + 1)
+    return weight
+
+
+def memory_weight(memory_mib: int, server: LiveServer) -> int:
+    """The room that stands for this much of the server's memory."""
+    return ceil_div(min(server.capacity, server.credit) * memory_mib, server.memory_mib)
 
 
 def room_of(server: LiveServer) -> int:
@@ -119,15 +129,14 @@ def room_of(server: LiveServer) -> int:
 
 def pair_ms(task: OpenTask, server: LiveServer, source: LiveServer | None) -> int:
     """The milliseconds from assignment until the result is sent. If `source` is None, the input takes no time."""
-    total = run_ms(task.fuel_limit, server.speed) + transfer_ms(task.output_octets, server.uplink)
-    if source is not None and server.id != task.source:
-        total += transfer_ms(task.input_octets, source.uplink)
-    return total
+    uplink = source.uplink if source is not None and server.id != task.source else None
+    sent_bytes = task.input_octets + task.file_bytes
+    return times.expected_ms(task.fuel_limit, task.run_ms, sent_bytes, task.output_octets, server, server.cores, uplink)
 
 
 def pair_value(task: OpenTask, server: LiveServer, source: LiveServer | None) -> int:
     """The pair's value in wei: the bid above the server's ask, less the source's forwarding fee. May be negative."""
-    value = 1000 * task.fuel_limit * (task.price - server.ask)
+    value = task.fuel_limit * (task.fine_price - server.fine_ask)
     if source is not None and server.id != task.source:
         value -= source.forward * ceil_div(task.input_octets, 1024)
     return value
@@ -141,7 +150,9 @@ def exclusion(
         return Reason("EXCLUDED", "", (server.id,))
     if source is None and server.id != task.source:
         return Reason("SOURCE_NOT_LIVE", "", (task.source,))
-    if task.price < server.ask:
+    if task.fine_price < server.fine_ask:
+        if task.fine_price % FINE_PER_WHOLE or server.fine_ask % FINE_PER_WHOLE:
+            return Reason("FINE_ASK_ABOVE_PRICE", "", (server.fine_ask, task.fine_price))
         return Reason("ASK_ABOVE_PRICE", "", (server.ask, task.price))
     done_ms = now_ms + pair_ms(task, server, source) + slack_ms
     if done_ms > task.deadline_ms:
@@ -157,7 +168,7 @@ def pair_ok(
 ) -> bool:
     """Whether the server may run the task. This is a faster equivalent of `exclusion(...) is None`."""
     return (
-        task.price >= server.ask
+        task.fine_price >= server.fine_ask
         and (source is not None or server.id == task.source)
         and server.id not in task.excluded
         and pair_weight(task, server) <= room
@@ -221,11 +232,16 @@ def plan_value(table: Table, pairs: Iterable[tuple[int, int]]) -> int:
     return sum(table.W[j][table.place[server]] for j, server in pairs)
 
 
-def greedy(table: Table) -> Plan:
-    """The built-in plan: take pairs by falling value, skipping those that do not fit or have a negative value."""
+def greedy(table: Table, first: Iterable[tuple[int, int]] = ()) -> Plan:
+    """The built-in plan: take pairs by falling value, skipping those that do not fit or have a negative value.
+
+    The pairs in `first` are tried before all others.
+    """
     candidates = sorted(
         (-value, j, i) for j, row in enumerate(table.W) for i, value in enumerate(row) if value >= 0 and table.ok[j][i]
     )
+    if wanted := set(first):
+        candidates.sort(key=lambda candidate: (candidate[1], table.ids[candidate[2]]) not in wanted)
     room = list(table.room)
     chosen: dict[int, int] = {}
     total = 0

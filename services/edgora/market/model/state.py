@@ -11,6 +11,7 @@ The tables by letter, with the record's key in parentheses (`records` and `work_
     r round          v voter (id)       f fact (place)       h head (id)          x ban (source, executor)    m meta
     d dispute (offer id)    e validator set    g conviction (signer)    p proof of a run (offer id)    c settler
     i absence (server id)   w work round    n proposed grants (id)    y miner (id)   u publisher
+    o terms (id)     j dropped engines (id)    l vote for more credit (id)    z raised credit
 
 An id is a server's. An order is a number from `next_order`. A fact is an event of the contract, and its place is its
 position in the chain's log.
@@ -29,6 +30,7 @@ from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import Broken
 from edgora.wire.ledger.application import Writes
 from edgora.wire.market.state_records import account_key, server_key
+from edgora.wire.market.terms import RaiseCredit, Terms, memory_mib
 from edgora.wire.market.transactions import TaskState
 
 __all__ = ["State", "Table", "Timers", "account_key", "lock_record_key", "server_key", "task_key"]
@@ -74,7 +76,7 @@ class State:
         self.locks: Table[bytes, records.Lock] = Table(
             "k", bytes, bytes, lambda x: encode(x.to_wire()), lambda data: decode(data, records.LockWire).to_record()
         )
-        self.tasks = bytes_keyed_table("t", records.Task)
+        self.tasks: Table[bytes, records.Task] = Table("t", bytes, bytes, encode, records.decode_task)
         self.disputes = bytes_keyed_table("d", records.DisputeRecord)
         self.run_proofs = bytes_keyed_table("p", records.RunProof)
         self.facts = bytes_keyed_table("f", records.FactRecord)
@@ -94,6 +96,10 @@ class State:
         )
         self._work_round = bytes_keyed_table("w", work_records.WorkRound)
         self._publisher = bytes_keyed_table("u", work_records.Publisher)
+        self.terms = int_keyed_table("o", 2, Terms)
+        self.dropped_engines = int_keyed_table("j", 2, records.DroppedEngines)
+        self.credit_votes = int_keyed_table("l", 2, RaiseCredit)
+        self._raised_credit = bytes_keyed_table("z", RaiseCredit)
         self._tables: tuple[Table[Any, Any], ...] = tuple(x for x in vars(self).values() if isinstance(x, Table))
         self._by_prefix = {table.prefix: table for table in self._tables}
         self._reset_indexes()
@@ -111,6 +117,8 @@ class State:
         """The DONE tasks that are being audited."""
         self.awaiting_draw: dict[int, set[bytes]] = {}
         """For each witness, the DONE tasks that wait for its DRAW."""
+        self.memory_used: dict[int, int] = {}
+        """For each server, the MiB of its ASSIGNED tasks."""
         self.queue: list[int] = []
         """The settlement queue: the keys of `entries`, ascending."""
         self.timers = Timers()
@@ -188,6 +196,14 @@ class State:
     @publisher.setter
     def publisher(self, publisher: work_records.Publisher) -> None:
         self._publisher.put(b"", publisher)
+
+    @property
+    def raised_credit(self) -> RaiseCredit | None:
+        return self._raised_credit.get(b"")
+
+    @raised_credit.setter
+    def raised_credit(self, raised: RaiseCredit) -> None:
+        self._raised_credit.put(b"", raised)
 
     # ---- records with indexes
 
@@ -285,6 +301,10 @@ class State:
                 insort(self.open, (task.order, offer_id))
                 self.open_of[ue] = self.open_of.get(ue, 0) + 1
                 self.placement_dirty = True
+        if old is not None and old_state == TaskState.ASSIGNED and old.executor is not None:
+            self.memory_used[old.executor] -= memory_mib(task.offer)
+        if new is not None and new_state == TaskState.ASSIGNED and new.executor is not None:
+            self.memory_used[new.executor] = self.memory_used.get(new.executor, 0) + memory_mib(task.offer)
         if (witness := _awaited_witness(old)) is not None:
             self.awaiting_draw[witness].discard(offer_id)
         if (witness := _awaited_witness(new)) is not None:
@@ -314,16 +334,19 @@ class State:
 
     def apply_writes(self, writes: Writes) -> None:
         """Apply the writes that another replica drained after executing the next block."""
-        old_adverts = [server.advert for server in self.servers.values()]
+        old_adverts = self._adverts()
         for key, value in writes.items():
             table = self._table_of(key)
             row_key, row = table.decode_write(key, value)
             self._apply_write(table, row_key, row)
-        if old_adverts != [server.advert for server in self.servers.values()]:
+        if old_adverts != self._adverts():
             self.refresh_open()
         for table in self._tables:
             table.forget_changes()
         self.placement_dirty = True
+
+    def _adverts(self) -> list[object]:
+        return [(server.advert, self.terms.get(server.id)) for server in self.servers.values()]
 
     def _apply_write(self, table: Table[Any, Any], key: Any, row: Any) -> None:
         """Set or delete one record, and update the indexes."""

@@ -184,7 +184,7 @@ def _apply_registration(execution: Execution, fact: ServerRegistered) -> None:
         # Only version 1 of the market's rules limits the server id.
         if (execution.version < 2 and fact.id >= MAX_SERVERS) or fact.signer in execution.state.signers:
             raise Refusal(Code.FACT_UNFIT)
-        server = Server(fact.id, fact.signer, fact.meta_hash, credit=execution.params.credit0)
+        server = Server(fact.id, fact.signer, fact.meta_hash, credit=execution.credit0)
     elif server.signer != fact.signer:
         raise Refusal(Code.FACT_UNFIT)
     execution.state.put_server(replace(server, registered=True, meta_hash=fact.meta_hash))

@@ -86,8 +86,7 @@ def task_leaf(task: Task) -> TaskLeaf:
         offer.ue,
         task.receiver,
         task.executor,
-        filing.fuel_used,
-        offer.price,
+        *offer.line(task.charged_fuel),
         offer.desired_ms,
         lifecycle.measured_ms(task),
         filing.result_digest,
@@ -117,7 +116,7 @@ def _draft_batch(execution: Execution, count: int) -> BatchDraft | None:
     reward = rewards.next_reward(execution, len(paid_tasks))
     payees = [settler, None if reward is None else reward.server, *(part.to for part in penalties)]
     for task in paid_tasks:
-        payees += [task.receiver, *(auditor for auditor, _ in _auditor_pays(execution, task))]
+        payees += [task.receiver, *(auditor for auditor, _ in lifecycle.auditor_fuel(execution, task))]
     sums = _latency_sums(entries, payees)
     if len(sums) > MAX_SERVERS or len(penalties) > MAX_PENALTIES or max(len(tasks_by_ue), len(lock_tasks)) > _MAX_COUNT:
         return None
@@ -162,21 +161,14 @@ def _settler(execution: Execution) -> int:
 
 
 def _line(task: Task, row_of: dict[int, int]) -> Line:
-    assert task.result is not None
     assert task.executor is not None
-    return Line(row_of[task.receiver], row_of[task.executor], task.result.filing.fuel_used, task.offer.price)
-
-
-def _auditor_pays(execution: Execution, task: Task) -> tuple[tuple[int, int], ...]:
-    """The pairs of (auditor, fuel) that a UE pays for because it disputed a correct result."""
-    dispute = execution.state.disputes.get(task.offer_id)
-    return dispute.auditor_fuel if dispute else ()
+    return Line(row_of[task.receiver], row_of[task.executor], *task.offer.line(task.charged_fuel))
 
 
 def _task_and_auditor_lines(execution: Execution, task: Task, row_of: dict[int, int]) -> Iterator[Line]:
     yield _line(task, row_of)
-    for auditor, fuel in _auditor_pays(execution, task):
-        yield Line(row_of[auditor], row_of[auditor], fuel, task.offer.price)
+    for auditor, fuel in lifecycle.auditor_fuel(execution, task):
+        yield Line(row_of[auditor], row_of[auditor], *task.offer.line(fuel))
 
 
 def _section(execution: Execution, ue: bytes, tasks: list[Task], row_of: dict[int, int]) -> Section:

@@ -8,22 +8,27 @@ the fine, more of the server's results are audited.
 from collections.abc import Sequence
 
 from edgora.market.model.costs import MAX_WEI, max_fuel_cost, penalty_shares, price_of
-from edgora.market.model.execution import Execution
+from edgora.market.model.execution import U48_MAX, Execution
 from edgora.market.model.records import Server, Task
-from edgora.market.model.rules import BASIS_POINTS
+from edgora.market.model.rules import BASIS_POINTS, require
+from edgora.market.tasks import lifecycle
 from edgora.wire.encoding.codec import from_u96, to_u96
 from edgora.wire.market import events
-from edgora.wire.market.transactions import MarketParams
-from edgora.wire.units import Fuel, GweiPerMfuel, cost_wei
+from edgora.wire.market.terms import RaiseCredit
+from edgora.wire.market.transactions import Code, MarketParams
+from edgora.wire.units import FINE_PER_WHOLE
 
 __all__ = [
     "DETERRENCE_FACTOR",
     "audit_rates",
     "fine",
     "idle_penalties",
+    "max_raise",
     "min_remaining_stake",
     "required_stake",
+    "required_stake_at",
     "split_fine",
+    "vote_for_credit",
 ]
 
 DETERRENCE_FACTOR = 2
@@ -113,5 +118,41 @@ def required_stake(params: MarketParams, price: int) -> int:
 
     Those tasks total `credit0` fuel. `price` is in gwei per Mfuel.
     """
-    max_gain = cost_wei(Fuel(params.credit0), GweiPerMfuel(price))
-    return _STAKE_DIVISOR * DETERRENCE_FACTOR * max_gain * BASIS_POINTS // max(params.audit_bps, 1)
+    return required_stake_at(params, FINE_PER_WHOLE * price)
+
+
+def required_stake_at(params: MarketParams, fine_price: int) -> int:
+    """`required_stake` at a price in wei per fuel."""
+    return _STAKE_DIVISOR * DETERRENCE_FACTOR * params.credit0 * fine_price * BASIS_POINTS // max(params.audit_bps, 1)
+
+
+def max_raise(execution: Execution) -> int:
+    """The largest `credit0` that the minimum stake covers at the validators' asks; 0 if too few have an advert.
+
+    The f highest asks are left out, so that faulty validators cannot prevent a raise.
+    """
+    servers = (s for s in execution.state.servers.values() if execution.validator_index(s.id) is not None)
+    asks = sorted((execution.terms_of(server).fine_ask for server in servers if server.advert), reverse=True)
+    if len(asks) <= execution.f:
+        return 0
+    if not execution.params.audit_bps:  # nobody is fined, so stakes cover nothing and limit nothing
+        return U48_MAX
+    per_fuel = _STAKE_DIVISOR * DETERRENCE_FACTOR * asks[execution.f] * BASIS_POINTS
+    return min(execution.min_stake * execution.params.audit_bps // per_fuel, U48_MAX)
+
+
+def vote_for_credit(execution: Execution, validator: int, vote: RaiseCredit, *, dry: bool) -> None:
+    """Execute RAISE. `credit0` becomes the most that a quorum has voted for and that the stakes cover now."""
+    covered = max_raise(execution)
+    require(vote.credit > execution.credit0, Code.RAISE_LOW, vote.credit, execution.credit0)
+    require(vote.credit <= covered, Code.RAISE_UNCOVERED, vote.credit, covered)
+    if dry:
+        return
+    votes = execution.state.credit_votes
+    votes.put(validator, vote)
+    voted = sorted((votes[i].credit for i in votes.ordered() if execution.validator_index(i) is not None), reverse=True)
+    agreed = min(voted[execution.q - 1], covered) if len(voted) >= execution.q else 0
+    if agreed > execution.credit0:
+        execution.state.raised_credit = RaiseCredit(agreed)
+        execution.emit(events.CreditRaised(agreed))
+        lifecycle.raise_credit(execution)

@@ -1,6 +1,6 @@
 """Reassigns the tasks of a server that has become unreachable (market.md 2).
 
-The time allowed for a task assumes the server's speed on the slowest WASM modules, so the normal timeout may take
+The time allowed for a task is enough for the slowest WASM modules on a busy server, so the normal timeout may take
 minutes. If f+1 validators report the server as unreachable, at least one of them is honest, and the server's tasks are
 reopened at once. The server keeps its credit, the limit on the work that it may take on, because it may only have lost
 its network connection. f is the number of faulty validators that the ledger tolerates.
@@ -21,7 +21,7 @@ REPORT_TTL_MS = 30_000
 def movable_tasks(execution: Execution, server: int) -> list[Task]:
     """The tasks of a server that others could take now. A task is reopened at most once."""
     tasks = (execution.state.tasks[offer_id] for offer_id in execution.state.assigned)
-    server_tasks = [task for task in tasks if task.executor == server and not task.reopened]
+    server_tasks = [task for task in tasks if task.executor == server and not task.reopened and not task.run.cancel_ms]
     server_tasks.sort(key=lambda task: task.order)
     return [task for task in server_tasks if lifecycle.can_reassign(execution, task, server)]
 

@@ -13,29 +13,36 @@ a lock, money set aside for one task. `margin_ms` allows for the difference betw
 
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from edgora.crypto.sign import recover
 from edgora.market.model import gas
-from edgora.market.model.costs import MAX_WEI, auditable, gwei_down, gwei_up, is_paid_by_lock, max_fuel_cost
-from edgora.market.model.execution import Execution
+from edgora.market.model.costs import MAX_WEI, auditable, gwei_down, gwei_up, is_paid_by_lock
+from edgora.market.model.execution import U48_MAX, Execution
 from edgora.market.model.records import Auditor, Server, Task
 from edgora.market.model.rules import Refusal, ceil_div, require, run_ms
 from edgora.wire.chain.settlement import Voucher, lock_key
 from edgora.wire.encoding.codec import from_u96
 from edgora.wire.encoding.hashing import keccak
+from edgora.wire.errors import WireError
 from edgora.wire.ledger.pbft import Evidence, find_offender
+from edgora.wire.market import times
+from edgora.wire.market.terms import LongAdvert, Terms, runtime_limits
 from edgora.wire.market.transactions import (
     AUDITOR_CODES,
     EXECUTOR_CODES,
     MAX_DEADLINE_MS,
     MAX_DESIRED_MS,
-    MAX_FUEL,
+    MAX_FILES,
     MAX_INPUT,
     MAX_OPEN,
     MAX_OPEN_PER_UE,
     MAX_OUTPUT,
     MAX_PAGES,
+    MAX_RUN_MS,
     MAX_SERVERS,
-    PAID_CODES,
+    SEALED_CODES,
+    STOPPED_CODES,
     Advert,
     Cancel,
     Code,
@@ -44,8 +51,10 @@ from edgora.wire.market.transactions import (
     Draw,
     Held,
     LiveServer,
+    LongOffer,
     Offer,
     OfferFlag,
+    ResultCode,
     ResultHash,
     SettlementPayload,
     Stored,
@@ -53,14 +62,18 @@ from edgora.wire.market.transactions import (
     TaskState,
     VoucherPart,
 )
-from edgora.wire.units import ZERO_ADDRESS
+from edgora.wire.tasks.runtimes import CLASSIC, RUNTIMES
+from edgora.wire.units import ZERO_ADDRESS, whole_price
 
 __all__ = [
+    "AUDIT_EXTRA_MS",
+    "AUDIT_RUN_FACTOR",
     "AuditFiling",
     "CheckedOffer",
     "ExecutorFiling",
     "advert",
     "audit_time_ms",
+    "can_audit_in_time",
     "cancel",
     "dispute",
     "draw",
@@ -85,6 +98,8 @@ class CheckedOffer(NamedTuple):
 def task(execution: Execution, sender: bytes, payload: TaskPayload) -> CheckedOffer:
     """Check a TASK. Raises Refusal for the first broken rule."""
     offer = payload.offer
+    if isinstance(offer, LongOffer) and execution.version < 3:
+        raise WireError("a long offer needs version 3 of the rules")  # earlier releases cannot decode it
     require(sender == offer.ue, Code.WRONG_UE)
     _check_limits(execution, offer)
     offer_id = offer.digest(execution.market_domain)
@@ -114,18 +129,43 @@ def task(execution: Execution, sender: bytes, payload: TaskPayload) -> CheckedOf
 
 
 def _check_limits(execution: Execution, offer: Offer) -> None:
-    require(1 <= offer.fuel_limit <= MAX_FUEL, Code.FUEL_LIMIT, offer.fuel_limit, MAX_FUEL)
+    max_fuel = runtime_limits(offer.runtime).fuel
+    require(1 <= offer.fuel_limit <= max_fuel, Code.FUEL_LIMIT, offer.fuel_limit, max_fuel)
     require(1 <= offer.desired_ms <= MAX_DESIRED_MS, Code.DESIRED_TIME, offer.desired_ms)
     require(1 <= offer.input_octets <= MAX_INPUT, Code.INPUT_SIZE, offer.input_octets)
-    require(offer.output_octets <= MAX_OUTPUT, Code.OUTPUT_SIZE, offer.output_octets)
-    require(offer.memory_pages <= MAX_PAGES, Code.MEMORY, offer.memory_pages)
-    require(not offer.flags & ~_ALL_FLAGS, Code.FLAGS, offer.flags)
+    if isinstance(offer, LongOffer):
+        _check_long_offer(execution, offer)
+    else:
+        require(offer.output_octets <= MAX_OUTPUT, Code.OUTPUT_SIZE, offer.output_octets)
+        require(offer.memory_pages <= MAX_PAGES, Code.MEMORY, offer.memory_pages)
+        require(not offer.flags & ~_ALL_FLAGS, Code.FLAGS, offer.flags)
     if offer.deadline_ms > execution.now_ms + MAX_DEADLINE_MS:
         raise Refusal(Code.DEADLINE_TOO_FAR, offer.deadline_ms, execution.now_ms + MAX_DEADLINE_MS)
-    fastest_ms = execution.shortest_ms(offer.fuel_limit, offer.input_octets, offer.output_octets, offer.source)
-    earliest_ms = execution.now_ms + execution.params.slack_ms + fastest_ms
+    earliest_ms = execution.now_ms + execution.params.slack_ms + execution.quickest_ms(offer)
     if offer.deadline_ms < earliest_ms:  # it would be EXPIRED at once
         raise Refusal(Code.DEADLINE_TOO_SOON, offer.deadline_ms, earliest_ms)
+
+
+def _check_long_offer(execution: Execution, offer: LongOffer) -> None:
+    limits = runtime_limits(offer.runtime)
+    require(offer.output_octets <= limits.output_bytes, Code.OUTPUT_ABOVE, offer.output_octets, limits.output_bytes)
+    require(offer.memory_pages <= limits.memory_pages, Code.MEMORY_ABOVE, offer.memory_pages, limits.memory_pages)
+    require(offer.module_bytes <= limits.module_bytes, Code.MODULE_SIZE, offer.module_bytes, limits.module_bytes)
+    require(len(offer.files) <= MAX_FILES, Code.FILE_COUNT, len(offer.files), MAX_FILES)
+    # The sum of sizes may be too wide for a receipt.
+    require(offer.file_bytes <= limits.file_bytes, Code.FILES_SIZE, min(offer.file_bytes, 2**63), limits.file_bytes)
+    require(1 <= offer.run_ms <= MAX_RUN_MS, Code.RUN_TIME, offer.run_ms, MAX_RUN_MS)
+    require(offer.price == whole_price(offer.fine_price), Code.PRICE_FORM, offer.price, whole_price(offer.fine_price))
+    require(not offer.flags & ~(_ALL_FLAGS | int(OfferFlag.VERIFY)), Code.FLAGS, offer.flags)
+    pays_auditors = auditable(offer) and not is_paid_by_lock(offer)
+    require(pays_auditors or not offer.flags & OfferFlag.VERIFY, Code.VERIFY_FLAGS)
+    # Any run may turn out slow and is then audited. With a smaller reserve, a UE could have auditors work for nothing.
+    min_runs = execution.f + 1 if pays_auditors else 1
+    require(offer.runs >= min_runs, Code.RUNS, offer.runs, min_runs)
+    if offer.runtime != CLASSIC and offer.runtime not in execution.engines():
+        listed = [terms for terms in execution.validator_terms() if terms is not None]
+        is_known = any(terms.engine(offer.runtime) for terms in listed)
+        require(is_known or (not listed and offer.runtime in RUNTIMES), Code.RUNTIME_UNKNOWN)
 
 
 def _check_settlement_lag(execution: Execution) -> None:
@@ -144,29 +184,42 @@ def _check_placeable(execution: Execution, offer: Offer) -> None:
     sellers = execution.sellers()
     if not sellers:
         return
-    if all(seller.ask > offer.price for seller in sellers):
-        raise Refusal(Code.PRICE_TOO_LOW, offer.price, _min_price(offer, sellers))
+    if all(seller.fine_ask > offer.fine_price for seller in sellers):
+        if isinstance(offer, LongOffer):
+            raise Refusal(Code.FINE_PRICE_TOO_LOW, offer.fine_price, _min_fine_price(offer, sellers))
+        raise Refusal(Code.PRICE_TOO_LOW, offer.price, whole_price(_min_fine_price(offer, sellers)))
     largest = max(min(seller.capacity, seller.credit) for seller in sellers)
     require(offer.fuel_limit <= largest, Code.FUEL_TOO_LARGE, offer.fuel_limit, largest)
+    if execution.state.terms:
+        servers = (server for server in execution.state.servers.values() if server.advert and not server.leaving)
+        holding = sum(execution.terms_of(server).holds(offer) for server in servers)
+        needed = execution.f + 1 if auditable(offer) and len(sellers) > execution.f else 1
+        require(holding >= needed, Code.NO_SERVER_FITS, holding, needed)
 
 
-def _min_price(offer: Offer, sellers: list[LiveServer]) -> int:
-    """The lowest price at which a server would take the task: its ask, plus the source's forwarding fee per Mfuel."""
+def _min_fine_price(offer: Offer, sellers: list[LiveServer]) -> int:
+    """The lowest price at which a server would take the task: its ask, plus the source's forwarding fee per fuel."""
     source = next((seller for seller in sellers if seller.id == offer.source), None)
     if source is None:
-        return min(seller.ask for seller in sellers)
+        return min(seller.fine_ask for seller in sellers)
     fee_wei = source.forward * ceil_div(offer.input_octets, 1024)  # `forward` is per KiB
-    surcharge = ceil_div(fee_wei, 1000 * offer.fuel_limit)  # 1 gwei per Mfuel is 1000 wei per fuel
-    return min(seller.ask + (surcharge if seller is not source else 0) for seller in sellers)
+    surcharge = ceil_div(fee_wei, offer.fuel_limit)
+    return min(seller.fine_ask + (surcharge if seller is not source else 0) for seller in sellers)
 
 
 def _check_auditable(execution: Execution, offer: Offer) -> None:
     """Require f+1 servers that could run the task within the time limit of an audit."""
-    adverts = (server.advert for server in execution.state.servers.values() if not server.leaving)
-    fast_servers = sum(
-        a is not None and run_ms(offer.fuel_limit, a.speed) <= execution.params.audit_max_ms for a in adverts
-    )
+    servers = (server for server in execution.state.servers.values() if not server.leaving)
+    fast_servers = sum(can_audit_in_time(execution, server, offer) for server in servers)
     require(fast_servers > execution.f, Code.NOT_AUDITABLE, fast_servers, execution.f + 1)
+
+
+def can_audit_in_time(execution: Execution, server: Server, offer: Offer) -> bool:
+    if server.advert is None:
+        return False
+    cores = execution.terms_of(server).cores if offer.run_ms else 0
+    run_time_ms = times.promised_ms(offer.fuel_limit, offer.run_ms, server.advert.speed, cores)
+    return run_time_ms <= times.audit_max_ms(execution.params, offer.run_ms)
 
 
 def _check_lock(execution: Execution, offer: Offer, offer_id: bytes, voucher: VoucherPart | None) -> None:
@@ -174,8 +227,8 @@ def _check_lock(execution: Execution, offer: Offer, offer_id: bytes, voucher: Vo
     lock = execution.state.locks.get(lock_key(offer.ue, offer_id))
     if lock is None:
         raise Refusal(Code.LOCK_UNKNOWN)
-    require(lock.wei >= max_fuel_cost(offer), Code.LOCK_SHORT, gwei_down(lock.wei), gwei_up(max_fuel_cost(offer)))
-    min_expiry_ms = execution.payable_by_ms(offer.deadline_ms) + execution.params.margin_ms
+    require(lock.wei >= offer.max_cost, Code.LOCK_SHORT, gwei_down(lock.wei), gwei_up(offer.max_cost))
+    min_expiry_ms = execution.payable_by_ms(offer.deadline_ms, offer.run_ms) + execution.params.margin_ms
     require(lock.deadline_s * 1000 >= min_expiry_ms, Code.LOCK_DEADLINE, lock.deadline_s, ceil_div(min_expiry_ms, 1000))
 
 
@@ -207,7 +260,7 @@ def _check_voucher(execution: Execution, offer: Offer, voucher: VoucherPart | No
         gwei_up(account.spent + needed),
         previous_until_s,
     )
-    min_expiry_ms = execution.payable_by_ms(offer.deadline_ms) + execution.params.margin_ms
+    min_expiry_ms = execution.payable_by_ms(offer.deadline_ms, offer.run_ms) + execution.params.margin_ms
     require(until_s * 1000 >= min_expiry_ms, Code.VOUCHER_TOO_EARLY, until_s, ceil_div(min_expiry_ms, 1000))
     # The voucher must expire before the UE could get its deposit back by an exit that it requests now.
     max_expiry_ms = execution.now_ms + execution.params.exit_delay_s * 1000 - execution.params.margin_ms
@@ -216,9 +269,9 @@ def _check_voucher(execution: Execution, offer: Offer, voucher: VoucherPart | No
 
 ADVERT_GAP_MS = 100
 """The minimum time between two adverts of one server."""
-_AUDIT_RUN_FACTOR = 4
-_AUDIT_EXTRA_MS = 5_000
-"""An auditor gets `_AUDIT_RUN_FACTOR` times the duration of its run, plus this."""
+AUDIT_RUN_FACTOR = 4
+AUDIT_EXTRA_MS = 5_000
+"""An auditor gets `AUDIT_RUN_FACTOR` times the duration of its run, plus this."""
 
 
 class ExecutorFiling(NamedTuple):
@@ -231,6 +284,8 @@ class ExecutorFiling(NamedTuple):
     """The other servers that signed that they hold the sealed result."""
     run_key: bytes | None = None
     """The address of a key that only running the task yields; None under rules version 1 or for an unpaid code."""
+    spent: int = 0
+    """What the server says that the run's processor time is worth, in fuel."""
 
 
 class AuditFiling(NamedTuple):
@@ -240,6 +295,7 @@ class AuditFiling(NamedTuple):
     filing: ResultHash
     auditor: Auditor
     run_key: bytes | None = None
+    spent: int = 0
 
 
 def sender_server(execution: Execution, sender: bytes) -> Server:
@@ -276,6 +332,8 @@ def evidence(execution: Execution, sender: bytes, item: Evidence) -> Server:
 
 
 def advert(execution: Execution, sender: bytes, advert: Advert) -> Server:
+    if isinstance(advert, LongAdvert) and execution.version < 3:
+        raise WireError("a long advert needs version 3 of the rules")  # earlier releases cannot decode it
     server = sender_server(execution, sender)
     require(server.registered, Code.SERVER_UNREGISTERED, server.id)
     require(not server.leaving, Code.SERVER_UNBONDING, server.id)
@@ -296,7 +354,19 @@ def advert(execution: Execution, sender: bytes, advert: Advert) -> Server:
         raise Refusal(Code.TIP_BUSY, len(waiting))
     if execution.version >= 2 and advert.capacity:  # a capacity of 0 withdraws the server
         _check_server_limit(execution, server)
+    if execution.version >= 3:
+        _check_terms(execution, server, advert)
     return server
+
+
+def _check_terms(execution: Execution, server: Server, advert: Advert) -> None:
+    terms = advert.terms if isinstance(advert, LongAdvert) else Terms.of_released(advert, execution.genesis_engine)
+    ask = whole_price(terms.fine_ask)
+    require(advert.ask == ask and len(dict(terms.runtimes)) == len(terms.runtimes), Code.ADVERT_TERMS, ask)
+    dropped = execution.state.dropped_engines.get(server.id)
+    if dropped is not None and dropped.until_ms > execution.now_ms:
+        is_back = any(engine in dropped.engines for _, engine in terms.runtimes)
+        require(not is_back, Code.ENGINE_DROPPED, dropped.until_ms - execution.now_ms)
 
 
 def _check_server_limit(execution: Execution, server: Server) -> None:
@@ -322,17 +392,26 @@ def result(execution: Execution, sender: bytes, filing: ResultHash) -> ExecutorF
     if task is None:
         raise Refusal(Code.TASK_UNKNOWN)
     require(filing.fuel_used <= task.offer.fuel_limit, Code.FUEL_OVER, filing.fuel_used, task.offer.fuel_limit)
+    spent = 0
+    if task.run.speed:  # it was assigned under version 3
+        own_parts = [part for part in filing.held if part.server == server.id]
+        spent = min(own_parts[0].seen_ms, U48_MAX) if own_parts else 0
+        if filing.code == ResultCode.WALL and own_parts and not isinstance(task.offer, LongOffer):
+            filing = replace(filing, code=ResultCode.SLOW)  # see `filed_code`
     if task.executor == server.id:
-        return _check_executor_filing(execution, server, task, filing)
-    return _check_audit_filing(execution, server, task, filing)
+        return _check_executor_filing(execution, server, task, filing)._replace(spent=spent)
+    return _check_audit_filing(execution, server, task, filing)._replace(spent=spent)
 
 
 def _check_executor_filing(execution: Execution, server: Server, task: Task, filing: ResultHash) -> ExecutorFiling:
     require(task.result is None, Code.RESULT_GIVEN, server.id)
-    require(filing.code in EXECUTOR_CODES, Code.RESULT_CODE, filing.code)
+    may_stop = task.run.cancel_ms if filing.code == ResultCode.CANCELLED else task.run.speed
+    is_stop = filing.code in STOPPED_CODES and bool(may_stop)
+    require(filing.code in EXECUTOR_CODES or is_stop, Code.RESULT_CODE, filing.code)
     closes_ms = task.offer.deadline_ms + execution.params.file_ms
     require(task.state == TaskState.ASSIGNED and execution.now_ms <= closes_ms, Code.FILING_CLOSED, closes_ms)
-    if filing.code not in PAID_CODES:  # there is no result that others could hold
+    has_not_begun = filing.code == ResultCode.CANCELLED and filing.cipher_digest is None
+    if filing.code not in SEALED_CODES or has_not_begun:  # there is no result that others could hold
         return ExecutorFiling(task, filing, done_ms=execution.now_ms, holders=())
     if filing.cipher_digest is None:
         raise Refusal(Code.AUDIT_FORM)
@@ -376,8 +455,9 @@ def _check_audit_filing(execution: Execution, server: Server, task: Task, filing
     drawn = [a for a in task.audit.auditors if a.server == server.id] if task.audit is not None else []
     require(bool(drawn), Code.NOT_YOURS, server.id)
     require(drawn[-1].filing is None, Code.RESULT_GIVEN, server.id)  # a second draw may pick it again
-    require(filing.code in AUDITOR_CODES, Code.RESULT_CODE, filing.code)
-    needs_proof = filing.code in PAID_CODES and task.offer_id in execution.state.run_proofs
+    confirms_stop = filing.code in STOPPED_CODES and filing.code == task.code
+    require(filing.code in AUDITOR_CODES or confirms_stop, Code.RESULT_CODE, filing.code)
+    needs_proof = filing.code in SEALED_CODES and task.offer_id in execution.state.run_proofs
     run_key = _recover_run_key(execution, server, filing) if needs_proof else None
     # In an auditor's filing, `held` carries the proof of its run if one is needed, and nothing else.
     held_ok = (len(filing.held) == 1 and run_key is not None) if needs_proof else not filing.held
@@ -390,7 +470,7 @@ def _check_audit_filing(execution: Execution, server: Server, task: Task, filing
 
 def audit_time_ms(execution: Execution, fuel: int, speed: int) -> int:
     """The time that an auditor of this speed gets for a task of `fuel`."""
-    return min(_AUDIT_RUN_FACTOR * run_ms(fuel, speed) + _AUDIT_EXTRA_MS, execution.params.audit_max_ms)
+    return min(AUDIT_RUN_FACTOR * run_ms(fuel, speed) + AUDIT_EXTRA_MS, execution.params.audit_max_ms)
 
 
 # ---- DRAW, CANCEL, DISPUTE, SETTLEMENT -------------------------------------------------------------------------------
@@ -411,7 +491,10 @@ def draw(execution: Execution, sender: bytes, payload: Draw, height: int) -> Ser
 
 def cancel(execution: Execution, sender: bytes, payload: Cancel) -> Task:
     task = _sender_task(execution, sender, payload.offer_id)
-    require(task.state == TaskState.OPEN, Code.NOT_OPEN, task.state)
+    # Clients that sign short offers count on a CANCEL being free.
+    is_running = task.state == TaskState.ASSIGNED and isinstance(task.offer, LongOffer)
+    require(task.state == TaskState.OPEN or is_running, Code.NOT_OPEN, task.state)
+    require(not task.run.cancel_ms, Code.CANCEL_GIVEN)
     return task
 
 
@@ -430,12 +513,12 @@ def dispute(execution: Execution, sender: bytes, payload: Dispute) -> Task:
 def _has_underpaid_auditors(execution: Execution, task: Task) -> bool:
     """Whether auditors upheld a disputed result and got less than the price of their runs.
 
-    The UE pays them only from the unused part of the task's fuel limit (`lifecycle.pay_auditors`).
+    The UE pays them only from the unused part of the task's reserve (`lifecycle.pay_auditors`).
     """
     if task.state not in {TaskState.FINAL, TaskState.CERTIFIED, TaskState.SETTLED} or task.result is None:
         return False
     paid_fuel = execution.state.disputes[task.offer_id].auditor_fuel
-    return not paid_fuel or any(fuel < task.result.filing.fuel_used for _, fuel in paid_fuel)
+    return not paid_fuel or any(fuel < min(task.result.filing.fuel_used, task.charged_fuel) for _, fuel in paid_fuel)
 
 
 def _sender_task(execution: Execution, sender: bytes, offer_id: bytes) -> Task:

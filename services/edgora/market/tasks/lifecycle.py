@@ -7,33 +7,36 @@ A server's room is the fuel that it can still take on. A task occupies `weight` 
 and on its auditors while DONE. A server's credit limits its room. Credit grows with paid work, and a fault halves it.
 
     OPEN -> ASSIGNED -> DONE -> FINAL -> CERTIFIED -> SETTLED
-    OPEN -> EXPIRED | CANCELLED           ASSIGNED -> OPEN | LATE | FAILED        DONE -> DISPUTED
+    OPEN -> EXPIRED | CANCELLED           ASSIGNED -> OPEN | LATE | FAILED | CANCELLED        DONE -> DISPUTED
     CERTIFIED -> FINAL | UNPAYABLE        EXPIRED .. UNPAYABLE -> REFUNDED
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
 from edgora.market.mining.reputation import record_latency
 from edgora.market.model import gas
-from edgora.market.model.costs import is_paid_by_lock, price_of, split
+from edgora.market.model.costs import is_paid_by_lock, price_of, spare_fuel, split
 from edgora.market.model.execution import FORGIVE_MS, U48_MAX, Execution
-from edgora.market.model.records import DisputeRecord, Entry, Server, Task
+from edgora.market.model.records import DisputeRecord, Entry, LongTask, Run, Server, Task, with_run
 from edgora.market.model.rules import pair_ok, room_of
 from edgora.market.model.work_records import LatencySample
 from edgora.wire.chain.settlement import MAX_PENALTIES, lock_key
 from edgora.wire.encoding.codec import to_u96
-from edgora.wire.market import events
+from edgora.wire.market import events, times
 from edgora.wire.market.transactions import Offer, Reason, TaskState, VoucherPart
 from edgora.wire.units import Wei
 
 __all__ = [
+    "ask_to_stop",
     "assign",
+    "auditor_fuel",
     "can_reassign",
     "certify",
     "count_late",
     "delete_old_tasks",
+    "end_cancelled",
     "end_unpaid",
     "finalise",
     "free_room",
@@ -44,10 +47,12 @@ __all__ = [
     "open_task",
     "pay_auditors",
     "payment_shares",
+    "raise_credit",
     "recover_credits",
     "reopen",
     "requeue",
     "settle",
+    "take_back",
     "task_cost",
     "update_reputation",
 ]
@@ -89,10 +94,17 @@ def recover_credits(execution: Execution) -> None:
     for server in execution.state.servers.values():
         if server.fault_ms and server.fault_ms + FORGIVE_MS <= execution.now_ms:
             forgiven = replace(server, fault_ms=0)
-            if server.credit < execution.params.credit0:
-                _store_credit(execution, replace(forgiven, credit=execution.params.credit0), "RECOVERED")
+            if server.credit < execution.credit0:
+                _store_credit(execution, replace(forgiven, credit=execution.credit0), "RECOVERED")
             else:
                 execution.state.put_server(forgiven)
+
+
+def raise_credit(execution: Execution) -> None:
+    """Give the raised `credit0` to all servers. One with a recent fault gets it when that is forgiven."""
+    for server in execution.state.servers.values():
+        if not server.fault_ms and server.credit < execution.credit0:
+            _store_credit(execution, replace(server, credit=execution.credit0), "RAISED")
 
 
 def update_reputation(
@@ -129,11 +141,13 @@ def update_reputation(
         execution.state.put_entry(execution.state.next_order(), entry)
 
 
-def count_late(execution: Execution, task: Task, server_id: int, reason: str) -> None:
+def count_late(
+    execution: Execution, task: Task, server_id: int, reason: str, penalties: tuple[events.PenaltyPart, ...] = ()
+) -> None:
     """Penalise a late server: halve its credit, and lower its reputation."""
     server = execution.state.servers[server_id]
     _store_credit(execution, _halve_credit(execution, replace(server, late=server.late + 1)), reason)
-    update_reputation(execution, task, server_id, _LATE_FACTOR * task.offer.desired_ms)
+    update_reputation(execution, task, server_id, _LATE_FACTOR * task.offer.desired_ms, penalties=penalties)
 
 
 def lose_dispute(execution: Execution, server_id: int) -> None:
@@ -208,8 +222,16 @@ def open_task(execution: Execution, offer_id: bytes, offer: Offer, voucher: Vouc
 def assign(execution: Execution, task: Task, executor: int, round_: int, weight: int, expected_ms: int) -> None:
     """OPEN -> ASSIGNED. A task is reassigned only once, so a reopened one gets a `file_by_ms` of 0, meaning never."""
     params = execution.params
-    file_by_ms = 0 if task.reopened else execution.now_ms + expected_ms + params.slack_ms + params.file_ms
     server = execution.state.servers[executor]
+    done_by_ms = execution.now_ms + expected_ms
+    if execution.version >= 3:
+        offer, advert, terms = task.offer, server.advert, execution.terms_of(server)
+        assert advert is not None
+        done_by_ms += times.allowed_ms(offer.fuel_limit, offer.run_ms, offer.module_bytes, advert, terms.cores)
+        done_by_ms -= times.promised_ms(offer.fuel_limit, offer.run_ms, advert.speed, terms.cores)  # counted twice
+        engine = terms.engine(offer.runtime) or ""
+        task = with_run(task, Run(engine, advert.speed, terms.cores, done_by_ms if terms.cores else 0))
+    file_by_ms = 0 if task.reopened else done_by_ms + params.slack_ms + params.file_ms
     execution.state.put_server(replace(server, used=server.used + weight))
     execution.state.put_task(
         replace(
@@ -249,23 +271,39 @@ def reopen(execution: Execution, task: Task, reason: str, *, accused: bool = Fal
     """
     executor = task.executor
     assert executor is not None
+    excluded = tuple(sorted((*task.excluded, executor)))
+    take_back(execution, replace(task, reopened=True, excluded=excluded, accused=executor if accused else None), reason)
+    mark_not_live(execution, executor, "REOPENED", task.offer_id.hex())
+
+
+def take_back(execution: Execution, task: Task, reason: str) -> None:
+    """ASSIGNED -> OPEN, without consequences for the executor."""
+    executor = task.executor
+    assert executor is not None
     free_room(execution, executor, task.weight)
+    if isinstance(task, LongTask):
+        task = with_run(task, Run())
     execution.state.put_task(
-        replace(
-            task,
-            state=TaskState.OPEN,
-            executor=None,
-            assigned_ms=0,
-            file_by_ms=0,
-            expected_ms=0,
-            weight=0,
-            reopened=True,
-            excluded=tuple(sorted((*task.excluded, executor))),
-            accused=executor if accused else None,
-        )
+        replace(task, state=TaskState.OPEN, executor=None, assigned_ms=0, file_by_ms=0, expected_ms=0, weight=0)
     )
     execution.emit(events.TaskReopened(task.offer_id, executor, Reason(reason, task.offer_id.hex(), (executor,))))
-    mark_not_live(execution, executor, "REOPENED", task.offer_id.hex())
+
+
+def ask_to_stop(execution: Execution, task: Task) -> None:
+    """Execute the CANCEL of an ASSIGNED task. Unless its executor files in time, the task ends without pay."""
+    executor = task.executor
+    assert executor is not None
+    file_by_ms = execution.now_ms + execution.params.slack_ms + execution.params.file_ms
+    task = with_run(task, replace(task.run, cancel_ms=execution.now_ms))
+    execution.state.put_task(replace(task, file_by_ms=file_by_ms))
+    execution.emit(events.CancelAsked(task.offer_id, executor))
+
+
+def end_cancelled(execution: Execution, task: Task) -> None:
+    """OPEN or ASSIGNED -> CANCELLED, which costs nobody anything."""
+    if task.executor is not None:
+        free_room(execution, task.executor, task.weight)
+    end_unpaid(execution, task, TaskState.CANCELLED, Reason("CANCELLED", task.offer_id.hex()))
 
 
 # ---- ends ------------------------------------------------------------------------------------------------------------
@@ -290,46 +328,56 @@ def end_unpaid(execution: Execution, task: Task, state: TaskState, reason: Reaso
 
 
 def finalise(execution: Execution, task: Task, penalties: tuple[events.PenaltyPart, ...] = ()) -> None:
-    """DONE -> FINAL: the task is to be paid, and its executor's credit grows by the fuel used."""
-    result, executor = task.result, task.executor
-    assert result is not None
+    """DONE -> FINAL: the task is to be paid, and its executor's credit grows by the fuel paid for."""
+    executor = task.executor
     assert executor is not None
     server = execution.state.servers[executor]
-    credit = min(server.credit + result.filing.fuel_used, U48_MAX)
+    credit = min(server.credit + task.charged_fuel, U48_MAX)
     server = replace(server, done=server.done + 1)
     if credit != server.credit:
         _store_credit(execution, replace(server, credit=credit), "DONE")
     else:
         execution.state.put_server(server)
-    amount = price_of(task.offer, result.filing.fuel_used)
+    amount = price_of(task.offer, task.charged_fuel)
     source_share, executor_share = payment_shares(execution, task)
     update_reputation(execution, task, executor, measured_ms(task), line=True, penalties=penalties)
     execution.state.put_task(replace(task, state=TaskState.FINAL, ended_ms=execution.now_ms))
     execution.emit(events.TaskFinal(task.offer_id, to_u96(amount), to_u96(source_share), to_u96(executor_share)))
 
 
-def pay_auditors(execution: Execution, task: Task, auditors: Sequence[int]) -> None:
-    """Charge the UE for disputing a correct result: each auditor gets the price of its run.
+def pay_auditors(
+    execution: Execution, task: Task, auditors: Sequence[int], timed: Mapping[int, int] | None = None
+) -> None:
+    """Charge the UE of a FINAL task for its auditors' runs, as far as the reserve goes.
 
-    The total is capped at the unused part of the task's fuel limit. A task paid by lock pays no auditors, because the
-    contract accepts only one payment line per lock.
+    `timed` has the fuel of auditors that are paid for their time.
     """
     assert task.result is not None
-    fuel_used = task.result.filing.fuel_used
-    fuel = 0 if is_paid_by_lock(task.offer) else min(fuel_used, (task.offer.fuel_limit - fuel_used) // len(auditors))
-    if fuel:
-        execution.state.disputes.put(task.offer_id, DisputeRecord(tuple((auditor, fuel) for auditor in auditors)))
-        wei = to_u96(price_of(task.offer, fuel))
-        pays = tuple(events.AuditorPay(auditor, wei) for auditor in auditors)
-        execution.emit(events.AuditorsPaid(task.offer_id, pays))
+    most = spare_fuel(task.offer, task.charged_fuel, len(auditors))
+    run_fuel = min(task.result.filing.fuel_used, task.charged_fuel)
+    owed = ((auditor, min(max(run_fuel, (timed or {}).get(auditor, 0)), most)) for auditor in auditors)
+    paid = tuple((auditor, fuel) for auditor, fuel in owed if fuel)
+    if not paid:
+        return
+    if task.offer_id in execution.state.disputes:
+        execution.state.disputes.put(task.offer_id, DisputeRecord(paid))
+    else:
+        task = execution.state.tasks[task.offer_id]
+        execution.state.put_task(with_run(task, replace(task.run, auditor_fuel=paid)))
+    pays = tuple(events.AuditorPay(auditor, to_u96(price_of(task.offer, fuel))) for auditor, fuel in paid)
+    execution.emit(events.AuditorsPaid(task.offer_id, pays))
+
+
+def auditor_fuel(execution: Execution, task: Task) -> tuple[tuple[int, int], ...]:
+    """The pairs of (auditor, fuel) that the task's UE pays for."""
+    dispute = execution.state.disputes.get(task.offer_id)
+    return task.run.auditor_fuel if dispute is None else dispute.auditor_fuel
 
 
 def task_cost(execution: Execution, task: Task) -> Wei:
     """The amount that the UE pays for a task with a result, including auditors' pay and excluding gas."""
-    assert task.result is not None
-    dispute = execution.state.disputes.get(task.offer_id)
-    audit_fuel = sum(fuel for _, fuel in dispute.auditor_fuel) if dispute else 0
-    return price_of(task.offer, task.result.filing.fuel_used + audit_fuel)
+    audits = sum(price_of(task.offer, fuel) for _, fuel in auditor_fuel(execution, task))
+    return Wei(price_of(task.offer, task.charged_fuel) + audits)
 
 
 def payment_shares(execution: Execution, task: Task) -> tuple[Wei, Wei]:
@@ -337,10 +385,7 @@ def payment_shares(execution: Execution, task: Task) -> tuple[Wei, Wei]:
 
     The source is the server that the UE uploaded the input to. It gets nothing if it withheld the input.
     """
-    assert task.result is not None
-    source_share, executor_share = split(
-        price_of(task.offer, task.result.filing.fuel_used), execution.params.lambda_bps
-    )
+    source_share, executor_share = split(price_of(task.offer, task.charged_fuel), execution.params.lambda_bps)
     return (Wei(0), Wei(source_share + executor_share)) if task.input_withheld else (source_share, executor_share)
 
 

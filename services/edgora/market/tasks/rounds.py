@@ -11,7 +11,7 @@ uses up its weight of it. The source is the server with the input.
 """
 
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import NamedTuple, cast
 
 from msgspec.structs import replace
 
@@ -21,6 +21,7 @@ from edgora.market.model.records import RoundRecord, Task, Voter
 from edgora.market.tasks.lifecycle import assign
 from edgora.wire.encoding.codec import to_u128
 from edgora.wire.market import events
+from edgora.wire.market.instances import LongInstance, LongOpenTask
 from edgora.wire.market.transactions import Allocation, Code, LiveServer, OpenTask, Reason, RoundInstance, TaskState
 from edgora.wire.units import Digest
 
@@ -69,12 +70,19 @@ class PlacementCache:
 
     def __init__(self) -> None:
         self._cache_key: tuple[object, ...] = ()
-        self._cache: dict[bytes, tuple[Task, tuple[tuple[int, int], ...]]] = {}
+        self._cache: dict[bytes, tuple[Task, OpenTask, tuple[tuple[int, int], ...]]] = {}
 
     def drop_if_stale(self, execution: Execution, sellers: Sequence[LiveServer]) -> None:
         """Clear the cache if the adverts or the bans have changed, or if most of its entries are stale."""
         terms = tuple((s.id, s.speed, s.ask, s.uplink, s.forward) for s in sellers)
-        cache_key = (terms, *execution.state.bans.ordered())
+        state = execution.state
+        cache_key = (
+            terms,
+            tuple(state.terms.values()),
+            tuple(state.terms.ordered()),
+            execution.engines(),
+            *state.bans.ordered(),
+        )
         if cache_key != self._cache_key or len(self._cache) > 2 * len(execution.state.open) + 64:
             self._cache_key, self._cache = cache_key, {}
 
@@ -82,21 +90,27 @@ class PlacementCache:
         self, execution: Execution, task: Task, sellers: Sequence[LiveServer]
     ) -> tuple[tuple[int, int], ...]:
         """Return (index in `sellers`, milliseconds needed) for each server that could take the task."""
-        cached_task, cached_options = self._cache.get(task.offer_id, (None, ()))
-        if cached_task is task:  # records are immutable, so the same object means an unchanged task
-            return cached_options
+        cached = self._cache.get(task.offer_id)
+        if (
+            cached is not None and cached[0] is task
+        ):  # records are immutable, so the same object means an unchanged task
+            return cached[2]
         open_task = execution.as_open(task)
         source = next((seller for seller in sellers if seller.id == open_task.source), None)
         options = tuple(
             (index, rules.pair_ms(open_task, seller, source))
             for index, seller in enumerate(sellers)
-            if open_task.price >= seller.ask
+            if open_task.fine_price >= seller.fine_ask
             and (source is not None or seller.id == open_task.source)
             and seller.id not in open_task.excluded
             and rules.pair_value(open_task, seller, source) >= 0
         )
-        self._cache[task.offer_id] = (task, options)
+        self._cache[task.offer_id] = (task, open_task, options)
         return options
+
+    def open_task(self, task: Task) -> OpenTask:
+        """The task as a round sees it. Call `options` first."""
+        return self._cache[task.offer_id][1]
 
 
 def placeable(
@@ -119,10 +133,12 @@ def placeable(
         offer = task.offer
         if count_by_ue.get(offer.ue, 0) >= rules.MAX_ROUND_PER_UE:
             continue
+        open_task = placements.open_task(task)
         for index, time_ms in options:
-            min_weight, room = rooms[index]  # the task's weight is the larger of `min_weight` and its fuel limit
-            if offer.fuel_limit <= room and min_weight <= room and start_ms + time_ms <= offer.deadline_ms:
-                tasks.append(execution.as_open(task))
+            min_weight, room = rooms[index]  # a task weighs at least that and its fuel limit, which is quicker to see
+            may_fit = offer.fuel_limit <= room and min_weight <= room and start_ms + time_ms <= offer.deadline_ms
+            if may_fit and rules.pair_weight(open_task, sellers[index]) <= room:
+                tasks.append(open_task)
                 count_by_ue[offer.ue] = count_by_ue.get(offer.ue, 0) + 1
                 break
         if len(tasks) == most:
@@ -162,9 +178,16 @@ def _next_instance(execution: Execution, placement_cache: PlacementCache) -> Rou
     state.placement_dirty = bool(tasks)  # False skips this search until a change could allow a placement
     if not tasks:
         return None
-    return RoundInstance(
-        state.meta.round + 1, execution.now_ms + params.proposal_ms, params.slack_ms, tuple(tasks), tuple(sellers)
+    head = (state.meta.round + 1, execution.now_ms + params.proposal_ms, params.slack_ms)
+    if not any(isinstance(task, LongOpenTask) for task in tasks):
+        return RoundInstance(*head, tuple(tasks), tuple(sellers))
+    long_tasks = tuple(
+        task
+        if isinstance(task, LongOpenTask)
+        else cast(LongOpenTask, execution.as_open(state.tasks[task.offer_id], long=True))
+        for task in tasks
     )
+    return LongInstance(*head, long_tasks, tuple(map(execution.as_long_seller, sellers)))
 
 
 def next_opening_ms(execution: Execution, placements: PlacementCache) -> int | None:
@@ -267,13 +290,17 @@ def close_due(execution: Execution) -> bool:
 
 
 def _drop_stale_pairs(execution: Execution, table: rules.Table, pairs: rules.Pairs) -> rules.Plan:
-    """Return the plan without the tasks that are no longer OPEN or can no longer meet their deadline."""
+    """Return the plan without the tasks that are no longer OPEN, or that their server can no longer run in time."""
     valid_pairs = []
     for j, server in pairs:
         open_task = table.instance.tasks[j]
         task = execution.state.tasks.get(open_task.offer_id)
         done_ms = execution.now_ms + table.T[j][table.place[server]] + execution.params.slack_ms
-        if task is not None and task.state == TaskState.OPEN and done_ms <= open_task.deadline_ms:
+        if task is None or task.state != TaskState.OPEN or done_ms > open_task.deadline_ms:
+            continue
+        offer = task.offer
+        engine = execution.engines().get(offer.runtime)
+        if not execution.is_long(offer) or execution.can_run(execution.state.servers[server], offer, engine):
             valid_pairs.append((j, server))
     return rules.Plan(tuple(valid_pairs), rules.plan_value(table, valid_pairs))
 

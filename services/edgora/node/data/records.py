@@ -12,7 +12,7 @@ from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.consortium.key_document import ServerMetadata
 from edgora.wire.encoding.codec import B32, U8
 from edgora.wire.errors import Refused
-from edgora.wire.market.transactions import Offer
+from edgora.wire.market.transactions import AnyOffer, Offer
 
 __all__ = ["InputRecord", "NodeKeys", "ResultRecord", "context_of"]
 
@@ -20,7 +20,7 @@ __all__ = ["InputRecord", "NodeKeys", "ResultRecord", "context_of"]
 class InputRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
     """A stored sealed input. Either the UE uploaded it to this node, or the node fetched it to run or audit it."""
 
-    offer: Offer
+    offer: AnyOffer
     envelope: Envelope
     """The sealed input. This server is one of its recipients."""
     result_key: bytes

@@ -14,16 +14,18 @@ import logging
 
 import msgspec
 
+from edgora.market.duties import proposal_for
 from edgora.market.reasons import skipped_sentence
 from edgora.node.duties.duty import consume
 from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.view.follower import AppliedBlock
 from edgora.node.view.member import Member
-from edgora.ports.bus import Answer, Bus, Proposed, RoundRequest, Skipped, answers_topic, rounds_topic
+from edgora.ports.bus import Answer, Bus, LongRoundRequest, Proposed, RoundRequest, Skipped, answers_topic, rounds_topic
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Unavailable
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import RoundClosed, RoundOpened
+from edgora.wire.market.instances import LongInstance, short_form
 from edgora.wire.market.transactions import (
     Allocation,
     Reason,
@@ -89,9 +91,13 @@ class Rounds:
         member = self._member
         while True:
             instance = await self._opened_rounds.get()
-            message = RoundRequest(instance, member.clock.now_ms(), member.genesis.market.solve_ms)
+            times = member.clock.now_ms(), member.genesis.market.solve_ms
+            messages = [RoundRequest(instance, *times)]
+            if isinstance(instance, LongInstance):
+                messages = [LongRoundRequest(instance, *times), RoundRequest(short_form(instance), *times)]
             try:
-                await self._bus.publish(rounds_topic(member.index), encode(message))
+                for message in messages:
+                    await self._bus.publish(rounds_topic(member.index), encode(message))
             except Unavailable as error:
                 self.says = f"the bus is unreachable: {error.detail}"
             else:
@@ -106,7 +112,7 @@ class Rounds:
         if answer.node != self._member.index:
             return
         if isinstance(answer, Proposed):
-            self._propose(answer.allocation)
+            self._propose(proposal_for(self._member.market, answer.allocation))
         else:
             self.says = f"policy {answer.policy} skipped round {answer.round}: {skipped_sentence(answer.reason)}"
             self._record_skip(answer.policy, answer.round, answer.reason)

@@ -30,7 +30,7 @@ from edgora.node.view.archive_records import (
 from edgora.node.view.records_by_key import RecordsByKey
 from edgora.ports.archive_store import ArchiveStore, RecordKind
 from edgora.ports.store import StoredBlock, StoredEvent
-from edgora.wire.encoding.codec import decode, from_u96
+from edgora.wire.encoding.codec import decode, decoder, from_u96
 from edgora.wire.errors import NotFound, WireError
 from edgora.wire.ledger.blocks import Kind, Receipt, SignedTx, Tx
 from edgora.wire.market import events
@@ -74,7 +74,7 @@ MAX_LATE_PROPOSALS = 64
 K = TypeVar("K", bytes, int)
 V = TypeVar("V")
 _LATE_CODES = frozenset((Code.NO_ROUND, Code.WRONG_ROUND))
-_decoder: msgspec.msgpack.Decoder[events.Event] = msgspec.msgpack.Decoder(events.Event)
+_decoder: msgspec.msgpack.Decoder[events.Event] = decoder(events.Event)
 
 
 def decode_event(data: bytes) -> events.Event:

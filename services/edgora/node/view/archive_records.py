@@ -14,7 +14,8 @@ from edgora.wire.market.events import (
     RoundClosed,
     TaskAssigned,
 )
-from edgora.wire.market.transactions import BatchSettled, Offer, Reason, RoundInstance, TaskState
+from edgora.wire.market.instances import AnyInstance
+from edgora.wire.market.transactions import AnyOffer, BatchSettled, Reason, TaskState
 from edgora.wire.market.work import BatchPublisher, GrantsProposed, WorkRoundOpened, WorkWon
 
 __all__ = [
@@ -33,7 +34,7 @@ class TaskRecord:
     """The history of one task since it was opened. Times are block header times in ms."""
 
     offer_id: bytes
-    offer: Offer
+    offer: AnyOffer
     order: int
     """The position of the task in ledger order, starting at 1."""
     opened_ms: int
@@ -91,7 +92,7 @@ class LateProposal:
 class RoundRecord:
     """The history of one allocation round."""
 
-    instance: RoundInstance
+    instance: AnyInstance
     digest: bytes
     """The hash of `instance`."""
     opened_height: int

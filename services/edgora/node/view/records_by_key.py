@@ -7,6 +7,7 @@ from typing import Generic, TypeVar
 import msgspec
 
 from edgora.ports.archive_store import ArchiveRecord, ArchiveStore, RecordKind
+from edgora.wire.encoding.codec import decoder
 
 __all__ = ["RecordsByKey"]
 
@@ -40,7 +41,7 @@ class RecordsByKey(Generic[K, V]):
         self._store, self._kind = store, record_kind
         self._number_of, self._labels_of = number_of, labels_of
         self._cache_size = cache_size
-        self._decoder = msgspec.msgpack.Decoder(record_type)
+        self._decoder: msgspec.msgpack.Decoder[V] = decoder(record_type)
         self._cache: OrderedDict[K, V] = OrderedDict()
         self._dirty: set[K] = set()
 

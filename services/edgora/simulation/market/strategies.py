@@ -296,10 +296,13 @@ def compare_strategies(
     version: int = NEWEST_VERSION,
     stake: int | None = None,
     strategies: Sequence[Strategy] = STRATEGIES,
+    audit_bps: int = MarketParams().audit_bps,
 ) -> list[Earnings]:
     """Return the earnings of each strategy. `stake` is in wei per server; None uses a new consortium's minimum."""
     # `file_ms`, the time to file a result after its deadline, is the least that the market allows for these servers.
-    params = MarketParams(file_ms=10_000 * (max_faulty(SERVERS) + 1), auditors=2 * max_faulty(SERVERS))
+    params = MarketParams(
+        file_ms=10_000 * (max_faulty(SERVERS) + 1), auditors=2 * max_faulty(SERVERS), audit_bps=audit_bps
+    )
     runs = {}
     honest = STRATEGIES[0]
     for strategy in dict.fromkeys((honest, *strategies)):  # each strategy once

@@ -27,6 +27,8 @@ __all__ = [
     "WireStruct",
     "decode",
     "decode_with",
+    "decoder",
+    "either",
     "encode",
     "from_u96",
     "from_u128",
@@ -84,19 +86,52 @@ def encode(value: object) -> bytes:
     return _encoder.encode(value)
 
 
+class _Either(type):
+    """The metaclass of what `either` returns."""
+
+    short: type[msgspec.Struct]
+    long: type[msgspec.Struct]
+
+    def __instancecheck__(cls, value: object) -> bool:
+        return isinstance(value, cls.short)
+
+
+def either(short: type[msgspec.Struct], long: type[msgspec.Struct]) -> Any:
+    """Return the type of a field that holds `short`, or its subclass `long`, which has more fields.
+
+    Signed and hashed structures cannot gain fields, and msgspec has no union of untagged arrays. Only `decoder` and
+    `decode` can read such a field; they choose by the length of the array.
+    """
+    return _Either(short.__name__, (), {"short": short, "long": long})
+
+
+def _decode_either(kind: type, fields: object) -> object:
+    if not isinstance(kind, _Either):
+        raise NotImplementedError
+    is_long = isinstance(fields, list) and len(fields) > len(kind.short.__struct_fields__)
+    return msgspec.convert(fields, kind.long if is_long else kind.short, builtin_types=(bytes,))
+
+
+def decoder(kind: Any) -> msgspec.msgpack.Decoder[Any]:
+    """Return a decoder for `kind`. Unlike `decode`, it does not insist on the canonical form."""
+    found = _decoders.get(kind)
+    if found is None:
+        found = _decoders[kind] = msgspec.msgpack.Decoder(kind, dec_hook=_decode_either)
+    return found
+
+
 def decode(data: bytes, kind: type[T]) -> T:
     """Decode `data` as `kind`. Raises WireError for a wrong shape, type, width or length, or a non-canonical form."""
-    decoder: msgspec.msgpack.Decoder[T] | None = _decoders.get(kind)
-    if decoder is None:
-        decoder = _decoders[kind] = msgspec.msgpack.Decoder(kind)
-    return decode_with(decoder, data, getattr(kind, "__name__", str(kind)))
+    value: T = decode_with(decoder(kind), data, getattr(kind, "__name__", str(kind)))
+    return value
 
 
 def decode_with(decoder: msgspec.msgpack.Decoder[T], data: bytes, what: str) -> T:
     """Like `decode`, but with a given decoder, e.g. for a union of structures. `what` names the data in errors."""
     try:
         value: T = decoder.decode(data)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+    # A field of `either` is first read without a type, where a map as a key or an absurd date raise the last three.
+    except (msgspec.DecodeError, RecursionError, TypeError, ValueError, OverflowError) as error:
         raise WireError(f"{what}: {error}") from None
     if _encoder.encode(value) != data:
         raise WireError(f"{what}: not in canonical form")

@@ -36,6 +36,8 @@ def _word_encoder(solidity_type: str) -> _WordEncoder:
         return _fixed_encoder(20, pad_left=True)
     if solidity_type == "bytes":
         return keccak
+    if solidity_type.endswith("[]"):  # of structures
+        return lambda items: keccak(b"".join(item.struct_hash() for item in items))
     if solidity_type == "string":
         return lambda text: keccak(text.encode())
     if solidity_type.startswith("bytes"):
@@ -52,7 +54,7 @@ def _compile_packer(kind: type["Typed"]) -> Callable[["Typed"], bytes]:
     """
     namespace: dict[str, object] = {"join": b"".join, "type_hash": kind.TYPE_HASH}
     expressions = ["type_hash"]
-    fields = kind.TYPE[kind.TYPE.index("(") + 1 : -1].split(",")
+    fields = kind.TYPE[kind.TYPE.index("(") + 1 : kind.TYPE.index(")")].split(",")  # nested types follow
     solidity_types = [field.split()[0] for field in fields]
     for name, solidity_type in zip(kind.__struct_fields__, solidity_types, strict=True):
         if solidity_type.startswith("uint"):
@@ -60,8 +62,8 @@ def _compile_packer(kind: type["Typed"]) -> Callable[["Typed"], bytes]:
             namespace[f"zeros{octets}"] = bytes(32 - octets)
             expressions.append(f"zeros{octets} + s.{name}.to_bytes({octets}, 'big')")
         else:
-            namespace[solidity_type] = _word_encoder(solidity_type)
-            expressions.append(f"{solidity_type}(s.{name})")
+            namespace[f"word_of_{name}"] = _word_encoder(solidity_type)
+            expressions.append(f"word_of_{name}(s.{name})")
     source = f"lambda s: join(({', '.join(expressions)}))"
     packer: Callable[[Typed], bytes] = eval(source, namespace)  # noqa: S307 - our own text
     return packer

@@ -34,6 +34,7 @@ __all__ = [
     "Upgrade",
     "Vote",
     "chain_end_hash",
+    "first_version",
     "max_faulty",
     "quorum",
     "tx_hash",
@@ -59,7 +60,6 @@ class Kind(IntEnum):
     """The random draw of whether results are audited, and by whom."""
     CANCEL = 11
     DISPUTE = 12
-    """Added in version 2 of the rules, as were all kinds below."""
     WORK = 13
     """A proof of work."""
     GRANTS = 14
@@ -68,6 +68,13 @@ class Kind(IntEnum):
     """Money for rewards."""
     ABSENT = 16
     """A report that a server with assigned tasks is unreachable."""
+    RAISE = 17
+    """A validator's vote for more credit."""
+
+
+def first_version(kind: int) -> int:
+    """Return the version of the rules that brought this kind."""
+    return 3 if kind >= Kind.RAISE else 2 if kind >= Kind.DISPUTE else 1
 
 
 class Phase(IntEnum):

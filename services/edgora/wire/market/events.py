@@ -10,7 +10,9 @@ import msgspec
 
 from edgora.wire.chain.facts import Fact
 from edgora.wire.encoding.codec import B20, B32, U8, U16, U32, U40, U48, U64, U96, U128, WireEvent
-from edgora.wire.market.transactions import Advert, Offer, Reason, RoundInstance
+from edgora.wire.market.instances import AnyInstance
+from edgora.wire.market.terms import Terms
+from edgora.wire.market.transactions import Advert, AnyOffer, Reason
 from edgora.wire.market.work import (
     BatchPublisher,
     GrantsProposed,
@@ -26,6 +28,7 @@ __all__ = [
     "AdvertFiled",
     "Alternative",
     "AuditDrawn",
+    "AuditDropped",
     "AuditFiled",
     "AuditMissed",
     "AuditorDrawn",
@@ -35,8 +38,10 @@ __all__ = [
     "BatchClosed",
     "BatchFrozen",
     "BatchPublisher",
+    "CancelAsked",
     "Choice",
     "CreditChanged",
+    "CreditRaised",
     "DrawMissed",
     "Event",
     "FactApplied",
@@ -55,6 +60,7 @@ __all__ = [
     "RoundOpened",
     "ServerNotLive",
     "SettlerPaid",
+    "SlowRunJudged",
     "TaskAssigned",
     "TaskEnded",
     "TaskFinal",
@@ -64,6 +70,7 @@ __all__ = [
     "TaskReopened",
     "TaskRequeued",
     "TaskSettled",
+    "TermsFiled",
     "TrustChanged",
     "Verdict",
     "WorkOrphaned",
@@ -73,7 +80,7 @@ __all__ = [
 
 
 class RoundOpened(WireEvent, frozen=True):
-    instance: RoundInstance
+    instance: AnyInstance
     digest: B32
     """The hash of `instance`. A proposal must name it."""
     closes_ms: U48
@@ -163,6 +170,19 @@ class AdvertFiled(WireEvent, frozen=True):
     advert: Advert
 
 
+class TermsFiled(WireEvent, frozen=True):
+    """The advert that was just filed has other terms than the one before."""
+
+    server: U16
+    terms: Terms
+
+
+class CreditRaised(WireEvent, frozen=True):
+    """A quorum raised the credit of a server without history."""
+
+    credit: U48
+
+
 class ServerNotLive(WireEvent, frozen=True):
     """The server gets no new work until it files an ADVERT."""
 
@@ -222,7 +242,7 @@ class FactConflict(WireEvent, frozen=True):
 
 class TaskOpened(WireEvent, frozen=True):
     offer_id: B32
-    offer: Offer
+    offer: AnyOffer
     maximum: U96
     """The wei reserved for the task: the most that it can cost its UE."""
 
@@ -239,11 +259,18 @@ class TaskAssigned(WireEvent, frozen=True):
 
 
 class TaskReopened(WireEvent, frozen=True):
-    """The task went back to OPEN, and `server` may not get it again."""
+    """The task went back to OPEN. `server` may not get it again, unless it only changed its engine."""
 
     offer_id: B32
     server: U16
     reason: Reason
+
+
+class CancelAsked(WireEvent, frozen=True):
+    """The UE wants its running task stopped."""
+
+    offer_id: B32
+    executor: U16
 
 
 class ResultFiled(WireEvent, frozen=True):
@@ -302,6 +329,13 @@ class AuditMissed(WireEvent, frozen=True):
     auditor: U16
 
 
+class AuditDropped(WireEvent, frozen=True):
+    """The auditor no longer has the task's engine, and is released without a fault."""
+
+    offer_id: B32
+    auditor: U16
+
+
 class PenaltyPart(msgspec.Struct, frozen=True, array_like=True):
     """A part of a fine. It is paid to server `to`, or burnt if `to` is None."""
 
@@ -326,6 +360,17 @@ class Verdict(WireEvent, frozen=True):
     penalties: tuple[PenaltyPart, ...]
 
 
+class SlowRunJudged(WireEvent, frozen=True):
+    """Auditors timed a run whose executor said that its time was worth `claimed` fuel. It is paid for `charged`."""
+
+    offer_id: B32
+    claimed: U48
+    charged: U48
+    refuted: bool
+    penalties: tuple[PenaltyPart, ...]
+    """What the executor pays the auditors if they refuted it."""
+
+
 class ResultDisputed(WireEvent, frozen=True):
     """The UE asked for an audit."""
 
@@ -338,7 +383,7 @@ class AuditorPay(msgspec.Struct, frozen=True, array_like=True):
 
 
 class AuditorsPaid(WireEvent, frozen=True):
-    """The UE disputed a correct result, so it pays the auditors."""
+    """The UE pays the auditors: it disputed a correct result or had it verified, or its run was slow."""
 
     offer_id: B32
     auditors: tuple[AuditorPay, ...]
@@ -471,4 +516,9 @@ Event = (
     | BatchPublisher
     | RewardPaid
     | TrustChanged
+    | TermsFiled
+    | CreditRaised
+    | CancelAsked
+    | AuditDropped
+    | SlowRunJudged
 )

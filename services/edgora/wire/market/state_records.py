@@ -12,13 +12,18 @@ from edgora.wire.encoding.codec import B20, B32, U16, U48, U96
 from edgora.wire.errors import WireError
 from edgora.wire.market.transactions import Advert
 
-__all__ = ["AccountTotals", "ServerTerms", "account_key", "read_record", "server_key"]
+__all__ = ["AccountTotals", "ServerTerms", "account_key", "read_record", "server_key", "terms_key"]
 
 R = TypeVar("R", bound=msgspec.Struct)
 
 
 def server_key(server: int) -> bytes:
     return b"m/s/" + server.to_bytes(2, "big")
+
+
+def terms_key(server: int) -> bytes:
+    """The key of the server's `terms.Terms`. It has no value if the server's newest advert has no terms."""
+    return b"m/o/" + server.to_bytes(2, "big")
 
 
 def account_key(ue: bytes) -> bytes:

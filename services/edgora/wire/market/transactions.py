@@ -8,6 +8,7 @@ ledger tolerates.
 """
 
 from enum import IntEnum, IntFlag
+from typing import TYPE_CHECKING, ClassVar, Self
 
 import msgspec
 
@@ -28,10 +29,11 @@ from edgora.wire.chain.facts import (
     ServerUnbonding,
 )
 from edgora.wire.codes import Code, code_name, refusal_numbers, refusal_sentence
-from edgora.wire.encoding.codec import B20, B32, B65, U8, U16, U32, U40, U48, U64, U96, U128, WireStruct
+from edgora.wire.encoding.codec import B20, B32, B65, U8, U16, U32, U40, U48, U64, U96, U128, WireStruct, either
 from edgora.wire.encoding.eip712 import Typed
 from edgora.wire.encoding.hashing import keccak
-from edgora.wire.units import Digest
+from edgora.wire.tasks.runtimes import CLASSIC, RUNTIMES
+from edgora.wire.units import FINE_PER_WHOLE, Digest, Wei, ceil_div, cost_wei, whole_price
 
 __all__ = [
     "AUDITOR_CODES",
@@ -39,6 +41,7 @@ __all__ = [
     "EXECUTOR_CODES",
     "MAX_DEADLINE_MS",
     "MAX_DESIRED_MS",
+    "MAX_FILES",
     "MAX_FUEL",
     "MAX_INPUT",
     "MAX_MODULE",
@@ -46,11 +49,15 @@ __all__ = [
     "MAX_OPEN_PER_UE",
     "MAX_OUTPUT",
     "MAX_PAGES",
+    "MAX_RUN_MS",
     "MAX_SERVERS",
     "PAID_CODES",
+    "SEALED_CODES",
+    "STOPPED_CODES",
     "Absent",
     "Advert",
     "Allocation",
+    "AnyOffer",
     "BatchSettled",
     "Cancel",
     "ChainFact",
@@ -63,10 +70,12 @@ __all__ = [
     "ExitRequested",
     "Exited",
     "Fact",
+    "FileRef",
     "Head",
     "Held",
     "HeldPart",
     "LiveServer",
+    "LongOffer",
     "MarketParams",
     "Offer",
     "OfferFlag",
@@ -89,6 +98,7 @@ __all__ = [
     "VoucherPart",
     "audit_digest",
     "code_name",
+    "filed_code",
     "refusal_numbers",
     "refusal_sentence",
 ]
@@ -145,14 +155,18 @@ class MarketParams(WireStruct, frozen=True):
 
 # ---- limits ----------------------------------------------------------------------------------------------------------
 
-MAX_FUEL = 10**12
-MAX_DESIRED_MS = 3_600_000
+# Each runtime has its own limits on sizes and fuel. These four are those of the classic one, and so of an `Offer`.
+MAX_FUEL = RUNTIMES[CLASSIC].fuel
+MAX_OUTPUT = RUNTIMES[CLASSIC].output_bytes
+MAX_MODULE = RUNTIMES[CLASSIC].module_bytes
+MAX_PAGES = RUNTIMES[CLASSIC].memory_pages
 MAX_INPUT = 16 * 1024 * 1024
-MAX_OUTPUT = 16 * 1024 * 1024
-MAX_MODULE = 4 * 1024 * 1024
-"""The largest WASM module. Like the limits on input and output, it is in bytes."""
-MAX_PAGES = 1024
-"""The most memory for a task, in WASM pages of 64 KiB."""
+"""The largest sealed input, in bytes. Servers hold it in memory; anything larger travels as a file."""
+MAX_FILES = 64
+"""The most files of an offer, which every node keeps in its state. A folder of any size is one file."""
+MAX_RUN_MS = 600_000
+"""The most processor time of a run. With two audits after it, it must end before the longest voucher does."""
+MAX_DESIRED_MS = 3_600_000
 MAX_DEADLINE_MS = 3_600_000
 """How far in the future a deadline or an advert's expiry may be."""
 MAX_OPEN = 10_000
@@ -182,6 +196,10 @@ class ResultCode(IntEnum):
     """The server could not run the task, e.g. because it could not fetch the input or the module."""
     NO_KEY = 9
     """Only auditors file this code. It means that the executor did not give the auditor the input's key."""
+    SLOW = 10
+    """The run was stopped, because it had used its processor time."""
+    CANCELLED = 11
+    """The run was stopped, because its UE asked for that."""
 
 
 PAID_CODES = frozenset((ResultCode.OK, ResultCode.TRAP, ResultCode.OUT_OF_FUEL, ResultCode.MEMORY, ResultCode.OUTPUT))
@@ -190,7 +208,13 @@ PAID_CODES = frozenset((ResultCode.OK, ResultCode.TRAP, ResultCode.OUT_OF_FUEL, 
 DETERMINISTIC_CODES = PAID_CODES | {ResultCode.BAD_INPUT, ResultCode.BAD_MODULE}
 """The codes with which an auditor judges the task. Any other code only says that the auditor could not run it."""
 
-AUDITOR_CODES = frozenset(ResultCode)
+STOPPED_CODES = frozenset((ResultCode.SLOW, ResultCode.CANCELLED))
+"""The codes of runs without an output. Their filing says how far the program gets, which is audited and paid."""
+
+SEALED_CODES = PAID_CODES | STOPPED_CODES
+"""The codes that are filed with a sealed result, its holders, and the proof of the run."""
+
+AUDITOR_CODES = frozenset(ResultCode) - STOPPED_CODES  # each of those is allowed only where a run can have it
 EXECUTOR_CODES = AUDITOR_CODES - {ResultCode.NO_KEY}
 
 
@@ -223,9 +247,19 @@ class OfferFlag(IntFlag):
     AUDITABLE = 1
     BY_LOCK = 2
     """The task is paid from money locked for it alone. Otherwise a signed voucher pays it from the UE's deposit."""
+    VERIFY = 4
+    """The result is always audited, at once, and the UE pays the auditors. Only a `LongOffer` can ask for that."""
 
 
 # ---- signed structures -----------------------------------------------------------------------------------------------
+
+
+class FileRef(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """A file that a task reads. Its path and key are in the sealed input."""
+
+    TYPE = "File(bytes32 id,uint64 size)"
+    id: B32
+    size: U64
 
 
 class Offer(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -258,6 +292,101 @@ class Offer(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
     """The id of the server that the input was uploaded to."""
     flags: U8
     """The bits of `OfferFlag`."""
+
+    LINE_FUEL: ClassVar[int] = 1
+    """The fuel that one unit stands for in the contract's line."""
+
+    # The fields of a `LongOffer`, as this form implies them.
+
+    @property
+    def fine_price(self) -> int:
+        return FINE_PER_WHOLE * self.price
+
+    @property
+    def run_ms(self) -> int:
+        return 0
+
+    @property
+    def runs(self) -> int:
+        return 1
+
+    @property
+    def module_bytes(self) -> int:
+        return 0
+
+    @property
+    def runtime(self) -> str:
+        return CLASSIC
+
+    @property
+    def files(self) -> tuple[FileRef, ...]:
+        return ()
+
+    @property
+    def file_bytes(self) -> int:
+        return sum(file.size for file in self.files) if self.files else 0
+
+    def line(self, fuel: int) -> tuple[int, int]:
+        """Return the fuel and the price of the contract's line that pays for `fuel`."""
+        return fuel, self.price
+
+    def cost(self, fuel: int) -> Wei:
+        return cost_wei(*self.line(fuel))
+
+    @property
+    def max_cost(self) -> Wei:
+        """The most that executor and auditors can get together."""
+        return Wei(self.runs * self.cost(self.fuel_limit))
+
+
+class LongOffer(Offer, frozen=True):
+    """The offer of version 3 of the rules. `price` is `fine_price` rounded up, for readers that know only that."""
+
+    TYPE = (
+        f"Long{Offer.TYPE[:-1]},uint32 finePrice,uint32 runMs,uint8 runs,uint32 moduleBytes,string runtime,"
+        f"File[] files){FileRef.TYPE}"
+    )
+    fine_price: U32
+    """Wei per fuel."""
+    run_ms: U32
+    """The most processor time of a run."""
+    runs: U8
+    """How many runs the reserve covers: the executor's, and those of auditors that confirm a slow or verified run."""
+    module_bytes: U32
+    runtime: str
+    files: tuple[FileRef, ...]
+
+    LINE_FUEL: ClassVar[int] = FINE_PER_WHOLE
+
+    @classmethod
+    def of(
+        cls,
+        offer: Offer,
+        *,
+        fine_price: int,
+        run_ms: int,
+        runs: int,
+        module_bytes: int,
+        runtime: str = CLASSIC,
+        files: tuple[FileRef, ...] = (),
+    ) -> Self:
+        """Extend `offer`, whose own price is ignored."""
+        fields = {name: getattr(offer, name) for name in Offer.__struct_fields__} | {"price": whole_price(fine_price)}
+        return cls(*fields.values(), fine_price, run_ms, runs, module_bytes, runtime, files)  # type: ignore[call-arg]
+
+    def line(self, fuel: int) -> tuple[int, int]:
+        return ceil_div(fuel, self.LINE_FUEL), self.fine_price
+
+
+if TYPE_CHECKING:
+    AnyOffer = Offer
+else:
+    AnyOffer = either(Offer, LongOffer)
+
+
+def filed_code(offer: Offer, code: ResultCode) -> ResultCode:
+    """Return the code as it is filed, digested and sealed. Clients that sign a short offer may not know SLOW."""
+    return ResultCode.WALL if code == ResultCode.SLOW and not isinstance(offer, LongOffer) else code
 
 
 class Stored(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -321,7 +450,7 @@ class Advert(WireStruct, frozen=True):
 class TaskPayload(WireStruct, frozen=True):
     """The payload of TASK. `voucher` is None if the task is paid by lock."""
 
-    offer: Offer
+    offer: AnyOffer
     stored: B65
     """The source's signature over `Stored`."""
     voucher: "VoucherPart | None" = None
@@ -356,6 +485,7 @@ class ResultHash(WireStruct, frozen=True):
 
     The executor includes `cipher_digest` and f+1 `Held` signatures in `held`. An auditor includes neither. From version
     2 of the rules on, both add one more part to `held`: their own server id, 0, and their signature over `Computed`.
+    From version 3 on, the worth of their run's processor time (`times.spent_fuel`) takes the place of the 0.
     """
 
     offer_id: B32
@@ -450,6 +580,24 @@ class OpenTask(msgspec.Struct, frozen=True, array_like=True):
     excluded: tuple[U16, ...]
     """The servers that must not get this task."""
 
+    # The fields of `instances.LongOpenTask`, as this form implies them.
+
+    @property
+    def fine_price(self) -> int:
+        return FINE_PER_WHOLE * self.price
+
+    @property
+    def run_ms(self) -> int:
+        return 0
+
+    @property
+    def memory_mib(self) -> int:
+        return 0
+
+    @property
+    def file_bytes(self) -> int:
+        return 0
+
 
 class LiveServer(msgspec.Struct, frozen=True, array_like=True):
     """A live server in a round's instance. The fields from `speed` to `forward` are those of its `market.Advert`."""
@@ -465,6 +613,20 @@ class LiveServer(msgspec.Struct, frozen=True, array_like=True):
     """The fuel that the server may hold at once, given its record so far."""
     used: U64
     """The fuel that the server's current tasks and audits take up."""
+
+    # The fields of `instances.LongLiveServer`, as this form implies them.
+
+    @property
+    def fine_ask(self) -> int:
+        return FINE_PER_WHOLE * self.ask
+
+    @property
+    def cores(self) -> int:
+        return 0
+
+    @property
+    def memory_mib(self) -> int:
+        return 0
 
 
 class RoundInstance(msgspec.Struct, frozen=True, array_like=True):

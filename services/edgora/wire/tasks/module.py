@@ -17,10 +17,11 @@ from typing import Final
 
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Refused
-from edgora.wire.market.transactions import MAX_MODULE, MAX_PAGES
+from edgora.wire.tasks.runtimes import CLASSIC, RUNTIMES
 from edgora.wire.tasks.wasi import WASI_FUNCTIONS, WASI_NAMESPACE
 from edgora.wire.units import ModuleDigest
 
+MAX_MODULE, MAX_PAGES = RUNTIMES[CLASSIC].module_bytes, RUNTIMES[CLASSIC].memory_pages
 __all__ = [
     "ABORT_IMPORT",
     "MAX_TABLES",

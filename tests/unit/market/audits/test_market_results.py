@@ -68,7 +68,7 @@ def test_only_the_executor_files_and_only_once(world):
 def test_fuel_and_code_are_bounded(world):
     offer_id = plain(world, fuel_limit=1_000_000)
     assert code(world.file(offer_id, fuel_used=1_000_001)) == "FUEL_OVER"
-    assert code(world.file(offer_id, fuel_used=1, code=10)) == "RESULT_CODE"
+    assert code(world.file(offer_id, fuel_used=1, code=12)) == "RESULT_CODE"
     assert code(world.file(offer_id, fuel_used=1, code=ResultCode.NO_KEY)) == "RESULT_CODE"
     assert world.file(offer_id, fuel_used=1_000_000).code == 0
 

@@ -276,11 +276,11 @@ def test_they_are_off_by_default_and_under_version_1():
     for w in (World(), World(work=QUICK, version=1)):
         w.ue = w.funded_ue(10**19)
         w.advertise()
-        if w.version == 2:
+        if w.version >= 2:
             batch(w)
         assert not any(key[:4] in {b"m/w/", b"m/y/", b"m/u/", b"m/n/"} for key in w.market.snapshot())
         outcome = w.send(w.consortium.keys[1], Kind.WORK, WorkPayload(1, bytes(32), bytes(32), 1, 0))
-        assert outcome.code == (Code.NO_WORK_ROUND if w.version == 2 else Code.KIND_UNSUPPORTED)
+        assert outcome.code == (Code.NO_WORK_ROUND if w.version >= 2 else Code.KIND_UNSUPPORTED)
 
 
 def test_genesis_documents_without_work_rounds_stay_as_they_are():

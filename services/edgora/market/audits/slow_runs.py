@@ -1,0 +1,114 @@
+"""What a run costs under version 3 of the rules, where time can count instead of fuel (market.md 5).
+
+Servers advertise their speed on ordinary code, and a module can be a thousand times slower for its fuel. So each filing
+also has `spent`, the worth of the run's processor time in fuel. If the executor's is clearly above the fuel, or if it
+stopped the run for its time, that is a claim. A claim is always audited, and the auditors time the same run.
+
+Nobody's own figure raises its pay: the executor does best by naming what the auditors will find, and an auditor gets
+the same for any figure that backs the claim. One that refutes it gets no less, from the executor.
+"""
+
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from edgora.market.model.costs import auditable
+from edgora.market.model.execution import Execution
+from edgora.market.model.records import Task, with_run
+from edgora.wire.encoding.codec import to_u96
+from edgora.wire.market import events, times
+from edgora.wire.market.transactions import STOPPED_CODES, OfferFlag, ResultCode
+
+__all__ = ["Judgement", "is_audited_at_once", "is_claim", "judge", "may_stop", "with_filing", "with_timing"]
+
+_BACKING_FACTOR = 2
+"""An auditor backs a claim of up to this many times its own figure."""
+_REFUTING_FACTOR = 4
+"""It refutes one of more than this many times. Between the two lies what processors and their loads can differ by."""
+_STOP_MS = 2_000
+"""The time that an executor needs to hear of a CANCEL. A run that ends within it is paid in full."""
+
+
+class Judgement(NamedTuple):
+    charge: int
+    """The fuel that the executor is paid for."""
+    timed: Mapping[int, int]
+    """The fuel that the UE pays each auditor for; empty unless the run was found slow."""
+    penalties: tuple[events.PenaltyPart, ...]
+    refuted: bool
+
+
+def may_stop(execution: Execution, task: Task, spent: int, done_ms: int) -> bool:
+    """Whether a run had its whole budget, or had the promised time when its deadline came."""
+    offer, run = task.offer, task.run
+    due_ms = times.budget_ms(offer.fuel_limit, offer.run_ms, run.speed)
+    if run.cores and done_ms + execution.params.slack_ms >= offer.deadline_ms:
+        due_ms = min(due_ms, times.promised_ms(offer.fuel_limit, offer.run_ms, run.speed, run.cores))
+    return spent >= times.spent_fuel(due_ms, run.speed)
+
+
+def with_filing(task: Task, spent: int) -> Task:
+    """Return a task with a new result, with what its executor is paid for unless auditors find the run slow."""
+    assert task.result is not None
+    if not task.run.speed:
+        return task
+    fuel = task.result.filing.fuel_used
+    task = with_run(task, replace(task.run, spent=spent))
+    if is_claim(task) and not auditable(task.offer):  # such a UE takes the executor's word for the fuel as well
+        fuel = max(fuel, spent)
+    return with_run(task, replace(task.run, charge=min(fuel, _most_fuel(task))))
+
+
+def with_timing(execution: Execution, task: Task, auditor: int, spent: int) -> Task:
+    """Record an auditor's figure, if there is a claim and the auditor is not paced."""
+    if not is_claim(task) or not execution.terms_of(execution.state.servers[auditor]).cores:
+        return task
+    others = tuple(timing for timing in task.run.timings if timing[0] != auditor)  # it may have been drawn before
+    return with_run(task, replace(task.run, timings=(*others, (auditor, spent))))
+
+
+def is_claim(task: Task) -> bool:
+    assert task.result is not None
+    run, filing = task.run, task.result.filing
+    return bool(run.cores) and (filing.code == ResultCode.SLOW or times.is_slow(filing.fuel_used, run.spent, run.speed))
+
+
+def is_audited_at_once(task: Task) -> bool:
+    return is_claim(task) or (bool(task.offer.flags & OfferFlag.VERIFY) and task.code not in STOPPED_CODES)
+
+
+def _most_fuel(task: Task) -> int:
+    """The fuel limit. After a CANCEL, what the time until then is worth, so that going on gains nothing."""
+    assert task.result is not None
+    run = task.run
+    ended_by_itself = task.code not in STOPPED_CODES and task.result.done_ms <= run.cancel_ms + _STOP_MS
+    if not run.cancel_ms or ended_by_itself:
+        return task.offer.fuel_limit
+    return min(task.offer.fuel_limit, (run.cancel_ms - task.assigned_ms) * run.speed // 1000)
+
+
+def judge(execution: Execution, task: Task, auditors: Sequence[int], *, last: bool) -> Judgement | None:
+    """Judge a claim by the auditors that confirmed the result. None if more of them are needed, unless `last`."""
+    assert task.executor is not None
+    f, run, most = execution.f, task.run, _most_fuel(task)
+    claim = run.spent
+    timings = {server: spent for server, spent in run.timings if server in auditors}
+    # With the executor's, f + 1 figures are at least this large, so one of them is honest.
+    found = min(claim, sorted(timings.values(), reverse=True)[f - 1]) if len(timings) >= f else 0
+    backed = _BACKING_FACTOR * found >= claim
+    noise = times.spent_fuel(times.BASE_MS, run.speed)
+    refuting = [server for server, spent in timings.items() if _REFUTING_FACTOR * spent + noise < claim]
+    if not backed and len(refuting) > f:
+        wei = to_u96(task.offer.cost(min(claim, most)))
+        penalties = tuple(events.PenaltyPart(task.executor, server, wei) for server in sorted(refuting))
+        return Judgement(run.charge, {}, penalties, refuted=True)
+    if not backed and not last:
+        return None
+    if not backed and task.code == ResultCode.SLOW:
+        found = 0  # the UE has no result, so it pays for time only if the stop was due
+    charge = min(found - min(claim - found, found // 2), most)
+    if charge <= run.charge and not backed:
+        return Judgement(run.charge, {}, (), refuted=False)
+    timed = {server: min(claim, _BACKING_FACTOR * timings.get(server, 0), most) for server in auditors}
+    return Judgement(max(charge, run.charge), timed, (), refuted=False)
