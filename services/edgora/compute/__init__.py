@@ -3,24 +3,26 @@
 Code that needs wasmtime belongs here. It may import `wire`, where `wire.tasks.module` defines which modules are
 accepted, and knows nothing of the ledger, the market or the node. Import from the modules: this file imports nothing.
 
-Running:
+For all runtimes:
 
 sandbox     the entry point: checks, compiles and runs a module
+runtimes    what a runtime is, and the ids of this server's engines
+limits      the limits, the progress and the result of a run
+stop        ends a run from another thread
+priority    lets short runs go before long ones
+native      the parts of wasmtime's C API that its Python package lacks
+meter       measures a server's speed, and converts fuel to time
+worst_case  the slowest known modules
+
+The classic runtime:
+
+classic     its entry point
 execution   one run, the ways in which it can end, and the fuel that each is charged
-limits      the limits and the result of a run
 wasi        the host functions that a module can call
 watchdog    interrupts a run that takes too long
-
-Compiling:
-
 engine      the engine's configuration; validation and compilation to machine code
 compiler    compilation of an untrusted module, in a child process with limits
 cache       caches the machine code
 
-Speed:
-
-meter       measures a server's speed, and converts fuel to time
-worst_case  the slowest known modules, on which that speed is measured
-
-`kernels/` holds the sources of the bundled modules.
+`wasi_runtime/` is the runtime `wasi`, and `kernels/` builds the bundled modules.
 """

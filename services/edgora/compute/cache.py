@@ -27,7 +27,7 @@ from edgora.wire.errors import WireError
 from edgora.wire.tasks.module import BadModule
 from edgora.wire.units import ModuleDigest
 
-__all__ = ["Artifact", "ArtifactCache"]
+__all__ = ["Artifact", "ArtifactCache", "evict_files"]
 
 _REFUSALS: Final = 1024
 """The number of bad modules whose error is cached."""
@@ -140,28 +140,29 @@ class ArtifactCache:
             with tempfile.NamedTemporaryFile(dir=self._folder, suffix=_TEMP_SUFFIX, delete=False) as file:
                 file.write(_with_checksum(encode(artifact)))
             Path(file.name).replace(self._folder / digest.hex())
-            self._evict_files(self._folder)
+            evict_files(self._folder, self._folder_limit)
         except OSError:
             return
 
-    def _evict_files(self, folder: Path) -> None:
-        """Delete the least recently used files until the folder fits its limit.
 
-        Other threads and processes use the folder too, so files may vanish meanwhile.
-        """
-        files = []
-        for file in folder.iterdir():
-            with suppress(FileNotFoundError):
-                stat = file.stat()
-                being_written = file.suffix == _TEMP_SUFFIX and stat.st_mtime >= time.time() - _MAX_TEMP_AGE_S
-                if not being_written:
-                    files.append((file, stat))
-        excess = sum(stat.st_size for _, stat in files) - self._folder_limit
-        for file, stat in sorted(files, key=lambda entry: entry[1].st_mtime_ns):
-            if excess <= 0:
-                break
-            file.unlink(missing_ok=True)
-            excess -= stat.st_size
+def evict_files(folder: Path, limit: int, *, spare: str | None = None) -> None:
+    """Delete the least recently used files until the folder fits its limit, except those whose stem is `spare`.
+
+    Other threads and processes use the folder too, so files may vanish meanwhile.
+    """
+    files = []
+    for file in folder.iterdir():
+        with suppress(FileNotFoundError):
+            stat = file.stat()
+            being_written = bool(file.suffix) and stat.st_mtime >= time.time() - _MAX_TEMP_AGE_S
+            if not being_written and file.stem != spare:
+                files.append((file, stat))
+    excess = sum(stat.st_size for _, stat in files) - limit
+    for file, stat in sorted(files, key=lambda entry: entry[1].st_mtime_ns):
+        if excess <= 0:
+            break
+        file.unlink(missing_ok=True)
+        excess -= stat.st_size
 
 
 def _with_checksum(octets: bytes) -> bytes:

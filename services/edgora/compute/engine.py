@@ -1,7 +1,7 @@
-"""The WASM engine and its configuration, which must be the same on all servers of a consortium.
+"""The engine of the classic runtime and its configuration, from which that of `wasi` is derived.
 
-`ENGINE` identifies the version and the configuration. It is part of the genesis document, because other versions may
-count fuel differently. Machine code targets a fixed CPU baseline instead of the host's CPU. Otherwise a module could
+`ENGINE` identifies the version and the configuration. Only servers with the same one audit each other, because other
+versions may count fuel differently. Machine code targets a fixed CPU baseline instead of the host's CPU. Otherwise a module could
 overflow its stack on one server and not on another.
 
 Each run has its own engine, so that interrupting one run does not affect the others.
@@ -9,6 +9,7 @@ Each run has its own engine, so that interrupting one run does not affect the ot
 
 import json
 import platform
+from collections.abc import Mapping
 from importlib.metadata import version
 from typing import Final
 
@@ -20,13 +21,24 @@ from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import TooLarge
 from edgora.wire.tasks.module import BadModule
 
-__all__ = ["ENGINE", "assemble", "compile_module", "first_line", "new_engine", "validate"]
+__all__ = [
+    "ENGINE",
+    "SETTINGS",
+    "TARGET",
+    "TARGET_NAME",
+    "assemble",
+    "compile_module",
+    "configure",
+    "first_line",
+    "new_engine",
+    "validate",
+]
 
 STACK_OCTETS: Final = 512 * 1024
 """The maximum WASM stack size in bytes. It is far below the stack size of a Python thread."""
 _MAX_WAT_CHARACTERS: Final = 4 * MAX_MODULE
 
-_SETTINGS: Final[dict[str, bool | int | str]] = {
+SETTINGS: Final[dict[str, bool | int | str]] = {
     "consume_fuel": True,
     "epoch_interruption": True,
     "cranelift_nan_canonicalization": True,
@@ -65,14 +77,14 @@ _TARGETS: Final[dict[tuple[str, str], tuple[str, tuple[str, ...]]]] = {
 _METERING_VERSION: Final = 1
 """The version of the fuel accounting. Increase it whenever the same run is charged a different amount of fuel."""
 
-_TARGET: Final = _TARGETS.get((platform.system(), platform.machine()))
+TARGET: Final = _TARGETS.get((platform.system(), platform.machine()))
+TARGET_NAME: Final = f"{platform.system()}-{platform.machine()}-native" if TARGET is None else TARGET[0]
 
 
 def _engine_id() -> str:
-    target = f"{platform.system()}-{platform.machine()}-native" if _TARGET is None else _TARGET[0]
     # HOST_CALL and HOST_VECTOR are the fuel charged for a host call and for each of its buffers.
-    config_json = json.dumps([_SETTINGS, _TARGET, _METERING_VERSION, HOST_CALL, HOST_VECTOR], sort_keys=True)
-    return f"wasmtime {version('wasmtime')} {target} {keccak(config_json.encode()).hex()[:16]}"
+    config_json = json.dumps([SETTINGS, TARGET, _METERING_VERSION, HOST_CALL, HOST_VECTOR], sort_keys=True)
+    return f"wasmtime {version('wasmtime')} {TARGET_NAME} {keccak(config_json.encode()).hex()[:16]}"
 
 
 ENGINE: Final = _engine_id()
@@ -81,15 +93,20 @@ ENGINE: Final = _engine_id()
 
 def new_engine() -> wasmtime.Engine:
     """Create an engine. Machine code that one such engine compiled runs in any other."""
+    return wasmtime.Engine(configure(SETTINGS))
+
+
+def configure(settings: Mapping[str, bool | int | str]) -> wasmtime.Config:
+    """Return a configuration with these settings that compiles for TARGET."""
     config = wasmtime.Config()
-    for name, value in _SETTINGS.items():
+    for name, value in settings.items():
         setattr(config, name, value)
-    if _TARGET is not None:
-        triple, features = _TARGET
+    if TARGET is not None:
+        triple, features = TARGET
         config.target = triple
         for feature in features:
             config.cranelift_flag_enable(feature)
-    return wasmtime.Engine(config)
+    return config
 
 
 def assemble(text: str) -> bytes:

@@ -1,4 +1,4 @@
-"""One run of one compiled module.
+"""One run of one compiled module in the classic runtime.
 
 A bare module exports `alloc` and `run`, and gets its input in its memory. A WASI module exports `_start`, reads stdin
 and writes stdout. The limits come from the offer, the request that the UE signed.
@@ -12,6 +12,8 @@ How a run can end, and the fuel that it is charged:
                 reached `unreachable` with its memory grown to the limit                  fuel used
   OUTPUT        its output is longer than the offer's limit                               fuel used
   WALL          it took too long on this machine                                          nothing
+  SLOW          it used up its processor time                                             at least the fuel reported
+  CANCELLED     it was asked to stop                                                      at least the fuel reported
   BAD_INPUT     the decrypted input is not a TaskInput                                    nothing
   BAD_MODULE    the module does not validate, compile, link or initialise                 nothing
   UNAVAILABLE   the module is not on this server, or this host failed                     nothing
@@ -20,7 +22,7 @@ The other traps cost the whole limit because the engine loses its fuel count on 
 which would make the work free. Compilers emit `unreachable` for a panic or an abort, and there the count is exact.
 """
 
-import threading
+import time
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import cache, partial
@@ -30,16 +32,17 @@ from typing import Final
 import wasmtime
 from wasmtime._exportable import AsExtern
 
-from edgora.compute import wasi
+from edgora.compute import native, wasi
 from edgora.compute.cache import Artifact
 from edgora.compute.engine import assemble, compile_module, first_line, new_engine
-from edgora.compute.limits import MAX_TABLE_ELEMENTS, MAX_TABLES, PAGE, Limits, RunResult
+from edgora.compute.limits import MAX_TABLE_ELEMENTS, MAX_TABLES, PAGE, Limits, Progress, RunResult
+from edgora.compute.stop import Stop, Stopped
 from edgora.compute.watchdog import interrupt_after
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import RunLog, TaskInput
 from edgora.wire.tasks.module import ABORT_IMPORT
-from edgora.wire.units import Fuel, ModuleDigest
+from edgora.wire.units import Fuel, Millis, ModuleDigest
 
 __all__ = ["Stop", "Stopped", "execute"]
 
@@ -54,57 +57,59 @@ _UNTRACED_TAIL_OCTETS: Final = 16
 
 A write that crosses the end of memory traps, but some processors perform part of it first, so these bytes can differ.
 """
+_SLICE_FUEL: Final = 2**27
+"""Some 20 ms of a kernel. After each slice the run needs the GIL, for which it may have to wait 5 ms."""
 _Exports = Mapping[str, AsExtern]
 
 
-class Stopped(Exception):
-    """The run was cancelled through its `Stop` handle."""
+def execute(
+    artifact: Artifact,
+    digest: ModuleDigest,
+    task: TaskInput,
+    limits: Limits,
+    stop: Stop,
+    progress: Progress | None = None,
+    *,
+    in_slices: bool = False,
+) -> RunResult:
+    """Run a module until it ends or its time is over. The caller fills in `wall_ms`. Raises only Stopped.
 
-
-class Stop:
-    """A handle that cancels one run from any thread, before or during the run."""
-
-    def __init__(self) -> None:
-        self._lock = threading.Lock()
-        self._engine: wasmtime.Engine | None = None
-        self.asked = False
-        """Whether `stop` was called."""
-
-    def stop(self) -> None:
-        """Cancel the run. `execute` then raises Stopped."""
-        with self._lock:
-            self.asked = True
-            if self._engine is not None:
-                self._engine.increment_epoch()
-
-    def watch(self, engine: wasmtime.Engine | None) -> None:
-        """Set the engine that `stop` interrupts. `execute` calls this, and passes None when the run is over."""
-        with self._lock:
-            self._engine = engine
-            if engine is not None and self.asked:
-                engine.increment_epoch()
-
-
-def execute(artifact: Artifact, digest: ModuleDigest, task: TaskInput, limits: Limits, stop: Stop) -> RunResult:
-    """Run a module until it ends or hits the wall time limit. The caller fills in `wall_ms`. Raises only Stopped."""
+    `in_slices` makes a bare module report its fuel to `progress` while it runs.
+    """
     if artifact.memory_pages > limits.memory_pages:
         reason = f"it starts with {artifact.memory_pages} pages, the offer allows {limits.memory_pages}"
         return RunResult(ResultCode.MEMORY, reason=reason)
+    started_cpu_s, progress = time.thread_time(), progress or Progress()
+
+    def cpu_ms() -> Millis:
+        return Millis(int((time.thread_time() - started_cpu_s) * 1000))
+
+    def report() -> None:
+        progress.advance(run.fuel_used(), cpu_ms())
+
     engine = new_engine()
     try:
-        run = _Run(engine, artifact, limits)
+        run = _Run(engine, artifact, limits, report if in_slices and limits.fuel > _SLICE_FUEL else None)
     except wasmtime.WasmtimeError as error:
         return RunResult(ResultCode.UNAVAILABLE, reason=f"the engine cannot load it: {type(error).__name__}")
-    timeout = interrupt_after(engine, limits.wall_ms / 1000)
+    timeout = interrupt_after(engine, limits.wall_ms / 1000, None if limits.cpu_ms is None else limits.cpu_ms / 1000)
     stop.watch(engine)
     try:
         result = run.run_wasi(digest, task) if artifact.wasi else run.run_bare(task)
     finally:
         stop.watch(None)
         timeout.cancel()
-    if result.code is ResultCode.WALL and stop.asked:  # a cancellation interrupts the engine just as a timeout does
-        raise Stopped
-    return replace(result, memory_pages=run.memory_pages(), log=run.log(result.reason), trace=run.trace())
+    trace = run.trace()
+    if result.code is ResultCode.WALL:  # every interruption looks the same to the engine
+        report()
+        if stop.asked and not stop.wants_result:
+            raise Stopped
+        if stop.asked or (limits.cpu_ms is not None and cpu_ms() >= limits.cpu_ms):
+            code = ResultCode.CANCELLED if stop.asked else ResultCode.SLOW
+            reason = "cancelled" if stop.asked else f"not done after {limits.cpu_ms:,} ms of processor time"
+            # No other run can be interrupted in the same state, so there is no trace to compare.
+            result, trace = RunResult(code, fuel_used=run.fuel_used(), reason=reason), b""
+    return replace(result, memory_pages=run.memory_pages(), log=run.log(result.reason), trace=trace, cpu_ms=cpu_ms())
 
 
 class _RunEnded(Exception):
@@ -118,7 +123,10 @@ class _RunEnded(Exception):
 class _Run:
     """A wasmtime store with one module. It also serves as the Meter and the GuestMemory of the host functions."""
 
-    def __init__(self, engine: wasmtime.Engine, artifact: Artifact, limits: Limits) -> None:
+    def __init__(
+        self, engine: wasmtime.Engine, artifact: Artifact, limits: Limits, after_slice: Callable[[], None] | None
+    ) -> None:
+        self._after_slice = after_slice
         self._engine = engine
         self._artifact = artifact
         self._limits = limits
@@ -239,6 +247,10 @@ class _Run:
         function = exports[name]
         assert isinstance(function, wasmtime.Func)
         try:
+            if self._after_slice is not None:
+                return native.call_in_slices(
+                    self._store, function, arguments, returns=True, slice_fuel=_SLICE_FUEL, between=self._after_slice
+                )
             value = function(self._store, *arguments)
         except wasmtime.Trap as trap:
             raise _RunEnded(self._trap_result(trap)) from None
@@ -258,10 +270,10 @@ class _Run:
         return self._result(ResultCode.TRAP, "unreachable")
 
     def _result(self, code: ResultCode, reason: str, output: bytes = b"") -> RunResult:
-        fuel_used = self._fuel_used() if self._fuel_at_halt is None else self._fuel_at_halt
+        fuel_used = self.fuel_used() if self._fuel_at_halt is None else self._fuel_at_halt
         return RunResult(code, output, fuel_used, reason=reason)
 
-    def _fuel_used(self) -> Fuel:
+    def fuel_used(self) -> Fuel:
         return Fuel(self._limits.fuel - self._store.get_fuel())
 
     # ---- reporting after the run
@@ -296,17 +308,7 @@ class _Run:
         }
         if not any(arguments.values()):
             return ""
-        message, file = (self._read_string(int(arguments[name]) & _U32_MASK) for name in ("message", "file"))
-        return f"abort: {message} at {file}:{arguments['line']}:{arguments['column']}\n"
-
-    def _read_string(self, address: int) -> str:
-        """Read an AssemblyScript string: UTF-16 at `address`, preceded by its length in bytes."""
-        length_prefix = self.read(address - 4, 4) if address >= 4 else None
-        if length_prefix is None:
-            return ""
-        length = int.from_bytes(length_prefix, "little")
-        octets = self.read(address, min(length, wasi.MAX_LOG_OCTETS))
-        return "" if octets is None else octets.decode("utf-16-le", errors="replace")
+        return wasi.abort_message(self.read, **arguments)
 
     # ---- wasi.Meter: a host call cannot raise, so it ends the run by taking away the fuel
 
@@ -322,7 +324,7 @@ class _Run:
 
     def halt(self) -> None:
         if self._fuel_at_halt is None:
-            self._fuel_at_halt = self._fuel_used()
+            self._fuel_at_halt = self.fuel_used()
             self._store.set_fuel(0)
 
     # ---- GuestMemory

@@ -1,15 +1,16 @@
 """The limits of one run of a WASM module, and its result (market.md 5 and 8).
 
-Only the wall time limit depends on the machine. A run that hits this limit is therefore not paid.
+Only the limits on time depend on the machine. The MAX_ constants here are those of the classic runtime.
 """
 
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, Literal, Protocol
 
 from edgora.wire.errors import Refused, TooLarge
 from edgora.wire.market.transactions import MAX_FUEL, MAX_INPUT, MAX_MODULE, MAX_OUTPUT, MAX_PAGES, ResultCode
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.module import MAX_TABLE_ELEMENTS, MAX_TABLES
+from edgora.wire.tasks.runtimes import PAGE, RUNTIMES, WASI
 from edgora.wire.units import Fuel, Millis, Octets
 
 __all__ = [
@@ -25,11 +26,11 @@ __all__ = [
     "MAX_WALL_MS",
     "PAGE",
     "Limits",
+    "Progress",
+    "Readable",
     "RunResult",
 ]
 
-PAGE: Final = 65_536
-"""The size of a page of WASM memory, in bytes."""
 MAX_MEMORY_PAGES: Final = MAX_PAGES
 MAX_WALL_MS: Final = 3_600_000
 COMPILE_MS: Final = Millis(10_000)
@@ -40,18 +41,23 @@ COMPILE_MEMORY: Final = 2 * 1024**3
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """An offer's limits, plus the wall time that the executor allows. Invalid values raise TooLarge or Refused."""
+    """An offer's limits, plus the times that the executor allows. Invalid values raise TooLarge or Refused."""
 
     fuel: Fuel
     memory_pages: int
     output_octets: Octets
     wall_ms: Millis
+    cpu_ms: int | None = None
+    """The processor time after which the run ends as SLOW."""
+    stop_fuel: int | None = None
+    """For an auditor in `wasi`: end as SLOW in the very state in which another run was stopped with this much fuel."""
 
     def __post_init__(self) -> None:
+        largest = RUNTIMES[WASI]  # the ledger holds an offer to the limits of its own runtime
         for name, value, minimum, maximum in (
-            ("fuel", self.fuel, 1, MAX_FUEL),
-            ("memory_pages", self.memory_pages, 0, MAX_MEMORY_PAGES),
-            ("output_octets", self.output_octets, 0, MAX_OUTPUT),
+            ("fuel", self.fuel, 1, largest.fuel),
+            ("memory_pages", self.memory_pages, 0, largest.memory_pages),
+            ("output_octets", self.output_octets, 0, largest.output_bytes),
             ("wall_ms", self.wall_ms, 1, MAX_WALL_MS),
         ):
             if value < minimum:
@@ -76,3 +82,30 @@ class RunResult:
     """The run's log. Only the task's owner may read it."""
     trace: bytes = field(default=b"", repr=False)
     """A deterministic digest of the final memory. Only a run reveals it, so it proves that a server ran the task."""
+    cpu_ms: Millis = field(default=Millis(0))
+    """The processor time of the run, without compiling."""
+
+
+@dataclass(slots=True)
+class Progress:
+    """How far a run has come. Any thread may read it."""
+
+    stage: Literal["queued", "compiling", "running", "done"] = "queued"
+    fuel: int = 0
+    """In the classic runtime, only bundled kernels report their fuel before they end."""
+    cpu_ms: int = 0
+
+    def advance(self, fuel: int, cpu_ms: int) -> None:
+        """Record what a run has reached. One that was begun again in a worker does not seem to go back."""
+        self.fuel, self.cpu_ms = max(self.fuel, fuel), max(self.cpu_ms, cpu_ms)
+
+
+class Readable(Protocol):
+    """The plaintext of one of a task's files."""
+
+    @property
+    def size(self) -> int: ...
+
+    def read(self, offset: int, count: int) -> bytes:
+        """Return exactly `count` bytes. It may block for a while. Raises Unavailable."""
+        ...

@@ -2,8 +2,8 @@
 
 A paced run imitates a slower server: it holds its result back for as long as the run would take at the given speed.
 
-`calibrate` measures the slowest known modules, because a user may send one of them. Typical programs run at least a
-hundred times faster.
+`ordinary_speed` is what a server advertises where runs have a budget of processor time. Where they have none, it must
+keep its promise for every module: `calibrate` measures the slowest known ones, a thousand times slower.
 """
 
 import os
@@ -22,7 +22,7 @@ from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import TaskInput
 from edgora.wire.units import Fuel, Millis, Octets
 
-__all__ = ["SlotSpeed", "calibrate", "calibrated_speed", "release_ms"]
+__all__ = ["SlotSpeed", "calibrate", "calibrated_speed", "ordinary_speed", "release_ms"]
 
 SlotSpeed = int
 """The fuel per second of one slot, which runs one task at a time. A server advertises its `speed` in this unit."""
@@ -97,6 +97,19 @@ def calibrated_speed(slots: int) -> SlotSpeed:
 @cache
 def _cached_speed(slots: int) -> SlotSpeed:
     return calibrate(Sandbox(compiler=compile_module), slots)
+
+
+def ordinary_speed() -> int:
+    """Return the fuel per second of one core on ordinary code. The first call takes a tenth of a second."""
+    with _CALIBRATION_LOCK:
+        return _cached_ordinary_speed()
+
+
+@cache
+def _cached_ordinary_speed() -> int:
+    from edgora.compute.wasi_runtime.speed import measure_speed
+
+    return measure_speed()
 
 
 def _usable_cores() -> int:

@@ -1,25 +1,28 @@
 """Runs WebAssembly modules, counts their fuel and enforces their limits.
 
-Whatever a module does, `run` returns a RunResult within the wall time limit. The file `execution.py` lists how a run
-can end and what it is charged.
+Whatever a module does, `run` returns a RunResult within the wall time limit. Each runtime's `execution.py` lists how a
+run can end and what it is charged.
 """
 
+import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 from edgora import kernels
-from edgora.compute.cache import Artifact, ArtifactCache
+from edgora.compute.cache import ArtifactCache
+from edgora.compute.classic import ClassicRuntime
 from edgora.compute.compiler import compile_bounded
-from edgora.compute.engine import compile_module, validate
-from edgora.compute.execution import Stop, execute
-from edgora.compute.limits import Limits, RunResult
-from edgora.wire.errors import Unavailable, WireError
+from edgora.compute.engine import compile_module
+from edgora.compute.limits import Limits, Progress, Readable, RunResult
+from edgora.compute.runtimes import Runtime, open_runtime
+from edgora.compute.stop import Stop, Stopped
+from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode
-from edgora.wire.tasks.inputs import TaskInput
-from edgora.wire.tasks.module import BadModule, Form, ModuleInfo, inspect, module_digest
+from edgora.wire.tasks.module import BadModule, ModuleInfo, module_digest
+from edgora.wire.tasks.runtimes import CLASSIC
 from edgora.wire.units import Millis, ModuleDigest
 
 __all__ = ["Sandbox"]
@@ -28,7 +31,7 @@ _CACHE_OCTETS: Final = 256 * 1024 * 1024
 
 
 class Sandbox:
-    """Checks, compiles and runs modules. It is thread-safe."""
+    """Checks, compiles and runs modules, in any runtime of this server. It is thread-safe."""
 
     def __init__(
         self,
@@ -39,62 +42,72 @@ class Sandbox:
         compiler: Callable[[bytes], bytes] = compile_bounded,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        """Cache compiled modules: up to `cache_octets` bytes in memory, and `folder_octets` in `cache_folder`."""
-        self._cache = ArtifactCache(cache_octets, cache_folder, folder_octets)
-        self._compiler = compiler
+        """Cache compiled modules: `cache_octets` bytes in memory, and `folder_octets` for each runtime on disk.
+
+        With `compiler=compile_module`, every runtime compiles in this process and without limits.
+        """
+        self._bundled = frozenset(kernels.load(name).digest for name in kernels.names())
+        self._trusts_all = compiler is compile_module
+        self._folder, self._folder_bytes = cache_folder, folder_octets
+        cache = ArtifactCache(cache_octets, cache_folder, folder_octets)
+        self._runtimes: dict[str, Runtime] = {CLASSIC: ClassicRuntime(cache, compiler, self._bundled)}
+        self._lock = threading.Lock()
         self._clock = clock
-        self._bundled_digests = frozenset(kernels.load(name).manifest.digest for name in kernels.names())
 
-    def check(self, wasm: bytes) -> ModuleInfo:
+    def _runtime(self, name: str) -> Runtime:
+        with self._lock:
+            if name not in self._runtimes:
+                is_trusted = (lambda _: True) if self._trusts_all else self._bundled.__contains__
+                self._runtimes[name] = open_runtime(name, self._folder, self._folder_bytes, is_trusted)
+            return self._runtimes[name]
+
+    def check(self, wasm: bytes, runtime: str = CLASSIC) -> ModuleInfo:
         """Validate a module without compiling it, and return its properties. Raises BadModule."""
-        info = inspect(wasm)
-        validate(wasm)
-        return info
+        return self._runtime(runtime).check(wasm)
 
-    def prepare(self, wasm: bytes) -> ModuleDigest:
-        """Validate and compile a module ahead of its first run. Raises BadModule or Unavailable."""
+    def prepare(self, wasm: bytes, runtime: str = CLASSIC, *, stop: Stop | None = None) -> ModuleDigest:
+        """Validate and compile a module ahead of its first run. Raises BadModule, Unavailable or Stopped."""
         digest = module_digest(wasm)
-        self._get_or_compile(digest, wasm)
+        self._runtime(runtime).prepare(digest, wasm, stop or Stop())
         return digest
 
-    def knows(self, digest: ModuleDigest) -> bool:
+    def knows(self, digest: ModuleDigest, runtime: str = CLASSIC) -> bool:
         """Whether the module is in the cache, so that `run` needs only its digest."""
         try:
-            return self._cache.get(digest) is not None
-        except BadModule:  # the cache also remembers bad modules
+            return self._runtime(runtime).knows(digest)
+        except Unavailable:
             return False
 
     def run(
-        self, wasm: bytes | None, plaintext: bytes, limits: Limits, *, digest: ModuleDigest, stop: Stop | None = None
+        self,
+        wasm: bytes | None,
+        plaintext: bytes,
+        limits: Limits,
+        *,
+        digest: ModuleDigest,
+        stop: Stop | None = None,
+        runtime: str = CLASSIC,
+        files: Sequence[Readable] = (),
+        progress: Progress | None = None,
     ) -> RunResult:
-        """Run a module on a task's plaintext, its decrypted input, in the calling thread.
+        """Run a module on a task's plaintext, its decrypted input, and on the files of its offer. This blocks.
 
-        `wasm` may be None if `knows(digest)`. The only exception raised is Stopped, when `stop` cancels the run.
+        `wasm` may be None if `knows(digest)`. The only exception raised is Stopped, after `stop.stop()`.
         """
         start = self._clock()
+        stop, progress = stop or Stop(), progress or Progress()
+        progress.stage = "compiling"
         try:
-            task = TaskInput.unpack(plaintext)
-        except WireError:
-            return RunResult(ResultCode.BAD_INPUT, reason="the plaintext is not canonical MessagePack [args, data]")
-        try:
-            if wasm is not None and module_digest(wasm) != digest:
-                raise BadModule("the module is not the one that the offer names")
-            artifact = self._get_or_compile(digest, wasm)
+            result = self._runtime(runtime).run(digest, wasm, plaintext, files, limits, stop, progress)
         except BadModule as error:
             return RunResult(ResultCode.BAD_MODULE, reason=error.detail)
         except Unavailable as error:
             return RunResult(ResultCode.UNAVAILABLE, reason=error.detail)
-        result = execute(artifact, digest, task, limits, stop or Stop())
+        except Stopped:
+            if not stop.wants_result:
+                raise
+            return RunResult(ResultCode.CANCELLED, reason="cancelled before it began")
+        finally:
+            progress.stage = "done"
+        progress.advance(result.fuel_used, result.cpu_ms)
         return replace(result, wall_ms=Millis(int((self._clock() - start) * 1000)))
-
-    def _get_or_compile(self, digest: ModuleDigest, wasm: bytes | None) -> Artifact:
-        def make() -> Artifact:
-            if wasm is None:
-                raise Unavailable("the module is not on this server")
-            info = self.check(wasm)
-            is_bundled = digest.hex() in self._bundled_digests
-            # Bundled modules are trusted, so they skip the limits of `_compiler` and the cost of its child process.
-            code = compile_module(wasm) if is_bundled else self._compiler(wasm)
-            return Artifact(info.form is Form.WASI, info.has_start, info.memory_pages, code)
-
-        return self._cache.get_or_make(digest, make)

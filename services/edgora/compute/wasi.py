@@ -1,4 +1,4 @@
-"""WASI preview 1 as a task sees it: arguments, stdin, stdout, a frozen clock and seeded random bytes.
+"""WASI preview 1 in the classic runtime: arguments, stdin, stdout, a frozen clock and seeded random bytes.
 
 Every result depends only on the module and its input, so it is the same on all servers. Host functions never raise;
 they return an errno. They run in Python and cost a lot of fuel, so programs should read and write in large chunks.
@@ -27,6 +27,7 @@ __all__ = [
     "GuestMemory",
     "Meter",
     "WasiHost",
+    "abort_message",
 ]
 
 HOST_CALL: Final = 10_000
@@ -234,6 +235,17 @@ class WasiHost:
                 self.stderr_tail += chunk
                 del self.stderr_tail[:-MAX_LOG_OCTETS]
         return _ok_or_fault(memory.write(result_ptr, _u32(total & 0xFFFFFFFF)))
+
+
+def abort_message(read: Callable[[int, int], bytes | None], message: int, file: int, line: int, column: int) -> str:
+    """Format the arguments of env.abort as a line of text. `read` takes an address and a size."""
+
+    def string(address: int) -> str:
+        """An AssemblyScript string is UTF-16, preceded by its length in bytes."""
+        length = int.from_bytes((address >= 4 and read(address - 4, 4)) or b"", "little")
+        return (read(address, min(length, MAX_LOG_OCTETS)) or b"").decode("utf-16-le", errors="replace")
+
+    return f"abort: {string(message & 0xFFFFFFFF)} at {string(file & 0xFFFFFFFF)}:{line}:{column}\n"
 
 
 def _u32(value: int) -> bytes:

@@ -1,14 +1,17 @@
-"""Interrupts WASM engines that run past their time limit.
+"""Interrupts WASM engines that run past their limit on wall time or processor time.
 
 One thread serves all runs, because starting a thread takes longer than a small run.
 """
 
 import heapq
 import itertools
+import math
 import os
+import sys
 import threading
 import time
-from functools import cache
+from collections.abc import Callable
+from functools import cache, partial
 
 import wasmtime
 
@@ -18,11 +21,32 @@ __all__ = ["EngineTimeout", "interrupt_after"]
 class EngineTimeout:
     """A pending timeout for one engine. `cancel` clears its engine, so that nothing is interrupted."""
 
-    def __init__(self, engine: wasmtime.Engine) -> None:
+    def __init__(self, engine: wasmtime.Engine, seconds: float, cpu_s: float | None) -> None:
+        """`cpu_s` limits the processor time of the calling thread."""
         self.engine: wasmtime.Engine | None = engine
+        self._end_s = time.monotonic() + seconds
+        self._cpu_clock = _thread_clock()
+        self._cpu_end_s = math.inf if cpu_s is None else self._cpu_clock() + cpu_s
 
     def cancel(self) -> None:
         self.engine = None
+
+    def remaining_s(self) -> float:
+        """Return the least time until a limit is met."""
+        try:
+            return min(self._end_s - time.monotonic(), self._cpu_end_s - self._cpu_clock())
+        except OSError:  # the thread has ended
+            return 0
+
+
+def _thread_clock() -> Callable[[], float]:
+    """Return a clock of the calling thread's processor time that other threads can read.
+
+    Where there is none, it stands still, and wall time alone limits the run.
+    """
+    if sys.platform == "linux":
+        return partial(time.clock_gettime, time.pthread_getcpuclockid(threading.get_ident()))
+    return lambda: 0.0
 
 
 class _Watchdog:
@@ -49,7 +73,11 @@ class _Watchdog:
                 self._wait_for_deadline()
                 _, _, expired = heapq.heappop(self._deadlines)
                 engine = expired.engine
-            if engine is not None:
+            if engine is None:
+                continue
+            if (remaining_s := expired.remaining_s()) > 0:  # the thread did not have a processor all the time
+                self.add(expired, max(remaining_s, 0.005))
+            else:
                 engine.increment_epoch()  # interrupts the run
 
     def _wait_for_deadline(self) -> None:
@@ -73,8 +101,8 @@ if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_process_watchdog.cache_clear)  # a forked process lacks the thread
 
 
-def interrupt_after(engine: wasmtime.Engine, seconds: float) -> EngineTimeout:
-    """Interrupt `engine` after `seconds`, unless the returned timeout is cancelled first."""
-    timeout = EngineTimeout(engine)
-    _process_watchdog().add(timeout, seconds)
+def interrupt_after(engine: wasmtime.Engine, seconds: float, cpu_s: float | None = None) -> EngineTimeout:
+    """Interrupt `engine` after `seconds`, or once this thread has computed for `cpu_s`, unless that is cancelled."""
+    timeout = EngineTimeout(engine, seconds, cpu_s)
+    _process_watchdog().add(timeout, timeout.remaining_s())
     return timeout

@@ -2,15 +2,18 @@
 
 Computing is measured in fuel. A job may be throttled to a speed in fuel/s, because its user has only a share of the
 server. Such a job keeps its slot until fuel / speed seconds have passed. Cancelling the asyncio task that awaits a job
-stops the job.
+abandons the job; `job.stop.cancel()` ends it with a result.
 """
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from edgora.compute.limits import Limits, RunResult
+from edgora.compute.limits import Limits, Progress, Readable, RunResult
 from edgora.compute.meter import SlotSpeed
+from edgora.compute.stop import Stop
 from edgora.wire.tasks.module import ModuleInfo
+from edgora.wire.tasks.runtimes import CLASSIC
 from edgora.wire.units import ModuleDigest
 
 __all__ = ["Job", "Runner"]
@@ -24,16 +27,22 @@ class Job:
     wasm: bytes | None = field(repr=False)
     """None if the runner knows the module already."""
     plaintext: bytes = field(repr=False)
-    """The decrypted input: canonically encoded [args, data] (`wire.tasks.inputs`)."""
+    """The decrypted input: a packed TaskInput or ProgramInput (`wire.tasks.inputs`)."""
     limits: Limits
     speed: SlotSpeed | None
     """The speed in fuel/s to which the run is throttled; None runs it at full speed."""
+    runtime: str = CLASSIC
+    files: Sequence[Readable] = field(default=(), repr=False)
+    """The plaintext of each of the offer's files."""
+    progress: Progress = field(default_factory=Progress, compare=False)
+    stop: Stop = field(default_factory=Stop, repr=False, compare=False)
+    """After `stop.cancel()`, `run` soon returns CANCELLED with the fuel reached, unless the run had ended."""
 
 
 class Runner(Protocol):
     @property
     def slots(self) -> int:
-        """The number of jobs that can run concurrently. Further jobs wait in arrival order."""
+        """The number of jobs that can run concurrently. Further jobs wait, as do those for whose memory there is no room."""
         ...
 
     async def run(self, job: Job) -> RunResult:
@@ -44,18 +53,18 @@ class Runner(Protocol):
         """
         ...
 
-    async def check(self, wasm: bytes) -> ModuleInfo:
+    async def check(self, wasm: bytes, runtime: str = CLASSIC) -> ModuleInfo:
         """Validate a module and return its description. Raises `wire.tasks.module.BadModule` if it may not be offered."""
         ...
 
-    async def prepare(self, wasm: bytes) -> ModuleInfo:
+    async def prepare(self, wasm: bytes, runtime: str = CLASSIC) -> ModuleInfo:
         """Validate and compile a module without occupying a slot.
 
         Raises `wire.tasks.module.BadModule` or `wire.errors.Unavailable`.
         """
         ...
 
-    def knows(self, digest: ModuleDigest) -> bool:
+    def knows(self, digest: ModuleDigest, runtime: str = CLASSIC) -> bool:
         """Whether the runner already has this module, so that `Job.wasm` may be None."""
         ...
 

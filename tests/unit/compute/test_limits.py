@@ -7,9 +7,9 @@ from edgora.wire.errors import Refused, TooLarge
 from edgora.wire.market.transactions import ResultCode
 
 EDGES = {
-    "fuel": (1, 10**12),
-    "memory_pages": (0, 1024),
-    "output_octets": (0, 16 * 1024 * 1024),
+    "fuel": (1, 10**13),
+    "memory_pages": (0, 32_768),
+    "output_octets": (0, 256 * 1024 * 1024),
     "wall_ms": (1, 3_600_000),
 }
 PLAIN = {"fuel": 10, "memory_pages": 1, "output_octets": 1, "wall_ms": 1}

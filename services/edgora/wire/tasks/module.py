@@ -5,14 +5,14 @@ Two forms are accepted:
          The host gets a buffer from `alloc`, writes the input to it and calls `run`, which returns the output as
          (pointer << 32 | length). `alloc` returns 0 if it is out of memory.
   wasi   A WASI preview 1 command. Exports memory and `_start() -> ()`. May import only `env.abort` and functions of
-         wasi_snapshot_preview1. It reads stdin and writes stdout, and has no access to files or the network.
+         wasi_snapshot_preview1. It has no access to the network or to the server's files.
 
-The sections are those of the WebAssembly core specification 2.0, 5.5.
+The sections are those of the WebAssembly core specification 3.0, 5.5.
 """
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from enum import Enum
+from enum import Enum, IntEnum
 from typing import Final
 
 from edgora.wire.encoding.hashing import keccak
@@ -26,11 +26,15 @@ __all__ = [
     "ABORT_IMPORT",
     "MAX_TABLES",
     "MAX_TABLE_ELEMENTS",
+    "RESERVED_PREFIX",
     "BadModule",
     "Form",
     "ModuleInfo",
+    "Reader",
+    "Section",
     "inspect",
     "module_digest",
+    "sections",
     "strip_custom_sections",
 ]
 
@@ -41,22 +45,37 @@ MAX_TABLE_ELEMENTS: Final = 100_000
 """The most elements in one table. Each element takes 8 bytes."""
 
 _MAGIC: Final = b"\x00asm\x01\x00\x00\x00"
-# Section ids.
-_CUSTOM, _TYPE, _IMPORT, _FUNCTION, _TABLE, _MEMORY, _GLOBAL, _EXPORT, _START = range(9)
-_ELEMENT, _CODE, _DATA, _DATA_COUNT = range(9, 13)
-_SECTION_ORDER: Final = {
-    kind: position
-    for position, kind in enumerate(
-        (_TYPE, _IMPORT, _FUNCTION, _TABLE, _MEMORY, _GLOBAL, _EXPORT, _START, _ELEMENT, _DATA_COUNT, _CODE, _DATA)
-    )
-}
-"""The required position of each known section. The data count section comes before the code section."""
+_CUSTOM: Final = 0
+RESERVED_PREFIX: Final = "edgora:"
+"""The `wasi` runtime adds exports with such names to a module."""
+
+
+class Section(IntEnum):
+    """The ids of the sections, in the order in which a module has them."""
+
+    TYPE = 1
+    IMPORT = 2
+    FUNCTION = 3
+    TABLE = 4
+    MEMORY = 5
+    TAG = 13
+    GLOBAL = 6
+    EXPORT = 7
+    START = 8
+    ELEMENT = 9
+    DATA_COUNT = 12
+    CODE = 10
+    DATA = 11
+
+
+_SECTION_ORDER: Final = {kind.value: position for position, kind in enumerate(Section)}
 
 _EXTERNAL_KINDS: Final = ("func", "table", "memory", "global", "tag")
 """What an import or export is, by the byte that encodes it."""
 _FUNCTION_TYPE: Final = 0x60
 """The byte with which a function type begins."""
 _VALUE_TYPES: Final = {0x7F: "i32", 0x7E: "i64", 0x7D: "f32", 0x7C: "f64", 0x7B: "v128", 0x70: "funcref"}
+_EXCEPTION_REFERENCE: Final = 0x69
 
 _MAX_ENTRIES: Final = 200_000
 """The most entries in all parsed sections together. The limit keeps parsing fast."""
@@ -99,7 +118,7 @@ def module_digest(wasm: bytes) -> ModuleDigest:
     return ModuleDigest(keccak(wasm))
 
 
-class _Reader:
+class Reader:
     """A cursor over a range of the binary. Reading past the end raises BadModule."""
 
     __slots__ = ("end", "octets", "offset")
@@ -141,6 +160,8 @@ class _Reader:
 
     def value_type(self) -> str:
         octet = self.octet()
+        if octet == _EXCEPTION_REFERENCE:  # the classic engine refuses it
+            return "exnref"
         if octet not in _VALUE_TYPES:
             raise BadModule(f"value type 0x{octet:02x} is not supported; numbers, v128 and funcref are")
         return _VALUE_TYPES[octet]
@@ -156,11 +177,11 @@ class _Reader:
         return minimum
 
 
-def _sections(wasm: bytes) -> Iterator[tuple[int, _Reader]]:
+def sections(wasm: bytes) -> Iterator[tuple[Section, Reader]]:
     """Yield the id of each section but the custom ones, and a reader of its content."""
     if wasm[: len(_MAGIC)] != _MAGIC:
         raise BadModule("not a WebAssembly 1.0 binary: text and components are not supported")
-    reader = _Reader(wasm, len(_MAGIC), len(wasm))
+    reader = Reader(wasm, len(_MAGIC), len(wasm))
     last_position = -1
     while reader.offset < reader.end:
         kind, size = reader.octet(), reader.u32()
@@ -174,7 +195,7 @@ def _sections(wasm: bytes) -> Iterator[tuple[int, _Reader]]:
         if position <= last_position:
             raise BadModule("the module's sections are out of order or duplicated")
         last_position = position
-        yield kind, _Reader(wasm, start, start + size)
+        yield Section(kind), Reader(wasm, start, start + size)
 
 
 class _Declarations:
@@ -191,32 +212,41 @@ class _Declarations:
         """The initial pages of each memory."""
         self.tables: list[int] = []
         """The initial elements of each table."""
-        self.has_start = False
+        self.has_start = self.has_tags = False
         self._entries = 0
-        for kind, reader in _sections(wasm):
-            if kind == _START:
+        for kind, reader in sections(wasm):
+            if kind is Section.START:
                 self.has_start = True
-            elif kind in {_TYPE, _IMPORT, _FUNCTION, _TABLE, _MEMORY, _EXPORT}:
+            elif kind is Section.TAG:
+                self.has_tags = True
+            elif kind in {
+                Section.TYPE,
+                Section.IMPORT,
+                Section.FUNCTION,
+                Section.TABLE,
+                Section.MEMORY,
+                Section.EXPORT,
+            }:
                 for _ in range(self._read_count(reader)):
                     self._read_entry(kind, reader)
                 if reader.offset != reader.end:
                     raise BadModule("a section of the module is longer than its entries")
 
-    def _read_count(self, reader: _Reader) -> int:
+    def _read_count(self, reader: Reader) -> int:
         count = reader.u32()
         self._entries += count
         if self._entries > _MAX_ENTRIES:
             raise BadModule(f"the module has over {_MAX_ENTRIES} types, imports, functions, tables and exports")
         return count
 
-    def _read_entry(self, kind: int, reader: _Reader) -> None:
-        if kind == _TYPE:
+    def _read_entry(self, kind: Section, reader: Reader) -> None:
+        if kind is Section.TYPE:
             if reader.octet() != _FUNCTION_TYPE:
                 raise BadModule("only function types are supported")
             parameters = tuple(reader.value_type() for _ in range(self._read_count(reader)))
             results = tuple(reader.value_type() for _ in range(self._read_count(reader)))
             self.types.append((parameters, results))
-        elif kind == _IMPORT:
+        elif kind is Section.IMPORT:
             module, name, external_kind = reader.name(), reader.name(), reader.octet()
             allowed = (module == WASI_NAMESPACE and name in WASI_FUNCTIONS) or (module, name) == ABORT_IMPORT
             is_function = external_kind == 0
@@ -227,13 +257,13 @@ class _Declarations:
                 )
             self.imports.append(f"{module}.{name}")
             self.functions.append(reader.u32())
-        elif kind == _FUNCTION:
+        elif kind is Section.FUNCTION:
             self.functions.append(reader.u32())
-        elif kind == _TABLE:
+        elif kind is Section.TABLE:
             if reader.value_type() != "funcref":
                 raise BadModule("only tables of functions are supported")
             self.tables.append(reader.limits("table"))
-        elif kind == _MEMORY:
+        elif kind is Section.MEMORY:
             self.memories.append(reader.limits("memory"))
         else:  # an export
             name, external_kind, index = reader.name(), reader.octet(), reader.u32()
@@ -252,7 +282,7 @@ class _Declarations:
 def strip_custom_sections(wasm: bytes) -> bytes:
     """Return the module without its custom sections, which hold debug data that no run needs. Raises BadModule."""
     output = bytearray(_MAGIC)
-    reader = _Reader(wasm, len(_MAGIC), len(wasm))
+    reader = Reader(wasm, len(_MAGIC), len(wasm))
     while reader.offset < reader.end:
         start = reader.offset
         kind = reader.octet()
@@ -262,16 +292,25 @@ def strip_custom_sections(wasm: bytes) -> bytes:
     return bytes(output)
 
 
-def inspect(wasm: bytes) -> ModuleInfo:
-    """Parse and check the module's declarations. Raises BadModule."""
-    if len(wasm) > MAX_MODULE:
-        raise BadModule(f"the module has {len(wasm)} octets; at most {MAX_MODULE} are allowed")
+def inspect(wasm: bytes, runtime: str = CLASSIC) -> ModuleInfo:
+    """Parse the module's declarations, and check them against the rules of a runtime. Raises BadModule."""
+    limits = RUNTIMES[runtime]
+    if len(wasm) > limits.module_bytes:
+        raise BadModule(
+            f"the module has {len(wasm)} octets; at most {limits.module_bytes} are allowed",
+            fix="build it without debug data, optimise it for size, or send its data as a file",
+        )
     declarations = _Declarations(wasm)
+    if runtime == CLASSIC and declarations.has_tags:
+        raise BadModule("the module uses exceptions, which only the runtime `wasi` offers")
+    if runtime != CLASSIC and any(name.startswith(RESERVED_PREFIX) for name in declarations.exports):
+        raise BadModule(f"the name of an export begins with {RESERVED_PREFIX!r}, which is reserved")
     if len(declarations.memories) != 1 or declarations.exports.get("memory") != ("memory", 0):
         raise BadModule('the module must have one memory and export it as "memory"')
-    if declarations.memories[0] > MAX_PAGES:
+    if declarations.memories[0] > limits.memory_pages:
         raise BadModule(
-            f"the module starts with {declarations.memories[0]} pages of memory; at most {MAX_PAGES} are allowed",
+            f"the module starts with {declarations.memories[0]} pages of memory; "
+            f"at most {limits.memory_pages} are allowed",
             fix="give the linker a smaller stack or smaller static arrays",
         )
     if len(declarations.tables) > MAX_TABLES or any(size > MAX_TABLE_ELEMENTS for size in declarations.tables):

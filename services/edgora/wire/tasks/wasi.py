@@ -1,8 +1,8 @@
-"""The WASI preview 1 functions that modules may import. `compute.wasi` implements them."""
+"""The WASI preview 1 functions that modules may import, and which of them the classic runtime implements."""
 
 from typing import Final
 
-__all__ = ["IMPLEMENTED_FUNCTIONS", "STUB_FUNCTIONS", "WASI_FUNCTIONS", "WASI_NAMESPACE"]
+__all__ = ["IMPLEMENTED_FUNCTIONS", "STUB_FUNCTIONS", "WASI_FUNCTIONS", "WASI_NAMESPACE", "WASI_PARAMETERS"]
 
 WASI_NAMESPACE: Final = "wasi_snapshot_preview1"
 
@@ -66,5 +66,10 @@ STUB_FUNCTIONS: Final = {
     "sock_shutdown": ("ii", _NOTCAPABLE),
 }
 """The stubs that only return a fixed errno, as (parameter types, errno)."""
-WASI_FUNCTIONS: Final = frozenset((*IMPLEMENTED_FUNCTIONS, *STUB_FUNCTIONS, "proc_exit"))
-"""The names of all WASI preview 1 functions."""
+WASI_PARAMETERS: Final = {
+    **IMPLEMENTED_FUNCTIONS,
+    **{name: parameters for name, (parameters, _) in STUB_FUNCTIONS.items()},
+    "proc_exit": "i",
+}
+"""The parameter types of all WASI preview 1 functions."""
+WASI_FUNCTIONS: Final = frozenset(WASI_PARAMETERS)

@@ -1,0 +1,20 @@
+"""Lets short runs and the node's own work go before long runs."""
+
+import contextlib
+import os
+import sys
+from typing import Final
+
+__all__ = ["LONG_RUN_MS", "lower_thread_priority"]
+
+LONG_RUN_MS: Final = 200
+"""The processor time after which a run counts as long."""
+_NICENESS: Final = 10
+"""Such a thread gets about a tenth of a processor that an ordinary one also wants."""
+
+
+def lower_thread_priority() -> None:
+    """Lower the calling thread's priority for the rest of its life. Only Linux has a priority for each thread."""
+    if sys.platform == "linux":
+        with contextlib.suppress(OSError):
+            os.nice(_NICENESS)

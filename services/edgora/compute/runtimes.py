@@ -1,0 +1,66 @@
+"""What the sandbox needs of a runtime, and the runtimes of this server.
+
+Another runtime needs its name and limits in `wire.tasks.runtimes`, a class with the methods of Runtime, and a line in
+each function here.
+"""
+
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Protocol
+
+from edgora.compute.engine import ENGINE
+from edgora.compute.limits import Limits, Progress, Readable, RunResult
+from edgora.compute.stop import Stop
+from edgora.wire.errors import Unavailable
+from edgora.wire.tasks.module import ModuleInfo
+from edgora.wire.tasks.runtimes import CLASSIC, WASI
+from edgora.wire.units import ModuleDigest
+
+__all__ = ["Runtime", "engine_ids", "open_runtime"]
+
+
+class Runtime(Protocol):
+    """Thread-safe. Its methods raise BadModule if no server can run the module, and Unavailable if this one cannot."""
+
+    def check(self, wasm: bytes) -> ModuleInfo:
+        """Validate a module without compiling it."""
+        ...
+
+    def knows(self, digest: ModuleDigest) -> bool:
+        """Whether the module is compiled, so that `wasm` may be None."""
+        ...
+
+    def prepare(self, digest: ModuleDigest, wasm: bytes | None, stop: Stop) -> object:
+        """Compile a module unless it is known."""
+        ...
+
+    def run(
+        self,
+        digest: ModuleDigest,
+        wasm: bytes | None,
+        plaintext: bytes,
+        files: Sequence[Readable],
+        limits: Limits,
+        stop: Stop,
+        progress: Progress,
+    ) -> RunResult:
+        """Prepare and run a module. The caller fills in `wall_ms`."""
+        ...
+
+
+def engine_ids() -> dict[str, str]:
+    """Return the id of the engine behind each runtime. Servers with the same id agree on every run."""
+    from edgora.compute.wasi_runtime.engine import engine_id
+
+    return {CLASSIC: ENGINE, WASI: engine_id()}
+
+
+def open_runtime(
+    name: str, folder: Path | None, folder_bytes: int, is_trusted: Callable[[ModuleDigest], bool]
+) -> Runtime:
+    """Create a runtime other than the classic one, which caches machine code in `folder`. Raises Unavailable."""
+    if name != WASI:
+        raise Unavailable(f"this server has no runtime {name!r}")
+    from edgora.compute.wasi_runtime.runtime import WasiRuntime  # a device that runs only kernels need not load it
+
+    return WasiRuntime(folder, folder_bytes, is_trusted)

@@ -1,0 +1,164 @@
+"""Rewrites a valid module so that the host controls its memory and its start.
+
+wasmtime's C API does not tell when it refuses a `memory.grow`, and the program often says no more than "exit 1". So
+each such instruction becomes a call of an added function, which compares the request with one global and records a
+refusal in another. The start function is exported instead of run, so that it can be metered and stopped like the rest.
+
+Everything is added at the end of its index space, so no index changes. The encodings are those of the WebAssembly core
+specification 3.0, chapter 5.
+"""
+
+import re
+from typing import Final
+
+from edgora.wire.tasks.module import RESERVED_PREFIX, Reader, Section, sections
+
+__all__ = ["ALLOWED_PAGES", "START", "THROWS", "WANTED_PAGES", "instrument"]
+
+ALLOWED_PAGES: Final = RESERVED_PREFIX + "allowed"
+"""An exported i64 global: the size up to which the memory may grow."""
+WANTED_PAGES: Final = RESERVED_PREFIX + "wanted"
+"""An exported i64 global: the size that the last refused request asked for, or 0."""
+START: Final = RESERVED_PREFIX + "start"
+THROWS: Final = RESERVED_PREFIX + "throws"
+"""An export that only modules with exceptions have."""
+
+_MEMORY_GROW: Final = 0x40
+_MAYBE_GROWS: Final = re.compile(rb"\x40\x80{0,4}\x00")
+"""`memory.grow 0`. Few functions contain these bytes, and only those are decoded."""
+_MUTABLE_I64: Final = b"\x7e\x01\x42\x00\x0b"
+_FUNCTION, _GLOBAL = b"\x00", b"\x03"  # kinds of export
+
+# How many LEB128 integers follow an opcode, where that is all that follows it.
+_INTEGERS: Final = {
+    **dict.fromkeys((0x08, 0x0C, 0x0D, 0x10, 0x12, *range(0x20, 0x27), 0x3F, 0x40, 0x41, 0x42, 0xD0, 0xD2), 1),
+    **dict.fromkeys((0x11, 0x13), 2),
+}
+_INTEGERS_AFTER_FC: Final = {8: 2, 9: 1, 10: 2, 11: 1, 12: 2, 13: 1, 14: 2, 15: 1, 16: 1, 17: 1}
+
+
+def instrument(wasm: bytes, imported_functions: int) -> bytes:
+    """Return the rewritten module, without custom sections. `wasm` must have passed `inspect` and `validate`."""
+    content = {kind: reader.take(reader.end - reader.offset) for kind, reader in sections(wasm)}
+
+    def append(kind: Section, *entries: bytes) -> int:
+        """Add entries to a section, and return how many it had."""
+        old = content.get(kind, b"\0")
+        reader = Reader(old, 0, len(old))
+        count = reader.u32()
+        content[kind] = b"".join((_leb(count + len(entries)), memoryview(old)[reader.offset :], *entries))
+        return count
+
+    grow_type = append(Section.TYPE, b"\x60\x01\x7f\x01\x7f")  # (i32) -> i32
+    grow = imported_functions + append(Section.FUNCTION, _leb(grow_type))
+    allowed = append(Section.GLOBAL, _MUTABLE_I64, _MUTABLE_I64)
+    append(Section.EXPORT, _export(ALLOWED_PAGES, _GLOBAL, allowed), _export(WANTED_PAGES, _GLOBAL, allowed + 1))
+    if start := content.pop(Section.START, None):
+        append(Section.EXPORT, _export(START, _FUNCTION, Reader(start, 0, len(start)).u32()))
+    if Section.TAG in content:
+        append(Section.EXPORT, _export(THROWS, _GLOBAL, allowed))
+    content[Section.CODE] = _redirect_grows(content.get(Section.CODE, b"\0"), call=b"\x10" + _leb(grow))
+    append(Section.CODE, _sized(_grow_body(allowed, wanted=allowed + 1)))
+    return wasm[:8] + b"".join(bytes([kind]) + _sized(content[kind]) for kind in Section if kind in content)
+
+
+def _grow_body(allowed: int, wanted: int) -> bytes:
+    return b"".join(
+        (
+            b"\x01\x01\x7e",  # (local $pages i64)
+            b"\x3f\x00\xad\x20\x00\xad\x7c\x22\x01",  # $pages = memory.size + the parameter
+            b"\x23" + _leb(allowed) + b"\x56\x04\x40",  # if $pages > $allowed
+            b"\x20\x01\x24" + _leb(wanted) + b"\x41\x7f\x0f\x0b",  # then $wanted = $pages; return -1
+            b"\x20\x00\x40\x00\x0b",  # memory.grow
+        )
+    )
+
+
+def _redirect_grows(code: bytes, call: bytes) -> bytes:
+    reader = Reader(code, 0, len(code))
+    count = reader.u32()
+    bodies = (reader.take(reader.u32()) for _ in range(count))
+    return _leb(count) + b"".join(
+        _sized(_replace(body, call) if _MAYBE_GROWS.search(body) else body) for body in bodies
+    )
+
+
+def _replace(body: bytes, call: bytes) -> bytes:
+    """Return a function's body with `call` in place of each `memory.grow`."""
+    reader = Reader(body, 0, len(body))
+    for _ in range(reader.u32()):  # groups of locals
+        reader.u32()
+        _skip_type(reader)
+    output, copied = bytearray(), 0
+    while (start := reader.offset) < reader.end:
+        opcode = reader.octet()
+        _skip_immediates(reader, opcode)
+        if opcode == _MEMORY_GROW:
+            output += body[copied:start] + call
+            copied = reader.offset
+    return bytes(output) + body[copied:]
+
+
+def _skip_immediates(reader: Reader, opcode: int) -> None:
+    if opcode in _INTEGERS:
+        _skip_integers(reader, _INTEGERS[opcode])
+    elif 0x28 <= opcode <= 0x3E:  # loads and stores
+        _skip_address(reader)
+    elif 0x02 <= opcode <= 0x04:  # block, loop, if
+        _skip_type(reader)
+    elif opcode in {0x43, 0x44}:  # f32.const, f64.const
+        reader.take(4 if opcode == 0x43 else 8)
+    elif opcode == 0x0E:  # br_table
+        _skip_integers(reader, reader.u32() + 1)
+    elif opcode == 0x1C:  # select with types
+        for _ in range(reader.u32()):
+            _skip_type(reader)
+    elif opcode == 0x1F:  # try_table; its clauses catch and catch_ref name a tag before the label
+        _skip_type(reader)
+        for _ in range(reader.u32()):
+            _skip_integers(reader, 2 if reader.octet() < 2 else 1)
+    elif opcode == 0xFC:
+        _skip_integers(reader, _INTEGERS_AFTER_FC.get(reader.u32(), 0))
+    elif opcode == 0xFD:
+        _skip_vector_immediates(reader, reader.u32())
+
+
+def _skip_vector_immediates(reader: Reader, opcode: int) -> None:
+    if opcode <= 11 or 84 <= opcode <= 93:
+        _skip_address(reader)
+    if opcode in {12, 13}:  # v128.const, i8x16.shuffle
+        reader.take(16)
+    elif 21 <= opcode <= 34 or 84 <= opcode <= 91:  # a lane
+        reader.take(1)
+
+
+def _skip_address(reader: Reader) -> None:
+    names_memory = reader.u32() & 0x40
+    _skip_integers(reader, 2 if names_memory else 1)
+
+
+def _skip_type(reader: Reader) -> None:
+    is_reference = reader.octets[reader.offset] in {0x63, 0x64}  # (ref null T) and (ref T)
+    _skip_integers(reader, 2 if is_reference else 1)
+
+
+def _skip_integers(reader: Reader, count: int) -> None:
+    while count:
+        count -= reader.octet() < 0x80
+
+
+def _export(name: str, kind: bytes, index: int) -> bytes:
+    return _sized(name.encode()) + kind + _leb(index)
+
+
+def _sized(content: bytes) -> bytes:
+    return _leb(len(content)) + content
+
+
+def _leb(value: int) -> bytes:
+    output = bytearray()
+    while value >= 0x80:
+        output.append(value & 0x7F | 0x80)
+        value >>= 7
+    output.append(value)
+    return bytes(output)
