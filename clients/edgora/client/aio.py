@@ -4,7 +4,7 @@ A flow is a generator that yields steps, such as "send this request", and is sen
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from types import TracebackType
 from typing import Any, Concatenate, ParamSpec, Self, TypeVar
 
@@ -15,7 +15,19 @@ from edgora.client.account import exits, funding, orders, session
 from edgora.client.account.orders import Order
 from edgora.client.account.session import Session
 from edgora.client.network.hedging import RaceSchedule
-from edgora.client.network.steps import AcquireMutex, Flow, Http, NextEvent, OpenLock, Pause, Race, Reply, Unreachable
+from edgora.client.network.steps import (
+    AcquireMutex,
+    Flow,
+    Http,
+    NextEvent,
+    OpenLock,
+    Pause,
+    Race,
+    Reply,
+    Together,
+    Unreachable,
+    Work,
+)
 from edgora.client.shell import Shell, copy_signature, node_urls, now_ms, request_arguments
 from edgora.client.tasks import flow
 from edgora.client.tasks.flow import Delivery
@@ -112,6 +124,10 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
                             events = None
                     case Pause(ms):
                         await asyncio.sleep(ms / 1000)
+                    case Work(call):
+                        answer = await asyncio.to_thread(call)
+                    case Together(flows):
+                        answer = await self._together(flows)
                     case AcquireMutex():
                         holds_mutex = await self._signing_mutex.acquire()
                     case OpenLock():  # locks money on the chain for one task
@@ -124,6 +140,15 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
                 self._signing_mutex.release()
             if events is not None:
                 await events.close()
+
+    async def _together(self, flows: Sequence[Flow[T]]) -> list[T]:
+        tasks = [asyncio.create_task(self._run(steps)) for steps in flows]
+        try:
+            return await asyncio.gather(*tasks)
+        finally:
+            for task in tasks:
+                task.cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _race(self, race: Race) -> Mapping[int, Reply | Unreachable | None]:
         schedule = RaceSchedule(race, now_ms())

@@ -11,11 +11,13 @@ import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache
+from pathlib import Path
 from typing import Any, Generic, TypeVar, get_args
 
 import httpx2
 
 from edgora.client.account.session import Session
+from edgora.client.keys.file_memory import FileMemory
 from edgora.client.keys.trust import unhex
 from edgora.client.keys.wallet import Wallet
 from edgora.client.network.steps import (
@@ -30,7 +32,7 @@ from edgora.client.network.steps import (
     UnixTime,
     WriteJournal,
 )
-from edgora.client.tasks.journal import MemoryJournal
+from edgora.client.tasks.journal import Journal, MemoryJournal
 from edgora.wire.errors import Refused, Unavailable
 
 __all__ = ["Shell", "copy_signature", "node_urls", "now_ms", "request_arguments"]
@@ -97,6 +99,7 @@ class Shell(Generic[HttpClient, Mutex, LockResult]):
             pinned=pinned,
             inside=inside,
             reports_progress=on_progress is not None,
+            files=FileMemory(Path(f"{journal.path}.files") if isinstance(journal, Journal) else None),
         )
         self.journal = journal or MemoryJournal()
         self._on_progress = on_progress

@@ -6,7 +6,8 @@ A flow is a generator that yields steps, such as "send this request", and is sen
 
 import threading
 import time
-from collections.abc import Callable, Generator, Mapping
+from collections.abc import Callable, Generator, Mapping, Sequence
+from concurrent.futures import Future
 from itertools import takewhile
 from queue import Empty, SimpleQueue
 from types import TracebackType
@@ -19,7 +20,19 @@ from edgora.client.account import exits, funding, orders, session
 from edgora.client.account.orders import Order
 from edgora.client.account.session import Session
 from edgora.client.network.hedging import RaceSchedule
-from edgora.client.network.steps import AcquireMutex, Flow, Http, NextEvent, OpenLock, Pause, Race, Reply, Unreachable
+from edgora.client.network.steps import (
+    AcquireMutex,
+    Flow,
+    Http,
+    NextEvent,
+    OpenLock,
+    Pause,
+    Race,
+    Reply,
+    Together,
+    Unreachable,
+    Work,
+)
 from edgora.client.shell import Shell, copy_signature, now_ms, request_arguments
 from edgora.client.tasks import flow
 from edgora.client.tasks.flow import Delivery
@@ -110,6 +123,10 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
                             events = None
                     case Pause(ms):
                         time.sleep(ms / 1000)
+                    case Work(call):
+                        answer = call()
+                    case Together(flows):
+                        answer = self._together(flows)
                     case AcquireMutex():
                         holds_mutex = self._signing_mutex.acquire()
                     case OpenLock():  # locks money on the contract; unrelated to the mutex
@@ -122,6 +139,22 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
                 self._signing_mutex.release()
             if events is not None:
                 events.close()
+
+    def _together(self, flows: Sequence[Flow[T]]) -> list[T]:
+        """The threads are daemons, unlike those of a pool, so that Ctrl-C does not wait for a slow request."""
+        if len(flows) == 1:
+            return [self._run(flows[0])]
+        results = [Future[T]() for _ in flows]
+
+        def run(steps: Flow[T], result: Future[T]) -> None:
+            try:
+                result.set_result(self._run(steps))
+            except Exception as error:
+                result.set_exception(error)
+
+        for pair in zip(flows, results, strict=True):
+            threading.Thread(target=run, args=pair, name="edgora flow", daemon=True).start()
+        return [result.result() for result in results]
 
     def _race(self, race: Race) -> Mapping[int, Reply | Unreachable | None]:
         """Send hedged requests, each in its own thread, and return the answers by request index.

@@ -9,24 +9,43 @@ task) keeps the secret and can open the result without help.
 
 The key is also wrapped for the UE's RSA key, as in every envelope. The first release (398c6e2) needs that: its clients
 open results with the RSA key, and its servers seal with a random key.
+
+A large output is sealed as a file under the same key, and its envelope is only a reference to that file (protocol.md 3).
 """
 
 import hmac
 from io import BytesIO
+from typing import NamedTuple
 
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
+from edgora.crypto.files import SealedBytes
 from edgora.crypto.keys import SealingKey, SealingPublicKey
-from edgora.crypto.seal import ContentKey, Context, Envelope, open_sealed, open_with_key, seal
+from edgora.crypto.seal import ContentKey, Context, Envelope, Recipient, SealError, open_sealed, open_with_key, seal
 from edgora.crypto.sign import SigningKey
 from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.market.transactions import Computed, HeldPart
 
-__all__ = ["open_result", "proof_of_run", "result_secret", "run_key", "seal_result"]
+__all__ = [
+    "SealedOutput",
+    "is_reference",
+    "open_result",
+    "proof_of_run",
+    "referenced_file",
+    "result_key",
+    "result_secret",
+    "run_key",
+    "seal_output",
+    "seal_result",
+    "travels_as_file",
+]
 
 _KEY_OCTETS = 32
 _IV_OCTETS = 12
+_REFERENCE_IV, _REFERENCE_TAG = b"edgora file\0", bytes(16)
+_MAX_INLINE_BYTES = 256 * 1024
+"""Up to here an output travels in its envelope, which saves two requests. Beyond it, the links' queues would suffer."""
 
 
 def result_secret(input_key: ContentKey) -> bytes:
@@ -60,6 +79,52 @@ def seal_result(
     entropy = BytesIO(_derive_key_iv(secret, offer_id, result_digest)).read  # `seal` takes the key from it, then the iv
     envelope, _ = seal(output, [owner], context, entropy)
     return envelope
+
+
+class SealedOutput(NamedTuple):
+    envelope: Envelope
+    file: SealedBytes | None
+    """The output, if the envelope is a reference."""
+
+
+def travels_as_file(runtime: str, output_bytes: int) -> bool:
+    """Outputs of the classic runtime never do, because released clients could not fetch them."""
+    return bool(runtime) and output_bytes > _MAX_INLINE_BYTES
+
+
+def seal_output(
+    output: bytes,
+    result_digest: bytes,
+    secret: bytes,
+    offer_id: bytes,
+    owner: SealingPublicKey,
+    context: Context,
+    *,
+    as_file: bool,
+) -> SealedOutput:
+    """As `seal_result`, or as a file and a reference to it. All servers must agree on `as_file`: see `travels_as_file`."""
+    if not as_file:
+        return SealedOutput(seal_result(output, result_digest, secret, offer_id, owner, context), None)
+    key = result_key(secret, offer_id, result_digest)
+    file = SealedBytes(output, key)
+    reference = file.manifest.id + len(output).to_bytes(8, "big")
+    recipient = Recipient(owner.digest, owner.wrap(key))
+    return SealedOutput(Envelope(context.aad(), _REFERENCE_IV, reference, _REFERENCE_TAG, (recipient,)), file)
+
+
+def result_key(secret: bytes, offer_id: bytes, result_digest: bytes) -> bytes:
+    return _derive_key_iv(secret, offer_id, result_digest)[:_KEY_OCTETS]
+
+
+def is_reference(envelope: Envelope) -> bool:
+    return envelope.iv == _REFERENCE_IV
+
+
+def referenced_file(envelope: Envelope) -> tuple[bytes, int]:
+    """Return the id and the size of the file that a reference names. Raises SealError."""
+    if not is_reference(envelope) or len(envelope.ciphertext) != 32 + 8:
+        raise SealError("the envelope is not a reference to a file")
+    return envelope.ciphertext[:32], int.from_bytes(envelope.ciphertext[32:], "big")
 
 
 def open_result(

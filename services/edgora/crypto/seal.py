@@ -24,6 +24,7 @@ import binascii
 import hmac
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from hashlib import sha256
 from typing import Annotated, Final
 
 import msgspec
@@ -60,13 +61,14 @@ __all__ = [
     "reseal_with_key",
     "resolve_content_key",
     "result_digest",
+    "salted_digest",
     "seal",
     "unwrap",
     "wrapped_key_for",
 ]
 
 MAX_SEALED_OCTETS: Final = 16 * 1024 * 1024
-"""The maximum size of an input or a result, in bytes."""
+"""The most bytes in an envelope. A larger result travels as a file (`crypto.results`)."""
 
 MAX_RECIPIENTS: Final = 64
 
@@ -74,6 +76,8 @@ Entropy = Callable[[int], bytes]
 """A function that returns the given number of random bytes, like `secrets.token_bytes`."""
 
 _PROTECTED: Final = base64.urlsafe_b64encode(b'{"enc":"A256GCM"}').rstrip(b"=")
+_PREHASHED: Final = 0x8000
+"""Marks the code in a digest over the hash of an output, so that this hash does not pass for an output."""
 _ALG: Final = "RSA-OAEP-256"
 _KEY_OCTETS = 32
 _IV_OCTETS = 12
@@ -376,7 +380,14 @@ def _shared_key_id(octets: bytes) -> Digest:
 
 def result_digest(input_key: ContentKey, code: int, output: bytes) -> Digest:
     """Return the salted digest of a result, which the executor and the auditors file on the ledger."""
-    return keccak(input_key.result_salt + code.to_bytes(2, "big") + output)
+    return salted_digest(input_key.result_salt, code, output)
+
+
+def salted_digest(salt: bytes, code: int, output: bytes) -> Digest:
+    """As `result_digest`, for whoever has only the salt."""
+    if len(output) > MAX_SEALED_OCTETS:  # keccak would hold the GIL for up to a second, and need a copy of the output
+        return keccak(salt + (code | _PREHASHED).to_bytes(2, "big") + sha256(output).digest())
+    return keccak(salt + code.to_bytes(2, "big") + output)
 
 
 def _wrap(key: ContentKey, recipient: SealingPublicKey) -> Recipient:

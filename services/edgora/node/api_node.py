@@ -224,6 +224,7 @@ class ApiNode:
         self._streams.close()
         await self._background.stop()
         await self._ports.runner.close()
+        await self._data.files.close()
         self._journal.close()
         self._blobs.close()
         self.follower.archive.close()

@@ -37,6 +37,10 @@ class Blobs(Protocol):
 
     def get(self, area: StorageArea, key: bytes) -> bytes | None: ...
 
+    def read(self, area: StorageArea, key: bytes, offset: int, count: int) -> bytes | None:
+        """Return up to `count` bytes of a blob; None if it does not exist."""
+        ...
+
     def has(self, area: StorageArea, key: bytes) -> bool: ...
 
     def size_of(self, area: StorageArea, key: bytes) -> int | None:

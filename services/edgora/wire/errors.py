@@ -11,6 +11,7 @@ EdgoraError
 |   |-- TooMany          a rate or pool limit; retry_after_s says when to retry
 |   `-- RuleRefused      the ledger executed the transaction and refused it; carries the receipt's code
 |-- Unavailable      this node cannot serve the request now, but another node may; 503
+|   |-- NoSpace          its disk, or its quota for files, is full; 507
 |   `-- Unknown          a timeout left the outcome unknown; send the identical bytes again; 504
 `-- Broken           an internal failure (diverged state, failed fsync, corrupt file); the process stops
 
@@ -26,6 +27,7 @@ __all__ = [
     "Conflict",
     "EdgoraError",
     "Forbidden",
+    "NoSpace",
     "NotFound",
     "Refused",
     "RuleRefused",
@@ -115,6 +117,11 @@ class RuleRefused(Refused):
 class Unavailable(EdgoraError):
     code = "unavailable"
     status = 503
+
+
+class NoSpace(Unavailable):
+    code = "no_space"
+    status = 507
 
 
 class Unknown(Unavailable):

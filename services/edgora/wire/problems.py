@@ -9,6 +9,7 @@ from edgora.wire.errors import (
     Conflict,
     EdgoraError,
     Forbidden,
+    NoSpace,
     NotFound,
     Refused,
     RuleRefused,
@@ -23,7 +24,7 @@ from edgora.wire.rest import Problem
 __all__ = ["error_from_problem", "error_from_response", "problem_from_error"]
 
 _ERROR_CLASSES: dict[str, type[EdgoraError]] = {
-    kind.code: kind for kind in (WireError, BadSignature, Forbidden, TooLarge, NotFound, Conflict, Unknown)
+    kind.code: kind for kind in (WireError, BadSignature, Forbidden, TooLarge, NotFound, Conflict, NoSpace, Unknown)
 }
 """Error classes by code. `error_from_problem` handles the remaining codes itself."""
 

@@ -9,8 +9,9 @@ A `Flow` is a generator that yields steps for the client to perform (see `steps`
 from collections.abc import Callable, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
+from edgora.client.keys.file_memory import FileMemory
 from edgora.client.keys.trust import Untrusted, hex0x
 from edgora.client.keys.wallet import Wallet
 from edgora.client.network.nodes import (
@@ -80,6 +81,8 @@ class Session(Nodes):
     listing: Listing | None = None
     stored_modules: set[tuple[str, str]] = field(default_factory=set)
     """The modules that servers are known to hold, as pairs of server URL and module digest."""
+    files: FileMemory = field(default_factory=FileMemory)
+    """The keys and ids of the files that were uploaded, and which nodes have them."""
     max_owed_wei: int = 0
     """The most that the account can have spent and reserved. A node that claims more may lie, so we fetch a proof.
 
@@ -87,6 +90,8 @@ class Session(Nodes):
     """
     sealed_inputs: dict[bytes, tuple[Offer, Envelope, ContentKey]] = field(default_factory=dict)
     """Sealed inputs by task, oldest first, in case the server that got one fails to forward it (`client.tasks.inputs`)."""
+    task_files: dict[bytes, Sequence[Any]] = field(default_factory=dict)
+    """The `LocalFile`s of the tasks in `sealed_inputs`, for the same case."""
     direct_uploads: set[tuple[str, int]] = field(default_factory=set)
     """The pairs of task and executor (the server that computes it) for which we uploaded the input directly."""
     last_accepted_ms: int = 0
@@ -97,6 +102,7 @@ class Session(Nodes):
         self.listing = None
         self.last_accepted_ms = 0
         self.stored_modules.clear()
+        self.files.confirmed.clear()
         self.responsive.clear()
 
     def is_cache_fresh(self, now_ms: int) -> bool:

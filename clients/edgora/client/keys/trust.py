@@ -13,6 +13,7 @@ from typing import Any, Protocol, TypeVar
 
 import msgspec
 
+from edgora.crypto import seal
 from edgora.crypto.keys import SealingPublicKey, parse_public_key
 from edgora.crypto.proof import (
     check_handover,
@@ -27,7 +28,6 @@ from edgora.wire.consortium.genesis import Genesis, GenesisServer
 from edgora.wire.consortium.key_document import ServerMetadata
 from edgora.wire.encoding.codec import decode
 from edgora.wire.encoding.eip712 import Domain
-from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import BadSignature, Refused, WireError
 from edgora.wire.ledger.blocks import Certificate, Kind, ReceiptProof, TxProof
 from edgora.wire.ledger.members import Handover
@@ -278,7 +278,7 @@ def salted_digest(salt: bytes, code: ResultCode, output: bytes) -> bytes:
 
     The salt keeps readers of the ledger from finding a short output by guessing.
     """
-    return keccak(salt + code.to_bytes(2, "big") + output)
+    return seal.salted_digest(salt, int(code), output)
 
 
 def _raise_on_failure(proof_kind: str, failure: str | None) -> None:

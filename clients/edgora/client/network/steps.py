@@ -7,7 +7,7 @@ A client only performs the steps. It answers a failed request with `Unreachable`
 another node.
 """
 
-from collections.abc import Generator, Mapping, Sequence
+from collections.abc import Callable, Generator, Mapping, Sequence
 from typing import Any, Literal, NamedTuple, TypeVar
 
 from edgora.wire.rest import Event
@@ -27,8 +27,10 @@ __all__ = [
     "Reply",
     "Step",
     "Tell",
+    "Together",
     "UnixTime",
     "Unreachable",
+    "Work",
     "WriteJournal",
 ]
 
@@ -134,6 +136,24 @@ class OpenLock(NamedTuple):
     """When the lock ends, in Unix seconds."""
 
 
+class Work(NamedTuple):
+    """Do something that blocks, such as reading or sealing a chunk, off the event loop. Answer: what `call` returns.
+
+    An exception ends the flow, and reaches the client's caller.
+    """
+
+    call: Callable[[], Any]
+
+
+class Together(NamedTuple):
+    """Run several flows at once. Answer: the list of their results. An exception in one ends the flow, as for `Work`.
+
+    The blocking client runs them in threads, so they must not change what they share.
+    """
+
+    flows: Sequence[Generator[Any, Any, Any]]
+
+
 class Tell(NamedTuple):
     """Report progress to the user, as a stage and one sentence. Answer: None."""
 
@@ -168,6 +188,8 @@ Step = (
     | ReadJournal
     | AcquireMutex
     | OpenLock
+    | Work
+    | Together
     | Tell
     | Done
 )

@@ -4,10 +4,13 @@ The source is the server that the UE uploads to. The executor is the server that
 generator that yields its I/O steps for the caller to perform.
 """
 
+from collections.abc import Sequence
+
 import msgspec
 
 from edgora.client.account.orders import server_url
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
+from edgora.client.files import LocalFile, upload_files
 from edgora.client.keys.trust import hex0x, offer_body, unhex
 from edgora.client.network.nodes import ask, decode_reply
 from edgora.client.network.steps import Flow, Tell
@@ -37,17 +40,23 @@ def upload_input(
     return decode_reply(reply, rest.StoredInput)
 
 
-def cache_input(session: Session, offer: Offer, envelope: Envelope, key: ContentKey) -> None:
+def cache_input(
+    session: Session, offer: Offer, envelope: Envelope, key: ContentKey, files: Sequence[LocalFile] = ()
+) -> None:
     """Cache a task's sealed input for `upload_to_executor`, and evict the oldest inputs if the cache is full."""
     trust, _ = session.known()
     session.sealed_inputs[offer.digest(trust.market)] = (offer, envelope, key)
     while sum(cached.input_octets for cached, _, _ in session.sealed_inputs.values()) > _MAX_CACHED_OCTETS:
         oldest_task = next(iter(session.sealed_inputs))
         del session.sealed_inputs[oldest_task]
+    if files:
+        session.task_files[offer.digest(trust.market)] = files
+    for task in session.task_files.keys() - session.sealed_inputs.keys():
+        session.task_files.pop(task, None)
 
 
 def upload_to_executor(session: Session, state: rest.Task) -> Flow[None]:
-    """Upload the input directly to the executor, if an earlier executor could not get it from the source.
+    """Upload the input and the files directly to the executor, if an earlier executor could not get them.
 
     Success and failure are both reported as progress, in the stage "brought". A failure is not raised.
     """
@@ -64,10 +73,16 @@ def upload_to_executor(session: Session, state: rest.Task) -> Flow[None]:
             url = server_url(session, server)
             if server.id == executor and url is not None:
                 sealed = reseal_with_key(envelope, key, trust.server_key(server))
-                yield from upload_input(session, offer, sealed, url, timeout_ms=60_000, once=True)
+                # An executor waits for files that are arriving, but not for its input. The source has that already.
+                files = session.task_files.get(unhex(state.id), ())
+                if not files or executor != offer.source:
+                    yield from upload_input(session, offer, sealed, url, timeout_ms=60_000, once=True)
+                session.files.confirmed.clear()
+                yield from upload_files(session, files, url)
                 session.direct_uploads.add((state.id, executor))
                 yield Tell(
-                    "brought", f"server {offer.source} forwarded no input; sent it directly to server {server.id}"
+                    "brought",
+                    f"server {offer.source} forwarded {'no input or not all files' if files else 'no input'}; sent it directly to server {server.id}",
                 )
     except EdgoraError as error:
         yield Tell("brought", f"server {executor} did not take the input from here: {error.detail}")

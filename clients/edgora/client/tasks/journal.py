@@ -51,6 +51,7 @@ class Journal(MemoryJournal):
 
     def __init__(self, path: Path) -> None:
         super().__init__()
+        self.path = path
         try:
             path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
             self._fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o600)

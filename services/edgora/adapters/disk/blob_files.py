@@ -102,6 +102,15 @@ class BlobFiles:
         except FileNotFoundError:
             return None
 
+    def read(self, area: StorageArea, key: bytes, offset: int, count: int) -> bytes | None:
+        try:
+            with self._path(area, key).open("rb") as file:
+                file.seek(offset)
+                return file.read(count)
+        except FileNotFoundError:
+            row = self.get(area, key)
+            return None if row is None else row[offset : offset + count]
+
     def has(self, area: StorageArea, key: bytes) -> bool:
         return self.size_of(area, key) is not None
 

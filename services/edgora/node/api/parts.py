@@ -9,7 +9,7 @@ from edgora.node.api.app import build_app, prepare_schemas
 from edgora.node.api.middleware.ingress import RateLimits
 from edgora.node.api.middleware.uploaders import UploadAuthenticator
 from edgora.node.api.routes import bulk as bulk_routes
-from edgora.node.api.routes import events, ledger, market, operations, tasks, tx
+from edgora.node.api.routes import events, files, ledger, market, operations, tasks, tx
 from edgora.node.api.routes import work as work_routes
 from edgora.node.chain.parts import ChainParts
 from edgora.node.data.parts import DataParts
@@ -39,6 +39,7 @@ def create_app(
     prepare_schemas()
     routers = (
         bulk_routes.router(member, services.deliveries, data.bulk, runner, services.uploads),
+        files.router(data.files.kept),
         tasks.router(
             member,
             services.submissions,

@@ -1,1 +1,1 @@
-"""Modules, inputs and results: uploaded, stored within quotas, exchanged with other servers, delivered."""
+"""Modules, files, inputs and results: uploaded, stored within quotas, exchanged with other servers, delivered."""

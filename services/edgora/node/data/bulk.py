@@ -1,4 +1,4 @@
-"""Access to bulk data (modules, sealed inputs and sealed results), stored locally or fetched from other servers.
+"""Access to bulk data (modules, files, sealed inputs and results), stored locally or fetched from other servers.
 
 Sealed means encrypted for its recipients. Data from another server is verified against a digest on the ledger, and then
 cached in the local store. If the quota is full (TooMany), the data is returned without being cached.
@@ -10,17 +10,20 @@ from collections.abc import Callable, Sequence
 from itertools import islice
 from typing import TypeVar
 
+from edgora.crypto.files import SealedBytes
 from edgora.crypto.seal import Envelope
+from edgora.node.data.file_reader import HeldFiles
 from edgora.node.data.peers import Peers
 from edgora.node.data.quota import Owner
 from edgora.node.data.records import InputRecord, ResultRecord
 from edgora.node.data.storage import Storage
-from edgora.node.limits.threads import MAX_INLINE_OCTETS
+from edgora.node.data.task_files import TaskFiles
+from edgora.node.limits.threads import MAX_INLINE_OCTETS, to_thread_if_large
 from edgora.node.view.member import Member
 from edgora.ports.blobs import StorageArea
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import TooMany, Unavailable, WireError
-from edgora.wire.market.transactions import HeldPart, Offer
+from edgora.wire.market.transactions import MAX_MODULE, HeldPart, Offer
 from edgora.wire.tasks.peer import Kept
 
 __all__ = ["Bulk"]
@@ -29,6 +32,10 @@ T = TypeVar("T")
 
 HOLD_PATIENCE_S = 1.0
 """If no server confirms its copy of a result within this time, one more server is asked."""
+HOLD_BYTES_PER_S = 32 * 2**20
+"""A result that travels as a file adds to that patience, at this rate."""
+MAX_LINK_MODULE = 256 * 1024
+"""A larger module is fetched over HTTP, so that it does not pass through the consensus process."""
 RETRY_S = 0.5
 """The maximum delay before `Bulk.replicate_result` retries when too few servers hold a result."""
 MAX_LARGE_READS = 2
@@ -38,11 +45,23 @@ MAX_LARGE_READS = 2
 class Bulk:
     """Reads, fetches and stores bulk data."""
 
-    def __init__(self, member: Member, storage: Storage, peers: Peers) -> None:
-        self._member, self._storage, self._peers = member, storage, peers
+    def __init__(self, member: Member, storage: Storage, peers: Peers, files: TaskFiles | None = None) -> None:
+        self._member, self._storage, self._peers, self._files = member, storage, peers, files
         self._large_reads = asyncio.Semaphore(MAX_LARGE_READS)
         self._fetching: dict[tuple[bytes, bytes], asyncio.Future[tuple[Envelope, int]]] = {}
         """Pending fetches of results, by (offer id, cipher digest). Concurrent requests share one fetch."""
+
+    @property
+    def files(self) -> TaskFiles:
+        if self._files is None:
+            raise Unavailable("this node keeps no files")
+        return self._files
+
+    def files_of(
+        self, offer: Offer, servers: Sequence[int], on_progress: Callable[[int, int], None] | None = None
+    ) -> contextlib.AbstractAsyncContextManager[HeldFiles]:
+        """See `TaskFiles.of_offer`."""
+        return self.files.of_offer(offer, servers, on_progress)
 
     async def get(self, area: StorageArea, key: bytes) -> bytes | None:
         """Return a blob from the local store, or None. No other server is asked."""
@@ -55,6 +74,15 @@ class Bulk:
             return blobs.get(area, key)
         async with self._large_reads:
             return await asyncio.to_thread(blobs.get, area, key)
+
+    async def module_part(self, digest: bytes, offset: int, count: int) -> tuple[int, bytes] | None:
+        """Return a local module's size and up to `count` of its bytes, without reading the rest. None if it is not here."""
+        size = self.size_of(StorageArea.MODULES, digest)
+        if size is None:
+            return None
+        offset, count = min(offset, size), min(count, size)
+        part = await to_thread_if_large(count, self._storage.blobs.read, StorageArea.MODULES, digest, offset, count)
+        return None if part is None else (size, part)
 
     async def put(self, area: StorageArea, key: bytes, data: bytes, *, durable: bool = True) -> None:
         """Store a blob. `durable=False` skips the fsync, for data that other servers also hold."""
@@ -86,14 +114,25 @@ class Bulk:
             self._storage.claim(area, key, owner)
         return is_new
 
-    async def fetch_module(self, digest: bytes, servers: Sequence[int]) -> bytes:
-        """Return a module from the local store, or else from the first of `servers` that has it. Raises Unavailable."""
+    async def fetch_module(self, digest: bytes, servers: Sequence[int], size: int = 0) -> bytes:
+        """Return a module from the local store, or else from the first of `servers` that has it. Raises Unavailable.
+
+        `size` is what the offer states, or 0 if it states none.
+        """
         local = await self.get(StorageArea.MODULES, digest)
         if local is not None:
             return local
-        wasm = await self._peers.first_of(
-            self._other_servers(servers), lambda server: self._peers.module(server, digest)
-        )
+
+        async def fetch_from(server: int) -> bytes:
+            if size > MAX_LINK_MODULE:
+                try:
+                    return await self.files.downloads.module(server, digest, size)
+                except Unavailable:
+                    if size > MAX_MODULE:  # below it, the links still serve where servers cannot reach each other's API
+                        raise
+            return await self._peers.module(server, digest)
+
+        wasm = await self._peers.first_of(self._other_servers(servers), fetch_from)
         with contextlib.suppress(TooMany):
             await self.put(StorageArea.MODULES, digest, wasm)
         return wasm
@@ -165,18 +204,23 @@ class Bulk:
     # ---- copies of a result at other servers
 
     async def replicate_result(
-        self, result: ResultRecord, on_progress: Callable[[int, int], None]
+        self, result: ResultRecord, on_progress: Callable[[int, int], None], file: SealedBytes | None = None
     ) -> tuple[HeldPart, ...]:
         """Store a result locally and replicate it to f+1 other servers. Return their signed confirmations.
 
         At most f servers are faulty, so at least one holder is honest. `on_progress` is called with the number of
         servers that hold the result and the number needed. The method retries until it succeeds or is cancelled.
+        `file` is the output if the envelope only refers to it. Raises NoSpace or TooMany if there is no room here.
         """
+        patience_s = HOLD_PATIENCE_S
+        if file is not None:
+            await self.files.store_result(result.offer_id, file)
+            patience_s += file.manifest.size / HOLD_BYTES_PER_S
         await self.put(StorageArea.RESULTS, result.offer_id, encode(result), durable=False)
         needed = self._member.market.execution.f + 1
         confirmations: dict[int, HeldPart] = {}
         while True:
-            await self._request_holds(result, confirmations, needed, on_progress)
+            await self._request_holds(result, confirmations, needed, on_progress, patience_s)
             if len(confirmations) >= needed:
                 return tuple(confirmations[server] for server in sorted(confirmations))
             await self._member.wait_for_block(RETRY_S)
@@ -187,6 +231,7 @@ class Bulk:
         confirmations: dict[int, HeldPart],
         needed: int,
         on_progress: Callable[[int, int], None],
+        patience_s: float,
     ) -> None:
         """Ask one server for each missing copy, and one more whenever a server fails or is slow.
 
@@ -204,7 +249,7 @@ class Bulk:
         request_copies(needed - len(confirmations))
         try:
             while pending and len(confirmations) < needed:
-                done, _ = await asyncio.wait(pending, timeout=HOLD_PATIENCE_S, return_when=asyncio.FIRST_COMPLETED)
+                done, _ = await asyncio.wait(pending, timeout=patience_s, return_when=asyncio.FIRST_COMPLETED)
                 pending -= done
                 failures = 0
                 for task in done:

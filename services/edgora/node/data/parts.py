@@ -9,6 +9,7 @@ from edgora.node.data.peer_answers import PeerAnswers
 from edgora.node.data.peers import Peers
 from edgora.node.data.records import NodeKeys
 from edgora.node.data.storage import Storage
+from edgora.node.data.task_files import TaskFiles
 from edgora.node.host.settings import NodeSettings
 from edgora.node.view.member import Member
 from edgora.ports.blobs import Blobs, StorageArea
@@ -37,13 +38,15 @@ class DataParts:
         _check_documents(documents, member)
         self.document_hash = documents[0].hash
         """The hash of this server's newest key document."""
-        peers = Peers(consensus)
+        self.peers = peers = Peers(consensus)
         self.directory = Directory(member.index, documents, settings.advert.position_mm, member.follower, peers)
         self.content_keys = ContentKeys(keys.sealing, keys.retired)
         total = sum(shares.values())
         quota = {area: share * settings.limits.disk_octets // total for area, share in shares.items()}
         self.storage = Storage(member, blobs, quota)
-        self.bulk = Bulk(member, self.storage, peers)
+        file_quota = settings.limits.file_bytes or settings.limits.disk_octets
+        self.files = TaskFiles(member, self.directory, settings.data_dir / "files", file_quota)
+        self.bulk = Bulk(member, self.storage, peers, self.files)
         self.peer_answers = PeerAnswers(member, self.directory, self.bulk, self.content_keys)
 
 

@@ -13,6 +13,7 @@ from typing import TypeVar
 
 import msgspec
 
+from edgora.crypto.results import is_reference
 from edgora.crypto.seal import Envelope, SealError, SharedKey, reseal_with_key
 from edgora.market import duties
 from edgora.node.data.bulk import Bulk
@@ -41,11 +42,17 @@ MAX_OUTGOING = 4
 """The number of large inputs, and also of large results, that stay in memory while they are sent in chunks."""
 
 
+def _no_progress(offer_id: bytes) -> peer.Progress:
+    raise NotFound(f"task 0x{offer_id.hex()} does not run here")
+
+
 class PeerAnswers:
     """The handler of calls from other nodes."""
 
     def __init__(self, member: Member, directory: Directory, bulk: Bulk, keys: ContentKeys) -> None:
         self._member, self._directory, self._bulk, self._keys = member, directory, bulk, keys
+        self.progress_of: Callable[[bytes], peer.Progress] = _no_progress
+        """Says how far one of this server's runs is, or raises NotFound. Set by the runs, which are built later."""
         self._shared_keys = BoundedMap[bytes, SharedKey](CACHED_KEYS)
         """The keys shared with other servers, by the digest of the other server's RSA key."""
         self._incoming_results = BoundedMap[tuple[bytes, int], bytearray](MAX_INCOMING)
@@ -76,6 +83,8 @@ class PeerAnswers:
                 return await self._hold_result(caller, request)
             case peer.GetResult():
                 return await self._serve_result(caller, request)
+            case peer.GetProgress():
+                return self.progress_of(request.offer_id)
 
     async def _wait_until(self, condition: Callable[[], bool], refusal: str) -> None:
         """Wait until `condition` returns True. Raises Refused with the message `refusal` after AUTHORIZATION_WAIT_S."""
@@ -94,10 +103,10 @@ class PeerAnswers:
         return record
 
     async def _serve_module(self, request: peer.GetModule) -> peer.Chunk:
-        data = await self._bulk.get(StorageArea.MODULES, request.digest)
-        if data is None:
+        part = await self._bulk.module_part(request.digest, request.offset, peer.CHUNK)
+        if part is None:
             raise NotFound(f"module 0x{request.digest.hex()} is not here")
-        return peer.Chunk(len(data), data[request.offset : request.offset + peer.CHUNK])
+        return peer.Chunk(*part)
 
     async def _serve_input(self, caller: int, request: peer.GetInput | peer.GetInputShared) -> peer.InputAnswer:
         member, offer_id = self._member, request.offer_id
@@ -142,6 +151,8 @@ class PeerAnswers:
         envelope = decode(sealed, Envelope)
         if envelope.cipher_digest != request.cipher_digest:
             raise Refused("the sealed result is not the announced one")
+        if is_reference(envelope) and not await self._bulk.files.hold_result(offer_id, envelope, caller):
+            return peer.Kept(member.index, seen_ms=0, signature=None)
         record = encode(ResultRecord(offer_id, request.code, request.result_digest, envelope))
         await self._bulk.put(StorageArea.RESULTS, offer_id, record)
         seen_ms = member.clock.now_ms()

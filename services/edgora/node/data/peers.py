@@ -11,6 +11,7 @@ from typing import TypeVar
 
 import msgspec
 
+from edgora.crypto.results import is_reference
 from edgora.crypto.seal import Envelope
 from edgora.node.data.records import ResultRecord
 from edgora.ports.consensus import Consensus
@@ -28,6 +29,7 @@ Part = TypeVar("Part", peer.Chunk, peer.InputAnswer, peer.ResultAnswer)
 MAX_SEALED_RESULT = MAX_OUTPUT + 1024 * 1024
 """The maximum size in bytes of a sealed result, including its envelope."""
 TIMEOUT_MS = 5_000
+_ASK_AGAIN_S = 0.05
 _request_decoder: msgspec.msgpack.Decoder[peer.Request] = msgspec.msgpack.Decoder(peer.Request)
 _answer_decoder: msgspec.msgpack.Decoder[peer.Answer] = msgspec.msgpack.Decoder(peer.Answer)
 
@@ -86,6 +88,9 @@ class Peers:
     async def describe(self, server: int) -> peer.Description:
         return await self._call(server, peer.Describe(), peer.Description)
 
+    async def progress(self, server: int, offer_id: bytes) -> peer.Progress:
+        return await self._call(server, peer.GetProgress(offer_id), peer.Progress)
+
     async def module(self, server: int, digest: bytes) -> bytes:
         """Fetch a module and verify it against its digest."""
         _, data = await self._download(server, lambda offset: peer.GetModule(digest, offset), peer.Chunk, MAX_MODULE)
@@ -123,6 +128,9 @@ class Peers:
         for offset in range(0, len(data), peer.CHUNK):
             chunk = data[offset : offset + peer.CHUNK]
             request = peer.HoldResult(offer_id, code, digest, envelope.cipher_digest, len(data), offset, chunk)
+            reply = await self._call(server, request, peer.Kept)
+        while reply.signature is None and is_reference(envelope):  # it is still fetching the result's file from us
+            await asyncio.sleep(_ASK_AGAIN_S)
             reply = await self._call(server, request, peer.Kept)
         if reply.signature is None:
             raise Unavailable(f"server {server} did not confirm the whole result")

@@ -26,7 +26,7 @@ class Quota:
 
     def __init__(self, limit_octets: int, is_needed: Callable[[bytes], bool]) -> None:
         """`is_needed` returns whether the blob with a given key must be kept."""
-        self._limit_octets, self._is_needed = limit_octets, is_needed
+        self.limit, self._is_needed = limit_octets, is_needed
         self._blobs: dict[Owner, OrderedDict[bytes, int]] = {}
         """For each owner, blob sizes by key, least recently used first."""
         self._owner_by_key: dict[bytes, Owner] = {}
@@ -39,6 +39,10 @@ class Quota:
     def size_of(self, key: bytes) -> int:
         """Return the bytes charged for a key, or 0 if the key is not in the index."""
         return self._blobs[self._owner_by_key[key]][key] if key in self._owner_by_key else 0
+
+    def fits(self, owner: Owner, size: int) -> bool:
+        """Return whether `owner` may add `size` bytes without an eviction."""
+        return self._octets_by_owner[owner] + size <= self.limit - self.used_octets
 
     def add(self, owner: Owner, key: bytes, octets: int) -> list[bytes]:
         """Add a key and return the keys evicted for it. Raises TooMany, without any change, if it does not fit."""
@@ -76,7 +80,7 @@ class Quota:
     def _choose_victims(self, owner: Owner, octets: int) -> list[bytes]:
         """Return the keys to evict so that `owner` can store `octets` more bytes. Raises TooMany."""
         owner_total = self._octets_by_owner[owner] + octets
-        free = self._limit_octets - self.used_octets
+        free = self.limit - self.used_octets
         victims: list[bytes] = []
         if owner_total <= free:
             return victims
@@ -89,7 +93,7 @@ class Quota:
         while owner_total > free:
             if not largest or -largest[0][0] < owner_total:  # nobody who stores as much as `owner` has more to evict
                 raise TooMany(
-                    f"{self.used_octets} of {self._limit_octets} octets are taken here, {self._octets_by_owner[owner]} of them by you",
+                    f"{self.used_octets} of {self.limit} octets are taken here, {self._octets_by_owner[owner]} of them by you",
                     retry_after_s=RETRY_AFTER_S,
                     fix="use another node, or wait until tasks have ended",
                 )

@@ -140,6 +140,8 @@ class Uploads:
                 field="offer.module_digest",
                 fix=f"PUT /v1/modules/0x{module.hex()} here first",
             )
+        if offer.source == member.index and offer.files:
+            await self._bulk.files.require(offer)
         await self._check_key(record)
         offer_id = offer.digest(genesis.market_domain())
         is_new = await self._bulk.store_upload(StorageArea.INPUTS, offer_id, encode(record), owner_of(offer_id))

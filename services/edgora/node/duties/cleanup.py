@@ -1,13 +1,14 @@
 """Deletes inputs, results and logs once the retention time `keep_ms` has passed since their task ended.
 
 Some uploaded inputs never get a task. Such an input is treated as if its task had ended one hour after the upload,
-because an offer's deadline is at most one hour away.
+because an offer's deadline is at most one hour away. Files have times of their own (`data.files`).
 """
 
 import asyncio
 import logging
 
 from edgora.market.model.records import FINISHED
+from edgora.node.data.files import Files
 from edgora.node.data.storage import Storage
 from edgora.node.view.member import Member
 from edgora.ports.blobs import StorageArea, Stored
@@ -23,8 +24,8 @@ class Cleanup:
 
     name = "cleanup"
 
-    def __init__(self, member: Member, storage: Storage) -> None:
-        self._member, self._storage = member, storage
+    def __init__(self, member: Member, storage: Storage, files: Files | None = None) -> None:
+        self._member, self._storage, self._files = member, storage, files
         self.says = "nothing deleted yet"  # this duty's line in /v1/status
 
     async def run(self) -> None:
@@ -35,14 +36,16 @@ class Cleanup:
 
     async def sweep(self) -> int:
         """Delete the expired files, and return their number."""
-        deleted = 0
+        keep_ms = self._member.genesis.market.keep_ms
+        # A result's file was last seen to be needed up to one sweep before its task ended.
+        deleted = 0 if self._files is None else self._files.sweep(keep_ms + keep_ms // 10)
         for area in (StorageArea.INPUTS, StorageArea.RESULTS, StorageArea.LOGS):
             for stored in await asyncio.to_thread(self._list_blobs, area):
                 if self._is_expired(stored):
                     await self._storage.delete(area, stored.key)
                     deleted += 1
         if deleted:
-            self.says = f"{deleted} inputs and results deleted at the last look"
+            self.says = f"{deleted} inputs, results and files deleted at the last look"
             _log.info("bulk deleted", extra={"count": deleted})
         return deleted
 

@@ -34,7 +34,7 @@ class MarketParts:
             self.rounds,
             AbsenceDuty(member, consensus),
             OldKeyCleanup(member, data.content_keys, data.storage.blobs, settings.sealing_key_file, data.document_hash),
-            Cleanup(member, data.storage),
+            Cleanup(member, data.storage, data.files.kept),
         ]
         if (params := work_params(member.genesis)) is not None:
             self.duties.append(MiningDuty(member, bus, params))

@@ -32,6 +32,8 @@ _OBSERVER_TEXT = "restored from a backup that may not be the newest; from an old
 _MANIFEST = "edgora-backup.json"
 _SKIPPED_FILES = frozenset(("consensus.sock", "consensus.toml", "lock"))
 """Files that a node creates anew at each start."""
+_TASK_FILES = "files"
+"""The folder of tasks' files: gigabytes that clients and other servers bring again."""
 
 
 class _Manifest(msgspec.Struct, forbid_unknown_fields=True):
@@ -43,7 +45,9 @@ class _Manifest(msgspec.Struct, forbid_unknown_fields=True):
 def _list_files(home: Path) -> list[Path]:
     """Return the files to back up. Symbolic links are followed, because the ledger or a key may be on another disk."""
     paths = (Path(folder, name) for folder, _, names in os.walk(home, followlinks=True) for name in names)
-    return sorted(path for path in paths if path.is_file() and path.name not in _SKIPPED_FILES)
+    return sorted(
+        path for path in paths if path.is_file() and path.name not in _SKIPPED_FILES and path.parent.name != _TASK_FILES
+    )
 
 
 def _digest(path: Path) -> str:

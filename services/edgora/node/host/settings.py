@@ -69,6 +69,10 @@ class LimitSettings(BaseModel):
     Compiled modules do not count: they take up to another 10 %. At the minimum of 1 GiB, the share of strangers still
     holds an input of the maximum size.
     """
+    file_bytes: Annotated[int, Field(ge=16 * 2**20)] | None = None
+    """Disk quota for tasks' files and for large results, in bytes. If unset, as much again as `disk_octets`. One account
+    gets about half of it.
+    """
     traffic_octets: Annotated[int, Field(ge=192 * 2**20)] = 2**30
     """Most bytes that are buffered for requests and responses in transit. On disk, 1/2 is for large uploads of accounts
     and 1/8 for those of strangers. In memory, 1/4 is for responses and 1/8 for other requests. At the minimum of 192

@@ -37,7 +37,15 @@ tasks.py: a task from its sealed input to its proofs
     POST   /v1/tasks/{id}/cancel          CancelOrder -> Task
     POST   /v1/tasks/{id}/dispute         CancelOrder -> Task
     PUT    /v1/modules/{digest}           application/wasm -> Module (201; 200 if already stored)
-    GET    /v1/modules/{digest}           application/wasm; HEAD too
+    GET    /v1/modules/{digest}           application/wasm; HEAD and Range too
+
+files.py: files and large results, as raw bytes
+
+    PUT    /v1/files/{id}                 the manifest -> StoredFile
+    GET    /v1/files/{id}                 StoredFile
+    GET    /v1/files/{id}/manifest        the manifest
+    PUT    /v1/files/{id}/chunks/{index}  the chunk (204)
+    GET    /v1/files/{id}/chunks/{index}  the chunk
 
 ledger.py: transactions, blocks, proofs, state, status
 
@@ -84,6 +92,7 @@ the OpenAPI document (tests/api/openapi.json).
 """
 
 from edgora.wire.rest.development import FaucetOrder, FaucetReceipt, PaperPart, Position, PositionList, PositionReport
+from edgora.wire.rest.files import StoredFile
 from edgora.wire.rest.ledger import (
     Block,
     BlockPage,
@@ -248,6 +257,7 @@ __all__ = [
     "SkippedRound",
     "StateValue",
     "Status",
+    "StoredFile",
     "StoredInput",
     "Task",
     "TaskAccepted",

@@ -1,6 +1,6 @@
 """The requests that a web page may send to a node: every read, and the writes that a UE needs.
 
-A UE uploads inputs and modules, submits, cancels and disputes tasks, withdraws or moves its deposit, and uses the
+A UE uploads inputs, modules and files, submits, cancels and disputes tasks, withdraws or moves its deposit, and uses the
 faucet of a development chain. The ledger and the contract require the UE's signature.
 """
 
@@ -10,7 +10,8 @@ __all__ = ["is_open_to_browsers", "is_ue_write_path"]
 
 _READ_PATH = re.compile("(/[A-Za-z0-9_-]+)+")
 _WRITE_PATH = re.compile(
-    "/(inputs/[^/]+|modules/[^/]+|tasks|tasks/[^/]+/(cancel|dispute)|accounts/[^/]+/(exit|move|withdraw)|dev/faucet)"
+    "/(inputs/[^/]+|modules/[^/]+|files/[^/]+(/chunks/[^/]+)?"
+    "|tasks|tasks/[^/]+/(cancel|dispute)|accounts/[^/]+/(exit|move|withdraw)|dev/faucet)"
 )
 
 

@@ -1,5 +1,7 @@
 """Requests and answers between servers, for modules, inputs and results (ledger.md 17).
 
+Files, large modules and large results do not come this way, but over HTTP (`wire.tasks.files`).
+
 Bulk data travels in chunks: the caller requests one offset after another until it has `total` bytes. The answering
 server checks access against its own ledger state (`market.duties`).
 """
@@ -17,10 +19,12 @@ __all__ = [
     "GetInput",
     "GetInputShared",
     "GetModule",
+    "GetProgress",
     "GetResult",
     "HoldResult",
     "InputAnswer",
     "Kept",
+    "Progress",
     "Refusal",
     "Request",
     "ResultAnswer",
@@ -79,7 +83,13 @@ class GetInputShared(msgspec.Struct, frozen=True, array_like=True, tag=5, forbid
     offset: U32
 
 
-Request = Describe | GetModule | GetInput | HoldResult | GetResult | GetInputShared
+class GetProgress(msgspec.Struct, frozen=True, array_like=True, tag=6, forbid_unknown_fields=True):
+    """Asks an executor how far a task is. Answered by Progress."""
+
+    offer_id: B32
+
+
+Request = Describe | GetModule | GetInput | HoldResult | GetResult | GetInputShared | GetProgress
 
 # ---- answers ---------------------------------------------------------------------------------------------------------
 
@@ -111,7 +121,10 @@ class InputAnswer(msgspec.Struct, frozen=True, array_like=True, tag=2, forbid_un
 
 
 class Kept(msgspec.Struct, frozen=True, array_like=True, tag=3, forbid_unknown_fields=True):
-    """The answer to HoldResult. `signature` signs `market.Held`. It is None until all chunks have arrived."""
+    """The answer to HoldResult. `signature` signs `market.Held`. It is None until all has arrived.
+
+    If the envelope refers to a file, the server fetches that, and the executor repeats its request meanwhile.
+    """
 
     server: U16
     seen_ms: U48
@@ -133,4 +146,14 @@ class Refusal(msgspec.Struct, frozen=True, array_like=True, tag=5, forbid_unknow
     detail: str
 
 
-Answer = Description | Chunk | InputAnswer | Kept | ResultAnswer | Refusal
+class Progress(msgspec.Struct, frozen=True, array_like=True, tag=6, forbid_unknown_fields=True):
+    """The executor's own word, which nothing checks."""
+
+    stage: str
+    fuel: U48
+    run_ms: U32
+    done: U48
+    total: U48
+
+
+Answer = Description | Chunk | InputAnswer | Kept | ResultAnswer | Refusal | Progress

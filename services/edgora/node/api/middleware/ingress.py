@@ -1,6 +1,7 @@
 """Middleware that rate-limits each request and reads its body before the request reaches a route (ledger.md 16)."""
 
 import asyncio
+import re
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 
@@ -16,6 +17,7 @@ from edgora.wire.errors import EdgoraError
 
 __all__ = ["BodyRule", "IngressMiddleware", "RateLimits", "TokenBuckets", "client_address"]
 
+_CHUNK_PATH = re.compile("/v1/files/[^/]+/chunks/")
 LINGER_S = 10.0
 """Seconds for which the body of a refused request is still read and discarded."""
 
@@ -83,7 +85,8 @@ class IngressMiddleware:
         app = self._app
         with ExitStack() as stack:
             try:
-                self._request_limit.take(source)
+                # Chunks are counted apart, or a gigabyte would use up the requests of its sender's small tasks.
+                self._request_limit.take(f"{source} chunks" if _CHUNK_PATH.match(scope["path"]) else source)
                 stack.enter_context(self._traffic.charge_request(source))
                 uploader = self._uploaders.identify(scope, source)
                 if scope["method"] not in ("GET", "HEAD", "OPTIONS"):

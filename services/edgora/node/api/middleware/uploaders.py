@@ -1,6 +1,7 @@
-"""Identifies the uploader of an input or a module from the URL, before the body is read.
+"""Identifies the uploader of an input, a module or a file from the URL, before the body is read.
 
     PUT /v1/modules/{digest}?signature=...            the signature covers Upload(module digest)
+    PUT /v1/files/{id}?signature=...                  the signature covers Upload(file id)
     PUT /v1/inputs/{digest}?offer=...&signature=...   the signature covers Upload(id of the offer in the body)
 
 Clients of earlier releases do not sign uploads. They count as strangers, who share a small quota, until their task is
@@ -21,7 +22,7 @@ from edgora.wire.market.transactions import Upload
 
 __all__ = ["UPLOADER_PARAMETERS", "UploadAuthenticator", "Uploader", "uploader_of"]
 
-_UPLOAD_PATH = re.compile("/v1/(?:inputs|modules)/0x([0-9a-f]{64})")
+_UPLOAD_PATH = re.compile("/v1/(?:inputs|modules|files)/0x([0-9a-f]{64})")
 _HASH, _SIGNATURE = re.compile("0x[0-9a-f]{64}"), re.compile("0x[0-9a-f]{130}")
 _SCOPE_KEY = "edgora.uploader"
 
@@ -63,7 +64,7 @@ class UploadAuthenticator:
         if path is None:
             return Uploader(address)
         query = {name: values[-1] for name, values in parse_qs(scope["query_string"].decode("latin-1")).items()}
-        digest = query.get("offer", f"0x{path[1]}")  # an input's offer id, or else the module digest in the path
+        digest = query.get("offer", f"0x{path[1]}")  # an input's offer id, or else the digest in the path
         signature = query.get("signature", "")
         if not (_HASH.fullmatch(digest) and _SIGNATURE.fullmatch(signature)):
             return Uploader(address)

@@ -3,9 +3,10 @@
 An upload is charged to its owner: the account that signed its digest, or else the sender's network address.
 """
 
-from typing import Any
+import re
+from typing import Annotated, Any
 
-from fastapi import APIRouter, Request, Response
+from fastapi import APIRouter, Query, Request, Response
 
 from edgora.node.api.middleware.disconnects import unless_disconnected
 from edgora.node.api.middleware.problems import errors, extra_response
@@ -20,7 +21,9 @@ from edgora.ports.blobs import StorageArea
 from edgora.ports.runner import Runner
 from edgora.wire import rest
 from edgora.wire.encoding.hashing import keccak
-from edgora.wire.errors import NotFound, Refused
+from edgora.wire.errors import NotFound, Refused, TooLarge
+from edgora.wire.tasks.files import CHUNK_BYTES
+from edgora.wire.tasks.runtimes import CLASSIC, RUNTIMES, WASI
 
 __all__ = ["router"]
 
@@ -29,8 +32,11 @@ _WASM_CONTENT = {_WASM_MEDIA_TYPE: {"schema": {"type": "string", "format": "bina
 _WASM_BODY: dict[str, Any] = {"requestBody": {"required": True, "content": _WASM_CONTENT}}
 _WASM_RESPONSES: dict[int | str, dict[str, Any]] = {
     200: {"description": "the module", "content": _WASM_CONTENT},
+    206: {"description": "up to 1 MiB of the module, for a request with a Range", "content": _WASM_CONTENT},
     304: {"description": "the client has it already"},
 }
+_Runtime = Annotated[str, Query(max_length=64, description="the runtime that the module is for")]
+_RANGE = re.compile("bytes=([0-9]{1,12})-([0-9]{1,12})")
 
 
 def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, uploads: Uploads) -> APIRouter:
@@ -81,20 +87,28 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
         openapi_extra=_WASM_BODY | {"parameters": [UPLOADER_PARAMETERS["signature"]]},
         responses=extra_response(200, rest.Module, "It was stored already") | errors(413, 422),
     )
-    async def put_module(digest: Hash, request: Request, response: Response) -> rest.Module:
-        """Upload a WASM module. The node validates and stores it, and compiles it if a known account signed."""
+    async def put_module(
+        digest: Hash, request: Request, response: Response, runtime: _Runtime = CLASSIC
+    ) -> rest.Module:
+        """Upload a WASM module. The node validates and stores it, and compiles it if a known account signed.
+
+        A module for a named runtime is not compiled here, because that may take minutes.
+        """
         wasm = await request.body()
         expected = resources.unhex(digest, "digest")
         owner = uploader_of(request.scope).owner_of(expected)
+        _check_runtime(member, runtime, len(wasm))
         if (actual := keccak(wasm)) != expected:
             raise Refused(
                 f"the body hashes to 0x{actual.hex()}, the path names {digest}",
                 field="digest",
                 fix="put to /v1/modules/{keccak-256 of the body}",
             )
-        signed_by_account = isinstance(owner, bytes)  # otherwise it is a network address, a str
         try:
-            info = await (runner.prepare(wasm) if signed_by_account else runner.check(wasm))
+            if runtime != CLASSIC:
+                info = await runner.check(wasm, runtime)
+            else:  # an owner that is not bytes is a stranger's network address
+                info = await (runner.prepare(wasm) if isinstance(owner, bytes) else runner.check(wasm))
         except Refused as error:
             error.field = error.field or "body"
             raise
@@ -108,6 +122,12 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
         key = resources.unhex(digest, "digest")
         if digest in request.headers.get("if-none-match", "") and bulk.has(StorageArea.MODULES, key):
             return Response(status_code=304, headers={"ETag": f'"{digest}"'})
+        if span := _RANGE.fullmatch(request.headers.get("range", "")):  # any other form gets the whole module
+            start, last = int(span[1]), int(span[2])
+            size, part = await bulk.module_part(key, start, max(0, min(last + 1 - start, CHUNK_BYTES))) or (0, b"")
+            if part:
+                headers = {"ETag": f'"{digest}"', "Content-Range": f"bytes {start}-{start + len(part) - 1}/{size}"}
+                return Response(part, 206, headers, _WASM_MEDIA_TYPE)
         wasm = await bulk.get(StorageArea.MODULES, key)
         if wasm is None:
             raise _no_module(digest)
@@ -122,6 +142,17 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
         return Response(media_type=_WASM_MEDIA_TYPE, headers={"ETag": f'"{digest}"', "Content-Length": str(octets)})
 
     return routes
+
+
+def _check_runtime(member: Member, runtime: str, size: int) -> None:
+    if runtime not in RUNTIMES or (runtime != CLASSIC and member.market.version < 3):
+        fix = f"leave it out, or name {WASI} once the consortium follows version 3 of the rules"
+        raise Refused(f"this consortium has no runtime {runtime!r}", field="query.runtime", fix=fix)
+    limit = RUNTIMES[runtime].module_bytes
+    if size > limit:
+        raise TooLarge(
+            f"the body has more than {limit} octets", field="body", fix=f"send at most {limit} octets to this path"
+        )
 
 
 def _no_module(digest: str) -> NotFound:

@@ -1,0 +1,58 @@
+"""What uploads and downloads share: how many chunks travel at once, and how progress is told."""
+
+from collections.abc import Callable
+from typing import TypeVar
+
+from edgora.client.network.steps import Flow, Now, Tell, Work
+
+__all__ = ["CHUNK_TIMEOUT_MS", "Meter", "Window", "in_thread", "shown_bytes"]
+
+T = TypeVar("T")
+CHUNK_TIMEOUT_MS = 50_000
+"""A little more than a node waits for one chunk."""
+_MAX_WINDOW = 8
+_QUICK_MS, _SLOW_MS = 1_000, 4_000
+_TELL_EVERY_MS = 250
+
+
+def in_thread(call: Callable[[], T]) -> Flow[T]:
+    result: T = yield Work(call)
+    return result
+
+
+class Window:
+    """The number of chunks in flight. Many hide a fast link's latency; on a slow link all of them would time out."""
+
+    def __init__(self) -> None:
+        self.chunks = 2
+
+    def adapt(self, took_ms: int, *, failed: bool) -> None:
+        if failed or took_ms > _SLOW_MS:
+            self.chunks = max(1, self.chunks // 2)
+        elif took_ms < _QUICK_MS:
+            self.chunks = min(_MAX_WINDOW, self.chunks * 2)
+
+
+def shown_bytes(count: int) -> str:
+    for unit, size in (("GB", 10**9), ("MB", 10**6), ("kB", 10**3)):
+        if count >= size:
+            return f"{count / size:.{2 if unit == 'GB' else 1}f} {unit}"
+    return f"{count} bytes"
+
+
+class Meter:
+    """Tells how far a transfer is, a few times a second. One that ends before the first report is not mentioned."""
+
+    def __init__(self, stage: str, what: str, total: int, began_ms: int, done: int = 0) -> None:
+        self._stage, self._what, self._total, self._done_at_start = stage, what, total, done
+        self._began_ms = self._told_ms = began_ms
+
+    def tell(self, done: int) -> Flow[None]:
+        now_ms = yield Now()
+        is_last = done >= self._total and self._told_ms > self._began_ms
+        if is_last or now_ms - self._told_ms >= _TELL_EVERY_MS:
+            self._told_ms = now_ms
+            rate = 1000 * (done - self._done_at_start) // (now_ms - self._began_ms)
+            left = f", {-((done - self._total) // rate)} s left" if rate > 0 and not is_last else ""
+            progress = f"{shown_bytes(done)} of {shown_bytes(self._total)}, {shown_bytes(max(rate, 0))}/s{left}"
+            yield Tell(self._stage, f"{self._what}: {progress}")

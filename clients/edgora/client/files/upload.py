@@ -1,0 +1,214 @@
+"""Uploads files to a node, each chunk at most once (protocol.md 3).
+
+A new file is read twice: first to find its manifest, then to send the chunks that the node says it lacks. So the node
+can refuse a file before any of it is sent, an interrupted upload goes on, and no copy of the ciphertext is kept.
+"""
+
+from collections import Counter
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+from hashlib import sha256
+from typing import NamedTuple
+
+from edgora.client.account.session import Session
+from edgora.client.files.local import LocalFile, changed_error
+from edgora.client.files.transfer import CHUNK_TIMEOUT_MS, Meter, Window, in_thread, shown_bytes
+from edgora.client.keys.file_memory import KnownFile
+from edgora.client.network.nodes import ask, connect, decode_reply
+from edgora.client.network.steps import Entropy, Flow, Http, Now, Pause, Reply, Tell, Together, Unreachable
+from edgora.crypto.files import KEY_BYTES, FileCipher
+from edgora.wire.errors import EdgoraError, NoSpace, NotFound, TooMany, Unavailable
+from edgora.wire.problems import error_from_response
+from edgora.wire.rest.files import StoredFile
+from edgora.wire.tasks.files import CHUNK_BYTES, MEDIA_TYPE, Manifest, chunk_count, chunk_path, file_path
+
+__all__ = ["Uploaded", "find_source", "upload_files"]
+
+_CONFIRMED_MS = 60_000
+"""How long a node's word that it has a file is relied on; half of the time for which it promises to keep it."""
+_MAX_CONFIRMED = 4_096
+_STALL_MS = 15_000
+"""An upload gives up after this long without progress. A node's restart takes less."""
+_RETRY_MS = 500
+_MAX_STARTS = 3
+"""How often an upload starts again because the node has dropped the file."""
+_PROBE_TIMEOUT_MS = 2_000
+_PROBED_FILES = 4
+_HASH_THREADS, _CHUNKS_PER_THREAD = 2, 16
+
+
+class Uploaded(NamedTuple):
+    """A file that a node has. The offer takes `id` and `size`, and the sealed input takes `key`."""
+
+    id: bytes
+    size: int
+    key: bytes
+    sent: int
+    """The bytes of the file that had to be sent."""
+
+    def __repr__(self) -> str:
+        return f"Uploaded(0x{self.id.hex()}, {self.size} bytes, {self.sent} sent)"
+
+
+def upload_files(session: Session, files: Sequence[LocalFile], url: str) -> Flow[list[Uploaded]]:
+    """See to it that the node at `url` has these files. Nothing is paid, and a repeated call goes on where one stopped.
+
+    Raises Refused if a file cannot be read or changes, NoSpace if the node has no room, and Unavailable if it fails.
+    """
+    uploaded = []
+    confirmed = session.files.confirmed
+    for file in files:
+        known = yield from _identify(session, file)
+        manifest, sent = known.manifest, 0
+        if not (yield from _is_confirmed(session, url, manifest)):
+            sent = yield from _upload(session, file, known, url)
+            if len(confirmed) >= _MAX_CONFIRMED:
+                confirmed.clear()
+            confirmed[url, manifest.id] = yield Now()
+        uploaded.append(Uploaded(manifest.id, manifest.size, known.key, sent))
+    return uploaded
+
+
+def find_source(session: Session, files: Sequence[LocalFile], urls: Sequence[str]) -> Flow[str | None]:
+    """Return the first of `urls` that has most of these files, whole or in part. None if none is known to have any."""
+    large = sorted((file for file in files if file.size > CHUNK_BYTES), key=lambda file: -file.size)
+    manifests = []
+    for file in large[:_PROBED_FILES]:
+        # Somebody else may have uploaded a public file. A private one that we do not know is nowhere.
+        known = yield from (_identify(session, file) if file.public else _recall(session, file))
+        if known is not None:
+            manifests.append(known.manifest)
+    if not manifests:
+        return None
+    for url in urls:
+        for manifest in manifests:
+            if not (yield from _is_confirmed(session, url, manifest)):
+                break
+        else:
+            return url
+    held = Counter[str]()
+    for manifest in manifests:
+        chunks = yield Together([_chunks_at(session, url, manifest) for url in urls])
+        held.update(dict(zip(urls, chunks, strict=True)))
+    return next((url for url, chunks in held.most_common(1) if chunks), None)
+
+
+def _is_confirmed(session: Session, url: str, manifest: Manifest) -> Flow[bool]:
+    confirmed_ms = session.files.confirmed.get((url, manifest.id))
+    return confirmed_ms is not None and (yield Now()) - confirmed_ms < _CONFIRMED_MS
+
+
+def _chunks_at(session: Session, url: str, manifest: Manifest) -> Flow[int]:
+    reply = yield Http("GET", url + file_path(manifest.id), headers=session.headers, timeout_ms=_PROBE_TIMEOUT_MS)
+    if isinstance(reply, Reply) and reply.status < 300:
+        with suppress(Unavailable):
+            return max(0, manifest.chunks - len(decode_reply(reply, StoredFile).missing))
+    return 0
+
+
+# ---- key and manifest
+
+
+def _recall(session: Session, file: LocalFile) -> Flow[KnownFile | None]:
+    return (yield from in_thread(partial(session.files.recall, session.wallet.address, file.fingerprint)))
+
+
+def _identify(session: Session, file: LocalFile) -> Flow[KnownFile]:
+    """Return a file's key and manifest: from memory, or else by reading it."""
+    known = yield from _recall(session, file)
+    if known is not None:
+        return known
+    key = b"" if file.public else (yield Entropy(KEY_BYTES))
+    cipher = FileCipher(key)
+
+    def hash_chunks(indices: range) -> list[tuple[bytes, bytes]]:
+        return [cipher.hashes(index, file.read_chunk(index)) for index in indices]
+
+    yield from in_thread(file.wait_until_settled)
+    meter = Meter("uploading", f"reading {file.label}", file.size, (yield Now()))
+    chunks = range(chunk_count(file.size))
+    runs = [chunks[start : start + _CHUNKS_PER_THREAD] for start in chunks[::_CHUNKS_PER_THREAD]]
+    hashes: list[tuple[bytes, bytes]] = []
+    for start in range(0, len(runs), _HASH_THREADS):
+        work = [in_thread(partial(hash_chunks, run)) for run in runs[start : start + _HASH_THREADS]]
+        hashes += [pair for pairs in (yield Together(work)) for pair in pairs]
+        yield from meter.tell(min(file.size, len(hashes) * CHUNK_BYTES))
+    content = sha256(bytes([file.public]) + b"".join(plain for plain, _ in hashes)).digest()
+    known = KnownFile(Manifest.of(file.size, b"".join(stored for _, stored in hashes), sealed=not file.public), key)
+    remember = partial(session.files.remember, session.wallet.address, file.fingerprint, content, known)
+    return (yield from in_thread(remember))
+
+
+# ---- chunks
+
+
+def _upload(session: Session, file: LocalFile, known: KnownFile, url: str) -> Flow[int]:
+    """Return the number of bytes sent."""
+    sent: list[int] = []
+    for _ in range(_MAX_STARTS):
+        missing = yield from _put_manifest(session, known.manifest, url)
+        try:
+            yield from _put_chunks(session, file, known, url, missing, sent)
+        except NotFound:
+            continue
+        sent_bytes = sum(map(known.manifest.plain_length, sent))
+        if sent:
+            yield Tell("uploaded", f"{url} keeps {file.label}; {shown_bytes(sent_bytes)} sent")
+        return sent_bytes
+    raise Unavailable(f"{url} keeps losing {file.label}", field="node", fix="use another node")
+
+
+def _put_manifest(session: Session, manifest: Manifest, url: str) -> Flow[list[int]]:
+    if session.trust is None:
+        yield from connect(session)
+    trust, _ = session.known()
+    path = f"{file_path(manifest.id)}?{session.wallet.upload_query(trust.domain, manifest.id)}"
+    reply = yield from ask(session, "PUT", path, manifest.packed, content_type=MEDIA_TYPE, node=url)
+    return sorted(set(decode_reply(reply, StoredFile).missing).intersection(range(manifest.chunks)))
+
+
+def _put_chunks(
+    session: Session, file: LocalFile, known: KnownFile, url: str, missing: list[int], sent: list[int]
+) -> Flow[None]:
+    """Send the `missing` chunks, and add them to `sent`. Raises NotFound if the node no longer knows the file."""
+    manifest, cipher, window = known.manifest, FileCipher(known.key), Window()
+
+    def put(index: int) -> Flow[EdgoraError | None]:
+        chunk = yield from in_thread(lambda: cipher.seal(index, file.read_chunk(index)))
+        target = url + chunk_path(manifest.id, index)
+        reply = yield Http("PUT", target, chunk, MEDIA_TYPE, session.headers, CHUNK_TIMEOUT_MS)
+        if isinstance(reply, Unreachable):
+            return Unavailable(f"the upload of {file.label} to {url} broke off: {reply.reason}", field="node")
+        if reply.status < 300:
+            return None
+        if not manifest.matches(index, chunk):  # a change that the file's times do not show
+            yield from in_thread(partial(session.files.forget, session.wallet.address, file.fingerprint))
+            raise changed_error(file.label)
+        return error_from_response(reply.status, reply.body, f"PUT {target}")
+
+    done = manifest.size - sum(map(manifest.plain_length, missing))
+    progress_ms = yield Now()
+    meter = Meter("uploading", file.label, manifest.size, progress_ms, done)
+    while missing:
+        began_ms = yield Now()
+        batch, missing = missing[: window.chunks], missing[window.chunks :]
+        outcomes: list[EdgoraError | None] = yield Together([put(index) for index in batch])
+        now_ms = yield Now()
+        failed = {index: error for index, error in zip(batch, outcomes, strict=True) if error is not None}
+        for index in set(batch) - failed.keys():
+            sent.append(index)
+            done += manifest.plain_length(index)
+            progress_ms = now_ms
+        window.adapt(now_ms - began_ms, failed=bool(failed))
+        yield from meter.tell(done)
+        for error in failed.values():
+            if isinstance(error, NoSpace | NotFound):
+                raise error
+            is_alone = len(batch) == 1  # several at once may be too much for the link
+            if not isinstance(error, Unavailable | TooMany) or (is_alone and now_ms - progress_ms > _STALL_MS):
+                fix = "nothing was paid; submit again, and the upload goes on where it stopped"
+                raise Unavailable(error.detail, field="node", fix=fix)
+        if failed:
+            missing = [*failed, *missing]
+            yield Pause(_RETRY_MS)

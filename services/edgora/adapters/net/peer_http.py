@@ -1,0 +1,71 @@
+"""Downloads from the REST API of other servers.
+
+Anybody can register a server and choose its URL. So a request is always a GET of one of our own paths, no redirect is
+followed, a reply is neither decompressed nor read beyond its limit, and no error message repeats any of it.
+"""
+
+import asyncio
+from collections.abc import Mapping
+from functools import cached_property
+from http import HTTPStatus
+
+import httpx2
+
+from edgora.adapters.net.dial import url_origin
+from edgora.wire.errors import Conflict, Unavailable
+
+__all__ = ["PeerHttp"]
+
+_CONNECT_S = 4.0
+_BUSY_TRIES = 4
+_BUSY_PAUSE_S = 0.5
+
+
+class PeerHttp:
+    @cached_property
+    def _http(self) -> httpx2.AsyncClient:
+        """Built at first use, because loading the certificates takes 30 ms. Servers reach each other without a proxy."""
+        return httpx2.AsyncClient(
+            trust_env=False,
+            verify=httpx2.create_ssl_context(),
+            follow_redirects=False,
+            headers={"Accept-Encoding": "identity"},
+            timeout=httpx2.Timeout(None, connect=_CONNECT_S),
+        )
+
+    async def get(
+        self, base_url: str, path: str, limit: int, timeout_s: float, headers: Mapping[str, str] | None = None
+    ) -> bytes:
+        """Return a body of at most `limit` bytes. Raises Conflict for status 409, and Unavailable for all else."""
+        if not url_origin(base_url) or any(mark in base_url for mark in "?#@"):  # they would cut our path off
+            raise Unavailable("its key document has no usable URL")
+        try:
+            async with asyncio.timeout(timeout_s):
+                for _ in range(_BUSY_TRIES):
+                    async with self._http.stream("GET", base_url.rstrip("/") + path, headers=headers) as response:
+                        if response.status_code != HTTPStatus.TOO_MANY_REQUESTS:
+                            return await _read_body(response, limit)
+                    await asyncio.sleep(_BUSY_PAUSE_S)
+        except TimeoutError:
+            raise Unavailable(f"no whole answer within {timeout_s:.0f} s") from None
+        except (httpx2.HTTPError, httpx2.StreamError, httpx2.InvalidURL, UnicodeError) as error:
+            raise Unavailable(f"it cannot be reached ({type(error).__name__})") from None
+        raise Unavailable("it is busy")
+
+    async def close(self) -> None:
+        if "_http" in vars(self):
+            await self._http.aclose()
+
+
+async def _read_body(response: httpx2.Response, limit: int) -> bytes:
+    if response.status_code == HTTPStatus.CONFLICT:
+        raise Conflict("it lacks that part")
+    if not response.is_success:
+        raise Unavailable("it does not have it" if response.status_code == HTTPStatus.NOT_FOUND else "it refuses")
+    parts, length = [], 0
+    async for part in response.aiter_raw():
+        length += len(part)
+        if length > limit:
+            raise Unavailable(f"it sends more than {limit} bytes")
+        parts.append(part)
+    return b"".join(parts)

@@ -1,0 +1,70 @@
+"""Seals the chunks of a file, each on its own, so that a program can read anywhere in it (protocol.md 3).
+
+    cipher key = HMAC-SHA256(key, "edgora file key"),  nonce key = HMAC-SHA256(key, "edgora file nonce")
+    nonce      = HMAC-SHA256(nonce key, uint32 index || SHA-256(plaintext)), its first 12 bytes
+    chunk      = nonce || AES-256-GCM(cipher key, nonce, plaintext, aad = uint32 index)
+
+The nonce follows from the plaintext. So sealing again gives the same chunk, which is how an upload goes on without a
+copy of the ciphertext; and if the file has changed meanwhile, the other bytes get another nonce. With a counter they
+would get the same one, which reveals plaintext and lets anybody forge tags.
+"""
+
+import hmac
+from hashlib import sha256
+
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+from edgora.crypto.seal import Tampered
+from edgora.wire.tasks.files import CHUNK_BYTES, Manifest, chunk_count
+
+__all__ = ["KEY_BYTES", "FileCipher", "SealedBytes"]
+
+KEY_BYTES = 32
+_NONCE_BYTES = 12
+
+
+class FileCipher:
+    """Seals and opens the chunks of one file. A public file has the empty key, and its chunks are its plaintext."""
+
+    __slots__ = ("_aead", "_nonce_key")
+
+    def __init__(self, key: bytes) -> None:
+        self._aead = AESGCM(hmac.digest(key, b"edgora file key", "sha256")) if key else None
+        self._nonce_key = hmac.digest(key, b"edgora file nonce", "sha256")
+
+    def seal(self, index: int, plaintext: bytes) -> bytes:
+        return plaintext if self._aead is None else self._seal(self._aead, index, plaintext, sha256(plaintext).digest())
+
+    def hashes(self, index: int, plaintext: bytes) -> tuple[bytes, bytes]:
+        """Return the SHA-256 of the plaintext, and that of its chunk."""
+        digest = sha256(plaintext).digest()
+        return digest, digest if self._aead is None else sha256(
+            self._seal(self._aead, index, plaintext, digest)
+        ).digest()
+
+    def _seal(self, aead: AESGCM, index: int, plaintext: bytes, digest: bytes) -> bytes:
+        position = index.to_bytes(4, "big")
+        nonce = hmac.digest(self._nonce_key, position + digest, "sha256")[:_NONCE_BYTES]
+        return nonce + aead.encrypt(nonce, plaintext, position)
+
+    def open(self, index: int, chunk: bytes) -> bytes:
+        """Raises Tampered if the chunk was changed, or was sealed with another key or for another place."""
+        if self._aead is None:
+            return chunk
+        try:
+            return self._aead.decrypt(chunk[:_NONCE_BYTES], memoryview(chunk)[_NONCE_BYTES:], index.to_bytes(4, "big"))
+        except (InvalidTag, ValueError):
+            raise Tampered(f"chunk {index} does not open with the file's key") from None
+
+
+class SealedBytes:
+    """Bytes in memory as a sealed file. Chunks are sealed on demand, so no second copy is held."""
+
+    def __init__(self, plaintext: bytes, key: bytes) -> None:
+        self._plaintext, self._cipher = plaintext, FileCipher(key)
+        hashes = b"".join(sha256(self.chunk(index)).digest() for index in range(chunk_count(len(plaintext))))
+        self.manifest = Manifest.of(len(plaintext), hashes, sealed=True)
+
+    def chunk(self, index: int) -> bytes:
+        return self._cipher.seal(index, self._plaintext[index * CHUNK_BYTES : (index + 1) * CHUNK_BYTES])

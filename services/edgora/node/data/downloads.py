@@ -1,0 +1,161 @@
+"""Fetches files and large modules from other servers over HTTP, which keeps them out of the consensus process.
+
+Rule 1: only the URL in a server's certified key document is called.
+Rule 2: nothing is kept or passed on unless it matches the id or digest that was asked for.
+Rule 3: several servers work off one list of missing chunks. A chunk that one lacks or falsifies comes from another,
+        and a slow server gets fewer chunks instead of setting the pace.
+"""
+
+import asyncio
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass, field
+from io import BytesIO
+from itertools import islice
+from weakref import WeakValueDictionary
+
+from edgora.adapters.net.peer_http import PeerHttp
+from edgora.node.data.files import Files, KeptFile
+from edgora.ports.clock import Clock
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.errors import Conflict, NoSpace, Refused, Unavailable, WireError
+from edgora.wire.tasks.files import CHUNK_BYTES, MAX_MANIFEST_BYTES, Manifest, chunk_path, manifest_path
+
+__all__ = ["Downloads"]
+
+_SERVERS_AT_ONCE = 3
+_REQUESTS_PER_SERVER = 2
+"""One chunk is on its way while the other is checked and written."""
+_CHUNK_TIMEOUT_S = 32.0
+"""Two chunks at 64 KiB a second, the least that a node asks of its own clients."""
+_MANIFEST_TIMEOUT_S = 5.0
+_MAX_MISSES = 32
+"""A server that has failed on this many chunks of a file is not asked for the rest."""
+_UPLOAD_SILENCE_MS = 20_000
+"""A client that has brought no chunk for this long is no longer waited for."""
+_POLL_S = 0.1
+
+
+@dataclass(slots=True)
+class _Holder:
+    """One server, as far as the download of one file has found out."""
+
+    server: int
+    lacks: set[int] = field(default_factory=set)
+    failure: str = ""
+    """Why it is not asked again; empty as long as it is."""
+
+
+class Downloads:
+    def __init__(self, files: Files, http: PeerHttp, url_of: Callable[[int], str | None], clock: Clock) -> None:
+        """`url_of` returns the URL in a server's certified key document, if that is known."""
+        self._files, self._http, self._url_of, self._clock = files, http, url_of, clock
+        self._fetching = WeakValueDictionary[bytes, asyncio.Lock]()
+        """By id. Tasks that need the same file wait for one download."""
+
+    async def _get(self, server: int, path: str, limit: int, timeout_s: float, **headers: str) -> bytes:
+        url = self._url_of(server)
+        if url is None:
+            raise Unavailable("its key document is not known here")
+        return await self._http.get(url, path, limit, timeout_s, headers)
+
+    async def begin(
+        self, file_id: bytes, size: int, servers: Sequence[int], owner: bytes, task: bytes = b""
+    ) -> KeptFile:
+        """Return a file, whole or not, and fetch its manifest if need be. Raises Unavailable or NoSpace."""
+        file = await self._files.find(file_id)
+        manifest = await self._manifest(file_id, servers) if file is None else file.manifest
+        if manifest.size != size:
+            raise Unavailable(f"file 0x{file_id.hex()} has {manifest.size} bytes, not {size}")
+        return await self._files.begin(manifest, owner, task)
+
+    async def _manifest(self, file_id: bytes, servers: Sequence[int]) -> Manifest:
+        failures = []
+        for server in servers:
+            try:
+                packed = await self._get(server, manifest_path(file_id), MAX_MANIFEST_BYTES, _MANIFEST_TIMEOUT_S)
+                return Manifest.unpack(packed, file_id)
+            except (Unavailable, Conflict) as error:
+                failures.append(f"server {server}: {error.detail}")
+            except WireError:
+                failures.append(f"server {server}: it sends a wrong manifest")
+        raise Unavailable("; ".join([f"no server gives file 0x{file_id.hex()}", *failures[:4]]))
+
+    async def complete(
+        self, file: KeptFile, servers: Sequence[int], on_chunk: Callable[[], None] = lambda: None
+    ) -> None:
+        """Fetch the missing chunks, preferring the first of `servers`. Raises Unavailable or NoSpace."""
+        if file.complete:
+            return
+        holders = [_Holder(server) for server in servers]
+        async with self._fetching.setdefault(file.manifest.id, asyncio.Lock()):
+            await self._fetch_from(file, holders, on_chunk)
+        while file.missing and self._clock.now_ms() - file.uploaded_ms < _UPLOAD_SILENCE_MS:  # its owner brings it
+            on_chunk()
+            await asyncio.sleep(_POLL_S)
+        if await self._files.find(file.manifest.id) is not file or not file.complete:
+            failures = [
+                f"server {holder.server}: {holder.failure or 'it lacks or falsifies them'}" for holder in holders
+            ]
+            detail = f"{len(file.missing)} chunks of file 0x{file.manifest.id.hex()} cannot be had"
+            raise Unavailable("; ".join([detail, *failures[:4]]))
+
+    async def _fetch_from(self, file: KeptFile, holders: Sequence[_Holder], on_chunk: Callable[[], None]) -> None:
+        """Return when no chunk is missing, or when no holder can give another."""
+        requests: dict[asyncio.Task[None], tuple[_Holder, int]] = {}
+        try:
+            while file.missing:
+                useful = (holder for holder in holders if not holder.failure and file.missing - holder.lacks)
+                for holder in islice(useful, _SERVERS_AT_ONCE):
+                    while (index := _next_chunk(file, holder, requests.values())) is not None:
+                        requests[asyncio.create_task(self._fetch_chunk(file, index, holder))] = holder, index
+                if not requests:
+                    return
+                done, _ = await asyncio.wait(requests, timeout=_POLL_S, return_when=asyncio.FIRST_COMPLETED)
+                for request in done:
+                    del requests[request]
+                    request.result()
+                on_chunk()
+        finally:
+            for request in requests:
+                request.cancel()
+            await asyncio.gather(*requests, return_exceptions=True)
+
+    async def _fetch_chunk(self, file: KeptFile, index: int, holder: _Holder) -> None:
+        _, length = file.manifest.span(index)
+        try:
+            chunk = await self._get(holder.server, chunk_path(file.manifest.id, index), length, _CHUNK_TIMEOUT_S)
+            await self._files.add_chunk(file, index, lambda: chunk)
+        except NoSpace:
+            raise
+        except Unavailable as error:
+            holder.failure = error.detail
+        except Refused:  # it lacks this chunk, or sent a wrong one
+            holder.lacks.add(index)
+            if len(holder.lacks) >= _MAX_MISSES:
+                holder.failure = "it lacks or falsifies many chunks"
+
+    async def module(self, server: int, digest: bytes, size: int) -> bytes:
+        """Fetch a module in pieces, so that the sender never holds more than one. Raises Unavailable."""
+        buffer = BytesIO()
+        try:
+            for start in range(0, size, CHUNK_BYTES):
+                span = f"bytes={start}-{min(start + CHUNK_BYTES, size) - 1}"
+                piece = await self._get(
+                    server, f"/v1/modules/0x{digest.hex()}", CHUNK_BYTES, _CHUNK_TIMEOUT_S, Range=span
+                )
+                buffer.write(piece)
+        except (Unavailable, Conflict) as error:
+            raise Unavailable(f"server {server} gives no module: {error.detail}") from None
+        wasm = buffer.getvalue()
+        if keccak(wasm) != digest:
+            raise Unavailable(f"server {server} sent a module that does not match {digest.hex()}")
+        return wasm
+
+
+def _next_chunk(file: KeptFile, holder: _Holder, requests: Collection[tuple[_Holder, int]]) -> int | None:
+    """Choose what to ask of a holder next. The last chunks are asked of several, in case one never answers."""
+    own = {index for asked, index in requests if asked is holder}
+    if len(own) >= _REQUESTS_PER_SERVER:
+        return None
+    wanted = file.missing - holder.lacks - own
+    return min(wanted - {index for _, index in requests} or wanted, default=None)

@@ -1,0 +1,19 @@
+"""The resource of /v1/files."""
+
+from dataclasses import dataclass
+
+from edgora.wire.rest.shapes import Hex32
+
+__all__ = ["StoredFile"]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StoredFile:
+    """What a node has of a file."""
+
+    id: Hex32
+    size: int
+    """The bytes of plaintext."""
+    chunks: int
+    missing: list[int]
+    """The chunks that this node lacks, in ascending order. If there are none, the whole file is on its disk."""
