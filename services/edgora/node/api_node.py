@@ -8,7 +8,7 @@ import asyncio
 import logging
 import shutil
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 
 from fastapi import FastAPI
@@ -17,6 +17,7 @@ from edgora.adapters.background import BackgroundTasks
 from edgora.adapters.disk.archive_db import ArchiveDb
 from edgora.adapters.disk.blob_files import DEFAULT_QUOTA, BlobFiles
 from edgora.adapters.disk.journal_db import JournalDb
+from edgora.compute.runtimes import engine_ids
 from edgora.node.api.middleware.ingress import RateLimits
 from edgora.node.api.parts import create_app
 from edgora.node.chain.parts import ChainParts
@@ -75,6 +76,8 @@ class Ports:
     bus: Bus
     runner: Runner
     clock: Clock
+    engines: Mapping[str, str] = field(default_factory=engine_ids)
+    """The runner's engine for each runtime."""
 
 
 class ApiNode:
@@ -111,7 +114,15 @@ class ApiNode:
 
         self.follower = Follower(genesis, ports.store, ArchiveDb(settings.data_dir / "archive.sqlite"))
         member = create_member(
-            genesis, index, keys.signer, self.follower, consensus, clock, self._ledger_spans, self._metrics
+            genesis,
+            index,
+            keys.signer,
+            self.follower,
+            consensus,
+            clock,
+            self._ledger_spans,
+            self._metrics,
+            ports.engines,
         )
         self._outbox = member.outbox
         self._shedder = LoadShedder(member.clock_s, index)
@@ -124,6 +135,7 @@ class ApiNode:
         runner = make_task_runner(genesis, data.content_keys, ports.runner)
         computing = RunParts(member, settings, data.bulk, runner, market.audit_chains, ports.bus)
         self._runs = computing.runs
+        data.peer_answers.progress_of = self._runs.progress_of
         self.paces: Mapping[bytes, Pace] = computing.pacing.paces
         """By offer id: the pace (throttled speed) of each task that this node ran, and the reason for it."""
         self.skipped: Mapping[int, Sequence[Skipped]] = market.rounds.skipped

@@ -19,8 +19,6 @@ from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.adapters.disk.sqlite_store import SqliteReader
 from edgora.adapters.net.http_connections import HttpConnection
 from edgora.adapters.system_clock import SystemClock
-from edgora.adapters.workers.pool_runner import PoolRunner
-from edgora.compute.sandbox import Sandbox
 from edgora.node import consensus_app as consensus_process
 from edgora.node.api_node import ApiNode, MoreDuties, Ports, TaskRunnerFactory, no_extra_duties
 from edgora.node.consensus.link import SocketConsensus
@@ -36,6 +34,7 @@ from edgora.node.host.process import (
     wait_until_stopped,
 )
 from edgora.node.host.settings import NodeSettings, read_settings
+from edgora.node.runs.parts import create_runner
 from edgora.node.runs.task_run import TaskRunner
 from edgora.node.view.member import Member
 from edgora.ports.bus import Bus
@@ -100,10 +99,7 @@ async def run_api(settings: NodeSettings) -> None:
         bus = _open_bus(settings)
         for port in (consensus, chain, bus):
             cleanup.push_async_callback(port.close)
-        processes = settings.worker_processes or settings.advert.slots
-        # Compiled modules may take a tenth of the disk quota, on top of it.
-        sandbox = Sandbox(cache_folder=settings.data_dir / "compiled", folder_octets=settings.limits.disk_octets // 10)
-        runner: Runner = PoolRunner(sandbox, processes)
+        runner: Runner = create_runner(settings)
         extra_duties: MoreDuties = no_extra_duties  # a duty is a background task of the node
         task_runner: TaskRunnerFactory = TaskRunner
         clock = SystemClock()

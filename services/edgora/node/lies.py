@@ -10,6 +10,8 @@ Rule 3: the node checks at every opportunity whether to lie, so a lie can be swi
     false_allocation  The duty FalseAllocations proposes a plan with an inflated value, and one that breaks the rules.
     false_result      FalsifyingRunner wraps the runner: one byte of the output is wrong, in both runs and audits.
     false_seal        FalseSeals replaces the task runner: the digest is correct, but the sealed output is not.
+    false_slow        FalsifyingRunner again: each run is said to have taken its whole budget of processor time.
+    lost_chunk, wrong_chunk, full_disk    `api.middleware.file_faults` wraps the REST application.
 
 A node's clock can also be skewed (`SkewedClock`). That is not a lie: a node with a bad clock can still be honest.
 """
@@ -18,6 +20,7 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -25,6 +28,7 @@ import msgspec
 
 from edgora.adapters.system_clock import SystemClock
 from edgora.compute.limits import RunResult
+from edgora.crypto.results import SealedOutput
 from edgora.crypto.seal import ContentKey, Envelope
 from edgora.crypto.sign import SigningKey
 from edgora.market.model.rules import Pairs, Table, greedy, instance_digest, plan_value, round_table
@@ -46,8 +50,10 @@ from edgora.wire.ledger.members import Member as Validator
 from edgora.wire.ledger.pbft import PrePrepare, TrafficClass, decode_message, encode_message
 from edgora.wire.market.events import RoundOpened
 from edgora.wire.market.transactions import Allocation, ResultCode, RoundInstance, code_name
+from edgora.wire.tasks.inputs import ProgramInput, ProgramOutput, unpack_input
 from edgora.wire.tasks.module import ModuleInfo
-from edgora.wire.units import ModuleDigest
+from edgora.wire.tasks.runtimes import CLASSIC
+from edgora.wire.units import Millis, ModuleDigest
 
 __all__ = [
     "ActiveLie",
@@ -270,11 +276,15 @@ class FalseAllocations:
 # ---- false result ----------------------------------------------------------------------------------------------------
 
 
+def _falsified(output: bytes) -> bytes:
+    return output[:-1] + bytes((output[-1] ^ 0xFF,)) if output else b"\x00"
+
+
 class FalsifyingRunner:
-    """Wraps a node's runner. While the lie is active, the last byte of each output is inverted.
+    """Wraps a node's runner. While the lie is FALSE_RESULT, the last byte of each output is inverted.
 
     The false output is hashed, sealed and filed as usual, so only another run of the task can expose it. An empty
-    output becomes one byte.
+    output becomes one byte. While it is FALSE_SLOW, the result is right and the processor time is not.
     """
 
     def __init__(self, runner: Runner, chosen: ActiveLie) -> None:
@@ -286,20 +296,26 @@ class FalsifyingRunner:
 
     async def run(self, job: Job) -> RunResult:
         outcome = await self._runner.run(job)
-        if outcome.code is not ResultCode.OK or self._active_lie() is not Lie.FALSE_RESULT:
+        lie = self._active_lie()
+        if lie is Lie.FALSE_SLOW and job.limits.cpu_ms is not None:
+            return replace(outcome, cpu_ms=Millis(job.limits.cpu_ms))
+        if outcome.code is not ResultCode.OK or lie is not Lie.FALSE_RESULT:
             return outcome
-        output = outcome.output or b"\xff"
-        falsified = output[:-1] + bytes((output[-1] ^ 0xFF,))
+        if job.runtime != CLASSIC and isinstance(unpack_input(job.plaintext), ProgramInput):
+            honest = ProgramOutput.unpack(outcome.output)
+            falsified = msgspec.structs.replace(honest, stdout=_falsified(honest.stdout)).pack()
+        else:
+            falsified = _falsified(outcome.output)
         return RunResult(outcome.code, falsified, outcome.fuel_used, outcome.wall_ms, outcome.reason)
 
-    async def check(self, wasm: bytes) -> ModuleInfo:
-        return await self._runner.check(wasm)
+    async def check(self, wasm: bytes, runtime: str = CLASSIC) -> ModuleInfo:
+        return await self._runner.check(wasm, runtime)
 
-    async def prepare(self, wasm: bytes) -> ModuleInfo:
-        return await self._runner.prepare(wasm)
+    async def prepare(self, wasm: bytes, runtime: str = CLASSIC) -> ModuleInfo:
+        return await self._runner.prepare(wasm, runtime)
 
-    def knows(self, digest: ModuleDigest) -> bool:
-        return self._runner.knows(digest)
+    def knows(self, digest: ModuleDigest, runtime: str = CLASSIC) -> bool:
+        return self._runner.knows(digest, runtime)
 
     async def close(self) -> None:
         await self._runner.close()
@@ -316,5 +332,10 @@ class FalseSeals(TaskRunner):
         self._active_lie = active_lie
 
     def seal_output(self, record: InputRecord, key: ContentKey, digest: bytes, output: bytes) -> Envelope:
-        is_lying = self._active_lie() is Lie.FALSE_SEAL
-        return super().seal_output(record, key, digest, output + b"\xff" if is_lying else output)
+        return super().seal_output(record, key, digest, self._to_seal(output))
+
+    def seal_file(self, record: InputRecord, key: ContentKey, digest: bytes, output: bytes) -> SealedOutput:
+        return super().seal_file(record, key, digest, self._to_seal(output))
+
+    def _to_seal(self, output: bytes) -> bytes:
+        return output + b"\xff" if self._active_lie() is Lie.FALSE_SEAL else output

@@ -23,8 +23,8 @@ from edgora.wire.reasons import CONSENSUS_WAITS
 __all__ = ["NodeMetrics"]
 
 _STAGE_BUCKETS_S = (0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 1800)
-_WORK_BUCKETS_S = tuple(round(0.001 * 1.25**i, 6) for i in range(45))
-"""Histogram buckets from 1 ms to 18 s, each 25% above the previous one. Percentiles are accurate to about 10%."""
+_WORK_BUCKETS_S = (*(round(0.001 * 1.25**i, 6) for i in range(45)), 30, 60, 120, 300, 600, 1800)
+"""Up to 18 s each bucket is 25% above the previous one, so that percentiles are accurate to about 10%."""
 _WAIT_REASONS = sorted({wait.status for wait in CONSENSUS_WAITS.values()})
 _STAGES = {
     market_events.TaskAssigned: "assigned",
@@ -54,6 +54,7 @@ class NodeMetrics:
         self._refused_proposals = Counter(
             "edgora_proposals_refused", "Refused proposals by reason", ["reason"], registry=registry
         )
+        self._slow_runs = Counter("edgora_slow_runs", "Claims that a run was slow", ["verdict"], registry=registry)
         self._paid_gwei = Counter("edgora_paid_gwei", "Money moved by settled batches", registry=registry)
         self._stage_seconds = Histogram(
             "edgora_task_stage_seconds",
@@ -91,6 +92,7 @@ class NodeMetrics:
                 ("unsettled_age_seconds", "Age of the oldest unsettled receipt; 0 if there is none"),
                 ("chain_seen", "1 while a quorum of validators sees the chain"),
                 ("chain_trouble", "1 while this node distrusts its chain: /v1/status says why"),
+                ("engine_trouble", "1 while an engine of this node is not the consortium's: /v1/status says which"),
                 ("disk_octets", "Size of the file system that this node writes to"),
                 ("disk_free_octets", "Free space on that file system"),
             )
@@ -150,6 +152,8 @@ class NodeMetrics:
                 self._count(self._rounds, self._policy_label(event.policy))
             case market_events.ProposalRefused():
                 self._count(self._refused_proposals, event.reason.code)
+            case market_events.SlowRunJudged():
+                self._count(self._slow_runs, "refuted" if event.refuted else "accepted")
             case market_events.BatchClosed():
                 self._count(self._paid_gwei, by=int.from_bytes(event.paid, "big") // _WEI_PER_GWEI)
             case _:

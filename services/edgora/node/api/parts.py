@@ -49,6 +49,7 @@ def create_app(
             rate_limits.txs,
             chain.exits,
         ),
+        tasks.progress_router(member, services.progresses),
         market.router(
             member,
             data.directory,

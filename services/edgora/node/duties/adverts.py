@@ -1,7 +1,8 @@
 """Files ADVERT transactions, which say what this server sells (market.md 2, 3, 5).
 
-A new advert is filed before the current one expires, when the settings differ from it, and whenever the ledger has
-marked this server as not live: it then gets no work until it files an advert.
+A new advert is filed before the current one expires, when what the server sells differs from it, and whenever the
+ledger has marked this server as not live: it then gets no work until it files an advert. The terms change by themselves
+when version 3 of the rules begins (`host.supply`).
 
 An advert also commits to the tip of this server's audit chain: a hash chain, of which each DRAW (the transaction that
 picks auditors) uses up one value. When the chain is nearly used up, or its seed is lost, a new advert commits to a new
@@ -12,14 +13,20 @@ import asyncio
 import logging
 from collections.abc import Callable
 
+from msgspec.structs import replace
+
+from edgora.compute.meter import ordinary_speed
 from edgora.market.duties import advert_due
 from edgora.market.model.records import Server
 from edgora.market.tasks.checks import tasks_awaiting_draw
 from edgora.node.duties.audit_chain import AuditChains
 from edgora.node.host.settings import AdvertSettings
+from edgora.node.host.supply import Supply, short_advert
+from edgora.node.view.engines import engine_trouble
 from edgora.node.view.member import Member, wait_at_most
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import Event, FactApplied, ServerNotLive
+from edgora.wire.market.terms import LongAdvert
 from edgora.wire.market.transactions import Advert, code_name, refusal_numbers, refusal_sentence
 
 __all__ = ["Adverts"]
@@ -33,6 +40,8 @@ MAX_BACKOFF_S = 60.0
 """The cap of that backoff. The backoff grows because every refused advert takes up space in a block."""
 MIN_DRAWS_LEFT = 64
 """The audit chain is renewed when it has fewer values left than this."""
+_TROUBLE_POLLS = 5
+"""Trouble with an engine is logged once it has lasted this long. At a start, no engine counts until others advertise."""
 
 
 class Adverts:
@@ -41,11 +50,22 @@ class Adverts:
     name = "adverts"
 
     def __init__(
-        self, member: Member, audit_chains: AuditChains, settings: AdvertSettings, measure_speed: Callable[[], int]
+        self,
+        member: Member,
+        audit_chains: AuditChains,
+        settings: AdvertSettings,
+        measure_speed: Callable[[], int],
+        supply: Supply | None = None,
     ) -> None:
-        """`measure_speed` returns the fuel/s that this server reaches for any module. It caps the advertised speed."""
+        """`measure_speed` returns the fuel/s that this server reaches for any module, which caps a short advert.
+
+        `supply` makes the adverts of version 3 of the rules. Without it, all adverts are short.
+        """
         self._member, self._audit_chains, self._measure_speed = member, audit_chains, measure_speed
-        self._settings = settings
+        self._settings, self._supply = settings, supply
+        self._speeds: dict[Callable[[], int], int] = {}
+        """What each way of measuring has found."""
+        self._troubled_polls = 0
         self.says = "not started"
         """This duty's line in /v1/status."""
         self._backoff_s = FIRST_BACKOFF_S
@@ -53,18 +73,44 @@ class Adverts:
 
     async def run(self) -> None:
         """File an advert whenever one is due."""
-        self.says = "measures how fast this server runs the slowest modules"
-        self._cap_speed(await asyncio.to_thread(self._measure_speed))
+        await self._wanted(credit=0)  # measures while the server is still being registered
         while True:
             self._alarm.clear()
             filed = await self._file_if_due()
             if not filed:
                 await wait_at_most(POLL_S, self._alarm.wait())
 
-    def _cap_speed(self, speed: int) -> None:
-        if speed < self._settings.speed:
-            _log.info("we sell less speed than is set", extra={"fuel_per_s": speed, "set": self._settings.speed})
-            self._settings = self._settings.model_copy(update={"speed": speed})
+    async def _measured(self, measure: Callable[[], int]) -> int:
+        if measure not in self._speeds:
+            self.says = "measures how fast this server is"
+            self._speeds[measure] = await asyncio.to_thread(measure)
+            _log.info("speed measured", extra={"fuel_per_s": self._speeds[measure], "set": self._settings.speed})
+        return self._speeds[measure]
+
+    async def _wanted(self, credit: int) -> Advert:
+        """Return what this server sells under the rules in force, without an expiry."""
+        member = self._member
+        if self._supply is not None and member.market.version >= 3:
+            return self._supply.advert(await self._measured(ordinary_speed), member.engines, credit)
+        advert = short_advert(self._settings, await self._measured(self._measure_speed))
+        # A short advert cannot name an engine, so a server with another one sells nothing.
+        return replace(advert, capacity=0) if self._supply is not None and engine_trouble(member) else advert
+
+    def _has_new_terms(self, advert: Advert) -> bool:
+        if not isinstance(advert, LongAdvert):
+            return False
+        wanted, filed = advert.terms, self._member.market.terms(self._member.index)
+        if filed is None:
+            return True
+        # The limit on fuel follows the credit, which grows with every task. A small gain waits for the next advert.
+        is_near = filed.limits.fuel <= wanted.limits.fuel <= filed.limits.fuel * 5 // 4
+        return not is_near or replace(filed, limits=replace(filed.limits, fuel=wanted.limits.fuel)) != wanted
+
+    def _log_trouble(self) -> None:
+        trouble = engine_trouble(self._member) if self._supply is not None else ""
+        self._troubled_polls = self._troubled_polls + 1 if trouble else 0
+        if self._troubled_polls == _TROUBLE_POLLS:
+            _log.warning("an engine is not the consortium's", extra={"detail": trouble})
 
     def _is_relevant(self, event: Event) -> bool:
         """Whether the event marks this server as not live, or applies a contract event, perhaps our registration."""
@@ -82,13 +128,17 @@ class Adverts:
         if server.leaving:
             self.says = "this server is leaving and sells nothing more"
             return False
+        wanted = await self._wanted(server.credit)
         now = member.ledger_ms()
         new_tip = self._tip(server)
-        advert = Advert(*_terms(settings), now + settings.valid_ms, new_tip)
-        changed = server.advert is not None and _terms(server.advert) != _terms(settings)
+        advert = replace(wanted, until_ms=now + settings.valid_ms, tip=new_tip)
+        changed = server.advert is not None and (_terms(server.advert) != _terms(advert) or self._has_new_terms(advert))
         due = advert_due(member.market, member.index, now, lead_ms=settings.valid_ms // 2)
         if not (due or changed or new_tip):
             self.says = f"live until {server.advert.until_ms if server.advert else 0}"
+            if not advert.capacity:
+                self.says = "this server takes no tasks"
+            self._log_trouble()
             return False
         receipt = await member.submit_tx(Kind.ADVERT, advert)
         if receipt.code:
@@ -116,6 +166,5 @@ class Adverts:
         return self._audit_chains.tip
 
 
-def _terms(advert: Advert | AdvertSettings) -> tuple[int, int, int, int, int, int]:
-    """Return the fields that an advert takes from the settings, in the order of `Advert`."""
+def _terms(advert: Advert) -> tuple[int, int, int, int, int, int]:
     return advert.speed, advert.capacity, advert.slots, advert.ask, advert.uplink, advert.forward

@@ -10,7 +10,9 @@ from edgora.node.duties.duty import Duty
 from edgora.node.duties.mining import MiningDuty
 from edgora.node.duties.old_keys import OldKeyCleanup
 from edgora.node.duties.rounds import Rounds
+from edgora.node.host.machine import this_machine
 from edgora.node.host.settings import NodeSettings
+from edgora.node.host.supply import PACED_SLOTS, Supply
 from edgora.node.view.member import Member
 from edgora.ports.bus import Bus
 from edgora.ports.consensus import Consensus
@@ -25,12 +27,12 @@ class MarketParts:
         self, member: Member, settings: NodeSettings, data: DataParts, consensus: Consensus, bus: Bus, journal: Journal
     ) -> None:
         def measure_speed() -> int:
-            return settings.measured_speed or calibrated_speed(settings.advert.slots)
+            return settings.measured_speed or calibrated_speed(settings.advert.slots or PACED_SLOTS)
 
         self.audit_chains = AuditChains(journal)
         self.rounds = Rounds(member, bus)
         self.duties: list[Duty] = [
-            Adverts(member, self.audit_chains, settings.advert, measure_speed),
+            Adverts(member, self.audit_chains, settings.advert, measure_speed, Supply(settings, this_machine())),
             self.rounds,
             AbsenceDuty(member, consensus),
             OldKeyCleanup(member, data.content_keys, data.storage.blobs, settings.sealing_key_file, data.document_hash),

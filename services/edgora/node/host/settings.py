@@ -6,10 +6,11 @@ look like EDGORA_LISTEN_PORT, or EDGORA_ADVERT__SPEED for nested settings. Unkno
 as file paths, never as values.
 """
 
+from decimal import Decimal
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
-from pydantic import BaseModel, ConfigDict, Field, ValidationError, field_validator
+from pydantic import BaseModel, ByteSize, ConfigDict, Field, ValidationError, field_validator
 from pydantic_settings import (
     BaseSettings,
     PydanticBaseSettingsSource,
@@ -20,34 +21,73 @@ from pydantic_settings import (
 
 from edgora.wire.errors import Refused
 from edgora.wire.text import parse_toml
+from edgora.wire.units import fine_price, shown_price
 
-__all__ = ["AdvertSettings", "LimitSettings", "NodeSettings", "read_settings"]
+__all__ = ["AdvertSettings", "LimitSettings", "NodeSettings", "TaskSettings", "read_settings"]
 
 
 class AdvertSettings(BaseModel):
-    """What this server sells (market.md 2)."""
+    """What this server sells (market.md 2). What is not set follows from its part of the machine."""
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
-    speed: Annotated[int, Field(ge=1, lt=2**48)] = 2_000_000
-    """Speed of each slot in fuel per second. The node never advertises more than its measured speed."""
-    capacity: Annotated[int, Field(ge=0, lt=2**48)] = 2_000_000_000
-    """Most fuel of all tasks that the server holds at a time. With 0 it accepts no work."""
-    slots: Annotated[int, Field(ge=1, le=64)] = 2
-    """Number of tasks that the server runs in parallel."""
-    ask: Annotated[int, Field(ge=1, lt=2**32)] = 20
-    """Asking price in gwei per Mfuel."""
+    speed: Annotated[int, Field(ge=1, lt=2**48)] | None = None
+    """If unset, the node measures one core with ordinary code. If set, the server is paced: it stands for a machine
+    with this many fuel per second in each slot, at most what it measures. To sell less of a machine, set `cores`.
+    Under versions 1 and 2 of the rules every server is paced, by default at 2,000,000.
+    """
+    capacity: Annotated[int, Field(ge=0, lt=2**48)] | None = None
+    """Most fuel of all tasks that the server holds at a time. With 0 it accepts no work. If unset, half an hour of
+    each core; paced, 2,000,000,000.
+    """
+    slots: Annotated[int, Field(ge=1, le=64)] | None = None
+    """Number of tasks that the server runs in parallel. If unset, 16; paced, 2."""
+    ask: int | Decimal | None = None
+    """Asking price in gwei per Mfuel, with up to three decimals. If unset, 0.02; paced, 20."""
+    cores: Annotated[float, Field(ge=0.01, le=4096)] | None = None
+    """Cores to sell, such as 1.5. If unset, those of the machine or cgroup, divided by `nodes_per_machine`."""
+    memory: Annotated[ByteSize, Field(ge=256 * 2**20, lt=2**50)] | None = None
+    """Memory for all runs together, such as "8GiB". If unset, three quarters of the memory of the machine or cgroup,
+    divided by `nodes_per_machine`, less 256 MiB.
+    """
     uplink: Annotated[int, Field(ge=1, lt=2**40)] = 12_500_000
     """Uplink bandwidth in bytes per second."""
-    forward: Annotated[int, Field(ge=0, lt=2**63)] = 1_000
-    """Fee for forwarding an input, in wei per KiB."""
+    forward: Annotated[int, Field(ge=0, lt=2**63)] | None = None
+    """Fee for forwarding an input, in wei per KiB. If unset, 1; paced, 1,000."""
     valid_ms: Annotated[int, Field(ge=10_000, le=3_600_000)] = 600_000
     """How long each advert is valid. The node renews it after half of this time."""
     position_m: tuple[float, float] | None = None  # where the server stands on the map, in metres
 
+    @field_validator("ask", mode="before")
+    @classmethod
+    def _check_ask(cls, ask: object) -> object:
+        try:
+            return None if ask is None else shown_price(fine_price(str(ask), "ask"))
+        except Refused as error:
+            raise ValueError(error.fix) from None
+
     @property
     def position_mm(self) -> tuple[int, int] | None:
         return None if self.position_m is None else (round(self.position_m[0] * 1000), round(self.position_m[1] * 1000))
+
+
+class TaskSettings(BaseModel):
+    """Lowers what one task may ask of this server (market.md 8). Sizes are bytes, or text like "512MiB" or "1GB"."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True)
+
+    seconds: Annotated[float, Field(ge=0.001, allow_inf_nan=False)] | None = None
+    """Processor time of a run."""
+    fuel: Annotated[int, Field(ge=1)] | None = None
+    """Fuel limit of a run."""
+    memory: Annotated[ByteSize, Field(ge=0)] | None = None
+    """Memory of a run. It is never more than fits into `advert.memory`."""
+    output: Annotated[ByteSize, Field(ge=0)] | None = None
+    """Size of the output, with the files that the program writes."""
+    module: Annotated[ByteSize, Field(ge=0)] | None = None
+    """Size of the module."""
+    files: Annotated[ByteSize, Field(ge=0)] | None = None
+    """Size of all files that a task reads."""
 
 
 class LimitSettings(BaseModel):
@@ -154,13 +194,20 @@ class NodeSettings(BaseSettings):
     always honest.
     """
     measured_speed: Annotated[int, Field(ge=0, lt=2**48)] = 0
-    """Speed in fuel per second that each slot sustains for any module, as `edgora doctor` reports it. With 0 the node
-    measures the speed at startup, which takes a second.
+    """For a paced server: the speed in fuel per second that each slot sustains for any module, as `edgora doctor`
+    reports it. With 0 the node measures the speed at startup.
     """
     worker_processes: Annotated[int, Field(ge=0, le=64)] = 0
-    """Number of sandbox processes. With 0 the node starts one per slot."""
+    """Most runs and audits that compute at once. With 0, one per slot."""
+    nodes_per_machine: Annotated[int, Field(ge=1, le=64)] = 1
+    """Number of nodes that share this machine or cgroup. They divide its cores and its memory."""
+    compiled_dir: Path | None = None
+    """Folder for compiled modules. Nodes of one operator that share it compile a module once. If unset, `compiled` in
+    `data_dir`.
+    """
 
     advert: AdvertSettings = AdvertSettings()
+    tasks: TaskSettings = TaskSettings()
     limits: LimitSettings = LimitSettings()
     log_level: str = "INFO"
     trace: Literal["off", "otlp", "file"] = "off"

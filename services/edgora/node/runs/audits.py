@@ -7,26 +7,41 @@ As an auditor, this server gets the input's key from the executor, runs the task
 whatever the executor filed. If it gets no key that opens the input, it files NO_KEY.
 
 The result codes WALL (out of wall-clock time) and UNAVAILABLE only mean that this machine could not run the task, so
-they are not filed. After a missed audit this server only has to file a new advert, but a wrong result would cost its
-stake.
+they are not filed, unless the run went beyond its budget of processor time. After a missed audit this server only has to file a new advert, but a wrong result would cost its
+stake. For the same reason a server files nothing for a task whose engine it does not have.
 """
 
 import asyncio
 import logging
+from contextlib import AsyncExitStack
 
 from msgspec.structs import replace
 
 from edgora.crypto.results import proof_of_run
 from edgora.market.duties import AuditDuty, audits_owed, draw_due
 from edgora.node.data.bulk import Bulk
+from edgora.node.data.file_reader import HeldFiles
+from edgora.node.data.records import InputRecord
 from edgora.node.duties.audit_chain import AuditChains
 from edgora.node.duties.workers import TaskWorkers
+from edgora.node.runs.control import AuditControl
 from edgora.node.runs.task_run import NO_DIGEST, RunOutcome, TaskRunner
+from edgora.node.view.engines import has_engine
 from edgora.node.view.member import Member
 from edgora.ports.tracing import Stage
-from edgora.wire.errors import Unavailable
+from edgora.wire.errors import NoSpace, Unavailable
 from edgora.wire.ledger.blocks import Kind
-from edgora.wire.market.events import AdvertFiled, AuditDrawn, AuditMissed, Event, ResultFiled, TaskEnded, Verdict
+from edgora.wire.market.events import (
+    AdvertFiled,
+    AuditDrawn,
+    AuditDropped,
+    AuditMissed,
+    Event,
+    ResultFiled,
+    TaskEnded,
+    Verdict,
+)
+from edgora.wire.market.times import spent_fuel
 from edgora.wire.market.transactions import DETERMINISTIC_CODES, Draw, ResultCode, ResultHash, audit_digest, code_name
 
 __all__ = ["Audits", "Draws"]
@@ -38,6 +53,7 @@ KEY_LEAD_MS = 1_000
 """If the input is still unavailable this long before the audit's deadline, the auditor files NO_KEY."""
 MAX_DRAW_DELAY_MS = 250
 """The maximum delay of a DRAW, so that one DRAW can cover several results."""
+_AUDIT_ENDS = (AuditDropped, AuditMissed, Verdict, TaskEnded)
 
 
 class Draws:
@@ -86,10 +102,10 @@ class Audits:
     def __init__(self, member: Member, bulk: Bulk, runner: TaskRunner) -> None:
         self._member, self._bulk, self._runner = member, bulk, runner
         self.says = "no audit to run"
-        self._alarm = member.follower.wakeup_on(AuditDrawn, AuditMissed, Verdict, TaskEnded, concerns=self._is_relevant)
+        self._alarm = member.follower.wakeup_on(AuditDrawn, *_AUDIT_ENDS, concerns=self._is_relevant)
         self._workers = TaskWorkers(_log, "audit failed", self._alarm.set)
-        self._finished: set[AuditDuty] = set()
-        """The audits that we have run and that the ledger still lists. They are not started again."""
+        self._finished: set[tuple[bytes, int]] = set()
+        """The audits that we have run and that the ledger still lists, as (offer id, deadline). They are not started again."""
 
     async def run(self) -> None:
         """Start the audits for which this server was drawn, and cancel those that are no longer needed."""
@@ -98,10 +114,10 @@ class Audits:
             while True:
                 self._alarm.clear()
                 owed = {duty.offer_id: duty for duty in audits_owed(member.market, member.index)}
-                self._finished.intersection_update(owed.values())
+                self._finished.intersection_update((duty.offer_id, duty.by_ms) for duty in owed.values())
                 self._workers.keep_only(owed)
                 for offer_id, duty in owed.items():
-                    if offer_id not in self._workers and duty not in self._finished:
+                    if offer_id not in self._workers and (offer_id, duty.by_ms) not in self._finished:
                         self._workers.start(offer_id, self._audit_and_file(duty))
                 self.says = f"{len(self._workers)} audits in progress" if self._workers else "no audit to run"
                 await self._alarm.wait()
@@ -112,13 +128,13 @@ class Audits:
         """Whether the event draws this server as an auditor, or concerns a task that this server is auditing."""
         if isinstance(event, AuditDrawn):
             return any(auditor.server == self._member.index for auditor in event.auditors)
-        return isinstance(event, (AuditMissed, Verdict, TaskEnded)) and event.offer_id in self._workers
+        return isinstance(event, _AUDIT_ENDS) and event.offer_id in self._workers
 
     async def _audit_and_file(self, duty: AuditDuty) -> None:
         began_ms = self._member.clock.now_ms()
-        offer_id = duty.offer_id
+        offer_id, control = duty.offer_id, AuditControl(duty)
         try:
-            result = await self._run_again(duty)
+            result = await self._run_again(duty, control)
         except Exception:
             await asyncio.sleep(RETRY_S)  # delay the retry: `run` restarts the audit as soon as this worker ends
             raise
@@ -127,8 +143,9 @@ class Audits:
         self._member.record_span(
             offer_id, Stage.AUDIT, began_ms, index, code=code, fuel_used=result.fuel_used, executor=duty.executor
         )
-        self._finished.add(duty)
-        if result.code not in DETERMINISTIC_CODES and result.code is not ResultCode.NO_KEY:
+        self._finished.add((offer_id, duty.by_ms))
+        judges = result.sealed_output is not None or result.code in DETERMINISTIC_CODES
+        if not (judges or result.code is ResultCode.NO_KEY or control.out_of_budget):
             _log.warning("audit not filed", extra={"task": offer_id, "detail": result.detail})
             return
         filing = ResultHash(offer_id, int(result.code), result.digest, result.fuel_used)
@@ -136,28 +153,45 @@ class Audits:
         # executor gave one, so do we, and our digest also covers the sealed (encrypted) result.
         if duty.needs_proof and result.sealed_output is not None and result.proof_key is not None:
             proof = proof_of_run(result.proof_key, offer_id, index, self._member.genesis.ledger_domain())
+            proof = replace(proof, seen_ms=spent_fuel(result.cpu_ms, duty.speed) if duty.budget_ms else 0)
             filing = replace(
                 filing, result_digest=audit_digest(result.digest, result.sealed_output.cipher_digest), held=(proof,)
             )
         receipt = await self._member.submit_tx(Kind.RESULT_HASH, filing, offer_id=offer_id)
         _log.info("audit filed", extra={"task": offer_id, "result": code, "rule": code_name(receipt.code)})
 
-    async def _run_again(self, duty: AuditDuty) -> RunOutcome:
+    async def _run_again(self, duty: AuditDuty, control: AuditControl) -> RunOutcome:
         """Fetch the input and run the task. The outcome is NO_KEY if the input cannot be fetched in time or opened."""
+        member, offer = self._member, duty.offer
+        if not has_engine(member, offer.runtime, duty.engine):
+            return RunOutcome(ResultCode.UNAVAILABLE, detail=f"this server does not have the engine {duty.engine}")
+        async with AsyncExitStack() as pins:  # keeps the task's files on disk
+            try:
+                record, files = await self._fetch(duty, pins)
+            except (NoSpace, TimeoutError) as error:  # our own disk or line may be the cause, so nobody is accused
+                detail = error.detail if isinstance(error, NoSpace) else "the files did not arrive in time"
+                return RunOutcome(ResultCode.UNAVAILABLE, detail=detail)
+            except Unavailable as error:
+                return RunOutcome(ResultCode.NO_KEY, detail=error.detail)
+            wasm = None
+            if not self._runner.has_module(offer.module_digest, offer.runtime):
+                servers = [duty.executor, offer.source, *(server.id for server in member.market.servers())]
+                wasm = await self._bulk.fetch_module(offer.module_digest, servers, offer.module_bytes)
+            result = await self._runner.run(record, wasm, duty.by_ms - member.ledger_ms(), files=files, control=control)
+        if result.code is ResultCode.UNAVAILABLE and result.digest == NO_DIGEST:  # the input did not open
+            return RunOutcome(ResultCode.NO_KEY, detail=result.detail)
+        return result
+
+    async def _fetch(self, duty: AuditDuty, pins: AsyncExitStack) -> tuple[InputRecord, HeldFiles]:
+        """Try until shortly before the audit's deadline. Raises Unavailable, NoSpace or TimeoutError."""
         member, offer = self._member, duty.offer
         holders = [duty.executor, offer.source]
         while True:
             try:
                 record = await self._bulk.sealed_input(duty.offer_id, offer, holders)
-                break
+                async with asyncio.timeout((duty.by_ms - member.ledger_ms()) / 1000):
+                    return record, await pins.enter_async_context(self._bulk.files_of(offer, holders))
             except Unavailable as error:
-                if member.ledger_ms() + KEY_LEAD_MS >= duty.by_ms:
-                    return RunOutcome(ResultCode.NO_KEY, detail=error.detail)
-                await asyncio.sleep(RETRY_S)
-        module = offer.module_digest
-        servers = [*holders, *(server.id for server in member.market.servers())]
-        wasm = None if self._runner.has_module(module) else await self._bulk.fetch_module(module, servers)
-        result = await self._runner.run(record, wasm, duty.by_ms - member.ledger_ms())
-        if result.code is ResultCode.UNAVAILABLE and result.digest == NO_DIGEST:  # the input did not open
-            return RunOutcome(ResultCode.NO_KEY, detail=result.detail)
-        return result
+                if isinstance(error, NoSpace) or member.ledger_ms() + KEY_LEAD_MS >= duty.by_ms:
+                    raise
+            await asyncio.sleep(RETRY_S)

@@ -1,33 +1,43 @@
 """The executor's duty: run the tasks that the ledger assigns to this server (market.md 5).
 
-    fetch module and input -> run -> seal the result to the UE -> copy it to f+1 other servers -> file RESULT_HASH
+    fetch input, files and module -> run -> seal the result to the UE -> copy it to f+1 other servers -> file RESULT_HASH
 
 f is the number of faulty servers that the platform tolerates. A task's source is the server that its UE uploaded to.
 
-If the ledger takes a task away again, the task's worker is cancelled at whatever step it has reached. If the module or
-the input cannot be fetched, the result is filed as UNAVAILABLE. No server loses reputation for that, and another server
-gets the task.
+If the ledger takes a task away again, the task's worker is cancelled at whatever step it has reached. If anything that
+the task needs cannot be fetched in time, the result is filed as UNAVAILABLE. No server loses reputation for that, and
+another server gets the task. A run that is stopped, for its time or by its UE, is filed like one with an empty output.
 """
 
 import asyncio
 import logging
 import secrets
+from contextlib import AsyncExitStack
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from msgspec.structs import replace
 
 from edgora.crypto.keys import parse_public_key
 from edgora.crypto.results import proof_of_run
 from edgora.crypto.seal import Envelope, seal
 from edgora.market.duties import RunDuty, runs_owed
 from edgora.node.data.bulk import Bulk
+from edgora.node.data.file_reader import HeldFiles
 from edgora.node.data.records import InputRecord, ResultRecord, context_of
 from edgora.node.duties.workers import TaskWorkers
+from edgora.node.runs.control import RunControl
 from edgora.node.runs.pacing import FILE_LEAD_MS, Pacing
 from edgora.node.runs.task_run import RunOutcome, TaskRunner
+from edgora.node.view.engines import has_engine
 from edgora.node.view.member import Member
 from edgora.ports.tracing import Stage
-from edgora.wire.errors import EdgoraError, Unavailable
+from edgora.wire.errors import EdgoraError, NoSpace, NotFound, TooMany, Unavailable
 from edgora.wire.ledger.blocks import Kind
-from edgora.wire.market.events import Event, TaskAssigned, TaskEnded, TaskReopened
-from edgora.wire.market.transactions import PAID_CODES, HeldPart, Reason, ResultCode, ResultHash, code_name
+from edgora.wire.market.events import CancelAsked, Event, TaskAssigned, TaskEnded, TaskReopened
+from edgora.wire.market.times import spent_fuel
+from edgora.wire.market.transactions import HeldPart, Reason, ResultCode, ResultHash, code_name
+from edgora.wire.tasks import peer
 
 __all__ = ["Runs"]
 
@@ -44,6 +54,34 @@ MAX_STARTS = 3
 """How many times a task is started if its worker keeps failing. After that the task is left to the next server."""
 
 
+class _Fetched(NamedTuple):
+    record: InputRecord
+    files: HeldFiles
+    wasm: bytes | None
+    """None if the module is compiled already."""
+
+
+@dataclass(slots=True)
+class _Work:
+    """One task that this server is working on."""
+
+    control: RunControl
+    stage: str = "fetching"
+    """While it is "running", the sandbox knows better."""
+    done: int = 0
+    total: int = 0
+    fetch_timeout: asyncio.Timeout | None = None
+    """Set while the task is being fetched."""
+
+    def advance(self, done: int, total: int) -> None:
+        self.done, self.total = done, total
+
+    def cancel(self) -> None:
+        if self.fetch_timeout is not None and not self.fetch_timeout.expired():
+            self.fetch_timeout.reschedule(0)
+        self.control.cancel()
+
+
 class Runs:
     """Starts one worker per assigned task. Workers are not limited here: the runner limits how many compute at once."""
 
@@ -54,8 +92,11 @@ class Runs:
         self.says = "nothing assigned"  # this duty's line in GET /v1/status
         self.progress: dict[bytes, Reason] = {}
         """What each current task is waiting for, by offer id. GET /v1/tasks/{id}/why shows it."""
-        self._alarm = member.follower.wakeup_on(TaskAssigned, TaskReopened, TaskEnded, concerns=self._is_relevant)
+        self._alarm = member.follower.wakeup_on(
+            TaskAssigned, CancelAsked, TaskReopened, TaskEnded, concerns=self._is_relevant
+        )
         self._workers = TaskWorkers(_log, "task not served", self._alarm.set)
+        self._works: dict[bytes, _Work] = {}
         self._filing: set[bytes] = set()
         """The tasks whose RESULT_HASH is being filed. Their workers must not be cancelled.
 
@@ -70,6 +111,15 @@ class Runs:
         """The number of tasks in progress."""
         return len(self._workers)
 
+    def progress_of(self, offer_id: bytes) -> peer.Progress:
+        """Return how far a task is. Raises NotFound unless this server is working on it."""
+        work = self._works.get(offer_id)
+        if work is None:
+            raise NotFound(f"task 0x{offer_id.hex()} does not run here")
+        run = work.control.progress
+        stage = run.stage if work.stage == "running" and run.stage != "done" else work.stage
+        return peer.Progress(stage, run.fuel, run.cpu_ms, work.done, work.total)
+
     async def run(self) -> None:
         """Start a worker for each assigned task, and cancel the workers of tasks that were taken away."""
         member = self._member
@@ -78,18 +128,22 @@ class Runs:
                 self._alarm.clear()
                 owed = {duty.offer_id: duty for duty in runs_owed(member.market, member.index)}
                 self._workers.keep_only(owed.keys() | self._filing)
+                self._works = {offer_id: work for offer_id, work in self._works.items() if offer_id in self._workers}
                 self._starts = {offer_id: starts for offer_id, starts in self._starts.items() if offer_id in owed}
                 for offer_id, duty in owed.items():
                     if offer_id not in self._workers and self._claim_start(duty):
-                        self._workers.start(offer_id, self._serve_traced(duty))
+                        work = self._works[offer_id] = _Work(RunControl(duty.budget_ms or None, duty.promised_ms))
+                        self._workers.start(offer_id, self._serve_traced(duty, work))
+                    if duty.cancelled and offer_id in self._works:
+                        self._works[offer_id].cancel()
                 self.says = f"{len(self._workers)} tasks in progress" if self._workers else "nothing assigned"
                 await self._alarm.wait()
         finally:
             await self._workers.stop()
 
     def _is_relevant(self, event: Event) -> bool:
-        """Whether the event assigns a task to this server, or reopens or ends a task that this server is running."""
-        if isinstance(event, TaskAssigned):
+        """Whether the event assigns a task to this server, or concerns one that this server is running."""
+        if isinstance(event, (TaskAssigned, CancelAsked)):
             return event.executor == self._member.index
         return isinstance(event, (TaskReopened, TaskEnded)) and event.offer_id in self._workers
 
@@ -101,12 +155,12 @@ class Runs:
         self._starts[duty.offer_id] = (duty.assigned_ms, starts + 1)
         return starts < MAX_STARTS
 
-    async def _serve_traced(self, duty: RunDuty) -> None:
+    async def _serve_traced(self, duty: RunDuty, work: _Work) -> None:
         began_ms = self._member.clock.now_ms()
         # This text remains if the worker is cancelled, which neither `except` catches.
         failure: str | None = "dropped: the task is no longer ours, or the node stops"
         try:
-            failure = await self._serve(duty)
+            failure = await self._serve(duty, work)
         except EdgoraError as error:
             failure = error.detail
             raise
@@ -123,33 +177,40 @@ class Runs:
     ) -> None:
         self._member.record_span(duty.offer_id, stage, began_ms, self._member.index, error=error, **attributes)
 
-    async def _serve(self, duty: RunDuty) -> str | None:
+    async def _serve(self, duty: RunDuty, work: _Work) -> str | None:
         """Fetch, run, replicate and file one task. Return why the run is not paid, or None if it is paid."""
         now_ms = self._member.clock.now_ms
         began_ms = now_ms()
-        try:
-            record, wasm = await self._fetch_with_retries(duty)
-        except Unavailable as error:
-            self._record_span(duty, Stage.FETCH, began_ms, error=error.detail)
-            await self._file(duty, RunOutcome(ResultCode.UNAVAILABLE, detail=error.detail))
-            return error.detail
-        fetched_ms = now_ms()
-        self._member.record_stage_ms("transfer", fetched_ms - began_ms)
-        self._record_span(duty, Stage.FETCH, began_ms, source=duty.offer.source)
-
-        outcome = await self._run_paced(duty, record, wasm)
+        async with AsyncExitStack() as pins:  # keeps the task's files on disk
+            fetched = await self._fetch_in_time(duty, work, pins)
+            if isinstance(fetched, RunOutcome):
+                self._record_span(duty, Stage.FETCH, began_ms, error=fetched.detail)
+                await self._file(duty, fetched)
+                return fetched.detail
+            fetched_ms = now_ms()
+            self._member.record_stage_ms("transfer", fetched_ms - began_ms)
+            self._record_span(duty, Stage.FETCH, began_ms, source=duty.offer.source)
+            outcome = await self._run_paced(duty, work, fetched)
         done_ms = now_ms()
         self._member.record_stage_ms("run", done_ms - fetched_ms)
         if outcome.sealed_output is None:  # only a paid run has a result to keep
             await self._file(duty, outcome)
             return _unpaid_reason(outcome)
 
-        if outcome.code is not ResultCode.OK or outcome.log.stderr:
-            await self._bulk.store_log(duty.offer_id, self._seal_log(record, outcome))
+        def report_copies(have: int, need: int) -> None:
+            work.advance(have, need)
+            self._set_progress(duty, "RESULT_HELD", have, need)
+
+        work.stage = "storing"
+        work.advance(0, self._member.market.execution.f + 1)
+        if outcome.code is not ResultCode.OK or outcome.log.stderr or outcome.log.peak_memory:
+            await self._bulk.store_log(duty.offer_id, self._seal_log(fetched.record, outcome))
         result_record = ResultRecord(duty.offer_id, int(outcome.code), outcome.digest, outcome.sealed_output)
-        held = await self._bulk.replicate_result(
-            result_record, lambda have, need: self._set_progress(duty, "RESULT_HELD", have, need)
-        )
+        try:
+            held = await self._bulk.replicate_result(result_record, report_copies, outcome.output_file)
+        except (NoSpace, TooMany) as error:
+            await self._file(duty, await self._runner.give_up(fetched.record, error.detail))
+            return error.detail
         self._member.record_stage_ms("hold", now_ms() - done_ms)
         self._record_span(duty, Stage.HOLD, done_ms, holders=len(held))
         await self._file(duty, outcome, outcome.sealed_output.cipher_digest, held)
@@ -158,34 +219,88 @@ class Runs:
     def _set_progress(self, duty: RunDuty, code: str, *numbers: int) -> None:
         self.progress[duty.offer_id] = Reason(code, duty.offer_id.hex(), numbers)
 
-    async def _fetch_with_retries(self, duty: RunDuty) -> tuple[InputRecord, bytes | None]:
-        """Return the sealed input and the module (None if already compiled). Raises Unavailable if all retries fail."""
+    def _seconds_until(self, time_ms: int) -> float:
+        return (time_ms - self._member.ledger_ms()) / 1000
+
+    async def _fetch_in_time(self, duty: RunDuty, work: _Work, pins: AsyncExitStack) -> _Fetched | RunOutcome:
+        """Return what the run needs, or else the outcome to file."""
         offer = duty.offer
-        servers = [offer.source, *(s.id for s in self._member.market.servers() if s.id != offer.source)]
-        self._set_progress(duty, "INPUT_NOT_FETCHED", 0, offer.input_octets)  # bytes fetched, bytes in all
+        if not has_engine(self._member, offer.runtime, duty.engine):
+            if self._member.market.version >= 3:  # our next advert takes the task from us, which costs it no attempt
+                await asyncio.sleep(self._seconds_until(duty.file_by_ms - FILE_LEAD_MS))
+            return RunOutcome(ResultCode.UNAVAILABLE, detail=f"this server does not have the engine {duty.engine}")
+        # Files may come at any rate. A server that waited for them until its run cannot end would be the late one.
+        latest_ms = min(duty.file_by_ms - FILE_LEAD_MS, offer.deadline_ms)
+        try:
+            async with asyncio.timeout(self._seconds_until(latest_ms) if offer.files else None) as work.fetch_timeout:
+                if not work.control.cancelled:
+                    return await self._fetch_with_retries(duty, work, pins)
+        except TimeoutError:
+            pass
+        except Unavailable as error:
+            return RunOutcome(ResultCode.UNAVAILABLE, detail=error.detail)
+        finally:
+            work.fetch_timeout = None
+        if work.control.cancelled:
+            return RunOutcome(ResultCode.CANCELLED, detail="cancelled before it began")
+        return RunOutcome(ResultCode.UNAVAILABLE, detail=f"only {work.done} of {work.total} bytes arrived in time")
+
+    async def _fetch_with_retries(self, duty: RunDuty, work: _Work, pins: AsyncExitStack) -> _Fetched | RunOutcome:
+        """Raises Unavailable if all attempts fail."""
+        offer = duty.offer
+        self._set_progress(duty, "INPUT_NOT_FETCHED", 0, offer.input_octets + offer.file_bytes)  # bytes fetched, in all
+        work.advance(0, offer.file_bytes or offer.input_octets)
         attempts = WITHHELD_FETCH_ATTEMPTS if duty.input_withheld else FETCH_ATTEMPTS
         for _ in range(attempts - 1):
             try:
-                return await self._fetch(duty, servers)
+                return await self._fetch(duty, work, pins)
             except Unavailable:
                 await asyncio.sleep(FETCH_RETRY_S)
-        return await self._fetch(duty, servers)
+        return await self._fetch(duty, work, pins)
 
-    async def _fetch(self, duty: RunDuty, servers: list[int]) -> tuple[InputRecord, bytes | None]:
-        record = await self._bulk.sealed_input(duty.offer_id, duty.offer, [duty.offer.source])
-        module = duty.offer.module_digest
-        wasm = None if self._runner.has_module(module) else await self._bulk.fetch_module(module, servers)
-        return record, wasm
+    async def _fetch(self, duty: RunDuty, work: _Work, pins: AsyncExitStack) -> _Fetched | RunOutcome:
+        offer = duty.offer
+        record = await self._bulk.sealed_input(duty.offer_id, offer, [offer.source])
 
-    async def _run_paced(self, duty: RunDuty, record: InputRecord, wasm: bytes | None) -> RunOutcome:
+        def report_files(have: int, total: int) -> None:
+            work.advance(have, total)
+            self._set_progress(duty, "INPUT_NOT_FETCHED", offer.input_octets + have, offer.input_octets + total)
+
+        try:
+            files = await pins.enter_async_context(self._bulk.files_of(offer, [offer.source], report_files))
+        except NoSpace as error:
+            return await self._runner.give_up(record, error.detail)
+        # The module comes last: while files are fetched, the runner may forget one that it had compiled.
+        if self._runner.has_module(offer.module_digest, offer.runtime):
+            return _Fetched(record, files, None)
+        servers = [offer.source, *(s.id for s in self._member.market.servers() if s.id != offer.source)]
+        return _Fetched(record, files, await self._bulk.fetch_module(offer.module_digest, servers, offer.module_bytes))
+
+    async def _run_paced(self, duty: RunDuty, work: _Work, fetched: _Fetched) -> RunOutcome:
         """Run the task. If `Pacing` chooses a speed, the result is held back as if this server were that slow."""
         began_ms = self._member.clock.now_ms()
         pace = self._pacing.choose_pace(duty)
         self.progress.pop(duty.offer_id, None)
         if pace.reason is not None:
             self.progress[duty.offer_id] = pace.reason
-        wall_ms = duty.file_by_ms - self._member.ledger_ms() - FILE_LEAD_MS
-        outcome = await self._runner.run(record, wasm, wall_ms, pace.speed)
+        work.stage = "running"
+        work.advance(0, 0)
+        end_ms = duty.file_by_ms - FILE_LEAD_MS
+        timer = None
+        if duty.budget_ms:
+            # The sandbox's own limit begins only after compiling and queueing, and gives no result to file.
+            terms = self._member.market.terms(self._member.index)
+            stop_ms = min(end_ms, duty.offer.deadline_ms) if terms is not None and terms.cores else end_ms
+            timer = asyncio.get_running_loop().call_later(self._seconds_until(stop_ms), work.control.meet_deadline)
+            end_ms = duty.file_by_ms
+        wall_ms = end_ms - self._member.ledger_ms()
+        try:
+            outcome = await self._runner.run(
+                fetched.record, fetched.wasm, wall_ms, pace.speed, files=fetched.files, control=work.control
+            )
+        finally:
+            if timer is not None:
+                timer.cancel()
         self.progress.pop(duty.offer_id, None)
         code, fuel = outcome.code.name, outcome.fuel_used
         error = _unpaid_reason(outcome)
@@ -210,16 +325,18 @@ class Runs:
         member = self._member
         if outcome.proof_key is not None:  # a paid run yields this key; signing with it proves that we ran the task
             proof = proof_of_run(outcome.proof_key, duty.offer_id, member.index, member.genesis.ledger_domain())
+            proof = replace(proof, seen_ms=spent_fuel(outcome.cpu_ms, duty.speed))
             held = (*held, proof)  # the proof travels with the holders' signatures
         filing = ResultHash(duty.offer_id, int(outcome.code), outcome.digest, outcome.fuel_used, cipher_digest, held)
         receipt = await member.submit_tx(Kind.RESULT_HASH, filing, offer_id=duty.offer_id)
         rule = code_name(receipt.code)
         self._record_span(duty, Stage.FILE, began_ms, rule=rule)
-        detail = "" if outcome.code in PAID_CODES else outcome.detail
+        detail = outcome.detail if outcome.sealed_output is None else ""
         extra = {
             "task": duty.offer_id,
             "result": outcome.code.name,
             "fuel": outcome.fuel_used,
+            "cpu_ms": outcome.cpu_ms,
             "rule": rule,
             "detail": detail,
         }
@@ -227,4 +344,4 @@ class Runs:
 
 
 def _unpaid_reason(outcome: RunOutcome) -> str | None:
-    return None if outcome.code in PAID_CODES else f"{outcome.code.name} {outcome.detail}"
+    return f"{outcome.code.name} {outcome.detail}" if outcome.sealed_output is None else None

@@ -10,6 +10,7 @@ from edgora.node.chain.facts import ChainFacts
 from edgora.node.chain.memory import ChainMemory
 from edgora.node.duties.duty import Duty
 from edgora.node.view import resources
+from edgora.node.view.engines import engine_trouble
 from edgora.node.view.member import Member
 from edgora.node.view.queries import consensus_sentence
 from edgora.ports.consensus import Consensus
@@ -54,6 +55,8 @@ class Health:
             round=None if round_ is None else round_.instance.round,
             duties={duty.name: duty.says for duty in self._duties},
             voters=[resources.build(rest.Voter, voter) for voter in status.voters],
+            runtimes=dict(self._member.engines),
+            engine_trouble=engine_trouble(self._member),
         )
 
     def chain_lag_s(self) -> int:
@@ -83,13 +86,15 @@ class Health:
             "unsettled_age_seconds": max(0, now - min(unpaid_since, default=now)) / 1000,
             "chain_seen": float(self._member.follower.chain_seen(now)),
             "chain_trouble": float(bool(self._chain_trouble())),
+            "engine_trouble": float(bool(engine_trouble(self._member))),
         }
 
     async def ready(self) -> rest.Health:
         """Return the body of /readyz.
 
         The node is ready if it has an active view, no alarm and a connected quorum, is not syncing, and the API half
-        lags by at most one consensus window of blocks.
+        lags by at most one consensus window of blocks. Another engine than the consortium's is only mentioned: the node
+        still votes and answers, and nodes that move to a new engine one by one wait for each other's readiness.
         """
         try:
             status = await self._consensus.status()
@@ -103,4 +108,5 @@ class Health:
             return rest.Health(ok=False, detail=consensus_sentence(status))
         if status.waiting in {"SYNCING", "NO_QUORUM"} or behind > self._member.genesis.consensus.window:
             return rest.Health(ok=False, detail=f"{behind} blocks behind; {consensus_sentence(status)}")
-        return rest.Health(ok=True, detail=f"height {height}")
+        trouble = engine_trouble(self._member)
+        return rest.Health(ok=True, detail=f"height {height}; {trouble}" if trouble else f"height {height}")

@@ -14,6 +14,7 @@ from edgora.node.runs.runs import Runs
 from edgora.node.serving.development import Faucet
 from edgora.node.serving.gateway import Gateway
 from edgora.node.serving.health import Health
+from edgora.node.serving.progress import Progresses
 from edgora.node.serving.stream import EventStreams
 from edgora.node.serving.submissions import Submissions
 from edgora.node.view.member import Member
@@ -39,6 +40,7 @@ class Services:
     ) -> None:
         follower = member.follower
         self.queries = Queries(member, runs.progress)
+        self.progresses = Progresses(member, self.queries, data.peers, runs.progress_of)
         self.proofs = Proofs(follower)
         self.gateway = Gateway(member.genesis, follower, consensus, tx_limits)
         self.submissions = Submissions(member, self.gateway, chain.facts, self.queries, shedder)

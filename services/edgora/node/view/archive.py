@@ -35,15 +35,17 @@ from edgora.wire.errors import NotFound, WireError
 from edgora.wire.ledger.blocks import Kind, Receipt, SignedTx, Tx
 from edgora.wire.market import events
 from edgora.wire.market.transactions import (
-    PAID_CODES,
+    SEALED_CODES,
     Allocation,
     BatchSettled,
     Code,
     Offer,
+    OfferFlag,
     Reason,
     ResultHash,
     SettlementPayload,
     TaskState,
+    audit_digest,
     refusal_numbers,
 )
 
@@ -215,6 +217,9 @@ class Archive:
             task = self.tasks.get(filing.offer_id)
             if task is not None and filing.cipher_digest is not None:  # only the executor files it, not an auditor
                 task.result_tx = receipt.tx_hash
+            elif task is not None and task.offer.flags & OfferFlag.VERIFY and _confirms(task, filing):
+                task.confirming_txs.append(receipt.tx_hash)
+                task.confirmed_height = receipt.height
         elif tx.kind == Kind.SETTLEMENT:
             batch = self.batches.get(msgspec.msgpack.decode(tx.payload, type=SettlementPayload).batch_id)
             if batch is not None and batch.settlement_tx is None:
@@ -298,10 +303,13 @@ class Archive:
                 task.reason = event.reason
             case events.ResultFiled():
                 task.result, task.filed_height = event, item.height
-                if event.code in PAID_CODES:
+                if event.code in SEALED_CODES and event.holders:
                     task.state, task.done_ms = TaskState.DONE, event.done_ms
             case events.AuditDrawn():
                 task.audit = event
+            case events.AuditFiled() if task.result is not None and _outcome(event) == _outcome(task.result):
+                if event.auditor not in task.confirmed_by:
+                    task.confirmed_by.append(event.auditor)
             case events.TaskFinal():
                 task.state, task.amount = TaskState.FINAL, from_u96(event.amount)
                 task.shares = (from_u96(event.source_share), from_u96(event.executor_share))
@@ -353,15 +361,29 @@ class Archive:
             record.reopened = max(record.reopened, int(task.reopened))
             record.cause = TaskState(task.cause) if task.cause else None
             record.result = None if task.result is None else _result_filed_event(task)
-            if task.result is not None and task.code in PAID_CODES:
+            if task.result is not None and task.code in SEALED_CODES and task.result.holders:
                 record.done_ms = task.result.done_ms
             if record.state in {TaskState.FINAL, TaskState.SETTLED} and task.result is not None:
-                record.amount = price_of(task.offer, task.result.filing.fuel_used)
+                record.amount = price_of(task.offer, market.charged_fuel(task))
                 record.shares = market.payment_shares(task)
                 record.auditors = market.auditor_payments(task)
                 record.amount += sum(record.auditors.values())
             if record.state is TaskState.SETTLED:
                 self._credit_earnings(record)
+
+
+def _outcome(event: events.ResultFiled | events.AuditFiled) -> tuple[int, bytes, int]:
+    """The event of an auditor that agrees, with the same proof of the run, has the executor's digest."""
+    return event.code, event.result_digest, event.fuel_used
+
+
+def _confirms(task: TaskRecord, filing: ResultHash) -> bool:
+    """Whether this is the filing by which one of `task.confirmed_by` agreed."""
+    result = task.result
+    if result is None or result.cipher_digest is None:
+        return False
+    is_same = filing.result_digest == audit_digest(result.result_digest, result.cipher_digest)
+    return is_same and any(part.server in task.confirmed_by for part in filing.held)
 
 
 def _labels(task: TaskRecord) -> Mapping[str, int | bytes | None]:

@@ -64,7 +64,7 @@ class TaskRecord:
     shares: tuple[int, int] = (0, 0)
     """The wei paid to the source (the server that the UE uploaded to) and to the executor."""
     auditors: dict[int, int] = field(default_factory=dict)
-    """Wei by server id that the UE pays to auditors because it disputed a correct result."""
+    """Wei by server id that the UE pays to auditors for a dispute, a verification or a slow run."""
     settling: int = 0
     """The gas fee in wei that the UE paid for the task's settlement, on chains where gas costs money."""
     batch: int | None = None
@@ -77,6 +77,12 @@ class TaskRecord:
     """The time at which the task became SETTLED or REFUNDED."""
     events: list[int] = field(default_factory=list)
     """The ids of the stored events about this task."""
+    confirmed_by: list[int] = field(default_factory=list)
+    """The auditors whose filing equals the executor's."""
+    confirming_txs: list[bytes] = field(default_factory=list)
+    """The hashes of their RESULT_HASH transactions, if the offer asks for a verified result."""
+    confirmed_height: int = 0
+    """The height of the block that holds the last of `confirming_txs`."""
 
 
 @dataclass(frozen=True, slots=True)

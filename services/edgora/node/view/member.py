@@ -2,11 +2,12 @@
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, field
 
 import msgspec
 
+from edgora.compute.runtimes import engine_ids
 from edgora.crypto.sign import SigningKey
 from edgora.market.machine import Market
 from edgora.market.model.records import Server
@@ -47,6 +48,8 @@ class Member:
 
     `transfer` fetches the input, and `hold` copies the result to other servers.
     """
+    engines: Mapping[str, str] = field(default_factory=engine_ids)
+    """This server's engine for each runtime."""
 
     def clock_s(self) -> float:
         return self.clock.now_ms() / 1000

@@ -1,5 +1,7 @@
 """Builds a server's view of the ledger."""
 
+from collections.abc import Mapping
+
 from edgora.crypto.sign import SigningKey
 from edgora.node.view.follower import Follower
 from edgora.node.view.member import Member
@@ -22,11 +24,11 @@ def create_member(
     clock: Clock,
     spans: LedgerSpans,
     metrics: NodeMetrics,
+    engines: Mapping[str, str],
 ) -> Member:
     """Create what all other parts share, with the outbox of this server's own key."""
-    return Member(
-        genesis, index, clock, follower, create_outbox(key, genesis, follower, consensus), spans, metrics.observe_work
-    )
+    outbox = create_outbox(key, genesis, follower, consensus)
+    return Member(genesis, index, clock, follower, outbox, spans, metrics.observe_work, engines)
 
 
 def create_outbox(key: SigningKey, genesis: Genesis, follower: Follower, consensus: Consensus) -> Outbox:

@@ -94,17 +94,22 @@ class Proofs:
             "RESULT_HASH": task.result_tx,
             "SETTLEMENT": batch.settlement_tx if batch else None,
         }
-        items: list[rest.Proof] = []
-        for name, digest in tx_hashes.items():
-            if digest is not None:
-                tx_hash = resources.hex_of(digest)
-                try:
-                    items += [self.of_receipt(tx_hash, name), self.of_tx(tx_hash, name)]
-                except (NotFound, Unavailable):
-                    continue  # not certified yet, or its block is older than this node's store
+        items = [
+            proof for name, digest in tx_hashes.items() if digest is not None for proof in self._pair(digest, name)
+        ]
+        confirmations = [proof for digest in task.confirming_txs for proof in self._pair(digest, "RESULT_HASH")]
         members = self.follower.executor.members
         validators = members.addresses_in(items[-1].epoch if items else members.epoch)
-        return resources.build(rest.TaskProofs, task=task_id, validators=validators, items=items)
+        return resources.build(
+            rest.TaskProofs, task=task_id, validators=validators, items=items, confirmations=confirmations
+        )
+
+    def _pair(self, digest: bytes, name: ProofName) -> list[rest.Proof]:
+        tx_hash = resources.hex_of(digest)
+        try:
+            return [self.of_receipt(tx_hash, name), self.of_tx(tx_hash, name)]
+        except (NotFound, Unavailable):
+            return []  # not certified yet, or its block is older than this node's store
 
 
 def _proof_body(name: ProofName, kind: str, proof: ReceiptProof | TxProof, receipt: Receipt) -> rest.Proof:

@@ -15,7 +15,7 @@ from edgora.node.view.archive import TaskRecord
 from edgora.node.view.member import Member
 from edgora.ports.consensus import ConsensusStatus
 from edgora.wire import rest
-from edgora.wire.market.transactions import Reason, ResultCode, TaskState
+from edgora.wire.market.transactions import STOPPED_CODES, OfferFlag, Reason, ResultCode, TaskState, filed_code
 from edgora.wire.reasons import CONSENSUS_WAITS
 
 __all__ = ["PAGE", "Queries", "account_of", "consensus_sentence", "page"]
@@ -50,22 +50,35 @@ class Queries:
 
     def task(self, record: TaskRecord) -> rest.Task:
         task = self._member.market.task(record.offer_id)
-        filed = record.result
+        filed, state = record.result, self.state(record)
+        amount = record.amount if record.cause is None else 0  # only an unpaid task has a cause
+        cost = None if state in {TaskState.OPEN, TaskState.ASSIGNED} else amount
+        if task is not None and state is TaskState.DONE:
+            cost = self._member.market.task_cost(task)
         return resources.build(
             rest.Task,
             record,
             id=record.offer_id,
             offer=resources.offer_body(record.offer),
-            state=self.state(record),
+            state=state,
             maximum=str(record.maximum),  # the most that the task can cost
-            amount=str(record.amount if record.cause is None else 0),  # only an unpaid task has a cause
+            amount=str(amount),
+            cost=None if cost is None else str(cost),
+            cancelling=task is not None and state is TaskState.ASSIGNED and bool(task.run.cancel_ms),
             settling=str(record.settling),  # the task's share of the settlement gas
-            result=filed and resources.build(rest.Result, filed, code=ResultCode(filed.code)),
+            result=filed and resources.build(rest.Result, filed, code=filed_code(record.offer, ResultCode(filed.code))),
             batch=task.batch if task is not None and task.batch else record.batch,
-            why=self._sentence(record),
+            why=self.sentence(record),
             trace_id=record.offer_id[:16].hex(),  # an OpenTelemetry trace id has 16 bytes
             height=self._follower.height,
         )
+
+    def awaits_confirmation(self, record: TaskRecord) -> bool:
+        """Whether the UE wants the filed result only once it is verified, and too few auditors have confirmed it."""
+        filed = record.result
+        if filed is None or not record.offer.flags & OfferFlag.VERIFY or filed.code in STOPPED_CODES:
+            return False
+        return len(record.confirming_txs) < self._member.market.execution.f and self.state(record) is TaskState.DONE
 
     def why(self, record: TaskRecord) -> rest.Why:
         """Explain what the task waits for, or how it ended."""
@@ -75,7 +88,7 @@ class Queries:
         return rest.Why(
             task=resources.hex_of(record.offer_id),
             state=resources.state_name(state),
-            sentence=self._sentence(record),
+            sentence=self.sentence(record),
             reasons=[resources.reason(reason) for reason in self._reasons(record)],
             choice=None if record.choice is None else resources.choice(record.choice),
             since_ms=since_ms_by_state.get(state, default_since_ms),
@@ -94,7 +107,7 @@ class Queries:
         progress = self._progress.get(record.offer_id)
         return [progress, *reasons] if progress is not None and task.state == TaskState.ASSIGNED else reasons
 
-    def _sentence(self, record: TaskRecord) -> str:
+    def sentence(self, record: TaskRecord) -> str:
         return "; ".join(map(reason_sentence, self._reasons(record))) or f"the task is {record.state.name}"
 
 

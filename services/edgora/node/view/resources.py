@@ -4,7 +4,7 @@ A function named after a resource, such as `block`, builds that resource. `offer
 request body.
 """
 
-from dataclasses import fields
+from dataclasses import MISSING, fields
 from enum import Enum
 from functools import cache
 from typing import Any, TypeVar, cast
@@ -20,7 +20,8 @@ from edgora.wire.encoding.codec import encode, from_u96, to_u96
 from edgora.wire.errors import Refused
 from edgora.wire.ledger.blocks import Header, Kind, Receipt, SignedTx, Tx
 from edgora.wire.market.events import Choice
-from edgora.wire.market.transactions import Offer, Reason, RoundInstance, TaskState, VoucherPart
+from edgora.wire.market.transactions import Reason, RoundInstance, TaskState, VoucherPart
+from edgora.wire.rest import offer_body, offer_of
 
 __all__ = [
     "block",
@@ -92,18 +93,20 @@ def jsonable_fields(value: msgspec.Struct) -> dict[str, Any]:
 
 
 @cache
-def _field_names(kind: type[Any]) -> tuple[str, ...]:
-    return tuple(field.name for field in fields(kind))
+def _fields(kind: type[Any]) -> tuple[tuple[str, bool], ...]:
+    """Return the name of each field, and whether it needs a value."""
+    return tuple((field.name, field.default is MISSING and field.default_factory is MISSING) for field in fields(kind))
 
 
 def build(resource_type: type[T], source: object = None, /, **overrides: object) -> T:
     """Build the resource `resource_type` from the same-named attributes of `source`, converted with `jsonable`.
 
-    `overrides` replaces fields, or supplies those that `source` lacks.
+    `overrides` replaces fields, or supplies those that `source` lacks. A field that neither has keeps its default.
     """
     values = {
         name: overrides[name] if name in overrides else getattr(source, name)
-        for name in _field_names(cast(Any, resource_type))
+        for name, required in _fields(cast(Any, resource_type))
+        if required or name in overrides or hasattr(source, name)
     }
     return resource_type(
         **{name: reason(item) if isinstance(item, Reason) else jsonable(item) for name, item in values.items()}
@@ -115,16 +118,6 @@ def build(resource_type: type[T], source: object = None, /, **overrides: object)
 
 def state_name(state: TaskState) -> rest.TaskStateName:
     return cast(rest.TaskStateName, state.name)  # a test checks that both types list the same names
-
-
-def offer_body(offer: Offer) -> rest.OfferBody:
-    return build(rest.OfferBody, offer)
-
-
-def offer_of(body: rest.OfferBody) -> Offer:
-    values: dict[str, Any] = {name: getattr(body, name) for name in Offer.__struct_fields__}
-    octets = {name: unhex(text, f"offer.{name}") for name, text in values.items() if isinstance(text, str)}
-    return Offer(**(values | octets))
 
 
 def voucher_of(body: rest.VoucherBody) -> VoucherPart:

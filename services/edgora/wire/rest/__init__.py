@@ -29,6 +29,7 @@ tasks.py: a task from its sealed input to its proofs
     GET    /v1/tasks                      TaskPage; ?cursor&limit&ue&state&server&kernel (kernel = module digest)
     GET    /v1/tasks/{id}                 Task
     GET    /v1/tasks/{id}/why             Why (the reasons for the task's state)
+    GET    /v1/tasks/{id}/progress        TaskProgress (how far its run is); from any node
     GET    /v1/tasks/{id}/events          text/event-stream of Event; Last-Event-ID resumes; ends with the task
     GET    /v1/tasks/{id}/result          SealedResult
     GET    /v1/tasks/{id}/log             JweEnvelope; only from the server that ran the task
@@ -84,8 +85,8 @@ development.py: resources for development chains
     PUT    /v1/dev/positions              PositionReport -> PositionList (development chains only)
     POST   /v1/dev/faucet                 FaucetOrder -> FaucetReceipt (development chains only)
 
-shapes.py has the shared types: hex, wei, envelopes, offers, problems, reasons. cors.py says which requests a web page
-may send.
+shapes.py has the shared types: hex, wei, envelopes, offers, problems, reasons. offers.py converts offers and terms.
+cors.py says which requests a web page may send.
 
 A new body goes into the module of its route, and is exported here. The names and docstrings of the classes are part of
 the OpenAPI document (tests/api/openapi.json).
@@ -132,6 +133,7 @@ from edgora.wire.rest.market import (
     Proposal,
     SkippedRound,
 )
+from edgora.wire.rest.offers import limits_body, offer_body, offer_of, request_json, terms_body, terms_of
 from edgora.wire.rest.platform import (
     Account,
     Advert,
@@ -148,8 +150,11 @@ from edgora.wire.rest.platform import (
     NextValidators,
     Reputation,
     Rules,
+    Runtime,
     Server,
     ServerList,
+    TaskLimits,
+    Terms,
     Upgrade,
     Validator,
     Voucher,
@@ -163,7 +168,9 @@ from edgora.wire.rest.shapes import (
     JweRecipient,
     JweRecipientHeader,
     LedgerLevel,
+    LongOfferPart,
     OfferBody,
+    OfferFile,
     Problem,
     ReasonBody,
     TaskStateName,
@@ -182,6 +189,7 @@ from edgora.wire.rest.tasks import (
     TaskAccepted,
     TaskDelivery,
     TaskPage,
+    TaskProgress,
     TaskProofs,
     TaskSubmission,
     Why,
@@ -231,6 +239,7 @@ __all__ = [
     "Lane",
     "LedgerLevel",
     "Limits",
+    "LongOfferPart",
     "MarketParams",
     "Membership",
     "Miner",
@@ -238,6 +247,7 @@ __all__ = [
     "MoveOrder",
     "NextValidators",
     "OfferBody",
+    "OfferFile",
     "Pair",
     "PaperPart",
     "Position",
@@ -251,6 +261,7 @@ __all__ = [
     "Reputation",
     "Result",
     "Rules",
+    "Runtime",
     "SealedResult",
     "Server",
     "ServerList",
@@ -262,10 +273,13 @@ __all__ = [
     "Task",
     "TaskAccepted",
     "TaskDelivery",
+    "TaskLimits",
     "TaskPage",
+    "TaskProgress",
     "TaskProofs",
     "TaskStateName",
     "TaskSubmission",
+    "Terms",
     "Tx",
     "TxOrder",
     "TxOrders",
@@ -284,4 +298,10 @@ __all__ = [
     "Why",
     "WorkPage",
     "WorkRound",
+    "limits_body",
+    "offer_body",
+    "offer_of",
+    "request_json",
+    "terms_body",
+    "terms_of",
 ]

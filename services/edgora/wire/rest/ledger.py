@@ -1,6 +1,6 @@
 """REST resources of the ledger: transactions, blocks, receipts, proofs, state, status. `wire.rest` lists the routes."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Literal
 
 from edgora.wire.rest.shapes import STRICT, U16, U32, U64, Hex, Hex20, Hex32, Hex65, LedgerLevel, Problem
@@ -351,6 +351,10 @@ class Status:
     duties: dict[str, str]
     """Each duty of this node and what it last did or waits for."""
     voters: list[Voter]
+    runtimes: dict[str, str] = field(default_factory=dict)
+    """This node's engine for each runtime."""
+    engine_trouble: str = ""
+    """Which of these engines is not the consortium's, and what to do. Empty if all of them are."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

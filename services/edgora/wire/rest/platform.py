@@ -5,7 +5,7 @@ the state of an account. Parameters and limits come from the genesis document an
 from the answering node's ledger at `height`.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from edgora.wire.rest.shapes import STRICT, U40, Hex, Hex20, Hex32, Hex65, Wei
 
@@ -25,8 +25,11 @@ __all__ = [
     "NextValidators",
     "Reputation",
     "Rules",
+    "Runtime",
     "Server",
     "ServerList",
+    "TaskLimits",
+    "Terms",
     "Upgrade",
     "Validator",
     "Voucher",
@@ -78,7 +81,10 @@ class ConsensusParams:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Limits:
-    """The limits on tasks, transactions and requests (market.md 8 and ledger.md 16)."""
+    """The limits on tasks, transactions and requests (market.md 8 and ledger.md 16).
+
+    Those on fuel and sizes are the classic runtime's. `Info.runtimes` has the others.
+    """
 
     fuel: int
     desired_ms: int
@@ -95,6 +101,30 @@ class Limits:
     requests_per_s: int
     burst: int
     """How many requests may come at once before `requests_per_s` applies."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TaskLimits:
+    """The largest task that a runtime or a server takes."""
+
+    fuel: int
+    run_ms: int
+    """Processor time."""
+    memory_pages: int
+    output_bytes: int
+    module_bytes: int
+    file_bytes: int
+    """All files of a task together."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Runtime:
+    """A runtime that a task can name. The classic one has the empty name."""
+
+    name: str
+    engine: str | None
+    """The build of it that counts. Null while too few validators have the same one; its tasks then wait."""
+    limits: TaskLimits
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -189,6 +219,10 @@ class Info:
     """Null if the node's release does not support changes of the validator set."""
     chain_lag_s: int = 0
     """How long a deposit or a lock must be on the chain until it has enough confirmations to count."""
+    runtimes: list[Runtime] = field(default_factory=list)
+    """Empty before version 3 of the rules."""
+    max_credit: int | None = None
+    """The most to which a quorum can raise `params.credit0` with the servers' stakes. Null before version 3."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -208,20 +242,37 @@ class KeyDocument:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Terms:
+    """What an advert adds under version 3 of the rules."""
+
+    fine_ask: int
+    """The lowest price that the server accepts, in wei per fuel."""
+    cores: int
+    """The server's share of cores, in thousandths. 0 for a paced server, each of whose slots keeps the speed."""
+    memory_mib: int
+    """The memory that its runs share."""
+    runtimes: dict[str, str]
+    """Its engine for each runtime."""
+    limits: TaskLimits
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Advert:
     speed: int
-    """Fuel per second for each slot."""
+    """Fuel per second: of one core with ordinary code, or of each slot if the server is paced."""
     capacity: int
     """The fuel that the server takes on at once."""
     slots: int
     """The number of tasks that the server runs in parallel."""
     ask: int
-    """The lowest price that the server accepts, in gwei per Mfuel."""
+    """The lowest price that the server accepts, in gwei per Mfuel, rounded up."""
     uplink: int
     """Bytes per second."""
     forward: Wei
     """Wei per KiB of input that the server forwards to the server that computes the task."""
     until_ms: int
+    terms: Terms | None = None
+    """Null for a paced server that has only the classic runtime, with the engine of the genesis document."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -268,7 +319,7 @@ class ServerList:
     height: int
     time_ms: int
     proof: Hex | None = None
-    """For certified reads, the proofs of all server records, as `wire.ledger.state_proof.StateProofs`."""
+    """For certified reads, the proofs of all servers' records and terms, as `wire.ledger.state_proof.StateProofs`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

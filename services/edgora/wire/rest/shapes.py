@@ -22,7 +22,9 @@ __all__ = [
     "JweRecipient",
     "JweRecipientHeader",
     "LedgerLevel",
+    "LongOfferPart",
     "OfferBody",
+    "OfferFile",
     "Problem",
     "ReasonBody",
     "Shape",
@@ -155,6 +157,31 @@ class JweEnvelope:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class OfferFile:
+    """A file that a task reads. `size` is that of its plaintext, in bytes."""
+
+    __pydantic_config__ = STRICT
+    id: Hex32
+    size: U64
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LongOfferPart:
+    """The fields that a `LongOffer`, the offer of version 3 of the rules, adds."""
+
+    __pydantic_config__ = STRICT
+    fine_price: U32
+    """Wei per fuel. The offer's `price` is this in gwei per Mfuel, rounded up."""
+    run_ms: U32
+    """The most processor time of a run."""
+    runs: U8
+    """How many runs the reserve covers."""
+    module_bytes: U32
+    runtime: Annotated[str, Shape(max_length=256)]
+    files: list[OfferFile]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class OfferBody:
     """`wire.market.transactions.Offer` in JSON, with the same fields in the same order."""
 
@@ -174,6 +201,8 @@ class OfferBody:
     key_commit: Hex32
     source: U16
     flags: U8
+    long: LongOfferPart | None = None
+    """Null for the short offer, which every version of the rules takes."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -6,7 +6,7 @@ reasons for its state, its sealed result and its proofs. Request bodies are vali
 canonical encoding of the fields, never the JSON.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Literal
 
 from edgora.wire.rest.ledger import Proof
@@ -39,6 +39,7 @@ __all__ = [
     "TaskAccepted",
     "TaskDelivery",
     "TaskPage",
+    "TaskProgress",
     "TaskProofs",
     "TaskSubmission",
     "Why",
@@ -129,9 +130,9 @@ class Task:
     reopened: int
     """How often the task went back to OPEN after it was assigned."""
     maximum: Wei
-    """The amount reserved for the task: fuel limit x price, plus the largest settlement fee if users pay for gas."""
+    """The amount reserved: fuel limit x price for each run, plus the largest settlement fee if users pay for gas."""
     amount: Wei
-    """The cost of the task: fuel used x price, plus the auditors' pay if the UE disputed a correct result.
+    """The cost of the task: fuel charged x price, plus the pay of auditors that the UE's run or request needed.
 
     It is 0 until the task is FINAL, and for tasks that end without pay.
     """
@@ -148,6 +149,12 @@ class Task:
     """The W3C trace id, which is the first 16 bytes of the task's id."""
     height: int
     """The ledger height that this response reflects."""
+    cost: Wei | None = None
+    """While the task is DONE, the least that it will cost. Afterwards `amount`. Null before there is a result."""
+    cancelling: bool = False
+    """Whether the UE has cancelled the running task, and its executor has yet to file how far it got."""
+    confirmed_by: list[int] = field(default_factory=list)
+    """The auditors that computed the same result."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -185,6 +192,26 @@ class Why:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class TaskProgress:
+    """How far a task is. The figures are the executor's word; no quorum certifies them."""
+
+    task: Hex32
+    state: TaskStateName
+    server: int | None
+    """The executor."""
+    stage: str
+    """waiting, fetching, queued, compiling, running, storing, verifying or ended; unknown if the executor is silent."""
+    fuel: int
+    fuel_limit: int
+    run_ms: int
+    """Processor time so far."""
+    done: int
+    """Of `total`: bytes while fetching, copies of the result while storing, and servers that agree while verifying."""
+    total: int
+    sentence: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class SealedResult:
     task: Hex32
     code: str
@@ -210,6 +237,8 @@ class TaskProofs:
     validators: list[Hex20]
     """The validators of the last proof's epoch, by index."""
     items: list[Proof]
+    confirmations: list[Proof] = field(default_factory=list)
+    """If the offer asks for a verified result: both proofs of each auditor's RESULT_HASH that confirms it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -219,7 +248,7 @@ class TaskDelivery:
     task: Task
     proofs: TaskProofs
     result: SealedResult | None
-    """Null unless `proofs` show that the result was filed."""
+    """Null unless `proofs` show that the result was filed, and confirmed if the offer asks for that."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -29,8 +29,10 @@ from edgora.wire.errors import NotFound
 from edgora.wire.ledger.blocks import quorum
 from edgora.wire.market import transactions as market
 from edgora.wire.market.events import ProposalAccepted, ProposalRefused
-from edgora.wire.market.state_records import server_key
-from edgora.wire.market.transactions import TaskState
+from edgora.wire.market.state_records import server_key, terms_key
+from edgora.wire.market.terms import Terms, runtime_limits
+from edgora.wire.market.transactions import MAX_RUN_MS, TaskState
+from edgora.wire.tasks.runtimes import RUNTIMES
 from edgora.wire.versions import NEWEST_VERSION
 
 __all__ = ["router"]
@@ -65,6 +67,7 @@ def router(
         now = member.clock.now_ms()
         executor = follower.executor  # executes the ledger's blocks, not tasks
         validators = executor.members.addresses
+        has_runtimes = executor.upgrades.version_at(follower.height + 1) >= 3
         return resources.build(
             rest.Info,
             genesis,
@@ -80,7 +83,12 @@ def router(
             quorum=quorum(len(validators)),
             chain_seen=follower.chain_seen(now),
             development=development,
-            params=resources.build(rest.MarketParams, genesis.market, audit_pay=str(genesis.market.audit_pay)),
+            params=resources.build(
+                rest.MarketParams,
+                genesis.market,
+                audit_pay=str(genesis.market.audit_pay),
+                credit0=member.market.credit0,
+            ),
             consensus=resources.build(rest.ConsensusParams, genesis.consensus),
             limits=rest.Limits(
                 fuel=market.MAX_FUEL,
@@ -99,6 +107,8 @@ def router(
             rules=_rules(executor.upgrades, follower.height + 1, executor.members),
             membership=membership(executor, genesis),
             chain_lag_s=health.chain_lag_s(),
+            runtimes=_runtimes(member.market.engines()) if has_runtimes else [],
+            max_credit=member.market.max_raise() if has_runtimes else None,
         )
 
     @routes.get("/status", responses=errors(503))
@@ -108,8 +118,8 @@ def router(
 
     # ---- servers
 
-    def server_resource(server: Server) -> rest.Server:
-        advert = server.advert
+    def server_resource(server: Server, terms: Terms | None) -> rest.Server:
+        advert, terms_body = server.advert, None if terms is None else rest.terms_body(terms)
         document = directory.get(server.id)
         position_mm = directory.position_mm(server.id)
         if document is not None and document.hash != server.meta_hash:
@@ -129,7 +139,7 @@ def router(
             server,
             live=follower.is_live(server, member.clock.now_ms()),
             bonded=server.registered and not server.leaving,
-            advert=advert and resources.build(rest.Advert, advert, forward=str(advert.forward)),
+            advert=advert and resources.build(rest.Advert, advert, forward=str(advert.forward), terms=terms_body),
             tasks=sum(task.executor == server.id for task in member.market.tasks(TaskState.ASSIGNED)),
             earned=str(archive.earned.get(server.id, 0)),
             reputation=resources.build(rest.Reputation, server, score=score),
@@ -142,15 +152,20 @@ def router(
         """All servers with their keys, adverts, load and reputation. With `read=certified` the list has a proof."""
         servers = list(member.market.servers())
         height, time_ms = follower.height, follower.header_time_ms
+        terms = {server.id: member.market.terms(server.id) for server in servers}
         proof = None
         if read == "certified":
             certified = follower.certified_state()
             keys = [server_key(server.id) for server in servers]
-            proofs = prove_values(certified.state, keys, certified.headers, certified.certificate)
-            servers = [decode(entry.value, Server) for entry in proofs.single_proofs() if entry.value is not None]
+            more_keys = [terms_key(server.id) for server in servers] if any(terms.values()) else []
+            proofs = prove_values(certified.state, [*keys, *more_keys], certified.headers, certified.certificate)
+            values = {entry.key: entry.value for entry in proofs.single_proofs() if entry.value is not None}
+            servers = [decode(values[key], Server) for key in keys if key in values]
+            terms = {s.id: decode(values[terms_key(s.id)], Terms) for s in servers if terms_key(s.id) in values}
             height, time_ms = certified.height, certified.headers[-1].time_ms
             proof = resources.hex_of(encode(proofs))
-        return rest.ServerList(items=list(map(server_resource, servers)), height=height, time_ms=time_ms, proof=proof)
+        items = [server_resource(server, terms.get(server.id)) for server in servers]
+        return rest.ServerList(items=items, height=height, time_ms=time_ms, proof=proof)
 
     @routes.get("/servers/{id}", responses=errors(404))
     async def get_server(id: ServerId) -> rest.Server:
@@ -158,7 +173,7 @@ def router(
         server = member.market.server(id)
         if server is None:
             raise NotFound(f"there is no server {id}", field="id", fix="GET /v1/servers lists them")
-        return server_resource(server)
+        return server_resource(server, member.market.terms(id))
 
     # ---- rounds and batches
 
@@ -243,6 +258,18 @@ def router(
         return batch_resource(record)
 
     return routes
+
+
+def _runtimes(engines: Mapping[str, str]) -> list[rest.Runtime]:
+    """Return the runtimes of this release, and any other that counts."""
+    return [
+        rest.Runtime(
+            name=name,
+            engine=engines.get(name),
+            limits=resources.build(rest.TaskLimits, runtime_limits(name), run_ms=MAX_RUN_MS),
+        )
+        for name in sorted({*RUNTIMES, *engines})
+    ]
 
 
 def _rules(upgrades: Upgrades, height: int, members: ValidatorSets) -> rest.Rules:

@@ -10,6 +10,7 @@ from edgora.node.api.routes.events import EVENT_STREAM, MAX_EVENT_ID, event_stre
 from edgora.node.api.routes.parameters import DEFAULT_LIMIT, DEFAULT_TIMEOUT_MS, Address, Cursor, Hash, Limit, TimeoutMs
 from edgora.node.chain.exits import ExitRelay
 from edgora.node.limits.rate_limits import TokenBuckets
+from edgora.node.serving.progress import Progresses
 from edgora.node.serving.stream import EventStreams
 from edgora.node.serving.submissions import Submissions
 from edgora.node.view import resources
@@ -19,7 +20,18 @@ from edgora.node.view.queries import Queries, account_of, page
 from edgora.wire import rest
 from edgora.wire.market.transactions import TaskState
 
-__all__ = ["router"]
+__all__ = ["progress_router", "router"]
+
+
+def progress_router(member: Member, progresses: Progresses) -> APIRouter:
+    routes = APIRouter(prefix="/v1", tags=["tasks"])
+
+    @routes.get("/tasks/{id}/progress", responses=errors(404))
+    async def get_progress(id: Hash) -> rest.TaskProgress:
+        """How far the task is. Any node answers: it asks the executor, at most four times a second."""
+        return await progresses.of_task(member.follower.archive.task(resources.unhex(id, "id")))
+
+    return routes
 
 
 def router(
@@ -111,7 +123,10 @@ def router(
     async def cancel_task(
         id: Hash, order: rest.CancelOrder, request: Request, timeout_ms: TimeoutMs = DEFAULT_TIMEOUT_MS
     ) -> rest.Task:
-        """Cancel a task that is still OPEN."""
+        """Cancel an OPEN task for nothing, or stop the run of a long offer for the price of what it has used.
+
+        A running task answers with `cancelling`. Its delivery then tells how it ended.
+        """
         tx_limit.take(client_address(request.scope))
         return await submissions.cancel(id, order, timeout_ms)
 

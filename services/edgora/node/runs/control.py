@@ -1,0 +1,72 @@
+"""What a duty knows of one run, and how it stops it (market.md 5).
+
+The sandbox only says that a run was stopped. Which code is filed for that depends on who stopped it, and why.
+"""
+
+from dataclasses import dataclass, field, replace
+
+from msgspec import structs
+
+from edgora.compute.limits import Progress, RunResult
+from edgora.compute.stop import Stop
+from edgora.market.duties import AuditDuty
+from edgora.wire.market.transactions import PAID_CODES, STOPPED_CODES, ResultCode
+from edgora.wire.tasks.runtimes import CLASSIC
+from edgora.wire.units import Fuel
+
+__all__ = ["AuditControl", "RunControl"]
+
+
+@dataclass(slots=True)
+class RunControl:
+    """An executor's run. The defaults are those of the rules before version 3, under which nothing stops a run."""
+
+    budget_ms: int | None = None
+    """The processor time after which the sandbox stops the run."""
+    promised_ms: int = 0
+    """The processor time from which a run that meets its deadline counts as slow, and not its server as late."""
+    stop_fuel: int | None = None
+    cancelled: bool = False
+    progress: Progress = field(default_factory=Progress)
+    stop: Stop = field(default_factory=Stop)
+
+    def cancel(self) -> None:
+        """Stop the run because its UE asks for that."""
+        self.cancelled = True
+        self.stop.cancel()
+
+    def meet_deadline(self) -> None:
+        self.stop.cancel()
+
+    def conclude(self, result: RunResult) -> RunResult:
+        """Return the result as it is filed."""
+        if result.code is not ResultCode.CANCELLED or self.cancelled:
+            return result
+        code = ResultCode.SLOW if result.cpu_ms >= max(1, self.promised_ms) else ResultCode.WALL
+        reason = f"not done at its deadline, after {result.cpu_ms} ms of processor time"
+        return replace(result, code=code, reason=reason, log=structs.replace(result.log, reason=reason))
+
+
+class AuditControl(RunControl):
+    """An auditor's run. If the executor stopped its own, this one checks that the program gets as far."""
+
+    def __init__(self, duty: AuditDuty) -> None:
+        self._duty = duty
+        self._repeats_stop = duty.stopped is not None and duty.offer.runtime != CLASSIC
+        budget_ms = duty.budget_ms if duty.stopped is None or self._repeats_stop else duty.stop_ms
+        super().__init__(budget_ms or None, stop_fuel=duty.fuel if self._repeats_stop else None)
+        self.out_of_budget = False
+
+    def conclude(self, result: RunResult) -> RunResult:
+        duty = self._duty
+        if duty.stopped is not None and not self._repeats_stop:
+            # A classic run cannot be stopped at a given fuel. Only an earlier end refutes the executor.
+            got_as_far = result.code in PAID_CODES and result.fuel_used >= duty.fuel
+            if got_as_far or result.code in STOPPED_CODES:
+                return replace(result, code=duty.stopped, output=b"", fuel_used=Fuel(duty.fuel))
+        if result.code not in STOPPED_CODES:
+            return result
+        if duty.stopped is not None and result.fuel_used >= duty.fuel:
+            return replace(result, code=duty.stopped)
+        self.out_of_budget = True
+        return replace(result, code=ResultCode.WALL)

@@ -1,0 +1,34 @@
+"""Compares this node's engines with the consortium's. Another engine may count other fuel, so it must file nothing."""
+
+from edgora.node.view.member import Member
+from edgora.wire.tasks.runtimes import CLASSIC
+
+__all__ = ["engine_trouble", "has_engine"]
+
+
+def has_engine(member: Member, runtime: str, engine: str) -> bool:
+    return member.engines.get(runtime) == engine
+
+
+def engine_trouble(member: Member) -> str:
+    """Return "problem; fix" if another engine than this node's counts for one of its runtimes, or none does."""
+    if member.market.version < 3:
+        own, agreed = member.engines[CLASSIC], member.genesis.engine
+        if own == agreed:
+            return ""
+        return (
+            f"this node runs {own} and the consortium {agreed}, so it takes no tasks and audits none; install that "
+            "version of wasmtime, or upgrade the consortium to version 3 of the rules, under which it can move to another"
+        )
+    counting = member.market.engines()
+    problems = []
+    for runtime, own in sorted(member.engines.items()):
+        name, agreed = f"runtime {runtime}" if runtime else "the classic runtime", counting.get(runtime)
+        if agreed is None:
+            problems.append(f"too few validators have the same engine for {name}, so its tasks wait")
+        elif agreed != own:
+            problems.append(f"for {name} this node runs {own} and the consortium {agreed}, so it takes no such tasks")
+    if not problems:
+        return ""
+    needed = 2 * member.market.execution.f + 1
+    return f"{', and '.join(problems)}; install on this node and {needed - 1} or more validators the same wasmtime"
