@@ -19,7 +19,6 @@ from edgora.wire.errors import Refused, Unavailable, Unknown
 from edgora.wire.market.gas import max_settlement_fee
 from edgora.wire.market.state_records import AccountTotals, account_key, read_record
 from edgora.wire.market.transactions import Offer, VoucherPart
-from edgora.wire.units import cost_wei
 
 __all__ = ["CLOCK_SLACK_S", "attested", "deposit", "fund", "sign_voucher"]
 
@@ -126,7 +125,7 @@ def sign_voucher(session: Session, offer: Offer, funds: rest.Account, node_time_
     trust, _ = session.known()
     params = trust.genesis.market
     owed = yield from _verify_owed(session, int(funds.spent) + int(funds.reserved))
-    cap = owed + cost_wei(offer.fuel_limit, offer.price) + max_settlement_fee(params, len(trust.genesis.validators))
+    cap = owed + offer.max_cost + max_settlement_fee(params, len(trust.genesis.validators))
     max_valid_until_s = (node_time_ms + 1000 * params.exit_delay_s - params.margin_ms) // 1000
     valid_until_s = max_valid_until_s - CLOCK_SLACK_S
     if funds.voucher is not None:  # the previous voucher

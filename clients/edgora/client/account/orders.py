@@ -1,15 +1,19 @@
 """Orders, which describe a computation, and quotes, which estimate its cost and time. Nothing is signed here.
 
 Fuel is the unit of computing. A server's advert states its speed, its capacity and its ask, a price in gwei per Mfuel.
-The source is the server that the input is uploaded to. Up to f servers may lie.
+The source is the server that the input is uploaded to. Up to f servers may lie. People state prices in gwei per Mfuel;
+here they are computed as fine prices, whole thousandths of that.
 """
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from decimal import Decimal
 from functools import lru_cache
 from statistics import median_low
 
-from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing, retry_unavailable
+from edgora.client.account.sellers import Seller, advertisers, live_sellers, upgrade_needed
+from edgora.client.account.session import CACHE_TTL_MS, Listing, Session, get_listing, retry_unavailable
+from edgora.client.amounts import format_ms
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.nodes import ask_several
 from edgora.client.network.steps import Flow, Http, UnixTime
@@ -18,13 +22,21 @@ from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused, TooLarge, Unavailable
 from edgora.wire.ledger.blocks import max_faulty
+from edgora.wire.market import times
 from edgora.wire.market.gas import max_settlement_fee, min_task_pay
-from edgora.wire.units import Digest, Wei, cost_wei
+from edgora.wire.market.terms import runtime_limits
+from edgora.wire.market.transactions import MAX_RUN_MS, FileRef, LongOffer, Offer, OfferFlag
+from edgora.wire.tasks.runtimes import CLASSIC
+from edgora.wire.units import FINE_PER_WHOLE, Digest, Wei, ceil_div, cost_wei, fine_price, shown_price, whole_price
 
 __all__ = [
+    "LEDGER_MS",
     "Order",
+    "Price",
     "Quote",
     "compute_quote",
+    "draft_offer",
+    "exact_price",
     "module_digest",
     "module_name",
     "most_fuel",
@@ -39,6 +51,17 @@ _MAX_PRICE_FACTOR = 2
 """The default `max_price` as a multiple of the median ask, including the median fee for forwarding the input."""
 _PATIENCE_MS = 60_000
 """The shortest default time from a submission to its deadline."""
+_WAITING_MS = 30_000
+"""What a default deadline allows for a task to wait for a server, beyond the time of its run."""
+_TRANSFER_FACTOR = 4
+"""A link that is shared with other transfers is this much slower than advertised."""
+LEDGER_MS = 100
+"""What ordering a task and its result takes on an idle platform. It is most of a small task's time."""
+_MAX_LONG_PRICE = 2**32 - 1
+"""The highest fine price of a `LongOffer`. A higher whole price still fits the short one."""
+
+Price = int | Decimal | float | str
+"""Gwei per Mfuel, with at most three decimals. A float counts as it is printed."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -57,9 +80,9 @@ class Order:
     """The most memory that the run may use, in WASM pages of 64 KiB."""
     label: str = ""
     """The name of the bundled kernel. Empty for your own program."""
-    price: int | None = None
+    price: Price | None = None
     """The price in gwei per Mfuel. None picks the lowest price that f + 1 servers accept, so that one is honest."""
-    max_price: int | None = None
+    max_price: Price | None = None
     """The limit on the price that the client picks. None means twice the median ask."""
     desired_ms: int | None = None
     """How soon you want the result. None means twice the expected time, and at least one second."""
@@ -73,6 +96,13 @@ class Order:
     """Whether to pay from money locked for this task alone, instead of from your deposit."""
     lane: int = 0
     """The lane (the numbered sequence of your transactions) that carries the task."""
+    verify: bool = False
+    """Whether to deliver the result only after f + 1 servers computed the same. Each of them is paid."""
+    run_ms: int | None = None
+    """The most processor time. None allows what `fuel_limit` fuel can take in an ordinary program."""
+    runtime: str = CLASSIC
+    """The runtime that runs the module. `run` sets it, and `files`, for a `Program`."""
+    files: tuple[FileRef, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -83,10 +113,10 @@ class Quote:
     """The number of the server that would receive the input."""
     source_url: str
     fuel_limit: int
-    price: int
+    price: int | Decimal
     """The price in gwei per Mfuel: the order's own, or one derived from the servers' certified asks."""
     maximum: Wei
-    """The most that the task can cost, in wei: the price of `fuel_limit` fuel, plus `settling`."""
+    """The most that the task can cost, in wei: the price of `fuel_limit` fuel for each of `runs`, plus `settling`."""
     expected_ms: int
     """The expected time on the fastest server that would accept the order."""
     desired_ms: int
@@ -98,10 +128,54 @@ class Quote:
     """For each other live server, the reason why it would not accept the order."""
     patience_ms: int = 0
     """The time from submission to the deadline."""
-    max_price: int = 0
+    max_price: int | Decimal = 0
     """The highest price that the client would offer, whatever the servers ask."""
     settling: int = 0
     """The highest settlement fee in wei, due if the task is alone in its batch. 0 where gas is free."""
+    run_ms: int = 0
+    """The most processor time. 0 where the consortium's rules have no such limit."""
+    runs: int = 1
+    """The runs that `maximum` covers. Those of further servers are paid only if they verify a result or a slow run."""
+
+
+def exact_price(price: Price, field: str) -> int:
+    """Return a price in wei per fuel. Raises Refused, naming `field`, if it has more than three decimals."""
+    if isinstance(price, int) or (isinstance(price, float) and price.is_integer()):
+        return FINE_PER_WHOLE * int(price)
+    return fine_price(price, field)
+
+
+def draft_offer(order: Order, fine: int, run_ms: int, validators: int) -> Offer:
+    """Return the order's offer as far as prices and limits go. It is a `LongOffer` unless `run_ms` is 0."""
+    flags = OfferFlag.AUDITABLE * order.auditable | OfferFlag.BY_LOCK * order.lock | OfferFlag.VERIFY * order.verify
+    offer = Offer(
+        ue=bytes(20),
+        nonce=0,
+        module_digest=module_digest(order),
+        input_digest=bytes(32),
+        input_octets=len(order.plaintext),
+        output_octets=order.output_octets,
+        memory_pages=order.memory_pages,
+        fuel_limit=order.fuel_limit,
+        price=whole_price(fine),
+        desired_ms=0,
+        deadline_ms=0,
+        result_key=bytes(32),
+        key_commit=bytes(32),
+        source=0,
+        flags=flags,
+    )
+    if not run_ms:
+        return offer
+    return LongOffer.of(
+        offer,
+        fine_price=fine,
+        run_ms=run_ms,
+        runs=max_faulty(validators) + 1 if order.auditable and not order.lock else 1,
+        module_bytes=len(order.module),
+        runtime=order.runtime,
+        files=order.files,
+    )
 
 
 def server_url(session: Session, server: rest.Server) -> str | None:
@@ -109,20 +183,6 @@ def server_url(session: Session, server: rest.Server) -> str | None:
     if server.keys is None:
         return None
     return (server.keys.network_url if session.inside else server.keys.public_url).rstrip("/")
-
-
-def _ceil_div(a: int, b: int) -> int:
-    return -(-a // b)
-
-
-def _expected_ms(server: rest.Server, source: rest.Server, order: Order) -> int:
-    """Return the time to forward the input, compute, and return the output (market.md 4), without a safety margin."""
-    assert server.advert is not None
-    assert source.advert is not None
-    run_ms = _ceil_div(1000 * order.fuel_limit, server.advert.speed)
-    return_ms = _ceil_div(1000 * order.output_octets, server.advert.uplink)
-    forward_ms = 0 if server.id == source.id else _ceil_div(1000 * len(order.plaintext), source.advert.uplink)
-    return run_ms + return_ms + forward_ms
 
 
 def quote(session: Session, order: Order, patience_ms: int = 30_000) -> Flow[Quote]:
@@ -137,38 +197,49 @@ def quote(session: Session, order: Order, patience_ms: int = 30_000) -> Flow[Quo
 def compute_quote(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Quote]:
     """Compute a quote from adverts that are at most `max_age_ms` old."""
     platform = yield from get_listing(session, max_age_ms)
-    info, listed = platform.info, platform.servers
+    info, trust = platform.info, session.known()[0]
+    validators = len(trust.validators)
+    is_long = _is_long(order, platform)
     _check_limits(order, info.limits)
-    live = _live_servers(listed)
+    live = live_sellers(platform.servers)
     source = yield from _choose_source(session, live, order)
-    assert source.advert is not None
-    trust, _ = session.known()
-    price, max_price = _choose_price(order, live, source, info.params.slack_ms, max_faulty(len(trust.validators)))
-    takers, refusals = _find_takers(order, live, price)
-    settling = settlement_fee(order, price, trust.genesis)
+    run_ms = (order.run_ms or _default_run_ms(order, live)) if is_long else 0
+    unpriced = draft_offer(order, 0, run_ms, validators)
+    price, max_price = _choose_price(order, unpriced, live, source, info.params.slack_ms, max_faulty(validators))
+    offer = draft_offer(order, price, run_ms, validators)
+    takers, refusals = _find_takers(offer, live, price)
+    settling = settlement_fee(order, offer.price, trust.genesis, is_long=is_long)
     if order.auditable:
-        _check_auditable(order, listed, info)
-    expected_ms = min(_expected_ms(server, source, order) for server in takers)
+        _check_auditable(offer, platform, trust.genesis)
+    now_ms = platform.to_node_time((yield UnixTime()))
+    expected_ms = min(taker.expected_ms(offer, source) + (LEDGER_MS if taker.terms.cores else 0) for taker in takers)
     desired_ms = order.desired_ms or min(max(_DESIRED_FACTOR * expected_ms, 1_000), info.limits.desired_ms)
-    patience_ms = max(_PATIENCE_MS, 4 * desired_ms) if order.patience_ms is None else order.patience_ms
-    quickest_ms = min(_expected_ms(server, source, order) for server in listed if server.advert is not None)
-    _check_deadline(patience_ms, quickest_ms + info.params.slack_ms, info.limits.deadline_ms)
-    url = server_url(session, source)
+    patience_ms, latest_ms = max(_PATIENCE_MS, 4 * desired_ms), info.limits.deadline_ms
+    if is_long:  # the voucher is signed a little later, and must outlast the task
+        latest_ms = min(latest_ms, times.latest_deadline_ms(trust.genesis.market, now_ms, run_ms) - now_ms - 10_000)
+        patience_ms = min(max(patience_ms, *(_generous_ms(taker, offer, source) for taker in takers)), latest_ms)
+    if order.patience_ms is not None:
+        patience_ms = order.patience_ms
+    quickest_ms = min(seller.expected_ms(offer, source) for seller in advertisers(platform.servers))
+    _check_deadline(patience_ms, quickest_ms + info.params.slack_ms, latest_ms)
+    url = server_url(session, source.server)
     assert url is not None
     return Quote(
         source=source.id,
         source_url=url,
         fuel_limit=order.fuel_limit,
-        price=price,
-        maximum=Wei(cost_wei(order.fuel_limit, price) + settling),
+        price=shown_price(price),
+        maximum=Wei(offer.max_cost + settling),
         expected_ms=expected_ms,
         desired_ms=desired_ms,
-        deadline_ms=platform.to_node_time((yield UnixTime())) + patience_ms,
+        deadline_ms=now_ms + patience_ms,
         servers=len(takers),
         refusals=refusals,
         patience_ms=patience_ms,
-        max_price=max_price,
+        max_price=shown_price(max_price),
         settling=settling,
+        run_ms=run_ms,
+        runs=offer.runs,
     )
 
 
@@ -180,69 +251,94 @@ def most_fuel(session: Session, patience_ms: int = 30_000) -> Flow[int]:
 
     def compute_limit() -> Flow[int]:
         platform = yield from get_listing(session, CACHE_TTL_MS)
-        speeds, needed = _auditor_speeds(platform.servers, platform.info)
-        auditable_fuel = speeds[needed - 1] * platform.info.params.audit_max_ms // 1000
-        max_room = max(map(_room, _live_servers(platform.servers)))
-        return min(auditable_fuel, max_room)
+        auditors, needed = _auditors(platform)
+        audit_ms = platform.info.params.audit_max_ms
+        auditable = sorted(s.advert.speed * (MAX_RUN_MS if s.terms.cores else audit_ms) // 1000 for s in auditors)
+        max_room = max(seller.room for seller in live_sellers(platform.servers))
+        return min(auditable[-needed], max_room, runtime_limits(CLASSIC).fuel)
 
     return (yield from retry_unavailable(session, compute_limit, patience_ms))
 
 
-def _live_servers(listed: Sequence[rest.Server]) -> Sequence[rest.Server]:
-    """Return the servers that accept tasks now. Raises Unavailable if there are none."""
-    live = [s for s in listed if s.live and s.advert is not None and s.advert.capacity]
-    if not live:
-        raise Unavailable("no server has a live advert now", field="servers", fix="ask again in a few seconds")
-    return live
+def _is_long(order: Order, platform: Listing) -> bool:
+    """Return whether the order gets a `LongOffer`. Raises if it needs one and the platform takes none."""
+    price = 0 if order.price is None else exact_price(order.price, "price")
+    if order.verify and (order.lock or not order.auditable):
+        detail = "a verified task pays its auditors, so it must be auditable and paid from a deposit"
+        raise Refused(detail, field="verify", fix="leave out the lock")
+    needs = (
+        ("a verified result", "verify", order.verify),
+        ("a limit on processor time", "seconds", order.run_ms is not None),
+        ("a task with files", "files", order.files),
+        (f"the runtime {order.runtime}", "runtime", order.runtime),
+        ("a price with decimals", "price", price % FINE_PER_WHOLE),
+    )
+    need = next(((what, field) for what, field, is_used in needs if is_used), None)
+    if need is not None and not platform.has_terms:
+        raise upgrade_needed(platform.info, *need)
+    if need is not None and price > _MAX_LONG_PRICE:
+        raise Refused(f"the price is above {shown_price(_MAX_LONG_PRICE)} gwei/Mfuel", field="price")
+    return platform.has_terms and price <= _MAX_LONG_PRICE
+
+
+def _default_run_ms(order: Order, live: Sequence[Seller]) -> int:
+    """Return as much processor time as the fuel allows on any server. More would only prolong audit and voucher."""
+    wanted_ms = times.budget_ms(order.fuel_limit, 0, min(seller.advert.speed for seller in live))
+    return min(wanted_ms, median_low(seller.terms.limits.run_ms for seller in live))
+
+
+def _generous_ms(taker: Seller, offer: Offer, source: Seller) -> int:
+    """Return a time to the deadline that a busy server keeps, even with a module that is slow for its fuel."""
+    sent_ms = times.transfer_ms(offer.input_octets + offer.file_bytes + offer.module_bytes, source.advert.uplink)
+    transfers_ms = sent_ms + times.transfer_ms(offer.output_octets, taker.advert.uplink)
+    return _WAITING_MS + taker.allowed_ms(offer) + _TRANSFER_FACTOR * transfers_ms
 
 
 def _choose_price(
-    order: Order, live: Sequence[rest.Server], source: rest.Server, slack_ms: int, max_faulty: int
+    order: Order, offer: Offer, live: Sequence[Seller], source: Seller, slack_ms: int, max_faulty: int
 ) -> tuple[int, int]:
-    """Return the price to offer, and the highest price allowed.
+    """Return the fine price to offer, and the highest allowed.
 
     Unless the order sets a price, the offer is the lowest price that `max_faulty + 1` servers accept, among the prices
     allowed. At the very lowest ask, one dishonest server could win every task and compute none.
     """
     if order.price is not None:
-        return order.price, order.price
+        return (exact_price(order.price, "price"),) * 2
+    step = 1 if isinstance(offer, LongOffer) else FINE_PER_WHOLE
 
-    def total_price(ask: int, forward: int) -> int:
-        """Return an ask plus the fee for forwarding the input at `forward` wei per KiB, in gwei per Mfuel."""
-        input_kib = _ceil_div(len(order.plaintext), 1024)
-        return ask + _ceil_div(forward * input_kib, 1000 * order.fuel_limit)  # 1 gwei per Mfuel is 1000 wei per fuel
+    def total_price(fine_ask: int, forward: int) -> int:
+        """Return an ask plus the fee for forwarding the input at `forward` wei per KiB, in whole steps."""
+        fee = forward * ceil_div(offer.input_octets + offer.file_bytes, 1024)
+        return step * ceil_div(fine_ask + ceil_div(fee, offer.fuel_limit), step)
 
-    adverts = [s.advert for s in live if s.advert is not None]
-    ceiling = order.max_price
-    if ceiling is None:
-        median_price = total_price(median_low(a.ask for a in adverts), median_low(int(a.forward) for a in adverts))
-        ceiling = _MAX_PRICE_FACTOR * median_price
-    assert source.advert is not None
-    forward = int(source.advert.forward)
+    if order.max_price is None:
+        asks, forwards = [s.terms.fine_ask for s in live], [int(s.advert.forward) for s in live]
+        ceiling = _MAX_PRICE_FACTOR * total_price(median_low(asks), median_low(forwards))
+    else:
+        ceiling = exact_price(order.max_price, "max_price") // step * step
     costs = sorted(
-        total_price(s.advert.ask, 0 if s.id == source.id else forward)
+        total_price(s.terms.fine_ask, 0 if s.id == source.id else int(source.advert.forward))
         for s in live
-        if s.advert is not None
-        and order.fuel_limit <= _room(s)
-        and (order.patience_ms is None or _expected_ms(s, source, order) + slack_ms <= order.patience_ms)
+        if s.objection(offer) is None
+        and (order.patience_ms is None or s.expected_ms(offer, source) + slack_ms <= order.patience_ms)
     )
     allowed = [price for price in costs[: max_faulty + 1] if price <= ceiling]
     return (allowed[-1] if allowed else ceiling), ceiling
 
 
-def _find_takers(order: Order, live: Sequence[rest.Server], price: int) -> tuple[Sequence[rest.Server], Sequence[str]]:
-    """Return the servers that accept the order at `price`, and the others' reasons. Raises Refused if none accepts."""
+def _find_takers(offer: Offer, live: Sequence[Seller], price: int) -> tuple[Sequence[Seller], Sequence[str]]:
+    """Return the servers that accept the offer at `price`, and the others' reasons. Raises Refused if none accepts."""
     takers, refusals = [], []
-    for server in live:
-        assert server.advert is not None
-        if order.fuel_limit > _room(server):
-            refusals.append(f"server {server.id} may hold {_room(server)} fuel at once, {order.fuel_limit} are needed")
-        elif server.advert.ask > price:
-            refusals.append(f"server {server.id} asks {server.advert.ask} gwei/Mfuel, above {price}")
+    for seller in live:
+        ask = seller.terms.fine_ask
+        if objection := seller.objection(offer):
+            refusals.append(objection.detail)
+        elif ask > price:
+            refusals.append(f"server {seller.id} asks {shown_price(ask)} gwei/Mfuel, above {shown_price(price)}")
         else:
-            takers.append(server)
+            takers.append(seller)
     if not takers:
-        raise _no_taker_error(order, live, refusals)
+        raise _no_taker_error(offer, live, refusals)
     return takers, refusals
 
 
@@ -260,10 +356,11 @@ def _check_deadline(patience_ms: int, min_ms: int, max_ms: int) -> None:
         )
 
 
-def settlement_fee(order: Order, price: int, genesis: Genesis) -> Wei:
+def settlement_fee(order: Order, price: int, genesis: Genesis, *, is_long: bool = False) -> Wei:
     """Return the order's highest settlement fee, or 0 where gas is free.
 
-    Where gas has a price, raises RuleRefused for an order that pays by lock, or that pays less than the lowest fee.
+    Where gas has a price, raises RuleRefused for an order that pays by lock. So it does for one that pays less than the
+    lowest fee at `price` whole gwei per Mfuel, unless it is to be a `LongOffer`, which may be that small.
     """
     params = genesis.market
     validator_count = len(genesis.validators)
@@ -274,8 +371,8 @@ def settlement_fee(order: Order, price: int, genesis: Genesis) -> Wei:
         raise RuleRefused(detail, rule="LOCK_UNPRICED", field="lock", fix="pay from a deposit")
     max_pay = cost_wei(order.fuel_limit, price)
     min_pay = min_task_pay(params, validator_count)
-    if max_pay < min_pay:
-        min_price = _ceil_div(min_pay, 1000 * order.fuel_limit)
+    if max_pay < min_pay and not is_long:
+        min_price = ceil_div(min_pay, 1000 * order.fuel_limit)
         raise RuleRefused(
             f"the task pays {max_pay} wei at most, and settling it takes {min_pay} wei even in a full batch",
             rule="TASK_TOO_SMALL",
@@ -283,11 +380,6 @@ def settlement_fee(order: Order, price: int, genesis: Genesis) -> Wei:
             fix=f"offer at least {min_price} gwei/Mfuel, or put more work into one task",
         )
     return max_settlement_fee(params, validator_count)
-
-
-def _room(server: rest.Server) -> int:
-    """Return the most fuel that one task may have on this server. `credit` is the limit that its record earns."""
-    return 0 if server.advert is None else min(server.advert.capacity, server.credit)
 
 
 def _check_limits(order: Order, limits: rest.Limits) -> None:
@@ -299,11 +391,20 @@ def _check_limits(order: Order, limits: rest.Limits) -> None:
     ):
         if value < minimum:
             raise Refused(f"{field} is {value}; {minimum} or more are allowed", field=field)
+    if order.run_ms is not None and not 0 < order.run_ms <= MAX_RUN_MS:
+        detail = (
+            f"{format_ms(order.run_ms)} of processor time are asked for; at most {MAX_RUN_MS // 1000} s are allowed"
+        )
+        raise Refused(detail, field="seconds", fix="split the work into several tasks")
+    module, output, pages = limits.module_octets, limits.output_octets, limits.memory_pages
+    if order.runtime != CLASSIC:
+        larger = runtime_limits(order.runtime)
+        module, output, pages = larger.module_bytes, larger.output_bytes, larger.memory_pages
     for field, template, size, limit in (
         ("input", "the input has {} octets", len(order.plaintext), limits.input_octets),
-        ("module", "the module has {} octets", len(order.module), limits.module_octets),
-        ("output_octets", "the output may have {} octets", order.output_octets, limits.output_octets),
-        ("memory_pages", "{} pages of memory are asked for", order.memory_pages, limits.memory_pages),
+        ("module", "the module has {} octets", len(order.module), module),
+        ("output_octets", "the output may have {} octets", order.output_octets, output),
+        ("memory_pages", "{} pages of memory are asked for", order.memory_pages, pages),
     ):
         if size > limit:
             raise TooLarge(
@@ -311,49 +412,52 @@ def _check_limits(order: Order, limits: rest.Limits) -> None:
             )
 
 
-def _no_taker_error(order: Order, live: Sequence[rest.Server], refusals: Sequence[str]) -> Refused:
-    """Build the error that says why no server accepts the order, and what would help."""
+def _no_taker_error(offer: Offer, live: Sequence[Seller], refusals: Sequence[str]) -> Refused:
+    """Build the error that says why no server accepts the offer, and what would help."""
     detail = "no live server takes it: " + "; ".join(refusals)
-    max_room = max(_room(s) for s in live)
-    if order.fuel_limit > max_room:
-        fix = f"no price helps: ask for at most {max_room} fuel, or split the work"
-        return Refused(detail, field="fuel_limit", fix=fix)
-    min_ask = min(s.advert.ask for s in live if s.advert is not None and order.fuel_limit <= _room(s))
-    return Refused(detail, field="price", fix=f"offer at least {min_ask} gwei/Mfuel")
+    if asks := [seller.terms.fine_ask for seller in live if seller.objection(offer) is None]:
+        return Refused(detail, field="price", fix=f"offer at least {shown_price(min(asks))} gwei/Mfuel")
+    largest = max(live, key=lambda seller: (seller.terms.engine(offer.runtime) is not None, seller.room))
+    objection = largest.objection(offer)
+    assert objection is not None
+    most = f"at most {largest.room} fuel" if objection.field == "fuel_limit" else "less"
+    return Refused(detail, field=objection.field, fix=f"no price helps: ask for {most}, or split the work")
 
 
-def _auditor_speeds(listed: Sequence[rest.Server], info: rest.Info) -> tuple[Sequence[int], int]:
-    """Return the speeds of all servers with an advert, fastest first, and the number of auditors needed.
-
-    Raises Unavailable if there are too few such servers.
-    """
-    needed = max_faulty(len(info.validators)) + 1
-    speeds = sorted((s.advert.speed for s in listed if s.advert is not None), reverse=True)
-    if len(speeds) < needed:
-        raise Unavailable(f"{len(speeds)} servers have an advert, {needed} are needed for audits", field="servers")
-    return speeds, needed
+def _auditors(platform: Listing) -> tuple[Sequence[Seller], int]:
+    """Return all servers with an advert, and the number of auditors needed. Raises Unavailable if they are too few."""
+    needed = max_faulty(len(platform.info.validators)) + 1
+    sellers = advertisers(platform.servers)
+    if len(sellers) < needed:
+        raise Unavailable(f"{len(sellers)} servers have an advert, {needed} are needed for audits", field="servers")
+    return sellers, needed
 
 
-def _check_auditable(order: Order, listed: Sequence[rest.Server], info: rest.Info) -> None:
+def _check_auditable(offer: Offer, platform: Listing, genesis: Genesis) -> None:
     """Raise RuleRefused unless enough servers could recompute the task within the time limit of an audit."""
-    max_ms = info.params.audit_max_ms
-    speeds, needed = _auditor_speeds(listed, info)
-    fast_enough = sum(_ceil_div(1000 * order.fuel_limit, speed) <= max_ms for speed in speeds)
+    max_ms = platform.info.params.audit_max_ms
+    if offer.run_ms:
+        max_ms = times.audit_max_ms(genesis.market, offer.run_ms)
+    sellers, needed = _auditors(platform)
+    fast_enough = sum(
+        times.promised_ms(offer.fuel_limit, offer.run_ms, s.advert.speed, s.terms.cores) <= max_ms for s in sellers
+    )
     if fast_enough < needed:
+        speeds = sorted(seller.advert.speed for seller in sellers)
         raise RuleRefused(
-            f"{fast_enough} servers could audit {order.fuel_limit} fuel in time, {needed} are needed",
+            f"{fast_enough} servers could audit {offer.fuel_limit} fuel in time, {needed} are needed",
             rule="NOT_AUDITABLE",
             field="fuel_limit",
-            fix=f"ask for at most {speeds[needed - 1] * max_ms // 1000} fuel",
+            fix=f"ask for at most {speeds[-needed] * max_ms // 1000} fuel",
         )
 
 
-def _choose_source(session: Session, live: Sequence[rest.Server], order: Order) -> Flow[rest.Server]:
+def _choose_source(session: Session, live: Sequence[Seller], order: Order) -> Flow[Seller]:
     """Choose the source: the server that the order names, else the nearest one, else the least busy one.
 
     A server that has just died is still listed, so the client probes its choice unless that server answered last time.
     """
-    reachable = [s for s in live if server_url(session, s) is not None]
+    reachable = [s for s in live if server_url(session, s.server) is not None]
     if order.source is not None:
         if all(s.id != order.source for s in live):
             detail = f"server {order.source} is not live or has no capacity"
@@ -366,8 +470,10 @@ def _choose_source(session: Session, live: Sequence[rest.Server], order: Order) 
     if not reachable:
         raise Unavailable("no live server has published its key document yet", field="source")
     nearest = session.nodes[0].rstrip("/")  # the user lists the nearest node first
-    urls = {s.id: server_url(session, s) or "" for s in reachable}
-    ranked = sorted(reachable, key=lambda s: (urls[s.id] in session.demoted, urls[s.id] != nearest, s.tasks, s.id))
+    urls = {s.id: server_url(session, s.server) or "" for s in reachable}
+    ranked = sorted(
+        reachable, key=lambda s: (urls[s.id] in session.demoted, urls[s.id] != nearest, s.server.tasks, s.id)
+    )
     ranked_urls = [urls[server.id] for server in ranked]
     if ranked_urls[0] in session.responsive:
         return ranked[0]

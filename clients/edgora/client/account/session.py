@@ -63,6 +63,11 @@ class Listing(NamedTuple):
     info: rest.Info
     servers: Sequence[rest.Server]
 
+    @property
+    def has_terms(self) -> bool:
+        """Whether the platform takes the offers of version 3. A server's certified terms prove it; `info` does not."""
+        return any(server.advert is not None and server.advert.terms is not None for server in self.servers)
+
     def to_node_time(self, now_ms: int) -> int:
         """Convert a time on this machine's clock to the nodes' clock."""
         return self.info.time_ms + now_ms - self.fetched_ms
@@ -96,6 +101,9 @@ class Session(Nodes):
     """The pairs of task and executor (the server that computes it) for which we uploaded the input directly."""
     last_accepted_ms: int = 0
     """When the ledger last accepted one of our tasks, by this machine's clock, or 0. Quorum and funds existed then."""
+
+    open_runs: set[str] = field(default_factory=set)
+    """The runs of programs that this client is busy with, so that an equal one does not take them for interrupted."""
 
     def clear_cache(self) -> None:
         """Clear the cached data that may have gone stale."""
@@ -145,14 +153,16 @@ def _certified_servers(session: Session, now_ms: int) -> Flow[Sequence[rest.Serv
         listed = decode_reply(reply, rest.ServerList)
         if listed.proof is None:
             return _ListedServers(height=0, servers=listed.items, proven=False)
+        if listed.terms_proof is not None:
+            trust.add_terms(listed.items, trust.verify_states(listed.terms_proof))
         certified = trust.verify_servers(listed.items, trust.verify_states(listed.proof), now_ms)
         return _ListedServers(listed.height, certified, proven=True)
 
     request = Http("GET", "/v1/servers?read=certified")
     replies = yield from ask_several(session, request, check, enough=weak_quorum_size(session))
     newest = max((answer for _, answer in replies), key=lambda answer: answer.height)
-    if newest.proven:
-        return newest.servers
+    if newest.proven:  # a node that left out the terms would have us pay asks that are rounded up
+        return [trust.with_terms(server) for server in newest.servers]
     proofs: list[StateProof] = []  # old nodes (release 398c6e2) prove one value at a time
     for server in trust.genesis.servers:
         proofs += [(yield from fetch_state_proof(session, server_key(server.id)))]

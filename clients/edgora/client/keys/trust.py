@@ -7,11 +7,9 @@ This includes each server's terms, such as its ask (its price) and the hash of i
 keys). A dishonest node can therefore withhold such a statement, but cannot forge one.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, Protocol, TypeVar
-
-import msgspec
+from typing import Protocol, TypeVar
 
 from edgora.crypto import seal
 from edgora.crypto.keys import SealingPublicKey, parse_public_key
@@ -32,9 +30,11 @@ from edgora.wire.errors import BadSignature, Refused, WireError
 from edgora.wire.ledger.blocks import Certificate, Kind, ReceiptProof, TxProof
 from edgora.wire.ledger.members import Handover
 from edgora.wire.ledger.state_proof import StateProof, StateProofs
-from edgora.wire.market.state_records import ServerTerms, read_record, server_key
-from edgora.wire.market.transactions import Offer, ResultCode, ResultHash, Stored
-from edgora.wire.units import OfferId
+from edgora.wire.market.state_records import ServerTerms, read_record, server_key, terms_key
+from edgora.wire.market.terms import Terms
+from edgora.wire.market.transactions import Computed, Offer, ResultCode, ResultHash, Stored, audit_digest
+from edgora.wire.rest import offer_body, offer_of
+from edgora.wire.units import ZERO_ADDRESS, OfferId, whole_price
 
 __all__ = [
     "CertifiedResult",
@@ -95,12 +95,16 @@ class CertifiedResult:
     """The number of the server that computed the result."""
     height: int
     """The height of the block that holds the result's transaction."""
+    spent: int = 0
+    """What the executor says that the run's processor time was worth, in fuel."""
+    run_address: bytes = b""
+    """The address of the key that proves the run. Only a server that ran the task has that key."""
 
 
 class Trust:
     """Verifies the ledger's proofs, starting from a genesis document. It remembers the validators of each epoch."""
 
-    __slots__ = ("domain", "genesis", "handovers", "id", "market", "terms", "validators")
+    __slots__ = ("domain", "genesis", "handovers", "id", "long_terms", "market", "terms", "validators")
 
     def __init__(self, genesis: Genesis) -> None:
         self.genesis = genesis
@@ -115,6 +119,8 @@ class Trust:
         """The handover that ended each earlier epoch, from epoch 0 on."""
         self.terms: dict[int, tuple[int, ServerTerms]] = {}
         """The newest proven terms of each server, with the block height of the proof."""
+        self.long_terms: dict[int, tuple[int, Terms]] = {}
+        """The same for the terms that version 3 of the rules adds."""
 
     @classmethod
     def from_document(cls, document: bytes, pinned: bytes | None) -> "Trust":
@@ -206,6 +212,25 @@ class Trust:
         newest_terms = {number: terms for number, (_height, terms) in self.terms.items()}
         return [_as_certified(server, newest_terms[server.id], now_ms) for server in listed]
 
+    def add_terms(self, listed: Sequence[rest.Server], proofs: Iterable[StateProof]) -> None:
+        """Remember what verified `proofs` say about these servers' terms of version 3."""
+        numbers = {terms_key(server.id): server.id for server in listed}
+        for proof in proofs:
+            number = numbers.get(proof.key)
+            if number is None or proof.height < self.long_terms.get(number, (0, None))[0]:
+                continue
+            if proof.value is None:
+                self.long_terms.pop(number, None)
+            else:
+                self.long_terms[number] = proof.height, read_record(proof.value, Terms)
+
+    def with_terms(self, server: rest.Server) -> rest.Server:
+        """Add its newest proven terms to a server from `verify_servers`, unless they belong to another advert."""
+        _, terms = self.long_terms.get(server.id, (0, None))
+        if terms is None or server.advert is None or whole_price(terms.fine_ask) != server.advert.ask:
+            return server
+        return replace(server, advert=replace(server.advert, terms=rest.terms_body(terms)))
+
     def check_stored(self, offer: Offer, stored: bytes) -> None:
         """Raise Untrusted unless `stored` is the signature of the source, the server that keeps the offer's input."""
         digest = Stored(offer.digest(self.market)).digest(self.domain)
@@ -228,6 +253,38 @@ class Trust:
         Two proofs are needed. The transaction proof shows what the executor filed, and the receipt proof shows that the
         ledger accepted it. Results that auditors filed have a different cipher digest, so they do not match.
         """
+        for filed, sender, height in self._accepted_filings(task, proofs):
+            executor = self._server_of(sender)
+            if filed.cipher_digest == cipher_digest and executor is not None:
+                return CertifiedResult(
+                    task=OfferId(task),
+                    code=ResultCode(filed.code),
+                    result_digest=filed.result_digest,
+                    cipher_digest=cipher_digest,
+                    fuel_used=filed.fuel_used,
+                    executor=executor,
+                    height=height,
+                    spent=next((part.seen_ms for part in filed.held if part.server == executor), 0),
+                    run_address=self._run_address(filed, executor),
+                )
+        return None
+
+    def confirming_servers(self, result: CertifiedResult, proofs: Sequence[StatedProof]) -> tuple[int, ...]:
+        """Return the other servers whose certified filings in `proofs` say that they computed the same result."""
+        expected = result.code, audit_digest(result.result_digest, result.cipher_digest), result.fuel_used
+        servers: dict[bytes, int] = {}
+        for filed, sender, _ in self._accepted_filings(result.task, proofs):
+            if (filed.code, filed.result_digest, filed.fuel_used) != expected or len(filed.held) != 1:
+                continue
+            # A server that joined later is not known offline. The ledger has checked that the number is the sender's.
+            server = filed.held[0].server
+            is_other = server != result.executor and self._server_of(sender) in {server, None}
+            if is_other and result.run_address and self._run_address(filed, server) == result.run_address:
+                servers[sender] = server
+        return tuple(sorted(set(servers.values())))
+
+    def _accepted_filings(self, task: bytes, proofs: Sequence[StatedProof]) -> Iterator[tuple[ResultHash, bytes, int]]:
+        """Verify and yield the task's filings that the ledger accepted, each with its sender and height."""
         transactions = {p.tx_hash: p for p in proofs if p.kind == "tx" and p.name == "RESULT_HASH"}
         for item in proofs:
             if item.kind != "receipt" or item.name != "RESULT_HASH" or item.tx_hash not in transactions:
@@ -238,24 +295,20 @@ class Trust:
             self.verify_transaction(tx_proof)
             tx, receipt = tx_proof.tx.tx, receipt_proof.receipt
             succeeded = tx.digest(self.domain) == receipt.tx_hash and not receipt.code  # code 0 means success
-            if not succeeded or tx.kind != Kind.RESULT_HASH:
-                continue
-            filed = decode(tx.payload, ResultHash)
-            if filed.offer_id != task or filed.cipher_digest != cipher_digest:
-                continue
-            executor = self._server_of(tx.sender)
-            if executor is None:
-                continue
-            return CertifiedResult(
-                task=OfferId(task),
-                code=ResultCode(filed.code),
-                result_digest=filed.result_digest,
-                cipher_digest=cipher_digest,
-                fuel_used=filed.fuel_used,
-                executor=executor,
-                height=tx_proof.headers[0].height,
-            )
-        return None
+            if succeeded and tx.kind == Kind.RESULT_HASH:
+                filed = decode(tx.payload, ResultHash)
+                if filed.offer_id == task:
+                    yield filed, tx.sender, tx_proof.headers[0].height
+
+    def _run_address(self, filed: ResultHash, server: int) -> bytes:
+        """Return the signer of a server's proof of its run, or b"" if the filing has no valid one."""
+        part = next((part for part in filed.held if part.server == server), None)
+        signer = (
+            ZERO_ADDRESS
+            if part is None
+            else recover(Computed(filed.offer_id, server).digest(self.domain), part.signature)
+        )
+        return b"" if signer == ZERO_ADDRESS else signer
 
     def _server_of(self, signer: bytes) -> int | None:
         """Return the number of the server that signs with this address, or None."""
@@ -334,17 +387,3 @@ def unhex(text: str) -> bytes:
         return bytes.fromhex(text.removeprefix("0x"))
     except ValueError:
         raise WireError(f"{text[:20]!r} is not 0x-hex") from None
-
-
-def offer_body(offer: Offer) -> rest.OfferBody:
-    """Convert an offer to its REST form."""
-    fields: dict[str, Any] = msgspec.structs.asdict(offer)
-    json: dict[str, Any] = {k: hex0x(v) if isinstance(v, bytes) else v for k, v in fields.items()}
-    return rest.OfferBody(**json)
-
-
-def offer_of(body: rest.OfferBody) -> Offer:
-    """Convert an offer from its REST form."""
-    values: dict[str, Any] = {f: getattr(body, f) for f in Offer.__struct_fields__}
-    fields: dict[str, Any] = {k: unhex(v) if isinstance(v, str) else v for k, v in values.items()}
-    return Offer(**fields)

@@ -24,6 +24,7 @@ __all__ = [
     "Pause",
     "Race",
     "ReadJournal",
+    "ReleaseMutex",
     "Reply",
     "Step",
     "Tell",
@@ -126,6 +127,10 @@ class AcquireMutex(NamedTuple):
     """
 
 
+class ReleaseMutex(NamedTuple):
+    """Release the signing mutex early, if this flow holds it. Answer: None."""
+
+
 class OpenLock(NamedTuple):
     """Lock money for one task: call `open` on the contract and wait until that is mined. Answer: None."""
 
@@ -187,6 +192,7 @@ Step = (
     | WriteJournal
     | ReadJournal
     | AcquireMutex
+    | ReleaseMutex
     | OpenLock
     | Work
     | Together

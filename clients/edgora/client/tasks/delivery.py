@@ -7,12 +7,14 @@ the task, the client submits it again to several nodes.
 A `Flow` is a generator that yields steps for the client to perform (see `steps`). Up to f validators may lie.
 """
 
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
 from edgora.client.account.orders import server_url
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
+from edgora.client.files import download_result
 from edgora.client.keys.trust import CertifiedResult, Untrusted, hex0x, newest_epoch, salted_digest
 from edgora.client.network.nodes import PROBE_TIMEOUT_MS, ask_several, decode_reply, get, learn_epochs, weak_quorum_size
 from edgora.client.network.steps import Done, Flow, Http, Now, Pause, Tell, UnixTime, Unreachable, WriteJournal
@@ -28,14 +30,15 @@ from edgora.client.tasks.watch import (
     timeout_error,
     watch,
 )
-from edgora.crypto.results import open_result
+from edgora.crypto.results import is_reference, open_result, result_key
 from edgora.crypto.seal import Context, Envelope, SealError, open_sealed
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, NotFound, Refused, RuleRefused
 from edgora.wire.ledger.blocks import Kind
-from edgora.wire.market.transactions import Dispute, ResultCode
+from edgora.wire.market.times import is_slow
+from edgora.wire.market.transactions import STOPPED_CODES, Dispute, Offer, OfferFlag, ResultCode
 from edgora.wire.tasks.inputs import RunLog
-from edgora.wire.units import OfferId, Wei, cost_wei
+from edgora.wire.units import OfferId, Wei
 
 __all__ = ["Delivery", "deliver"]
 
@@ -57,7 +60,7 @@ class Delivery:
     output: bytes
     fuel_used: int
     cost: Wei
-    """The price of the fuel used, in wei. It excludes any settlement fee."""
+    """The price of the fuel used, in wei, for each server that verified it too. It excludes any settlement fee."""
     executor: int
     """The number of the server that computed the result."""
     certified: CertifiedResult
@@ -65,16 +68,25 @@ class Delivery:
     proofs: rest.TaskProofs
     log: RunLog | None = None
     """Why the run ended, its exit status and its stderr, as the executor reports them. None if there is no log."""
+    confirmed_by: tuple[int, ...] = ()
+    """For a verified task, the other servers that computed the same result."""
+    was_slow: bool = False
+    """Whether the run is charged by its processor time. `cost` is then an upper bound, until auditors have judged."""
 
 
 class _ExecutorLied(Untrusted):
     """A certified result does not decrypt, or does not match its digest."""
 
 
+class _Unconfirmed(Untrusted):
+    """A node sent the result of a verified task without enough confirmations."""
+
+
 def deliver(session: Session, ticket: Ticket, patience_ms: int = 600_000) -> Flow[Delivery]:
     """Wait for a task's result, verify it against the quorum's certificate, and decrypt it.
 
-    If a certified result does not decrypt or does not match its digest, the client disputes it.
+    If a certified result does not decrypt or does not match its digest, the client disputes it. The result of an order
+    with `verify` is returned only once f + 1 servers have filed it.
 
     Raises Refused with the reason if the task ends without a result, Untrusted if the nodes' answers fail verification,
     and Unknown if there is no result after `patience_ms`.
@@ -136,6 +148,10 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int) -> Flow[Deliver
                 disputed = True
                 yield from _dispute(session, ticket.task, error, patience_ms)
                 continue
+            except _Unconfirmed:  # this node is behind, or withholds the auditors' filings
+                if (yield Now()) - start_ms > patience_ms:
+                    raise
+                yield Pause(100)
             except Refused:  # this node sent a forged result, so ask the next one
                 forged_results += 1
                 if forged_results == len(session.nodes):
@@ -157,7 +173,8 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int) -> Flow[Deliver
     session.sealed_inputs.pop(ticket.task, None)
     certified = delivery.certified
     yield WriteJournal(ticket.task, "delivered", {"code": certified.code.name, "fuel_used": certified.fuel_used})
-    yield Tell("verified", f"certified by a quorum at height {certified.height}, run by server {certified.executor}")
+    servers = " and by server ".join(map(str, (certified.executor, *delivery.confirmed_by)))
+    yield Tell("verified", f"certified by a quorum at height {certified.height}, run by server {servers}")
     return delivery
 
 
@@ -210,14 +227,24 @@ def _verify_and_open(
     offer = ticket.offer
     trust, _ = session.known()
     envelope = Envelope.from_jwe(sealed.envelope)
-    yield from learn_epochs(session, newest_epoch(proofs.items))
+    yield from learn_epochs(session, newest_epoch((*proofs.items, *proofs.confirmations)))
     certified = trust.certified_result(ticket.task, envelope.cipher_digest, proofs.items)
     if certified is None:
         raise Untrusted("the sealed result is not one that was certified for this task", field="result")
+    confirmed_by: tuple[int, ...] = ()
+    if offer.flags & OfferFlag.VERIFY and certified.code not in STOPPED_CODES:
+        confirmed_by = trust.confirming_servers(certified, proofs.confirmations)
+        if 1 + len(confirmed_by) < offer.runs:
+            raise _Unconfirmed(f"{1 + len(confirmed_by)} of {offer.runs} servers have filed the result", field="result")
     context = Context(trust.genesis.chain_id, trust.id, offer.ue, offer.nonce, offer.module_digest)
     sealing_key = session.wallet.sealing
     try:
-        output = open_result(envelope, certified.result_digest, ticket.secret, ticket.task, sealing_key, context)
+        if offer.runtime and ticket.secret is not None and is_reference(envelope):
+            key = result_key(ticket.secret, ticket.task, certified.result_digest)
+            urls = yield from _holder_urls(session, (certified.executor, *sealed.holders))
+            output = yield from download_result(session, envelope, key, offer.output_octets, urls)
+        else:
+            output = open_result(envelope, certified.result_digest, ticket.secret, ticket.task, sealing_key, context)
     except SealError as error:
         raise _ExecutorLied(f"server {certified.executor} sealed a result that does not open: {error.detail}") from None
     if salted_digest(ticket.salt, certified.code, output) != certified.result_digest:
@@ -226,18 +253,41 @@ def _verify_and_open(
     is_bundled = bool(ticket.label)  # the label is the kernel's name, and empty for the user's own program
     if certified.code is not ResultCode.OK or not is_bundled:  # bundled kernels log nothing on success
         log = yield from _fetch_log(session, ticket.task, certified.executor, context)
+    was_slow = yield from _was_slow(session, offer, certified)
     return Delivery(
         task=ticket.task,
         code=certified.code,
         output=output,
         fuel_used=certified.fuel_used,
-        cost=cost_wei(certified.fuel_used, offer.price),
+        cost=_cost(offer, certified, confirmed_by, was_slow=was_slow),
         executor=certified.executor,
         certified=certified,
         sealed=sealed,
         proofs=proofs,
         log=log,
+        confirmed_by=confirmed_by,
+        was_slow=was_slow,
     )
+
+
+def _holder_urls(session: Session, holders: Sequence[int]) -> Flow[list[str]]:
+    platform = yield from get_listing(session, CACHE_TTL_MS)
+    servers = sorted(platform.servers, key=lambda server: server.id not in holders)
+    return [url for server in servers if (url := server_url(session, server)) is not None] + session.nodes
+
+
+def _was_slow(session: Session, offer: Offer, result: CertifiedResult) -> Flow[bool]:
+    if result.code in STOPPED_CODES or not offer.run_ms or result.spent <= result.fuel_used:
+        return result.code is ResultCode.SLOW
+    platform = yield from get_listing(session, CACHE_TTL_MS)
+    speed = next((s.advert.speed for s in platform.servers if s.id == result.executor and s.advert is not None), 0)
+    return is_slow(result.fuel_used, result.spent, speed)
+
+
+def _cost(offer: Offer, result: CertifiedResult, confirmed_by: Sequence[int], *, was_slow: bool) -> Wei:
+    if was_slow:  # nobody gets more than the executor claimed
+        return Wei(offer.runs * offer.cost(min(offer.fuel_limit, max(result.fuel_used, result.spent))))
+    return Wei(min(offer.runs, 1 + len(confirmed_by)) * offer.cost(result.fuel_used))
 
 
 def _dispute(session: Session, task: OfferId, lie: _ExecutorLied, patience_ms: int) -> Flow[None]:

@@ -3,7 +3,7 @@
     submit   seal and upload the input, fund the account, sign the task and put it on the ledger; returns a Ticket
     deliver  wait for the result, verify it and open it; returns a Delivery
     finish   wait until the task is paid or refunded
-    cancel   withdraw a task that has no executor yet
+    cancel   withdraw a task that waits, or stop one that runs
     resume   continue after a crash
 
 Each is a `Flow`: a generator that yields steps for the client to perform (see `steps`). The source is the server that
@@ -18,15 +18,15 @@ else from earlier tasks.
 """
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from itertools import count
 from typing import Any
 
-import msgspec
-
 from edgora.client.account.funding import CLOCK_SLACK_S, fund, sign_voucher
 from edgora.client.account.orders import Order, Quote
 from edgora.client.account.session import CACHE_TTL_MS, Session, account, get_listing, require_quorum, retry_unavailable
+from edgora.client.files import LocalFile
 from edgora.client.keys.trust import hex0x, offer_body
 from edgora.client.network.nodes import ask_several, connect, decode_reply
 from edgora.client.network.steps import (
@@ -38,6 +38,7 @@ from edgora.client.network.steps import (
     OpenLock,
     Pause,
     ReadJournal,
+    ReleaseMutex,
     Tell,
     UnixTime,
     WriteJournal,
@@ -47,29 +48,54 @@ from edgora.client.tasks.journal import FINAL_STAGES
 from edgora.client.tasks.offers import PreparedOffer, SourceFailed, ensure_funds, prepare_offer
 from edgora.client.tasks.ticket import Ticket, ticket_of
 from edgora.client.tasks.transactions import is_seq_conflict, next_seq, next_tx, post_task_action
-from edgora.client.tasks.watch import finish
+from edgora.client.tasks.watch import PAST_ASSIGNED, finish, watch
 from edgora.crypto.results import result_secret
 from edgora.wire import rest
 from edgora.wire.encoding.codec import encode
-from edgora.wire.errors import Conflict, EdgoraError, Refused, RuleRefused, Unavailable
+from edgora.wire.errors import Conflict, EdgoraError, Refused, RuleRefused, Unavailable, Unknown
 from edgora.wire.ledger.blocks import Kind
+from edgora.wire.market.times import payable_by_ms
 from edgora.wire.market.transactions import Cancel, TaskPayload
 from edgora.wire.units import OfferId
 
-__all__ = ["Delivery", "Ticket", "cancel", "deliver", "finish", "fund", "resume", "submit", "ticket_of"]
+__all__ = [
+    "RETENTION_MS",
+    "Delivery",
+    "Ticket",
+    "cancel",
+    "deliver",
+    "finish",
+    "fund",
+    "resend",
+    "resume",
+    "submit",
+    "submit_with_files",
+    "ticket_of",
+]
 
 _EXECUTE_WAIT_MS = 5_000
 """How long a node waits for the ledger to execute a task. Then the client checks for a quorum and retries."""
-_RETENTION_MS = 3_600_000
+RETENTION_MS = 3_600_000
 """How long nodes keep ended tasks."""
 _SUBMIT_PATH = f"/v1/tasks?timeout_ms={_EXECUTE_WAIT_MS}"
 _STALE_OFFER_RULES = frozenset(
-    ("DEADLINE_TOO_FAR", "DEADLINE_TOO_SOON", "FUEL_TOO_LARGE", "NOT_AUDITABLE", "PRICE_TOO_LOW", "VOUCHER_TOO_LATE")
+    (
+        "DEADLINE_TOO_FAR",
+        "DEADLINE_TOO_SOON",
+        "FINE_PRICE_TOO_LOW",
+        "FUEL_TOO_LARGE",
+        "NO_SERVER_FITS",
+        "NOT_AUDITABLE",
+        "PRICE_TOO_LOW",
+        "VOUCHER_TOO_LATE",
+    )
 )
 """Refusals which suggest that the offer was based on servers' stale adverts, or on a node's wrong clock."""
 _TRANSIENT_RULES = frozenset(("LOCK_UNKNOWN", "CHAIN_NOT_SEEN", "UNKNOWN_SENDER", "VOUCHER_SHORT"))
 """Refusals that may pass: the transaction was signed from stale account data, or the refusing node is behind."""
 _RETRY_PAUSE_MS = 250
+_STOP_WAIT_MS = 15_000
+"""How long `cancel` waits for an executor to stop. One that is there needs well under a second."""
 _DEPOSIT_RETRIES = 4
 """How often a refusal for a short deposit is retried with refreshed account data."""
 
@@ -89,9 +115,26 @@ def submit(
     remark: Your own fields for the journal. They are written with the signed task, so a crash loses both or neither.
     patience_ms: The timeout for each of these waits: live servers, a quorum of validators, a deposit, the transaction.
     """
+    return (yield from submit_with_files(session, order, (), agreed, remark or {}, patience_ms))
+
+
+def submit_with_files(
+    session: Session,
+    order: Order,
+    files: Sequence[LocalFile],
+    agreed: Quote | None,
+    remark: Mapping[str, str],
+    patience_ms: int,
+) -> Flow[Ticket]:
+    """Like `submit`, for an order that names `files`. Upload them before, so that no other flow has to wait for that."""
     began_ms = yield UnixTime()
-    yield AcquireMutex()  # only one flow signs at a time; released when this flow ends
-    ticket = yield from _submit(session, order, agreed, remark or {}, patience_ms)
+    yield AcquireMutex()  # only one flow signs at a time
+    try:
+        ticket = yield from _submit(session, order, files, agreed, remark, patience_ms)
+    except EdgoraError:
+        yield ReleaseMutex()
+        raise
+    yield ReleaseMutex()
     session.last_accepted_ms = yield UnixTime()
     yield Done("submit", ticket.task, began_ms, session.last_accepted_ms)
     return ticket
@@ -100,6 +143,7 @@ def submit(
 def _submit(
     session: Session,
     order: Order,
+    files: Sequence[LocalFile],
     agreed: Quote | None,
     remark: Mapping[str, str],
     patience_ms: int,
@@ -114,14 +158,17 @@ def _submit(
     """
     use_cache = session.is_cache_fresh((yield UnixTime()))
     try:
-        prepared = yield from prepare_offer(session, order, agreed, patience_ms, use_cache=use_cache, is_retry=is_retry)
+        prepared = yield from prepare_offer(
+            session, order, agreed, patience_ms, use_cache=use_cache, is_retry=is_retry, files=files
+        )
     except EdgoraError as error:
         source_failed = isinstance(error, SourceFailed)
         if is_retry or not (use_cache or source_failed):
             cause = error.__cause__ if source_failed else None  # SourceFailed only wraps the real error
             raise (cause or error) from None
         session.clear_cache()
-        return (yield from _submit(session, order, agreed, remark, patience_ms, earlier, is_retry=source_failed))
+        session.files.confirmed.clear()
+        return (yield from _submit(session, order, files, agreed, remark, patience_ms, earlier, is_retry=source_failed))
     funds = prepared.funds or (yield from account(session))
     funds = yield from ensure_funds(session, order, prepared.quote, funds, patience_ms)
     retry_until_ms = (yield Now()) + patience_ms
@@ -137,15 +184,15 @@ def _submit(
             refusal = error
         else:
             if not order.lock:
-                session.max_owed_wei += prepared.quote.maximum
+                session.max_owed_wei += prepared.offer.max_cost + prepared.quote.settling
             return ticket
         if use_cache and refusal.rule in _STALE_OFFER_RULES:
             session.clear_cache()
             session.prefer_next()  # in case this node's clock is wrong
-            return (yield from _submit(session, order, agreed, remark, patience_ms, ticket))
+            return (yield from _submit(session, order, files, agreed, remark, patience_ms, ticket))
         retryable = yield from _is_retryable(refusal, attempt, retry_until_ms)
         if earlier is not None and refusal.rule == "DUPLICATE":  # `earlier` may have been executed after all
-            on_ledger = yield from _resend(session, earlier.task, earlier.body)
+            on_ledger = yield from resend(session, earlier.task, earlier.body)
             if on_ledger:
                 return earlier
             earlier = None  # its sequence number is used up, so it can never be ordered
@@ -182,11 +229,9 @@ def _lock_funds(session: Session, prepared: PreparedOffer) -> Flow[int]:
             fix="pay from a deposit, or give the task more time",
         )
     params = trust.genesis.market
-    audits_ms = 2 * (params.draw_ms + params.audit_max_ms)  # auditors are drawn at most twice
-    # After the deadline, the result may still be filed, then audited, and then wait for a batch of payments.
-    latest_payment_ms = prepared.offer.deadline_ms + params.file_ms + audits_ms + params.batch_ms
+    latest_payment_ms = payable_by_ms(params, prepared.offer.deadline_ms, prepared.offer.run_ms)
     end_s = -(-latest_payment_ms // 1000) + -(-params.margin_ms // 1000) + CLOCK_SLACK_S  # both rounded up
-    yield OpenLock(prepared.offer.digest(trust.market), prepared.quote.maximum, end_s)
+    yield OpenLock(prepared.offer.digest(trust.market), prepared.offer.max_cost, end_s)
     return lag_ms
 
 
@@ -231,7 +276,7 @@ def _sign_task(
         "tx_hash": hex0x(tx_hash),
         "genesis_id": hex0x(trust.id),
         "nodes": session.nodes,
-        "submission": msgspec.json.encode(submission).decode(),
+        "submission": rest.request_json(submission).decode(),
     }
     yield WriteJournal(task, "signed", fields)
     return Ticket(task, offer, salt, tx_hash, order.label, fields, secret)
@@ -266,7 +311,7 @@ def post_submission(
     yield Tell("ordered", f"on the ledger at height {accepted.height}: {accepted.task.why}")
 
 
-def _resend(session: Session, task: bytes, body: bytes) -> Flow[bool]:
+def resend(session: Session, task: bytes, body: bytes) -> Flow[bool]:
     """Resend a submission that may already have arrived. Return True if it is on the ledger, False if it is refused.
 
     A refusal is final, and is recorded in the journal.
@@ -280,11 +325,23 @@ def _resend(session: Session, task: bytes, body: bytes) -> Flow[bool]:
 
 
 def cancel(session: Session, task: bytes, lane: int = 1) -> Flow[rest.Task]:
-    """Cancel a task that is still OPEN, which means that it has no executor. Raises RuleRefused otherwise."""
+    """Cancel a task, and return its new state. A waiting task costs nothing, and a running one what it has used.
+
+    Raises RuleRefused if the task has ended, or if it runs and the consortium's rules are older than version 3.
+    """
     if session.trust is None:
         yield from connect(session)
     yield AcquireMutex()
-    return (yield from post_task_action(session, "cancel", Kind.CANCEL, Cancel(task), lane))
+    try:
+        state = yield from post_task_action(session, "cancel", Kind.CANCEL, Cancel(task), lane)
+    except EdgoraError:
+        yield ReleaseMutex()
+        raise
+    yield ReleaseMutex()
+    if state.cancelling:
+        with suppress(Unknown):  # the executor is silent; the charge is bounded by the time of the cancellation
+            state = yield from watch(session, task, PAST_ASSIGNED, _STOP_WAIT_MS)
+    return state
 
 
 def resume(session: Session) -> Flow[list[Ticket]]:
@@ -303,10 +360,10 @@ def resume(session: Session) -> Flow[list[Ticket]]:
         if fields.get("genesis_id", hex0x(trust.id)) != hex0x(trust.id):
             continue
         if fields["stage"] == "signed":  # no node has confirmed it
-            on_ledger = yield from _resend(session, task, fields["submission"].encode())
+            on_ledger = yield from resend(session, task, fields["submission"].encode())
             if not on_ledger:
                 continue
         ticket = ticket_of(task, fields)
-        if fields["stage"] != "delivered" or (yield UnixTime()) < ticket.offer.deadline_ms + _RETENTION_MS:
+        if fields["stage"] != "delivered" or (yield UnixTime()) < ticket.offer.deadline_ms + RETENTION_MS:
             tickets.append(ticket)
     return tickets

@@ -6,8 +6,6 @@ generator that yields its I/O steps for the caller to perform.
 
 from collections.abc import Sequence
 
-import msgspec
-
 from edgora.client.account.orders import server_url
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
 from edgora.client.files import LocalFile, upload_files
@@ -36,7 +34,7 @@ def upload_input(
     offer_id = offer.digest(trust.market)
     query = f"offer={hex0x(offer_id)}&{session.wallet.upload_query(trust.domain, offer_id)}"
     path = f"/v1/inputs/{hex0x(offer.input_digest)}?{query}"
-    reply = yield from ask(session, "PUT", path, msgspec.json.encode(body), node=node, timeout_ms=timeout_ms, once=once)
+    reply = yield from ask(session, "PUT", path, rest.request_json(body), node=node, timeout_ms=timeout_ms, once=once)
     return decode_reply(reply, rest.StoredInput)
 
 

@@ -5,13 +5,28 @@ receives the input and forwards it to the server that computes. A `bid` is the q
 source and deadline. An order with `lock` pays from money locked for that task alone, not from the UE's deposit.
 """
 
+from collections.abc import Sequence
 from dataclasses import replace
 from io import BytesIO
 from typing import Any, NamedTuple
+from urllib.parse import quote_plus
+
+from msgspec import structs
 
 from edgora.client.account.funding import deposit
-from edgora.client.account.orders import Order, Quote, compute_quote, module_digest, module_name, quote, settlement_fee
+from edgora.client.account.orders import (
+    Order,
+    Quote,
+    compute_quote,
+    draft_offer,
+    exact_price,
+    module_digest,
+    module_name,
+    quote,
+    settlement_fee,
+)
 from edgora.client.account.session import CACHE_TTL_MS, Session, account, get_listing, require_quorum, retry_unavailable
+from edgora.client.files import LocalFile, upload_files
 from edgora.client.keys.trust import unhex
 from edgora.client.network.nodes import ask, demote_node, is_reachable
 from edgora.client.network.steps import Entropy, Flow, Tell, UnixTime
@@ -19,16 +34,20 @@ from edgora.client.tasks.inputs import cache_input, upload_input
 from edgora.crypto.seal import ContentKey, Context, Envelope, seal
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, NotFound, Refused
-from edgora.wire.market.transactions import Offer, OfferFlag
+from edgora.wire.market.transactions import Offer
+from edgora.wire.units import whole_price
 
-__all__ = ["PreparedOffer", "SourceFailed", "ensure_funds", "prepare_offer"]
+__all__ = ["PreparedOffer", "SourceFailed", "ensure_funds", "prepare_offer", "upload_module"]
 
 _RETRY_UPLOAD_TIMEOUT_MS = 60_000
 """The upload timeout after a first source has failed."""
 _FIRST_UPLOAD_TIMEOUT_MS = 500
 """The shortest upload timeout for the first source; see `_upload_options`."""
+_MODULE_CHECK_MS = 5_000
 _TOP_UP_TASKS = 10
 """A top-up from the faucet covers at least this many tasks like the current one."""
+_MAX_TOP_UP_WEI = 10**18
+"""What a faucet gives at once, unless it is set up otherwise."""
 
 
 class SourceFailed(EdgoraError):
@@ -51,13 +70,21 @@ class PreparedOffer(NamedTuple):
 
 
 def prepare_offer(
-    session: Session, order: Order, agreed: Quote | None, patience_ms: int, *, use_cache: bool, is_retry: bool
+    session: Session,
+    order: Order,
+    agreed: Quote | None,
+    patience_ms: int,
+    *,
+    use_cache: bool,
+    is_retry: bool,
+    files: Sequence[LocalFile] = (),
 ) -> Flow[PreparedOffer]:
     """Choose a price and a source, and upload the module and the sealed input.
 
     `agreed` is a quote that the caller has already accepted, if any.
     `use_cache` means that the session's cached data is recent, so the checks of quorum and funds are skipped.
     `is_retry` means that another source has already failed.
+    `files` are the contents of `order.files`. They are sent only if the source is not the one that got them before.
     """
     funds: rest.Account | None = None
     if not use_cache:
@@ -65,7 +92,7 @@ def prepare_offer(
         yield from retry_unavailable(session, lambda: require_quorum(session), patience_ms)
     bid = yield from _choose_quote(session, order, agreed, patience_ms, use_cache=use_cache)
     try:
-        yield from _upload_module(session, order, bid, is_retry=is_retry)  # before funding: the module may be refused
+        yield from upload_module(session, order, bid, is_retry=is_retry)  # before funding: the module may be refused
     except EdgoraError as error:
         yield from demote_node(session, bid.source_url)
         raise SourceFailed(error.detail) from error
@@ -73,13 +100,14 @@ def prepare_offer(
         funds = yield from ensure_funds(session, order, bid, (yield from account(session)), patience_ms)
     offer, envelope, key = yield from _seal_offer(session, order, bid)
     try:
+        yield from upload_files(session, files, bid.source_url)
         stored = yield from _store_input(session, offer, envelope, bid, is_retry=is_retry)
     except EdgoraError as error:
         yield from demote_node(session, bid.source_url)
         raise SourceFailed(error.detail) from error
     if stored.account is not None and (funds is None or stored.account.height >= funds.height):
         funds = stored.account
-    cache_input(session, offer, envelope, key)
+    cache_input(session, offer, envelope, key, files)
     return PreparedOffer(order, bid, offer, key, unhex(stored.stored), funds)
 
 
@@ -93,7 +121,9 @@ def _choose_quote(
         return (yield from quote(session, order, patience_ms))
     trust, _ = session.known()
     # Called only to refuse a lock where gas has a price: the quote may be for an order without a lock.
-    settlement_fee(order, agreed.price, trust.genesis)
+    settlement_fee(order, whole_price(exact_price(agreed.price, "price")), trust.genesis, is_long=agreed.run_ms > 0)
+    if not agreed.run_ms and (order.verify or order.runtime or order.run_ms):
+        raise Refused("the agreed quote is for another order", field="agreed", fix="get a quote for this one")
     yield from get_listing(session, CACHE_TTL_MS)  # after a refresh, `is_reachable` probes the source again
     if agreed.source_url not in session.demoted and (yield from is_reachable(session, agreed.source_url)):
         return agreed
@@ -112,7 +142,8 @@ def _upload_options(session: Session, octets: int, *, is_retry: bool) -> dict[st
     return {"timeout_ms": _FIRST_UPLOAD_TIMEOUT_MS + 2 * session.latency_ms + octets // 1_000, "once": True}
 
 
-def _upload_module(session: Session, order: Order, bid: Quote, *, is_retry: bool) -> Flow[None]:
+def upload_module(session: Session, order: Order, bid: Quote, *, is_retry: bool) -> Flow[None]:
+    """Upload the order's module to the quote's source, unless that has it."""
     name = module_name(order)
     if (bid.source_url, name) in session.stored_modules:
         return
@@ -121,14 +152,18 @@ def _upload_module(session: Session, order: Order, bid: Quote, *, is_retry: bool
         yield from ask(session, "HEAD", path, node=bid.source_url, **_upload_options(session, 0, is_retry=is_retry))
     except NotFound:
         trust, _ = session.known()
+        options, query = _upload_options(session, len(order.module), is_retry=is_retry), ""
+        if order.runtime:  # the node checks it against that runtime's limits, which takes a while for a large one
+            options["timeout_ms"] += _MODULE_CHECK_MS
+            query = f"runtime={quote_plus(order.runtime)}&"
         yield from ask(
             session,
             "PUT",
-            f"{path}?{session.wallet.upload_query(trust.domain, unhex(name))}",
+            f"{path}?{query}{session.wallet.upload_query(trust.domain, unhex(name))}",
             order.module,
             content_type="application/wasm",
             node=bid.source_url,
-            **_upload_options(session, len(order.module), is_retry=is_retry),
+            **options,
         )
     session.stored_modules.add((bid.source_url, name))
 
@@ -140,7 +175,7 @@ def ensure_funds(
     if order.lock or int(funds.free) >= bid.maximum:
         return funds
     shortfall = bid.maximum - int(funds.free)
-    top_up = max(shortfall, _TOP_UP_TASKS * bid.maximum)
+    top_up = max(shortfall, min(_TOP_UP_TASKS * bid.maximum, _MAX_TOP_UP_WEI))
     return (yield from deposit(session, top_up, lambda latest: int(latest.free) >= bid.maximum, patience_ms))
 
 
@@ -159,23 +194,18 @@ def _seal_offer(session: Session, order: Order, bid: Quote) -> Flow[tuple[Offer,
     module = module_digest(order)
     context = Context(trust.genesis.chain_id, trust.id, session.wallet.address, nonce, module)
     envelope, content_key = seal(order.plaintext, [source_key], context, entropy.read)
-    flags = (OfferFlag.AUDITABLE if order.auditable else 0) | (OfferFlag.BY_LOCK if order.lock else 0)
-    offer = Offer(
+    run_ms = bid.run_ms and (order.run_ms or bid.run_ms)
+    offer = structs.replace(
+        draft_offer(order, exact_price(bid.price, "price"), run_ms, len(trust.validators)),
         ue=session.wallet.address,
         nonce=nonce,
-        module_digest=module,
         input_digest=envelope.cipher_digest,
         input_octets=len(envelope.ciphertext),
-        output_octets=order.output_octets,
-        memory_pages=order.memory_pages,
-        fuel_limit=order.fuel_limit,
-        price=bid.price,
         desired_ms=bid.desired_ms,
         deadline_ms=deadline_ms,
         result_key=session.wallet.sealing.public.digest,
         key_commit=content_key.commit,
         source=bid.source,
-        flags=int(flags),
     )
     return offer, envelope, content_key
 

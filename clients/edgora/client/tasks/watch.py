@@ -4,15 +4,16 @@ A `Flow` is a generator that yields steps for the client to perform (see `steps`
 """
 
 from collections.abc import Callable
+from contextlib import suppress
 from typing import TypeVar
 
 from edgora.client.account.session import Session
 from edgora.client.keys.trust import hex0x
-from edgora.client.network.nodes import get
-from edgora.client.network.steps import Flow, NextEvent, Now, Pause, Tell, Unreachable, WriteJournal
+from edgora.client.network.nodes import PROBE_TIMEOUT_MS, decode_reply, get
+from edgora.client.network.steps import Flow, Http, NextEvent, Now, Pause, Reply, Tell, Unreachable, WriteJournal
 from edgora.client.tasks.inputs import upload_to_executor
 from edgora.wire import rest
-from edgora.wire.errors import NotFound, Unknown
+from edgora.wire.errors import NotFound, Unavailable, Unknown
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.market.transactions import TaskState
 
@@ -108,11 +109,15 @@ def watch(session: Session, task: bytes, until_states: frozenset[str], patience_
     start_ms = yield Now()
     event_node = session.first_node
     end_reports = EndReports(session)
+    is_quiet = False
     while True:
         state = yield from retry_not_found(lambda: get(session, path, rest.Task), patience_ms)
-        if state.why != last_why:
+        is_running = state.state == "ASSIGNED" and state.offer.long is not None
+        if state.why != last_why and not (is_running and is_quiet):  # the executor knows better than `why`
             last_why = state.why
             yield Tell(state.state.lower(), last_why)
+        if is_running and is_quiet and session.reports_progress:
+            yield from _tell_progress(session, path)
         if state.state in until_states:
             if has_result(state):
                 return state
@@ -126,6 +131,7 @@ def watch(session: Session, task: bytes, until_states: frozenset[str], patience_
             raise timeout_error(state, patience_ms)
         yield from upload_to_executor(session, state)  # acts only if an earlier executor could not get the input
         event = yield NextEvent(f"{event_node}{path}/events", last_event_id, wait_ms=1_000)
+        is_quiet = not isinstance(event, rest.Event)
         if event is None or isinstance(event, Unreachable):
             session.prefer_next()
             if isinstance(event, Unreachable) or event_node in session.demoted:  # a demoted node is asked last
@@ -134,3 +140,12 @@ def watch(session: Session, task: bytes, until_states: frozenset[str], patience_
         else:
             last_event_id = event.id
             yield Tell(event.type, "", event)
+
+
+def _tell_progress(session: Session, path: str) -> Flow[None]:
+    """Report how far the executor is. That is only its own word, and the task goes on without it."""
+    url = f"{session.first_node}{path}/progress"
+    reply = yield Http("GET", url, headers=session.headers, timeout_ms=PROBE_TIMEOUT_MS)
+    if isinstance(reply, Reply) and reply.status == 200:
+        with suppress(Unavailable):
+            yield Tell("running", decode_reply(reply, rest.TaskProgress).sentence)

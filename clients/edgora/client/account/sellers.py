@@ -1,0 +1,104 @@
+"""Servers as a buyer sees them: what each asks, whether it would take an offer, and how long it would need."""
+
+from collections.abc import Sequence
+from typing import NamedTuple, cast
+
+from edgora.client.amounts import format_bytes, format_ms
+from edgora.wire import rest
+from edgora.wire.errors import Refused, Unavailable
+from edgora.wire.market import times
+from edgora.wire.market.terms import Terms, memory_mib
+from edgora.wire.market.transactions import Advert, Offer
+from edgora.wire.tasks.runtimes import CLASSIC
+from edgora.wire.units import FINE_PER_WHOLE
+
+__all__ = ["PAGE", "Seller", "advertisers", "live_sellers", "upgrade_needed"]
+
+PAGE = 65_536
+"""The bytes in a page of WebAssembly memory."""
+
+
+class Seller(NamedTuple):
+    """A server that has an advert."""
+
+    server: rest.Server
+    advert: rest.Advert
+    terms: Terms
+
+    @property
+    def id(self) -> int:
+        return self.server.id
+
+    @property
+    def room(self) -> int:
+        """The most fuel that one task may have. `credit` is the limit that the server's record earns."""
+        return min(self.advert.capacity, self.server.credit, self.terms.limits.fuel)
+
+    def expected_ms(self, offer: Offer, source: "Seller") -> int:
+        """Return the time to fetch the input, use all fuel and return the output (market.md 4), without a margin."""
+        uplink = None if self.id == source.id else source.advert.uplink
+        sent = offer.input_octets + offer.file_bytes
+        advert = cast("Advert", self.advert)  # the same fields
+        return times.expected_ms(
+            offer.fuel_limit, offer.run_ms, sent, offer.output_octets, advert, self.terms.cores, uplink
+        )
+
+    def allowed_ms(self, offer: Offer) -> int:
+        """Return the time in which the server compiles and runs the module, however busy it is."""
+        advert = cast("Advert", self.advert)
+        return times.allowed_ms(offer.fuel_limit, offer.run_ms, offer.module_bytes, advert, self.terms.cores)
+
+    def objection(self, offer: Offer) -> Refused | None:
+        """Return why the server would not take the offer at any price, or None."""
+        if self.terms.engine(offer.runtime) is None:
+            return Refused(f"server {self.id} does not have the runtime {offer.runtime}", field="runtime")
+        if offer.fuel_limit > self.room:
+            detail = f"server {self.id} may hold {self.room} fuel at once, {offer.fuel_limit} are needed"
+            return Refused(detail, field="fuel_limit")
+        limits = self.terms.limits
+        for field, what, needed, most, shown in (
+            ("seconds", "processor time", offer.run_ms, limits.run_ms, format_ms),
+            ("memory", "memory", PAGE * offer.memory_pages, PAGE * limits.memory_pages, format_bytes),
+            ("output_octets", "output", offer.output_octets, limits.output_bytes, format_bytes),
+            ("module", "module", offer.module_bytes, limits.module_bytes, format_bytes),
+            ("files", "files", offer.file_bytes, limits.file_bytes, format_bytes),
+        ):
+            if needed > most:
+                return Refused(f"server {self.id} allows {shown(most)} of {what}, not {shown(needed)}", field=field)
+        if not self.terms.holds(offer):
+            has, needs = (format_bytes(mib * 2**20) for mib in (self.terms.memory_mib, memory_mib(offer)))
+            return Refused(f"server {self.id} has {has} of memory for runs, this one takes {needs}", field="memory")
+        return None
+
+
+def advertisers(listed: Sequence[rest.Server]) -> list[Seller]:
+    """Return the servers that have an advert, even an expired one."""
+    return [Seller(server, server.advert, _terms_of(server.advert)) for server in listed if server.advert is not None]
+
+
+def live_sellers(listed: Sequence[rest.Server]) -> list[Seller]:
+    """Return the servers that accept tasks now. Raises Unavailable if there are none."""
+    live = [seller for seller in advertisers(listed) if seller.server.live and seller.advert.capacity]
+    if not live:
+        raise Unavailable("no server has a live advert now", field="servers", fix="ask again in a few seconds")
+    return live
+
+
+def _terms_of(advert: rest.Advert) -> Terms:
+    if advert.terms is None:
+        return Terms(FINE_PER_WHOLE * advert.ask, cores=0, memory_mib=0, runtimes=((CLASSIC, "genesis"),))
+    return rest.terms_of(advert.terms)
+
+
+def upgrade_needed(info: rest.Info, what: str, field: str) -> Refused | Unavailable:
+    """Return the error for something that no server offers yet, because it came with version 3 of the rules."""
+    version, newest = (1, 1) if info.rules is None else (info.rules.version, info.rules.newest)
+    if version >= 3:
+        detail = f"no server has advertised its terms of version 3 yet, which {what} needs"
+        return Unavailable(detail, field="servers", fix="ask again in a few seconds")
+    install = "" if newest >= 3 else "install the newest release on their nodes and "
+    return Refused(
+        f"{what} needs version 3 of the rules, and this consortium follows version {version}",
+        field=field,
+        fix=f"ask its operators to {install}run `edgora consortium upgrade`",
+    )

@@ -1,0 +1,52 @@
+"""Sizes, times and money as people write and read them."""
+
+import math
+import re
+from decimal import Decimal
+
+from edgora.wire.chain.coins import format_ether
+from edgora.wire.errors import Refused
+
+__all__ = ["format_bytes", "format_money", "format_ms", "parse_bytes", "parse_seconds"]
+
+_PREFIXES = "kmgt"
+
+
+def parse_bytes(size: int | str, field: str) -> int:
+    """Parse a number of bytes, or a size such as "1.5GB" or "512 MiB". Raises Refused, naming `field`."""
+    match = re.fullmatch(r"(\d{1,20}(?:\.\d{1,9})?) ?(?:([kmgt])(i?))?b?", str(size).strip().lower(), re.ASCII)
+    if match is None:
+        raise Refused(f"{size!r} is not a size", field=field, fix="write it as 1GB, 512MiB or a number of bytes")
+    number, prefix, binary = match.groups()
+    power = _PREFIXES.index(prefix) + 1 if prefix else 0
+    return int(Decimal(number) * (1024 if binary else 1000) ** power)
+
+
+def parse_seconds(seconds: float, field: str) -> int:
+    """Return a time in milliseconds. Raises Refused, naming `field`, unless it is at least one."""
+    if not (math.isfinite(seconds) and seconds >= 0.001):
+        raise Refused(f"{seconds} seconds are no time to run in", field=field, fix="give a number above 0")
+    return round(1000 * Decimal(str(seconds)))
+
+
+def format_bytes(count: int) -> str:
+    for unit, size in (("GB", 10**9), ("MB", 10**6), ("kB", 10**3)):
+        if count >= size:
+            return f"{_three_digits(count / size)} {unit}"
+    return f"{count} bytes"
+
+
+def format_ms(ms: int) -> str:
+    return f"{_three_digits(ms / 1000)} s" if ms < 120_000 else f"{_three_digits(ms / 60_000)} min"
+
+
+def format_money(wei: int) -> str:
+    """Format an amount in the unit that keeps it short, without rounding."""
+    if wei >= 10**15:
+        return format_ether(wei)
+    whole, fraction = divmod(wei, 10**9)
+    return f"{f'{whole:,}.{fraction:09}'.rstrip('0').rstrip('.')} gwei"
+
+
+def _three_digits(number: float) -> str:
+    return f"{number:,.0f}" if number >= 100 else f"{number:.3g}"

@@ -1,0 +1,117 @@
+"""The limits of each attempt to run a program whose needs nobody knows.
+
+A task's reserve, the room that it takes on a server and the fines for it follow its limits, so the first attempt is
+small. An attempt that meets a limit is paid, and the next one gets more. The steps are wide, because every attempt
+starts from the beginning.
+"""
+
+from dataclasses import dataclass
+from typing import Literal, NamedTuple
+
+from edgora.client.account.sellers import PAGE
+
+__all__ = ["Ladder", "Limit", "Needs", "Rung"]
+
+_MIB = 2**20
+
+_SHORT_MS = 300
+"""The first attempt: enough for most small programs, and little time lost for the others."""
+_LONG_MS = 60_000
+"""The second attempt. Only a program of more than a minute is started a third time."""
+_FUEL_PER_INPUT_BYTE = 100
+"""Parsing or hashing takes tens of instructions a byte, so a large input starts higher."""
+_LEAST_STEP = 4
+"""A limit that was met grows at least this many times."""
+_OUTPUT_STEP = 16
+"""A program is stopped at its first byte too many, so what it wanted says little about what it needs."""
+_SHORT_MEMORY, _LONG_MEMORY = 64 * _MIB, 512 * _MIB
+_SHORT_OUTPUT, _LONG_OUTPUT = _MIB, 16 * _MIB
+"""A long attempt is dear to repeat, so it gets more memory and output from the start."""
+
+Limit = Literal["fuel", "memory", "output"]
+
+
+class Rung(NamedTuple):
+    """The limits of one attempt."""
+
+    fuel: int
+    memory_pages: int
+    output_bytes: int
+
+
+class Needs(NamedTuple):
+    """What a run used, or wanted when it met a limit."""
+
+    fuel: int
+    memory_bytes: int
+    output_bytes: int
+    run_ms: int
+    """Processor time, or 0 if the server did not report it."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Ladder:
+    top: Rung
+    """What no attempt exceeds: the user's limits, or else the servers'."""
+    speed: int
+    """A server's fuel per second on ordinary code."""
+    start_pages: int
+    """The memory that the module has before it runs."""
+    input_bytes: int
+    fixed: frozenset[Limit] = frozenset()
+    """The limits that every attempt gets in full."""
+
+    def first(self, known: Needs | None = None, *, same_input: bool = False) -> Rung:
+        """Return the first attempt, given what the module needed last time."""
+        short_fuel = self._fuel_of(_SHORT_MS)
+        fuel = short_fuel + _FUEL_PER_INPUT_BYTE * self.input_bytes
+        if known is None:
+            return self._rung(fuel)
+        # Processor time is limited to a multiple of what the fuel is worth, so a slow program needs spare fuel.
+        needed = max(known.fuel, self._fuel_of(known.run_ms) // 2)
+        if same_input:  # runs repeat exactly
+            return self._rung(short_fuel + needed * 5 // 4, known.memory_bytes, known.output_bytes, exact=True)
+        return self._rung(max(fuel, _LEAST_STEP * needed), 2 * known.memory_bytes, 2 * known.output_bytes)
+
+    def above(self, rung: Rung, met: Limit, needs: Needs) -> Rung | None:
+        """Return the attempt that follows one which met a limit, or None if that limit is at its top."""
+        fuel, memory, output = rung.fuel, rung.memory_pages * PAGE, rung.output_bytes
+        if met == "fuel":
+            if fuel >= self.top.fuel:
+                return None
+            fuel = self._more_fuel(fuel)
+        elif met == "memory":
+            if rung.memory_pages >= self.top.memory_pages or needs.memory_bytes > self.top.memory_pages * PAGE:
+                return None
+            memory = max(_LEAST_STEP * memory, needs.memory_bytes * 5 // 4)
+        else:
+            if output >= self.top.output_bytes or needs.output_bytes > self.top.output_bytes:
+                return None
+            output = max(_OUTPUT_STEP * output, 2 * needs.output_bytes)
+        return self._rung(fuel, memory, output)
+
+    def fuel_steps(self, first: Rung) -> list[int]:
+        """Return the fuel of each attempt of a program that never ends."""
+        steps = [first.fuel]
+        while steps[-1] < self.top.fuel:
+            steps.append(min(self._more_fuel(steps[-1]), self.top.fuel))
+        return steps
+
+    def _fuel_of(self, ms: int) -> int:
+        return ms * self.speed // 1000
+
+    def _more_fuel(self, fuel: int) -> int:
+        long_fuel = self._fuel_of(_LONG_MS)
+        return long_fuel if _LEAST_STEP * fuel <= long_fuel <= self.top.fuel // _LEAST_STEP else self.top.fuel
+
+    def _rung(self, fuel: int, memory: int = 0, output: int = 0, *, exact: bool = False) -> Rung:
+        """Return an attempt with at least these limits, as far as the top allows."""
+        fuel = self.top.fuel if "fuel" in self.fixed else min(fuel, self.top.fuel)
+        is_long = fuel > _LEAST_STEP * self._fuel_of(_SHORT_MS) and not exact
+        memory = max(memory, self.start_pages * PAGE + _SHORT_MEMORY, _LONG_MEMORY if is_long else 0)
+        output = max(output, _LONG_OUTPUT if is_long else _SHORT_OUTPUT)
+        return Rung(
+            fuel,
+            self.top.memory_pages if "memory" in self.fixed else min(-(-memory // PAGE), self.top.memory_pages),
+            self.top.output_bytes if "output" in self.fixed else min(output, self.top.output_bytes),
+        )

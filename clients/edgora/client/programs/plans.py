@@ -1,0 +1,282 @@
+"""The limits, the price and the highest total of a program's run, as they are shown before anything is signed."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+from decimal import Decimal
+from statistics import median_low
+
+from edgora.client.account.orders import LEDGER_MS, Order, Quote, compute_quote, draft_offer, exact_price, server_url
+from edgora.client.account.sellers import PAGE, Seller, live_sellers, upgrade_needed
+from edgora.client.account.session import CACHE_TTL_MS, Listing, Session, get_listing, retry_unavailable
+from edgora.client.amounts import format_money, format_ms
+from edgora.client.files import Uploaded, find_source
+from edgora.client.keys.trust import hex0x
+from edgora.client.network.steps import Flow, ReadJournal, UnixTime
+from edgora.client.programs.history import Known, known_needs
+from edgora.client.programs.ladder import Ladder, Limit, Rung
+from edgora.client.programs.program import Program
+from edgora.wire.errors import Refused, Unavailable
+from edgora.wire.market import times
+from edgora.wire.market.terms import runtime_limits
+from edgora.wire.market.transactions import MAX_RUN_MS, FileRef
+from edgora.wire.tasks.inputs import TaskInput
+from edgora.wire.tasks.module import inspect
+from edgora.wire.tasks.runtimes import CLASSIC, WASI
+from edgora.wire.units import FINE_PER_WHOLE, Wei, ceil_div, fine_cost
+
+__all__ = ["Plan", "plan"]
+
+_FASTEST_CODE = 4
+"""Tight loops use fuel up to this many times faster than a server advertises. So much is allowed for each second."""
+_OUTPUT_FRAME_BYTES = 16
+"""What a `ProgramOutput` adds to stdout. A user's limit on the output does not count it."""
+_CLASSIC_OUTPUT_BYTES, _CLASSIC_GROWTH_PAGES = 2**20, 256
+"""Before version 3 of the rules there is one attempt. These are its limits unless the user gives others."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Plan:
+    """What running a program can cost, and how far it may go. `run` keeps to a plan that you pass as `agreed`."""
+
+    maximum: Wei
+    """The most that all attempts together can cost, in wei."""
+    price: int | Decimal
+    """The price in gwei per Mfuel."""
+    expected_cost: Wei | None
+    """What the module's last run would cost now. None if the journal has no run that came to its end."""
+    expected_ms: int | None
+    """The time of such a run, without uploading files."""
+    seconds: float | None
+    """The most processor time of an attempt. None where the consortium's rules have no such limit."""
+    memory: int
+    """The most memory, in bytes."""
+    output_bytes: int
+    """The most output."""
+    servers: int
+    """The number of servers that would take the first attempt."""
+    quote: Quote = field(repr=False)
+    """The quote for the first attempt."""
+    first: Rung = field(repr=False)
+    ladder: Ladder = field(repr=False)
+
+    def order(self, program: Program, rung: Rung, uploaded: Sequence[Uploaded] | None = None) -> Order:
+        """Return the order of an attempt. Without `uploaded` it is only good for a quote."""
+        run_ms = None if self.seconds is None else round(1000 * self.seconds)
+        return replace(_order(program, self.ladder, rung, run_ms, uploaded), price=self.price)
+
+    def reserve(self, fuel: int) -> Wei:
+        """Return the most that an attempt with this much fuel can cost."""
+        return _reserve(self.quote, fuel)
+
+    def affordable_fuel(self, wei: int) -> int:
+        """Return the most fuel of an attempt that cannot cost more than `wei`."""
+        return _affordable_fuel(self.quote, wei)
+
+
+def plan(session: Session, program: Program, patience_ms: int = 30_000) -> Flow[Plan]:
+    """Say what a program would cost at most, and which limits it would get. Nothing is signed, sent or paid.
+
+    Raises Refused if no server would take it, and Unavailable if no server is live within `patience_ms`.
+    """
+
+    def make_plan() -> Flow[Plan]:
+        is_recent = session.is_cache_fresh((yield UnixTime())) and session.listing and session.listing.has_terms
+        platform = yield from get_listing(session, CACHE_TTL_MS if is_recent else 0)
+        if platform.has_terms:
+            return (yield from _plan(session, program, platform))
+        return (yield from _classic_plan(session, program, platform))
+
+    return (yield from retry_unavailable(session, make_plan, patience_ms))
+
+
+def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
+    sellers = [seller for seller in live_sellers(platform.servers) if seller.terms.engine(WASI)]
+    if not sellers:
+        raise Unavailable(f"no live server has the runtime {WASI}", field="runtime", fix="see `edgora doctor`")
+    known = known_needs((yield ReadJournal()), hex0x(program.info.digest), program.fingerprint())
+    # The price follows from the first attempt, and the top of the ladder from the servers that accept that price.
+    ladder, run_ms = _ladder(program, sellers)
+    order = _order(program, ladder, _first_rung(ladder, known), run_ms)
+    source = program.source
+    if source is None and program.files:
+        numbers = {url: s.id for s in sellers if (url := server_url(session, s.server)) not in {None, *session.demoted}}
+        source = numbers.get((yield from find_source(session, program.files, [url for url in numbers if url])))
+    quote = yield from compute_quote(session, replace(order, source=source), CACHE_TTL_MS)
+    price = exact_price(quote.price, "price")
+    offer = draft_offer(order, price, quote.run_ms, len(platform.info.validators))
+    takers = [seller for seller in sellers if seller.terms.fine_ask <= price and seller.objection(offer) is None]
+    ladder, run_ms = _ladder(program, takers or sellers)
+    if program.max_cost is not None:
+        fuel = _affordable_fuel(quote, program.max_cost)
+        if not fuel:
+            raise _too_dear(program.max_cost, _reserve(quote, 1))
+        ladder = replace(ladder, top=ladder.top._replace(fuel=min(ladder.top.fuel, fuel)))
+    first = _first_rung(ladder, known)
+    reserves = [_reserve(quote, fuel) for fuel in ladder.fuel_steps(first)]
+    maximum = sum(reserves) + sum(reserves[-2:-1])  # one attempt more, for a program that needs more memory or output
+    expected_ms, expected_cost = None, None
+    if known is not None and known.ended:
+        expected_ms = _expected_ms(program, known, takers or sellers, ladder.speed)
+        expected_cost = Wei(_expected_cost(program, known, quote, ladder.speed))
+    return Plan(
+        maximum=Wei(maximum if program.max_cost is None else min(maximum, program.max_cost)),
+        price=quote.price,
+        expected_cost=expected_cost,
+        expected_ms=expected_ms,
+        seconds=times.budget_ms(ladder.top.fuel, run_ms, ladder.speed) / 1000,
+        memory=PAGE * ladder.top.memory_pages,
+        output_bytes=ladder.top.output_bytes if program.output_bytes is None else program.output_bytes,
+        servers=quote.servers,
+        quote=quote,
+        first=first,
+        ladder=ladder,
+    )
+
+
+def _ladder(program: Program, sellers: Sequence[Seller]) -> tuple[Ladder, int]:
+    """Return the ladder that ends at the user's limits, or at those of the largest server, and its processor time."""
+    most = runtime_limits(WASI)
+    speed = median_low(seller.advert.speed for seller in sellers)
+
+    def fuel_on(seller: Seller) -> int:
+        run_ms = program.run_ms or min(seller.terms.limits.run_ms, MAX_RUN_MS)
+        return min(seller.room, most.fuel, (_FASTEST_CODE if seller.terms.cores else 1) * speed * run_ms // 1000)
+
+    largest = max(sellers, key=lambda s: (s.terms.limits.run_ms, s.terms.limits.memory_pages, fuel_on(s)))
+    limits = largest.terms.limits
+    max_run_ms = min(limits.run_ms, MAX_RUN_MS)
+    if program.run_ms is not None and program.run_ms > max_run_ms:
+        raise Refused(
+            f"{format_ms(program.run_ms)} of processor time are asked for; servers allow {format_ms(max_run_ms)}",
+            field="seconds",
+            fix=f"ask for at most {max_run_ms // 1000} seconds, or split the work",
+        )
+    output_bytes = min(limits.output_bytes, most.output_bytes)
+    if program.output_bytes is not None:
+        output_bytes = max(program.output_bytes, min(program.output_bytes + _OUTPUT_FRAME_BYTES, output_bytes))
+    memory_pages = program.memory_pages
+    if memory_pages is None:  # a module that starts above the servers' limit is refused by the quote
+        memory_pages = max(min(limits.memory_pages, most.memory_pages), program.info.memory_pages)
+    given: tuple[tuple[Limit, int | None], ...] = (
+        ("fuel", program.fuel_limit),
+        ("memory", program.memory_pages),
+        ("output", program.output_bytes),
+    )
+    ladder = Ladder(
+        top=Rung(program.fuel_limit or max(1, fuel_on(largest)), memory_pages, output_bytes),
+        speed=speed,
+        start_pages=program.info.memory_pages,
+        input_bytes=program.input_bytes,
+        fixed=frozenset(limit for limit, value in given if value is not None),
+    )
+    return ladder, program.run_ms or max_run_ms
+
+
+def _first_rung(ladder: Ladder, known: Known | None) -> Rung:
+    return ladder.first() if known is None else ladder.first(known.needs, same_input=known.same_input and known.ended)
+
+
+def _expected_ms(program: Program, known: Known, takers: Sequence[Seller], speed: int) -> int:
+    """Return the time of a known run. Its measured time is better than its fuel, unless the servers are paced."""
+    needs, taker = known.needs, takers[0]
+    by_fuel_ms = ceil_div(1000 * needs.fuel, speed)
+    run_ms = needs.run_ms if needs.run_ms and taker.terms.cores else max(by_fuel_ms, needs.run_ms)
+    runs = 2 if program.verify else 1  # the auditors start when the executor has ended
+    return runs * (LEDGER_MS + run_ms) + times.transfer_ms(needs.output_bytes, taker.advert.uplink)
+
+
+def _expected_cost(program: Program, known: Known, quote: Quote, speed: int) -> int:
+    fuel, spent = known.needs.fuel, times.spent_fuel(known.needs.run_ms, speed)
+    is_slow = times.is_slow(fuel, spent, speed)
+    runs = quote.runs if program.verify or is_slow else 1
+    return runs * fine_cost(spent if is_slow else fuel, exact_price(quote.price, "price"))
+
+
+def _order(
+    program: Program, ladder: Ladder, rung: Rung, run_ms: int | None, uploaded: Sequence[Uploaded] | None = None
+) -> Order:
+    """`run_ms` is the top of the ladder, and None for the classic runtime."""
+    if run_ms is None:
+        plaintext = TaskInput(b"\0".join(map(str.encode, program.args)), program.stdin_bytes()).pack()
+    else:
+        plaintext = program.plaintext(None if uploaded is None else [file.key for file in uploaded])
+    ids = [bytes(32)] * len(program.files) if uploaded is None else [file.id for file in uploaded]
+    return Order(
+        module=program.module,
+        plaintext=plaintext,
+        fuel_limit=rung.fuel,
+        output_octets=rung.output_bytes,
+        memory_pages=rung.memory_pages,
+        price=program.price,
+        max_price=program.max_price,
+        patience_ms=program.patience_ms,
+        source=program.source,
+        lock=program.lock,
+        verify=program.verify,
+        run_ms=run_ms and times.budget_ms(rung.fuel, run_ms, ladder.speed),
+        runtime=WASI if run_ms else CLASSIC,
+        files=tuple(FileRef(id_, file.size) for id_, file in zip(ids, program.files, strict=True)) if run_ms else (),
+    )
+
+
+def _reserve(quote: Quote, fuel: int) -> Wei:
+    return Wei(quote.runs * fine_cost(fuel, exact_price(quote.price, "price")) + quote.settling)
+
+
+def _affordable_fuel(quote: Quote, wei: int) -> int:
+    """Fuel is paid in whole thousands."""
+    return FINE_PER_WHOLE * (max(0, wei - quote.settling) // (_reserve(quote, 1) - quote.settling))
+
+
+def _too_dear(max_cost: int, least: int) -> Refused:
+    detail = f"{format_money(max(0, max_cost))} are allowed, and the task can cost {format_money(least)}"
+    return Refused(detail, field="max_cost", fix="allow more")
+
+
+def _classic_plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
+    """Return the plan of a single attempt with the user's own limits, for a consortium before version 3."""
+    limits = platform.info.limits
+    for what, name, is_used in (
+        ("a task with files", "files", program.has_files),
+        ("an environment", "env", program.env),
+        ("a limit on processor time", "seconds", program.run_ms),
+        ("a verified result", "verify", program.verify),
+        (f"an input above {limits.input_octets:,} bytes", "input", program.input_bytes > limits.input_octets),
+        (f"a module above {limits.module_octets:,} bytes", "module", len(program.module) > limits.module_octets),
+        (f"memory above {limits.memory_pages} pages", "memory", (program.memory_pages or 0) > limits.memory_pages),
+    ):
+        if is_used:
+            raise upgrade_needed(platform.info, what, name)
+    try:
+        inspect(program.module)
+    except Refused as error:
+        raise upgrade_needed(platform.info, f"this module ({error.detail})", "module") from None
+    if program.fuel_limit is None:
+        refusal = upgrade_needed(platform.info, "a module without a fuel limit", "fuel-limit")
+        if isinstance(refusal, Refused):
+            refusal.fix = f"give --fuel-limit, which `edgora kernel check` finds, or {refusal.fix}"
+        raise refusal
+    start_pages = program.info.memory_pages
+    default_pages = min(start_pages + _CLASSIC_GROWTH_PAGES, limits.memory_pages)
+    top = Rung(
+        program.fuel_limit,
+        default_pages if program.memory_pages is None else program.memory_pages,
+        _CLASSIC_OUTPUT_BYTES if program.output_bytes is None else program.output_bytes,
+    )
+    ladder = Ladder(top=top, speed=1, start_pages=start_pages, input_bytes=0)
+    quote = yield from compute_quote(session, _order(program, ladder, top, None), CACHE_TTL_MS)
+    if program.max_cost is not None and quote.maximum > program.max_cost:
+        raise _too_dear(program.max_cost, quote.maximum)
+    return Plan(
+        maximum=quote.maximum,
+        price=quote.price,
+        expected_cost=None,
+        expected_ms=None,
+        seconds=None,
+        memory=PAGE * top.memory_pages,
+        output_bytes=top.output_bytes,
+        servers=quote.servers,
+        quote=quote,
+        first=top,
+        ladder=ladder,
+    )

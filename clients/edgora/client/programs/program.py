@@ -1,0 +1,256 @@
+"""A program of the user's own with its arguments, files and limits. All that can be checked offline is checked here."""
+
+import os
+from collections.abc import Iterable, Mapping, Sequence
+from hashlib import sha256
+from pathlib import Path, PurePath
+
+from edgora.client.account.orders import Price, exact_price
+from edgora.client.account.sellers import PAGE
+from edgora.client.amounts import format_bytes, parse_bytes, parse_seconds
+from edgora.client.files import LocalFile
+from edgora.wire.chain.coins import parse_wei
+from edgora.wire.errors import Refused, TooLarge
+from edgora.wire.market.transactions import MAX_FILES
+from edgora.wire.tasks.files import chunk_count
+from edgora.wire.tasks.inputs import Extent, InputFile, ProgramInput
+from edgora.wire.tasks.module import inspect, strip_custom_sections
+from edgora.wire.tasks.runtimes import CLASSIC, RUNTIMES, WASI
+
+__all__ = ["MAX_MODULE_FILE", "Program", "read_file"]
+
+AnyPath = str | os.PathLike[str]
+Files = AnyPath | Iterable[AnyPath] | Mapping[str, AnyPath]
+
+_LIMITS = RUNTIMES[WASI]
+MAX_MODULE_FILE = 8 * _LIMITS.module_bytes
+"""The largest module that is read at all. Debug data, which is not sent, can be most of a file."""
+_MAX_INLINE_STDIN = 256 * 1024
+"""A larger stdin travels as a file: then it is uploaded once, and not with every attempt."""
+_KEY_BYTES = 32
+
+
+class Program:
+    """Your own WebAssembly program, with what it is given. Pass it to `run`.
+
+    Raises Refused if no server would run the module, or if a path or a limit is wrong. Files are not read yet.
+
+    module: The path of a `.wasm` file, or its content.
+    stdin: The standard input: bytes, or the path of a file of any size.
+    args: The arguments, without the program's name.
+    env: The environment. The program sees no other variables.
+    files: Files and folders that the program may read: paths, or a mapping from the name that it opens to the path.
+    public_files: The same for files that anybody may read. They are not encrypted, and all users share one copy.
+    seconds: The most processor time. None allows what the servers allow.
+    memory: The most memory, in bytes or as "1GB". None raises it as needed, up to what the servers allow.
+    max_cost: The most to pay for all attempts together, in wei or as "0.001 ether".
+    max_price: The highest price to offer, in gwei per Mfuel. None means twice the median ask.
+    price: The price to offer. None picks the lowest that f + 1 servers accept.
+    verify: Whether to deliver the result only after f + 1 servers computed the same. Each of them is paid.
+    deadline: Pay nothing for an attempt that takes longer than this many seconds.
+    fuel_limit: The most fuel. None raises it as needed.
+    output_bytes: The most output, written files included. None raises it as needed.
+    lock: Whether to pay from money locked for each attempt, instead of from your deposit.
+    source: The number of the server to upload to. None lets the client choose.
+    """
+
+    def __init__(
+        self,
+        module: AnyPath | bytes,
+        stdin: os.PathLike[str] | bytes = b"",
+        *,
+        args: Sequence[str | os.PathLike[str] | int | float] = (),
+        env: Mapping[str, str] | None = None,
+        files: Files = (),
+        public_files: Files = (),
+        seconds: float | None = None,
+        memory: int | str | None = None,
+        max_cost: int | str | None = None,
+        max_price: Price | None = None,
+        price: Price | None = None,
+        verify: bool = False,
+        deadline: float | None = None,
+        fuel_limit: int | None = None,
+        output_bytes: int | None = None,
+        lock: bool = False,
+        source: int | None = None,
+    ) -> None:
+        self.run_ms = None if seconds is None else parse_seconds(seconds, "seconds")
+        self.patience_ms = None if deadline is None else parse_seconds(deadline, "deadline")
+        self.memory_pages = None if memory is None else -(-parse_bytes(memory, "memory") // PAGE)
+        self.max_cost = parse_wei(max_cost, "max_cost") if isinstance(max_cost, str) else max_cost
+        for field, value in (("price", price), ("max_price", max_price)):
+            if value is not None:
+                exact_price(value, field)  # raises Refused
+        for field, number, least in (("fuel_limit", fuel_limit, 1), ("output_bytes", output_bytes, 0)):
+            if number is not None and number < least:
+                raise Refused(f"{field} is {number}; {least} or more are allowed", field=field)
+        self.price, self.max_price, self.verify, self.lock, self.source = price, max_price, verify, lock, source
+        self.fuel_limit, self.output_bytes = fuel_limit, output_bytes
+
+        if isinstance(args, str):
+            raise Refused(f"args is one string, {args!r}", field="args", fix=f"give a list: {args.split()!r}")
+        self.name = "task" if isinstance(module, bytes) else Path(module).stem
+        self.args = tuple(map(str, args))
+        self.env = tuple(_variable(name, value) for name, value in (env or {}).items())
+        self.stdin = _open_stdin(stdin)
+        mentioned = "\0".join((*self.args, *self.env))
+        self._named = _open_files(files, mentioned, public=False) + _open_files(public_files, mentioned, public=True)
+        self.files = tuple(file for _, file in self._named)
+        """What is uploaded. If stdin travels as a file, it is the last."""
+        if isinstance(self.stdin, LocalFile):
+            self.files += (self.stdin,)
+        self._check_files()
+        self.plaintext()  # raises Refused for names and arguments that a program cannot be given
+
+        self.module = _load_module(module)
+        try:
+            self.info = inspect(self.module, WASI)
+        except Refused as error:
+            error.field = "module"
+            raise
+        if self.memory_pages is not None and self.memory_pages < self.info.memory_pages:
+            needed = self.info.memory_pages
+            raise Refused(
+                f"the module starts with {format_bytes(needed * PAGE)} of memory ({needed} pages), "
+                f"{format_bytes(self.memory_pages * PAGE)} are offered",
+                field="memory",
+                fix="offer more, or leave the limit out",
+            )
+
+    @property
+    def input_bytes(self) -> int:
+        """The size of stdin and all files."""
+        return sum(file.size for file in self.files) + (len(self.stdin) if isinstance(self.stdin, bytes) else 0)
+
+    @property
+    def has_files(self) -> bool:
+        """Whether the program is given files by name."""
+        return bool(self._named)
+
+    def stdin_bytes(self) -> bytes:
+        """Read all of stdin, for a consortium that takes no files."""
+        if isinstance(self.stdin, bytes):
+            return self.stdin
+        return b"".join(map(self.stdin.read_chunk, range(chunk_count(self.stdin.size))))
+
+    def plaintext(self, keys: Sequence[bytes] | None = None) -> bytes:
+        """Return the input to seal, given the key of each of `files`. Without keys it only has the right size."""
+        if keys is None:
+            keys = [b"" if file.public else bytes(_KEY_BYTES) for file in self.files]
+        paths = [
+            InputFile("/".join(filter(None, (name, path))), extent)
+            for index, (names, file) in enumerate(self._named)
+            for name in names
+            for path, extent in _contents(index, file)
+            if name or path
+        ]
+        stdin = self.stdin if isinstance(self.stdin, bytes) else Extent(len(self._named), 0, self.stdin.size)
+        given = ProgramInput((self.name, *self.args), self.env, stdin, tuple(paths), tuple(keys))
+        given.check([file.size for file in self.files])
+        return given.pack()
+
+    def fingerprint(self) -> str:
+        """Return a name for the computation: it changes with the module and with anything that the program is given."""
+        parts = (self.info.digest, self.plaintext(), *(file.fingerprint for file in self.files))
+        return sha256(b"".join(parts)).hexdigest()
+
+    def _check_files(self) -> None:
+        total = sum(file.size for file in self.files)
+        if total > _LIMITS.file_bytes:
+            raise TooLarge(
+                f"the files have {total:,} bytes; a task takes at most {_LIMITS.file_bytes:,}",
+                field="files",
+                fix="split the work, or leave out what the program does not read",
+            )
+
+
+def read_file(path: AnyPath, limit: int, field: str) -> bytes:
+    """Read a file of at most `limit` bytes. Raises Refused, for a larger regular file before it is read."""
+    try:
+        with Path(path).open("rb") as file:
+            size = os.fstat(file.fileno()).st_size
+            content = b"" if size > limit else file.read(size + 1)
+            if len(content) > size:  # a pipe or a device, whose size is not known
+                content += file.read(limit + 1 - len(content))
+    except OSError as error:
+        raise Refused(f"{path}: {error.strerror}", field=field) from None
+    if max(size, len(content)) > limit:
+        has = format_bytes(size) if size else "more"
+        raise TooLarge(
+            f"{path} has {has}; at most {format_bytes(limit)} are read", field=field, fix="is it the right file?"
+        )
+    return content
+
+
+def _load_module(module: AnyPath | bytes) -> bytes:
+    wasm = module if isinstance(module, bytes) else read_file(module, MAX_MODULE_FILE, "module")
+    if not wasm.startswith(b"\0asm"):
+        fix = "compile it for wasm32-wasi, or assemble text to .wasm first"
+        raise Refused("the module is not a WebAssembly binary", field="module", fix=fix)
+    return strip_custom_sections(wasm) if len(wasm) > RUNTIMES[CLASSIC].module_bytes else wasm
+
+
+def _variable(name: str, value: str) -> str:
+    if not name or "=" in name:
+        raise Refused(f"{name!r} is not the name of a variable", field="env")
+    return f"{name}={value}"
+
+
+def _open_stdin(stdin: os.PathLike[str] | bytes) -> bytes | LocalFile:
+    if isinstance(stdin, str):
+        raise Refused("stdin is a str", field="stdin", fix="give text.encode(), or Path(name) for a file")
+    if isinstance(stdin, os.PathLike):
+        path = Path(stdin)
+        if path.is_file() and path.stat().st_size > _MAX_INLINE_STDIN:
+            return LocalFile.open(path)
+        stdin = read_file(path, _LIMITS.file_bytes, "stdin")
+    return bytes(stdin) if len(stdin) <= _MAX_INLINE_STDIN else LocalFile.of_bytes(stdin)
+
+
+def _open_files(files: Files, mentioned: str, *, public: bool) -> list[tuple[Sequence[str], LocalFile]]:
+    """Return each upload with the names under which the program sees it.
+
+    Each path is an upload of its own, so that other tasks can use it. If there are too many, the smallest share one.
+    """
+    given: Iterable[tuple[Sequence[str], AnyPath]]
+    if isinstance(files, Mapping):
+        given = (((_plain_name(PurePath(name)),), path) for name, path in files.items())
+    else:
+        paths = dict.fromkeys(map(Path, [files] if isinstance(files, str | os.PathLike) else files))
+        given = ((_names_of(path, mentioned), path) for path in paths)
+    opened = [(names, Path(path), LocalFile.open(Path(path), public=public)) for names, path in given]
+    most = (MAX_FILES - 1) // 2  # private and public files, and stdin
+    if len(opened) <= most:
+        return [(names, file) for names, _, file in opened]
+    opened.sort(key=lambda entry: -entry[2].size)
+    rest: dict[str, Path | bytes] = {}
+    for names, path, _ in opened[most - 1 :]:
+        for name in names:
+            if rest.setdefault(name, path) != path:
+                raise Refused(f"{rest[name]!s} and {path} would both be {name}", field="files", fix="give each a name")
+    return [*((names, file) for names, _, file in opened[: most - 1]), (("",), LocalFile.pack(rest, public=public))]
+
+
+def _names_of(path: Path, mentioned: str) -> Sequence[str]:
+    """Return the names of a path inside the sandbox, where the program starts in "/".
+
+    An absolute path keeps its folders only if an argument or a variable has it: they are nobody else's business.
+    """
+    if not path.is_absolute() and ".." not in path.parts:
+        return (_plain_name(path),)
+    last = Path(os.path.abspath(path)).name  # noqa: PTH100 - resolve() would follow a link, and lose its name
+    is_mentioned = path.is_absolute() and ".." not in path.parts and str(path) in mentioned
+    return tuple(dict.fromkeys((last, _plain_name(path)))) if is_mentioned else (last,)
+
+
+def _plain_name(path: PurePath) -> str:
+    return "/".join(path.parts[1:] if path.is_absolute() else path.parts)
+
+
+def _contents(index: int, file: LocalFile) -> Iterable[tuple[str, Extent | None]]:
+    """Return what is in an upload: files with their places, and empty folders."""
+    yield from ((entry.path, Extent(index, entry.offset, entry.size)) for entry in file.entries)
+    yield from ((folder, None) for folder in file.empty_folders)
+    if not file.entries and not file.empty_folders:
+        yield "", None

@@ -1,0 +1,143 @@
+"""What a program did, and in words why it failed."""
+
+import os
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from edgora.client.account.sellers import PAGE
+from edgora.client.amounts import format_bytes, format_ms
+from edgora.client.files import save_files
+from edgora.client.programs.ladder import Limit, Needs
+from edgora.client.tasks.delivery import Delivery
+from edgora.client.tasks.ticket import Ticket
+from edgora.wire.errors import EdgoraError
+from edgora.wire.market.transactions import Offer, ResultCode
+from edgora.wire.tasks.inputs import ProgramOutput, RunLog
+from edgora.wire.tasks.runtimes import WASI
+from edgora.wire.units import OfferId, Wei
+
+__all__ = ["ProgramFailed", "Result", "limit_met", "needs_of", "result_of"]
+
+_LIMIT_OF: Mapping[ResultCode, Limit] = {
+    ResultCode.OUT_OF_FUEL: "fuel",
+    ResultCode.SLOW: "fuel",  # a run's processor time follows its fuel
+    ResultCode.MEMORY: "memory",
+    ResultCode.OUTPUT: "output",
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Result:
+    """How a program ended and what it wrote. A quorum certified code, exit status, stdout and files."""
+
+    code: ResultCode
+    """OK after exit status 0, TRAP after another status or a crash, else the limit that ended the run."""
+    exit_status: int | None
+    """None if the program did not exit by itself."""
+    stdout: bytes = field(repr=False)
+    stderr: bytes = field(repr=False)
+    """The end of standard error. Only the server that ran the program vouches for it."""
+    files: Mapping[str, bytes] = field(repr=False)
+    """The files that the program wrote outside /tmp, by path."""
+    reason: str
+    """Why the program failed, with the numbers of a limit that it met. Empty if it did not."""
+    fix: str = ""
+    """What would let it go further."""
+    fuel_used: int
+    cost: Wei
+    """The cost of all attempts, without settlement fees. If a run was slow for its fuel, the most that it can be."""
+    attempts: int = 1
+    seconds: float = 0
+    """The time from the call to the result."""
+    uploaded: int = 0
+    """The bytes of files that had to be sent."""
+    servers: Sequence[int]
+    """The servers that computed this result: the executor, and with `verify` those that confirmed it."""
+    ticket: Ticket = field(repr=False)
+    """The last attempt, like `delivery`."""
+    delivery: Delivery = field(repr=False)
+
+    @property
+    def ok(self) -> bool:
+        return self.code is ResultCode.OK
+
+    @property
+    def task(self) -> OfferId:
+        """The id of the last attempt's task."""
+        return self.ticket.task
+
+    def check(self) -> "Result":
+        """Return this result if the program exited with status 0. Raises ProgramFailed otherwise."""
+        if not self.ok:
+            raise ProgramFailed(self)
+        return self
+
+    def save(self, folder: str | os.PathLike[str]) -> list[Path]:
+        """Write the program's files into a folder, which is made if it is missing. Return their paths."""
+        return save_files(Path(folder), self.files)
+
+
+class ProgramFailed(EdgoraError):
+    """A program ran, was paid for, and did not exit with status 0. `result` has what it wrote."""
+
+    code = "program_failed"
+
+    def __init__(self, result: Result) -> None:
+        last_lines = result.stderr.decode(errors="replace").splitlines()[-5:]
+        first_line = "; ".join(filter(None, (result.reason, result.fix)))
+        super().__init__("\n".join((first_line, *last_lines)), fix=result.fix or None)
+        self.result = result
+
+
+def result_of(ticket: Ticket, delivery: Delivery) -> Result:
+    """Return the result of one attempt."""
+    log = delivery.log or RunLog()
+    written = ProgramOutput(delivery.output, log.exit_status, ())
+    if ticket.offer.runtime == WASI and delivery.output:
+        written = ProgramOutput.unpack(delivery.output)
+    return Result(
+        code=delivery.code,
+        exit_status=written.exit_status,
+        stdout=written.stdout,
+        stderr=log.stderr,
+        files={file.path: file.content for file in written.files},
+        reason=_reason(ticket.offer, delivery, written.exit_status),
+        fuel_used=delivery.fuel_used,
+        cost=delivery.cost,
+        servers=(delivery.executor, *delivery.confirmed_by),
+        ticket=ticket,
+        delivery=delivery,
+    )
+
+
+def limit_met(delivery: Delivery) -> Limit | None:
+    return _LIMIT_OF.get(delivery.code)
+
+
+def needs_of(offer: Offer, delivery: Delivery) -> Needs:
+    log = delivery.log or RunLog()
+    memory = max(log.peak_memory, log.memory_wanted) or offer.memory_pages * PAGE
+    return Needs(delivery.fuel_used, memory, max(len(delivery.output), log.output_wanted), log.cpu_ms)
+
+
+def _reason(offer: Offer, delivery: Delivery, exit_status: int | None) -> str:
+    log = delivery.log or RunLog()
+    if offer.runtime != WASI:
+        return log.reason
+    match delivery.code:
+        case ResultCode.OK:
+            return ""
+        case ResultCode.OUT_OF_FUEL:
+            took = f" in {format_ms(log.cpu_ms)}" if log.cpu_ms else ""
+            return f"it used all of its {offer.fuel_limit:,} fuel{took}"
+        case ResultCode.SLOW:
+            return f"it used all of its {format_ms(min(log.cpu_ms or offer.run_ms, offer.run_ms))} of processor time"
+        case ResultCode.MEMORY:
+            wanted = f"at least {format_bytes(log.memory_wanted)}" if log.memory_wanted else "more"
+            return f"it had {format_bytes(offer.memory_pages * PAGE)} of memory and wanted {wanted}"
+        case ResultCode.OUTPUT:
+            return f"it wrote more than its {format_bytes(offer.output_octets)} of output"
+        case ResultCode.CANCELLED:
+            return f"it was cancelled after {delivery.fuel_used:,} fuel"
+    return f"exit status {exit_status}" if exit_status else log.reason or "it crashed"
