@@ -51,7 +51,7 @@ function expectedFiles() {
     const wasm = readFileSync(new URL(name.replace(".json", ".wasm"), KERNELS)).toString("base64");
     return `  ${manifest.name}: ${JSON.stringify({ ...manifest, wasm })},\n`;
   });
-  files.set("js/shipped.js", `// Made by clients/tools/vendor.mjs from services/edgora/kernels.
+  files.set("js/kernels/shipped.js", `// Made by clients/tools/vendor.mjs from services/edgora/kernels.
 
 /** @type {Record<string, import("./manifest.js").Manifest & {wasm: string}>} */
 export const SHIPPED = {

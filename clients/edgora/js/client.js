@@ -2,26 +2,26 @@
 // A ticket is one submission: one task, or one per strip of a large picture. The journal stores an entry for each
 // ticket and a record for each of its tasks.
 
-import { hex0x } from "./bytes.js";
-import { leave, exitStatus, withdraw } from "./exits.js";
-import { deposit, totalDeposits } from "./funding.js";
-import { Journal } from "./journal.js";
-import { Wallet } from "./wallet.js";
-import { runLocally } from "./local.js";
-import { mostFuel, quoteOrders } from "./orders.js";
-import { mergeStrips } from "./images.js";
-import { nodeUrls } from "./nodes.js";
-import { Session } from "./session.js";
+import { hex0x } from "./wire/bytes.js";
+import { leave, exitStatus, withdraw } from "./account/exits.js";
+import { deposit, totalDeposits } from "./account/funding.js";
+import { Journal } from "./tasks/journal.js";
+import { Wallet } from "./keys/wallet.js";
+import { runLocally } from "./kernels/local.js";
+import { mostFuel, quoteOrders } from "./account/orders.js";
+import { mergeStrips } from "./kernels/images.js";
+import { nodeUrls } from "./network/nodes.js";
+import { Session } from "./account/session.js";
 import { Ticket } from "./ticket.js";
-import { cancel } from "./transactions.js";
-import { isImageRequest, decodeOutput, readRequest, prepareOrders } from "./request.js";
+import { cancel } from "./tasks/transactions.js";
+import { isImageRequest, decodeOutput, readRequest, prepareOrders } from "./kernels/request.js";
 
-/** @import { Octets } from "./bytes.js" */
-/** @import { TicketEntry } from "./journal.js" */
-/** @import { Preferences } from "./orders.js" */
-/** @import { Report } from "./session.js" */
+/** @import { Octets } from "./wire/bytes.js" */
+/** @import { TicketEntry } from "./tasks/journal.js" */
+/** @import { Preferences } from "./account/orders.js" */
+/** @import { Report } from "./account/session.js" */
 /** @import { Options, Settings, InputFile, UE as Interface } from "./types/index.d.ts" */
-/** @import { Request } from "./request.js" */
+/** @import { Request } from "./kernels/request.js" */
 
 const DEFAULT_DEPOSIT_WEI = 10n ** 16n;
 const QUOTE_WAIT_MS = 30_000; // how long a quote waits for unavailable nodes

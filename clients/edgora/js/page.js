@@ -1,7 +1,7 @@
 // The client for browsers. It keeps keys and tasks in IndexedDB and decodes image files.
 
 import { connect as connectAnywhere } from "./index.js";
-import { refused } from "./errors.js";
+import { refused } from "./wire/errors.js";
 
 export * from "./index.js";
 

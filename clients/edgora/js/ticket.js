@@ -4,22 +4,22 @@
 // before it is signed. `orders` is null if the journal, which keeps tickets across reloads, has lost the user's file:
 // signed tasks can then be finished, but no new one can be made.
 
-import { isTransient, isRefusal, refused } from "./errors.js";
-import { deliver } from "./delivery.js";
-import { postUntilAccepted, submit } from "./flow.js";
-import { describeStrip, mergeStrips } from "./images.js";
-import { mostFuel } from "./orders.js";
-import { proofDocument } from "./proofs.js";
-import { waitMessage } from "./session.js";
-import { monotonicMs, pause } from "./transport.js";
-import { finish } from "./watch.js";
-import { isImageRequest, decodeOutput, prepareOrders } from "./request.js";
+import { isTransient, isRefusal, refused } from "./wire/errors.js";
+import { deliver } from "./tasks/delivery.js";
+import { postUntilAccepted, submit } from "./tasks/flow.js";
+import { describeStrip, mergeStrips } from "./kernels/images.js";
+import { mostFuel } from "./account/orders.js";
+import { proofDocument } from "./tasks/proofs.js";
+import { waitMessage } from "./account/session.js";
+import { monotonicMs, pause } from "./network/transport.js";
+import { finish } from "./tasks/watch.js";
+import { isImageRequest, decodeOutput, prepareOrders } from "./kernels/request.js";
 
-/** @import { TaskRecord } from "./flow.js" */
-/** @import { TicketEntry, Journal } from "./journal.js" */
-/** @import { Session, Report } from "./session.js" */
+/** @import { TaskRecord } from "./tasks/flow.js" */
+/** @import { TicketEntry, Journal } from "./tasks/journal.js" */
+/** @import { Session, Report } from "./account/session.js" */
 /** @import { Progress, Result, Ticket as Interface } from "./types/index.d.ts" */
-/** @import { Request, OrderList } from "./request.js" */
+/** @import { Request, OrderList } from "./kernels/request.js" */
 
 /** The checks that every result passes before it is returned: a description for each name. */
 export const CHECKS = {

@@ -6,11 +6,11 @@ import { mock, test } from "node:test";
 
 const CLIENT = new URL("../../../../clients/edgora/js/", import.meta.url);
 const load = (name) => import(new URL(name, CLIENT));
-const { EdgoraError } = await load("errors.js");
-const { postUntilAccepted } = await load("flow.js");
-const { Wallet } = await load("wallet.js");
-const { Session } = await load("session.js");
-const { Trust, offerBody, offerOf } = await load("trust.js");
+const { EdgoraError } = await load("wire/errors.js");
+const { postUntilAccepted } = await load("tasks/flow.js");
+const { Wallet } = await load("keys/wallet.js");
+const { Session } = await load("account/session.js");
+const { Trust, offerBody, offerOf } = await load("keys/trust.js");
 
 const vectors = JSON.parse(readFileSync(process.env.VECTORS, "utf8"));
 const wallet = await Wallet.load(vectors.key);

@@ -7,11 +7,11 @@ import { test } from "node:test";
 
 const CLIENT = new URL("../../../../clients/edgora/js/", import.meta.url);
 const load = (name) => import(new URL(name, CLIENT));
-const { unhex } = await load("bytes.js");
-const { deliver } = await load("delivery.js");
-const { refused, unavailable } = await load("errors.js");
-const { Wallet } = await load("wallet.js");
-const { Trust, offerBody, offerOf } = await load("trust.js");
+const { unhex } = await load("wire/bytes.js");
+const { deliver } = await load("tasks/delivery.js");
+const { refused, unavailable } = await load("wire/errors.js");
+const { Wallet } = await load("keys/wallet.js");
+const { Trust, offerBody, offerOf } = await load("keys/trust.js");
 
 const vectors = JSON.parse(readFileSync(process.env.VECTORS, "utf8"));
 const { task, secret, envelope } = vectors.result;

@@ -3,13 +3,13 @@
 //
 // Each `...Error` function returns null if the check passes, or else one sentence that says what is wrong.
 
-import { bigEndian, concat, hex0x, bytesEqual } from "./bytes.js";
-import { keccak, merkleVerify, NODE_PREFIX } from "./hashing.js";
+import { bigEndian, concat, hex0x, bytesEqual } from "../wire/bytes.js";
+import { keccak, merkleVerify, NODE_PREFIX } from "../wire/hashing.js";
 import { isSignedBy } from "./wallet.js";
-import { encode } from "./shapes.js";
-import { COMMIT_PHASE, Epoch, Header, Members, Receipt, Tx, Vote } from "./wire.js";
+import { encode } from "../wire/shapes.js";
+import { COMMIT_PHASE, Epoch, Header, Members, Receipt, Tx, Vote } from "../wire/structures.js";
 
-/** @import { CertificateFields as Certificate, HandoverFields, HeaderFields, ReceiptProofFields, StateProofsFields, TxProofFields } from "./wire.js" */
+/** @import { CertificateFields as Certificate, HandoverFields, HeaderFields, ReceiptProofFields, StateProofsFields, TxProofFields } from "../wire/structures.js" */
 
 /** @typedef {{headers: HeaderFields[], certificate: Certificate}} HeaderChain */
 

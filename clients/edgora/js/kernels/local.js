@@ -1,12 +1,12 @@
 // Runs a shipped kernel on this device. It is the same WASM as on a server, so the output is byte-identical.
 
-import { concat } from "./bytes.js";
-import { refused, unavailable } from "./errors.js";
-import { decode } from "./shapes.js";
-import { TaskInput } from "./wire.js";
+import { concat } from "../wire/bytes.js";
+import { refused, unavailable } from "../wire/errors.js";
+import { decode } from "../wire/shapes.js";
+import { TaskInput } from "../wire/structures.js";
 
-/** @import { Octets } from "./bytes.js" */
-/** @import { Order } from "./orders.js" */
+/** @import { Octets } from "../wire/bytes.js" */
+/** @import { Order } from "../account/orders.js" */
 
 /** @typedef {{memory: WebAssembly.Memory, alloc: (length: number) => number, run: (at: number, length: number) => bigint}} KernelExports */
 

@@ -4,12 +4,12 @@
 // (bytes per second) and `forward` (wei per KiB forwarded). The source is the server that gets the input; it forwards
 // the input if another server computes. `listed` are all servers, `live` those that take tasks now.
 
-import { EdgoraError, refused, tooLarge, unavailable } from "./errors.js";
-import { maxFaulty } from "./certificates.js";
-import { costWei, minTaskPay, maxSettlementFee } from "./prices.js";
+import { EdgoraError, refused, tooLarge, unavailable } from "../wire/errors.js";
+import { maxFaulty } from "../keys/certificates.js";
+import { costWei, minTaskPay, maxSettlementFee } from "../wire/prices.js";
 import { CACHE_TTL_MS } from "./session.js";
 
-/** @import { Octets } from "./bytes.js" */
+/** @import { Octets } from "../wire/bytes.js" */
 /** @import { Session } from "./session.js" */
 
 /**
@@ -161,7 +161,7 @@ function choosePrice({ fuelLimit, plaintext }, preferences, live, inTime, source
 
 /**
  * Return the task's highest settlement cost. Throws if the task pays less than settling it costs in a full batch.
- * @param {import("./trust.js").Trust} trust
+ * @param {import("../keys/trust.js").Trust} trust
  * @param {number} fuelLimit
  * @param {number} price
  */

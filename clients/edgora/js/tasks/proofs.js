@@ -1,10 +1,10 @@
 // Builds the proof document that `edgora verify` reads (edgora.client.proofs). It contains no input, output or key.
 
-import { hex0x } from "./bytes.js";
-import { newestEpoch, offerBody } from "./trust.js";
+import { hex0x } from "../wire/bytes.js";
+import { newestEpoch, offerBody } from "../keys/trust.js";
 
-/** @import { CertifiedResult, StatedProof, Trust } from "./trust.js" */
-/** @import { OfferFields } from "./wire.js" */
+/** @import { CertifiedResult, StatedProof, Trust } from "../keys/trust.js" */
+/** @import { OfferFields } from "../wire/structures.js" */
 
 /**
  * Return the document for one task, with the handovers that lead from the genesis validators to those of its proofs.

@@ -1,17 +1,17 @@
 // Uploading sealed inputs. An input goes to the source, the server that forwards it to the task's executor. If the
 // source fails to, the client uploads it to the executor itself.
 
-import { hex0x } from "./bytes.js";
-import { EdgoraError } from "./errors.js";
-import { reseal } from "./sealing.js";
-import { CACHE_TTL_MS } from "./session.js";
-import { offerBody } from "./trust.js";
-import { Offer, Upload } from "./wire.js";
+import { hex0x } from "../wire/bytes.js";
+import { EdgoraError } from "../wire/errors.js";
+import { reseal } from "../keys/sealing.js";
+import { CACHE_TTL_MS } from "../account/session.js";
+import { offerBody } from "../keys/trust.js";
+import { Offer, Upload } from "../wire/structures.js";
 
-/** @import { Octets } from "./bytes.js" */
-/** @import { Jwe } from "./sealing.js" */
-/** @import { Session, Report } from "./session.js" */
-/** @import { OfferFields } from "./wire.js" */
+/** @import { Octets } from "../wire/bytes.js" */
+/** @import { Jwe } from "../keys/sealing.js" */
+/** @import { Session, Report } from "../account/session.js" */
+/** @import { OfferFields } from "../wire/structures.js" */
 
 export const UPLOAD_TIMEOUT_MS = 60_000;
 const MAX_CACHED_OCTETS = 64 * 1024 * 1024; // the most bytes of sealed inputs to keep in memory

@@ -3,19 +3,19 @@
 // While the cache is fresh, the client sends a task without any query first. If the cache turns out to be stale, a node
 // refuses or does not answer; the client then clears the cache and queries again.
 
-import { hex0x } from "./bytes.js";
-import { isTransient, unavailable, untrusted } from "./errors.js";
-import { Nodes, SILENCE_MESSAGE } from "./nodes.js";
-import { EventFeed, monotonicMs, pause } from "./transport.js";
-import { serverStateKey } from "./trust.js";
+import { hex0x } from "../wire/bytes.js";
+import { isTransient, unavailable, untrusted } from "../wire/errors.js";
+import { Nodes, SILENCE_MESSAGE } from "../network/nodes.js";
+import { EventFeed, monotonicMs, pause } from "../network/transport.js";
+import { serverStateKey } from "../keys/trust.js";
 
-/** @import { Octets } from "./bytes.js" */
-/** @import { EdgoraError } from "./errors.js" */
-/** @import { Wallet } from "./wallet.js" */
-/** @import { Jwe } from "./sealing.js" */
-/** @import { ProvenValue } from "./trust.js" */
-/** @import { OfferFields } from "./wire.js" */
-/** @import { LedgerEvent } from "./types/index.d.ts" */
+/** @import { Octets } from "../wire/bytes.js" */
+/** @import { EdgoraError } from "../wire/errors.js" */
+/** @import { Wallet } from "../keys/wallet.js" */
+/** @import { Jwe } from "../keys/sealing.js" */
+/** @import { ProvenValue } from "../keys/trust.js" */
+/** @import { OfferFields } from "../wire/structures.js" */
+/** @import { LedgerEvent } from "../types/index.d.ts" */
 
 /** @typedef {(stage: string, sentence: string, more?: {task?: string, event?: LedgerEvent}) => void} Report reports progress to the user */
 /**

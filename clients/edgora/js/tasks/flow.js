@@ -12,21 +12,21 @@
 // A task usually takes three requests: PUT the input, POST the task, GET the delivery. The session has cached
 // everything else from earlier tasks.
 
-import { fromBigEndian, hex0x, unhex } from "./bytes.js";
-import { EdgoraError, unavailable } from "./errors.js";
-import { signVoucher } from "./funding.js";
+import { fromBigEndian, hex0x, unhex } from "../wire/bytes.js";
+import { EdgoraError, unavailable } from "../wire/errors.js";
+import { signVoucher } from "../account/funding.js";
 import { ensureFunds, prepareOffer } from "./offers.js";
-import { costWei, maxSettlementFee } from "./prices.js";
-import { encode } from "./shapes.js";
+import { costWei, maxSettlementFee } from "../wire/prices.js";
+import { encode } from "../wire/shapes.js";
 import { isSeqConflict, signNextTx, RETRY_PAUSE_MS, TASK_LANE } from "./transactions.js";
-import { monotonicMs, pause } from "./transport.js";
-import { offerBody, offerOf } from "./trust.js";
-import { KIND, Offer, TaskPayload } from "./wire.js";
+import { monotonicMs, pause } from "../network/transport.js";
+import { offerBody, offerOf } from "../keys/trust.js";
+import { KIND, Offer, TaskPayload } from "../wire/structures.js";
 
-/** @import { Octets } from "./bytes.js" */
-/** @import { Order, Preferences } from "./orders.js" */
-/** @import { Session, Report } from "./session.js" */
-/** @import { OfferFields } from "./wire.js" */
+/** @import { Octets } from "../wire/bytes.js" */
+/** @import { Order, Preferences } from "../account/orders.js" */
+/** @import { Session, Report } from "../account/session.js" */
+/** @import { OfferFields } from "../wire/structures.js" */
 
 /**
  * @typedef {object} TaskRecord the journal's record of a task

@@ -1,6 +1,6 @@
 // Encodes a picture as PNG (ISO/IEC 15948), using the JavaScript engine's built-in deflate.
 
-import { bigEndian, concat, utf8 } from "./bytes.js";
+import { bigEndian, concat, utf8 } from "../wire/bytes.js";
 
 const CRC_TABLE = Uint32Array.from({ length: 256 }, (_, octet) => {
   let value = octet;
@@ -16,7 +16,7 @@ function chunk(type, content) {
   return concat(bigEndian(content.length, 4), body, bigEndian((crc ^ 0xffffffff) >>> 0, 4));
 }
 
-/** @type {typeof import("./types/index.d.ts").toPng} */
+/** @type {typeof import("../types/index.d.ts").toPng} */
 export async function toPng({ width, height, channels, data }) {
   const stride = width * channels;
   const lines = new Uint8Array(height * (stride + 1)); // each line begins with its filter: none

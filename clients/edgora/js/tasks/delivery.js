@@ -4,23 +4,23 @@
 // If no result comes within about a second, the client asks another node, so that no single node can withhold a result.
 // If too few nodes know the task, the client sends the task to more nodes.
 
-import { hex0x, bytesEqual, unhex } from "./bytes.js";
-import { EdgoraError, isRefusal, untrusted } from "./errors.js";
-import { keccak } from "./hashing.js";
+import { hex0x, bytesEqual, unhex } from "../wire/bytes.js";
+import { EdgoraError, isRefusal, untrusted } from "../wire/errors.js";
+import { keccak } from "../wire/hashing.js";
 import { uploadToExecutor } from "./inputs.js";
-import { costWei } from "./prices.js";
-import { sealContext, openSealed, openResult, decodeEnvelope } from "./sealing.js";
-import { CACHE_TTL_MS } from "./session.js";
-import { decode } from "./shapes.js";
+import { costWei } from "../wire/prices.js";
+import { sealContext, openSealed, openResult, decodeEnvelope } from "../keys/sealing.js";
+import { CACHE_TTL_MS } from "../account/session.js";
+import { decode } from "../wire/shapes.js";
 import { dispute } from "./transactions.js";
-import { monotonicMs, pause } from "./transport.js";
-import { newestEpoch, offerOf } from "./trust.js";
+import { monotonicMs, pause } from "../network/transport.js";
+import { newestEpoch, offerOf } from "../keys/trust.js";
 import { retryNotFound, PAST_ASSIGNED, hasResult, EndReports, timeoutError, watch, NO_RESULT_STATES } from "./watch.js";
-import { RunLog } from "./wire.js";
+import { RunLog } from "../wire/structures.js";
 
 /** @import { TaskRecord } from "./flow.js" */
-/** @import { Session, Report } from "./session.js" */
-/** @import { OfferFields } from "./wire.js" */
+/** @import { Session, Report } from "../account/session.js" */
+/** @import { OfferFields } from "../wire/structures.js" */
 
 const FIRST_POLL_MS = 600; // the first long-poll timeout if there are several nodes; halved for a node that may be dead
 const MAX_POLL_MS = 10_000;

@@ -1,7 +1,7 @@
 // Reads the memory size that a task's offer needs from a WebAssembly module. The receiving server validates the rest.
 
-import { concat } from "./bytes.js";
-import { EdgoraError, refused } from "./errors.js";
+import { concat } from "../wire/bytes.js";
+import { EdgoraError, refused } from "../wire/errors.js";
 
 const MAGIC = [0x00, 0x61, 0x73, 0x6d, 1, 0, 0, 0]; // "\0asm", then version 1
 const CUSTOM_SECTION = 0;

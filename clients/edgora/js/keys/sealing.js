@@ -3,12 +3,12 @@
 // Content is encrypted with a fresh AES-256-GCM key, which is wrapped with RSA-OAEP for its recipient. The additional
 // authenticated data (AAD) binds the envelope to one task, so that it cannot be reused for another.
 
-import { base64url, bigEndian, concat, fromBase64url, hex0x, bytesEqual, unhex, utf8 } from "./bytes.js";
-import { badEncoding, EdgoraError, tooLarge } from "./errors.js";
-import { keccak } from "./hashing.js";
+import { base64url, bigEndian, concat, fromBase64url, hex0x, bytesEqual, unhex, utf8 } from "../wire/bytes.js";
+import { badEncoding, EdgoraError, tooLarge } from "../wire/errors.js";
+import { keccak } from "../wire/hashing.js";
 import { OAEP, subtleCrypto } from "./wallet.js";
 
-/** @import { Octets } from "./bytes.js" */
+/** @import { Octets } from "../wire/bytes.js" */
 /** @import { Wallet } from "./wallet.js" */
 /** @import { Trust } from "./trust.js" */
 

@@ -1,19 +1,19 @@
 // Turns an order into an offer and uploads its input to a server, the task's source. No offer or voucher is signed here.
 
-import { fromBigEndian, hex0x, unhex } from "./bytes.js";
-import { deposit } from "./funding.js";
-import { keccak } from "./hashing.js";
+import { fromBigEndian, hex0x, unhex } from "../wire/bytes.js";
+import { deposit } from "../account/funding.js";
+import { keccak } from "../wire/hashing.js";
 import { cacheInput, uploadInput, UPLOAD_TIMEOUT_MS, signUploadQuery } from "./inputs.js";
-import { quoteOrders } from "./orders.js";
-import { sealContext, seal } from "./sealing.js";
-import { CACHE_TTL_MS } from "./session.js";
-import { decode, encode } from "./shapes.js";
-import { AUDITABLE, Offer } from "./wire.js";
+import { quoteOrders } from "../account/orders.js";
+import { sealContext, seal } from "../keys/sealing.js";
+import { CACHE_TTL_MS } from "../account/session.js";
+import { decode, encode } from "../wire/shapes.js";
+import { AUDITABLE, Offer } from "../wire/structures.js";
 
-/** @import { Octets } from "./bytes.js" */
-/** @import { Order, OrderQuote, Preferences } from "./orders.js" */
-/** @import { Session, Report } from "./session.js" */
-/** @import { OfferFields } from "./wire.js" */
+/** @import { Octets } from "../wire/bytes.js" */
+/** @import { Order, OrderQuote, Preferences } from "../account/orders.js" */
+/** @import { Session, Report } from "../account/session.js" */
+/** @import { OfferFields } from "../wire/structures.js" */
 
 // Upload timeout for the first source. Twice the usual latency and one second per megabyte are added.
 const FIRST_UPLOAD_TIMEOUT_MS = 500;

@@ -1,13 +1,13 @@
 // Signing a UE's transactions, and cancelling or disputing its tasks.
 
-import { hex0x, unhex } from "./bytes.js";
-import { EdgoraError } from "./errors.js";
-import { encode } from "./shapes.js";
-import { pause } from "./transport.js";
-import { Cancel, Dispute, KIND, Tx } from "./wire.js";
+import { hex0x, unhex } from "../wire/bytes.js";
+import { EdgoraError } from "../wire/errors.js";
+import { encode } from "../wire/shapes.js";
+import { pause } from "../network/transport.js";
+import { Cancel, Dispute, KIND, Tx } from "../wire/structures.js";
 
-/** @import { Octets } from "./bytes.js" */
-/** @import { Session } from "./session.js" */
+/** @import { Octets } from "../wire/bytes.js" */
+/** @import { Session } from "../account/session.js" */
 
 // A lane is a numbered sequence of one sender's transactions. This client uses one for each kind.
 export const TASK_LANE = 0;

@@ -1,12 +1,12 @@
 // Derives the address of a consortium's contract: its own, or a region, its proxy of a shared one (edgora.wire.chain.region).
 
-import { bigEndian, concat, unhex } from "./bytes.js";
-import { keccak } from "./hashing.js";
-import { decode, domainSeparator } from "./shapes.js";
-import { Genesis, RegionGenesis } from "./wire.js";
+import { bigEndian, concat, unhex } from "../wire/bytes.js";
+import { keccak } from "../wire/hashing.js";
+import { decode, domainSeparator } from "../wire/shapes.js";
+import { Genesis, RegionGenesis } from "../wire/structures.js";
 
-/** @import { Octets } from "./bytes.js" */
-/** @import { GenesisFields } from "./wire.js" */
+/** @import { Octets } from "../wire/bytes.js" */
+/** @import { GenesisFields } from "../wire/structures.js" */
 
 const REGION_FIRST_BYTE = 0x90 + 14; // first byte of a region's genesis document: a MessagePack array of 14 fields
 

@@ -3,13 +3,13 @@
 // If a node is slow, or gives an answer that it cannot prove, the client asks the next node, usually within a second. A
 // node that failed is asked last for a while. A node is identified by its base URL (`base`).
 
-import { maxFaulty } from "./certificates.js";
-import { EdgoraError, isRefusal, refused, unavailable } from "./errors.js";
+import { maxFaulty } from "../keys/certificates.js";
+import { EdgoraError, isRefusal, refused, unavailable } from "../wire/errors.js";
 import { race } from "./hedging.js";
 import { monotonicMs, pause, sendRequest } from "./transport.js";
-import { LaterEpoch, Trust } from "./trust.js";
+import { LaterEpoch, Trust } from "../keys/trust.js";
 
-/** @import { Report } from "./session.js" */
+/** @import { Report } from "../account/session.js" */
 /** @import { Reply } from "./transport.js" */
 
 /**

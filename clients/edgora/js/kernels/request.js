@@ -1,19 +1,19 @@
 // Turns a user's request into orders, each of which becomes a task: a single order, or one per strip of a large picture.
 
-import { concat, utf8 } from "./bytes.js";
-import { refused } from "./errors.js";
-import { buildCall, toBigInts, decodeValue } from "./kernels.js";
+import { concat, utf8 } from "../wire/bytes.js";
+import { refused } from "../wire/errors.js";
+import { buildCall, toBigInts, decodeValue } from "./calls.js";
 import { kernelWasm, callLimits, packArguments, getManifest } from "./manifest.js";
 import { prepareModule } from "./modules.js";
 import { arePixels, toPicture, readRaster, cutStrip, chooseStrips, writeRaster } from "./images.js";
-import { encode } from "./shapes.js";
-import { TaskInput } from "./wire.js";
+import { encode } from "../wire/shapes.js";
+import { TaskInput } from "../wire/structures.js";
 
-/** @import { Octets } from "./bytes.js" */
+/** @import { Octets } from "../wire/bytes.js" */
 /** @import { Values } from "./manifest.js" */
-/** @import { Order } from "./orders.js" */
+/** @import { Order } from "../account/orders.js" */
 /** @import { Strips } from "./images.js" */
-/** @import { Options, Picture, Settings, InputFile } from "./types/index.d.ts" */
+/** @import { Options, Picture, Settings, InputFile } from "../types/index.d.ts" */
 
 /**
  * @typedef {object} Request what the user submitted; the client's journal stores it until there is a result

@@ -3,12 +3,12 @@
 //
 // This module does not decode image files. The page's canvas does that, or the caller supplies pixels.
 
-import { base64, concat } from "./bytes.js";
-import { badEncoding, refused, tooLarge } from "./errors.js";
+import { base64, concat } from "../wire/bytes.js";
+import { badEncoding, refused, tooLarge } from "../wire/errors.js";
 import { callLimits, getManifest } from "./manifest.js";
 
-/** @import { Octets } from "./bytes.js" */
-/** @import { Picture, Pixels } from "./types/index.d.ts" */
+/** @import { Octets } from "../wire/bytes.js" */
+/** @import { Picture, Pixels } from "../types/index.d.ts" */
 
 const HEADER_OCTETS = 12;
 const MAX_TASK_SAMPLES = 16 * 1024 * 1024 - 1024; // a task's input of 16 MiB, less room for the arguments

@@ -5,20 +5,20 @@
 // next. The client believes a statement about the ledger only if a quorum of its epoch signed it. This includes each
 // server's terms, such as its price and the hash of its key document (its URLs and public keys).
 
-import { bigEndian, concat, hex0x, bytesEqual, unhex, utf8 } from "./bytes.js";
+import { bigEndian, concat, hex0x, bytesEqual, unhex, utf8 } from "../wire/bytes.js";
 import { handoverError, receiptError, stateError, transactionError } from "./certificates.js";
-import { EdgoraError, refused, untrusted } from "./errors.js";
-import { keccak } from "./hashing.js";
+import { EdgoraError, refused, untrusted } from "../wire/errors.js";
+import { keccak } from "../wire/hashing.js";
 import { contractAddresses } from "./region.js";
 import { isSignedBy } from "./wallet.js";
-import { decode, domainSeparator, encode } from "./shapes.js";
+import { decode, domainSeparator, encode } from "../wire/shapes.js";
 import {
   Genesis, Handover, KIND, Offer, ReceiptProof, RESULT_CODES, ResultHash, ServerMetadata, ServerTerms, StateProof, StateProofs, Stored, Tx, TxProof,
-} from "./wire.js";
+} from "../wire/structures.js";
 
-/** @import { Octets } from "./bytes.js" */
-/** @import { Shape } from "./shapes.js" */
-/** @import { CertificateFields, HandoverFields, OfferFields, ServerTermsFields } from "./wire.js" */
+/** @import { Octets } from "../wire/bytes.js" */
+/** @import { Shape } from "../wire/shapes.js" */
+/** @import { CertificateFields, HandoverFields, OfferFields, ServerTermsFields } from "../wire/structures.js" */
 
 /** @typedef {{key: string, height: bigint, value: Octets | null}} ProvenValue a value of the ledger's state; its key in 0x-hex */
 /**

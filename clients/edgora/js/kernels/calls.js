@@ -1,12 +1,12 @@
 // Converts files and options to the arguments and data of the shipped kernels, and their outputs to values
 // (edgora.client.kernels).
 
-import { concat, hex0x, unhex, utf8 } from "./bytes.js";
-import { badEncoding, EdgoraError, refused } from "./errors.js";
+import { concat, hex0x, unhex, utf8 } from "../wire/bytes.js";
+import { badEncoding, EdgoraError, refused } from "../wire/errors.js";
 import { packArguments, getManifest } from "./manifest.js";
-import { shake256 } from "./vendor/noble-hashes/sha3.js";
+import { shake256 } from "../vendor/noble-hashes/sha3.js";
 
-/** @import { Octets } from "./bytes.js" */
+/** @import { Octets } from "../wire/bytes.js" */
 /** @import { Values } from "./manifest.js" */
 
 /** @typedef {Record<string, bigint>} Options what the user gave by name */

@@ -1,10 +1,10 @@
 // How a kernel that ships with this client is called, and what a call costs at most (Python: edgora.kernels).
 
-import { concat, fromBase64 } from "./bytes.js";
-import { EdgoraError, refused } from "./errors.js";
+import { concat, fromBase64 } from "../wire/bytes.js";
+import { EdgoraError, refused } from "../wire/errors.js";
 import { SHIPPED } from "./shipped.js";
 
-/** @import { Octets } from "./bytes.js" */
+/** @import { Octets } from "../wire/bytes.js" */
 
 /**
  * @typedef {{base: number, per_octet: number, terms: {factor: number, of: string[]}[]}} Bound a limit of base +

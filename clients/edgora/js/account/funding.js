@@ -1,15 +1,15 @@
 // Funding a UE: a deposit in the contract, and the voucher that lets the platform draw on the deposit.
 
-import { bigEndian, concat, fromBigEndian, hex0x, utf8 } from "./bytes.js";
-import { refused, unavailable, outcomeUnknown } from "./errors.js";
-import { keccak } from "./hashing.js";
-import { costWei, maxSettlementFee } from "./prices.js";
-import { decode } from "./shapes.js";
-import { sendRequest } from "./transport.js";
-import { AccountTotals, Voucher } from "./wire.js";
+import { bigEndian, concat, fromBigEndian, hex0x, utf8 } from "../wire/bytes.js";
+import { refused, unavailable, outcomeUnknown } from "../wire/errors.js";
+import { keccak } from "../wire/hashing.js";
+import { costWei, maxSettlementFee } from "../wire/prices.js";
+import { decode } from "../wire/shapes.js";
+import { sendRequest } from "../network/transport.js";
+import { AccountTotals, Voucher } from "../wire/structures.js";
 
 /** @import { Session, Report } from "./session.js" */
-/** @import { BrowserWallet } from "./types/index.d.ts" */
+/** @import { BrowserWallet } from "../types/index.d.ts" */
 
 const CLOCK_SLACK_S = 5; // the allowance for clock skew in a voucher's expiry time
 const ACCOUNT_KEY_PREFIX = utf8("m/a/"); // followed by an address, an account's key in the ledger's state

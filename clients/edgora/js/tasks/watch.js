@@ -1,11 +1,11 @@
 // Follows a task on the ledger, even if a node is dead, behind or lying.
 
-import { maxFaulty } from "./certificates.js";
-import { EdgoraError, outcomeUnknown } from "./errors.js";
+import { maxFaulty } from "../keys/certificates.js";
+import { EdgoraError, outcomeUnknown } from "../wire/errors.js";
 import { uploadToExecutor } from "./inputs.js";
-import { monotonicMs, pause } from "./transport.js";
+import { monotonicMs, pause } from "../network/transport.js";
 
-/** @import { Session, Report } from "./session.js" */
+/** @import { Session, Report } from "../account/session.js" */
 
 const NOT_FOUND_RETRY_MS = 20_000; // how long to keep retrying while nodes answer that they do not know the task
 // The states after OPEN and ASSIGNED, in which the task no longer waits for an executor's result.

@@ -1,12 +1,12 @@
 // The keys of a UE: secp256k1 for signing and RSA-3072, the sealing key, for decrypting. The key file has the same
 // format as the command line's ~/.edgora/ue.key.
 
-import { base64, concat, fromBase64, fromBigEndian, hex0x, bytesEqual, unhex } from "./bytes.js";
-import { EdgoraError, refused } from "./errors.js";
-import { keccak } from "./hashing.js";
-import * as secp from "./vendor/noble-secp256k1/index.js";
+import { base64, concat, fromBase64, fromBigEndian, hex0x, bytesEqual, unhex } from "../wire/bytes.js";
+import { EdgoraError, refused } from "../wire/errors.js";
+import { keccak } from "../wire/hashing.js";
+import * as secp from "../vendor/noble-secp256k1/index.js";
 
-/** @import { Octets } from "./bytes.js" */
+/** @import { Octets } from "../wire/bytes.js" */
 
 export const OAEP = { name: "RSA-OAEP", hash: "SHA-256" };
 const HALF_ORDER = 0x7fffffffffffffffffffffffffffffff5d576e7357a4501ddfe92f46681b20a0n; // of secp256k1; a greater s is refused (EIP-2)

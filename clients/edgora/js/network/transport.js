@@ -2,7 +2,7 @@
 
 /** @typedef {{status: number, text: string}} Reply */
 /** @typedef {{reason: string}} Unreachable no answer came; the request may still have arrived */
-/** @import { LedgerEvent } from "./types/index.d.ts" */
+/** @import { LedgerEvent } from "../types/index.d.ts" */
 
 /** Monotonic time in milliseconds. */
 export const monotonicMs = () => performance.now();

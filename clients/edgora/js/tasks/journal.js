@@ -8,10 +8,10 @@
 //   input/ID           the request with its file
 
 /** @import { TaskRecord } from "./flow.js" */
-/** @import { Preferences } from "./orders.js" */
-/** @import { Strips } from "./images.js" */
-/** @import { Storage } from "./types/index.d.ts" */
-/** @import { Request } from "./request.js" */
+/** @import { Preferences } from "../account/orders.js" */
+/** @import { Strips } from "../kernels/images.js" */
+/** @import { Storage } from "../types/index.d.ts" */
+/** @import { Request } from "../kernels/request.js" */
 
 /**
  * @typedef {object} TicketEntry what is stored about a ticket, which is one submission of one or more tasks

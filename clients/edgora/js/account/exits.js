@@ -1,17 +1,17 @@
 // Withdrawing a deposit without owning coins for gas: the user signs, and a node sends the transaction and pays for it.
 // An exit is the request to withdraw. A region is one of several consortia that share a contract.
 
-import { hex0x, bytesEqual } from "./bytes.js";
-import { refused } from "./errors.js";
-import { Exit, Move } from "./wire.js";
+import { hex0x, bytesEqual } from "../wire/bytes.js";
+import { refused } from "../wire/errors.js";
+import { Exit, Move } from "../wire/structures.js";
 
 /** @import { Session, Report } from "./session.js" */
-/** @import { Trust } from "./trust.js" */
+/** @import { Trust } from "../keys/trust.js" */
 
 const SIGNATURE_VALID_S = 600;
 const SEND_TIMEOUT_MS = 60_000; // request timeout; long because the node waits for a block of the chain
 
-/** @param {any} exit @returns {import("./types/index.d.ts").ExitStatus} */
+/** @param {any} exit @returns {import("../types/index.d.ts").ExitStatus} */
 const parseExit = ({ deposit, exit_at_s: freeAtS }) => ({ deposit: BigInt(deposit), freeAtMs: freeAtS === null ? null : 1000 * freeAtS });
 
 /** @param {Session} session */

@@ -1,7 +1,7 @@
 // keccak-256 and Merkle paths (ledger.md 2): leaf = H(0x00 || data), node = H(0x01 || left || right), an odd last node moves up.
 
 import { bytesEqual } from "./bytes.js";
-import { keccak_256 } from "./vendor/noble-hashes/sha3.js";
+import { keccak_256 } from "../vendor/noble-hashes/sha3.js";
 
 /** @import { Octets } from "./bytes.js" */
 
