@@ -161,7 +161,7 @@ async def test_what_the_platform_is(platform: Platform) -> None:
     assert document == platform.genesis
     assert "0x" + keccak(bytes.fromhex(info["genesis"][2:])).hex() == info["genesis_id"]
     assert (info["server"], info["quorum"], info["development"]) == (3, 3, True)
-    await platform.until(lambda: all(n._directory.get(i) for n in platform.nodes for i in range(4)))
+    await platform.until(lambda: all(n._data.directory.get(i) for n in platform.nodes for i in range(4)))
     servers = (await get(platform, "/v1/servers"))["items"]
     for server in servers:
         keys = server["keys"]

@@ -39,6 +39,7 @@ from edgora.wire.encoding.hashing import keccak
 from edgora.wire.ledger.blocks import Kind, Receipt, SignedTx
 from edgora.wire.market.transactions import MarketParams
 from edgora.wire.market.work import WorkParams
+from edgora.wire.tasks.runtimes import CLASSIC, WASI
 from edgora.wire.versions import NEWEST_VERSION
 
 __all__ = ["ADVERT", "PARAMS", "Platform"]
@@ -102,6 +103,8 @@ class Platform:
             tx_per_s=100_000, tx_burst=100_000, requests_per_s=100_000, request_burst=100_000
         )
         self.live, self.urls = live, urls
+        self.engines = [{CLASSIC: "echo", WASI: "echo"}] * 4
+        """Those of each node, when it starts."""
         self.lies: dict[int, Lie] = {}
         """What nodes lie about; FALSE_SEAL is told only."""
         self.nodes: list[ApiNode] = []
@@ -140,7 +143,7 @@ class Platform:
         )
         keys = NodeKeys(self.signing[index], self.sealing[index], b"link %d" % index, self.faucet, self.retired[index])
         runner, consensus = EchoRunner(), FakeConsensus(self.ledger, index)
-        ports = Ports(consensus, self.ledger.store, self.chain, self.bus, runner, self.clock)
+        ports = Ports(consensus, self.ledger.store, self.chain, self.bus, runner, self.clock, self.engines[index])
         task_runner = partial(FalseSeals, lambda: self.lies.get(index))
         node = ApiNode(self.genesis, keys, settings, ports, make_task_runner=task_runner)
         client = httpx2.AsyncClient(
