@@ -97,10 +97,20 @@ class Embedded:
     """A running platform in this process."""
 
     def __init__(
-        self, *settings: str, folder: Path | None = None, quick: bool = True, board: int | None = None, phones: str = ""
+        self,
+        *settings: str,
+        folder: Path | None = None,
+        quick: bool = True,
+        paced: bool = True,
+        board: int | None = None,
+        phones: str = "",
     ) -> None:
-        """board: port of the live page; none without it. phones: address of the page for them."""
-        plan = load(None, [*DEMO_SETTINGS, *(QUICK if quick else ()), *settings])
+        """board: port of the live page; none without it. phones: address of the page for them.
+
+        paced: servers have stated speeds and whole asks, so that times and sums can be worked out by hand. Otherwise
+        they sell their processor, as those of `edgora up` do.
+        """
+        plan = load(None, [*DEMO_SETTINGS, f"paced={str(paced).lower()}", *(QUICK if quick else ()), *settings])
         self.cluster = Cluster(plan, folder, board, phones=phones)
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, name="embedded platform", daemon=True)

@@ -35,7 +35,7 @@ from edgora.wire import rest
 from edgora.wire.errors import Conflict, EdgoraError, Refused, RuleRefused, TooMany, Unavailable
 from edgora.wire.market.gas import max_settlement_fee
 from edgora.wire.market.transactions import ResultCode
-from edgora.wire.units import cost_wei
+from edgora.wire.units import FINE_PER_WHOLE, shown_price
 
 if TYPE_CHECKING:
     from edgora.ue.device import Device
@@ -215,8 +215,7 @@ class Equipment:
         record.task = hex0x(ticket.task)
         trust, _ = self.client.session.known()
         genesis = trust.genesis
-        max_cost = cost_wei(ticket.offer.fuel_limit, ticket.offer.price)
-        record.maximum = max_cost + max_settlement_fee(genesis.market, len(genesis.validators))
+        record.maximum = ticket.offer.max_cost + max_settlement_fee(genesis.market, len(genesis.validators))
 
     def _begin(self, record: TaskRecord, on_change: Callable[[TaskRecord], None] = lambda _: None) -> _ActiveTask:
         """Make this the current task. The UE retries its calls for three times the fleet's `patience_ms`."""
@@ -245,7 +244,7 @@ class Equipment:
     def _price_order(self, arrival: Arrival, order: Order, listed: Sequence[rest.Server]) -> Order:
         """Return the order with a source (the server to upload to), price and deadline that lead to the task's fate."""
         fleet = self._fleet
-        asks = {s.id: s.advert.ask for s in listed if s.live and s.advert is not None and s.keys is not None}
+        asks = {s.id: _fine_ask(s.advert) for s in listed if s.live and s.advert is not None and s.keys is not None}
         if not asks:
             raise Unavailable("no server is live", field="servers")
         candidates = [s for s in self.near if s in asks]
@@ -253,7 +252,8 @@ class Equipment:
         if followed is not None and followed.server in asks:  # the plan's server comes before the nearest
             candidates.insert(0, followed.server)
         if arrival.fate == "settle":
-            price = max(asks.values()) + arrival.margin
+            dearest = max(asks.values())
+            price = shown_price(dearest + arrival.margin * (1 if dearest < FINE_PER_WHOLE else FINE_PER_WHOLE))
             return replace(
                 order, source=candidates[0], price=price, desired_ms=fleet.desired_ms, patience_ms=fleet.patience_ms
             )
@@ -264,7 +264,8 @@ class Equipment:
         if not sources:
             raise Refused("every server asks the same: the plan's refunds need a dearer source", field="plan")
         patience_ms = _EXPIRES_AFTER_MS if arrival.fate == "expire" else fleet.patience_ms
-        return replace(order, source=sources[0], price=cheapest, desired_ms=fleet.desired_ms, patience_ms=patience_ms)
+        price = shown_price(cheapest)
+        return replace(order, source=sources[0], price=price, desired_ms=fleet.desired_ms, patience_ms=patience_ms)
 
     async def _retry(self, call: Callable[[], Awaitable[T]]) -> T:
         """Retry a client call on Unavailable until the deadline. This is safe: the client resends the same bytes."""
@@ -312,6 +313,10 @@ class Equipment:
     async def compute(self, puzzle: Puzzle) -> bytes:
         assert self.device is not None
         return (await self.device.run(PUZZLE_KERNEL, puzzle.plaintext, self._fleet.mining.clock)).output
+
+
+def _fine_ask(advert: rest.Advert) -> int:
+    return FINE_PER_WHOLE * advert.ask if advert.terms is None else advert.terms.fine_ask
 
 
 def _is_transient(error: EdgoraError) -> bool:

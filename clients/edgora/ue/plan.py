@@ -104,7 +104,9 @@ class Fleet(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tru
     kernels: dict[str, Weight] = msgspec.field(default_factory=lambda: dict(_DEFAULT_KERNELS))
     """Relative share of the tasks for each kernel. Given enough tasks, each kernel with a share runs at least once."""
     margin: tuple[PositiveInt, PositiveInt] = (2, 40)
-    """Range of the margin that a UE bids above the highest ask of a live server, in gwei/Mfuel. Drawn uniformly."""
+    """Range of the margin that a UE bids above the highest ask of a live server, drawn uniformly. It is in gwei/Mfuel,
+    or in thousandths of that where all asks are below 1.
+    """
     desired_ms: PositiveInt = 8_000  # how long a UE wants a task to take; it affects the server's reputation
     patience_ms: PositiveInt = 90_000
     """Time from an offer to its deadline, in milliseconds."""
@@ -162,7 +164,7 @@ class Arrival(NamedTuple):
     seed: int
     """The seed of the task's input."""
     margin: int
-    """What the UE bids above the highest ask, in gwei/Mfuel."""
+    """What the UE bids above the highest ask, in the unit of `Fleet.margin`."""
     fate: Fate
 
 

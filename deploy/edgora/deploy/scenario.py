@@ -11,17 +11,21 @@ from typing import Annotated, Any, Literal, TypeVar
 import msgspec
 
 from edgora.market.model.execution import check_params, check_work_params
+from edgora.market.payments.stakes import required_stake_at
 from edgora.ue.plan import Fleet, Refunds
 from edgora.wire.chain.coins import parse_address
 from edgora.wire.consortium.genesis import ConsensusParams
 from edgora.wire.errors import Refused
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.market.gas import PricedParams
+from edgora.wire.market.terms import DEFAULT_CREDIT
 from edgora.wire.market.transactions import MarketParams
 from edgora.wire.market.work import WorkParams
 from edgora.wire.text import parse_toml
+from edgora.wire.units import FINE_PER_WHOLE, ceil_div, fine_price, whole_price
 
 __all__ = [
+    "MAX_STAKE_GWEI",
     "NEW_CONTRACT",
     "Chain",
     "Chaos",
@@ -42,7 +46,14 @@ _BUNDLED_FOLDERS = (Path(__file__).with_name("scenarios"), Path(__file__).parent
 """The folder of the bundled scenarios: first its location in a wheel, then in a source checkout."""
 
 _AUDIT_MAX_MS = 720_000
-"""Long enough for two of `_CITY_SERVERS` to audit a task of two billion fuel, the most that a new server may hold."""
+"""Long enough for two paced `_CITY_SERVERS` to audit two billion fuel, the most that such a server may hold at first."""
+
+_DEFAULTS = {"ask": 0.02}
+"""The stake follows the asks, so a scenario fixes them. A node finds the other terms from its machine."""
+_PACED_DEFAULTS = {"capacity": 2_000_000_000, "slots": 2, "ask": 20, "forward": 1_000}
+
+MAX_STAKE_GWEI = 2**32 - 1
+"""The largest stake that a genesis document can require."""
 
 _MAX_U64 = 2**64 - 1
 """The largest number that a genesis document can hold."""
@@ -70,7 +81,7 @@ class Chain(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tru
     """`auto` uses anvil if it is installed, else an in-process EVM. `rpc` uses the running chain at `rpc_url`."""
     rpc_url: str = ""
     chain_id: Positive = 31337
-    min_stake_gwei: Annotated[int, msgspec.Meta(ge=0, le=2**32 - 1)] = 1_000_000
+    min_stake_gwei: Annotated[int, msgspec.Meta(ge=0, le=MAX_STAKE_GWEI)] = 1_000_000
     unbond_delay_s: Annotated[int, msgspec.Meta(ge=1, le=2**32 - 1)] = 14_400
     regions: str = ""
     """Address of a contract that several consortia share. "new" deploys one; empty uses an unshared contract."""
@@ -124,26 +135,49 @@ class Chaos(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tru
 
 
 class Server(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
-    """One edge server: its speed, capacity, prices and position."""
+    """One edge server: what it sells, its prices and its position."""
 
-    speed: Positive = 2_000_000
-    """Fuel per second of each slot. A node advertises at most the speed that it measures at startup."""
-    capacity: Positive = 2_000_000_000  # the most fuel that the server takes on at once
-    slots: Positive = 2  # the tasks that it runs in parallel
-    ask: Positive = 20
-    """Asking price, in gwei per Mfuel."""
+    speed: Positive | None = None
+    """If unset, the server sells its part of the machine, at the speed that it measures. If set, it is paced: it
+    stands for a slower machine, with this many fuel per second in each slot.
+    """
+    capacity: Positive | None = None
+    """The most fuel that it takes on at once. If unset, half an hour of each core; paced, 2,000,000,000."""
+    slots: Positive | None = None
+    """The tasks that it runs in parallel. If unset, 16; paced, 2."""
+    ask: int | float | None = None
+    """Asking price in gwei per Mfuel, with up to three decimals. If unset, 0.02; paced, 20."""
     uplink: Positive = 12_500_000
     """Uplink bandwidth, in bytes per second."""
-    forward: Annotated[int, msgspec.Meta(ge=0)] = 1_000
-    """Forwarding fee, in wei per KiB."""
+    forward: Annotated[int, msgspec.Meta(ge=0)] | None = None
+    """Forwarding fee, in wei per KiB. If unset, 1; paced, 1,000."""
     x_m: float = 0.0
     y_m: float = 0.0
     policy: str = "greedy-global"  # how its allocator assigns tasks to servers
 
+    def __post_init__(self) -> None:
+        for name, default in (_DEFAULTS if self.speed is None else _PACED_DEFAULTS).items():
+            if getattr(self, name) is None:
+                msgspec.structs.force_setattr(self, name, default)
+
+    @property
+    def fine_ask(self) -> int:
+        """The ask in wei per fuel."""
+        return fine_price(str(self.ask), "ask")
+
+    def unpaced(self) -> "Server":
+        """Return the server that sells its processor in place of this one: far more fuel, at a thousandth of the price."""
+        if self.speed is None:
+            return self
+        ask, forward = whole_price(self.fine_ask) / FINE_PER_WHOLE, ceil_div(self.forward or 0, FINE_PER_WHOLE)
+        return msgspec.structs.replace(self, speed=None, capacity=None, slots=None, ask=ask, forward=forward)
+
     def advert_settings(self) -> dict[str, Any]:
         """Return the keyword arguments for `node.host.settings.AdvertSettings`."""
         terms = {name: getattr(self, name) for name in ("speed", "capacity", "slots", "ask", "uplink", "forward")}
-        return {**terms, "position_m": [self.x_m, self.y_m]}
+        return {name: value for name, value in terms.items() if value is not None} | {
+            "position_m": [self.x_m, self.y_m]
+        }
 
     def environment(self) -> dict[str, str]:
         """Return the advert settings as environment variables for a node."""
@@ -160,6 +194,8 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
     chaos: Chaos = Chaos()
     servers: tuple[Server, ...] = ()
     """One entry for each node. If empty, the servers of the built-in city are used."""
+    paced: bool = False
+    """Gives the servers of the built-in city stated speeds of 2 to 4 million fuel a second, and asks of 12 to 24."""
     fleet: Fleet = Fleet()  # the simulated UEs
     plan: Refunds = Refunds()  # the tasks that are meant to end in a refund
     market: dict[str, int | str] = {}
@@ -169,16 +205,40 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
     """Parameters of work rounds (market.md 11) that differ from their defaults. No table means no work rounds."""
 
     def server(self, index: int) -> Server:
-        return self.servers[index] if index < len(self.servers) else _CITY_SERVERS[index % len(_CITY_SERVERS)]
+        """Return the server of a node. One without a table of its own is paced if the others are."""
+        if index < len(self.servers):
+            return self.servers[index]
+        paced = _CITY_SERVERS[index % len(_CITY_SERVERS)]
+        return paced if self.is_paced else paced.unpaced()
+
+    @property
+    def is_paced(self) -> bool:
+        """Whether no server sells its processor."""
+        return all(server.speed for server in self.servers) if self.servers else self.paced
+
+    @property
+    def max_fine_ask(self) -> int:
+        """The highest ask of a founder, in wei per fuel."""
+        return max(self.server(i).fine_ask for i in range(self.consortium.nodes))
 
     def market_params(self) -> MarketParams:
         # `max_faulty` gives f, the number of faulty validators that PBFT tolerates.
         defaults = {"auditors": max(2, 2 * max_faulty(self.consortium.nodes)), "audit_max_ms": _AUDIT_MAX_MS}
         priced = _with_changes(PricedParams, {**defaults, **self.market}, "market")
+        if not self.is_paced and "credit0" not in self.market:
+            priced = msgspec.structs.replace(priced, credit0=self._default_credit(priced))
         if priced.gas_price:
             return priced
         # Without a gas price, drop the fields that `PricedParams` adds.
         return MarketParams(**{name: getattr(priced, name) for name in MarketParams.__struct_fields__})
+
+    def _default_credit(self, params: MarketParams) -> int:
+        """Return the credit for the largest task, or as much as the largest stake covers at high asks or rare audits."""
+        if not params.audit_bps:
+            return DEFAULT_CREDIT
+        stake_wei = required_stake_at(msgspec.structs.replace(params, credit0=DEFAULT_CREDIT), self.max_fine_ask)
+        covered = DEFAULT_CREDIT * MAX_STAKE_GWEI * 10**9 // (stake_wei + 1)
+        return max(params.credit0, min(DEFAULT_CREDIT, covered))
 
     def consensus_params(self) -> ConsensusParams:
         return _with_changes(ConsensusParams, self.consensus, "consensus")
@@ -187,8 +247,8 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
         return None if self.work is None else _with_changes(WorkParams, self.work, "work")
 
 
-# The built-in city: a fast, expensive server in the middle, and slower, cheaper ones around it. An ordinary laptop
-# sustains these speeds for any WASM module; typical programs run a hundred times as fast.
+# The built-in city, paced: a fast, expensive server in the middle, and slower, cheaper ones around it. An ordinary
+# laptop sustains these speeds for any WASM module. By default the city has their `unpaced` forms.
 _CITY_SERVERS = (
     Server(speed=4_000_000, ask=24, x_m=200, y_m=200, policy="exact"),
     Server(speed=2_500_000, ask=16, x_m=60, y_m=80),
@@ -224,6 +284,8 @@ def parse(tables: Mapping[str, Any]) -> Scenario:
             "give one [[servers]] table per node, or none",
             field="servers",
         )
+    for index, server in enumerate(scenario.servers):
+        fine_price(str(server.ask), f"servers.{index}.ask")
     _check_rules(scenario)
     return scenario
 

@@ -48,7 +48,7 @@ def doctor(
     scenario = read_scenario(folder) if (folder / "scenario.json").exists() else None
     checks_deployment = bool(node or rpc or members)
     default_ports = () if checks_deployment else _LOCAL_PORTS  # a running deployment may rightly occupy them
-    top_speed = max(scenario.server(i).speed for i in range(scenario.consortium.nodes)) if scenario else 0
+    top_speed = max(scenario.server(i).speed or 0 for i in range(scenario.consortium.nodes)) if scenario else 0
     with progress.status("examining"):
         findings = asyncio.run(
             examine(

@@ -46,7 +46,9 @@ class ScenarioWork:
 
     def _scenario(self, settings: Settings, seed: int) -> Scenario:
         changes = [f"{name}={json.dumps(value)}" for name, value in {**settings, "seed": seed}.items()]
-        return load_demo_scenario(None if self.name == DEMO_SCENARIO else Path(self.name), changes)
+        if self.name == DEMO_SCENARIO:  # a figure must not depend on the speed of the machine that draws it
+            return load_demo_scenario(None, ["paced=true", *changes])
+        return load_demo_scenario(Path(self.name), changes)
 
 
 def _mean(values: Iterable[float | None]) -> float | None:

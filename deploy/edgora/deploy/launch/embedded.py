@@ -19,7 +19,6 @@ from edgora.adapters.links.memory_links import MemoryNetwork
 from edgora.adapters.links.transport import Identity
 from edgora.adapters.net.loopback import free_port
 from edgora.adapters.system_clock import SystemClock
-from edgora.adapters.workers.pool_runner import PoolRunner
 from edgora.allocator.allocd.engine import ThreadEngine
 from edgora.allocator.allocd.planner import Planner, solve_in_thread
 from edgora.allocator.allocd.worker import AllocatorWorker
@@ -29,7 +28,6 @@ from edgora.board.faults import fault_routes
 from edgora.board.nodes import BoardNodes
 from edgora.board.settings import CLIENT_HEADER, BoardSettings, board_origins
 from edgora.client import Done
-from edgora.compute.sandbox import Sandbox
 from edgora.deploy.launch.phones import ensure_certificate, phones_url
 from edgora.deploy.launch.web_server import Uvicorn, WebServer
 from edgora.deploy.scenario import Scenario
@@ -41,6 +39,7 @@ from edgora.node.consensus.assembly import ConsensusNode
 from edgora.node.data.records import NodeKeys
 from edgora.node.host.settings import AdvertSettings, NodeSettings
 from edgora.node.runs.pacing import Pace
+from edgora.node.runs.parts import create_runner
 from edgora.node.runs.task_run import TaskRunner
 from edgora.ports.bus import Skipped
 from edgora.ports.runner import Runner
@@ -237,8 +236,10 @@ class Cluster:
             cors_origins=() if self._board_port is None else board_origins("127.0.0.1", self._board_port),
             client_header=CLIENT_HEADER,
             advert=AdvertSettings(**server.advert_settings()),
+            nodes_per_machine=self.scenario.consortium.nodes,
+            compiled_dir=self.folder / "compiled",
         )
-        runner: Runner = PoolRunner(Sandbox(), server.slots)
+        runner: Runner = create_runner(settings)
         extra_duties: MoreDuties = no_extra_duties
         task_runner: TaskRunnerFactory = TaskRunner
         if self.faults is not None:

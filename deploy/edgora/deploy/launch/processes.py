@@ -6,6 +6,7 @@ greedy algorithm.
 """
 
 import asyncio
+import os
 import shutil
 import socket
 import subprocess
@@ -149,6 +150,8 @@ def launch_configs(
     """
     link_addresses = [f"127.0.0.1:{port}" for port in links]
     board_access = {"EDGORA_CORS_ORIGINS": msgspec.json.encode(origins).decode(), "EDGORA_CLIENT_HEADER": CLIENT_HEADER}
+    one_machine = {"EDGORA_NODES_PER_MACHINE": str(len(links)), "EDGORA_COMPILED_DIR": str(folder / "compiled")}
+    one_machine = {name: os.environ.get(name, default) for name, default in one_machine.items()}
     return [
         LaunchConfig(
             home=folder / f"node{i}",
@@ -160,7 +163,7 @@ def launch_configs(
             chain_rpc=rpc,
             redis_url=redis_url,
             faucet_key=folder / "deployer" / "deployer.key" if i == 0 else None,
-            environment={**setup.scenario.server(i).environment(), **board_access},
+            environment={**setup.scenario.server(i).environment(), **one_machine, **board_access},
             faults=setup.scenario.faults.allowed,
         )
         for i, endpoint in enumerate(setup.endpoints)

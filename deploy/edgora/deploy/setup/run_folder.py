@@ -63,6 +63,7 @@ __all__ = [
     "write_deployer_key",
     "write_genesis",
     "write_home",
+    "write_scenario",
     "write_secret",
 ]
 
@@ -256,7 +257,7 @@ def write_deployer_key(homes: Path, key: SigningKey) -> None:
 
 def write_genesis(folder: Path, scenario: Scenario, genesis: Genesis) -> None:
     """Write the public part of a setup."""
-    _write_public(folder / "scenario.json", msgspec.json.format(msgspec.json.encode(scenario)))
+    write_scenario(folder, scenario)
     _write_public(folder / "genesis.json", msgspec.json.format(msgspec.json.encode(_readable_genesis(genesis))))
     _write_public(folder / "genesis.bin", encode(genesis))  # written last: it marks the folder as complete
 
@@ -274,7 +275,15 @@ def read_genesis(folder: Path) -> Genesis:
 
 def read_scenario(folder: Path) -> Scenario:
     """Read the scenario that `folder` was created from."""
-    return msgspec.json.decode((folder / "scenario.json").read_bytes(), type=Scenario)
+    tables = msgspec.json.decode((folder / "scenario.json").read_bytes())
+    tables.setdefault("paced", not tables.get("servers"))  # before there was this key, the built-in city was paced
+    return msgspec.convert(tables, Scenario)
+
+
+def write_scenario(folder: Path, scenario: Scenario) -> None:
+    """Write the scenario that the nodes of `folder` follow from their next start."""
+    _write_public(folder / "scenario.new", msgspec.json.format(msgspec.json.encode(scenario)))
+    (folder / "scenario.new").replace(folder / "scenario.json")
 
 
 def read_node_keys(home: Path) -> NodeKeys:

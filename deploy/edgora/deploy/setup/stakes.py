@@ -4,16 +4,15 @@
 a new server may take on. The rarer the audits, the higher the fines that the stake must cover.
 """
 
-from edgora.deploy.scenario import Scenario
-from edgora.market.payments.stakes import required_stake
+from edgora.deploy.scenario import MAX_STAKE_GWEI, Scenario
+from edgora.market.payments.stakes import required_stake_at
 from edgora.wire.errors import Refused
+from edgora.wire.units import shown_price
 
 __all__ = ["DEVELOPMENT_CHAIN_ID", "required_stake_gwei"]
 
 DEVELOPMENT_CHAIN_ID = 31337
 """The default chain id of anvil and Hardhat. Ether on such a chain has no value."""
-_MAX_STAKE_GWEI = 2**32 - 1
-"""The largest stake that a genesis document can require, in gwei."""
 
 
 def required_stake_gwei(scenario: Scenario) -> int:
@@ -30,14 +29,14 @@ def required_stake_gwei(scenario: Scenario) -> int:
                 fix="set it to 500, so that one result in 20 is computed again",
             )
         return chain.min_stake_gwei
-    max_ask = max(scenario.server(i).ask for i in range(scenario.consortium.nodes))  # a price, in gwei per Mfuel
-    needed = -(-required_stake(params, max_ask) // 10**9)  # in gwei, rounded up
-    if needed > _MAX_STAKE_GWEI:
+    max_ask = shown_price(scenario.max_fine_ask)
+    needed = -(-required_stake_at(params, scenario.max_fine_ask) // 10**9)  # in gwei, rounded up
+    if needed > MAX_STAKE_GWEI:
         # The stake is inversely proportional to `audit_bps`.
-        min_audit_bps = min(10_000, -(-params.audit_bps * needed // _MAX_STAKE_GWEI))
+        min_audit_bps = min(10_000, -(-params.audit_bps * needed // MAX_STAKE_GWEI))
         raise Refused(
             f"market.audit_bps is {params.audit_bps}: fines for {params.credit0} fuel at {max_ask} gwei/Mfuel need a stake "
-            f"of {needed} gwei, at most {_MAX_STAKE_GWEI} are allowed",
+            f"of {needed} gwei, at most {MAX_STAKE_GWEI} are allowed",
             field="market.audit_bps",
             fix=f"set it to {min_audit_bps} or more, or lower market.credit0",
         )
