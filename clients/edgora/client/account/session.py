@@ -153,9 +153,9 @@ def _certified_servers(session: Session, now_ms: int) -> Flow[Sequence[rest.Serv
         listed = decode_reply(reply, rest.ServerList)
         if listed.proof is None:
             return _ListedServers(height=0, servers=listed.items, proven=False)
-        if listed.terms_proof is not None:
-            trust.add_terms(listed.items, trust.verify_states(listed.terms_proof))
-        certified = trust.verify_servers(listed.items, trust.verify_states(listed.proof), now_ms)
+        proofs = list(trust.verify_states(listed.proof))
+        certified = trust.verify_servers(listed.items, proofs, now_ms)
+        trust.add_terms(listed.items, proofs)
         return _ListedServers(listed.height, certified, proven=True)
 
     request = Http("GET", "/v1/servers?read=certified")
