@@ -52,6 +52,14 @@ class Lie(StrEnum):
     """As executor or auditor, report an output that the module did not compute (market.md 5)."""
     FALSE_SEAL = "false_seal"
     """As executor or auditor, report the correct digest but seal different bytes for the user (market.md 5)."""
+    FALSE_SLOW = "false_slow"
+    """As executor or auditor, claim that each run took its whole budget of processor time (market.md 5)."""
+    LOST_CHUNK = "lost_chunk"
+    """Say that the first chunk of every file is missing, to clients and to other servers."""
+    WRONG_CHUNK = "wrong_chunk"
+    """Serve the first chunk of every file with wrong bytes."""
+    FULL_MID_UPLOAD = "full_mid_upload"
+    """Take the first chunks of every upload, and then say that the disk is full."""
 
 
 class NodeFault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
