@@ -2,7 +2,7 @@
 
     GET  /faults   {"nodes": [{"index": 0, "state": "up", "lie": null, "since_ms": ...}, ...]}
     POST /faults   {"node": 0, "act": "kill|pause|cut|lie|heal",
-                    "lie": "equivocate|false_allocation|false_result|false_seal"}
+                    "lie": "equivocate|false_allocation|false_result|..."}
 
 The routes exist only if the scenario allows faults. POST has two defences against cross-site request forgery: it
 requires a custom header, which forces a CORS preflight, and it checks the Origin header.

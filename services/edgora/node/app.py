@@ -117,6 +117,10 @@ async def run_api(settings: NodeSettings) -> None:
             task_runner = partial(FalseSeals, active_lie)
         ports = Ports(consensus, store, chain, bus, runner, clock)
         node = ApiNode(genesis, keys, settings, ports, extra_duties, task_runner)
+        if settings.lie_file is not None:
+            from edgora.node.api.middleware.file_faults import FileFaults
+
+            node.app.add_middleware(FileFaults, active_lie)
         await node.start()
         cleanup.push_async_callback(node.stop)
         await _serve_http(node, settings, stop)

@@ -11,7 +11,7 @@ Rule 3: the node checks at every opportunity whether to lie, so a lie can be swi
     false_result      FalsifyingRunner wraps the runner: one byte of the output is wrong, in both runs and audits.
     false_seal        FalseSeals replaces the task runner: the digest is correct, but the sealed output is not.
     false_slow        FalsifyingRunner again: each run is said to have taken its whole budget of processor time.
-    lost_chunk, wrong_chunk, full_disk    `api.middleware.file_faults` wraps the REST application.
+    lost_chunk, wrong_chunk, full_mid_upload    `api.middleware.file_faults` wraps the REST application.
 
 A node's clock can also be skewed (`SkewedClock`). That is not a lie: a node with a bad clock can still be honest.
 """

@@ -16,6 +16,8 @@ if TYPE_CHECKING:
 
 __all__ = ["app_commands", "node_commands"]
 
+_LIES = "equivocate, false_allocation, false_result, false_seal, false_slow, lost_chunk, wrong_chunk, full_mid_upload"
+
 
 def _require_faults_allowed(scenario: "Scenario") -> None:
     if not scenario.faults.allowed:
@@ -34,9 +36,7 @@ def break_(
     act: Annotated[
         str | None, typer.Argument(help="kill, pause, cut (disconnect from the network), lie or heal.")
     ] = None,
-    lie: Annotated[
-        str | None, typer.Argument(help="With lie: equivocate, false_allocation, false_result or false_seal.")
-    ] = None,
+    lie: Annotated[str | None, typer.Argument(help=f"With lie: one of {_LIES}.")] = None,
     board: Annotated[str, typer.Option("--board", help="URL of the platform's web page.")] = "http://127.0.0.1:8080",
 ) -> CommandResult:
     """Break a node on purpose, or heal it.
@@ -115,9 +115,7 @@ def faults(
 
 @cli_command(needs_extra="node")
 def node_lie(
-    word: Annotated[
-        str | None, typer.Argument(help="equivocate, false_allocation, false_result, false_seal, or none.")
-    ] = None,
+    word: Annotated[str | None, typer.Argument(help=f"{_LIES}, or none.")] = None,
     home: Annotated[Path, typer.Option("--home", help="The node's own folder, with its keys and data.")] = Path(
         "/node"
     ),

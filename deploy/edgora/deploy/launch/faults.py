@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from edgora.adapters.links.memory_links import MemoryNetwork
 from edgora.adapters.links.transport import Identity
 from edgora.deploy.launch.web_server import App, Message, Receive, Send
+from edgora.node.api.middleware.file_faults import FileFaults
 from edgora.node.api_node import MoreDuties, TaskRunnerFactory
 from edgora.node.lies import EquivocatingLinks, FalseAllocations, FalseSeals, FalsifyingRunner
 from edgora.ports.clock import Clock
@@ -88,7 +89,7 @@ class EmbeddedFaults:
         return partial(FalseSeals, partial(self._current_lie, index))
 
     def gate(self, index: int, app: App) -> App:
-        self._gates[index] = Gate(app)
+        self._gates[index] = Gate(FileFaults(app, partial(self._current_lie, index)))
         return self._gates[index]
 
     def resume_all(self) -> None:

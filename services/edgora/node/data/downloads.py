@@ -16,7 +16,7 @@ from weakref import WeakValueDictionary
 from edgora.adapters.net.peer_http import PeerHttp
 from edgora.node.data.files import Files, KeptFile
 from edgora.ports.clock import Clock
-from edgora.wire.encoding.hashing import keccak
+from edgora.wire.encoding.hashing import keccak_large
 from edgora.wire.errors import Conflict, NoSpace, Refused, Unavailable, WireError
 from edgora.wire.tasks.files import CHUNK_BYTES, MAX_MANIFEST_BYTES, Manifest, chunk_path, manifest_path
 
@@ -147,7 +147,7 @@ class Downloads:
         except (Unavailable, Conflict) as error:
             raise Unavailable(f"server {server} gives no module: {error.detail}") from None
         wasm = buffer.getvalue()
-        if keccak(wasm) != digest:
+        if await asyncio.to_thread(keccak_large, wasm) != digest:
             raise Unavailable(f"server {server} sent a module that does not match {digest.hex()}")
         return wasm
 

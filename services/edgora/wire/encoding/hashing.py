@@ -5,6 +5,7 @@ it has no sibling. The root of an empty tree is H("").
 """
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import lru_cache
 from typing import cast
 
@@ -12,13 +13,24 @@ from tiny_keccak import keccak256
 
 from edgora.wire.units import Digest
 
-__all__ = ["EMPTY_ROOT", "keccak", "merkle_leaf", "merkle_path", "merkle_root", "merkle_verify"]
+__all__ = ["EMPTY_ROOT", "keccak", "keccak_large", "merkle_leaf", "merkle_path", "merkle_root", "merkle_verify"]
 
 
 keccak = cast(Callable[[bytes], Digest], keccak256)
 """Return the keccak-256 hash of the bytes."""
 
 EMPTY_ROOT = keccak(b"")
+_LARGE_BYTES = 2**20
+
+
+def keccak_large(data: bytes) -> Digest:
+    """As `keccak`, for a thread of a node. `keccak` holds the GIL, which stops the event loop for 5 ms a megabyte."""
+    if len(data) > _LARGE_BYTES:
+        with suppress(ImportError):  # it comes with the extra `node`
+            from Crypto.Hash.keccak import new
+
+            return Digest(new(data=data, digest_bits=256).digest())
+    return keccak(data)
 
 
 def merkle_leaf(data: bytes) -> Digest:

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from enum import Enum, IntEnum
 from typing import Final
 
-from edgora.wire.encoding.hashing import keccak
+from edgora.wire.encoding.hashing import keccak_large
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import CLASSIC, RUNTIMES
 from edgora.wire.tasks.wasi import WASI_FUNCTIONS, WASI_NAMESPACE
@@ -115,7 +115,7 @@ class ModuleInfo:
 
 def module_digest(wasm: bytes) -> ModuleDigest:
     """Return the keccak-256 of the binary, which identifies the module everywhere."""
-    return ModuleDigest(keccak(wasm))
+    return ModuleDigest(keccak_large(wasm))
 
 
 class Reader:

@@ -1,4 +1,4 @@
-"""Makes a node lose or falsify the chunks that it serves, or have a full disk. Only `node.lies` switches it on."""
+"""Makes a node lose or falsify chunks that it serves, or have a full disk. It is used only where faults are allowed."""
 
 import re
 from collections.abc import Callable
@@ -29,7 +29,7 @@ class FileFaults:
             return
         index = int(path[1])
         match self._active_lie(), scope["method"]:
-            case Lie.FULL_DISK, "PUT" if index >= _CHUNKS_THAT_FIT:
+            case Lie.FULL_MID_UPLOAD, "PUT" if index >= _CHUNKS_THAT_FIT:
                 while (await receive()).get("more_body"):
                     pass
                 await error_response(NoSpace("this server's disk is full", fix="use another node"))(

@@ -15,12 +15,13 @@ from edgora.node.api.routes.parameters import DEFAULT_TIMEOUT_MS, Hash, TimeoutM
 from edgora.node.data.bulk import Bulk
 from edgora.node.data.deliveries import Deliveries
 from edgora.node.data.uploads import Uploads
+from edgora.node.limits.threads import to_thread_if_large
 from edgora.node.view import resources
 from edgora.node.view.member import Member
 from edgora.ports.blobs import StorageArea
 from edgora.ports.runner import Runner
 from edgora.wire import rest
-from edgora.wire.encoding.hashing import keccak
+from edgora.wire.encoding.hashing import keccak_large
 from edgora.wire.errors import NotFound, Refused, TooLarge
 from edgora.wire.tasks.files import CHUNK_BYTES
 from edgora.wire.tasks.runtimes import CLASSIC, RUNTIMES, WASI
@@ -98,7 +99,7 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
         expected = resources.unhex(digest, "digest")
         owner = uploader_of(request.scope).owner_of(expected)
         _check_runtime(member, runtime, len(wasm))
-        if (actual := keccak(wasm)) != expected:
+        if (actual := await to_thread_if_large(len(wasm), keccak_large, wasm)) != expected:
             raise Refused(
                 f"the body hashes to 0x{actual.hex()}, the path names {digest}",
                 field="digest",

@@ -25,6 +25,22 @@ export const LIES = {
     name: "False seal", state: "seals results that it did not compute",
     effect: "Whatever it runs is computed and digested as it should be, but other octets are sealed to the user, who cannot open them. Whoever runs the task again seals the same octets as every honest server, and so finds the lie.",
   },
+  false_slow: {
+    name: "False slowness", state: "claims that its runs were slow",
+    effect: "Its results are right, but it says that each run of a program took all the processor time that was allowed, which would earn it more. Others run such a task again and time it, and their time counts.",
+  },
+  lost_chunk: {
+    name: "Lost chunk", state: "has lost a chunk of every file",
+    effect: "It answers that the first chunk of every file is missing. Servers and users fetch that chunk from another server that has it.",
+  },
+  wrong_chunk: {
+    name: "Wrong chunk", state: "serves a wrong chunk of every file",
+    effect: "It serves the first chunk of every file with a wrong byte. Servers and users see that from its hash, drop it, and fetch it from another server that has it.",
+  },
+  full_mid_upload: {
+    name: "Full disk", state: "has a full disk in mid-upload",
+    effect: "It takes the first two chunks of an upload and then says that its disk is full. The user pays nothing for that, and uploads to another server.",
+  },
 };
 
 const ACTION_TEXTS = {
