@@ -152,7 +152,8 @@ def learn_valid_certificate(replica: ReplicaState, certificate: Certificate) -> 
     chain, vote = replica.chain, certificate.vote
     is_new = False
     within_lead = chain.head.height < vote.height <= chain.head.height + _MAX_CERTIFICATE_LEAD
-    if chain.committed.get(vote.height) == vote.block_hash:
+    # After a start from a snapshot the head is not among the committed blocks. To offer that snapshot takes its proof.
+    if vote.block_hash in (chain.committed.get(vote.height), chain.head_hash):
         chain.certificates.setdefault(vote.height, certificate)
     elif within_lead and vote.block_hash not in chain.heard:
         chain.heard[vote.block_hash] = certificate

@@ -14,6 +14,7 @@ from edgora.wire.ledger.pbft import (
     GetBlocks,
     GetBody,
     GetChunk,
+    PrePrepare,
     PutBlocks,
     PutBody,
     PutCertificate,
@@ -194,6 +195,21 @@ def test_a_fresh_replica_takes_the_stable_state_in_chunks_and_the_blocks_after_i
     assert node.status().checkpoint == cluster.nodes[0].status().checkpoint
     cluster.restart(3)
     cluster.order_all(2, at=3)
+
+
+def test_replicas_that_restarted_at_their_checkpoint_still_offer_it():
+    cluster = Cluster(4, checkpoint_interval=8, block_txs=1, retained_octets=1)
+    cluster.crash(3)
+    cluster.lose = lambda _src, _dest, message: isinstance(message, PrePrepare) and message.header.height > 16
+    for number in range(20):
+        cluster.submit(1, cluster.tx(0, b"r0=%d" % number))
+    assert cluster.run(20_000, lambda: all(node.status().checkpoint == 16 for node in cluster.nodes.values()))
+    cluster.crash(0)  # no block follows unless replica 3 catches up
+    cluster.restart(1)
+    cluster.restart(2)
+    assert cluster.heights() == [16, 16]
+    node = cluster.start(3)
+    assert cluster.run(20_000, lambda: node.height == 16)
 
 
 def test_a_lying_snapshot_server_is_found_bucket_by_bucket_and_another_one_is_asked():
