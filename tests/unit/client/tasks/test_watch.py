@@ -19,7 +19,8 @@ from unit.client.scripted import SILENT, Played, play
 
 ID = "0x" + 64 * "0"
 OFFER: dict[str, Any] = dict.fromkeys(rest.OfferBody.__slots__, 0)
-OFFER |= {"ue": ID[:42]} | dict.fromkeys(("module_digest", "input_digest", "result_key", "key_commit"), ID)
+OFFER |= dict.fromkeys(("module_digest", "input_digest", "result_key", "key_commit"), ID)
+OFFER |= {"ue": ID[:42], "long": None}
 RESULT = rest.Result(code="OK", result_digest=ID, cipher_digest=ID, fuel_used=1, holders=[])
 OPEN = rest.Task(
     id=ID,
