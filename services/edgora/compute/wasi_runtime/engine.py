@@ -90,6 +90,7 @@ def validate(wasm: bytes) -> None:
 _OPERATIONS: Final = ("add", "sub", "mul", "div", "min", "max")
 _OPERANDS: Final = (
     0x0000_0000_0000_0000,
+    0x0000_0000_0000_0001,  # a subnormal number, which a library may have told the processor to take for zero
     0x7FF0_0000_0000_0000,  # infinity
     0x7FF8_0000_0000_0001,  # two quiet NaNs
     0xFFF8_0000_0000_0002,
