@@ -16,6 +16,7 @@ import os
 import re
 import sys
 from collections.abc import Callable, Iterable, Sequence
+from decimal import Decimal
 from typing import Any, NoReturn, ParamSpec
 
 import msgspec
@@ -35,6 +36,7 @@ __all__ = [
     "cli_command",
     "console",
     "fail",
+    "format_gwei",
     "missing_extra",
     "print_json",
     "print_table",
@@ -74,6 +76,12 @@ def print_json(document: object) -> None:
     """Print the command's JSON document to stdout."""
     text = msgspec.json.format(msgspec.json.encode(document)).decode()
     sys.stdout.write(_UNSAFE_IN_JSON.sub(lambda match: f"\\u{ord(match[0]):04x}", text) + "\n")
+
+
+def format_gwei(wei: str | int) -> str:
+    """Format wei as a number of gwei: whole from 100 on, and with three significant digits below."""
+    gwei = int(wei) / 1e9
+    return f"{gwei:,.0f}" if abs(gwei) >= 100 else f"{Decimal(f'{gwei:.3g}'):f}"
 
 
 def announce_server(message: str, document: object, *, as_json: bool) -> None:

@@ -418,6 +418,7 @@ NAMES: dict[str, dict[str, str]] = {
         "Waves.share": "latest_share",
         "Works": "TaskCache",
     },
+    "edgora.deploy.benchmarks.load": {"SLOTS_PER_SERVER": "edgora.node.host.supply:SLOTS"},
     "edgora.ue.workload": {"Work": "DrawnTask", "draw_work": "draw_task"},
     "edgora.wire.ledger.blocks": {"LEDGER_CODES": "edgora.wire.codes:LEDGER_CODES", "faulty": "max_faulty"},
     "edgora.wire.ledger.pbft": {"Lane": "TrafficClass", "lane_of": "traffic_class"},

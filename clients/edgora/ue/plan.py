@@ -92,6 +92,8 @@ class Fleet(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tru
 
     ues: PositiveInt = 8
     tasks: PositiveInt = 24
+    long_tasks: Annotated[int, msgspec.Meta(ge=0)] = 0
+    """Number of the fleet's first hash puzzles that take seconds of a core. No paced server takes them."""
     rate_per_s: PositiveFloat = 2.0
     """Mean arrivals per second of the whole fleet (Poisson)."""
     arrivals: Annotated[str, msgspec.Meta(max_length=4096)] = ""
@@ -166,6 +168,7 @@ class Arrival(NamedTuple):
     margin: int
     """What the UE bids above the highest ask, in the unit of `Fleet.margin`."""
     fate: Fate
+    is_long: bool = False
 
 
 def draw_arrivals(fleet: Fleet, refunds: Refunds, seed: int) -> list[Arrival]:
@@ -200,6 +203,9 @@ def draw_arrivals(fleet: Fleet, refunds: Refunds, seed: int) -> list[Arrival]:
         margin = rng.randint(*fleet.margin)
         input_seed = seed * 1_000_003 + number  # the large prime keeps the inputs of different runs apart
         arrivals.append(Arrival(int(1000 * at_s), number % fleet.ues, kernel, input_seed, margin, fate))
+    puzzles = [i for i, arrival in enumerate(arrivals) if (arrival.kernel, arrival.fate) == ("hashpuzzle", "settle")]
+    for number in puzzles[: fleet.long_tasks]:
+        arrivals[number] = arrivals[number]._replace(is_long=True)
     return arrivals
 
 

@@ -104,7 +104,8 @@ class TaskCache:
         """Return the task of the arrival with this number."""
         if number not in self._drawn:
             arrival = self._arrivals[number]
-            self._drawn[number] = asyncio.ensure_future(asyncio.to_thread(draw_task, arrival.kernel, arrival.seed))
+            drawing = asyncio.to_thread(draw_task, arrival.kernel, arrival.seed, is_long=arrival.is_long)
+            self._drawn[number] = asyncio.ensure_future(drawing)
         return await asyncio.shield(self._drawn[number])
 
     def forget(self, number: int) -> None:

@@ -5,12 +5,14 @@ from typing import NamedTuple
 
 from edgora.client import Order
 from edgora.client.kernels import demo_input, order_for_input
-from edgora.kernels.bundled import verify_output
+from edgora.kernels.bundled import to_kernel_input, verify_output
 
 __all__ = ["DrawnTask", "air_bits", "draw_task"]
 
 _OVERHEAD_OCTETS = 2_048
 """The bytes of overhead on a sealed (encrypted) input or result: keys, offer and header."""
+_LONG_PUZZLE = (b"edgora demo 3", {"bits": 20, "max_tries": 600_000})
+"""A header and options. It takes 571,549 tries, some seconds of a core. A drawn header could take ten times as many."""
 
 
 class DrawnTask(NamedTuple):
@@ -25,9 +27,9 @@ def air_bits(octets: int) -> float:
     return 8.0 * (_OVERHEAD_OCTETS + 4.0 * octets / 3.0)
 
 
-def draw_task(kernel: str, seed: int) -> DrawnTask:
-    """Draw a task for this kernel. The same seed gives the same task."""
-    plaintext = demo_input(kernel, seed)
+def draw_task(kernel: str, seed: int, *, is_long: bool = False) -> DrawnTask:
+    """Draw a task for this kernel. The same seed gives the same task. The only long task is a hash puzzle."""
+    plaintext = to_kernel_input(kernel, *_LONG_PUZZLE) if is_long else demo_input(kernel, seed)
 
     def check(output: bytes) -> bool:
         return verify_output(kernel, plaintext, output)

@@ -167,7 +167,10 @@ async def run_scenario(scenario: Scenario, keep: Path | None, progress: Console)
 
 def load_demo_scenario(path: Path | None, settings: Sequence[str]) -> Scenario:
     """Load the scenario for `edgora demo` from a file or by name; None gives the built-in city. Raises Refused."""
-    return load(path, settings if path is not None else [*DEMO_SETTINGS, *_MINING_SETTINGS, *settings])
+    if path is not None:
+        return load(path, settings)
+    long_tasks = int(not load(None, settings).is_paced)
+    return load(None, [*DEMO_SETTINGS, *_MINING_SETTINGS, f"fleet.long_tasks={long_tasks}", *settings])
 
 
 def run_demo(scenario: Path | None, settings: Sequence[str], keep: Path | None, progress: Console) -> Report:

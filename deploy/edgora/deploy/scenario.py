@@ -211,6 +211,10 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
         paced = _CITY_SERVERS[index % len(_CITY_SERVERS)]
         return paced if self.is_paced else paced.unpaced()
 
+    def unpaced(self) -> "Scenario":
+        """Return the scenario in which every server sells its processor."""
+        return msgspec.structs.replace(self, paced=False, servers=tuple(server.unpaced() for server in self.servers))
+
     @property
     def is_paced(self) -> bool:
         """Whether no server sells its processor."""

@@ -172,9 +172,9 @@ def _bench_load(clients: int, seconds: float, options: "LoadOptions") -> Command
     nodes_cpu_ms = sum(ms for part, ms in result.cpu_ms.items() if part != "client")
     rows = [  # what, measured, goal
         ("delivered a second", f"{result.delivered_per_s:.2f}", ""),
-        ("settled a second", f"{result.settled_per_s:.2f}", "100 with 64 clients"),
+        ("settled a second", f"{result.settled_per_s:.2f}", "60 with 64 clients"),
         ("failed", f"{result.failed} of {result.delivered + result.failed}", "0"),
-        ("picture to opened result, median", f"{result.p50_ms:,.0f} ms", "150 ms with 1 client"),
+        ("picture to opened result, median", f"{result.p50_ms:,.0f} ms", "75 ms with 1 client"),
         ("the same, 99th percentile", f"{result.p99_ms:,.0f} ms", "300 ms with 1 client"),
         ("processor time a task, all nodes", f"{nodes_cpu_ms:,.1f} ms", "15 ms"),
         ("the same in checks of a signature", f"{result.checks:,.0f}", ""),

@@ -55,14 +55,15 @@ def ledger_status(node: NodeUrls = None, timeout: Timeout = TIMEOUT_S) -> Comman
 def ledger_why(node: NodeUrls = None, timeout: Timeout = TIMEOUT_S) -> CommandResult:
     """Explain why the ledger orders no blocks.
 
-    Names the missing validators, suggests a fix, and reports problems with the chain. Exits with 1 if no block can be
-    ordered.
+    Names the missing validators, suggests a fix, and reports problems with the chain and with engines. Exits with 1
+    if no block can be ordered.
     """
     diagnosis = query_nodes(node, timeout, _fetch_diagnosis)
     lines = [
         diagnosis.sentence,
         *(f"  {cause}" for cause in diagnosis.causes),
         *(f"chain: {line}" for line in diagnosis.chain),
+        *diagnosis.engines,
     ]
     if diagnosis.fix is not None:
         lines.append(f"fix: {diagnosis.fix}")

@@ -47,6 +47,8 @@ class Diagnosis(msgspec.Struct, frozen=True, kw_only=True):
     validators: Sequence[ValidatorRow]
     chain: Sequence[str] = ()
     """Problems with the Ethereum chain: nodes no longer trust it, or deposits were lost in a rollback."""
+    engines: Sequence[str] = ()
+    """One line for each node that cannot take the tasks of a runtime, because another engine counts, or none."""
 
 
 def validator_rows(nodes: Iterable[StatusProbe]) -> list[ValidatorRow]:
@@ -126,6 +128,7 @@ def diagnose(nodes: Sequence[StatusProbe]) -> Diagnosis:
         quorum=quorum,
         validators=rows,
         chain=sorted({sanitise(problem) for problem in chain_problems if problem}),
+        engines=[f"node {s.server}: {sanitise(s.engine_trouble)}" for s in statuses if s.engine_trouble],
     )
 
 

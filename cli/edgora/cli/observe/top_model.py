@@ -16,6 +16,8 @@ from edgora.cli.output import sanitise
 from edgora.kernels import load, names
 from edgora.wire import rest
 from edgora.wire.encoding.hashing import keccak
+from edgora.wire.market.terms import WHOLE_CORE
+from edgora.wire.units import FINE_PER_WHOLE
 
 __all__ = [
     "ENDED",
@@ -120,8 +122,8 @@ def format_duration(ms: int) -> str:
 
 
 def format_tokens(wei: str | int) -> str:
-    """Format wei in the chain's token, rounded to six decimals. JSON output keeps the exact amount."""
-    return f"{int(wei) / 1e18:.6f}"
+    """Format wei in the chain's token, with six decimals, or twelve if it is tiny. JSON output keeps the exact amount."""
+    return f"{int(wei) / 1e18:.{12 if 0 < int(wei) < 10**13 else 6}f}"
 
 
 @cache
@@ -148,7 +150,11 @@ class TaskRow(msgspec.Struct, frozen=True, kw_only=True):
     executor: int | None
     fuel_limit: int
     price: int
-    """The price in gwei per Mfuel."""
+    """The price in gwei per Mfuel, rounded up."""
+    fine_price: int
+    """The exact price, in wei per fuel."""
+    runtime: str
+    """Empty for the classic runtime."""
     maximum_wei: str
     amount_wei: str
     why: str
@@ -167,6 +173,8 @@ def task_rows(tasks: Iterable[rest.Task], now_ms: int) -> list[TaskRow]:
             executor=task.executor,
             fuel_limit=task.offer.fuel_limit,
             price=task.offer.price,
+            fine_price=task.offer.long.fine_price if task.offer.long else FINE_PER_WHOLE * task.offer.price,
+            runtime=sanitise(task.offer.long.runtime) if task.offer.long else "",
             maximum_wei=task.maximum,
             amount_wei=task.amount,
             why=sanitise(task.why),
@@ -286,9 +294,16 @@ class ServerRow(msgspec.Struct, frozen=True, kw_only=True):
     room: int | None
     """The most fuel that the server can hold at once, including `used`. None if it has advertised no capacity."""
     ask: int | None
-    """The asking price in gwei per Mfuel."""
+    """The asking price in gwei per Mfuel, rounded up."""
+    fine_ask: int | None
+    """The exact ask, in wei per fuel."""
     speed: int | None
-    """Fuel per second for each slot."""
+    """Fuel per second: of a core, or of each slot if the server is paced."""
+    cores: float | None
+    """The cores that it sells. None if it is paced."""
+    memory_mib: int | None
+    runtimes: Mapping[str, str]
+    """Its engine for each runtime. Empty before version 3 of the rules."""
     earned_wei: str
     score: float | None
     """The reputation: desired time over actual time. None before the first task."""
@@ -302,6 +317,7 @@ def server_rows(servers: Iterable[rest.Server]) -> list[ServerRow]:
     rows = []
     for server in servers:
         advert = server.advert
+        terms = advert.terms if advert else None
         reputation = server.reputation
         rows.append(
             ServerRow(
@@ -312,7 +328,11 @@ def server_rows(servers: Iterable[rest.Server]) -> list[ServerRow]:
                 used=server.used,
                 room=min(advert.capacity, server.credit) if advert else None,
                 ask=advert.ask if advert else None,
+                fine_ask=terms.fine_ask if terms else FINE_PER_WHOLE * advert.ask if advert else None,
                 speed=advert.speed if advert else None,
+                cores=terms.cores / WHOLE_CORE if terms and terms.cores else None,
+                memory_mib=terms.memory_mib if terms else None,
+                runtimes={sanitise(name): sanitise(engine) for name, engine in terms.runtimes.items()} if terms else {},
                 earned_wei=server.earned,
                 score=reputation.score,
                 done=reputation.done,

@@ -19,6 +19,7 @@ from edgora.cli.observe.top_model import (
     Panel,
     Picture,
     RoundRow,
+    ServerRow,
     format_duration,
     format_tokens,
     round_rows,
@@ -27,7 +28,9 @@ from edgora.cli.observe.top_model import (
     task_rows,
     voter_rows,
 )
-from edgora.cli.output import sanitise
+from edgora.cli.output import format_gwei, sanitise
+from edgora.wire import rest
+from edgora.wire.units import shown_price
 
 __all__ = ["PANEL_BY_KEY", "Screen"]
 
@@ -193,7 +196,7 @@ def _tasks_panel(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
             row.kernel,
             f"{row.source}>{'?' if row.executor is None else row.executor}",
             f"{row.fuel_limit:,}",
-            str(row.price),
+            str(shown_price(row.fine_price)),
             row.why,
         )
         for row in [*under_way, *ended[:_SHOWN_ENDED_TASKS]]
@@ -233,7 +236,7 @@ def _rounds_panel(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
                 f"{row.placed}/{row.tasks}",
                 row.winner or "open",
                 "-" if row.winner is None else proposer,
-                "-" if row.value_wei is None else f"{int(row.value_wei) // 10**9:,} gwei",
+                "-" if row.value_wei is None else f"{format_gwei(row.value_wei)} gwei",
                 _gain_over_greedy(row),
                 _format_bound(row),
                 ("; " if narrow else "\n").join((row.verdict, *row.refused, *row.skipped)),
@@ -279,6 +282,20 @@ def _format_load(used: int, room: int | None) -> str:
     return f"{100 * used // room} %" if room else "full"
 
 
+def _describe_supply(row: ServerRow, runtimes: Sequence[rest.Runtime]) -> str:
+    """Say what a server sells, and for which runtimes its engine is not the one that counts."""
+    if row.speed is None:
+        return "-"
+    parts = [f"{row.speed:,} fuel/s per slot"]
+    if row.cores is not None:
+        parts = [f"{row.cores:g} cores at {row.speed / 1e9:.1f} Gfuel/s, {row.memory_mib:,} MiB"]
+    for runtime in runtimes:
+        own = row.runtimes.get(runtime.name)
+        if row.runtimes and (own is None or own != runtime.engine):
+            parts.append(f"no {sanitise(runtime.name) or 'classic'} tasks: it has {own or 'no such engine'}")
+    return "; ".join(parts)
+
+
 def _servers_panel(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
     rows = server_rows(picture.servers.items)
     yield _title(Panel.SERVERS, f"{sum(row.live for row in rows)} of {len(rows)} take work")
@@ -288,17 +305,17 @@ def _servers_panel(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
             "yes" if row.live else "no",
             str(row.tasks) if row.slots is None else f"{row.tasks}/{row.slots}",
             _format_load(row.used, row.room),
-            str(row.ask or "-"),
+            str(shown_price(row.fine_ask)) if row.fine_ask else "-",
             format_tokens(row.earned_wei),
             "-" if row.score is None else f"{row.score:.2f}",
             *map(str, (row.done, row.late, row.failed, row.disputed)),
-            "-" if row.speed is None else f"{row.speed:,} fuel/s per slot",
+            _describe_supply(row, picture.info.runtimes),
         )
         for row in rows
     ]
     numeric_columns = "tasks load ask earned score done late failed disputed"
     yield _render_rows(
-        " | ".join(["server", "live", *numeric_columns.split(), "speed"]), cells, narrow, right_aligned=numeric_columns
+        " | ".join(["server", "live", *numeric_columns.split(), "sells"]), cells, narrow, right_aligned=numeric_columns
     )
 
 

@@ -8,6 +8,7 @@ import typer
 
 from edgora.cli.options import LOCAL_NODES
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
+from edgora.wire.errors import Refused
 
 if TYPE_CHECKING:
     from edgora.deploy.operate.membership import ValidatorStatus
@@ -15,7 +16,7 @@ if TYPE_CHECKING:
 __all__ = ["app_commands"]
 
 consortium_app = typer.Typer(
-    help="Manage the consortium's validators, rule upgrades and rewards.", no_args_is_help=True
+    help="Manage the consortium's validators, rule upgrades, credit and rewards.", no_args_is_help=True
 )
 
 
@@ -44,6 +45,44 @@ def consortium_upgrade(
         lines.append(f"version {status.newest} needs approval by {status.quorum} validators. {status.changes}")
     rows = [(n.server, n.release or "no answer", n.knows or "-", n.approved or "-") for n in status.nodes]
     return CommandResult(status, *lines, build_table("nodes", "server | release | knows version | has approved", rows))
+
+
+@consortium_app.command("raise")
+@cli_command(needs_extra="node")
+def consortium_raise(
+    home: Annotated[
+        Path | None, typer.Option("--home", help="Your node's folder. If given, vote on behalf of this node.")
+    ] = None,
+    credit: Annotated[
+        int | None,
+        typer.Option(
+            "--credit",
+            min=1,
+            max=2**48 - 1,
+            help="With --home: fuel to vote for. Default: as much as the stakes cover, up to a new consortium's.",
+        ),
+    ] = None,
+    node: Annotated[str, typer.Option("--node", help="Without --home: URL of a node to ask.")] = LOCAL_NODES[0],
+) -> CommandResult:
+    """Show or raise the credit of servers, which bounds the largest task.
+
+    Credit is the fuel that a server may hold at once. It becomes the most that a quorum has voted for, as far as the
+    stakes cover the fines at the validators' asks. It is never lowered.
+    """
+    from edgora.deploy.operate.credit import fetch_credit, vote_for_credit
+
+    if home is None and credit is not None:
+        raise Refused("--credit is a vote, which a node must sign", field="home", fix="add --home FOLDER")
+    status = fetch_credit(node) if home is None else vote_for_credit(home, credit)
+    lines = [f"a server may hold {status.credit:,} fuel at once; at today's asks the stakes cover {status.covered:,}"]
+    if status.voted is not None and status.voted > status.credit:
+        lines.append(f"voted for {status.voted:,}; it holds once {status.quorum} validators have voted for as much")
+    if status.paced:
+        lines.append(
+            f"paced: server {', '.join(map(str, status.paced))}. After `edgora node unpace` a server sells its "
+            "processor at a thousandth of the ask, and lower asks let the stakes cover more"
+        )
+    return CommandResult(status, *lines)
 
 
 @consortium_app.command("members")

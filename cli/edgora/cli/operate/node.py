@@ -121,6 +121,28 @@ def _find_server_number(home: Path, folder: Path, rpc: str) -> int:
         return int(tomllib.loads(consensus_config.read_text())["index"])
 
 
+@node_app.command("unpace")
+@cli_command(needs_extra="node")
+def node_unpace(folder: RunFolder = Path("run")) -> CommandResult:
+    """Let the nodes that start from this folder sell their processor.
+
+    Removes the stated speeds, capacities and slots from the folder's scenario, and divides those servers' asks and
+    forwarding fees by 1,000. It counts from each node's next start. Upgrade to version 3 of the rules first: until
+    then a server stays paced, at the lower ask.
+    """
+    from edgora.deploy.setup.run_folder import read_genesis, read_scenario, write_scenario
+
+    read_genesis(folder)  # refuses a folder that is none of a consortium
+    stored = read_scenario(folder)
+    scenario = stored.unpaced()
+    if scenario != stored:
+        write_scenario(folder, scenario)
+    asks = [scenario.server(i).ask for i in range(scenario.consortium.nodes)]
+    when = "already" if scenario == stored else "from their next start"
+    summary = f"the servers of {folder} sell their processor {when}, at {', '.join(map(str, asks))} gwei/Mfuel"
+    return CommandResult({"folder": str(folder), "changed": scenario != stored, "asks": asks}, summary)
+
+
 @node_app.command("export")
 @cli_command(needs_extra="node")
 def node_export(

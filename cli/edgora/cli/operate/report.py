@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 
 from rich.table import Table
 
-from edgora.cli.output import build_table
+from edgora.cli.output import build_table, format_gwei
 from edgora.deploy.reports.run import Report
 
 __all__ = ["format_report"]
@@ -34,6 +34,12 @@ def format_report(report: Report) -> Iterator[str | Table]:
         for what, (ledger, chain) in report.money.checks.items()
     ]
     yield build_table("money, wei", "what | by the ledger | on the chain | ", rows)
+    if computed := [record for record in report.records if record.verified]:
+        largest = max(computed, key=lambda record: record.fuel_used)
+        yield (
+            f"the largest task, {largest.kernel}, used {largest.fuel_used:,} fuel on server {largest.executor}, came back "
+            f"after {largest.seen_ms['delivered'] / 1000:.1f} s and cost {format_gwei(largest.amount)} gwei"
+        )
     vs_optimum = "no round"
     if report.optimum:
         vs_optimum = f"{100 * report.utility / report.optimum:.2f} % of the proven optimum"
@@ -49,7 +55,7 @@ def format_report(report: Report) -> Iterator[str | Table]:
 def _round_tables(report: Report) -> Iterator[Table]:
     rows: list[tuple[object, ...]] = []
     for r in report.rounds:
-        value, greedy, optimum = (f"{wei / 1e9:.0f}" for wei in (r.value, r.greedy, r.optimum))
+        value, greedy, optimum = map(format_gwei, (r.value, r.greedy, r.optimum))
         optimum_or_bound = optimum if r.proven else f"{optimum} (bound)"
         vs_optimum = f"{100 * r.value / r.optimum:.2f} %" if r.optimum else "-"
         proposals = f"{r.proposals}, {r.refused}, {r.late}"

@@ -28,9 +28,9 @@ from edgora.adapters.system_clock import SystemClock
 from edgora.crypto.sign import SigningKey, recover
 from edgora.deploy.benchmarks.growth_live import LoadMetrics, uniform_scenario
 from edgora.deploy.benchmarks.history import LedgerWriter
-from edgora.deploy.benchmarks.load import SLOTS_PER_SERVER
 from edgora.deploy.setup.run_folder import Endpoint, generate_setup
 from edgora.ledger.effects import Effects, Input, Recv
+from edgora.node.host.supply import SLOTS
 from edgora.simulation.performance.processors import CpuCosts
 from edgora.simulation.performance.simulator import PerformanceSettings, PerformanceSimulation
 from edgora.wire.consortium.genesis import LinkEndpoint
@@ -69,9 +69,7 @@ They are: answering a phone (a UE), running the task, the phone's own work, and 
 def simulation_settings(servers: int, phones: int, cpu_costs: CpuCosts) -> PerformanceSettings:
     """Return the simulation settings that match the consortium of `growth_live`."""
     market = uniform_scenario(servers).market_params()
-    return PerformanceSettings(
-        servers=servers, phones=phones, cpu_costs=cpu_costs, slots=SLOTS_PER_SERVER, market=market
-    )
+    return PerformanceSettings(servers=servers, phones=phones, cpu_costs=cpu_costs, slots=SLOTS, market=market)
 
 
 class MeasuredCosts(NamedTuple):

@@ -26,7 +26,7 @@ from edgora.adapters.links.memory_links import MemoryNetwork
 from edgora.adapters.links.transport import Identity, LinkLimits, Links
 from edgora.client import AsyncClient
 from edgora.client.kernels import order_for_kernel
-from edgora.deploy.benchmarks.load import SLOTS_PER_SERVER, sample_picture, spread_clients
+from edgora.deploy.benchmarks.load import sample_picture, spread_clients
 from edgora.deploy.benchmarks.transactions import new_wallets
 from edgora.deploy.launch.embedded import Cluster
 from edgora.deploy.reports.run import percentile
@@ -100,10 +100,8 @@ def uniform_scenario(servers: int) -> Scenario:
     """Return a scenario with `servers` identical servers."""
     # How long after the deadline a result may be filed. The market requires 10 s times (f + 1); f validators may fail.
     file_ms = max(20_000, 10_000 * (max_faulty(servers) + 1))
-    scenario = load(
-        None, ["name=bench", "market.batch_ms=3000", f"market.file_ms={file_ms}", f"consortium.nodes={servers}"]
-    )
-    server = replace(scenario.server(0), slots=SLOTS_PER_SERVER, policy="greedy")
+    scenario = load(None, ["name=bench", f"market.file_ms={file_ms}", f"consortium.nodes={servers}"])
+    server = replace(scenario.server(0), policy="greedy")
     return replace(scenario, servers=(server,) * servers)
 
 

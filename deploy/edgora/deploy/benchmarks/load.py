@@ -16,7 +16,6 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from typing import NamedTuple
 
 import msgspec
-from msgspec.structs import replace
 from PIL import Image
 from rich.console import Console
 
@@ -35,7 +34,6 @@ from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.market.events import BatchFrozen, TaskSettled
 
 __all__ = [
-    "SLOTS_PER_SERVER",
     "LoadOptions",
     "LoadResult",
     "OverloadResult",
@@ -47,8 +45,6 @@ __all__ = [
 
 _PICTURE_SIDE = 48
 """The width and height of the picture, in pixels."""
-SLOTS_PER_SERVER = 16
-"""The number of tasks that a server runs concurrently. It is high enough that these tasks never wait for a slot."""
 _DEPOSIT_WEI = 10**15
 _PATIENCE_MS = 60_000
 """The client timeout in the overload run."""
@@ -186,10 +182,8 @@ async def _measure(clients: int, seconds: float, progress: Console, options: Loa
 async def _platform(
     clients: int, order: Order, progress: Console, options: LoadOptions
 ) -> AsyncIterator[tuple[NodeProcesses, Sequence[AsyncClient]]]:
-    """Start a new platform and funded clients, and warm them up with as many tasks as there are clients."""
-    scenario = load(None, ["name=bench", "market.batch_ms=3000"])
-    servers = (replace(scenario.server(i), slots=SLOTS_PER_SERVER) for i in range(scenario.consortium.nodes))
-    scenario = replace(scenario, servers=tuple(servers))
+    """Start the platform of `edgora up` and funded clients, and warm them up with as many tasks as there are clients."""
+    scenario = load(None, ["name=bench"])
     async with node_processes(scenario, progress, allocators=options.allocators) as nodes, AsyncExitStack() as stack:
         ues = spread_clients(list(nodes.urls.values()), new_wallets(clients))
         for ue in ues:

@@ -26,7 +26,7 @@ from edgora.compute.limits import Limits
 from edgora.compute.sandbox import Sandbox
 from edgora.deploy.benchmarks.machine import Machine
 from edgora.deploy.benchmarks.nodes import node_processes
-from edgora.deploy.demo import DEMO_SETTINGS, wait_live
+from edgora.deploy.demo import wait_live
 from edgora.deploy.launch.embedded import Cluster
 from edgora.deploy.reports.run import Latency, latencies, percentile, read_events
 from edgora.deploy.scenario import Scenario, load
@@ -94,7 +94,6 @@ def bench_spine(tasks: int, modes: Sequence[str], progress: Console) -> SpineRes
     scenario = load(
         None,
         [
-            *DEMO_SETTINGS,
             "name=bench",
             f"fleet.tasks={tasks}",
             f"fleet.rate_per_s={_RATE_PER_S}",

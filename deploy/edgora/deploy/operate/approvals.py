@@ -1,4 +1,4 @@
-"""Submits a validator's approval of new rules or new validators, and the voucher that funds the reward pool.
+"""Submits a validator's approval of new rules, validators or credit, and the voucher that funds the reward pool.
 
 An approval is signed with the key in the node's folder (`home`), so only its operator can approve. The pool pays
 the rewards for publishing batches. Its voucher is signed by the deployer, the account that deployed the contract.
@@ -21,6 +21,7 @@ from edgora.wire.encoding.codec import encode, to_u96
 from edgora.wire.errors import RuleRefused, Unavailable
 from edgora.wire.ledger.blocks import Kind, SignedTx, Tx, Upgrade
 from edgora.wire.ledger.members import NextMembers
+from edgora.wire.market.terms import RaiseCredit
 from edgora.wire.market.transactions import VoucherPart
 from edgora.wire.problems import error_from_response
 
@@ -44,11 +45,11 @@ def request_json(http: httpx2.Client, url: str, response_type: type[R], tx: byte
     return msgspec.json.decode(response.content, type=response_type)
 
 
-def submit_approval(home: Path, change: Upgrade | NextMembers) -> None:
+def submit_approval(home: Path, change: Upgrade | NextMembers | RaiseCredit) -> None:
     """Sign the approval and submit it through the node of `home`. Raises RuleRefused if the ledger rejects it."""
     url = read_endpoint(home).network_url
     key = read_signing_key(home / "signer.key", "home")
-    _submit(url, key, Kind.RECONFIG, change)
+    _submit(url, key, Kind.RAISE if isinstance(change, RaiseCredit) else Kind.RECONFIG, change)
 
 
 def fund_reward_pool(homes: Path, url: str, cap_wei: int) -> None:

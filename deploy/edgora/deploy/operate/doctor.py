@@ -6,6 +6,7 @@ import statistics
 import tempfile
 import time
 from collections.abc import Mapping, Sequence
+from dataclasses import asdict
 from pathlib import Path
 
 import httpx2
@@ -17,7 +18,8 @@ from edgora.adapters.disk.durable import describe_durability, sync
 from edgora.adapters.net.dial import connect
 from edgora.adapters.net.loopback import describe_listener, is_port_free
 from edgora.compute.engine import ENGINE
-from edgora.compute.meter import calibrated_speed
+from edgora.compute.meter import calibrated_speed, ordinary_speed
+from edgora.node.host.machine import this_machine
 from edgora.wire import rest
 from edgora.wire.consortium.genesis import LinkEndpoint
 from edgora.wire.errors import EdgoraError
@@ -76,10 +78,13 @@ def _check_disk(folder: Path) -> Finding:
 
 
 def _check_speed(slots: int, advertised: int) -> Finding:
-    """Measure the fuel per second that each of `slots` parallel tasks gets, and compare it with `advertised`."""
-    speed = calibrated_speed(slots)
-    sentence = f"{speed:,} fuel/s in each of {slots} slots, all busy, whatever a module does: advertise at most that"
-    numbers = {"fuel_per_s": speed, "slots": slots}
+    """Measure a core, and what each of `slots` paced tasks gets at worst. Compare that with the `advertised` speed."""
+    speed, core_speed, machine = calibrated_speed(slots), ordinary_speed(), this_machine()
+    sentence = (
+        f"{machine.millicores / 1000:g} cores of {core_speed:,} fuel/s on ordinary code, and "
+        f"{machine.memory_bytes / 2**30:.1f} GiB; paced, {speed:,} fuel/s in each of {slots} slots, whatever a module does"
+    )
+    numbers = {"fuel_per_s": speed, "slots": slots, "core_fuel_per_s": core_speed, **asdict(machine)}
     if advertised <= speed:
         return Finding("speed", "ok", sentence, numbers=numbers)
     sentence += f"; the scenario here says {advertised:,}, but nodes sell no more than they measure"
@@ -90,9 +95,18 @@ def _check_speed(slots: int, advertised: int) -> Finding:
 def _check_engine(genesis_engine: str | None) -> Finding:
     if genesis_engine in {None, ENGINE}:
         return Finding("engine", "ok", f"WASM engine {ENGINE}")
-    sentence = f"this machine runs {ENGINE}, the consortium agreed on {genesis_engine}"
-    fix = "install the wasmtime version of the genesis document: fuel may differ otherwise"
-    return Finding("engine", "bad", sentence, fix)
+    sentence = f"this machine runs {ENGINE}, the consortium began with {genesis_engine}"
+    fix = "unless its validators have moved to this one, install that version of wasmtime; --node asks them"
+    return Finding("engine", "warn", sentence, fix)
+
+
+def _check_engines(url: str, info: rest.Info, status: rest.Status) -> Finding:
+    """Compare a running node's engines with those that count."""
+    trouble, _, remedy = status.engine_trouble.partition("; ")
+    if trouble:
+        return Finding(f"engines of {url}", "bad", trouble, remedy or None)
+    counting = ", ".join(f"{runtime.name or 'classic'}: {runtime.engine}" for runtime in info.runtimes)
+    return Finding(f"engines of {url}", "ok", counting or "that of the genesis document")
 
 
 def _check_anvil() -> Finding:
@@ -148,6 +162,7 @@ async def _check_node(http: httpx2.AsyncClient, url: str) -> list[Finding]:
         Finding(f"chain of {url}", "bad" if trouble else "ok", trouble or status.duties["chain_facts"], remedy or None),
         Finding(f"clock {url}", verdict, f"its clock is {skew_ms:+.0f} ms from ours", fix, {"skew_ms": round(skew_ms)}),
         Finding(f"consensus {url}", "ok" if healthy else "warn", status.sentence),
+        _check_engines(url, info, status),
     ]
 
 
@@ -168,7 +183,7 @@ async def examine(
     this machine would advertise. `links` are the validators' link addresses, as host:port.
     """
     findings = [_check_port(port) for port in ports]
-    findings += [await asyncio.to_thread(_check_disk, folder), _check_engine(genesis_engine)]
+    findings += [await asyncio.to_thread(_check_disk, folder), _check_engine(None if nodes else genesis_engine)]
     if chain_rpc is not None:
         findings.append(await _check_chain(chain_rpc))
     elif not links:  # no consortium is given, so this machine would start its own chain

@@ -282,8 +282,11 @@ def read_scenario(folder: Path) -> Scenario:
 
 def write_scenario(folder: Path, scenario: Scenario) -> None:
     """Write the scenario that the nodes of `folder` follow from their next start."""
-    _write_public(folder / "scenario.new", msgspec.json.format(msgspec.json.encode(scenario)))
-    (folder / "scenario.new").replace(folder / "scenario.json")
+    try:
+        _write_public(folder / "scenario.new", msgspec.json.format(msgspec.json.encode(scenario)))
+        (folder / "scenario.new").replace(folder / "scenario.json")
+    except OSError as error:
+        raise Refused(f"{folder} cannot be written to: {error.strerror}", field="folder") from None
 
 
 def read_node_keys(home: Path) -> NodeKeys:

@@ -15,7 +15,7 @@ from edgora.wire.market.transactions import MAX_OUTPUT, Advert
 from edgora.wire.tasks.runtimes import WASI, host_bytes
 from edgora.wire.units import fine_price, whole_price
 
-__all__ = ["PACED_SLOTS", "PACED_SPEED", "Supply", "short_advert"]
+__all__ = ["PACED_SLOTS", "PACED_SPEED", "SLOTS", "Supply", "short_advert"]
 
 PACED_SPEED = 2_000_000
 PACED_SLOTS = 2
@@ -25,7 +25,7 @@ _PACED_FORWARD = 1_000
 # A server that sells its processor has a thousand times the fuel to sell, at a thousandth of the price.
 _FINE_ASK = _PACED_FINE_ASK // 1000
 _FORWARD = _PACED_FORWARD // 1000
-_SLOTS = 16
+SLOTS = 16
 """A short task spends most of its time in a slot waiting for the ledger, so slots far outnumber cores."""
 _MIB = 2**20
 _PAGE_BYTES = 65_536
@@ -57,7 +57,7 @@ class Supply:
         advert = self._advert = settings.advert
         self._measured_speed = settings.measured_speed
         self.paced = advert.speed is not None
-        self.slots = advert.slots or (PACED_SLOTS if self.paced else _SLOTS)
+        self.slots = advert.slots or (PACED_SLOTS if self.paced else SLOTS)
         share = machine.millicores // settings.nodes_per_machine
         self.millicores = max(1, share if advert.cores is None else round(WHOLE_CORE * advert.cores))
         # A quarter stays free for compilers, data in transit, and whatever else the machine runs.

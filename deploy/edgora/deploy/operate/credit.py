@@ -1,0 +1,63 @@
+"""Raising a consortium's credit (market.md 5): query how far the stakes cover it, and vote for more as one node.
+
+Credit is the fuel that a server without history may hold at once, so it bounds the largest task.
+"""
+
+from collections.abc import Sequence
+from pathlib import Path
+
+import httpx2
+import msgspec
+
+from edgora.deploy.operate.approvals import TIMEOUT_S, request_json, submit_approval
+from edgora.deploy.setup.run_folder import read_endpoint
+from edgora.wire import rest
+from edgora.wire.errors import Refused
+from edgora.wire.market.terms import DEFAULT_CREDIT, RaiseCredit
+
+__all__ = ["CreditStatus", "fetch_credit", "vote_for_credit"]
+
+
+class CreditStatus(msgspec.Struct, frozen=True):
+    """The credit in force, and how far it can be raised. Amounts are in fuel."""
+
+    credit: int
+    covered: int
+    """The most that the stakes cover at the validators' asks. Lower asks cover more."""
+    quorum: int
+    paced: Sequence[int]
+    """The live servers that state a speed. Their capacity and asks stay as they are, whatever the credit."""
+    voted: int | None = None
+    """What this node has just voted for."""
+
+
+def fetch_credit(url: str) -> CreditStatus:
+    """Ask the node at `url`. Raises Refused if the consortium's rules know no raise."""
+    with httpx2.Client(timeout=TIMEOUT_S) as http:
+        info = request_json(http, f"{url}/v1/info", rest.Info)
+        servers = request_json(http, f"{url}/v1/servers", rest.ServerList)
+    if info.max_credit is None:
+        raise Refused(
+            f"this consortium follows version {info.rules.version if info.rules else 1} of the rules, "
+            "and only version 3 can raise its credit",
+            field="version",
+            fix="run `edgora consortium upgrade` first",
+        )
+    adverts = {server.id: server.advert for server in servers.items if server.live and server.advert is not None}
+    paced = [number for number, advert in adverts.items() if advert.terms is None or not advert.terms.cores]
+    return CreditStatus(info.params.credit0, info.max_credit, info.quorum, paced)
+
+
+def vote_for_credit(home: Path, credit: int | None = None) -> CreditStatus:
+    """Vote as the node of `home`, and return the status afterwards. Raises RuleRefused for more than is covered.
+
+    By default the vote is for the credit of a new consortium, or as much of it as is covered. A credit that holds
+    already needs no vote, so every member can run the same command.
+    """
+    url = read_endpoint(home).network_url
+    status = fetch_credit(url)
+    wanted = min(status.covered, DEFAULT_CREDIT) if credit is None else credit
+    if wanted <= status.credit:
+        return status
+    submit_approval(home, RaiseCredit(wanted))
+    return msgspec.structs.replace(fetch_credit(url), voted=wanted)
