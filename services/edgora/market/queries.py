@@ -106,6 +106,11 @@ class MarketView:
         """The most credit that a RAISE may vote for now."""
         return stakes.max_raise(self.execution)
 
+    def credit_votes(self) -> dict[int, int]:
+        """By server id, the votes for more than the `credit0` in force."""
+        votes = self.execution.state.credit_votes
+        return {server: votes[server].credit for server in votes.ordered() if votes[server].credit > self.credit0}
+
     def terms(self, server_id: int) -> Terms | None:
         """The terms of the server's newest advert; None if that has none."""
         return self.execution.state.terms.get(server_id)

@@ -53,6 +53,12 @@ class Deliveries:
         if filed is None or filed.cipher_digest is None:
             why = self._queries.task(record).why
             raise NotFound(f"there is no result: {why}", field="id", fix="wait for the ResultFiled event of the task")
+        if self._queries.awaits_confirmation(record):
+            raise NotFound(
+                "the offer asks for a verified result, and too few servers have confirmed this one yet",
+                field="id",
+                fix="wait for the task's delivery",
+            )
         servers = [*filed.holders, filed.executor]
         envelope, server = await self._bulk.sealed_result(record.offer_id, filed.code, filed.cipher_digest, servers)
         return resources.build(
@@ -67,7 +73,8 @@ class Deliveries:
     async def wait_for_delivery(self, offer_id: bytes, timeout_ms: int) -> rest.TaskDelivery:
         """Return a task with its proofs and, if available, its result.
 
-        Waits until the result is certified, the task ends without a result, or the timeout expires.
+        Waits until the result is certified, with its confirmations if the offer asks for them, or until the task ends
+        without a result or the timeout expires.
         """
         archive = self._follower.archive
         record = archive.task(offer_id)
@@ -81,7 +88,8 @@ class Deliveries:
                     record = archive.task(offer_id)
         proofs = self._proofs.of_task(resources.hex_of(offer_id))
         result = None
-        if any(proof.name == "RESULT_HASH" for proof in proofs.items):
+        is_confirmed = record.confirmed_height <= self._follower.certified_height
+        if is_confirmed and any(proof.name == "RESULT_HASH" for proof in proofs.items):
             with contextlib.suppress(Conflict, NotFound, Unavailable):  # the client asks another node
                 result = await self.sealed_result(record)
         return rest.TaskDelivery(task=self._queries.task(record), proofs=proofs, result=result)
@@ -107,6 +115,8 @@ class Deliveries:
         return self._queries.state(record) not in _UNFILED and (filed is None or filed.cipher_digest is None)
 
     def _is_certified(self, record: TaskRecord) -> bool:
-        """Return whether a quorum has certified the block in which the task's result was filed."""
+        """Return whether a quorum has certified the blocks in which the task's result was filed and confirmed."""
         is_filed = record.result_tx is not None and self._queries.state(record) not in _UNFILED
-        return is_filed and record.filed_height <= self._follower.certified_height
+        if not is_filed or self._queries.awaits_confirmation(record):
+            return False
+        return max(record.filed_height, record.confirmed_height) <= self._follower.certified_height

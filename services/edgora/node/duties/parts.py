@@ -10,7 +10,6 @@ from edgora.node.duties.duty import Duty
 from edgora.node.duties.mining import MiningDuty
 from edgora.node.duties.old_keys import OldKeyCleanup
 from edgora.node.duties.rounds import Rounds
-from edgora.node.host.machine import this_machine
 from edgora.node.host.settings import NodeSettings
 from edgora.node.host.supply import PACED_SLOTS, Supply
 from edgora.node.view.member import Member
@@ -32,7 +31,7 @@ class MarketParts:
         self.audit_chains = AuditChains(journal)
         self.rounds = Rounds(member, bus)
         self.duties: list[Duty] = [
-            Adverts(member, self.audit_chains, settings.advert, measure_speed, Supply(settings, this_machine())),
+            Adverts(member, self.audit_chains, settings.advert, measure_speed, Supply(settings)),
             self.rounds,
             AbsenceDuty(member, consensus),
             OldKeyCleanup(member, data.content_keys, data.storage.blobs, settings.sealing_key_file, data.document_hash),

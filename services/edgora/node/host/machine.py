@@ -14,11 +14,13 @@ class Machine:
     memory_bytes: int
 
 
-def this_machine(root: Path = Path("/")) -> Machine:
-    """Return what this process may use. `root` is where /proc and /sys are found."""
+def this_machine(containers: int = 1, root: Path = Path("/")) -> Machine:
+    """Return what this process may use, if so many containers divide the host. /proc and /sys are found in `root`."""
     cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
     memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
-    return Machine(min([1000 * cores, *_core_limits(root)]), min([memory, *_memory_limits(root)]))
+    return Machine(
+        min([1000 * cores // containers, *_core_limits(root)]), min([memory // containers, *_memory_limits(root)])
+    )
 
 
 def _core_limits(root: Path) -> Iterator[int]:

@@ -23,7 +23,9 @@ from edgora.wire.errors import Refused
 from edgora.wire.text import parse_toml
 from edgora.wire.units import fine_price, shown_price
 
-__all__ = ["AdvertSettings", "LimitSettings", "NodeSettings", "TaskSettings", "read_settings"]
+__all__ = ["MAX_SLOTS", "AdvertSettings", "LimitSettings", "NodeSettings", "TaskSettings", "read_settings"]
+
+MAX_SLOTS = 64
 
 
 class AdvertSettings(BaseModel):
@@ -40,8 +42,8 @@ class AdvertSettings(BaseModel):
     """Most fuel of all tasks that the server holds at a time. With 0 it accepts no work. If unset, half an hour of
     each core; paced, 2,000,000,000.
     """
-    slots: Annotated[int, Field(ge=1, le=64)] | None = None
-    """Number of tasks that the server runs in parallel. If unset, 16; paced, 2."""
+    slots: Annotated[int, Field(ge=1, le=MAX_SLOTS)] | None = None
+    """Number of tasks that the server runs in parallel. If unset, 4 for each core and at least 16; paced, 2."""
     ask: int | Decimal | None = None
     """Asking price in gwei per Mfuel, with up to three decimals. If unset, 0.02; paced, 20."""
     cores: Annotated[float, Field(ge=0.01, le=4096)] | None = None
@@ -197,10 +199,14 @@ class NodeSettings(BaseSettings):
     """For a paced server: the speed in fuel per second that each slot sustains for any module, as `edgora doctor`
     reports it. With 0 the node measures the speed at startup.
     """
-    worker_processes: Annotated[int, Field(ge=0, le=64)] = 0
+    worker_processes: Annotated[int, Field(ge=0, le=MAX_SLOTS)] = 0
     """Most runs and audits that compute at once. With 0, one per slot."""
     nodes_per_machine: Annotated[int, Field(ge=1, le=64)] = 1
     """Number of nodes that share this machine or cgroup. They divide its cores and its memory."""
+    containers_per_machine: Annotated[int, Field(ge=1, le=64)] = 1
+    """Number of nodes on this host that each have a container of their own. They divide the host's cores and memory,
+    and each keeps within its container's limits.
+    """
     compiled_dir: Path | None = None
     """Folder for compiled modules. Nodes of one operator that share it compile a module once. If unset, `compiled` in
     `data_dir`.

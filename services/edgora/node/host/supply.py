@@ -8,11 +8,11 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from edgora.node.host.machine import Machine
-from edgora.node.host.settings import AdvertSettings, NodeSettings, TaskSettings
+from edgora.node.host.machine import Machine, this_machine
+from edgora.node.host.settings import MAX_SLOTS, AdvertSettings, NodeSettings, TaskSettings
 from edgora.wire.market.terms import WHOLE_CORE, LongAdvert, TaskLimits, Terms, default_capacity
 from edgora.wire.market.transactions import MAX_OUTPUT, Advert
-from edgora.wire.tasks.runtimes import WASI, host_bytes
+from edgora.wire.tasks.runtimes import PAGE, WASI, host_bytes
 from edgora.wire.units import fine_price, whole_price
 
 __all__ = ["PACED_SLOTS", "PACED_SPEED", "SLOTS", "Supply", "short_advert"]
@@ -27,8 +27,9 @@ _FINE_ASK = _PACED_FINE_ASK // 1000
 _FORWARD = _PACED_FORWARD // 1000
 SLOTS = 16
 """A short task spends most of its time in a slot waiting for the ledger, so slots far outnumber cores."""
+_SLOTS_PER_CORE = 4
+"""For a long run, an audit of one, and short runs beside them."""
 _MIB = 2**20
-_PAGE_BYTES = 65_536
 _OWN_MEMORY_BYTES = 256 * _MIB
 """What a node's two processes need for themselves."""
 
@@ -53,13 +54,15 @@ def _fine_ask(settings: AdvertSettings, default: int) -> int:
 class Supply:
     """A node's slots, cores and memory, and the adverts that offer them under version 3 of the rules."""
 
-    def __init__(self, settings: NodeSettings, machine: Machine) -> None:
+    def __init__(self, settings: NodeSettings, machine: Machine | None = None) -> None:
+        machine = machine or this_machine(settings.containers_per_machine)
         advert = self._advert = settings.advert
         self._measured_speed = settings.measured_speed
         self.paced = advert.speed is not None
-        self.slots = advert.slots or (PACED_SLOTS if self.paced else SLOTS)
         share = machine.millicores // settings.nodes_per_machine
         self.millicores = max(1, share if advert.cores is None else round(WHOLE_CORE * advert.cores))
+        unpaced_slots = min(max(SLOTS, _SLOTS_PER_CORE * self.millicores // WHOLE_CORE), MAX_SLOTS)
+        self.slots = advert.slots or (PACED_SLOTS if self.paced else unpaced_slots)
         # A quarter stays free for compilers, data in transit, and whatever else the machine runs.
         spare_bytes = machine.memory_bytes // settings.nodes_per_machine * 3 // 4 - _OWN_MEMORY_BYTES
         self.memory_bytes = advert.memory or max(spare_bytes, _OWN_MEMORY_BYTES)
@@ -90,12 +93,14 @@ def _task_limits(settings: TaskSettings, memory_bytes: int) -> TaskLimits:
         return limit if setting is None else min(limit, setting)
 
     usable_bytes = memory_bytes * 7 // 8
-    output_bytes = lowered(min(most.output_bytes, max(MAX_OUTPUT, usable_bytes // 16)), settings.output)
+    # Where both cannot be at their most, memory goes first: more programs need it. Output is held twice.
+    beside_memory = (usable_bytes - host_bytes(most.memory_pages, 0, WASI)) // 2
+    output_bytes = lowered(min(most.output_bytes, max(MAX_OUTPUT, usable_bytes // 16, beside_memory)), settings.output)
     fitting_bytes = usable_bytes - host_bytes(0, output_bytes, WASI)
     return TaskLimits(
         fuel=lowered(most.fuel, settings.fuel),
         run_ms=lowered(most.run_ms, None if settings.seconds is None else round(1000 * settings.seconds)),
-        memory_pages=min(most.memory_pages, lowered(fitting_bytes, settings.memory) // _PAGE_BYTES),
+        memory_pages=min(most.memory_pages, lowered(fitting_bytes, settings.memory) // PAGE),
         output_bytes=output_bytes,
         module_bytes=lowered(most.module_bytes, settings.module),
         file_bytes=lowered(most.file_bytes, settings.files),

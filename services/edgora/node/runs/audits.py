@@ -7,8 +7,9 @@ As an auditor, this server gets the input's key from the executor, runs the task
 whatever the executor filed. If it gets no key that opens the input, it files NO_KEY.
 
 The result codes WALL (out of wall-clock time) and UNAVAILABLE only mean that this machine could not run the task, so
-they are not filed, unless the run went beyond its budget of processor time. After a missed audit this server only has to file a new advert, but a wrong result would cost its
-stake. For the same reason a server files nothing for a task whose engine it does not have.
+they are not filed, unless the run went beyond its budget of processor time. After a missed audit this server only has
+to file a new advert, but a wrong result would cost its stake. For the same reason a server files nothing for a task
+whose engine it does not have.
 """
 
 import asyncio

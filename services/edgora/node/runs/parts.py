@@ -5,7 +5,6 @@ from edgora.compute.sandbox import Sandbox
 from edgora.node.data.bulk import Bulk
 from edgora.node.duties.audit_chain import AuditChains
 from edgora.node.duties.duty import Duty
-from edgora.node.host.machine import this_machine
 from edgora.node.host.settings import NodeSettings
 from edgora.node.host.supply import PACED_SPEED, Supply
 from edgora.node.runs.audits import Audits, Draws
@@ -20,7 +19,7 @@ __all__ = ["RunParts", "create_runner"]
 
 def create_runner(settings: NodeSettings) -> PoolRunner:
     """Create a runner with the node's slots and memory. Compiled modules take a tenth of the disk quota, on top of it."""
-    supply = Supply(settings, this_machine())
+    supply = Supply(settings)
     folder = settings.compiled_dir or settings.data_dir / "compiled"
     sandbox = Sandbox(cache_folder=folder, folder_octets=settings.limits.disk_octets // 10)
     return PoolRunner(sandbox, settings.worker_processes or supply.slots, memory_bytes=supply.memory_bytes)

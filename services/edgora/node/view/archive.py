@@ -299,6 +299,9 @@ class Archive:
                     self.rounds[event.round].assigned.append(event)
             case events.TaskReopened():
                 task.state, task.executor, task.assigned_ms, task.result = TaskState.OPEN, None, None, None
+                # A result that could not be verified is forgotten, with all that spoke for it.
+                task.result_tx, task.done_ms, task.audit = None, None, None
+                task.confirmed_by, task.confirming_txs, task.confirmed_height = [], [], 0
                 task.reopened += 1
                 task.reason = event.reason
             case events.ResultFiled():

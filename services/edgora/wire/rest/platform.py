@@ -223,6 +223,8 @@ class Info:
     """Empty before version 3 of the rules."""
     max_credit: int | None = None
     """The most to which a quorum can raise `params.credit0` with the servers' stakes. Null before version 3."""
+    credit_votes: dict[str, int] = field(default_factory=dict)
+    """By server id, the votes of validators for a higher `params.credit0`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
