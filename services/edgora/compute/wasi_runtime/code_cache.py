@@ -86,11 +86,12 @@ class CodeCache:
             code = self._loaded.get(digest)
         try:
             os.utime(path)  # marks the file as recently used
-            if code is None and is_intact(path):
-                code = load(path)
+            if code is None and not is_intact(path):
+                path.unlink()  # or `has` would go on saying that the module is not needed
+                return None
         except FileNotFoundError:
             return None
-        return code and self._keep(digest, code)
+        return self._keep(digest, code or load(path))
 
     def _keep(self, digest: bytes, code: Code) -> Code:
         with self._lock:

@@ -22,6 +22,7 @@ fuel that another reached stops in the same state, with the same trace.
 
 import ctypes
 import hashlib
+import math
 import mmap
 import sys
 import time
@@ -56,12 +57,13 @@ Watch = Callable[[int, int], bool]
 """Is told the fuel and the processor time in ms at each checkpoint, and returns whether the run is to be cancelled."""
 
 _U32: Final = 2**32 - 1
-_SIGNATURES: Final = {**WASI_PARAMETERS, ABORT_IMPORT[1]: "iiii"}
+_GROW: Final = "memory.grow"
+_SIGNATURES: Final = {**WASI_PARAMETERS, ABORT_IMPORT[1]: "iiii", _GROW: "i"}
 _NAMES: Final = tuple(_SIGNATURES)
 _WITHOUT_RESULT: Final = frozenset(("proc_exit", ABORT_IMPORT[1]))
 _MASKS: Final = tuple(tuple(_U32 if kind == "i" else 2**64 - 1 for kind in _SIGNATURES[name]) for name in _NAMES)
-_LEAST_HEAP_BYTES: Final = 16 * 2**20
-"""wasmtime's limit on a memory also applies to `buffers` and to the heap of exceptions, so it is at least this."""
+_HEAP_BYTES: Final = 16 * 2**20
+"""The heap of exceptions. wasmtime has one limit for it and all memories, so that is raised only while a memory grows."""
 _SMALL_PAGES_BYTES: Final = 32 * 2**20
 """Memory beyond this gets huge pages, which make a large array about twice as fast and a small run slower."""
 
@@ -76,9 +78,9 @@ class Code:
         memory = exports["memory"]
         assert isinstance(memory, wasmtime.MemoryType)  # `inspect` has checked this export
         self.memory_pages = memory.limits.min
+        self.max_memory_pages = math.inf if memory.limits.max is None else memory.limits.max
         self.is_command = "_start" in exports
         self.has_start = instrument.START in exports
-        self.throws = instrument.THROWS in exports
 
 
 @dataclass(slots=True)
@@ -154,7 +156,8 @@ class _Run:
         self._raised: BaseException | None = None
         """What a host call raised. It crosses the module's frames as a trap."""
         self._file_bytes = self._peak_bytes = self._wanted_bytes = 0
-        self._allowed_pages = -1
+        self._refused_bytes = 0
+        """The memory that the last refused `memory.grow` would have led to."""
         self._host = Host(task, sources, seed, limits.output_octets, self)
         self._store = wasmtime.Store(shared_engine())
         self._fuel = native.FuelGauge(self._store)
@@ -183,13 +186,14 @@ class _Run:
             late = self._ending_of(self._host.close_buffers)
             if late.code is not ResultCode.OK and ending.code in {ResultCode.OK, ResultCode.TRAP}:
                 late.fuel, ending = ending.fuel, late
+        has_output = ending.code in {ResultCode.OK, ResultCode.TRAP}
         self._blame_memory(ending)
         pages = len(self._host.memory) // PAGE
         self.reserve(0)
         written = (self._host.stdout, *self._host.files.written.values())
         digest = trace(memory, native.memory_view(self._store, self._initial_memory), written)
         self._store.close()  # before the output is packed, so that the two do not add up
-        output = self._output(ending)
+        output = self._output(ending) if has_output else b""
         cpu_ms = Millis(self._cpu_ms())
         log = RunLog(ending.reason, ending.exit_status, bytes(self._host.stderr_tail) + ending.stderr)
         if isinstance(self._task, ProgramInput):
@@ -203,7 +207,7 @@ class _Run:
     def _instantiate(self) -> None:
         """Create the instances. None of the module's code runs: `instrument` has taken out its start function."""
         store, limit_bytes = self._store, self._limits.memory_pages * PAGE
-        store.set_limits(memory_size=max(limit_bytes, _LEAST_HEAP_BYTES), table_elements=MAX_TABLE_ELEMENTS)
+        self._limit_memories(max(limit_bytes, _HEAP_BYTES))
         self._fuel.set(2**62)  # the engine may count the initialisation of segments, which is free
         functions = {name: self._host_function(name) for name in set(self._code.imports)}
         forwarder = None
@@ -221,8 +225,12 @@ class _Run:
         address, _ = self._look_at_memory()
         if sys.platform == "linux" and limit_bytes > _SMALL_PAGES_BYTES:
             _madvise()(address + _SMALL_PAGES_BYTES, limit_bytes - _SMALL_PAGES_BYTES, mmap.MADV_HUGEPAGE)
-        self._limit_growth()
+        self._export(instrument.GROW_TABLE).set(store, 0, self._host_function(_GROW))
+        self._limit_memories(_HEAP_BYTES)
         self._fuel.set(self._limits.fuel)
+
+    def _limit_memories(self, size: int) -> None:
+        self._store.set_limits(memory_size=size, table_elements=MAX_TABLE_ELEMENTS)
 
     def _host_function(self, name: str) -> wasmtime.Func:
         number = id(self) << _FUNCTION_BITS | _NAMES.index(name)
@@ -300,9 +308,11 @@ class _Run:
             return _Ending(ResultCode.TRAP, "unreachable")
         if native.has_exception(self._store):
             return _Ending(ResultCode.TRAP, "an exception that nothing caught")
-        if isinstance(error, wasmtime.WasmtimeError) and "GC heap" not in str(error):
-            return Unavailable(f"the engine failed: {first_line(error)}")
         name = "fault" if code is None else code.name.lower().replace("_", " ")
+        if "GC heap" in str(error):
+            name = f"the exceptions that it holds need more than {_size(_HEAP_BYTES)}"
+        elif isinstance(error, wasmtime.WasmtimeError):
+            return Unavailable(f"the engine failed: {first_line(error)}")
         return _Ending(ResultCode.TRAP, name, fuel=min(self._used + costs.SLICE, self._limits.fuel))
 
     def _out_of_fuel(self) -> _Ending:
@@ -336,25 +346,42 @@ class _Run:
     def host_call(self, index: int, values: Any) -> int:
         """Perform a host call, and return a trap or 0. It must not raise, because its caller is machine code."""
         try:
-            name, masks, host = _NAMES[index], _MASKS[index], self._host
+            name, masks = _NAMES[index], _MASKS[index]
             arguments = [value & mask for value, mask in zip(values[: 2 * len(masks)][::2], masks, strict=True)]
             self._read_fuel()
             self._look_at_memory()
             self.charge(costs.CALL)
-            errno = 0
-            try:
-                if name not in KEEPS_BUFFERS:
-                    host.close_buffers()
-                (self._abort if name == ABORT_IMPORT[1] else getattr(host, name))(*arguments)
-            except CallFailed as failure:
-                errno = failure.errno
-            values[0] = errno
-            self._limit_growth()
+            values[0] = self._grow(*arguments) if name == _GROW else self._errno_of(name, arguments)
             self._fuel.set(self._limits.fuel - self._used)
         except BaseException as error:
             self._raised = error
             return native.new_trap()
         return 0
+
+    def _errno_of(self, name: str, arguments: list[int]) -> int:
+        try:
+            if name not in KEEPS_BUFFERS:
+                self._host.close_buffers()
+            (self._abort if name == ABORT_IMPORT[1] else getattr(self._host, name))(*arguments)
+        except CallFailed as failure:
+            return failure.errno
+        return 0
+
+    def _grow(self, more_pages: int) -> int:
+        """Perform `memory.grow`, within what the files leave of the limit."""
+        size = len(self._host.memory) + more_pages * PAGE
+        if size > self._code.max_memory_pages * PAGE:  # the module's own limit
+            return _U32
+        if size + self._file_bytes > self._limits.memory_pages * PAGE:
+            self._refused_bytes = size + self._file_bytes
+            return _U32
+        self._limit_memories(size)
+        try:
+            return int(self._memory.grow(self._store, more_pages))
+        except wasmtime.WasmtimeError:  # the program must not see it: other servers would not
+            raise MemoryError from None
+        finally:
+            self._limit_memories(_HEAP_BYTES)
 
     def _abort(self, *arguments: int) -> NoReturn:
         memory = self._host.memory
@@ -364,13 +391,6 @@ class _Run:
     def _look_at_memory(self) -> tuple[int, memoryview]:
         address, self._host.memory = native.memory_view(self._store, self._memory)
         return address, self._host.memory
-
-    def _limit_growth(self) -> None:
-        """Let the module's memory grow into what its files leave of the limit."""
-        allowed = self._limits.memory_pages - -(-self._file_bytes // PAGE)
-        if allowed != self._allowed_pages:
-            self._allowed_pages = allowed
-            self._export(instrument.ALLOWED_PAGES).set_value(self._store, allowed)
 
     # ---- file_system.Account
 
@@ -399,10 +419,9 @@ class _Run:
 
     def _blame_memory(self, ending: _Ending) -> None:
         """If the module was refused memory, say so, and take that for the cause of a failure."""
-        wanted_pages = self._export(instrument.WANTED_PAGES).value(self._store)
-        if not wanted_pages or self._wanted_bytes:
+        if not self._refused_bytes or self._wanted_bytes:
             return
-        self._wanted_bytes = wanted_pages * PAGE + self._file_bytes
+        self._wanted_bytes = self._refused_bytes
         limit = self._limits.memory_pages * PAGE
         refusal = f"it asked for {_size(self._wanted_bytes)} of memory; the limit is {_size(limit)}"
         ending.reason = f"{ending.reason}, after {refusal}" if ending.reason else refusal
@@ -418,15 +437,13 @@ class _Run:
         stdout = cast(bytes, self._host.stdout)  # encoded alike, without a copy
         if isinstance(self._task, TaskInput):
             return bytes(stdout) if ending.code is ResultCode.OK else b""
-        if ending.code not in {ResultCode.OK, ResultCode.TRAP}:
-            return b""
         size, files = len(stdout), []
         for path, content in self._host.files.outputs():
             size += len(path) + len(content)
             if size <= self._limits.output_octets:
                 files.append(OutputFile(path.decode(), cast(bytes, content)))
         if size <= self._limits.output_octets:
-            status = ending.exit_status if ending.code is ResultCode.TRAP else 0
+            status = 0 if ending.code is ResultCode.OK else ending.exit_status
             output = ProgramOutput(stdout, status, tuple(files)).pack()
             if (size := len(output)) <= self._limits.output_octets:
                 return output

@@ -1,4 +1,4 @@
-"""The tree of files that a program sees. It is in memory, except for the bytes of input files, which are read-only.
+"""The tree of files that a program sees. It is in memory, except for input files that it has not changed.
 
 What the program adds counts against its memory limit, so nothing of a run reaches a disk.
 """
@@ -25,7 +25,6 @@ _ZEROS: Final = memoryview(bytes(2**16))
 
 
 class Errno(IntEnum):
-    ACCES = 2
     BADF = 8
     EXIST = 20
     FAULT = 21
@@ -90,7 +89,7 @@ class File(Node):
     def __init__(self, content: bytearray | bytes | Extent) -> None:
         super().__init__()
         self.content = content
-        """A bytearray if the program made the file; the others are read-only."""
+        """A bytearray if the program made or changed the file."""
 
     @property
     def size(self) -> int:
@@ -145,7 +144,7 @@ class FileSystem:
         self._blocks: OrderedDict[tuple[int, int], memoryview] = OrderedDict()
         self._last_number = 0
         self.written: dict[int, bytearray] = {}
-        """The content of each living file that the program made, by its number."""
+        """The content of each living file that the program made or changed, by its number."""
         self.root = Folder()
         self._number(self.root, now)
         self.root.names = 1
@@ -313,6 +312,15 @@ class FileSystem:
             self._blocks.popitem(last=False)
         return block
 
+    def writable(self, file: File, keep: int) -> bytearray:
+        """Return a file's content in order to change it. Of an input file, up to `keep` bytes are copied first."""
+        if not isinstance(file.content, bytearray):
+            content = bytearray()
+            self.resize(content, min(keep, file.size))
+            self.read(file, 0, memoryview(content))
+            file.content = self.written[file.number] = content
+        return file.content
+
     def write(self, content: bytearray, position: int, data: memoryview) -> None:
         if not data:
             return
@@ -335,7 +343,7 @@ class FileSystem:
     # ---- after the run
 
     def outputs(self) -> Iterator[tuple[bytes, bytearray]]:
-        """Yield the path and content of each file that the program made outside /tmp, unless the path is too long."""
+        """Yield the path and content of each file in `written` outside /tmp, unless the path is too long."""
         stack = [(b"", iter(sorted(self.root.entries.items())))]
         while stack:
             prefix, entries = stack[-1]

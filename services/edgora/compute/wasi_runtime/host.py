@@ -266,11 +266,9 @@ class Host:
             raise CallFailed(Errno.SPIPE if isinstance(descriptor.node, _Stream) else Errno.BADF)
         return descriptor, descriptor.node
 
-    def _content_to_change(self, file: File) -> bytearray:
-        if not isinstance(file.content, bytearray):
-            raise CallFailed(Errno.ACCES)
+    def _content_to_change(self, file: File, keep: int = _U64) -> bytearray:
         file.modified = self._now()
-        return file.content
+        return self.files.writable(file, keep)
 
     def fd_close(self, fd: int) -> None:
         descriptor = self._descriptor(fd)
@@ -393,9 +391,7 @@ class Host:
             descriptor.in_a_row = True
             self._in_a_row.append(descriptor)
             return False
-        node = descriptor.node
-        is_shared = node.opens > 1 and node.number in self.files.written
-        return fd < BUFFERED_FDS and 0 < size < BUFFER_BYTES // 2 and not is_shared
+        return fd < BUFFERED_FDS and 0 < size < BUFFER_BYTES // 2 and descriptor.node.opens == 1
 
     def _close_buffer(self, fd: int) -> None:
         descriptor = self._fds[fd]
@@ -419,7 +415,7 @@ class Host:
 
     def fd_filestat_set_size(self, fd: int, size: int) -> None:
         _, file = self._file(fd, _WRITE)
-        self.files.resize(self._content_to_change(file), size)
+        self.files.resize(self._content_to_change(file, keep=size), size)
 
     def fd_filestat_get(self, fd: int, result: int) -> None:
         self._put_stat(self._descriptor(fd).node, result)
@@ -487,19 +483,16 @@ class Host:
 
     def _prepare_open(self, node: Node, how: int, rights: int) -> int:
         """Check that the node can be opened so, truncate it if asked, and return the descriptor's rights."""
-        changes = rights & _WRITE or how & _TRUNCATE
         if isinstance(node, Folder):
-            if changes:
+            if rights & _WRITE or how & _TRUNCATE:
                 raise CallFailed(Errno.ISDIR)
             return _FOLDER_RIGHTS
         if not isinstance(node, File):
             raise CallFailed(Errno.LOOP)
         if how & _DIRECTORY:
             raise CallFailed(Errno.NOTDIR)
-        if changes and not isinstance(node.content, bytearray):
-            raise CallFailed(Errno.ACCES)
         if how & _TRUNCATE:
-            self.files.resize(self._content_to_change(node), 0)
+            self.files.resize(self._content_to_change(node, keep=0), 0)
         return _FILE_RIGHTS & (rights | ~(_READ | _WRITE))
 
     def fd_readdir(self, fd: int, address: int, size: int, cookie: int, result: int) -> None:

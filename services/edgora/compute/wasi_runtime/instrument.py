@@ -1,8 +1,9 @@
 """Rewrites a valid module so that the host controls its memory and its start.
 
 wasmtime's C API does not tell when it refuses a `memory.grow`, and the program often says no more than "exit 1". So
-each such instruction becomes a call of an added function, which compares the request with one global and records a
-refusal in another. The start function is exported instead of run, so that it can be metered and stopped like the rest.
+each such instruction becomes a call of an added function, which asks the host. It does so through an added table,
+because an import would move every function's index. The start function is exported instead of run, so that it can be
+metered and stopped like the rest.
 
 Everything is added at the end of its index space, so no index changes. The encodings are those of the WebAssembly core
 specification 3.0, chapter 5.
@@ -13,21 +14,16 @@ from typing import Final
 
 from edgora.wire.tasks.module import RESERVED_PREFIX, Reader, Section, sections
 
-__all__ = ["ALLOWED_PAGES", "START", "THROWS", "WANTED_PAGES", "instrument"]
+__all__ = ["GROW_TABLE", "START", "instrument"]
 
-ALLOWED_PAGES: Final = RESERVED_PREFIX + "allowed"
-"""An exported i64 global: the size up to which the memory may grow."""
-WANTED_PAGES: Final = RESERVED_PREFIX + "wanted"
-"""An exported i64 global: the size that the last refused request asked for, or 0."""
+GROW_TABLE: Final = RESERVED_PREFIX + "grow"
+"""An exported table. The host puts its own `memory.grow` into the one element."""
 START: Final = RESERVED_PREFIX + "start"
-THROWS: Final = RESERVED_PREFIX + "throws"
-"""An export that only modules with exceptions have."""
 
 _MEMORY_GROW: Final = 0x40
 _MAYBE_GROWS: Final = re.compile(rb"\x40\x80{0,4}\x00")
 """`memory.grow 0`. Few functions contain these bytes, and only those are decoded."""
-_MUTABLE_I64: Final = b"\x7e\x01\x42\x00\x0b"
-_FUNCTION, _GLOBAL = b"\x00", b"\x03"  # kinds of export
+_FUNCTION, _TABLE = b"\x00", b"\x01"  # kinds of export
 
 # How many LEB128 integers follow an opcode, where that is all that follows it.
 _INTEGERS: Final = {
@@ -51,27 +47,14 @@ def instrument(wasm: bytes, imported_functions: int) -> bytes:
 
     grow_type = append(Section.TYPE, b"\x60\x01\x7f\x01\x7f")  # (i32) -> i32
     grow = imported_functions + append(Section.FUNCTION, _leb(grow_type))
-    allowed = append(Section.GLOBAL, _MUTABLE_I64, _MUTABLE_I64)
-    append(Section.EXPORT, _export(ALLOWED_PAGES, _GLOBAL, allowed), _export(WANTED_PAGES, _GLOBAL, allowed + 1))
+    table = append(Section.TABLE, b"\x70\x01\x01\x01")  # exactly one funcref
+    append(Section.EXPORT, _export(GROW_TABLE, _TABLE, table))
     if start := content.pop(Section.START, None):
         append(Section.EXPORT, _export(START, _FUNCTION, Reader(start, 0, len(start)).u32()))
-    if Section.TAG in content:
-        append(Section.EXPORT, _export(THROWS, _GLOBAL, allowed))
     content[Section.CODE] = _redirect_grows(content.get(Section.CODE, b"\0"), call=b"\x10" + _leb(grow))
-    append(Section.CODE, _sized(_grow_body(allowed, wanted=allowed + 1)))
+    # No locals; local.get 0; i32.const 0; call_indirect; end
+    append(Section.CODE, _sized(b"\x00\x20\x00\x41\x00\x11" + _leb(grow_type) + _leb(table) + b"\x0b"))
     return wasm[:8] + b"".join(bytes([kind]) + _sized(content[kind]) for kind in Section if kind in content)
-
-
-def _grow_body(allowed: int, wanted: int) -> bytes:
-    return b"".join(
-        (
-            b"\x01\x01\x7e",  # (local $pages i64)
-            b"\x3f\x00\xad\x20\x00\xad\x7c\x22\x01",  # $pages = memory.size + the parameter
-            b"\x23" + _leb(allowed) + b"\x56\x04\x40",  # if $pages > $allowed
-            b"\x20\x01\x24" + _leb(wanted) + b"\x41\x7f\x0f\x0b",  # then $wanted = $pages; return -1
-            b"\x20\x00\x40\x00\x0b",  # memory.grow
-        )
-    )
 
 
 def _redirect_grows(code: bytes, call: bytes) -> bytes:

@@ -90,8 +90,7 @@ class WasiRuntime:
                 raise _NotShort
             return stop.asked
 
-        # Exceptions can keep a run from its checkpoints (see `worker`), and a thread cannot be killed.
-        if not code.throws and len(plaintext) <= _SHORT_PLAINTEXT_BYTES:
+        if len(plaintext) <= _SHORT_PLAINTEXT_BYTES:
             with suppress(_NotShort):
                 return execute(code, digest, plaintext, files, limits, watch)
         limits = replace(limits, wall_ms=Millis(max(limits.wall_ms - elapsed_ms(), 1)))

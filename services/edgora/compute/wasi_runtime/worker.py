@@ -10,7 +10,6 @@ with the result and the output. The end of its standard input cancels the run, s
 
 import atexit
 import contextlib
-import math
 import os
 import selectors
 import socket
@@ -249,8 +248,6 @@ _load_cached: Final = lru_cache(maxsize=8)(load)
 
 
 def _run_job(channel: socket.socket, cancelled: threading.Event) -> None:
-    import resource
-
     job = msgspec.msgpack.decode(_receive(channel), type=_Job)
     next_report_s, is_long = 0.0, False
 
@@ -264,11 +261,6 @@ def _run_job(channel: socket.socket, cancelled: threading.Event) -> None:
             lower_thread_priority()
         return cancelled.is_set()
 
-    # For a run that reaches no checkpoint: wasmtime 48 forgets the fuel that was used before a throw.
-    budget_s = min(job.limits.cpu_ms or job.limits.wall_ms, job.limits.wall_ms) / 1000
-    with contextlib.suppress(ValueError):  # the operator's hard limit is lower
-        hard = resource.getrlimit(resource.RLIMIT_CPU)[1]
-        resource.setrlimit(resource.RLIMIT_CPU, (math.ceil(time.process_time() + budget_s + _GRACE_S), hard))
     sources = [_RemoteFile(channel, index, size) for index, size in enumerate(job.file_sizes)]
     plaintext = _receive(channel)
     result = execute(_load_cached(Path(job.code_path)), job.digest, plaintext, sources, job.limits, watch)

@@ -3,7 +3,7 @@
 The form of the output follows the form of the input:
 
   TaskInput      any runtime    the output is the bytes that the module gave, and only a run that ends OK has one
-  ProgramInput   `wasi` only    the output is a ProgramOutput, and a run that ends in TRAP has one too
+  ProgramInput   `wasi` only    the output is a ProgramOutput, and a program that fails by itself has one too
 
 A WASI command gets a TaskInput's `args`, split at NUL bytes, as its command line, and `data` on standard input. A bare
 module, one without WASI, gets both in one buffer and must know where its arguments end.
@@ -71,7 +71,7 @@ class Extent(WireStruct, frozen=True):
 
 
 class InputFile(WireStruct, frozen=True):
-    """A read-only file as the program sees it. The folders on its path are made for it."""
+    """A file as the program sees it. The folders on its path are made for it."""
 
     path: str
     """Relative to the working folder, with "/" between names."""
@@ -175,7 +175,7 @@ class ProgramOutput(WireStruct, frozen=True):
     exit_status: U32 | None = 0
     """None if the program trapped."""
     files: tuple[OutputFile, ...] = ()
-    """The regular files that it wrote outside /tmp, in the order of their paths."""
+    """The regular files that it made or changed outside /tmp, in the order of their paths."""
 
     def pack(self) -> bytes:
         return encode(self)
