@@ -13,6 +13,7 @@ from typer.testing import CliRunner
 
 from edgora.cli import app
 from edgora.simulation.market.strategies import STRATEGIES, compare_strategies
+from edgora.simulation.market.time_strategies import TIME_STRATEGIES, compare_time_strategies
 
 ROOT = Path(__file__).parents[2]
 PAGE = (ROOT / "docs" / "faults.md").read_text()
@@ -37,6 +38,10 @@ def test_the_simulations_of_the_page(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
         "edgora.simulation.market.strategies.compare_strategies",
         partial(compare_strategies, tasks=40, strategies=(liar,)),
+    )
+    monkeypatch.setattr(
+        "edgora.simulation.market.time_strategies.compare_time_strategies",
+        partial(compare_time_strategies, tasks=5, strategies=TIME_STRATEGIES[:1]),
     )
     ran = [words for program, *words in commands() if program == "edgora"]
     assert [words[1] for words in ran] == ["--seeds", "--scenarios", "--members", "--seeds", "--strategies"]

@@ -14,7 +14,8 @@ j is a task, and o is the task's source, the server that holds its input:
 T is the task's duration, ok says whether the market accepts the pair, and W is the pair's value. A server offers
 `capacity` fuel at once, and the market allows it `credit`. Its room is what is left, and a task takes `weight` of it,
 at least the share of one of its parallel slots. Prices and asks are in gwei per Mfuel, hence the factor 1000 in W.
-`forward` is the source's price for passing on 1024 bytes of input.
+`forward` is the source's price for passing on 1024 bytes of input. Under version 3 of the rules a weight also covers the
+task's memory and, for a long run, its core. So a policy that respects the room allocates those too.
 
 These are the formulas of `market.model.rules.round_table` as array operations. Without arrays, a full round of 256
 tasks and 64 servers would use up the time budget. A test checks that both implementations agree.
@@ -36,11 +37,10 @@ from edgora.allocator.formats.arrays import Bools, Ints
 from edgora.allocator.solvers import Found
 from edgora.allocator.table import REJECTED, Plan, Table, fill_greedily
 from edgora.market.mining import grants
-from edgora.market.model.rules import MAX_POLICY_OCTETS, Refusal, memory_weight
+from edgora.market.model.rules import MAX_POLICY_OCTETS, Refusal, long_seats, memory_weight
 from edgora.wire.encoding.codec import encode, to_u128
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import EdgoraError, Refused
-from edgora.wire.market.terms import WHOLE_CORE
 from edgora.wire.market.times import LONG_MS
 from edgora.wire.market.transactions import Allocation, Reason, RoundInstance, refusal_sentence
 from edgora.wire.market.work import GrantsInstance, GrantsPayload
@@ -97,9 +97,10 @@ class LiveRound:
         limit = np.minimum(capacity, credit)
         run_ms = _ceil_div(1000 * fuel, speed)
         run_ms = np.where((cores > 0) & (most_ms > 0), np.minimum(run_ms, most_ms), run_ms)
-        core_weight = np.where((cores > 0) & (run_ms > LONG_MS), limit // (-(-cores // WHOLE_CORE) + 1) + 1, 0)
-        weight = np.maximum(np.maximum(fuel, _ceil_div(limit, slots)), core_weight)
-        self.weight: Ints = np.maximum(weight, _memory_weights(instance))
+        weight = np.maximum(np.maximum(fuel, _ceil_div(limit, slots)), _memory_weights(instance))
+        seats, seat_weight = np.array([long_seats(server) for server in servers], np.int64).reshape(-1, 2).T[..., None]
+        seated = np.minimum(_ceil_div(weight, seat_weight), seats) * seat_weight
+        self.weight: Ints = np.where((cores > 0) & (run_ms > LONG_MS), np.maximum(weight, seated), weight)
         """The fuel that the task would take from the server's room (n,m)."""
         self.room: Ints = (limit - used)[:, 0]
         """Fuel each server can still take on (n,); negative after a loss of credit."""

@@ -37,7 +37,7 @@ from edgora.wire.market.events import (
     TaskSettled,
     Verdict,
 )
-from edgora.wire.market.transactions import Offer, OfferFlag, ResultCode, TaskPayload, TaskState
+from edgora.wire.market.transactions import LongOffer, Offer, OfferFlag, ResultCode, TaskPayload, TaskState
 
 S = TaskState
 TEN_MINUTES = 600_000
@@ -61,12 +61,16 @@ class ModelTask:
     disputed: bool = False
     agreeing: tuple[int, ...] = ()
     """Auditors that the verdict upheld."""
+    timed: dict[int, int] | None = None
+    """Under version 3, the wei of each auditor that the UE pays. They follow from timings, so events give them."""
 
     @property
     def maximum(self) -> int:
-        return self.offer.fuel_limit * self.offer.price * 1000
+        return self.offer.runs * self.price(self.offer.fuel_limit)
 
     def price(self, fuel: int) -> int:
+        if isinstance(self.offer, LongOffer):
+            return (fuel + 999) // 1000 * 1000 * self.offer.fine_price
         return fuel * self.offer.price * 1000
 
     @property
@@ -77,8 +81,14 @@ class ModelTask:
         return min(self.fuel, (self.offer.fuel_limit - self.fuel) // len(self.agreeing))
 
     @property
+    def audit_pay(self) -> dict[int, int]:
+        if self.timed is not None:
+            return self.timed
+        return {auditor: self.price(self.audit_fuel) for auditor in self.agreeing if self.audit_fuel}
+
+    @property
     def cost(self) -> int:
-        return self.price(self.fuel + self.audit_fuel * len(self.agreeing))
+        return self.price(self.fuel) + sum(self.audit_pay.values())
 
     @property
     def lock_lane(self) -> bool:
@@ -102,6 +112,7 @@ class Model:
     def __init__(self, market: Market) -> None:
         self.market = market
         p = market.params
+        self.credit0 = p.credit0
         self.tasks: dict[bytes, ModelTask] = {}
         self.servers = {s.id: ModelServer(p.credit0) for s in market.servers()}
         self.balance: dict[bytes, int] = defaultdict(int)
@@ -115,10 +126,10 @@ class Model:
     # ---- what happens ----------------------------------------------------------------------------------------------------
 
     def observe(self, txs, applied) -> list[str]:
-        now, p = self.market.now_ms, self.market.params
+        now = self.market.now_ms
         for server in self.servers.values():
             if server.fault_ms and now - server.fault_ms >= TEN_MINUTES:
-                server.credit, server.fault_ms = max(server.credit, p.credit0), 0
+                server.credit, server.fault_ms = max(server.credit, self.credit0), 0
         for tx, outcome in zip(txs, applied.outcomes, strict=True):
             if tx.tx.kind == Kind.TASK and not outcome.code:
                 payload = decode(tx.tx.payload, TaskPayload)
@@ -138,7 +149,12 @@ class Model:
         elif name == "Exited":
             self.balance[fact.ue] -= from_u96(fact.wei)
         elif name == "ServerRegistered":
-            self.servers.setdefault(fact.id, ModelServer(self.market.params.credit0))
+            self.servers.setdefault(fact.id, ModelServer(self.credit0))
+
+    def on_CreditRaised(self, event, now) -> None:
+        self.credit0 = event.credit
+        for server in self.servers.values():
+            server.credit = server.credit if server.fault_ms else max(server.credit, event.credit)
 
     def on_AdvertFiled(self, event: AdvertFiled, now) -> None:
         self.servers[event.server].fit = True
@@ -150,6 +166,7 @@ class Model:
         task = self.tasks[event.offer_id]
         assert task.state == S.OPEN
         task.state, task.executor, task.assigned_ms, task.weight = S.ASSIGNED, event.executor, now, event.weight
+        task.timed = {} if self.market.version >= 3 else None
         server = self.market.server(event.executor)
         assert server is not None
         assert server.advert is not None
@@ -157,10 +174,13 @@ class Model:
 
     def on_TaskReopened(self, event: TaskReopened, now) -> None:
         task = self.tasks[event.offer_id]
-        assert task.state == S.ASSIGNED
-        task.reopened += 1
-        task.first_code = task.code if event.reason.code != "OVERDUE" else None
-        task.first = event.server
+        assert task.state == (S.DONE if event.reason.code == "UNVERIFIABLE" else S.ASSIGNED)
+        if event.reason.code not in {"ENGINE_CHANGED", "UNVERIFIABLE"}:
+            task.reopened += 1
+            task.first_code = task.code if event.reason.code != "OVERDUE" else None
+            task.first = event.server
+        if event.reason.code == "WALL":
+            self._late(event.server, task, now)
         if event.reason.code == "OVERDUE":
             self._late(event.server, task, now)
         task.state, task.executor, task.code = S.OPEN, None, None
@@ -185,22 +205,22 @@ class Model:
         assert task.state == S.ASSIGNED
         assert task.executor == event.executor
         task.code, task.fuel, task.done_ms = event.code, event.fuel_used, event.done_ms
-        if event.code == ResultCode.WALL:
-            self._late(event.executor, task, now)
         if event.code == ResultCode.UNAVAILABLE and not task.reopened and self.market.version >= 2:
             task.kept = event.executor != task.offer.source
-        if event.code <= ResultCode.OUTPUT:
+        is_stop = event.code in {ResultCode.SLOW, ResultCode.CANCELLED} and event.holders
+        if event.code <= ResultCode.OUTPUT or is_stop:
             if task.reopened and task.first_code in {ResultCode.BAD_INPUT, ResultCode.BAD_MODULE}:
                 self._late(task.first, task, now)
-            if event.done_ms <= task.offer.deadline_ms:
+                task.first_code = None
+            if event.done_ms <= task.offer.deadline_ms or is_stop:
                 task.state = S.DONE
 
     def on_AuditDrawn(self, event: AuditDrawn, now) -> None:
         task = self.tasks[event.offer_id]
         assert task.state == S.DONE
         assert task.offer.flags & OfferFlag.AUDITABLE
-        if self.market.task(event.offer_id) is None:
-            return  # time leapt: the task ended and left the state in this very block
+        if not self._auditors(event.offer_id):
+            return  # in this very block the task left the state, or went back to OPEN
         for auditor in event.auditors:
             assert auditor.server != task.executor
             record = next(
@@ -218,6 +238,16 @@ class Model:
 
     def on_AuditMissed(self, event: AuditMissed, now) -> None:
         del self.tasks[event.offer_id].audits[event.auditor]
+
+    def on_AuditDropped(self, event, now) -> None:
+        self.tasks[event.offer_id].audits.pop(event.auditor, None)
+
+    def on_AuditorsPaid(self, event, now) -> None:
+        task = self.tasks[event.offer_id]
+        if task.timed is not None:
+            task.timed = {pay.server: from_u96(pay.wei) for pay in event.auditors}
+            assert set(task.timed) <= set(task.agreeing)
+            assert task.cost <= task.maximum
 
     def on_ResultDisputed(self, event: ResultDisputed, now) -> None:
         assert self.tasks[event.offer_id].state == S.DONE
@@ -246,6 +276,8 @@ class Model:
         task.state, task.audits = S.FINAL, {}
         server = self.servers[task.executor]
         server.done += 1
+        if task.timed is not None:  # the invariants check what a slow or cancelled run is charged
+            task.fuel = self.market.task(event.offer_id).charged_fuel
         server.credit += task.fuel
         self._counts(task.executor, task.offer.desired_ms, max(1, task.done_ms - task.assigned_ms))
 
@@ -253,7 +285,7 @@ class Model:
         task, cause = self.tasks[event.offer_id], event.reason.code
         legal = {
             S.EXPIRED: S.OPEN,
-            S.CANCELLED: S.OPEN,
+            S.CANCELLED: S.ASSIGNED if task.executor is not None and task.timed is not None else S.OPEN,
             S.LATE: S.ASSIGNED,
             S.FAILED: S.ASSIGNED,
             S.DISPUTED: S.DONE,
@@ -261,13 +293,13 @@ class Model:
         }[event.state]
         assert task.state == legal, f"{task.state.name} -> {S(event.state).name}"
         desired, measured = task.offer.desired_ms, max(1, task.done_ms - task.assigned_ms)
-        if event.state == S.LATE:
+        if (event.state == S.LATE and cause != "DEADLINE_SHORT") or cause in {"WALL", "STOP_REFUTED"}:
             self._late(task.executor, task, now)
         elif cause in {"BAD_INPUT", "BAD_MODULE", "NO_VERDICT"}:
             self._counts(task.executor, desired, measured)
         elif cause == "LOST_DISPUTE":
             self._counts(task.executor, desired, 4 * desired)
-        elif cause == "NO_KEY":
+        elif cause in {"NO_KEY", "NOT_REPEATABLE"}:
             self.servers[task.executor].disputed += 1
             self._halve(self.servers[task.executor], now)
             self._counts(task.executor, desired, 4 * desired)
@@ -382,7 +414,7 @@ class Model:
         due = [
             (task.executor if task.kept else task.offer.source, task.executor, task.price(task.fuel)) for task in tasks
         ]
-        due += [(a, a, task.price(task.audit_fuel)) for task in tasks if task.audit_fuel for a in task.agreeing]
+        due += [(a, a, wei) for task in tasks for a, wei in task.audit_pay.items()]
         due.sort()
         lines = [line for section in payload.sections for line in section.lines] + [lock.line for lock in payload.locks]
         paid = sorted((ids[x.receiver], ids[x.executor], x.fuel * x.price * 1000) for x in lines)

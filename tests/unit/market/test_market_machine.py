@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from edgora.market.duties import audits_owed, draw_due, runs_owed
 from edgora.market.reasons import explain_task, reason_sentence
+from edgora.simulation.market.invariants import Watch
 from edgora.simulation.market.load import MarketLoad
 from edgora.wire.encoding.codec import encode, to_u96
 from edgora.wire.encoding.hashing import keccak
@@ -57,10 +58,11 @@ def variant(seed):
 def run(seed, blocks, with_model=True):
     rng, world, rate = variant(seed)
     load = MarketLoad(world.consortium, seed, tasks_per_s=rate)
+    world.watch = Watch(world.market, load.honest)
     model = Model(world.market) if with_model else None
     for number in range(blocks):
         load.stopped = number > 0.7 * blocks
-        if number == blocks // 2:
+        if number == (blocks // 2 if seed % 2 else blocks // 8):
             world.version = NEWEST_VERSION
         txs = step(world, load, rng)
         if model is not None:
@@ -114,7 +116,9 @@ def twin_run(seed, blocks):
     world.watch = None
     load = MarketLoad(world.consortium, seed, tasks_per_s=rate)
     twin, state = world.consortium.market(), dict(world.market.snapshot())
-    for _ in range(blocks):
+    for number in range(blocks):
+        if number == blocks // 3:
+            world.version = NEWEST_VERSION
         txs = step(world, load, rng)
         if rng.random() < 0.2:
             snapshot = dict(twin.snapshot())

@@ -109,8 +109,9 @@ def sim(
 def _compare_strategies(seeds: Iterable[int]) -> CommandResult:
     """Simulate the same market once per cheating strategy of server 0. Exit with 1 if one earns more than honesty."""
     from edgora.simulation.market.strategies import compare_strategies
+    from edgora.simulation.market.time_strategies import compare_time_strategies
 
-    outcomes = [outcome for seed in seeds for outcome in compare_strategies(seed)]
+    outcomes = [outcome for seed in seeds for outcome in (*compare_strategies(seed), *compare_time_strategies(seed))]
     rows = [
         (o.seed, o.strategy, o.tasks, o.caught, *(f"{gwei:,}" for gwei in (o.paid, o.fined, o.cost, o.gain, o.honest)))
         for o in outcomes

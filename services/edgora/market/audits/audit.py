@@ -33,6 +33,7 @@ Version 3 adds the following, for tasks that were assigned under it. `slow_runs`
 
 - A run that was stopped for its time or by a CANCEL is filed, audited and paid like one with a result.
 - A claim that a run was slow, and a result that its UE wants verified, are audited at once.
+- If f+1 auditors use up several times the executor's processor time without an end, the executor is fined.
 - A server that sells whole cores is not at fault for a deadline that left it less time than it may take.
 """
 

@@ -15,9 +15,9 @@ from edgora.market.tasks import lifecycle
 from edgora.market.tasks.checks import AUDIT_EXTRA_MS, AUDIT_RUN_FACTOR, audit_time_ms, can_audit_in_time
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.market import events, times
-from edgora.wire.market.transactions import DETERMINISTIC_CODES, STOPPED_CODES, OfferFlag, ResultCode
+from edgora.wire.market.transactions import DETERMINISTIC_CODES, STOPPED_CODES, ResultCode
 
-__all__ = ["draw_auditors", "hash_to_int", "let_stand", "may_stand", "witness_of"]
+__all__ = ["budget_speed", "draw_auditors", "hash_to_int", "let_stand", "may_stand", "witness_of"]
 
 _OFFLINE_GRACE_MS = 60_000
 """The minimum duration of a second draw, and the duration of a draw without auditors. `audit_max_ms` caps it."""
@@ -75,9 +75,16 @@ def _eligible_auditors(execution: Execution, task: Task, audit: Audit, seed: byt
     return eligible
 
 
+def budget_speed(task: Task, auditor_speed: int) -> int:
+    """The speed from which an auditor's budget follows. A slower executor had more time, so its auditors get more."""
+    return min(auditor_speed, task.run.speed or auditor_speed)
+
+
 def _audit_duration_ms(execution: Execution, task: Task, auditor: Server) -> int:
     offer, advert, cores = task.offer, auditor.advert, execution.terms_of(auditor).cores
     assert advert is not None
+    if cores:
+        advert = replace(advert, speed=budget_speed(task, advert.speed))
     if not cores and not offer.run_ms:
         return audit_time_ms(execution, offer.fuel_limit, advert.speed)
     run_time_ms = times.allowed_ms(offer.fuel_limit, offer.run_ms, offer.module_bytes, advert, cores)
@@ -96,6 +103,10 @@ def draw_auditors(execution: Execution, task: Task, number: int, seed: bytes, wi
     eligible = _eligible_auditors(execution, task, audit, seed)
     if len(eligible) < execution.f and may_stand(execution, task):
         let_stand(execution, task)
+        return
+    runs_again = slow_runs.is_verified(task) and not task.run.cancel_ms and _has_old_engine(execution, task)
+    if len(eligible) < execution.f and runs_again:
+        lifecycle.take_back(execution, task, "UNVERIFIABLE")
         return
     # The UE pays for an audit that is drawn at once, so it begins with as few auditors as can confirm the result.
     count = execution.f if number == 1 and slow_runs.is_audited_at_once(task) else execution.params.auditors
@@ -116,13 +127,15 @@ def draw_auditors(execution: Execution, task: Task, number: int, seed: bytes, wi
     execution.emit(events.AuditDrawn(task.offer_id, number, witness, audited=True, auditors=drawn_parts))
 
 
+def _has_old_engine(execution: Execution, task: Task) -> bool:
+    return execution.version >= 3 and execution.engines().get(task.offer.runtime) != execution.engine_of(task)
+
+
 def may_stand(execution: Execution, task: Task) -> bool:
     """Whether the consortium has left the task's engine, and neither an auditor nor the UE doubts the result."""
     assert task.audit is not None
     assert task.result is not None
-    if execution.version < 3 or execution.engines().get(task.offer.runtime) == execution.engine_of(task):
-        return False
-    if task.offer.flags & OfferFlag.VERIFY or task.offer_id in execution.state.disputes:
+    if not _has_old_engine(execution, task) or slow_runs.is_verified(task) or task.offer_id in execution.state.disputes:
         return False
     doubts = DETERMINISTIC_CODES | STOPPED_CODES | {ResultCode.NO_KEY}
     filings = (auditor.filing for auditor in task.audit.auditors if auditor.filing is not None)

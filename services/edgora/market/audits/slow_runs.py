@@ -4,25 +4,36 @@ Servers advertise their speed on ordinary code, and a module can be a thousand t
 also has `spent`, the worth of the run's processor time in fuel. If the executor's is clearly above the fuel, or if it
 stopped the run for its time, that is a claim. A claim is always audited, and the auditors time the same run.
 
-Nobody's own figure raises its pay: the executor does best by naming what the auditors will find, and an auditor gets
-the same for any figure that backs the claim. One that refutes it gets no less, from the executor.
+Nobody's own figure raises its pay, and one that is far from the others' lowers it. An auditor that refutes a claim is
+paid too, by the executor.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from fractions import Fraction
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from edgora.market.model.costs import auditable
+from edgora.market.model.costs import auditable, is_paid_by_lock
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import Task, with_run
 from edgora.wire.encoding.codec import to_u96
 from edgora.wire.market import events, times
 from edgora.wire.market.transactions import STOPPED_CODES, OfferFlag, ResultCode
 
-__all__ = ["Judgement", "is_audited_at_once", "is_claim", "judge", "may_stop", "with_filing", "with_timing"]
+__all__ = [
+    "Judgement",
+    "is_audited_at_once",
+    "is_claim",
+    "is_verified",
+    "judge",
+    "may_stop",
+    "overran",
+    "with_filing",
+    "with_timing",
+]
 
-_BACKING_FACTOR = 2
+_BACKING_FACTOR = Fraction(3, 2)
 """An auditor backs a claim of up to this many times its own figure."""
 _REFUTING_FACTOR = 4
 """It refutes one of more than this many times. Between the two lies what processors and their loads can differ by."""
@@ -56,13 +67,13 @@ def with_filing(task: Task, spent: int) -> Task:
     fuel = task.result.filing.fuel_used
     task = with_run(task, replace(task.run, spent=spent))
     if is_claim(task) and not auditable(task.offer):  # such a UE takes the executor's word for the fuel as well
-        fuel = max(fuel, spent)
+        fuel = times.charged_fuel(fuel, spent, task.run.speed)
     return with_run(task, replace(task.run, charge=min(fuel, _most_fuel(task))))
 
 
 def with_timing(execution: Execution, task: Task, auditor: int, spent: int) -> Task:
-    """Record an auditor's figure, if there is a claim and the auditor is not paced."""
-    if not is_claim(task) or not execution.terms_of(execution.state.servers[auditor]).cores:
+    """Record an auditor's figure, unless it or the executor is paced."""
+    if not task.run.cores or not execution.terms_of(execution.state.servers[auditor]).cores:
         return task
     others = tuple(timing for timing in task.run.timings if timing[0] != auditor)  # it may have been drawn before
     return with_run(task, replace(task.run, timings=(*others, (auditor, spent))))
@@ -75,7 +86,21 @@ def is_claim(task: Task) -> bool:
 
 
 def is_audited_at_once(task: Task) -> bool:
-    return is_claim(task) or (bool(task.offer.flags & OfferFlag.VERIFY) and task.code not in STOPPED_CODES)
+    return is_claim(task) or is_verified(task)
+
+
+def is_verified(task: Task) -> bool:
+    """Whether the run has a result that its UE wants verified."""
+    return bool(task.offer.flags & OfferFlag.VERIFY) and task.code not in STOPPED_CODES
+
+
+def overran(task: Task, auditors: Sequence[int]) -> bool:
+    """Whether one of these auditors needed more than the executor's budget, so that another may have had to give up."""
+    offer, run = task.offer, task.run
+    figures = [spent for server, spent in run.timings if server in auditors]
+    return bool(figures) and max(figures) > times.spent_fuel(
+        times.budget_ms(offer.fuel_limit, offer.run_ms, run.speed), run.speed
+    )
 
 
 def _most_fuel(task: Task) -> int:
@@ -91,11 +116,12 @@ def _most_fuel(task: Task) -> int:
 def judge(execution: Execution, task: Task, auditors: Sequence[int], *, last: bool) -> Judgement | None:
     """Judge a claim by the auditors that confirmed the result. None if more of them are needed, unless `last`."""
     assert task.executor is not None
+    assert task.result is not None
     f, run, most = execution.f, task.run, _most_fuel(task)
-    claim = run.spent
+    claim, fuel = run.spent, task.result.filing.fuel_used
     timings = {server: spent for server, spent in run.timings if server in auditors}
     # With the executor's, f + 1 figures are at least this large, so one of them is honest.
-    found = min(claim, sorted(timings.values(), reverse=True)[f - 1]) if len(timings) >= f else 0
+    found = min(claim, _largest(f, timings.values()))
     backed = _BACKING_FACTOR * found >= claim
     noise = times.spent_fuel(times.BASE_MS, run.speed)
     refuting = [server for server, spent in timings.items() if _REFUTING_FACTOR * spent + noise < claim]
@@ -105,10 +131,30 @@ def judge(execution: Execution, task: Task, auditors: Sequence[int], *, last: bo
         return Judgement(run.charge, {}, penalties, refuted=True)
     if not backed and not last:
         return None
-    if not backed and task.code == ResultCode.SLOW:
-        found = 0  # the UE has no result, so it pays for time only if the stop was due
-    charge = min(found - min(claim - found, found // 2), most)
-    if charge <= run.charge and not backed:
-        return Judgement(run.charge, {}, (), refuted=False)
-    timed = {server: min(claim, _BACKING_FACTOR * timings.get(server, 0), most) for server in auditors}
-    return Judgement(max(charge, run.charge), timed, (), refuted=False)
+    agreed = max(found - (claim - found) // 2, found // 2)
+    charge = max(run.charge, min(times.charged_fuel(fuel, agreed, run.speed), most, _reserve_share(task, f + 1)))
+    if not backed and charge == run.charge:
+        return Judgement(charge, {}, (), refuted=False)
+    timed = {}
+    for server in auditors:
+        others = _largest(f, (claim, *(spent for other, spent in timings.items() if other != server)))
+        earned = _earned(timings.get(server, 0), min(claim, others) if backed else agreed)
+        timed[server] = min(times.charged_fuel(fuel, earned, run.speed), most)
+    return Judgement(charge, timed, (), refuted=False)
+
+
+def _largest(rank: int, figures: Iterable[int]) -> int:
+    """The figure of this rank, counted from 1; 0 if there are fewer."""
+    return [*sorted(figures, reverse=True), *[0] * rank][rank - 1]
+
+
+def _earned(own: int, others: int) -> int:
+    """What the others found, less in proportion as an auditor's own figure is beyond what would back them."""
+    low, high = sorted((own, others))
+    return others if _BACKING_FACTOR * low >= high else int(_BACKING_FACTOR * others * low / high)
+
+
+def _reserve_share(task: Task, runs: int) -> int:
+    """The fuel for each of `runs` runs. It is below the limit only for a short offer, which reserves one run."""
+    offer = task.offer
+    return offer.fuel_limit if is_paid_by_lock(offer) else offer.runs * offer.fuel_limit // runs

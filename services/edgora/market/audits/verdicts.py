@@ -5,6 +5,8 @@ faulty validators that the ledger tolerates. An auditor files NO_KEY if the exec
 draw is a random choice of auditors.
 """
 
+from collections.abc import Sequence
+
 from msgspec.structs import replace
 
 from edgora.market.audits import slow_runs
@@ -19,7 +21,6 @@ from edgora.wire.market import events
 from edgora.wire.market.transactions import (
     DETERMINISTIC_CODES,
     STOPPED_CODES,
-    OfferFlag,
     Reason,
     ResultCode,
     TaskState,
@@ -97,8 +98,13 @@ def evaluate_filings(execution: Execution, task: Task) -> None:
     without_key = _count_without_key(execution, audit)
     if execution.version >= 2 and without_key:  # auditors that got a key and contradict the executor count, too
         without_key += sum(filing != result.filing for _, filing in claims)
+    gave_up = [a for a, filing in filings.items() if filing.code == ResultCode.WALL] if task.run.cores else []
     if without_key > execution.f:
-        _end_for_missing_key(execution, task, executor, without_key)
+        _fine_executor(execution, task, Reason("NO_KEY", task.offer_id.hex(), (executor, without_key)))
+    elif len(gave_up) > execution.f:  # otherwise the result of a very slow module could be made up without risk
+        _fine_executor(
+            execution, task, Reason("NOT_REPEATABLE", task.offer_id.hex(), (executor, len(gave_up))), gave_up
+        )
     elif _is_draw_over(execution, audit):
         if audit.number == 1:  # it was the first draw
             _draw_again(execution, task, audit)
@@ -110,17 +116,17 @@ def _draw_again(execution: Execution, task: Task, audit: Audit) -> None:
     draw_auditors(execution, task, number=2, seed=keccak(audit.seed + execution.block_hash), witness=None)
 
 
-def _end_for_missing_key(execution: Execution, task: Task, executor: int, without_key: int) -> None:
-    """End the task as DISPUTED and penalise the executor, whose key `without_key` auditors did not get."""
+def _fine_executor(execution: Execution, task: Task, reason: Reason, auditors: Sequence[int] = ()) -> None:
+    """End the task as DISPUTED, because f + 1 auditors could not repeat its run. `auditors` get a part of the fine."""
+    executor = task.executor
+    assert executor is not None
     task = _release_auditors(execution, task)
     lifecycle.lose_dispute(execution, executor)
-    fines = stakes.split_fine(execution, task, executor, auditors=()) if execution.version >= 2 else ()
+    fines = stakes.split_fine(execution, task, executor, auditors) if execution.version >= 2 else ()
     lifecycle.update_reputation(
         execution, task, executor, _WRONG_RESULT_FACTOR * task.offer.desired_ms, penalties=fines
     )
-    lifecycle.end_unpaid(
-        execution, task, TaskState.DISPUTED, Reason("NO_KEY", task.offer_id.hex(), (executor, without_key))
-    )
+    lifecycle.end_unpaid(execution, task, TaskState.DISPUTED, reason)
 
 
 def _count_without_key(execution: Execution, audit: Audit) -> int:
@@ -178,7 +184,7 @@ def _apply_verdict(
     executor = task.executor
     assert executor is not None
     assert task.audit is not None
-    idle = _idle_auditors(task.audit) if execution.version >= 2 else []
+    idle = _idle_auditors(task.audit) if execution.version >= 2 and not slow_runs.overran(task, agreeing) else []
     if execution.version >= 3:  # a server that has changed its engine could not run the task
         terms = {server: execution.terms_of(execution.state.servers[server]) for server in idle}
         idle = [server for server in idle if terms[server].engine(task.offer.runtime) == execution.engine_of(task)]
@@ -217,8 +223,7 @@ def _apply_verdict(
 
 def _ue_asked(execution: Execution, task: Task) -> bool:
     """Whether the UE asked for this audit, and so pays for it."""
-    is_verified = bool(task.offer.flags & OfferFlag.VERIFY) and task.code not in STOPPED_CODES
-    return is_verified or task.offer_id in execution.state.disputes
+    return slow_runs.is_verified(task) or task.offer_id in execution.state.disputes
 
 
 def _apply_judgement(

@@ -6,6 +6,7 @@ so the contract needs no rule for it. It goes to the server that won the last wo
 the pool cannot cover the reward, the batch pays none.
 """
 
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from edgora.crypto.sign import recover
@@ -20,7 +21,7 @@ from edgora.wire.encoding.codec import from_u96, to_u96
 from edgora.wire.market.transactions import Code, VoucherPart
 from edgora.wire.market.work import RewardPaid
 
-__all__ = ["Reward", "book_payment", "next_reward", "pool_section", "set_pool_voucher"]
+__all__ = ["Reward", "add_reward", "book_payment", "next_reward", "pool_section", "set_pool_voucher"]
 
 _GWEI_PER_FUEL_PRICE = 10**6
 """The price, in gwei per Mfuel, at which one unit of fuel costs one gwei. A line's fuel field then holds gwei."""
@@ -81,6 +82,18 @@ def pool_section(execution: Execution, reward: Reward, row: int) -> Section:
     return Section(voucher.signature, from_u96(voucher.cap), voucher.valid_until_s, (line,))
 
 
+def add_reward(execution: Execution, sections: Sequence[Section], reward: Reward, row: int) -> tuple[Section, ...]:
+    """Return a batch's sections with the reward.
+
+    The chain reports skipped sections by their payer. So from version 3 on, the reward joins a section in which the
+    deployer pays for tasks of its own. Its line comes first, because the last one pays for gas.
+    """
+    pool = pool_section(execution, reward, row)
+    if execution.version < 3 or all(section.signature != pool.signature for section in sections):
+        return (*sections, pool)
+    return tuple(s._replace(lines=(*pool.lines, *s.lines)) if s.signature == pool.signature else s for s in sections)
+
+
 def book_payment(execution: Execution, batch_id: int, skipped_ues: frozenset[bytes]) -> None:
     """Book the reward of a batch that the chain has settled, unless the chain skipped the pool's section."""
     publisher = execution.state.publisher
@@ -90,6 +103,8 @@ def book_payment(execution: Execution, batch_id: int, skipped_ues: frozenset[byt
     pool = _pool_account(execution)
     if pool.ue in skipped_ues:
         return
+    if execution.version >= 3:  # the deposit that funded the reward may be attested later
+        pool = pool._replace(shortfall=pool.shortfall + max(wei - pool.balance, 0))
     execution.put_account(pool._replace(balance=max(pool.balance - wei, 0), spent=pool.spent + wei))
     miner = miner_of(execution, publisher.server)
     execution.state.miners.put(publisher.server, miner._replace(reward=miner.reward + wei))

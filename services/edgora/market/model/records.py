@@ -12,7 +12,7 @@ from edgora.wire.encoding.codec import B20, B32, U8, U16, U32, U40, U48, U56, U6
 from edgora.wire.market import events
 from edgora.wire.market.instances import AnyInstance
 from edgora.wire.market.state_records import AccountTotals, ServerTerms
-from edgora.wire.market.transactions import AnyOffer, Reason, ResultCode, TaskState, VoucherPart
+from edgora.wire.market.transactions import STOPPED_CODES, AnyOffer, Reason, ResultCode, TaskState, VoucherPart
 
 __all__ = [
     "ENDED_UNPAID",
@@ -327,6 +327,13 @@ class Task(_Record, frozen=True):
         """The fuel that the executor of a task with a result is paid for."""
         assert self.result is not None
         return self.run.charge if self.run.speed else self.result.filing.fuel_used
+
+    @property
+    def audited_fuel(self) -> int:
+        """The fuel that an auditor earns if the UE pays it. A CANCEL lowers that only if it stopped the run."""
+        assert self.result is not None
+        fuel = self.result.filing.fuel_used
+        return min(fuel, self.charged_fuel) if self.code in STOPPED_CODES else fuel
 
 
 class LongTask(Task, frozen=True):

@@ -17,7 +17,7 @@ in parallel), its ask (lowest price) and forward (wei per KiB passed on). Its cr
 allows it to hold.
 
 In a `LongInstance` prices and asks are fine ones, files travel with the input, and a run lasts at most its processor
-time. A weight is also at least the task's share of the server's memory, and for a long run a core's share.
+time. A weight is also at least the task's share of the server's memory, and a long run takes whole seats (`long_seats`).
 
 A task may exclude servers. If a task's source is not in the instance, no other server can run the task.
 """
@@ -50,6 +50,7 @@ __all__ = [
     "greedy",
     "instance_digest",
     "is_unbeatable",
+    "long_seats",
     "memory_weight",
     "pair_ms",
     "pair_ok",
@@ -112,9 +113,18 @@ def pair_weight(task: OpenTask, server: LiveServer) -> int:
     if server.memory_mib:
         weight = max(weight, memory_weight(task.memory_mib, server))
     if server.cores and times.promised_ms(task.fuel_limit, task.run_ms, server.speed, server.cores) > times.LONG_MS:
-        # One such task fits for each core, and nearly as much room again stays free for short ones.
-        weight = max(weight, min(server.capacity, server.credit) // (ceil_div(server.cores, WHOLE_CORE) + 1) + 1)
+        seats, seat_weight = long_seats(server)
+        weight = max(weight, min(ceil_div(weight, seat_weight), seats) * seat_weight)
     return weight
+
+
+def long_seats(server: LiveServer) -> tuple[int, int]:
+    """How many long runs the server takes at once, and the weight of one such seat.
+
+    There is a seat for each core. What is left of the room is just less than one more, so only short runs fit there.
+    """
+    seats = max(1, min(ceil_div(server.cores, WHOLE_CORE), server.slots // 2))
+    return seats, min(server.capacity, server.credit) // (seats + 1) + 1
 
 
 def memory_weight(memory_mib: int, server: LiveServer) -> int:

@@ -138,8 +138,8 @@ def _draft_batch(execution: Execution, count: int) -> BatchDraft | None:
             execution, payload, [len(tasks) for tasks in tasks_by_ue.values()], settler
         )
     if reward is not None:
-        pool_section = rewards.pool_section(execution, reward, row_of[reward.server])
-        payload = payload._replace(sections=(*payload.sections, pool_section))
+        sections = rewards.add_reward(execution, payload.sections, reward, row_of[reward.server])
+        payload = payload._replace(sections=sections)
     if any(len(section.lines) > MAX_LINES for section in payload.sections) or not fits(payload, execution.validators):
         return None
     return BatchDraft(payload, tuple(paid_tasks), settler_record, 0 if reward is None else reward.wei)

@@ -217,8 +217,10 @@ def _check_auditable(execution: Execution, offer: Offer) -> None:
 def can_audit_in_time(execution: Execution, server: Server, offer: Offer) -> bool:
     if server.advert is None:
         return False
-    cores = execution.terms_of(server).cores if offer.run_ms else 0
+    cores = execution.terms_of(server).cores
     run_time_ms = times.promised_ms(offer.fuel_limit, offer.run_ms, server.advert.speed, cores)
+    if cores and not offer.run_ms:  # its audit is not extended, and must suffice even if the module is slow
+        run_time_ms = times.AUDIT_RUNS * times.budget_ms(offer.fuel_limit, 0, server.advert.speed)
     return run_time_ms <= times.audit_max_ms(execution.params, offer.run_ms)
 
 
@@ -518,7 +520,7 @@ def _has_underpaid_auditors(execution: Execution, task: Task) -> bool:
     if task.state not in {TaskState.FINAL, TaskState.CERTIFIED, TaskState.SETTLED} or task.result is None:
         return False
     paid_fuel = execution.state.disputes[task.offer_id].auditor_fuel
-    return not paid_fuel or any(fuel < min(task.result.filing.fuel_used, task.charged_fuel) for _, fuel in paid_fuel)
+    return not paid_fuel or any(fuel < task.audited_fuel for _, fuel in paid_fuel)
 
 
 def _sender_task(execution: Execution, sender: bytes, offer_id: bytes) -> Task:

@@ -7,7 +7,7 @@ A server's room is the fuel that it can still take on. A task occupies `weight` 
 and on its auditors while DONE. A server's credit limits its room. Credit grows with paid work, and a fault halves it.
 
     OPEN -> ASSIGNED -> DONE -> FINAL -> CERTIFIED -> SETTLED
-    OPEN -> EXPIRED | CANCELLED           ASSIGNED -> OPEN | LATE | FAILED | CANCELLED        DONE -> DISPUTED
+    OPEN -> EXPIRED | CANCELLED           ASSIGNED -> OPEN | LATE | FAILED | CANCELLED        DONE -> DISPUTED | OPEN
     CERTIFIED -> FINAL | UNPAYABLE        EXPIRED .. UNPAYABLE -> REFUNDED
 """
 
@@ -277,10 +277,13 @@ def reopen(execution: Execution, task: Task, reason: str, *, accused: bool = Fal
 
 
 def take_back(execution: Execution, task: Task, reason: str) -> None:
-    """ASSIGNED -> OPEN, without consequences for the executor."""
+    """ASSIGNED or DONE -> OPEN, without consequences for the executor. No auditor may be at work."""
     executor = task.executor
     assert executor is not None
-    free_room(execution, executor, task.weight)
+    if task.state == TaskState.DONE:
+        task = replace(task, result=None, audit=None)
+    else:
+        free_room(execution, executor, task.weight)
     if isinstance(task, LongTask):
         task = with_run(task, Run())
     execution.state.put_task(
@@ -352,10 +355,8 @@ def pay_auditors(
 
     `timed` has the fuel of auditors that are paid for their time.
     """
-    assert task.result is not None
     most = spare_fuel(task.offer, task.charged_fuel, len(auditors))
-    run_fuel = min(task.result.filing.fuel_used, task.charged_fuel)
-    owed = ((auditor, min(max(run_fuel, (timed or {}).get(auditor, 0)), most)) for auditor in auditors)
+    owed = ((auditor, min(max(task.audited_fuel, (timed or {}).get(auditor, 0)), most)) for auditor in auditors)
     paid = tuple((auditor, fuel) for auditor, fuel in owed if fuel)
     if not paid:
         return

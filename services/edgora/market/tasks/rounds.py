@@ -238,7 +238,10 @@ def propose(execution: Execution, round_cache: RoundCache | None, server: int, a
         round_ = execution.state.round
         if round_ is not None and refusal.code not in _FREE_REFUSALS:
             voter = execution.state.voters.get(server) or Voter(server)
-            part = events.RefusedPart(server, allocation.policy[: rules.MAX_POLICY_OCTETS], refusal.reason)
+            policy = allocation.policy[: rules.MAX_POLICY_OCTETS]
+            if execution.version >= 3:  # the limit is in bytes, and earlier rules cut by characters
+                policy = policy.encode()[: rules.MAX_POLICY_OCTETS].decode(errors="ignore")
+            part = events.RefusedPart(server, policy, refusal.reason)
             execution.state.voters.put(server, replace(voter, tries=voter.tries + 1, refused=(*voter.refused, part)))
             execution.emit(events.ProposalRefused(round_.instance.round, server, part.policy, refusal.reason))
         raise

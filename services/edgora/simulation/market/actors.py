@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from edgora.crypto.results import proof_of_run
 from edgora.crypto.sign import SigningKey, recover
@@ -14,9 +14,10 @@ from edgora.wire.consortium.genesis import ConsensusParams, Genesis, GenesisServ
 from edgora.wire.encoding.codec import encode, to_u96, to_u128
 from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.encoding.hashing import keccak
-from edgora.wire.ledger.blocks import Kind, OrderedTx, Tx, tx_hash
+from edgora.wire.ledger.blocks import Kind, OrderedTx, Tx, max_faulty, tx_hash
+from edgora.wire.market.terms import LongAdvert, Terms
 from edgora.wire.market.transactions import (
-    PAID_CODES,
+    SEALED_CODES,
     Advert,
     Allocation,
     BatchSettled,
@@ -29,6 +30,7 @@ from edgora.wire.market.transactions import (
     Fact,
     Held,
     HeldPart,
+    LongOffer,
     MarketParams,
     Offer,
     OfferFlag,
@@ -44,9 +46,11 @@ from edgora.wire.market.transactions import (
     audit_digest,
 )
 from edgora.wire.market.work import WorkParams
+from edgora.wire.tasks.runtimes import CLASSIC, WASI
+from edgora.wire.units import whole_price
 from edgora.wire.versions import NEWEST_VERSION
 
-__all__ = ["Consortium", "DevChain", "Seller", "Ue", "make_ordered_tx"]
+__all__ = ["Consortium", "DevChain", "Seller", "Ue", "engines_of", "make_ordered_tx"]
 
 _CHAIN_LENGTH = 1024
 """The length of a seller's audit hash chain. It is shorter than in production, to save time."""
@@ -60,6 +64,11 @@ def make_ordered_tx(
     valid_until = 2**32  # a height that no run reaches
     tx = Tx(kind, key.address, lane, seq, valid_until, data)
     return OrderedTx(tx_hash(tx, domain), tx)
+
+
+def engines_of(release: int) -> tuple[tuple[str, str], ...]:
+    """The pairs of (runtime, engine) of a server that has updated its engines this many times."""
+    return (CLASSIC, f"simulated {release}" if release else "simulated"), (WASI, f"simulated wasi {release}")
 
 
 class Consortium:
@@ -150,6 +159,14 @@ class Ue:
         )
         return replace(offer, **fields)
 
+    def long_offer(self, *, deadline_ms: int, source: int = 0, **fields: object) -> LongOffer:
+        """Return a new long offer: 1 Gfuel of the runtime wasi at 100 wei each, within 10 s of a processor."""
+        runs = max_faulty(len(self.consortium.keys)) + 1
+        short = self.offer(deadline_ms=deadline_ms, source=source, fuel_limit=10**9)
+        offer = LongOffer.of(short, fine_price=100, run_ms=10_000, runs=runs, module_bytes=0, runtime=WASI)
+        offer = replace(offer, **fields)
+        return offer if "price" in fields else replace(offer, price=whole_price(offer.fine_price))
+
     def offer_id(self, offer: Offer) -> bytes:
         return offer.digest(self.consortium.market_domain)
 
@@ -202,6 +219,14 @@ class Seller:
         )
         return replace(advert, **fields)
 
+    def long_advert(self, *, until_ms: int, tip: bool = False, **fields: object) -> LongAdvert:
+        """Return the advert of one core of 1 Gfuel/s, at 50 wei a fuel. `fields` overrides those of advert and terms."""
+        terms = Terms(fine_ask=50, cores=1000, memory_mib=4096, runtimes=engines_of(0))
+        terms = replace(terms, **{name: fields.pop(name) for name in Terms.__struct_fields__ if name in fields})
+        defaults = {"speed": 10**9, "capacity": 10**12, "slots": 16, "ask": whole_price(terms.fine_ask), "forward": 1}
+        advert = self.advert(until_ms=until_ms, tip=tip, **(defaults | fields))
+        return LongAdvert(**asdict(advert), terms=terms)
+
     def held(self, offer_id: bytes, result_digest: bytes, cipher_digest: bytes, seen_ms: int) -> HeldPart:
         """Return this server's signed statement that it holds a copy of the sealed result."""
         held = Held(offer_id, result_digest, cipher_digest, seen_ms)
@@ -217,6 +242,7 @@ class Seller:
         fuel_used: int = 5_000_000,
         output: bytes = b"output",
         sealed: bytes | None = None,
+        spent: int = 0,
     ) -> ResultHash:
         """Build an executor's RESULT_HASH payload, with the signature of each server in `holders`.
 
@@ -226,8 +252,8 @@ class Seller:
         cipher = self.cipher_digest(offer_id, output if sealed is None else sealed)
         sellers = self.consortium.sellers
         held = [sellers[i].held(offer_id, digest, cipher, seen_ms) for i in holders]
-        if code in PAID_CODES:
-            held.append(self.run_proof(offer_id, output))
+        if code in SEALED_CODES:
+            held.append(self.run_proof(offer_id, output, spent))
         return ResultHash(offer_id, code, digest, fuel_used, cipher, tuple(held))
 
     def audit(
@@ -238,21 +264,22 @@ class Seller:
         fuel_used: int = 5_000_000,
         output: bytes = b"output",
         proven: bool = True,
+        spent: int = 0,
     ) -> ResultHash:
         """Build an auditor's RESULT_HASH payload.
 
         `proven` says that the executor filed a proof of its run, as all executors do since version 2 of the rules.
         """
         filing = ResultHash(offer_id, code, keccak(offer_id + output), fuel_used)
-        if not proven or code not in PAID_CODES:
+        if not proven or code not in SEALED_CODES:
             return filing
         digest = audit_digest(filing.result_digest, self.cipher_digest(offer_id, output))
-        return replace(filing, result_digest=digest, held=(self.run_proof(offer_id, output),))
+        return replace(filing, result_digest=digest, held=(self.run_proof(offer_id, output, spent),))
 
-    def run_proof(self, offer_id: bytes, output: bytes) -> HeldPart:
+    def run_proof(self, offer_id: bytes, output: bytes, spent: int = 0) -> HeldPart:
         """Return this server's proof that it computed `output`: a signature by a key that only a run reveals."""
         key = SigningKey.derived(f"run {(offer_id + output).hex()}")
-        return proof_of_run(key, offer_id, self.id, self.consortium.ledger_domain)
+        return replace(proof_of_run(key, offer_id, self.id, self.consortium.ledger_domain), seen_ms=spent)
 
     @staticmethod
     def cipher_digest(offer_id: bytes, output: bytes) -> bytes:

@@ -1,11 +1,11 @@
-"""Checks the invariants J1 to J8 of market.md 10, which must hold after every block.
+"""Checks the invariants J1 to J10 of market.md 10, which must hold after every block.
 
 `check` looks at one state. `Watch` also compares with earlier blocks: task transitions, account changes, the values of
 rounds, and payments. Both return one sentence per violation. They use none of the market's own formulas (see
 `reference_rules`). Fuel x price x 1000 is wei, and `f` is the number of faulty validators that the ledger tolerates.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 import msgspec
 
@@ -13,9 +13,12 @@ from edgora.market.machine import Market
 from edgora.market.model.records import Account, Server, Task
 from edgora.simulation.market.reference_rules import (
     evaluate_plan,
+    fuel_cost,
     greedy_value,
     max_fuel_cost,
     max_gas_cost,
+    reserve,
+    run_mib,
     shortest_ms,
 )
 from edgora.wire.chain.settlement import Batch, decode_payload, payload_gas
@@ -25,8 +28,10 @@ from edgora.wire.ledger.application import Applied
 from edgora.wire.ledger.blocks import Kind, OrderedTx, max_faulty
 from edgora.wire.market import events
 from edgora.wire.market.transactions import (
-    PAID_CODES,
+    SEALED_CODES,
+    STOPPED_CODES,
     Allocation,
+    Offer,
     OfferFlag,
     ResultCode,
     RoundInstance,
@@ -39,8 +44,8 @@ __all__ = ["Watch", "check"]
 S = TaskState
 _TRANSITIONS: Mapping[TaskState, frozenset[TaskState]] = {
     S.OPEN: frozenset((S.ASSIGNED, S.EXPIRED, S.CANCELLED)),
-    S.ASSIGNED: frozenset((S.OPEN, S.DONE, S.LATE, S.FAILED)),
-    S.DONE: frozenset((S.FINAL, S.DISPUTED)),
+    S.ASSIGNED: frozenset((S.OPEN, S.DONE, S.LATE, S.FAILED, S.CANCELLED)),
+    S.DONE: frozenset((S.FINAL, S.DISPUTED, S.OPEN)),
     S.FINAL: frozenset((S.CERTIFIED,)),
     S.CERTIFIED: frozenset((S.SETTLED, S.FINAL, S.UNPAYABLE)),
     S.EXPIRED: frozenset((S.REFUNDED,)),
@@ -86,6 +91,7 @@ def check(market: Market) -> list[str]:
     tasks = list(market.tasks())
     servers = {server.id: server for server in market.servers()}
     violations = [*_check_rooms(tasks, servers), *_check_reservations(market, tasks), *_check_queue(market, tasks)]
+    violations += _check_memory(market, tasks)
     for task in tasks:
         violations += [f"{_label(task)}: {violation}" for violation in _check_task(market, task)]
     return violations
@@ -105,13 +111,23 @@ def _check_rooms(tasks: Sequence[Task], servers: Mapping[int, Server]) -> Iterat
             yield f"J2: server {server_id} has {server.used} fuel in use, its tasks and audits weigh {used[server_id]}"
 
 
+def _check_memory(market: Market, tasks: Sequence[Task]) -> Iterator[str]:
+    """J2: the tasks that a server got under its present terms fit its memory together."""
+    for server in market.servers():
+        terms = market.terms(server.id)
+        if terms is not None and terms.cores:
+            running = [t for t in tasks if t.state == S.ASSIGNED and t.executor == server.id and t.run.cores]
+            if (needed := sum(run_mib(task.offer) for task in running)) > terms.memory_mib:
+                yield f"J2: the tasks of server {server.id} can take {needed} MiB, it has {terms.memory_mib}"
+
+
 def _check_reservations(market: Market, tasks: Sequence[Task]) -> Iterator[str]:
     """J3: an account reserves exactly the maximum cost of its unfinished tasks."""
     reserved: dict[bytes, int] = {}
     unfinished: dict[bytes, int] = {}
     for task in tasks:
         if _is_paid_by_voucher(task) and task.state not in _FINISHED:
-            reserved[task.offer.ue] = reserved.get(task.offer.ue, 0) + max_fuel_cost(task) + max_gas_cost(market)
+            reserved[task.offer.ue] = reserved.get(task.offer.ue, 0) + reserve(market, task.offer)
             unfinished[task.offer.ue] = unfinished.get(task.offer.ue, 0) + 1
     for account in market.accounts():
         needed = reserved.pop(account.ue, 0)
@@ -138,29 +154,48 @@ def _check_task(market: Market, task: Task) -> Iterator[str]:
         yield f"J1: still open, {deadline} cannot be met at {now}"
     if task.state == S.ASSIGNED and now > deadline + params.file_ms:
         yield f"J1: still assigned, filing closed at {deadline + params.file_ms}"
-    resolved_ms = deadline + params.file_ms + 2 * (params.draw_ms + params.audit_max_ms)  # two draws of auditors
+    audit_ms = max(params.audit_max_ms, 3 * task.offer.run_ms)
+    resolved_ms = deadline + params.file_ms + 2 * (params.draw_ms + audit_ms)  # two draws of auditors
     if task.state in {S.OPEN, S.ASSIGNED, S.DONE} and now >= resolved_ms:
         yield "J6: neither FINAL nor ended when it could become payable"
     if task.state in _PAYABLE_OR_PAID | {S.DONE}:
         if task.result is None:
             yield "J1: has no result"
             return
-        if task.result.filing.code not in PAID_CODES:
+        if task.result.filing.code not in SEALED_CODES:
             yield f"J1: pays for {ResultCode(task.result.filing.code).name}"
         if task.result.filing.fuel_used > task.offer.fuel_limit:
             yield "J4: pays for more fuel than the offer allows"
-        if task.result.done_ms > deadline:
+        if task.result.done_ms > deadline and task.code not in STOPPED_CODES:
             yield f"J1: paid although done at {task.result.done_ms}, after {deadline}"
         holders = set(task.result.holders) - {task.executor}
         if len(holders) < f + 1:
             yield f"J1: {len(holders)} other servers hold the result, {f + 1} must"
-    # `audit.number` counts the draws of auditors, so it is 0 if the task was not audited.
-    if task.state in _PAYABLE_OR_PAID and task.audit is not None and task.audit.number and task.result is not None:
-        agreeing = sum(a.filing == task.result.filing for a in task.audit.auditors) + 1  # + the executor
-        if agreeing < f + 1:
-            yield f"J1: paid although {agreeing} of {f + 1} needed filings agree"
+    if task.state in _PAYABLE_OR_PAID:
+        yield from _check_agreement(task, f)
     if task.state == S.CERTIFIED and (market.batch(task.batch) is None or not task.batch):
         yield "J1: certified outside of the unsettled batch"
+
+
+def _check_agreement(task: Task, f: int) -> Iterator[str]:
+    """J1, J10: what f + 1 servers must have found before a task is paid."""
+    assert task.result is not None
+    filing, run, audit = task.result.filing, task.run, task.audit
+    agreeing = {a.server for a in audit.auditors if a.filing == filing} if audit is not None else set()
+    # `audit.number` counts the draws of auditors. A result stands without them if the consortium has left its engine.
+    was_audited = audit is not None and audit.number and not run.unaudited
+    is_verified = task.offer.flags & OfferFlag.VERIFY and task.code not in STOPPED_CODES
+    if (was_audited or is_verified) and len(agreeing) < f:
+        yield f"J1: paid although {len(agreeing) + 1} of {f + 1} needed filings agree"
+    charge = task.charged_fuel
+    if charge > filing.fuel_used and task.offer.flags & OfferFlag.AUDITABLE:
+        figures = [run.spent, *(spent for server, spent in run.timings if server in agreeing)]
+        if run.spent < charge or sum(spent >= charge for spent in figures) <= f:
+            yield f"J10: charged {charge} fuel for its time, which servers found to be worth {figures}"
+    if charge < filing.fuel_used and not run.cancel_ms:
+        yield f"J4: charged {charge} of the {filing.fuel_used} fuel that it used"
+    if task.code == ResultCode.CANCELLED and 1000 * charge > (run.cancel_ms - task.assigned_ms) * run.speed:
+        yield f"J10: charged {charge} fuel, more than the time until its CANCEL is worth"
 
 
 def _check_queue(market: Market, tasks: Sequence[Task]) -> Iterator[str]:
@@ -206,15 +241,28 @@ def _check_settler_pay(market: Market, data: bytes, tasks: int) -> Iterator[str]
 # ---- over time -------------------------------------------------------------------------------------------------------
 
 
+def _convicted(event: msgspec.Struct) -> Sequence[int]:
+    """The servers that the event treats as liars. What an auditor pays for a run that it missed is no fine."""
+    if isinstance(event, events.Verdict):
+        return event.against
+    if isinstance(event, events.SlowRunJudged):
+        return [part.server for part in event.penalties]
+    if isinstance(event, events.TaskEnded) and event.reason.code in {"NO_KEY", "NOT_REPEATABLE"}:
+        return event.reason.numbers[:1]
+    return ()
+
+
 class Watch:
     """Checks one market block by block, including the invariants that span several blocks."""
 
-    def __init__(self, market: Market) -> None:
+    def __init__(self, market: Market, honest: Collection[int] = ()) -> None:
+        """`honest` has the servers that are known not to lie, for J9."""
         self._market = market
+        self._honest = honest
         self._states = {task.offer_id: TaskState(task.state) for task in market.tasks()}
         self._accounts = {account.ue: account for account in market.accounts()}
         self._moved_wei: dict[bytes, int] = {
-            t.offer_id: max_fuel_cost(t) + max_gas_cost(market) for t in market.tasks() if t.state in _FINISHED
+            t.offer_id: reserve(market, t.offer) for t in market.tasks() if t.state in _FINISHED
         }
         """For each finished task, the wei paid plus the wei released. The sum must equal the task's reservation."""
         open_round = market.round_state()
@@ -225,7 +273,7 @@ class Watch:
         """The (offer id, server) pairs that the block's latest round close chose."""
         batch = market.batch()
         self._frozen_batch = (batch.record.id, batch.record.payload) if batch is not None else None
-        self._max_costs: dict[bytes, int] = {task.offer_id: max_fuel_cost(task) for task in market.tasks()}
+        self._offers: dict[bytes, Offer] = {task.offer_id: task.offer for task in market.tasks()}
 
     def observe(self, txs: Sequence[OrderedTx], applied: Applied) -> list[str]:
         """Return the violations after a block with these transactions and results."""
@@ -234,6 +282,7 @@ class Watch:
         self._choices = set()
         for event in applied.events:
             violations += self._check_event(event)
+            violations += [f"J9: honest server {i} is fined: {event}" for i in _convicted(event) if i in self._honest]
         violations += self._check_transitions(applied.events)
         violations += self._check_accounts(txs, applied)
         violations += self._check_batch()
@@ -256,15 +305,15 @@ class Watch:
                 yield f"J4: task {offer_id.hex()[:8]} ended as {after.name} and its money did not move"
         for offer_id in forgotten:
             self._moved_wei.pop(offer_id, None)
-            self._max_costs.pop(offer_id, None)
+            self._offers.pop(offer_id, None)
         self._states = states
 
     # ---- J4: payments and fines
 
     def _check_event(self, event: msgspec.Struct) -> Iterator[str]:
         if isinstance(event, events.TaskOpened):
-            self._max_costs[event.offer_id] = event.offer.fuel_limit * event.offer.price * 1000
-            if from_u96(event.maximum) != self._max_costs[event.offer_id] + max_gas_cost(self._market):
+            self._offers[event.offer_id] = event.offer
+            if from_u96(event.maximum) != reserve(self._market, event.offer):
                 yield f"J4: task {event.offer_id.hex()[:8]} reserves an amount other than its offer's maximum"
         elif isinstance(event, events.TaskFinal):
             yield from self._check_receipt(event)
@@ -286,7 +335,7 @@ class Watch:
         if task is None or task.result is None:
             yield f"J4: a receipt for task {event.offer_id.hex()[:8]}, which has no result"
             return
-        amount = task.result.filing.fuel_used * task.offer.price * 1000
+        amount = fuel_cost(task.offer, task.charged_fuel)
         source, executor = from_u96(event.source_share), from_u96(event.executor_share)
         if from_u96(event.amount) != amount or amount > max_fuel_cost(task):
             yield f"J4: {_label(task)} costs {from_u96(event.amount)} wei, fuel x price is {amount}"
@@ -296,7 +345,7 @@ class Watch:
             yield f"J4: {_label(task)} splits {amount} wei into {source} and {executor}"
 
     def _check_payout(self, offer_id: bytes, moved_wei: int) -> Iterator[str]:
-        reserved_wei = self._max_costs.get(offer_id, 0) + max_gas_cost(self._market)
+        reserved_wei = reserve(self._market, self._offers[offer_id])
         if offer_id in self._moved_wei:
             yield f"J4: task {offer_id.hex()[:8]} ended twice"
         if moved_wei != reserved_wei:
@@ -308,10 +357,10 @@ class Watch:
         f = max_faulty(self._market.execution.validators)
         if len(set(event.agreeing)) < f + 1:
             yield f"J4: a verdict of {len(event.agreeing)} filings, {f + 1} are needed"
-        params = self._market.params
+        params, offer = self._market.params, self._offers[event.offer_id]
         fine_due = params.audit_pay
         if self._market.execution.version >= 2:  # twice the possible gain of a lie, divided by the audit rate
-            fine_due = max(fine_due, 2 * 10_000 * self._max_costs[event.offer_id] // (params.audit_bps or 1))
+            fine_due = max(fine_due, 2 * 10_000 * fuel_cost(offer, offer.fuel_limit) // (params.audit_bps or 1))
         for server in event.against:
             fines = [from_u96(part.wei) for part in event.penalties if part.server == server]
             if sum(fines) != fine_due:
@@ -327,7 +376,7 @@ class Watch:
             if part.server in event.agreeing:
                 yield "J4: a server is fined that agreed with the verdict"
             # An auditor that filed nothing pays the price of the run. `to` is None for money that is burnt.
-            run_price = event.fuel_used * task.offer.price * 1000 if task is not None else 0
+            run_price = fuel_cost(offer, event.fuel_used)
             if part.server not in event.against and (part.to, from_u96(part.wei)) != (None, run_price):
                 yield f"J4: server {part.server} pays an amount other than the price of the run that it left to others"
 

@@ -2,7 +2,7 @@
 
 Duties are derived from the state, so a lost or refused transaction is generated again. The liars, at most
 f = `max_faulty(n)` of the n servers, lie in every way they can. UEs cancel, dispute, run out of money and make invalid
-offers.
+offers. `fleet` has what version 3 of the rules adds.
 
 A lane is a numbered sequence of one sender's transactions. The caller signs each `Order` with the next number of its
 lane, and keeps at most one transaction per lane pending. A lock is money set aside on the chain for one task.
@@ -18,9 +18,10 @@ from msgspec.structs import replace
 from edgora.crypto.sign import SigningKey
 from edgora.market import duties
 from edgora.market.machine import Market
-from edgora.market.model.costs import auditable, is_paid_by_lock, max_fuel_cost
+from edgora.market.model.costs import auditable, is_paid_by_lock
 from edgora.market.model.rules import Refusal, check_plan, plan_value
 from edgora.simulation.market.actors import Consortium, DevChain, Seller, Ue
+from edgora.simulation.market.fleet import Fleet, program_of
 from edgora.wire.encoding.codec import encode, to_u96
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.ledger.blocks import Kind, max_faulty
@@ -79,6 +80,8 @@ class MarketLoad:
         self._tasks_per_s = tasks_per_s
         n = len(consortium.sellers)
         self.liars = liars if liars is not None else frozenset(self._rng.sample(range(n), max_faulty(n)))
+        self.honest = frozenset(range(n)) - self.liars
+        self._fleet = Fleet(consortium, seed, self.liars)
         self._last_ms: int | None = None
         self._pending_locks: list[tuple[Ue, Offer]] = []
         """The offers whose lock is on the chain but not yet in the market state."""
@@ -96,7 +99,11 @@ class MarketLoad:
         self._last_ms = now_ms
         self._advance_chain(market, now_ms)
         orders = [*self._offer_tasks(market, now_ms, elapsed_ms), *self._cancel_and_dispute(market)]
+        if market.version >= 3:
+            self._fleet.advance(now_ms, elapsed_ms)
         for seller in self.consortium.sellers:
+            if self._fleet.is_down(seller.id, now_ms):
+                continue
             orders += self._attest_facts(market, seller, now_ms)
             orders += self._seller_orders(market, seller, now_ms)
             orders += self._file_results(market, seller, now_ms)
@@ -149,8 +156,9 @@ class MarketLoad:
             offer = self._draw_offer(ue, market, now_ms)
             if is_paid_by_lock(offer):
                 # The earliest expiry that the market accepts, rounded down: adding 0 below usually gets a refusal.
-                ends_s = (market.execution.payable_by_ms(offer.deadline_ms) + market.params.margin_ms) // 1000
-                self.chain.open(ue.address, ue.offer_id(offer), max_fuel_cost(offer), ends_s + rng.choice((0, 1, 60)))
+                payable_ms = market.execution.payable_by_ms(offer.deadline_ms, offer.run_ms)
+                ends_s = (payable_ms + market.params.margin_ms) // 1000
+                self.chain.open(ue.address, ue.offer_id(offer), offer.max_cost, ends_s + rng.choice((0, 1, 60)))
                 self._pending_locks.append((ue, offer))
             else:
                 payload = ue.task(offer, ue.voucher_for(market, offer))
@@ -161,12 +169,16 @@ class MarketLoad:
                 yield _order(ue, Kind.TASK, ue.task(offer, None), lane=rng.randrange(_TASK_LANES))
 
     def _cancel_and_dispute(self, market: Market) -> Iterator[Order]:
-        """Now and then, have a UE cancel an open task or dispute a finished one."""
+        """Now and then, have a UE cancel a task or dispute a finished one."""
         rng = self._rng
         state = market.execution.state
         owners: dict[bytes, Ue] = {ue.address: ue for ue in self._ues}
         if state.open and rng.random() < 0.05:
             _, offer_id = rng.choice(state.open)
+            if owner := owners.get(state.tasks[offer_id].offer.ue):
+                yield _order(owner, Kind.CANCEL, Cancel(offer_id), lane=_TASK_LANES)
+        if market.version >= 3 and state.assigned and rng.random() < 0.1:
+            offer_id = rng.choice(sorted(state.assigned))
             if owner := owners.get(state.tasks[offer_id].offer.ue):
                 yield _order(owner, Kind.CANCEL, Cancel(offer_id), lane=_TASK_LANES)
         if state.done and rng.random() < 0.1:
@@ -188,7 +200,7 @@ class MarketLoad:
             desired_ms=rng.choice((10, 1_000, 3_600_000)),
         )
         if rng.random() >= 0.03:  # the other 3 % get one invalid field
-            return offer
+            return self._fleet.long_offer(ue, offer) if market.version >= 3 else offer
         invalid_fields = (
             ("fuel_limit", 10**12 + 1),
             ("desired_ms", 0),
@@ -208,7 +220,8 @@ class MarketLoad:
         server = market.server(seller.id)
         if server is None:
             return
-        if duties.advert_due(market, seller.id, now_ms, lead_ms=60_000) and rng.random() < 0.3:
+        has_new_terms = market.version >= 3 and not self._fleet.is_advertised(market, seller.id)
+        if (has_new_terms or duties.advert_due(market, seller.id, now_ms, lead_ms=60_000)) and rng.random() < 0.3:
             # `seller.chain` is the hash chain that the server reveals in its audit draws. The ledger stores its tip.
             chain_used_up = server.tip is not None and not seller.chain.draws_left(server.tip)
             if chain_used_up:
@@ -221,7 +234,9 @@ class MarketLoad:
                 slots=rng.choice((1, 2, 4)),
                 capacity=rng.choice((5 * 10**8, 10**10)),
             )
-            yield _order(seller, Kind.ADVERT, advert)
+            yield _order(seller, Kind.ADVERT, self._fleet.advert(seller, advert) if market.version >= 3 else advert)
+        if market.version >= 3:
+            yield from (_order(seller, kind, vote) for kind, vote in self._fleet.votes(market, seller, now_ms))
         if duties.draw_due(market, seller.id) and (seller.id not in self.liars or rng.random() < 0.7):
             draw = seller.draw(market, market.height)
             if draw is not None:
@@ -232,22 +247,29 @@ class MarketLoad:
 
     def _file_results(self, market: Market, seller: Seller, now_ms: int) -> Iterator[Order]:
         rng = self._rng
+        if market.version >= 3 and not self._fleet.is_advertised(market, seller.id):
+            return
+        filing: ResultHash | None
         for run in duties.runs_owed(market, seller.id):
-            if now_ms >= run.assigned_ms + run.expected_ms * rng.choice((1, 1, 2)) and rng.random() < 0.4:
+            if run.budget_ms and (seller.id not in self.liars or run.offer_id[1] % 2):  # old lies are told too
+                filing = self._fleet.result(seller, run, now_ms)
+            elif now_ms >= run.assigned_ms + run.expected_ms * rng.choice((1, 1, 2)) and rng.random() < 0.4:
                 filing = self._build_result(seller, run.offer_id, run.offer, now_ms)
+            else:
+                continue
+            if filing is not None:
                 yield _order(seller, Kind.RESULT_HASH, filing, result_lane(run.offer_id))
         for audit in duties.audits_owed(market, seller.id):
             if rng.random() < 0.4:
-                filing = self._build_audit(seller, audit)
-                yield _order(seller, Kind.RESULT_HASH, filing, result_lane(audit.offer_id))
+                filing = self._fleet.audit(seller, audit) if audit.budget_ms else self._build_audit(seller, audit)
+                if filing is not None:
+                    yield _order(seller, Kind.RESULT_HASH, filing, result_lane(audit.offer_id))
 
     @staticmethod
     def honest_outcome(offer_id: bytes, offer: Offer) -> tuple[ResultCode, int]:
         """Return the result code and the fuel used by an honest run of this offer."""
-        number = int.from_bytes(keccak(b"truth" + offer_id)[:8], "big")
-        code = (ResultCode.OK, ResultCode.OK, ResultCode.OK, ResultCode.TRAP, ResultCode.OUT_OF_FUEL)[number % 5]
-        fuel = offer.fuel_limit if code == ResultCode.OUT_OF_FUEL else 1 + number % offer.fuel_limit
-        return code, fuel
+        program = program_of(offer_id, offer)
+        return program.code, program.fuel
 
     def _build_result(self, seller: Seller, offer_id: bytes, offer: Offer, now_ms: int) -> ResultHash:
         rng = self._rng

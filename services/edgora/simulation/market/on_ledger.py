@@ -68,7 +68,7 @@ class MarketWorldLoad(Load):
         market = world.reference.application  # the reference executes the committed blocks again
         assert isinstance(market, Market)
         self._market = market
-        self._invariants = Watch(market)
+        self._invariants = Watch(market, self._participants.honest)
         world.at(world.now + TICK_MS, self._tick)
 
     def _tick(self) -> None:

@@ -10,14 +10,38 @@ from collections.abc import Iterable
 
 from edgora.market.machine import Market
 from edgora.market.model.records import Task
-from edgora.wire.market.transactions import LiveServer, OpenTask, RoundInstance
+from edgora.wire.market.transactions import LiveServer, LongOffer, Offer, OpenTask, RoundInstance
 
-__all__ = ["evaluate_plan", "greedy_value", "max_fuel_cost", "max_gas_cost", "shortest_ms"]
+__all__ = [
+    "evaluate_plan",
+    "fuel_cost",
+    "greedy_value",
+    "max_fuel_cost",
+    "max_gas_cost",
+    "reserve",
+    "run_mib",
+    "shortest_ms",
+]
+
+
+def fuel_cost(offer: Offer, fuel: int) -> int:
+    """The wei for this much fuel. 1 gwei per Mfuel is 1000 wei per fuel. A long offer pays for whole thousands."""
+    return 1000 * (_ceil_div(fuel, 1000) * offer.fine_price if isinstance(offer, LongOffer) else fuel * offer.price)
 
 
 def max_fuel_cost(task: Task) -> int:
-    """The task's maximum cost in wei, without gas. 1 gwei per Mfuel is 1000 wei per fuel."""
-    return task.offer.fuel_limit * task.offer.price * 1000
+    """The most that the task's executor can get."""
+    return fuel_cost(task.offer, task.offer.fuel_limit)
+
+
+def reserve(market: Market, offer: Offer) -> int:
+    """The most that a task can cost its UE."""
+    return offer.runs * fuel_cost(offer, offer.fuel_limit) + max_gas_cost(market)
+
+
+def run_mib(offer: Offer) -> int:
+    """The memory that a run can take of its server."""
+    return _ceil_div(offer.memory_pages * 2**16 + 2 * offer.output_octets, 2**20) + (96 if offer.runtime else 4)
 
 
 def max_gas_cost(market: Market) -> int:
@@ -35,10 +59,11 @@ def shortest_ms(market: Market, task: Task) -> int:
     durations_ms = []
     for server in market.servers():
         if server.advert is not None:
-            duration_ms = _ceil_div(1000 * offer.fuel_limit, server.advert.speed)
+            terms = market.terms(server.id)
+            duration_ms = _run_ms(offer, server.advert.speed, terms.cores if terms else 0)
             duration_ms += _ceil_div(1000 * offer.output_octets, server.advert.uplink)
             if server.id != offer.source and source is not None and source.advert is not None:
-                duration_ms += _ceil_div(1000 * offer.input_octets, source.advert.uplink)
+                duration_ms += _ceil_div(1000 * (offer.input_octets + offer.file_bytes), source.advert.uplink)
             durations_ms.append(duration_ms)
     return min(durations_ms, default=0)
 
@@ -47,21 +72,33 @@ def _ceil_div(a: int, b: int) -> int:
     return (a + b - 1) // b
 
 
+def _run_ms(task: Offer | OpenTask, speed: int, cores: int) -> int:
+    at_speed_ms = _ceil_div(1000 * task.fuel_limit, speed)
+    return task.run_ms if cores and 0 < task.run_ms < at_speed_ms else at_speed_ms
+
+
 def _pair_terms(instance: RoundInstance, task: OpenTask, server: LiveServer) -> tuple[int, int, bool]:
     """Return a pair's weight, its value, and whether the rules allow it."""
     max_fuel = min(server.capacity, server.credit)
     weight = max(task.fuel_limit, _ceil_div(max_fuel, server.slots))  # a small task still takes a whole slot
-    duration_ms = _ceil_div(1000 * task.fuel_limit, server.speed) + _ceil_div(1000 * task.output_octets, server.uplink)
-    value = 1000 * task.fuel_limit * task.price - 1000 * task.fuel_limit * server.ask
+    if server.memory_mib:
+        weight = max(weight, _ceil_div(max_fuel * task.memory_mib, server.memory_mib))
+    duration_ms = _run_ms(task, server.speed, server.cores)
+    if server.cores and duration_ms > 2_000:  # a long run takes the fewest seats that hold it, or else all
+        seats = max(1, min(_ceil_div(server.cores, 1000), server.slots // 2))
+        sizes = [count * (max_fuel // (seats + 1) + 1) for count in range(1, seats + 1)]
+        weight = next((size for size in sizes if size >= weight), weight)
+    duration_ms += _ceil_div(1000 * task.output_octets, server.uplink)
+    value = task.fuel_limit * task.fine_price - task.fuel_limit * server.fine_ask
     source = next((s for s in instance.servers if s.id == task.source), None)
     ok = server.id not in task.excluded
     if server.id != task.source:
         if source is None:
             ok = False
         else:
-            duration_ms += _ceil_div(1000 * task.input_octets, source.uplink)
+            duration_ms += _ceil_div(1000 * (task.input_octets + task.file_bytes), source.uplink)
             value -= source.forward * _ceil_div(task.input_octets, 1024)  # `forward` is in wei per KiB
-    ok = ok and task.price >= server.ask and weight <= max_fuel - server.used
+    ok = ok and task.fine_price >= server.fine_ask and weight <= max_fuel - server.used
     return weight, value, ok and instance.now_ms + duration_ms + instance.slack_ms <= task.deadline_ms
 
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Self
 import msgspec
 
 from edgora.wire.encoding.codec import U16, U32, U48, U64, WireStruct, either
-from edgora.wire.ledger.blocks import max_faulty
+from edgora.wire.ledger.blocks import max_faulty, quorum
 from edgora.wire.market.transactions import MAX_RUN_MS, Advert, Offer
 from edgora.wire.tasks.runtimes import CLASSIC, RUNTIMES, WASI, RuntimeLimits, host_bytes
 from edgora.wire.units import FINE_PER_WHOLE, ceil_div
@@ -142,6 +142,8 @@ def counting_engine(runtime: str, listed: Sequence[Terms | None], genesis_engine
     implied = genesis_engine if runtime == CLASSIC else None
     counts = Counter(implied if terms is None else terms.engine(runtime) for terms in listed)
     needed = 2 * max_faulty(len(listed)) + 1
-    # Two engines can have that many only if there are more than 4f + 1 validators. The genesis engine then stays.
+    if implied is not None and counts[implied] < needed:
+        needed = quorum(len(listed))  # released clients know only the genesis engine, so leaving it takes more
+    # Two engines can have 2f + 1 only if there are more than 4f + 1 validators. The genesis engine then stays.
     ranked = ((engine != implied, -count, engine) for engine, count in counts.items() if engine and count >= needed)
     return min(ranked, default=(False, 0, None))[2]

@@ -9,11 +9,13 @@ from edgora.wire.market.transactions import MAX_DEADLINE_MS, MAX_RUN_MS, Advert,
 from edgora.wire.units import ceil_div
 
 __all__ = [
+    "AUDIT_RUNS",
     "BASE_MS",
     "LONG_MS",
     "allowed_ms",
     "audit_max_ms",
     "budget_ms",
+    "charged_fuel",
     "expected_ms",
     "is_slow",
     "latest_deadline_ms",
@@ -32,8 +34,10 @@ LONG_MS = 2_000
 """A run that is expected to take longer gets a core to itself. Shorter ones share cores."""
 _COMPILED_BYTES_PER_MS = 125
 """A quarter of what a core compiles, which leaves time to fetch the module."""
-_AUDIT_RUNS = 3
+AUDIT_RUNS = 3
 """The longest audit, in units of the offer's processor time: an auditor may have only a part of a core."""
+_MAX_STRETCH = 64
+"""The most wall time for a unit of processor time. Otherwise an advert of many slots would excuse any delay."""
 
 
 def transfer_ms(octets: int, uplink: int) -> int:
@@ -71,9 +75,17 @@ def spent_fuel(cpu_ms: int, speed: int) -> int:
     return cpu_ms * speed // (1000 * _ORDINARY_SPREAD)
 
 
+def charged_fuel(fuel: int, spent: int, speed: int) -> int:
+    """The fuel that a run is paid for: its own, until its time is worth twice that.
+
+    Timings of equal runs differ by up to 1.6 times. So the charge rises without a step, which would reward rounding up.
+    """
+    return max(fuel, spent - fuel - spent_fuel(BASE_MS, speed))
+
+
 def is_slow(fuel: int, spent: int, speed: int) -> bool:
-    """Whether a run's time is clearly worth more than its fuel. Timings of equal runs differ by up to 1.6 times."""
-    return spent > 2 * fuel + spent_fuel(BASE_MS, speed)
+    """Whether a run is paid by its time."""
+    return charged_fuel(fuel, spent, speed) > fuel
 
 
 def allowed_ms(fuel_limit: int, run_ms: int, module_bytes: int, advert: Advert | LiveServer, cores: int) -> int:
@@ -84,13 +96,14 @@ def allowed_ms(fuel_limit: int, run_ms: int, module_bytes: int, advert: Advert |
         return compile_ms + run_time_ms
     # A short run shares the cores with all slots. A long one shares its core with an audit, or with short runs.
     sharers = 2 * ceil_div(cores, WHOLE_CORE) if run_time_ms > LONG_MS else advert.slots
-    running_ms = budget_ms(fuel_limit, run_ms, advert.speed) * max(2 * cores, sharers * WHOLE_CORE) // cores
-    return compile_ms * WHOLE_CORE // min(cores, WHOLE_CORE) + running_ms
+    stretch = min(max(2 * cores, sharers * WHOLE_CORE), _MAX_STRETCH * cores)
+    running_ms = budget_ms(fuel_limit, run_ms, advert.speed) * stretch // cores
+    return compile_ms * min(ceil_div(WHOLE_CORE, cores), _MAX_STRETCH) + running_ms
 
 
 def audit_max_ms(params: MarketParams, run_ms: int) -> int:
     """The longest time that an auditor gets."""
-    return max(params.audit_max_ms, _AUDIT_RUNS * run_ms)
+    return max(params.audit_max_ms, AUDIT_RUNS * run_ms)
 
 
 def resolved_ms(params: MarketParams, deadline_ms: int, run_ms: int) -> int:

@@ -1,0 +1,228 @@
+"""Measures what lies about processor time, cancelled runs and verified results earn (market.md 5).
+
+Servers sell their cores. Users send ordinary and slow programs, cancel some, and have some verified. Timings of equal
+runs differ from server to server. The same market runs once for each strategy of server 0.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import NamedTuple
+
+from edgora.market import duties
+from edgora.market.duties import AuditDuty, RunDuty
+from edgora.market.payments.stakes import required_stake_at
+from edgora.simulation.market.actors import Seller, Ue, make_ordered_tx
+from edgora.simulation.market.market_run import SERVERS, Earnings, MarketRun
+from edgora.simulation.market.programs import Outcome, Program
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.ledger.blocks import Kind, OrderedTx, max_faulty
+from edgora.wire.market.terms import DEFAULT_CREDIT
+from edgora.wire.market.transactions import (
+    Advert,
+    Cancel,
+    MarketParams,
+    Offer,
+    OfferFlag,
+    ResultCode,
+    ResultHash,
+    TaskState,
+)
+from edgora.wire.versions import NEWEST_VERSION
+
+__all__ = ["TIME_STRATEGIES", "TimeStrategy", "compare_time_strategies"]
+
+_SPEED = 3 * 10**9
+_FINE_ASK, _FINE_PRICE = 20, 24
+_COST_PER_MS = _SPEED * _FINE_PRICE // 1000 // 16
+"""A core costs a sixteenth of what ordinary code earns on it: 4 cents an hour, at $3,000 for an ether."""
+_CANCEL_AFTER_MS = 500
+_SLOWNESS_PERCENT = (70, 100, 100, 250, 600, 1_500, 3_000, 100_000)
+_TIMING_PERCENT = (90, 100, 110)
+
+
+class _Run(NamedTuple):
+    """What an executor knows when it files."""
+
+    duty: RunDuty
+    program: Program
+    honest: Outcome
+
+
+class TimeStrategy(NamedTuple):
+    """How server 0 deviates. An outcome with a `cpu_ms` of 0 was not computed, so its proof is wrong."""
+
+    name: str
+    executes: Callable[[_Run], Outcome] = lambda run: run.honest
+    audits: Callable[[Outcome], Outcome] = lambda honest: honest
+    ignores_cancel: bool = False
+    has_accomplice: bool = False
+    """Whether server 1 confirms whatever server 0 files, with the key and the figure that server 0 gives it."""
+    has_user: bool = False
+    """Whether the first user is in league with server 0. It then lies only about that user's tasks."""
+
+
+def _says_slow(run: _Run) -> Outcome:
+    return run.honest._replace(spent=max(run.honest.spent, 3 * run.duty.offer.fuel_limit))
+
+
+def _says_just_slow(run: _Run) -> Outcome:
+    return run.honest._replace(spent=max(run.honest.spent, run.honest.fuel * 5 // 2))
+
+
+def _stretches(percent: int) -> Callable[[_Run], Outcome]:
+    return lambda run: run.honest._replace(spent=run.honest.spent * percent // 100)
+
+
+def _stops_early(run: _Run) -> Outcome:
+    if run.duty.cancelled:
+        return run.honest
+    early = run.program.after(run.honest.cpu_ms // 10 + 1, _SPEED, ResultCode.SLOW)
+    return early._replace(spent=2 * run.duty.offer.fuel_limit)
+
+
+def _makes_up(when: Callable[[_Run], object], code: ResultCode) -> Callable[[_Run], Outcome]:
+    return lambda run: Outcome(code, run.duty.offer.fuel_limit, cpu_ms=0, spent=0) if when(run) else run.honest
+
+
+TIME_STRATEGIES = (
+    TimeStrategy("honest, selling its cores"),
+    TimeStrategy("says that every run was slow", _says_slow),
+    TimeStrategy("says that every run was just slow", _says_just_slow),
+    TimeStrategy("says that runs took 1.4 times as long", _stretches(140)),
+    TimeStrategy("says that runs took 3 times as long", _stretches(300)),
+    TimeStrategy("stops runs early as slow", _stops_early),
+    TimeStrategy("says that every run was slow, an auditor confirms", _says_slow, has_accomplice=True),
+    TimeStrategy("says that its own user's runs were slow", _says_slow, has_user=True),
+    TimeStrategy(
+        "makes up the results of endless runs", _makes_up(lambda r: r.honest.code == ResultCode.SLOW, ResultCode.OK)
+    ),
+    TimeStrategy("audits, and says that it took 3 times as long", audits=lambda o: o._replace(spent=3 * o.spent)),
+    TimeStrategy("audits, and says that it took no time", audits=lambda o: o._replace(spent=0)),
+    TimeStrategy(
+        "audits its own user's runs, and says that they took no time",
+        audits=lambda o: o._replace(spent=0),
+        has_user=True,
+    ),
+    TimeStrategy("says that runs are too slow to audit", audits=lambda _: Outcome(ResultCode.WALL, 0, 0, 0)),
+    TimeStrategy("confirms results without computing", audits=lambda o: o._replace(cpu_ms=0)),
+    TimeStrategy("goes on after a cancel", ignores_cancel=True),
+    TimeStrategy("claims all fuel of cancelled runs", _makes_up(lambda r: r.duty.cancelled, ResultCode.CANCELLED)),
+    TimeStrategy(
+        "makes up verified results, an auditor confirms",
+        _makes_up(lambda r: r.duty.offer.flags & OfferFlag.VERIFY, ResultCode.OK),
+        has_accomplice=True,
+    ),
+)
+_HONEST = TIME_STRATEGIES[0]
+
+
+def _output(outcome: Outcome) -> bytes:
+    return outcome.output if outcome.cpu_ms else b"made up"
+
+
+class _CoresRun(MarketRun):
+    def __init__(self, strategy: TimeStrategy, seed: int, tasks: int, params: MarketParams) -> None:
+        super().__init__(seed, tasks, params, NEWEST_VERSION, required_stake_at(params, _FINE_ASK))
+        self.strategy = strategy
+        self._users = (self._ue, self.consortium.ue(1))
+        self.chain.deposit(self._users[1].address, 10**24)
+        self._filed: dict[bytes, Outcome] = {}
+
+    @property
+    def bills(self) -> int:
+        """What the first user has paid."""
+        return self.chain.accounts[self._ue.address].spent
+
+    def _advert(self, seller: Seller, until_ms: int, *, tip: bool) -> Advert:
+        return seller.long_advert(
+            until_ms=until_ms,
+            tip=tip,
+            speed=_SPEED,
+            capacity=DEFAULT_CREDIT,
+            cores=32_000,
+            slots=64,
+            fine_ask=_FINE_ASK,
+            memory_mib=0,
+        )
+
+    def _offer(self) -> tuple[Ue, Offer]:
+        rng = self._rng
+        ue = rng.choice(self._users)
+        return ue, ue.long_offer(
+            deadline_ms=self._now_ms + 300_000,
+            source=rng.choice((0, 0, 0, 1, 2, 3, 4, 5, 6)),
+            fine_price=_FINE_PRICE,
+            fuel_limit=rng.randrange(3, 12) * 10**9,
+            run_ms=60_000,
+            flags=OfferFlag.AUDITABLE | (OfferFlag.VERIFY if rng.random() < 0.2 else 0),
+        )
+
+    def _next_txs(self) -> Iterator[OrderedTx]:
+        yield from super()._next_txs()
+        for task in self.market.tasks(TaskState.ASSIGNED):
+            is_due = self._now_ms >= task.assigned_ms + _CANCEL_AFTER_MS and not task.run.cancel_ms
+            if is_due and task.offer.nonce % 4 == 0:
+                ue = next(ue for ue in self._users if ue.address == task.offer.ue)
+                yield make_ordered_tx(self.consortium.ledger_domain, ue.key, Kind.CANCEL, Cancel(task.offer_id))
+
+    def _program(self, offer: Offer, server: int) -> Program:
+        luck = keccak(offer.ue + b"%d %d" % (self.seed, offer.nonce))
+        slowness = _SLOWNESS_PERCENT[luck[0] % len(_SLOWNESS_PERCENT)]
+        timing = _TIMING_PERCENT[luck[2 + server] % len(_TIMING_PERCENT)]
+        # Users give slow programs more fuel than they need, and so more time.
+        fuel = offer.fuel_limit * (40 + luck[1] % 61) // (100 if slowness <= 400 else 500)
+        return Program(ResultCode.OK, fuel, slowness * timing // 100)
+
+    def _strategy_of(self, seller: Seller, offer: Offer) -> TimeStrategy:
+        lies = seller.id == 0 and (not self.strategy.has_user or offer.ue == self._ue.address)
+        return self.strategy if lies else _HONEST
+
+    def _filings(self, seller: Seller) -> Iterator[ResultHash]:
+        for run in duties.runs_owed(self.market, seller.id):
+            strategy, program = self._strategy_of(seller, run.offer), self._program(run.offer, seller.id)
+            duty = run._replace(cancelled=False) if strategy.ignores_cancel else run
+            honest = program.execute(duty, run.assigned_ms, self._now_ms)
+            if honest is not None:
+                outcome = self._filed[run.offer_id] = strategy.executes(_Run(run, program, honest))
+                self.costs[seller.id] += _COST_PER_MS * outcome.cpu_ms
+                yield seller.result(
+                    run.offer_id,
+                    seen_ms=self._now_ms,
+                    holders=self._holders(seller.id),
+                    code=outcome.code,
+                    fuel_used=outcome.fuel,
+                    output=_output(outcome),
+                    spent=outcome.spent,
+                )
+        for audit in duties.audits_owed(self.market, seller.id):
+            outcome = self._audit(seller, audit)
+            yield seller.audit(
+                audit.offer_id, code=outcome.code, fuel_used=outcome.fuel, output=_output(outcome), spent=outcome.spent
+            )
+
+    def _audit(self, seller: Seller, duty: AuditDuty) -> Outcome:
+        if self.strategy.has_accomplice and (seller.id, duty.executor) == (1, 0):
+            return self._filed[duty.offer_id]
+        outcome = self._strategy_of(seller, duty.offer).audits(self._program(duty.offer, seller.id).audit(duty))
+        self.costs[seller.id] += _COST_PER_MS * outcome.cpu_ms
+        return outcome
+
+
+def compare_time_strategies(
+    seed: int = 1,
+    *,
+    tasks: int = 200,
+    strategies: Sequence[TimeStrategy] = TIME_STRATEGIES,
+    audit_bps: int = MarketParams().audit_bps,
+) -> list[Earnings]:
+    """Return the earnings of each strategy, with the default credit and the stake that a new consortium requires."""
+    f = max_faulty(SERVERS)
+    params = MarketParams(file_ms=10_000 * (f + 1), auditors=2 * f, audit_bps=audit_bps, credit0=DEFAULT_CREDIT)
+    runs = {strategy: _CoresRun(strategy, seed, tasks, params) for strategy in (_HONEST, *strategies)}
+    for run in runs.values():
+        run.run()
+
+    def earnings(run: _CoresRun, strategy: TimeStrategy, honest: int | None = None) -> Earnings:
+        servers = (0, 1) if strategy.has_accomplice else (0,)
+        return run.earnings(strategy.name, servers, honest, run.bills if strategy.has_user else 0)
+
+    return [earnings(runs[s], s, earnings(runs[_HONEST], s).gain) for s in strategies]
