@@ -13,6 +13,9 @@ from edgora.client.aio import AsyncClient
 from edgora.client.keys.trust import Trust, Untrusted
 from edgora.client.keys.wallet import Wallet
 from edgora.client.network.steps import Done, Tell
+from edgora.client.programs.plans import Plan
+from edgora.client.programs.program import Program
+from edgora.client.programs.results import ProgramFailed, Result
 from edgora.client.sync import Client
 from edgora.client.tasks.flow import Delivery, Ticket
 from edgora.client.tasks.journal import Journal, MemoryJournal
@@ -25,7 +28,11 @@ __all__ = [
     "Journal",
     "MemoryJournal",
     "Order",
+    "Plan",
+    "Program",
+    "ProgramFailed",
     "Quote",
+    "Result",
     "Tell",
     "Ticket",
     "Trust",

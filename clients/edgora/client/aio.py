@@ -28,6 +28,10 @@ from edgora.client.network.steps import (
     Unreachable,
     Work,
 )
+from edgora.client.programs import plans, runs
+from edgora.client.programs.plans import Plan
+from edgora.client.programs.program import Program
+from edgora.client.programs.results import Result
 from edgora.client.shell import Shell, copy_signature, node_urls, now_ms, request_arguments
 from edgora.client.tasks import flow
 from edgora.client.tasks.flow import Delivery
@@ -59,8 +63,10 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
 
     connect = _client_method(session.connect)
     quote = _client_method(orders.quote)
+    plan = _client_method(plans.plan)
     submit = _client_method(flow.submit)
     deliver = _client_method(flow.deliver)
+    fetch_result = _client_method(runs.fetch_result)
     finish = _client_method(flow.finish)
     cancel = _client_method(flow.cancel)
     fund = _client_method(flow.fund)
@@ -82,6 +88,36 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
         """
         ticket = await self.submit(order, patience_ms=patience_ms)
         return await self.deliver(ticket, patience_ms)
+
+    async def run(
+        self,
+        program: Program,
+        agreed: Plan | None = None,
+        *,
+        patience_ms: int | None = None,
+        detach: bool = False,
+        remark: Mapping[str, str] | None = None,
+        on_result: Callable[[Result], None] | None = None,
+    ) -> Result:
+        """Run your own program to its end, and return what it wrote. A program that fails is a result too: see `check`.
+
+        Limits that you did not set start small. An attempt that meets one is paid, and the next gets more, within the
+        plan's `maximum`. With a `Journal`, later runs start with what the module needed, and an equal call takes up a
+        run whose client was killed. Cancelling the call cancels the task, for the price of what it has used.
+
+        agreed: A plan that the user has accepted. None makes one.
+        patience_ms: The timeout for each wait. None waits as long as an attempt may take.
+        detach: Leave the task running when interrupted.
+        remark: Your own fields for the journal.
+        on_result: Stores the result. Until it has returned, an equal call gets this result and pays nothing.
+        """
+        state = runs.Run()
+        try:
+            return await self._run(runs.run(self.session, state, program, agreed, remark or {}, patience_ms, on_result))
+        except asyncio.CancelledError:
+            if not detach:
+                await self._run(runs.abandon(self.session, state))
+            raise
 
     async def aclose(self) -> None:
         """Close the connections. An HTTP client that you passed as `http` stays open."""

@@ -6,6 +6,7 @@ from decimal import Decimal
 
 from edgora.wire.chain.coins import format_ether
 from edgora.wire.errors import Refused
+from edgora.wire.units import ceil_div
 
 __all__ = ["format_bytes", "format_money", "format_ms", "parse_bytes", "parse_seconds"]
 
@@ -30,6 +31,10 @@ def parse_seconds(seconds: float, field: str) -> int:
 
 
 def format_bytes(count: int) -> str:
+    """Format a size. Limits are mostly whole binary units, and are shown as such."""
+    for unit, size in (("GiB", 2**30), ("MiB", 2**20)):
+        if count and not count % size:
+            return f"{count // size:,} {unit}"
     for unit, size in (("GB", 10**9), ("MB", 10**6), ("kB", 10**3)):
         if count >= size:
             return f"{_three_digits(count / size)} {unit}"
@@ -41,11 +46,12 @@ def format_ms(ms: int) -> str:
 
 
 def format_money(wei: int) -> str:
-    """Format an amount in the unit that keeps it short, without rounding."""
-    if wei >= 10**15:
+    """Format an amount in the unit that keeps it short. It is rounded up to four digits, so a maximum stays one."""
+    step = 10 ** max(0, len(str(wei)) - 4)
+    wei = step * ceil_div(wei, step)
+    if wei >= 10**14:
         return format_ether(wei)
-    whole, fraction = divmod(wei, 10**9)
-    return f"{f'{whole:,}.{fraction:09}'.rstrip('0').rstrip('.')} gwei"
+    return f"{Decimal(wei) / 10**9:,f} gwei" if wei >= 10**6 else f"{wei:,} wei"
 
 
 def _three_digits(number: float) -> str:

@@ -10,14 +10,26 @@ from typing import Annotated, Literal
 
 import msgspec
 
-from edgora.client.keys.trust import Trust, Untrusted, hex0x, newest_epoch, offer_body, offer_of, salted_digest, unhex
+from edgora.client.keys.trust import (
+    CertifiedResult,
+    Trust,
+    Untrusted,
+    hex0x,
+    newest_epoch,
+    offer_body,
+    offer_of,
+    salted_digest,
+    unhex,
+)
+from edgora.client.programs.results import program_output
 from edgora.client.tasks.flow import Delivery, Ticket
 from edgora.crypto.sign import recover
 from edgora.wire import rest
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.ledger.blocks import Kind, Receipt, ReceiptProof, Tx, TxProof
-from edgora.wire.market.transactions import ResultCode, SettlementPayload, TaskPayload
+from edgora.wire.market.transactions import STOPPED_CODES, OfferFlag, ResultCode, SettlementPayload, TaskPayload
+from edgora.wire.tasks.inputs import OutputFile, ProgramOutput
 from edgora.wire.text import decode_text
 
 __all__ = [
@@ -25,6 +37,7 @@ __all__ = [
     "ProofDocument",
     "ProofItem",
     "Strip",
+    "Written",
     "check_document",
     "document_of",
     "read_document",
@@ -55,6 +68,13 @@ class Strip(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=Tru
     """The same for the extra rows below."""
 
 
+class Written(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=True):
+    """What it takes to rebuild a program's output from its stdout and files. Only that comparison verifies it."""
+
+    exit_status: Annotated[int, msgspec.Meta(ge=0, lt=2**32)] | None
+    files: list[str]
+
+
 class ProofDocument(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
     """The saved proof of one task. Binary values are in 0x-hex, except those of `strip`, which are in base64."""
 
@@ -71,6 +91,16 @@ class ProofDocument(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fi
     """Present only if the task is one tile of a large picture."""
     handovers: list[str] = []
     """The proof of each change of validators, from epoch 0 to the epoch of the newest item in `proofs`."""
+    confirmations: list[ProofItem] = []
+    """For a verified task, the filings of the other servers that computed the same result."""
+    written: Written | None = None
+    """Present if the task is a program with an output, and the salt is not withheld."""
+
+    def program_output(self, stdout: bytes, files: Mapping[str, bytes]) -> bytes:
+        """Return the output of a program that wrote this, for `check_document`."""
+        assert self.written is not None
+        contents = tuple(OutputFile(path, files[path]) for path in self.written.files)
+        return ProgramOutput(stdout, self.written.exit_status, contents).pack()
 
 
 _Documents = ProofDocument | Annotated[list[ProofDocument], msgspec.Meta(min_length=1)]
@@ -94,12 +124,11 @@ def document_of(
     `with_salt` lets the reader check an output against the document. It also lets the reader find a short output by
     guessing.
     """
-    # TX and RECEIPT name the proofs of an arbitrary transaction, which a document does not hold.
-    items = [
-        ProofItem(name=p.name, kind=p.kind, tx_hash=p.tx_hash, proof=p.proof)
-        for p in delivery.proofs.items
-        if p.name != "TX" and p.name != "RECEIPT"  # noqa: PLR1714 - mypy narrows the literal by comparisons only
-    ]
+    items = _items(delivery.proofs.items)
+    confirmations = _items(delivery.proofs.confirmations) if delivery.confirmed_by else []
+    written = None
+    if with_salt and (output := program_output(ticket, delivery)) is not None:
+        written = Written(exit_status=output.exit_status, files=[file.path for file in output.files])
     return ProofDocument(
         version=1,
         genesis=hex0x(encode(trust.genesis)),
@@ -109,8 +138,19 @@ def document_of(
         salt=hex0x(ticket.salt) if with_salt else None,
         proofs=items,
         strip=strip,
-        handovers=[hex0x(encode(handover)) for handover in trust.handovers[: newest_epoch(items)]],
+        handovers=[hex0x(encode(handover)) for handover in trust.handovers[: newest_epoch(items + confirmations)]],
+        confirmations=confirmations,
+        written=written,
     )
+
+
+def _items(proofs: Sequence[rest.Proof]) -> list[ProofItem]:
+    # TX and RECEIPT name the proofs of an arbitrary transaction, which a document does not hold.
+    return [
+        ProofItem(name=p.name, kind=p.kind, tx_hash=p.tx_hash, proof=p.proof)
+        for p in proofs
+        if p.name != "TX" and p.name != "RECEIPT"  # noqa: PLR1714 - mypy narrows the literal by comparisons only
+    ]
 
 
 def read_document(data: bytes) -> ProofDocument:
@@ -159,6 +199,8 @@ def check_document(document: ProofDocument, pinned: bytes | None, output: bytes 
         return checks
     sentence = f"{result.code.name}, {result.fuel_used} fuel, run by server {result.executor}, certified at height {result.height}"
     checks.append(Check("result", ok=True, sentence=sentence))
+    if document.offer.flags & OfferFlag.VERIFY and result.code not in STOPPED_CODES:
+        checks.append(_check_confirmations(trust, document, result))
     if output is not None:
         checks.append(_check_output(document, output, result.code, result.result_digest))
     return checks
@@ -224,6 +266,17 @@ def _check_payment(certified: Mapping[str, tuple[Receipt, Tx]]) -> Sequence[Chec
     batch = decode(tx.payload, SettlementPayload).batch_id
     sentence = f"batch {batch} was certified for payment at height {receipt.height}"
     return (Check("payment", ok=True, sentence=f"{sentence}; the document does not prove that this task is in it"),)
+
+
+def _check_confirmations(trust: Trust, document: ProofDocument, result: CertifiedResult) -> Check:
+    try:
+        servers = (result.executor, *trust.confirming_servers(result, document.confirmations))
+    except (EdgoraError, IndexError) as error:
+        return Check("verified", ok=False, sentence=str(error))
+    needed = offer_of(document.offer).runs  # the ledger admits a verified offer only with f + 1
+    if len(servers) < needed:
+        return Check("verified", ok=False, sentence=f"{len(servers)} of {needed} servers are shown to have computed it")
+    return Check("verified", ok=True, sentence=f"servers {' and '.join(map(str, servers))} computed the same result")
 
 
 def _check_output(document: ProofDocument, output: bytes, code: ResultCode, digest: bytes) -> Check:

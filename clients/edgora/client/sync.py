@@ -33,6 +33,10 @@ from edgora.client.network.steps import (
     Unreachable,
     Work,
 )
+from edgora.client.programs import plans, runs
+from edgora.client.programs.plans import Plan
+from edgora.client.programs.program import Program
+from edgora.client.programs.results import Result
 from edgora.client.shell import Shell, copy_signature, now_ms, request_arguments
 from edgora.client.tasks import flow
 from edgora.client.tasks.flow import Delivery
@@ -61,8 +65,10 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
 
     connect = _client_method(session.connect)
     quote = _client_method(orders.quote)
+    plan = _client_method(plans.plan)
     submit = _client_method(flow.submit)
     deliver = _client_method(flow.deliver)
+    fetch_result = _client_method(runs.fetch_result)
     finish = _client_method(flow.finish)
     cancel = _client_method(flow.cancel)
     fund = _client_method(flow.fund)
@@ -84,6 +90,36 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
         """
         ticket = self.submit(order, patience_ms=patience_ms)
         return self.deliver(ticket, patience_ms)
+
+    def run(
+        self,
+        program: Program,
+        agreed: Plan | None = None,
+        *,
+        patience_ms: int | None = None,
+        detach: bool = False,
+        remark: Mapping[str, str] | None = None,
+        on_result: Callable[[Result], None] | None = None,
+    ) -> Result:
+        """Run your own program to its end, and return what it wrote. A program that fails is a result too: see `check`.
+
+        Limits that you did not set start small. An attempt that meets one is paid, and the next gets more, within the
+        plan's `maximum`. With a `Journal`, later runs start with what the module needed, and an equal call takes up a
+        run whose client was killed. Ctrl-C cancels the task, for the price of what it has used.
+
+        agreed: A plan that the user has accepted. None makes one.
+        patience_ms: The timeout for each wait. None waits as long as an attempt may take.
+        detach: Leave the task running when interrupted.
+        remark: Your own fields for the journal.
+        on_result: Stores the result. Until it has returned, an equal call gets this result and pays nothing.
+        """
+        state = runs.Run()
+        try:
+            return self._run(runs.run(self.session, state, program, agreed, remark or {}, patience_ms, on_result))
+        except KeyboardInterrupt:
+            if not detach:
+                self._run(runs.abandon(self.session, state))
+            raise
 
     def close(self) -> None:
         """Close the connections. An HTTP client that you passed as `http` stays open."""

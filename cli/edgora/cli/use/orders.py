@@ -8,16 +8,23 @@ from pathlib import Path
 from edgora.cli.options import parse_pairs
 from edgora.cli.output import missing_extra
 from edgora.client import Client, Order, Quote
+from edgora.client.account.orders import Price
+from edgora.client.amounts import format_bytes
 from edgora.client.kernels import order_for_kernel, order_for_module
+from edgora.client.programs.program import MAX_MODULE_FILE, read_file
 from edgora.client.tiles import Tiles
 from edgora.kernels import names
-from edgora.wire.errors import Refused
+from edgora.wire.errors import Refused, TooLarge
+from edgora.wire.market.transactions import MAX_INPUT
+from edgora.wire.tasks.runtimes import RUNTIMES, WASI
 from edgora.wire.text import decode_text
 from edgora.wire.units import Wei
 
 __all__ = ["Orders", "build_orders", "read_input", "read_module"]
 
 _PICTURE_KERNELS = ("sobel", "blur")
+_MAX_KERNEL_FILE = 16 * MAX_INPUT
+"""Numbers as indented JSON take many times the room that they have in a kernel's input."""
 
 
 class Orders:
@@ -28,7 +35,7 @@ class Orders:
         orders: Iterable[Order],
         *,
         fuel_limit: int | None = None,
-        max_price: int | None = None,
+        max_price: Price | None = None,
         deadline_s: float | None = None,
     ) -> None:
         """`deadline_s` is in seconds after submission. A limit that is None keeps its default."""
@@ -74,7 +81,7 @@ def build_orders(
     module: Path | None,
     kernel_args: list[str] | None,
     fuel_limit: int | None,
-    max_price: int | None,
+    max_price: Price | None,
     deadline_s: float | None,
     output_octets: int,
     memory_pages: int | None,
@@ -82,7 +89,8 @@ def build_orders(
     """Build the orders from the arguments of `edgora submit` or `edgora quote`. Raises Refused."""
     if (kernel is None) == (module is None):  # both or neither
         raise Refused("give either --kernel or --module", field="kernel", fix=f"kernels: {', '.join(names())}")
-    data = b"" if file is None else read_input(file, "FILE")
+    limit = RUNTIMES[WASI].file_bytes if kernel in _PICTURE_KERNELS else _MAX_KERNEL_FILE
+    data = b"" if file is None else read_input(file, "FILE", limit)
     options = parse_pairs(kernel_args, "arg", field="arg")
     orders: Iterable[Order]
     if kernel in _PICTURE_KERNELS:
@@ -109,17 +117,19 @@ def build_orders(
     return Orders(orders, fuel_limit=fuel_limit, max_price=max_price, deadline_s=deadline_s)
 
 
-def read_input(path: Path, field: str) -> bytes:
-    """Read a file, or stdin if the path is "-". Raises Refused."""
-    try:
-        return sys.stdin.buffer.read() if str(path) == "-" else path.read_bytes()
-    except OSError as error:
-        raise Refused(f"{path}: {error.strerror}", field=field) from None
+def read_input(path: Path, field: str, limit: int = RUNTIMES[WASI].file_bytes) -> bytes:
+    """Read a file, or stdin if the path is "-". Raises Refused, also for more than `limit` bytes."""
+    if str(path) != "-":
+        return read_file(path, limit, field)
+    content = sys.stdin.buffer.read(limit + 1)
+    if len(content) > limit:
+        raise TooLarge(f"standard input has more than {format_bytes(limit)}", field=field, fix="split the work")
+    return content
 
 
 def read_module(path: Path) -> bytes:
     """Read a WASM module, assembling it if it is a .wat file. The assembler needs the `node` extra."""
-    content = read_input(path, "module")
+    content = read_input(path, "module", MAX_MODULE_FILE)
     if path.suffix != ".wat":
         return content
     try:

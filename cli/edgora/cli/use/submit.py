@@ -3,29 +3,45 @@
 A picture that is too large for one task is cut into tiles. Each tile is a task, and their results are merged.
 """
 
-from collections.abc import Mapping, Sequence
-from dataclasses import replace
+import os
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
 from pathlib import Path
 from secrets import token_hex
 from typing import Annotated, Any, Literal
 
 import msgspec
 import typer
+from rich.console import Console
 from rich.table import Table
 
 from edgora.cli.options import LOCAL_RPC_URL, GenesisId, Json, KeyFile, NodeUrls, RpcUrl
 from edgora.cli.output import CommandResult, build_table, cli_command, console, print_json, progress
+from edgora.cli.use.jobs import Job, OutDir, ProgramCommand, takes_job
 from edgora.cli.use.orders import Orders, build_orders
-from edgora.cli.use.ue_client import open_client
-from edgora.client import Client, Delivery, Quote, Ticket
+from edgora.cli.use.programs import (
+    STDOUT,
+    build_program,
+    check_out_dir,
+    exit_status_of,
+    plan_table,
+    print_streams,
+    save_result,
+    write_stdout,
+)
+from edgora.cli.use.ue_client import end_progress, open_client
+from edgora.client import Client, Delivery, Order, Program, Quote, Result, Ticket
+from edgora.client.amounts import format_money, format_ms, parse_seconds
 from edgora.client.kernels import from_kernel_output
 from edgora.client.keys.trust import hex0x
-from edgora.client.proofs import document_of
+from edgora.client.proofs import ProofDocument, document_of
 from edgora.client.tiles import TileResults
-from edgora.kernels import names
+from edgora.wire.chain.coins import parse_wei
 from edgora.wire.errors import Refused
 
 __all__ = [
+    "Outputs",
     "ProofFile",
     "RawFlag",
     "ResultFile",
@@ -38,37 +54,13 @@ __all__ = [
     "write_results",
 ]
 
-_DEFAULT_OUTPUT_OCTETS = 1_048_576
-
-InputFile = Annotated[Path | None, typer.Argument(help="Input file; - for stdin. For sobel and blur: a picture.")]
-Kernel = Annotated[str | None, typer.Option("--kernel", help=f"What to compute: {', '.join(names())}.")]
-Module = Annotated[
-    Path | None, typer.Option("--module", help="Your own WebAssembly program (.wasm, .wat), instead of --kernel.")
-]
-KernelArgs = Annotated[
-    list[str] | None, typer.Option("--arg", help="Argument of the kernel: name=value; may be repeated.")
-]
-FuelLimit = Annotated[
-    int | None, typer.Option("--fuel-limit", help="Maximum fuel to pay for. Default: the most that the kernel can use.")
-]
-MaxPrice = Annotated[
-    int | None,
+ResultFile = Annotated[
+    Path | None,
     typer.Option(
-        "--max-price", help="Highest price to offer, in gwei per Mfuel. Default: twice the median of all asks."
+        "--out",
+        help="Write the result to this file; - for stdout. Of a program: its file of that name, or else its stdout.",
     ),
 ]
-Deadline = Annotated[
-    float | None, typer.Option("--deadline", help="Pay nothing if the result takes longer than this many seconds.")
-]
-OutputOctets = Annotated[int, typer.Option("--output-octets", help="With --module: maximum output size in bytes.")]
-MemoryPages = Annotated[
-    int | None,
-    typer.Option(
-        "--memory-pages",
-        help="With --module: memory limit in pages of 64 KiB. Default: the module's initial memory plus 256 pages.",
-    ),
-]
-ResultFile = Annotated[Path | None, typer.Option("--out", help="Write the result to this file.")]
 ProofFile = Annotated[
     Path | None, typer.Option("--proof", help="Write a proof of the result to this file, for `edgora verify`.")
 ]
@@ -76,8 +68,8 @@ WaitTimeout = Annotated[
     float | None,
     typer.Option(
         "--timeout",
-        help="Seconds to wait for the ledger, and again for the result. Default: 120 and 600. A timeout does not "
-        "cancel the task.",
+        help="Seconds to wait for the ledger, and again for the result. Default: 120, and as long as the task may "
+        "take. A timeout does not cancel the task.",
     ),
 ]
 RawFlag = Annotated[
@@ -86,35 +78,61 @@ RawFlag = Annotated[
 
 
 @cli_command()
-def quote(
-    file: InputFile = None,
-    kernel: Kernel = None,
-    module: Module = None,
-    arg: KernelArgs = None,
-    node: NodeUrls = None,
-    key: KeyFile = None,
-    genesis_id: GenesisId = None,
-    fuel_limit: FuelLimit = None,
-    max_price: MaxPrice = None,
-    deadline: Deadline = None,
-    output_octets: OutputOctets = _DEFAULT_OUTPUT_OCTETS,
-    memory_pages: MemoryPages = None,
-) -> CommandResult:
+@takes_job
+def quote(job: Job, node: NodeUrls = None, key: KeyFile = None, genesis_id: GenesisId = None) -> CommandResult:
     """Show the maximum cost and the expected time of a computation.
 
     Nothing is signed or submitted.
     """
-    orders = build_orders(file, kernel, module, arg, fuel_limit, max_price, deadline, output_octets, memory_pages)
+    job = job.checked()
+    if job.kernel is not None:
+        orders = _kernel_orders(job)
+        with open_client(node, key, genesis_id) as client:
+            total = orders.total_quote(_kernel_quotes(client, job, orders))
+        document = {"label": job.kernel, "tasks": 1 if orders.tiles is None else len(orders.tiles)}
+        return CommandResult(document | _quote_document(total), _quote_table(job, orders, total))
+    program = build_program(job)
     with open_client(node, key, genesis_id) as client:
-        orders.fit_tiles(client)
-        total = orders.total_quote([client.quote(order) for order in orders])
-    document = {
-        "label": kernel or "",
-        "tasks": 1 if orders.tiles is None else len(orders.tiles),
+        plan = client.plan(program)
+    limits = {
+        "fuel_limit": plan.ladder.top.fuel,
+        "maximum_wei": str(plan.maximum),
+        "expected_ms": plan.expected_ms,
+        "expected_wei": None if plan.expected_cost is None else str(plan.expected_cost),
+        "seconds": plan.seconds,
+        "memory_bytes": plan.memory,
+        "output_bytes": plan.output_bytes,
+    }
+    return CommandResult({"label": "", "tasks": 1} | _quote_document(plan.quote) | limits, plan_table(program, plan))
+
+
+def _kernel_orders(job: Job) -> Orders:
+    return build_orders(job.file, job.kernel, None, job.arg, job.fuel_limit, job.price_limit, job.deadline, 0, None)
+
+
+def _limited(order: Order, job: Job) -> Order:
+    run_ms = None if job.seconds is None else parse_seconds(job.seconds, "seconds")
+    return replace(order, verify=job.verify, run_ms=run_ms)
+
+
+def _kernel_quotes(client: Client, job: Job, orders: Orders) -> list[Quote]:
+    max_cost = None if job.max_cost is None else parse_wei(job.max_cost, "max_cost")
+    orders.fit_tiles(client)
+    quotes = [client.quote(_limited(order, job)) for order in orders]
+    maximum = orders.total_quote(quotes).maximum
+    if max_cost is not None and maximum > max_cost:
+        detail = f"{format_money(max_cost)} are allowed, and it can cost {format_money(maximum)}"
+        raise Refused(detail, field="max_cost", fix="allow more")
+    return quotes
+
+
+def _quote_document(total: Quote) -> dict[str, Any]:
+    return {
         "source": total.source,
         "fuel_limit": total.fuel_limit,
         "price_gwei_per_mfuel": total.price,
         "max_price_gwei_per_mfuel": total.max_price,
+        "runs": total.runs,
         "maximum_wei": str(total.maximum),
         "settling_wei": str(total.settling),
         "expected_ms": total.expected_ms,
@@ -123,43 +141,90 @@ def quote(
         "servers": total.servers,
         "refusals": list(total.refusals),
     }
-    return CommandResult(document, _quote_table(kernel, orders, total))
 
 
-def _quote_table(kernel: str | None, orders: Orders, total: Quote) -> Table:
+def _quote_table(job: Job, orders: Orders, total: Quote) -> Table:
     rows = [] if orders.tiles is None else [("tasks", f"{len(orders.tiles)} tiles of one picture")]
     rows += [
         ("fuel limit", f"{total.fuel_limit:,}"),
         ("price", f"{total.price} gwei/Mfuel, never above {total.max_price}"),
-        ("maximum cost", f"{total.maximum / 1e18:.9f} token ({total.maximum} wei)"),
     ]
+    if job.verify:
+        rows.append(("verified", f"by {total.runs} servers, each of which is paid that price"))
+    rows.append(("maximum cost", f"{format_money(total.maximum)} ({total.maximum} wei)"))
     if total.settling:  # the highest fee for settling on the chain; 0 where gas is free
-        rows.append(("of that for gas", f"{total.settling} wei; less if settled with other tasks"))
+        rows.append(("of that for gas", f"{format_money(total.settling)}; less if settled with other tasks"))
     rows += [
         ("expected time", f"{total.expected_ms / 1000:.1f} s at most, usually less; {total.servers} servers take it"),
         ("input goes to", f"server {total.source} at {total.source_url}"),
         *(("not", refusal) for refusal in total.refusals),
     ]
-    return build_table(f"quote for {kernel or 'your module'}", "what | value", rows)
+    return build_table(f"quote for {job.kernel}", "what | value", rows)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Outputs:
+    """Where a command puts a result, and how it reports."""
+
+    out: Path | None
+    out_dir: Path | None
+    proof: Path | None
+    raw: bool
+    as_json: bool
+    passes_on: bool
+    """Whether the command stands in for a program: it prints the program's stdout, and exits with its status."""
+
+    def check(self) -> None:
+        """Raise Refused for a place that cannot be written. Call this before paying for the task."""
+        if self.out == STDOUT and self.as_json:
+            raise Refused("--json and --out - both need standard output", field="out", fix="name a file")
+        check_writable(None if self.out == STDOUT else self.out, self.proof)
+        check_out_dir(self.out_dir)
+
+    @property
+    def report(self) -> Console:
+        return progress if self.out == STDOUT or self.passes_on else console
+
+    def remark(self) -> dict[str, str]:
+        """Return what the journal keeps, so that `edgora tasks fetch` can finish the job after an interruption."""
+        places = {"out": self.out, "out_dir": self.out_dir}
+        remark = {name: str(path.resolve()) for name, path in places.items() if path is not None and path != STDOUT}
+        return remark | ({"passes_on": "yes"} if self.passes_on else {})
+
+    def write_program(self, client: Client, result: Result) -> dict[str, Any]:
+        """Save and show what a program wrote. Return a summary for `finish`."""
+        end_progress()
+        saved = save_result(result, self.out, self.out_dir)
+        document = _summarise_delivery(result.ticket, result.delivery) | saved.document(result)
+        if self.proof is not None:
+            trust, _ = client.session.known()
+            _write_proof(self.proof, document_of(trust, result.ticket, result.delivery, with_salt=True))
+            document["proof"] = str(self.proof)
+        document["exit"] = exit_status_of(result) if self.passes_on else int(not result.ok)
+        if not self.as_json:
+            shows_stdout = self.passes_on or self.out == STDOUT
+            document |= {"notes": print_streams(result, saved, shows_stdout=shows_stdout), "stderr": ""}
+        return document
+
+    def finish(self, document: dict[str, Any]) -> None:
+        """Print the summary, and exit with its status."""
+        status = document.pop("exit", int(document["code"] != "OK"))
+        print_result(document, as_json=self.as_json, to=self.report)
+        if status:
+            raise typer.Exit(status)
 
 
 @cli_command(needs_extra="chain")
+@takes_job
 def submit(
-    file: InputFile = None,
+    job: Job,
     out: ResultFile = None,
+    out_dir: OutDir = None,
     proof: ProofFile = None,
     raw: RawFlag = False,
-    kernel: Kernel = None,
-    module: Module = None,
-    arg: KernelArgs = None,
     node: NodeUrls = None,
     key: KeyFile = None,
     genesis_id: GenesisId = None,
-    fuel_limit: FuelLimit = None,
-    max_price: MaxPrice = None,
-    deadline: Deadline = None,
-    output_octets: OutputOctets = _DEFAULT_OUTPUT_OCTETS,
-    memory_pages: MemoryPages = None,
     pay: Annotated[
         Literal["voucher", "lock"],
         typer.Option(
@@ -175,51 +240,116 @@ def submit(
     timeout: WaitTimeout = None,
     as_json: Json = False,
 ) -> None:
-    """Run a computation on the edge servers.
+    """Run a bundled kernel or your own program on the edge servers.
 
-    Encrypts and uploads the input, waits for the result, then verifies and decrypts it.
+    Encrypts and uploads the input, waits for the result, then verifies and decrypts it. A program needs no limits:
+
+    edgora submit --module sim.wasm --file data/ --out-dir results -- data/run.cfg
+
+    Its output and exit status become this command's. Ctrl-C stops it, for the price of what it has used.
     """
+    job = job.checked()
     must_confirm = not yes and not as_json
-    if str(file) == "-" and must_confirm:
+    if job.file == STDOUT and must_confirm:
         raise Refused(
             "standard input holds the data, so nobody can be asked before signing", field="yes", fix="add --yes"
         )
-    check_writable(out, proof)
-    orders = build_orders(file, kernel, module, arg, fuel_limit, max_price, deadline, output_octets, memory_pages)
-    with open_client(node, key, genesis_id, lock_rpc=rpc) as client:
-        orders.fit_tiles(client)
-        quotes = [client.quote(order) for order in orders]
-        total = orders.total_quote(quotes)
+    if job.kernel is not None and out_dir is not None:
+        raise Refused("a kernel writes no files", field="out_dir", fix="use --out")
+    passes_on = job.module is not None and (out_dir is not None or not job.is_metered_by_hand)
+    outputs = Outputs(out=out, out_dir=out_dir, proof=proof, raw=raw, as_json=as_json, passes_on=passes_on)
+    outputs.check()
+    lock, waits = pay == "lock", timeout_options(timeout)
+    work = build_program(job, lock=lock) if job.kernel is None else _kernel_orders(job)
+
+    def confirm(table: Table) -> None:
+        end_progress()
         if not as_json:
-            console.print(_quote_table(kernel, orders, total))
+            outputs.report.print(table)
         if must_confirm and not typer.confirm("sign and submit?", err=True):
             raise typer.Exit(1)
-        tickets = []
-        wait_options = timeout_options(timeout)
-        picture_id = token_hex(8)
-        for number, order in enumerate(orders):
-            # A single task uses the quote that was shown. Tiles may have to wait, so they keep only the quoted price.
-            agreed_quote = quotes[0] if orders.tiles is None else None
-            # The client's journal keeps these, so that `edgora tasks fetch` can finish the job after an interruption.
-            journal_fields = {} if out is None else {"out": str(out.resolve())}
-            if orders.tiles is not None:
-                journal_fields["tile"] = msgspec.json.encode(orders.tiles.position(picture_id, number)).decode()
-            priced_order = replace(order, max_price=total.price, lock=pay == "lock")
-            tickets.append(client.submit(priced_order, agreed_quote, journal_fields, **wait_options))
-            progress.print(f"{'task':>12}  ", style="cyan", end="")  # aligned with the client's progress lines
-            progress.print(hex0x(tickets[-1].task))
-        deliveries = [client.deliver(ticket, **wait_options) for ticket in tickets]
-        document = write_results(client, tickets, deliveries, out, proof, raw=raw, tiles=orders.tiles)
+
+    with open_client(node, key, genesis_id, lock_rpc=rpc) as client:
+        if isinstance(work, Program):
+            document, tasks = _run_program(client, work, outputs, confirm, waits)
+        else:
+            document, tasks = _run_kernel(client, job, work, outputs, confirm, waits, lock=lock)
         if wait_settled:
-            final_tasks = [client.finish(ticket.task, **wait_options) for ticket in tickets]
+            final_tasks = [client.finish(task, **waits) for task in tasks]
             document |= {
                 "state": final_tasks[-1].state,
                 "amount_wei": str(sum(int(task.amount) for task in final_tasks)),
                 "settling_wei": str(sum(int(task.settling) for task in final_tasks)),
             }
-    print_result(document, as_json=as_json)
-    if any(delivery.code for delivery in deliveries):  # 0 is OK
-        raise typer.Exit(1)
+    outputs.finish(document)
+
+
+def _run_program(
+    client: Client, program: Program, outputs: Outputs, confirm: Callable[[Table], None], waits: Mapping[str, int]
+) -> tuple[dict[str, Any], Sequence[bytes]]:
+    """Return the summary, and the tasks of all attempts."""
+    plan = client.plan(program)
+    confirm(plan_table(program, plan))
+    document: dict[str, Any] = {}
+    result = client.run(
+        program,
+        plan,
+        patience_ms=waits.get("patience_ms"),
+        detach=not outputs.passes_on,
+        remark=outputs.remark(),
+        on_result=lambda result: document.update(outputs.write_program(client, result)),
+    )
+    run = result.ticket.fields["run"]
+    entries = client.journal.tasks().items()
+    tasks = [
+        task for task, fields in entries if fields.get("run") == run and fields["stage"] not in {"signed", "refused"}
+    ]
+    return document | {"maximum_wei": str(plan.maximum)}, tasks
+
+
+def _run_kernel(
+    client: Client,
+    job: Job,
+    orders: Orders,
+    outputs: Outputs,
+    confirm: Callable[[Table], None],
+    waits: Mapping[str, int],
+    *,
+    lock: bool,
+) -> tuple[dict[str, Any], Sequence[bytes]]:
+    quotes = _kernel_quotes(client, job, orders)
+    total = orders.total_quote(quotes)
+    confirm(_quote_table(job, orders, total))
+    tickets: list[Ticket] = []
+    picture_id = token_hex(8)
+    with _told_if_interrupted(tickets):
+        for number, order in enumerate(orders):
+            # A single task uses the quote that was shown. Tiles may have to wait, so they keep only the quoted price.
+            agreed_quote = quotes[0] if orders.tiles is None else None
+            remark = outputs.remark()
+            if orders.tiles is not None:
+                remark["tile"] = msgspec.json.encode(orders.tiles.position(picture_id, number)).decode()
+            priced_order = replace(_limited(order, job), max_price=total.price, lock=lock)
+            tickets.append(client.submit(priced_order, agreed_quote, remark, **waits))
+            progress.print(f"{'task':>12}  ", style="cyan", end="")  # aligned with the client's progress lines
+            progress.print(hex0x(tickets[-1].task))
+        deliveries = [client.deliver(ticket, **waits) for ticket in tickets]
+    document = write_results(
+        client, tickets, deliveries, outputs.out, outputs.proof, raw=outputs.raw, tiles=orders.tiles
+    )
+    return document, [ticket.task for ticket in tickets]
+
+
+@contextmanager
+def _told_if_interrupted(tickets: Sequence[Ticket]) -> Iterator[None]:
+    try:
+        yield
+    except KeyboardInterrupt:
+        end_progress()
+        if tickets:
+            task = hex0x(tickets[0].task)[:14]
+            progress.print(f"the task goes on: `edgora tasks fetch {task}`, or `edgora tasks cancel {task}`")
+        raise
 
 
 def check_writable(out: Path | None, proof: Path | None) -> None:
@@ -229,6 +359,8 @@ def check_writable(out: Path | None, proof: Path | None) -> None:
             raise Refused(f"{file.parent} is not a folder", field=field)
         if file is not None and file.is_dir():
             raise Refused(f"{file} is a folder", field=field, fix="name a file in it")
+        if file is not None and not os.access(file if file.exists() else file.parent, os.W_OK):
+            raise Refused(f"{file} cannot be written", field=field, fix="name a file that you can write to")
 
 
 def timeout_options(timeout: float | None) -> dict[str, int]:
@@ -266,8 +398,11 @@ def write_results(
             content = output
             if not raw:
                 content, _suffix = from_kernel_output(tickets[0].label, output)
-            out.write_bytes(content)
-            document["out"] = str(out)
+            if out != STDOUT:
+                out.write_bytes(content)
+                document["out"] = str(out)
+            elif not write_stdout(content):
+                progress.print("the result is not for a terminal; redirect it, or name a file with --out")
     if proof is not None:
         trust, _ = client.session.known()
         proofs = [
@@ -280,9 +415,13 @@ def write_results(
             )
             for number, delivery in enumerate(deliveries)
         ]
-        proof.write_bytes(msgspec.json.format(msgspec.json.encode(proofs if tiles is not None else proofs[0])))
+        _write_proof(proof, proofs if tiles is not None else proofs[0])
         document["proof"] = str(proof)
     return document
+
+
+def _write_proof(file: Path, content: ProofDocument | Sequence[ProofDocument]) -> None:
+    file.write_bytes(msgspec.json.format(msgspec.json.encode(content)))
 
 
 def _summarise_delivery(ticket: Ticket, delivery: Delivery) -> dict[str, Any]:
@@ -291,6 +430,8 @@ def _summarise_delivery(ticket: Ticket, delivery: Delivery) -> dict[str, Any]:
         "task": hex0x(ticket.task),
         "code": delivery.code.name,
         "executor": delivery.executor,
+        "confirmed_by": list(delivery.confirmed_by),
+        "slow": delivery.was_slow,
         "fuel_used": delivery.fuel_used,
         "cost_wei": str(delivery.cost),
         "certified_height": delivery.certified.height,
@@ -303,30 +444,36 @@ def _summarise_delivery(ticket: Ticket, delivery: Delivery) -> dict[str, Any]:
     }
 
 
-def print_result(document: Mapping[str, Any], *, as_json: bool) -> None:
+def print_result(document: Mapping[str, Any], *, as_json: bool, to: Console = console) -> None:
     """Print what `write_results` returned."""
     if as_json:
         print_json(document)
         return
-    console.print(
-        f"{document['code']}: server {document['executor']} used {document['fuel_used']:,} fuel, "
-        f"cost {document['cost_wei']} wei, certified by a quorum at height {document['certified_height']}",
+    cost = ("at most " if document.get("slow") else "") + format_money(int(document["cost_wei"]))
+    if document.get("attempts", 1) > 1:
+        cost += f" for {document['attempts']} attempts"
+    took = f" after {format_ms(round(1000 * document['seconds']))}" if document.get("seconds") else ""
+    confirmed = "".join(f"confirmed by server {server}, " for server in document.get("confirmed_by", ()))
+    to.print(
+        f"{document['code']}{took}: server {document['executor']} used {document['fuel_used']:,} fuel, "
+        f"cost {cost}, {confirmed}certified by a quorum at height {document['certified_height']}",
         soft_wrap=True,
     )
-    print_log(document["reason"], document["stderr"])
-    for what, key in (("result", "out"), ("proof", "proof")):
-        if document[key]:
-            console.print(f"{what} in {document[key]}", soft_wrap=True)
+    print_log(document["reason"], document["stderr"], to)
+    lines = [f"fix: {document['fix']}"] if document.get("fix") else []
+    lines += [f"{what} in {document[key]}" for what, key in (("result", "out"), ("proof", "proof")) if document[key]]
+    for line in (*lines, *document.get("notes", ())):
+        to.print(line, soft_wrap=True)
 
 
-def print_log(reason: str | None, stderr: str | None) -> None:
+def print_log(reason: str | None, stderr: str | None, to: Console = console) -> None:
     """Print why a run ended as it did, and what it wrote to stderr."""
     if reason:
-        console.print(f"reason: {reason}", soft_wrap=True)
+        to.print(f"reason: {reason}", soft_wrap=True)
     for line in (stderr or "").splitlines():
         progress.print(f"stderr: {line}", highlight=False, soft_wrap=True)
 
 
 def app_commands(app: typer.Typer) -> None:
-    app.command()(submit)
-    app.command()(quote)
+    app.command(cls=ProgramCommand)(submit)
+    app.command(cls=ProgramCommand)(quote)

@@ -14,19 +14,12 @@ import typer
 
 from edgora.cli.options import GenesisId, Json, KeyFile, NodeUrls
 from edgora.cli.output import CommandResult, build_table, cli_command
+from edgora.cli.use.jobs import OutDir
 from edgora.cli.use.orders import read_input
-from edgora.cli.use.submit import (
-    ProofFile,
-    RawFlag,
-    ResultFile,
-    WaitTimeout,
-    check_writable,
-    print_result,
-    timeout_options,
-    write_results,
-)
+from edgora.cli.use.submit import Outputs, ProofFile, RawFlag, ResultFile, WaitTimeout, timeout_options, write_results
 from edgora.cli.use.ue_client import open_client
 from edgora.client import Client, Ticket
+from edgora.client.amounts import format_money
 from edgora.client.kernels import to_kernel_output
 from edgora.client.keys.trust import hex0x, unhex
 from edgora.client.proofs import Check, ProofDocument, check_document, read_documents
@@ -34,7 +27,9 @@ from edgora.client.tasks.flow import ticket_of
 from edgora.client.tiles import TilePosition, TileResults, rebuild_outputs
 from edgora.kernels import load, names
 from edgora.kernels.images import Raster
+from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, Refused, WireError
+from edgora.wire.tasks.inputs import ProgramOutput
 
 __all__ = ["app_commands"]
 
@@ -60,6 +55,11 @@ def _resolve_task_id(client: Client, text: str) -> bytes:
     return task
 
 
+def _exact(wei: str) -> str:
+    short = format_money(int(wei))
+    return short if short.endswith(" wei") else f"{short} ({wei} wei)"
+
+
 @tasks_app.command("list")
 @cli_command()
 def tasks_list(node: NodeUrls = None, key: KeyFile = None, genesis_id: GenesisId = None) -> CommandResult:
@@ -76,9 +76,12 @@ def tasks_list(node: NodeUrls = None, key: KeyFile = None, genesis_id: GenesisId
                 status = {"state": record.state, "amount_wei": record.amount, "why": record.why}
             except EdgoraError as error:
                 status = {"state": fields["stage"].upper(), "amount_wei": "0", "why": error.detail}
-            entries.append({"task": hex0x(task), "label": fields.get("label", ""), **status})
-    rows = [(e["task"][:_SHOWN_ID_LENGTH], e["label"], e["state"], e["amount_wei"], e["why"]) for e in entries]
-    return CommandResult({"tasks": entries}, build_table("tasks", "task | what | state | wei | why", rows))
+            entries.append({"task": hex0x(task), "label": fields.get("label") or fields.get("name", ""), **status})
+    rows = [
+        (e["task"][:_SHOWN_ID_LENGTH], e["label"], e["state"], format_money(int(e["amount_wei"])), e["why"])
+        for e in entries
+    ]
+    return CommandResult({"tasks": entries}, build_table("tasks", "task | what | state | cost | why", rows))
 
 
 @tasks_app.command("show")
@@ -89,18 +92,22 @@ def tasks_show(task: TaskId, node: NodeUrls = None, key: KeyFile = None, genesis
         task_id = _resolve_task_id(client, task)
         record = client.task(task_id)
         why = client.why(task_id)
+        is_running = record.state == "ASSIGNED" and record.offer.long is not None
+        running = client.get(f"/v1/tasks/{record.id}/progress", rest.TaskProgress) if is_running else None
     rows: list[tuple[str, object]] = [
         ("state", record.state),
         ("why", why.sentence),
+        *([] if running is None else [("progress", running.sentence)]),
         ("executor", record.executor),
-        ("maximum", f"{record.maximum} wei"),
-        ("amount", f"{record.amount} wei"),
+        ("maximum", _exact(record.maximum)),
+        ("amount", _exact(record.amount)),
     ]
     if int(record.settling):  # the task's share of the settlement's gas
-        rows.append(("for gas", f"{record.settling} wei"))
+        rows.append(("for gas", _exact(record.settling)))
     if why.choice is not None:
         rows += [(f"not server {other.server}", other.reason.sentence) for other in why.choice.alternatives]
-    return CommandResult({"task": record, "why": why}, build_table(f"task {record.id}", "what | value", rows))
+    document = {"task": record, "why": why, "progress": running}
+    return CommandResult(document, build_table(f"task {record.id}", "what | value", rows))
 
 
 @tasks_app.command("cancel")
@@ -108,10 +115,11 @@ def tasks_show(task: TaskId, node: NodeUrls = None, key: KeyFile = None, genesis
 def tasks_cancel(
     task: TaskId, node: NodeUrls = None, key: KeyFile = None, genesis_id: GenesisId = None
 ) -> CommandResult:
-    """Cancel a task that is not yet assigned to a server."""
+    """Cancel a task. One that waits costs nothing, and one that runs costs what it has used."""
     with open_client(node, key, genesis_id) as client:
         record = client.cancel(_resolve_task_id(client, task))
-    return CommandResult(record, f"{record.state}: {record.why}")
+    cost = f"; it costs {format_money(int(record.cost))}" if record.cost and int(record.cost) else ""
+    return CommandResult(record, f"{record.state}: {record.why}{cost}")
 
 
 @tasks_app.command("fetch")
@@ -119,6 +127,7 @@ def tasks_cancel(
 def tasks_fetch(
     task: TaskId,
     out: ResultFile = None,
+    out_dir: OutDir = None,
     proof: ProofFile = None,
     raw: RawFlag = False,
     timeout: WaitTimeout = None,
@@ -130,7 +139,7 @@ def tasks_fetch(
     """Fetch the result of a task that you submitted earlier.
 
     This works even if `edgora submit` was interrupted. If the task is one tile of a large picture, the whole picture is
-    fetched. Like `edgora submit`, it exits with 1 if the kernel failed.
+    fetched. It exits as `edgora submit` would have.
     """
     with open_client(node, key, genesis_id) as client:
         task_id = _resolve_task_id(client, task)
@@ -141,13 +150,22 @@ def tasks_fetch(
         if fields["stage"] == "refused":
             raise Refused(f"the ledger refused it: {fields['why']}", field="task", fix="submit it again")
         tickets, tiles = _tickets_and_tiles(client, task_id, fields)
-        out_path = out or (Path(fields["out"]) if "out" in fields else None)
-        check_writable(out_path, proof)
-        deliveries = [client.deliver(ticket, **timeout_options(timeout)) for ticket in tickets]
-        document = write_results(client, tickets, deliveries, out_path, proof, raw=raw, tiles=tiles)
-    print_result(document, as_json=as_json)
-    if any(delivery.code for delivery in deliveries):  # 0 is OK
-        raise typer.Exit(1)
+        outputs = Outputs(
+            out=out or (Path(fields["out"]) if "out" in fields else None),
+            out_dir=out_dir or (Path(fields["out_dir"]) if "out_dir" in fields else None),
+            proof=proof,
+            raw=raw,
+            as_json=as_json,
+            passes_on="passes_on" in fields,
+        )
+        outputs.check()
+        waits = timeout_options(timeout)
+        if "run" in fields:  # an attempt of a program
+            document = outputs.write_program(client, client.fetch_result(task_id, **waits))
+        else:
+            deliveries = [client.deliver(ticket, **waits) for ticket in tickets]
+            document = write_results(client, tickets, deliveries, outputs.out, proof, raw=raw, tiles=tiles)
+    outputs.finish(document)
 
 
 def _tickets_and_tiles(
@@ -185,7 +203,11 @@ def verify(
     proof: Annotated[Path, typer.Argument(help="Proof file written by `edgora submit --proof`.")],
     genesis_id: GenesisId = None,
     output: Annotated[
-        Path | None, typer.Option("--output", help="Also check that this file is the proven result.")
+        Path | None,
+        typer.Option("--output", help="Also check that this file is the proven result, or a program's stdout."),
+    ] = None,
+    out_dir: Annotated[
+        Path | None, typer.Option("--out-dir", help="Also check that this folder has the files that the program wrote.")
     ] = None,
 ) -> CommandResult:
     """Verify the proof of a result, offline.
@@ -195,7 +217,13 @@ def verify(
     documents = read_documents(read_input(proof, "proof"))
     pinned = None if genesis_id is None else unhex(genesis_id)
     # A reading is one way to interpret the --output file: an output for each document, or None to compare nothing.
-    readings = [[None] * len(documents)] if output is None else _readings(documents, read_input(output, "output"))
+    readings: Sequence[Sequence[bytes | None]] = [[None] * len(documents)]
+    if output is not None or out_dir is not None:
+        content = b"" if output is None else read_input(output, "output")
+        if all(document.written is not None for document in documents):
+            readings = [[_program_output(document, content, out_dir) for document in documents]]
+        else:
+            readings = _readings(documents, content)
     # Take the first reading that passes all checks or, if none does, the first reading.
     best_checks = max(
         (_check_documents(documents, pinned, outputs) for outputs in readings),
@@ -205,6 +233,19 @@ def verify(
     rows = [(c.name, "yes" if c.ok else "NO", c.sentence) for c in best_checks]
     table = build_table("proof holds" if good else "proof does NOT hold", "check | holds | what", rows)
     return CommandResult({"ok": good, "checks": best_checks}, table, success=good)
+
+
+def _program_output(document: ProofDocument, stdout: bytes, folder: Path | None) -> bytes:
+    """One digest covers a program's stdout, exit status and files, so they can only be checked together."""
+    assert document.written is not None
+    names = document.written.files
+    ProgramOutput.unpack(document.program_output(b"", dict.fromkeys(names, b"")))  # refuses paths that lead elsewhere
+    if folder is None and names:
+        detail = f"the program also wrote {len(names)} files, such as {names[0]}, and the proof covers all together"
+        raise Refused(detail, field="out_dir", fix="name their folder with --out-dir")
+    return document.program_output(
+        stdout, {name: read_input((folder or Path()).absolute() / name, "out_dir") for name in names}
+    )
 
 
 def _readings(documents: Sequence[ProofDocument], content: bytes) -> Sequence[Sequence[bytes | None]]:

@@ -2,9 +2,13 @@
 
 import contextlib
 import os
+import time
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
+
+from rich.control import Control
+from rich.segment import ControlType
 
 from edgora.cli.options import nodes_or_local
 from edgora.cli.output import progress
@@ -16,7 +20,10 @@ from edgora.client.keys.trust import hex0x
 from edgora.client.network.steps import OpenLock
 from edgora.telemetry.tracing import client_span, from_environment, open_tracing
 
-__all__ = ["open_client", "open_wallet"]
+__all__ = ["end_progress", "open_client", "open_wallet"]
+
+_COUNTING_STAGES = frozenset(("uploading", "running", "downloading"))
+_LOGGED_EVERY_S = 2
 
 
 def open_wallet(key: Path | None) -> tuple[Wallet, Path]:
@@ -62,7 +69,7 @@ def open_client(
             wallet,
             genesis_id=genesis_id or (None if is_loopback_url(nodes[0]) else pinned),
             journal=Journal(path.with_suffix(".journal")),
-            on_progress=partial(_print_stage, pinned),
+            on_progress=partial(_timeline.add, pinned),
             on_done=partial(client_span, spans),
             open_lock=open_lock if lock_rpc else None,
         ) as client,
@@ -76,12 +83,47 @@ def open_client(
         trust, _ = client.session.known()
         pins.pin(nodes[0], hex0x(trust.id))
         pins.save_genesis(trust.genesis)
-        yield client
+        try:
+            yield client
+        finally:
+            end_progress()
 
 
-def _print_stage(pinned: str | None, update: Tell) -> None:
-    """Print a progress line for one stage of the client. Skip the "trust" line if the consortium is already pinned."""
-    already_pinned = update.stage == "trust" and pinned is not None and pinned in update.sentence
-    if update.sentence and not already_pinned:
+class _Timeline:
+    """Prints the client's progress. On a terminal, a line that only counts up is replaced by the next one."""
+
+    def __init__(self) -> None:
+        self._is_open = False
+        """Whether the cursor stands in a line that is to be replaced."""
+        self._counted_s = 0.0
+
+    def add(self, pinned: str | None, update: Tell) -> None:
+        already_pinned = update.stage == "trust" and pinned is not None and pinned in update.sentence
+        if not update.sentence or already_pinned:
+            return
+        counts = update.stage in _COUNTING_STAGES
+        replaces = counts and progress.is_terminal
+        if counts and not replaces:
+            if time.monotonic() - self._counted_s < _LOGGED_EVERY_S:
+                return
+            self._counted_s = time.monotonic()
+        self.end()
         progress.print(f"{update.stage:>12}  ", style="cyan", end="")
-        progress.print(update.sentence, highlight=False)
+        if replaces:
+            progress.print(update.sentence[: max(0, progress.width - 15)], highlight=False, end="")
+            self._is_open = True
+        else:
+            progress.print(update.sentence, highlight=False, soft_wrap=True)
+
+    def end(self) -> None:
+        if self._is_open:
+            progress.control(Control(ControlType.CARRIAGE_RETURN, (ControlType.ERASE_IN_LINE, 2)))
+            self._is_open = False
+
+
+_timeline = _Timeline()
+
+
+def end_progress() -> None:
+    """Clear the line of progress, before anything else is printed."""
+    _timeline.end()

@@ -9,6 +9,7 @@ import msgspec
 
 from edgora.client.account.orders import server_url
 from edgora.client.account.session import Session, account, fetch_state_proof, retry_unavailable, servers
+from edgora.client.amounts import format_money
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.nodes import PROBE_TIMEOUT_MS, ask, decode_reply, get
 from edgora.client.network.steps import Flow, Http, Tell, Unreachable
@@ -50,7 +51,7 @@ def deposit(
             fix=f"deposit with depositFor(0x{session.wallet.address.hex()}) on {hex0x(trust.genesis.market_address)}",
         )
     order = rest.FaucetOrder(address=hex0x(session.wallet.address), wei=str(wei))
-    yield Tell("deposit", f"asking the development faucet for {wei} wei")
+    yield Tell("deposit", f"asking the development faucet for {format_money(wei)}")
     paid = False
 
     def pay_and_poll() -> Flow[rest.Account]:

@@ -61,7 +61,7 @@ _MAX_LONG_PRICE = 2**32 - 1
 """The highest fine price of a `LongOffer`. A higher whole price still fits the short one."""
 
 Price = int | Decimal | float | str
-"""Gwei per Mfuel, with at most three decimals. A float counts as it is printed."""
+"""Gwei per Mfuel, with at most three decimals."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -113,7 +113,7 @@ class Quote:
     """The number of the server that would receive the input."""
     source_url: str
     fuel_limit: int
-    price: int | Decimal
+    price: float
     """The price in gwei per Mfuel: the order's own, or one derived from the servers' certified asks."""
     maximum: Wei
     """The most that the task can cost, in wei: the price of `fuel_limit` fuel for each of `runs`, plus `settling`."""
@@ -128,7 +128,7 @@ class Quote:
     """For each other live server, the reason why it would not accept the order."""
     patience_ms: int = 0
     """The time from submission to the deadline."""
-    max_price: int | Decimal = 0
+    max_price: float = 0
     """The highest price that the client would offer, whatever the servers ask."""
     settling: int = 0
     """The highest settlement fee in wei, due if the task is alone in its batch. 0 where gas is free."""
@@ -142,7 +142,12 @@ def exact_price(price: Price, field: str) -> int:
     """Return a price in wei per fuel. Raises Refused, naming `field`, if it has more than three decimals."""
     if isinstance(price, int) or (isinstance(price, float) and price.is_integer()):
         return FINE_PER_WHOLE * int(price)
-    return fine_price(price, field)
+    return fine_price(f"{price:.12g}" if isinstance(price, float) else price, field)  # 3 * 0.017 is 0.051
+
+
+def quoted_price(fine: int) -> float:
+    """Return a fine price in gwei per Mfuel: an int if it is whole. Unlike a Decimal, a float goes into JSON."""
+    return fine / FINE_PER_WHOLE if fine % FINE_PER_WHOLE else fine // FINE_PER_WHOLE
 
 
 def draft_offer(order: Order, fine: int, run_ms: int, validators: int) -> Offer:
@@ -228,7 +233,7 @@ def compute_quote(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Q
         source=source.id,
         source_url=url,
         fuel_limit=order.fuel_limit,
-        price=shown_price(price),
+        price=quoted_price(price),
         maximum=Wei(offer.max_cost + settling),
         expected_ms=expected_ms,
         desired_ms=desired_ms,
@@ -236,7 +241,7 @@ def compute_quote(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Q
         servers=len(takers),
         refusals=refusals,
         patience_ms=patience_ms,
-        max_price=shown_price(max_price),
+        max_price=quoted_price(max_price),
         settling=settling,
         run_ms=run_ms,
         runs=offer.runs,

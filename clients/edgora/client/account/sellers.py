@@ -9,13 +9,10 @@ from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.market import times
 from edgora.wire.market.terms import Terms, memory_mib
 from edgora.wire.market.transactions import Advert, Offer
-from edgora.wire.tasks.runtimes import CLASSIC
+from edgora.wire.tasks.runtimes import CLASSIC, PAGE
 from edgora.wire.units import FINE_PER_WHOLE
 
-__all__ = ["PAGE", "Seller", "advertisers", "live_sellers", "upgrade_needed"]
-
-PAGE = 65_536
-"""The bytes in a page of WebAssembly memory."""
+__all__ = ["Seller", "advertisers", "live_sellers", "upgrade_needed"]
 
 
 class Seller(NamedTuple):

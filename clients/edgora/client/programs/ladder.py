@@ -8,9 +8,9 @@ starts from the beginning.
 from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
-from edgora.client.account.sellers import PAGE
+from edgora.wire.tasks.runtimes import PAGE
 
-__all__ = ["Ladder", "Limit", "Needs", "Rung"]
+__all__ = ["LONG_OUTPUT", "Ladder", "Limit", "Needs", "Rung"]
 
 _MIB = 2**20
 
@@ -25,7 +25,7 @@ _LEAST_STEP = 4
 _OUTPUT_STEP = 16
 """A program is stopped at its first byte too many, so what it wanted says little about what it needs."""
 _SHORT_MEMORY, _LONG_MEMORY = 64 * _MIB, 512 * _MIB
-_SHORT_OUTPUT, _LONG_OUTPUT = _MIB, 16 * _MIB
+_SHORT_OUTPUT, LONG_OUTPUT = 2 * _MIB, 16 * _MIB
 """A long attempt is dear to repeat, so it gets more memory and output from the start."""
 
 Limit = Literal["fuel", "memory", "output"]
@@ -76,6 +76,8 @@ class Ladder:
     def above(self, rung: Rung, met: Limit, needs: Needs) -> Rung | None:
         """Return the attempt that follows one which met a limit, or None if that limit is at its top."""
         fuel, memory, output = rung.fuel, rung.memory_pages * PAGE, rung.output_bytes
+        if needs.memory_bytes > memory or met == "memory":  # a program that lacks memory may also spin until it ends
+            memory = max(_LEAST_STEP * memory, needs.memory_bytes * 5 // 4)
         if met == "fuel":
             if fuel >= self.top.fuel:
                 return None
@@ -83,7 +85,6 @@ class Ladder:
         elif met == "memory":
             if rung.memory_pages >= self.top.memory_pages or needs.memory_bytes > self.top.memory_pages * PAGE:
                 return None
-            memory = max(_LEAST_STEP * memory, needs.memory_bytes * 5 // 4)
         else:
             if output >= self.top.output_bytes or needs.output_bytes > self.top.output_bytes:
                 return None
@@ -109,7 +110,7 @@ class Ladder:
         fuel = self.top.fuel if "fuel" in self.fixed else min(fuel, self.top.fuel)
         is_long = fuel > _LEAST_STEP * self._fuel_of(_SHORT_MS) and not exact
         memory = max(memory, self.start_pages * PAGE + _SHORT_MEMORY, _LONG_MEMORY if is_long else 0)
-        output = max(output, _LONG_OUTPUT if is_long else _SHORT_OUTPUT)
+        output = max(output, LONG_OUTPUT if is_long else _SHORT_OUTPUT)
         return Rung(
             fuel,
             self.top.memory_pages if "memory" in self.fixed else min(-(-memory // PAGE), self.top.memory_pages),

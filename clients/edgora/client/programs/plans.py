@@ -2,18 +2,17 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
-from decimal import Decimal
 from statistics import median_low
 
 from edgora.client.account.orders import LEDGER_MS, Order, Quote, compute_quote, draft_offer, exact_price, server_url
-from edgora.client.account.sellers import PAGE, Seller, live_sellers, upgrade_needed
+from edgora.client.account.sellers import Seller, advertisers, live_sellers, upgrade_needed
 from edgora.client.account.session import CACHE_TTL_MS, Listing, Session, get_listing, retry_unavailable
 from edgora.client.amounts import format_money, format_ms
 from edgora.client.files import Uploaded, find_source
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.steps import Flow, ReadJournal, UnixTime
 from edgora.client.programs.history import Known, known_needs
-from edgora.client.programs.ladder import Ladder, Limit, Rung
+from edgora.client.programs.ladder import LONG_OUTPUT, Ladder, Limit, Needs, Rung
 from edgora.client.programs.program import Program
 from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.market import times
@@ -21,7 +20,7 @@ from edgora.wire.market.terms import runtime_limits
 from edgora.wire.market.transactions import MAX_RUN_MS, FileRef
 from edgora.wire.tasks.inputs import TaskInput
 from edgora.wire.tasks.module import inspect
-from edgora.wire.tasks.runtimes import CLASSIC, WASI
+from edgora.wire.tasks.runtimes import CLASSIC, PAGE, WASI, host_bytes
 from edgora.wire.units import FINE_PER_WHOLE, Wei, ceil_div, fine_cost
 
 __all__ = ["Plan", "plan"]
@@ -40,12 +39,12 @@ class Plan:
 
     maximum: Wei
     """The most that all attempts together can cost, in wei."""
-    price: int | Decimal
+    price: float
     """The price in gwei per Mfuel."""
     expected_cost: Wei | None
     """What the module's last run would cost now. None if the journal has no run that came to its end."""
     expected_ms: int | None
-    """The time of such a run, without uploading files."""
+    """The time of such a run, or else of `fuel_limit` fuel, without uploading files."""
     seconds: float | None
     """The most processor time of an attempt. None where the consortium's rules have no such limit."""
     memory: int
@@ -82,7 +81,8 @@ def plan(session: Session, program: Program, patience_ms: int = 30_000) -> Flow[
     def make_plan() -> Flow[Plan]:
         is_recent = session.is_cache_fresh((yield UnixTime())) and session.listing and session.listing.has_terms
         platform = yield from get_listing(session, CACHE_TTL_MS if is_recent else 0)
-        if platform.has_terms:
+        has_runtime = any(seller.terms.engine(WASI) for seller in advertisers(platform.servers))
+        if platform.has_terms and (has_runtime or program.fuel_limit is None):
             return (yield from _plan(session, program, platform))
         return (yield from _classic_plan(session, program, platform))
 
@@ -113,11 +113,16 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
         ladder = replace(ladder, top=ladder.top._replace(fuel=min(ladder.top.fuel, fuel)))
     first = _first_rung(ladder, known)
     reserves = [_reserve(quote, fuel) for fuel in ladder.fuel_steps(first)]
-    maximum = sum(reserves) + sum(reserves[-2:-1])  # one attempt more, for a program that needs more memory or output
+    maximum = sum(reserves)
+    if program.fuel_limit is None:  # one attempt more, for a program that needs more memory or output
+        maximum += reserves[-2:][0]
     expected_ms, expected_cost = None, None
     if known is not None and known.ended:
-        expected_ms = _expected_ms(program, known, takers or sellers, ladder.speed)
+        expected_ms = _expected_ms(program, known.needs, takers or sellers, ladder.speed)
         expected_cost = Wei(_expected_cost(program, known, quote, ladder.speed))
+    elif program.fuel_limit is not None:
+        needs = Needs(program.fuel_limit, memory_bytes=0, output_bytes=0, run_ms=0)
+        expected_ms = _expected_ms(program, needs, takers or sellers, ladder.speed)
     return Plan(
         maximum=Wei(maximum if program.max_cost is None else min(maximum, program.max_cost)),
         price=quote.price,
@@ -156,7 +161,11 @@ def _ladder(program: Program, sellers: Sequence[Seller]) -> tuple[Ladder, int]:
         output_bytes = max(program.output_bytes, min(program.output_bytes + _OUTPUT_FRAME_BYTES, output_bytes))
     memory_pages = program.memory_pages
     if memory_pages is None:  # a module that starts above the servers' limit is refused by the quote
-        memory_pages = max(min(limits.memory_pages, most.memory_pages), program.info.memory_pages)
+        memory_pages = min(limits.memory_pages, most.memory_pages)
+        if largest.terms.memory_mib:
+            room = 2**20 * largest.terms.memory_mib - host_bytes(0, min(output_bytes, LONG_OUTPUT), WASI)
+            memory_pages = min(memory_pages, room // PAGE)
+        memory_pages = max(memory_pages, program.info.memory_pages)
     given: tuple[tuple[Limit, int | None], ...] = (
         ("fuel", program.fuel_limit),
         ("memory", program.memory_pages),
@@ -176,9 +185,9 @@ def _first_rung(ladder: Ladder, known: Known | None) -> Rung:
     return ladder.first() if known is None else ladder.first(known.needs, same_input=known.same_input and known.ended)
 
 
-def _expected_ms(program: Program, known: Known, takers: Sequence[Seller], speed: int) -> int:
+def _expected_ms(program: Program, needs: Needs, takers: Sequence[Seller], speed: int) -> int:
     """Return the time of a known run. Its measured time is better than its fuel, unless the servers are paced."""
-    needs, taker = known.needs, takers[0]
+    taker = takers[0]
     by_fuel_ms = ceil_div(1000 * needs.fuel, speed)
     run_ms = needs.run_ms if needs.run_ms and taker.terms.cores else max(by_fuel_ms, needs.run_ms)
     runs = 2 if program.verify else 1  # the auditors start when the executor has ended
@@ -187,9 +196,8 @@ def _expected_ms(program: Program, known: Known, takers: Sequence[Seller], speed
 
 def _expected_cost(program: Program, known: Known, quote: Quote, speed: int) -> int:
     fuel, spent = known.needs.fuel, times.spent_fuel(known.needs.run_ms, speed)
-    is_slow = times.is_slow(fuel, spent, speed)
-    runs = quote.runs if program.verify or is_slow else 1
-    return runs * fine_cost(spent if is_slow else fuel, exact_price(quote.price, "price"))
+    runs = quote.runs if program.verify or times.is_slow(fuel, spent, speed) else 1
+    return runs * fine_cost(times.charged_fuel(fuel, spent, speed), exact_price(quote.price, "price"))
 
 
 def _order(
@@ -271,7 +279,7 @@ def _classic_plan(session: Session, program: Program, platform: Listing) -> Flow
         maximum=quote.maximum,
         price=quote.price,
         expected_cost=None,
-        expected_ms=None,
+        expected_ms=quote.expected_ms,
         seconds=None,
         memory=PAGE * top.memory_pages,
         output_bytes=top.output_bytes,

@@ -6,7 +6,6 @@ from hashlib import sha256
 from pathlib import Path, PurePath
 
 from edgora.client.account.orders import Price, exact_price
-from edgora.client.account.sellers import PAGE
 from edgora.client.amounts import format_bytes, parse_bytes, parse_seconds
 from edgora.client.files import LocalFile
 from edgora.wire.chain.coins import parse_wei
@@ -15,12 +14,15 @@ from edgora.wire.market.transactions import MAX_FILES
 from edgora.wire.tasks.files import chunk_count
 from edgora.wire.tasks.inputs import Extent, InputFile, ProgramInput
 from edgora.wire.tasks.module import inspect, strip_custom_sections
-from edgora.wire.tasks.runtimes import CLASSIC, RUNTIMES, WASI
+from edgora.wire.tasks.runtimes import CLASSIC, PAGE, RUNTIMES, WASI
 
 __all__ = ["MAX_MODULE_FILE", "Program", "read_file"]
 
 AnyPath = str | os.PathLike[str]
-Files = AnyPath | Iterable[AnyPath] | Mapping[str, AnyPath]
+Files = AnyPath | Iterable[AnyPath | tuple[str, AnyPath]] | Mapping[str, AnyPath]
+
+_Listed = Sequence[tuple[str | None, Path]]
+"""Paths, each with the name that the user gave it, if any."""
 
 _LIMITS = RUNTIMES[WASI]
 MAX_MODULE_FILE = 8 * _LIMITS.module_bytes
@@ -52,6 +54,7 @@ class Program:
     output_bytes: The most output, written files included. None raises it as needed.
     lock: Whether to pay from money locked for each attempt, instead of from your deposit.
     source: The number of the server to upload to. None lets the client choose.
+    name: What the program sees as its own name. None takes it from the module's path.
     """
 
     def __init__(
@@ -74,6 +77,7 @@ class Program:
         output_bytes: int | None = None,
         lock: bool = False,
         source: int | None = None,
+        name: str | None = None,
     ) -> None:
         self.run_ms = None if seconds is None else parse_seconds(seconds, "seconds")
         self.patience_ms = None if deadline is None else parse_seconds(deadline, "deadline")
@@ -90,12 +94,14 @@ class Program:
 
         if isinstance(args, str):
             raise Refused(f"args is one string, {args!r}", field="args", fix=f"give a list: {args.split()!r}")
-        self.name = "task" if isinstance(module, bytes) else Path(module).stem
-        self.args = tuple(map(str, args))
+        self.name = name or ("task" if isinstance(module, bytes) else Path(module).stem)
+        private, public = _listed(files), _listed(public_files)
+        upward = [(name, path) for name, path in (*private, *public) if ".." in path.parts]
+        self.args = tuple(_inside(str(argument), upward) for argument in args)
         self.env = tuple(_variable(name, value) for name, value in (env or {}).items())
         self.stdin = _open_stdin(stdin)
         mentioned = "\0".join((*self.args, *self.env))
-        self._named = _open_files(files, mentioned, public=False) + _open_files(public_files, mentioned, public=True)
+        self._named = _open_files(private, mentioned, public=False) + _open_files(public, mentioned, public=True)
         self.files = tuple(file for _, file in self._named)
         """What is uploaded. If stdin travels as a file, it is the last."""
         if isinstance(self.stdin, LocalFile):
@@ -208,18 +214,37 @@ def _open_stdin(stdin: os.PathLike[str] | bytes) -> bytes | LocalFile:
     return bytes(stdin) if len(stdin) <= _MAX_INLINE_STDIN else LocalFile.of_bytes(stdin)
 
 
-def _open_files(files: Files, mentioned: str, *, public: bool) -> list[tuple[Sequence[str], LocalFile]]:
+def _listed(files: Files) -> _Listed:
+    entries: Iterable[AnyPath | tuple[str, AnyPath]]
+    if isinstance(files, Mapping):
+        entries = files.items()
+    else:
+        entries = [files] if isinstance(files, str | os.PathLike) else files
+    pairs = (entry if isinstance(entry, tuple) else (None, entry) for entry in entries)
+    return list(dict.fromkeys((name, Path(path)) for name, path in pairs))
+
+
+def _inside(argument: str, files: _Listed) -> str:
+    """If an argument is the path of one of `files`, or leads through it, return its path inside the sandbox."""
+    for name, path in files:
+        if name is None and f"{argument}/".startswith(f"{path}/"):
+            return _names_of(path, "")[0] + argument.removeprefix(str(path))
+    return argument
+
+
+def _open_files(files: _Listed, mentioned: str, *, public: bool) -> list[tuple[Sequence[str], LocalFile]]:
     """Return each upload with the names under which the program sees it.
 
     Each path is an upload of its own, so that other tasks can use it. If there are too many, the smallest share one.
     """
-    given: Iterable[tuple[Sequence[str], AnyPath]]
-    if isinstance(files, Mapping):
-        given = (((_plain_name(PurePath(name)),), path) for name, path in files.items())
-    else:
-        paths = dict.fromkeys(map(Path, [files] if isinstance(files, str | os.PathLike) else files))
-        given = ((_names_of(path, mentioned), path) for path in paths)
-    opened = [(names, Path(path), LocalFile.open(Path(path), public=public)) for names, path in given]
+    opened = [
+        (
+            _names_of(path, mentioned) if name is None else (_plain_name(PurePath(name)),),
+            path,
+            LocalFile.open(path, public=public),
+        )
+        for name, path in files
+    ]
     most = (MAX_FILES - 1) // 2  # private and public files, and stdin
     if len(opened) <= most:
         return [(names, file) for names, _, file in opened]

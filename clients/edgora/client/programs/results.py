@@ -5,7 +5,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from edgora.client.account.sellers import PAGE
 from edgora.client.amounts import format_bytes, format_ms
 from edgora.client.files import save_files
 from edgora.client.programs.ladder import Limit, Needs
@@ -14,10 +13,10 @@ from edgora.client.tasks.ticket import Ticket
 from edgora.wire.errors import EdgoraError
 from edgora.wire.market.transactions import Offer, ResultCode
 from edgora.wire.tasks.inputs import ProgramOutput, RunLog
-from edgora.wire.tasks.runtimes import WASI
+from edgora.wire.tasks.runtimes import PAGE, WASI
 from edgora.wire.units import OfferId, Wei
 
-__all__ = ["ProgramFailed", "Result", "limit_met", "needs_of", "result_of"]
+__all__ = ["ProgramFailed", "Result", "limit_met", "needs_of", "program_output", "result_of"]
 
 _LIMIT_OF: Mapping[ResultCode, Limit] = {
     ResultCode.OUT_OF_FUEL: "fuel",
@@ -41,7 +40,7 @@ class Result:
     files: Mapping[str, bytes] = field(repr=False)
     """The files that the program wrote outside /tmp, by path."""
     reason: str
-    """Why the program failed, with the numbers of a limit that it met. Empty if it did not."""
+    """Why the program failed, with the numbers of a limit that it met. Empty if all went well."""
     fix: str = ""
     """What would let it go further."""
     fuel_used: int
@@ -90,12 +89,16 @@ class ProgramFailed(EdgoraError):
         self.result = result
 
 
+def program_output(ticket: Ticket, delivery: Delivery) -> ProgramOutput | None:
+    """Return what an attempt of `run` wrote. None if it left nothing, or if the task's output is plain bytes."""
+    is_packed = ticket.offer.runtime == WASI and "run" in ticket.fields
+    return ProgramOutput.unpack(delivery.output) if is_packed and delivery.output else None
+
+
 def result_of(ticket: Ticket, delivery: Delivery) -> Result:
     """Return the result of one attempt."""
     log = delivery.log or RunLog()
-    written = ProgramOutput(delivery.output, log.exit_status, ())
-    if ticket.offer.runtime == WASI and delivery.output:
-        written = ProgramOutput.unpack(delivery.output)
+    written = program_output(ticket, delivery) or ProgramOutput(delivery.output, log.exit_status, ())
     return Result(
         code=delivery.code,
         exit_status=written.exit_status,
@@ -112,6 +115,9 @@ def result_of(ticket: Ticket, delivery: Delivery) -> Result:
 
 
 def limit_met(delivery: Delivery) -> Limit | None:
+    """Return the limit that a run met. One that was refused memory may have given up and still exited with 0."""
+    if delivery.code is ResultCode.OK and delivery.log is not None and delivery.log.memory_wanted:
+        return "memory"
     return _LIMIT_OF.get(delivery.code)
 
 
@@ -126,14 +132,14 @@ def _reason(offer: Offer, delivery: Delivery, exit_status: int | None) -> str:
     if offer.runtime != WASI:
         return log.reason
     match delivery.code:
-        case ResultCode.OK:
+        case ResultCode.OK if not log.memory_wanted:
             return ""
         case ResultCode.OUT_OF_FUEL:
             took = f" in {format_ms(log.cpu_ms)}" if log.cpu_ms else ""
             return f"it used all of its {offer.fuel_limit:,} fuel{took}"
         case ResultCode.SLOW:
             return f"it used all of its {format_ms(min(log.cpu_ms or offer.run_ms, offer.run_ms))} of processor time"
-        case ResultCode.MEMORY:
+        case ResultCode.MEMORY | ResultCode.OK:
             wanted = f"at least {format_bytes(log.memory_wanted)}" if log.memory_wanted else "more"
             return f"it had {format_bytes(offer.memory_pages * PAGE)} of memory and wanted {wanted}"
         case ResultCode.OUTPUT:

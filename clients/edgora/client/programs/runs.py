@@ -10,12 +10,11 @@ from functools import partial
 from hashlib import sha256
 
 from edgora.client.account.orders import Order, Quote, compute_quote
-from edgora.client.account.sellers import PAGE
 from edgora.client.account.session import CACHE_TTL_MS, Session, account, retry_unavailable
 from edgora.client.amounts import format_bytes, format_money, format_ms
 from edgora.client.files import Uploaded, upload_files
 from edgora.client.keys.trust import hex0x
-from edgora.client.network.nodes import demote_node
+from edgora.client.network.nodes import connect, demote_node
 from edgora.client.network.steps import Entropy, Flow, Now, ReadJournal, Tell, UnixTime, Work, WriteJournal
 from edgora.client.programs.history import newest_attempt
 from edgora.client.programs.ladder import Limit, Rung
@@ -28,16 +27,20 @@ from edgora.client.tasks.offers import ensure_funds, upload_module
 from edgora.client.tasks.ticket import Ticket, ticket_of
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
 from edgora.wire.market.times import audit_max_ms
-from edgora.wire.market.transactions import ResultCode
+from edgora.wire.market.transactions import PAID_CODES, ResultCode
+from edgora.wire.tasks.runtimes import PAGE
 from edgora.wire.units import Wei
 
-__all__ = ["Run", "abandon", "close", "run"]
+__all__ = ["Run", "abandon", "fetch_result", "run"]
 
 _SUBMIT_PATIENCE_MS = 120_000
 _AFTER_DEADLINE_MS = 120_000
 """How long after an attempt's deadline its end is still awaited."""
 _LARGE_MODULE_BYTES = 2**20
 _SOURCES_TRIED = 3
+_MEASURED_CODES = PAID_CODES | {ResultCode.SLOW}
+"""The endings that say something about what a module needs."""
+_LIMIT_FIELDS = frozenset(("fuel_limit", "memory", "output_octets", "seconds", "price", "deadline", "balance"))
 
 
 @dataclass(slots=True)
@@ -70,20 +73,35 @@ def run(
     job = program.fingerprint()
     limits = program.run_ms, program.memory_pages, program.output_bytes, program.fuel_limit, program.max_cost
     request = sha256(repr((job, limits, program.verify)).encode()).hexdigest()
-    fields = {**remark, "module": hex0x(program.info.digest), "job": job, "request": request}
+    fields = {**remark, "name": program.name, "module": hex0x(program.info.digest), "job": job, "request": request}
     state.total, state.source = agreed.maximum, agreed.quote.source
     try:
         result = yield from _climb(session, state, program, agreed, fields, patience_ms)
         result = replace(result, seconds=((yield Now()) - began_ms) / 1000, uploaded=state.uploaded)
         if on_result is not None:
             yield Work(partial(on_result, result))
-        yield from close(result.task)
+        yield from _close(result.task)
     finally:
         session.open_runs.discard(state.id)
     return result
 
 
-def close(task: bytes) -> Flow[None]:
+def fetch_result(session: Session, task: bytes, patience_ms: int | None = None) -> Flow[Result]:
+    """Wait for one attempt of `run`, given its task's id, and return its result. No further attempt is started.
+
+    Raises Refused if the journal does not have the task.
+    """
+    fields = (yield ReadJournal()).get(task, {})
+    ticket = ticket_of(task, fields)
+    if session.trust is None:
+        yield from connect(session)
+    fetched = result_of(ticket, (yield from _deliver(session, ticket, patience_ms)))
+    if limit_met(fetched.delivery) is not None and not fields.get("closed"):
+        return replace(fetched, fix="run the same again, and it goes on with higher limits")
+    return fetched
+
+
+def _close(task: bytes) -> Flow[None]:
     """Record that a run has ended with this attempt, so that an equal one starts anew."""
     entries = yield ReadJournal()
     yield WriteJournal(task, entries[task]["stage"], {"closed": True})
@@ -105,7 +123,7 @@ def abandon(session: Session, state: Run) -> Flow[None]:
         yield Tell("interrupted", f"the task is not cancelled: {error.detail}; run the same again for its result")
         return
     if ended.result is None or ended.result.code == ResultCode.CANCELLED.name:
-        yield from close(task)
+        yield from _close(task)
     cost = "what it has used" if ended.cancelling else format_money(int(ended.cost or ended.amount))
     yield Tell("interrupted", f"the task is cancelled, and costs {cost}")
 
@@ -123,15 +141,21 @@ def _climb(
                 return replace(result, fix=_money_fix(state, is_short_of_deposit=is_short_of_deposit))
             if result is not None:
                 yield Tell("raised", f"{result.reason}; starting again with {_describe(agreed, rung, result)}")
-            ticket = yield from _submit(session, state, program, agreed, rung, fields, patience_ms)
+            try:
+                ticket = yield from _submit(session, state, program, agreed, rung, fields, patience_ms)
+            except Refused as error:
+                if result is None or error.field not in _LIMIT_FIELDS:
+                    raise
+                return replace(result, fix=f"a larger attempt is refused: {error.detail}")
             ended = ticket, (yield from _deliver(session, ticket, patience_ms))
         (ticket, delivery), ended = ended, None
         offer, met, needs = ticket.offer, limit_met(delivery), needs_of(ticket.offer, delivery)
         state.spent += (offer.max_cost if delivery.was_slow else delivery.cost) + agreed.quote.settling
         cost += delivery.cost
         result = replace(result_of(ticket, delivery), cost=Wei(cost), attempts=state.attempts)
-        if delivery.code is not ResultCode.CANCELLED:
-            yield WriteJournal(ticket.task, "delivered", {"needs": list(needs), "ended": met is None})
+        if delivery.code in _MEASURED_CODES:
+            has_ended = delivery.code in {ResultCode.OK, ResultCode.TRAP}
+            yield WriteJournal(ticket.task, "delivered", {"needs": list(needs), "ended": has_ended})
         if met is None:
             return result
         tried = Rung(offer.fuel_limit, offer.memory_pages, offer.output_octets)
@@ -264,7 +288,7 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int | None) -> Flow[
 
 def _describe(agreed: Plan, rung: Rung, last: Result) -> str:
     """Name the limit that an attempt has more of than the last one."""
-    if last.code is ResultCode.MEMORY:
+    if limit_met(last.delivery) == "memory":
         return f"{format_bytes(PAGE * rung.memory_pages)} of memory"
     if last.code is ResultCode.OUTPUT:
         return f"{format_bytes(rung.output_bytes)} of output"

@@ -48,6 +48,8 @@ _FIRST_POLL_MS = 600
 """The duration of the first long poll. It is halved for a node that has not answered recently."""
 _HELD_ALONE_MS = 10_000
 """The longest duration of a long poll. A client with only one node always uses it."""
+_PROGRAM_LOG_MS = 10_000
+"""A program's log has its stderr and says which limit to raise, so a busy executor is worth waiting for."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -252,7 +254,8 @@ def _verify_and_open(
     log = None
     is_bundled = bool(ticket.label)  # the label is the kernel's name, and empty for the user's own program
     if certified.code is not ResultCode.OK or not is_bundled:  # bundled kernels log nothing on success
-        log = yield from _fetch_log(session, ticket.task, certified.executor, context)
+        timeout_ms = _PROGRAM_LOG_MS if offer.runtime else PROBE_TIMEOUT_MS
+        log = yield from _fetch_log(session, ticket.task, certified.executor, context, timeout_ms)
     was_slow = yield from _was_slow(session, offer, certified)
     return Delivery(
         task=ticket.task,
@@ -309,16 +312,14 @@ def _undisputable_error(lie: _ExecutorLied, why: str) -> Untrusted:
     return Untrusted(f"{lie.detail}; it cannot be disputed: {why}", field="result")
 
 
-def _fetch_log(session: Session, task: bytes, executor: int, context: Context) -> Flow[RunLog | None]:
+def _fetch_log(session: Session, task: bytes, executor: int, context: Context, timeout_ms: int) -> Flow[RunLog | None]:
     """Fetch the run's log from the executor. Return None on any error, because the result is valid without the log."""
     try:
         platform = yield from get_listing(session, CACHE_TTL_MS)
         url = next((server_url(session, server) for server in platform.servers if server.id == executor), None)
         if url is None:
             return None
-        reply = yield Http(
-            "GET", f"{url}/v1/tasks/{hex0x(task)}/log", headers=session.headers, timeout_ms=PROBE_TIMEOUT_MS
-        )
+        reply = yield Http("GET", f"{url}/v1/tasks/{hex0x(task)}/log", headers=session.headers, timeout_ms=timeout_ms)
         if isinstance(reply, Unreachable) or reply.status >= 300:
             return None
         envelope = Envelope.from_jwe(decode_reply(reply, rest.JweEnvelope))

@@ -1,0 +1,198 @@
+"""The options that say what to compute and within which limits. `edgora quote` and `edgora submit` share them."""
+
+import functools
+import inspect
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, fields, replace
+from pathlib import Path
+from typing import Annotated, Any, Final, TypeVar
+
+import typer
+from typer.core import TyperCommand, TyperOption
+
+from edgora.cli.output import progress
+from edgora.client.account.orders import Price, exact_price
+from edgora.kernels import names
+from edgora.wire.errors import Refused
+
+__all__ = ["Env", "Files", "Job", "Memory", "OutDir", "ProgramCommand", "PublicFiles", "takes_job", "words_of"]
+
+T = TypeVar("T")
+
+_WORDS: Final = "edgora.words"
+_PROGRAM: Final = "Your own program"
+_LIMITS: Final = "Limits"
+
+Files = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--file",
+        metavar="[NAME=]PATH",
+        help="A file or folder that the program may read; may be repeated. It is encrypted, and uploaded only once.",
+        rich_help_panel=_PROGRAM,
+    ),
+]
+PublicFiles = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--public-file",
+        metavar="[NAME=]PATH",
+        help="Like --file, but anybody may read it, and all users share one copy.",
+        rich_help_panel=_PROGRAM,
+    ),
+]
+Env = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--env",
+        metavar="NAME[=VALUE]",
+        help="A variable for the program; may be repeated. NAME alone passes on yours.",
+        rich_help_panel=_PROGRAM,
+    ),
+]
+OutDir = Annotated[
+    Path | None,
+    typer.Option("--out-dir", help="Save the files that the program writes in this folder.", rich_help_panel=_PROGRAM),
+]
+Memory = Annotated[
+    str | None,
+    typer.Option(
+        "--memory",
+        metavar="SIZE",
+        help="With --module: the most memory, such as 1GB. Default: raised as needed.",
+        rich_help_panel=_LIMITS,
+    ),
+]
+
+
+def _limit(name: str, text: str, metavar: str | None = None) -> Any:
+    return typer.Option(name, help=text, metavar=metavar, rich_help_panel=_LIMITS)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Job:
+    """Each field but `words` is an option or an argument of the commands."""
+
+    file: Annotated[
+        Path | None,
+        typer.Argument(help="Input file; - for stdin. For sobel and blur: a picture. For a module: its stdin."),
+    ] = None
+    kernel: Annotated[str | None, typer.Option("--kernel", help=f"What to compute: {', '.join(names())}.")] = None
+    module: Annotated[
+        Path | None,
+        typer.Option(
+            "--module",
+            help="Your own WebAssembly program (.wasm, .wat), instead of --kernel. Its arguments follow --.",
+            rich_help_panel=_PROGRAM,
+        ),
+    ] = None
+    arg: Annotated[
+        list[str] | None, typer.Option("--arg", help="Argument of the kernel: name=value; may be repeated.")
+    ] = None
+    files: Files = None
+    public_files: PublicFiles = None
+    env: Env = None
+    verify: Annotated[
+        bool,
+        typer.Option("--verify", help="Deliver the result only after f + 1 servers computed the same. Each is paid."),
+    ] = False
+    seconds: Annotated[float | None, _limit("--seconds", "The most processor time. Default: what servers allow.")] = (
+        None
+    )
+    max_cost: Annotated[str | None, _limit("--max-cost", "The most to pay in all, such as 5000gwei.", "AMOUNT")] = None
+    memory: Memory = None
+    max_price: Annotated[
+        str | None,
+        _limit(
+            "--max-price", "Highest price, in gwei per Mfuel, such as 0.02. Default: twice the median ask.", "PRICE"
+        ),
+    ] = None
+    deadline: Annotated[
+        float | None, _limit("--deadline", "Pay nothing if the result takes longer than this many seconds.")
+    ] = None
+    fuel_limit: Annotated[int | None, _limit("--fuel-limit", "The most fuel. Default: as much as is needed.")] = None
+    output_octets: Annotated[
+        int | None, _limit("--output-octets", "With --module: the most output, in bytes. Default: raised as needed.")
+    ] = None
+    memory_pages: Annotated[int | None, _limit("--memory-pages", "Like --memory, in pages of 64 KiB.")] = None
+    words: Sequence[str] = ()
+    """What follows `--`."""
+
+    @property
+    def price_limit(self) -> Price | None:
+        """Raises Refused if --max-price is not a price."""
+        if self.max_price is None:
+            return None
+        try:
+            return int(self.max_price)
+        except ValueError:
+            exact_price(self.max_price, "max_price")
+            return self.max_price
+
+    @property
+    def is_metered_by_hand(self) -> bool:
+        """Whether a module is given --fuel-limit and nothing else of a program. It is then treated like a kernel."""
+        of_programs = (self.files, self.public_files, self.env, self.words, self.verify, self.memory, self.max_cost)
+        return self.fuel_limit is not None and self.seconds is None and not any(of_programs)
+
+    def checked(self) -> "Job":
+        """Return the job with FILE in its place, if that followed `--`. Raises Refused for options that do not fit."""
+        if (self.kernel is None) == (self.module is None):
+            raise Refused("give either --kernel or --module", field="kernel", fix=f"kernels: {', '.join(names())}")
+        if self.file is None and len(self.words) == 1:
+            (word,) = self.words
+            with_input = replace(self, file=Path(word), words=())
+            if self.kernel is not None:
+                return with_input.checked()
+            if with_input.is_metered_by_hand and (word == "-" or (Path(word).exists() and not Path(word).is_dir())):
+                progress.print(f"{word} is the standard input; to make it an argument, leave out --fuel-limit")
+                return with_input
+        for option, value in (
+            ("file", self.files),
+            ("public-file", self.public_files),
+            ("env", self.env),
+            ("memory", self.memory),
+        ):
+            if value and self.kernel is not None:
+                raise Refused(f"--{option} is for your own program", field=option, fix="leave it out, or use --module")
+        if self.words and self.kernel is not None:
+            raise Refused("a kernel takes no arguments after --", field="arg", fix="give each as --arg name=value")
+        if self.memory is not None and self.memory_pages is not None:
+            raise Refused("--memory and --memory-pages set the same limit", field="memory", fix="give one of them")
+        return self
+
+
+class ProgramCommand(TyperCommand):
+    """A command that keeps the words after `--` apart from its own arguments; see `words_of`."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        options = [param for param in self.params if isinstance(param, TyperOption) and not param.is_flag]
+        with_value = {name for option in options for name in option.opts}
+        end = 0
+        while end < len(args) and args[end] != "--":
+            end += 2 if args[end] in with_value else 1  # a value may be "--" too
+        ctx.meta[_WORDS] = args[end + 1 :]
+        return super().parse_args(ctx, args[:end])
+
+
+def words_of(context: typer.Context) -> Sequence[str]:
+    """Return the words after `--` of a `ProgramCommand`."""
+    words: Sequence[str] = context.meta[_WORDS]
+    return words
+
+
+def takes_job(command: Callable[..., T]) -> Callable[..., T]:
+    """Let typer see the fields of `Job` in place of a command's first parameter."""
+    signature = inspect.signature(command)
+    kind = inspect.Parameter.POSITIONAL_OR_KEYWORD
+    options = [inspect.Parameter(f.name, kind, default=f.default, annotation=f.type) for f in fields(Job)[:-1]]
+
+    @functools.wraps(command)
+    def run(context: typer.Context, **given: Any) -> T:
+        job = Job(**{option.name: given.pop(option.name) for option in options}, words=words_of(context))
+        return command(job, **given)
+
+    context = inspect.Parameter("context", kind, annotation=typer.Context)
+    _, *others = signature.parameters.values()
+    vars(run)["__signature__"] = signature.replace(parameters=[context, *options, *others])
+    return run

@@ -1,0 +1,217 @@
+"""Your own program on the command line: from options to a `Program`, its plan as a table, and its result."""
+
+import os
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from rich.table import Table
+
+from edgora.cli.options import parse_pairs
+from edgora.cli.output import build_table, progress, sanitise
+from edgora.cli.use.jobs import Job
+from edgora.cli.use.orders import read_input, read_module
+from edgora.client import Plan, Program, Result
+from edgora.client.account.orders import exact_price
+from edgora.client.amounts import format_bytes, format_money, format_ms
+from edgora.client.keys.trust import hex0x
+from edgora.wire.errors import Refused
+from edgora.wire.tasks.runtimes import PAGE, RUNTIMES, WASI
+
+__all__ = [
+    "STDOUT",
+    "Saved",
+    "build_program",
+    "check_out_dir",
+    "exit_status_of",
+    "plan_table",
+    "print_streams",
+    "save_result",
+    "write_stdout",
+]
+
+STDOUT = Path("-")
+_MAX_SHOWN_BYTES = 2**20
+"""The most output that goes to a terminal or into a JSON document."""
+
+
+def build_program(job: Job, *, lock: bool = False) -> Program:
+    """Raises Refused for anything that can be found wrong without a platform."""
+    assert job.module is not None
+    options = parse_pairs(job.arg, "arg", field="arg")
+    if unknown := sorted(options.keys() - {"args"}):
+        fix = "give its arguments after --"
+        raise Refused(f"a module of one's own has the option args only, not {unknown[0]}", field=unknown[0], fix=fix)
+    if job.memory_pages is not None and job.memory_pages < 0:
+        raise Refused(f"--memory-pages is {job.memory_pages}; 0 or more are allowed", field="memory-pages")
+    stdin: Path | bytes = b"" if job.file is None else job.file
+    if job.file == STDOUT:
+        stdin = read_input(job.file, "FILE", RUNTIMES[WASI].file_bytes)
+    try:
+        return Program(
+            read_module(job.module) if job.module.suffix == ".wat" or job.module == STDOUT else job.module,
+            stdin,
+            args=[*options.get("args", "").split(), *job.words],
+            env=parse_pairs([_with_value(variable) for variable in job.env or ()], "env", field="env"),
+            files=list(map(_named_path, job.files or ())),
+            public_files=list(map(_named_path, job.public_files or ())),
+            seconds=job.seconds,
+            memory=job.memory if job.memory_pages is None else PAGE * job.memory_pages,
+            max_cost=job.max_cost,
+            max_price=job.price_limit,
+            verify=job.verify,
+            deadline=job.deadline,
+            fuel_limit=job.fuel_limit,
+            output_bytes=job.output_octets,
+            lock=lock,
+            name="task" if job.is_metered_by_hand else job.module.stem,
+        )
+    except Refused as error:
+        options_of = {"stdin": "FILE", "output_bytes": "output_octets"}
+        if job.memory_pages is not None:
+            options_of["memory"] = "memory-pages"
+        error.field = options_of.get(error.field or "", error.field)
+        raise
+
+
+def _with_value(variable: str) -> str:
+    if "=" in variable:
+        return variable
+    if variable not in os.environ:
+        raise Refused(f"--env {variable}: you have no such variable", field="env", fix=f"write {variable}=VALUE")
+    return f"{variable}={os.environ[variable]}"
+
+
+def _named_path(text: str) -> str | tuple[str, str]:
+    name, equals, path = text.partition("=")
+    if not text or (equals and not path and not os.path.lexists(text)):  # "" would be the working folder
+        raise Refused(f"--file {text!r} names no path", field="file")
+    return (name, path) if equals and not os.path.lexists(text) else text
+
+
+def check_out_dir(folder: Path | None) -> None:
+    """Raise Refused if the folder cannot be made or written. Call this before paying for the task."""
+    if folder is None:
+        return
+    existing = next(path for path in (folder, *folder.absolute().parents) if os.path.lexists(path))
+    if not existing.is_dir():
+        raise Refused(f"{existing} is not a folder", field="out_dir")
+    if not os.access(existing, os.W_OK | os.X_OK):
+        raise Refused(f"{existing} cannot be written", field="out_dir", fix="name a folder that you can write to")
+
+
+def plan_table(program: Program, plan: Plan) -> Table:
+    quote, rows = plan.quote, []
+    if program.has_files:
+        count = sum(len(file.entries) for file in program.files)
+        rows.append(("files", f"{count:,} with {format_bytes(sum(file.size for file in program.files))}"))
+    if program.fuel_limit is not None:
+        rows.append(("fuel limit", f"{program.fuel_limit:,}"))
+    if plan.seconds is not None:
+        rows.append(("processor time", f"{format_ms(round(1000 * plan.seconds))} at most"))
+    price = f"{plan.price} gwei/Mfuel"
+    if plan.seconds is not None:
+        price += f", about {format_money(exact_price(plan.price, 'price') * plan.ladder.speed)} a second"
+    rows += [
+        ("memory", f"{format_bytes(plan.memory)} at most"),
+        ("output", f"{format_bytes(plan.output_bytes)} at most"),
+        ("price", price),
+    ]
+    if program.verify:
+        rows.append(("verified", f"by {quote.runs} servers, each of which is paid that price"))
+    rows.append(("maximum cost", f"{format_money(plan.maximum)}; you pay for what is used"))
+    if quote.settling:
+        rows.append(("of that for gas", f"{format_money(quote.settling)} a task; less if settled with others"))
+    if plan.expected_cost is not None:
+        rows.append(("expected cost", f"{format_money(plan.expected_cost)}, going by its last run"))
+    expected = "not known before its first run" if plan.expected_ms is None else format_ms(plan.expected_ms)
+    rows += [
+        ("expected time", f"{expected}; {plan.servers} servers take it"),
+        ("input goes to", f"server {quote.source} at {quote.source_url}"),
+        *(("not", refusal) for refusal in quote.refusals),
+    ]
+    return build_table("quote for your module", "what | value", rows)
+
+
+class Saved(NamedTuple):
+    """What `save_result` wrote, and what is left to show."""
+
+    out: Path | None
+    files: Sequence[Path]
+    stdout: bytes
+    unsaved: Sequence[str]
+
+    def document(self, result: Result) -> dict[str, Any]:
+        """Return what the report of a program has beyond that of its last task."""
+        return {
+            "cost_wei": str(result.cost),
+            "output_octets": len(result.stdout),
+            "reason": result.reason,
+            "fix": result.fix or None,
+            "exit_status": result.exit_status,
+            "attempts": result.attempts,
+            "seconds": result.seconds,
+            "uploaded_bytes": result.uploaded,
+            "stdout": self.stdout.decode(errors="replace") if len(self.stdout) <= _MAX_SHOWN_BYTES else None,
+            "out": self.out and str(self.out),
+            "files": list(result.files),
+            "saved": list(map(str, self.files)),
+        }
+
+
+def save_result(result: Result, out: Path | None, out_dir: Path | None) -> Saved:
+    """Write a program's files to `out_dir`. `out` gets its file of that name if it wrote one, and else its stdout."""
+    files = [] if out_dir is None or not result.files else result.save(out_dir)
+    unsaved = [] if files else list(result.files)
+    if out is None or out == STDOUT:
+        return Saved(None, files, result.stdout, unsaved)
+    name = next((name for name in (out.as_posix().lstrip("/"), out.name) if name in result.files), None)
+    if name is not None:
+        out.write_bytes(result.files[name])
+        return Saved(out, files, result.stdout, [other for other in unsaved if other != name])
+    if not (result.ok or result.stdout):  # an earlier result in that file stays
+        return Saved(None, files, b"", unsaved)
+    out.write_bytes(result.stdout)
+    return Saved(out, files, b"", unsaved)
+
+
+def write_stdout(content: bytes) -> bool:
+    """Pass output on as it is. A terminal gets only text, without control characters; return False for anything else."""
+    if sys.stdout.isatty():
+        try:
+            text = content.decode() if len(content) <= _MAX_SHOWN_BYTES else "\0"
+        except UnicodeDecodeError:
+            return False
+        if "\0" in text:
+            return False
+        sys.stdout.write("".join(f"{sanitise(line.expandtabs())}\n" for line in text.splitlines()))
+    else:
+        sys.stdout.flush()
+        sys.stdout.buffer.write(content)
+    sys.stdout.flush()
+    return True
+
+
+def print_streams(result: Result, saved: Saved, *, shows_stdout: bool) -> list[str]:
+    """Print what the program printed. Return lines about its files, and about what was neither shown nor saved."""
+    for line in result.stderr.decode(errors="replace").splitlines():
+        progress.print(line.expandtabs(), highlight=False, soft_wrap=True)
+    fetch, notes = f"edgora tasks fetch {hex0x(result.task)[:14]}", []
+    if saved.stdout and not (shows_stdout and write_stdout(saved.stdout)):
+        notes.append(f"its output has {format_bytes(len(saved.stdout))}; save it with `{fetch} --out FILE`")
+    if saved.files:
+        notes.append(f"saved {_some(list(map(str, saved.files)))}")
+    if saved.unsaved:
+        notes.append(f"it wrote {_some(saved.unsaved)}; save with `{fetch} --out-dir FOLDER`")
+    return notes
+
+
+def _some(names: Sequence[str]) -> str:
+    return ", ".join(names[:3]) + (f" and {len(names) - 3:,} more" if len(names) > 3 else "")
+
+
+def exit_status_of(result: Result) -> int:
+    """Return the program's own exit status. A crash, a limit and a status that a shell cannot hold give 1."""
+    status = result.exit_status
+    return 0 if result.ok else status if status is not None and 0 < status < 256 else 1
