@@ -43,15 +43,18 @@ x-node: &node
     - --listen=0.0.0.0:8000
     - --rpc=http://chain:8545
     - --redis=redis://redis:6379/0
-  environment: # the board's page, as a browser on this host names it, may read /v1
+  environment:
     <<: *trace
+    EDGORA_CONTAINERS_PER_MACHINE: 4 # each sells a quarter of the host's cores, and of its memory up to mem_limit
+    # The board's page, as a browser on this host names it, may read /v1.
     EDGORA_CORS_ORIGINS: '["http://127.0.0.1:${EDGORA_BOARD_PORT:-8080}", "http://localhost:${EDGORA_BOARD_PORT:-8080}"]'
   healthcheck: # of the node itself; whether the consortium can order anything now is what /readyz says
     test: ["CMD", "python", "-I", "-S", "-c", "import socket as s; c = s.create_connection(('127.0.0.1', 8000), 3); c.sendall(b'GET /healthz HTTP/1.0\\r\\n\\r\\n'); assert b' 200 ' in c.recv(64)"]
     interval: 10s
     timeout: 10s
     retries: 12
-  mem_limit: 1g
+  mem_limit: ${EDGORA_NODE_MEMORY:-4g} # 4g holds the largest task
+  pids_limit: 1024 # threads count: one for each slot, and a compiler has one for each core of the host
 
 services:
   genesis: # one shot: keys into each node's own volume, the genesis document into a shared one; again: nothing

@@ -27,6 +27,7 @@ x-node: &node
     - node
   environment:
     EDGORA_RPC: ${EDGORA_RPC:-http://chain:8545}
+    EDGORA_CONTAINERS_PER_MACHINE: ${EDGORA_NODES_PER_HOST:-1} # they divide its cores and memory
     EDGORA_TRACE: ${EDGORA_TRACE:-off}
     EDGORA_TRACE_ENDPOINT: ${EDGORA_TRACE_ENDPOINT:-http://127.0.0.1:4318}
   configs:
@@ -57,7 +58,7 @@ services:
       endpoint_mode: dnsrr
       placement: { constraints: [node.labels.edgora.node0 == yes] }
       update_config: { order: stop-first } # a twin would sign with the same key
-      resources: { limits: { memory: 1g, pids: 256 } }
+      resources: { limits: { memory: "${EDGORA_NODE_MEMORY:-4g}", pids: 1024 } }
   node1:
     <<: *node
     command: ["--index=1"]
@@ -73,7 +74,7 @@ services:
       endpoint_mode: dnsrr
       placement: { constraints: [node.labels.edgora.node1 == yes] }
       update_config: { order: stop-first } # a twin would sign with the same key
-      resources: { limits: { memory: 1g, pids: 256 } }
+      resources: { limits: { memory: "${EDGORA_NODE_MEMORY:-4g}", pids: 1024 } }
   node2:
     <<: *node
     command: ["--index=2"]
@@ -89,7 +90,7 @@ services:
       endpoint_mode: dnsrr
       placement: { constraints: [node.labels.edgora.node2 == yes] }
       update_config: { order: stop-first } # a twin would sign with the same key
-      resources: { limits: { memory: 1g, pids: 256 } }
+      resources: { limits: { memory: "${EDGORA_NODE_MEMORY:-4g}", pids: 1024 } }
   node3:
     <<: *node
     command: ["--index=3"]
@@ -105,7 +106,7 @@ services:
       endpoint_mode: dnsrr
       placement: { constraints: [node.labels.edgora.node3 == yes] }
       update_config: { order: stop-first } # a twin would sign with the same key
-      resources: { limits: { memory: 1g, pids: 256 } }
+      resources: { limits: { memory: "${EDGORA_NODE_MEMORY:-4g}", pids: 1024 } }
   redis: # the bus between nodes and allocators: what it forgets is proposed again
     <<: *hardened
     image: redis:7.0-bookworm

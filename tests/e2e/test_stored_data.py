@@ -1,17 +1,18 @@
-"""A consortium of release 398c6e2 goes on with this one: ledgers, snapshots, keys, money and proofs.
+"""Consortia of both earlier releases go on with this one: ledgers, snapshots, keys, money and proofs.
 
-tests/released/consortium_398c6e2.tar.xz is a run folder of that release after six tasks, with their UE's key, journal and a
+tests/released/consortium_*.tar.xz are run folders of `edgora up` after a few tasks, with their UE's key, journal and a
 proof.
 """
 
 import json
+import shutil
 import tarfile
 import time
 import urllib.error
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import pytest
 from typer.testing import CliRunner
@@ -20,13 +21,54 @@ from e2e.local_platform import platform, submit
 from edgora.adapters.chain.anvil_chain import find_anvil
 from edgora.adapters.net.loopback import free_port
 from edgora.cli import app
+from edgora.client import Client, Wallet
+from edgora.client.kernels import order_for_kernel
+from edgora.wire.errors import Refused
 from edgora.wire.versions import NEWEST_VERSION
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found")]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.timeout(240),
+    pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found"),
+]
 
-STORED = Path(__file__).parents[1] / "released" / "consortium_398c6e2.tar.xz"
-GENESIS = "0x4484f13221c9616a8232b5374098f8ab848f0b5b652fcf058a2d5660ffda648f"
-UE = "0x4a95f3a151a352c7cd03c395aa80fe845516023b"
+
+class Stored(NamedTuple):
+    """What the release that made the folder said of it."""
+
+    release: str
+    version: int
+    genesis_id: str
+    height: int
+    ue: str
+    tasks: int
+    balance: int
+    spent: int
+    earned: list[int]
+
+
+FIRST = Stored(
+    release="398c6e2",
+    version=1,
+    genesis_id="0x4484f13221c9616a8232b5374098f8ab848f0b5b652fcf058a2d5660ffda648f",
+    height=144,
+    ue="0x4a95f3a151a352c7cd03c395aa80fe845516023b",
+    tasks=6,
+    balance=31_793_520_000,
+    spent=26_530_320_000,
+    earned=[2_653_032_000, 0, 0, 23_877_288_000],
+)
+SECOND = Stored(
+    release="600788a8",
+    version=2,
+    genesis_id="0x10c09228de212ccc20eb2212a28ebac9a4e4a254d920f60168e9270c88b7c018",
+    height=84,
+    ue="0x1fc7468f6ca3b9e1688580ddc2e5da23a0859c42",
+    tasks=2,
+    balance=2_784_634_000,
+    spent=683_366_000,
+    earned=[68_336_600, 0, 0, 615_029_400],
+)
 
 
 def get(url: str, path: str) -> dict[str, Any]:
@@ -42,49 +84,89 @@ def get(url: str, path: str) -> dict[str, Any]:
             time.sleep(0.2)
 
 
-def upgrade(*options: str) -> dict[str, Any]:
-    done = CliRunner().invoke(app, ["consortium", "upgrade", "--json", *options])
-    assert done.exit_code == 0, done.stderr
-    found: dict[str, Any] = json.loads(done.stdout)
+def edgora(*arguments: str, status: int = 0) -> dict[str, Any]:
+    done = CliRunner().invoke(app, [*arguments, "--json"])
+    assert done.exit_code == status, done.output
+    found: dict[str, Any] = json.loads(done.stdout or done.stderr)
     return found
 
 
-def test_a_released_consortium_goes_on_and_is_upgraded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("PATH", "")  # no Redis is found, so no allocators start: they store nothing
-    with tarfile.open(STORED) as archive:
+@pytest.mark.parametrize("stored", [FIRST, SECOND], ids=lambda stored: stored.release)
+def test_a_released_consortium_goes_on_and_is_upgraded(
+    stored: Stored, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # No allocators start without Redis. They store nothing.
+    tools = tmp_path / "bin"
+    tools.mkdir()
+    for tool in ("cmp", "cp", "mv", "rm", "sleep", "tr", "wc"):  # with these, the chain's state is kept
+        (tools / tool).symlink_to(shutil.which(tool))
+    monkeypatch.setenv("PATH", str(tools))
+    with tarfile.open(Path(__file__).parents[1] / "released" / f"consortium_{stored.release}.tar.xz") as archive:
         archive.extractall(tmp_path, filter="data")
     folder = tmp_path / "run"
     scenario = json.loads((folder / "scenario.json").read_bytes())
     scenario["ports"] |= {"api": 0, "board": 0, "chain": free_port()}
     (folder / "scenario.json").write_text(json.dumps(scenario))
-    proof = CliRunner().invoke(app, ["verify", str(tmp_path / "proof.json"), "--genesis-id", GENESIS, "--json"])
-    assert json.loads(proof.stdout)["ok"], proof.stderr
+    assert edgora("verify", str(tmp_path / "proof.json"), "--genesis-id", stored.genesis_id)["ok"]
 
     with platform(folder, tmp_path / "up.log") as (_, urls):
-        info, account = get(urls[1], "/v1/info"), get(urls[2], f"/v1/accounts/{UE}")
-        assert (info["genesis_id"], int(str(info["height"])) >= 144) == (GENESIS, True)
-        assert (account["balance"], account["spent"], account["reserved"]) == ("31793520000", "26530320000", "0")
-        assert account["lanes"] == [{"lane": 0, "next_seq": 6}]
-        earned = [get(url, f"/v1/servers/{number}")["earned"] for number, url in enumerate(urls)]
-        assert earned == ["2653032000", "0", "0", "23877288000"]
-        assert get(urls[3], "/v1/blocks/20")["certified"]
-        rules = upgrade("--node", urls[0])
-        assert (rules["version"], rules["newest"], rules["upcoming"]) == (1, NEWEST_VERSION, None)
+        check_opened(stored, urls)
+        assert "edgora consortium upgrade" in str(edgora("consortium", "raise", "--node", urls[0], status=2))
+        upgrade_while_a_task_runs(stored, urls, tmp_path)
+        adverts = [get(urls[0], f"/v1/servers/{number}")["advert"] for number in range(4)]
+        assert [(advert["ask"], advert["slots"]) for advert in adverts] == [(24, 2), (16, 2), (20, 2), (12, 2)]
+        assert edgora("consortium", "raise", "--node", urls[0])["paced"] == [0, 1, 2, 3]
+    if stored is SECOND:
+        sell_processors(tmp_path)
 
-        with ThreadPoolExecutor(1) as pool:
-            submitted = pool.submit(submit, urls, tmp_path, tmp_path / "edges.png")  # paid from the old deposit
-            while not submitted.done() and len(get(urls[0], "/v1/tasks")["items"]) == 6:
-                time.sleep(0.1)
-            for number in range(3):  # a quorum of four
-                rules = upgrade("--home", str(folder / f"node{number}"))
-            assert (rules["upcoming"] or rules)["version"] == NEWEST_VERSION
-            done = submitted.result()
-        assert done["state"] == "SETTLED"
-        later = get(urls[0], f"/v1/accounts/{UE}")
-        assert int(str(later["spent"])) == 26530320000 + int(str(done["cost_wei"]))
 
-        while upgrade("--node", urls[3])["version"] < NEWEST_VERSION:
-            done = submit(urls, tmp_path, tmp_path / "edges.png")
-        done = submit(urls, tmp_path, tmp_path / "edges.png")
-        number = get(urls[1], f"/v1/tasks/{done['task']}")["round"]
-        assert get(urls[1], f"/v1/allocations/{number}")["verdict"]["code"] == "UNBEATABLE"  # since version 2
+def check_opened(stored: Stored, urls: list[str]) -> None:
+    info, account = get(urls[1], "/v1/info"), get(urls[2], f"/v1/accounts/{stored.ue}")
+    assert (info["genesis_id"], info["height"] >= stored.height) == (stored.genesis_id, True)
+    assert [int(account[name]) for name in ("balance", "spent", "reserved")] == [stored.balance, stored.spent, 0]
+    assert account["lanes"] == [{"lane": 0, "next_seq": stored.tasks}]
+    assert [int(get(url, f"/v1/servers/{number}")["earned"]) for number, url in enumerate(urls)] == stored.earned
+    assert get(urls[3], f"/v1/blocks/{stored.height - 2}")["certified"]
+    rules = edgora("consortium", "upgrade", "--node", urls[0])
+    assert (rules["version"], rules["newest"], rules["upcoming"]) == (stored.version, NEWEST_VERSION, None)
+
+
+def upgrade_while_a_task_runs(stored: Stored, urls: list[str], home: Path) -> None:
+    with ThreadPoolExecutor(1) as pool:
+        submitted = pool.submit(submit, urls, home, home / "edges.png")  # from the old account
+        while not submitted.done() and len(get(urls[0], "/v1/tasks")["items"]) == stored.tasks:
+            time.sleep(0.1)
+        for number in range(3):  # a quorum of four
+            rules = edgora("consortium", "upgrade", "--home", str(home / "run" / f"node{number}"))
+        assert (rules["upcoming"] or rules)["version"] == NEWEST_VERSION
+        done = submitted.result()
+    assert done["state"] == "SETTLED"
+    assert int(get(urls[0], f"/v1/accounts/{stored.ue}")["spent"]) == stored.spent + int(str(done["cost_wei"]))
+
+    while edgora("consortium", "upgrade", "--node", urls[3])["version"] < NEWEST_VERSION:
+        submit(urls, home, home / "edges.png")
+    done = submit(urls, home, home / "edges.png")
+    task = get(urls[1], f"/v1/tasks/{done['task']}")
+    assert task["offer"]["long"] is not None  # since version 3
+    assert get(urls[1], f"/v1/allocations/{task['round']}")["verdict"]["code"] == "UNBEATABLE"  # since version 2
+
+
+def sell_processors(home: Path) -> None:
+    """The manual's way to long tasks: unpace, start again, and vote."""
+    folder = home / "run"
+    assert edgora("node", "unpace", "--folder", str(folder))["asks"] == [0.024, 0.016, 0.02, 0.012]
+    large = order_for_kernel("spin", b"", {"rounds": 150_000_000})  # 3 billion fuel; the stored credit is 2 billion
+    with platform(folder, home / "up.log") as (_, urls), Client(urls, Wallet.load(home / "ue.key")) as edge:
+        while edgora("consortium", "raise", "--node", urls[0])["paced"] or not all(s.live for s in edge.servers()):
+            time.sleep(0.2)
+        with pytest.raises(Refused, match="fuel"):
+            edge.quote(large)
+        # A tenth of 0.0192 ether pays twice 2.4 * 10^12 fuel at the second highest ask, 20 wei, for one result in 20.
+        covered = 2_400_000_000_000
+        votes = [("consortium", "raise", "--home", str(folder / f"node{number}")) for number in range(4)]
+        assert str(covered) in str(edgora(*votes[0], "--credit", str(covered + 1), status=2)).replace(",", "")
+        assert [edgora(*vote)["credit"] for vote in votes[:3]] == [2 * 10**9, 2 * 10**9, covered]
+        assert edgora(*votes[3])["votes"] == {}, "a member who comes late has nothing to do"
+        while any(server.advert.terms.limits.fuel < large.fuel_limit for server in edge.servers()):
+            time.sleep(0.2)
+        assert edge.compute(large).fuel_used > 2 * 10**9

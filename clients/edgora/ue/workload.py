@@ -11,8 +11,8 @@ __all__ = ["DrawnTask", "air_bits", "draw_task"]
 
 _OVERHEAD_OCTETS = 2_048
 """The bytes of overhead on a sealed (encrypted) input or result: keys, offer and header."""
-_LONG_PUZZLE = (b"edgora demo 3", {"bits": 20, "max_tries": 600_000})
-"""A header and options. It takes 571,549 tries, some seconds of a core. A drawn header could take ten times as many."""
+_LONG_PUZZLE = (b"edgora demo 1", {"bits": 20, "max_tries": 1_600_000})
+"""A header and options. It takes 1,590,752 tries, some seconds of a core. With a drawn header that is luck."""
 
 
 class DrawnTask(NamedTuple):

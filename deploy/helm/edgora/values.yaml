@@ -17,11 +17,15 @@ images: # a release's images.txt has their digests
 imagePullSecrets: []
 
 storage:
-  size: 20Gi # of each node: its log, ledger, sealed inputs and results
+  size: 20Gi # of each node: its log, ledger, sealed inputs, files and results
   className: "" # default: the cluster's
 
+settings: # of every node: docs/reference/configuration.md
+  EDGORA_ADVERT__CORES: "1" # as many as resources.node requests: a pod sees all cores of its machine
+  EDGORA_LIMITS__FILE_BYTES: "5368709120" # 5 GiB, so that all quotas fit storage.size
+
 resources:
-  node: { requests: { cpu: 500m, memory: 512Mi }, limits: { memory: 1Gi } }
+  node: { requests: { cpu: 1, memory: 4Gi }, limits: { memory: 4Gi } } # a node sells what fits its limit; 4Gi holds the largest task
   allocator: { requests: { cpu: 500m, memory: 512Mi }, limits: { memory: 2Gi } }
   redis: { requests: { cpu: 50m, memory: 32Mi }, limits: { memory: 96Mi } }
 

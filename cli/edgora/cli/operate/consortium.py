@@ -75,8 +75,9 @@ def consortium_raise(
         raise Refused("--credit is a vote, which a node must sign", field="home", fix="add --home FOLDER")
     status = fetch_credit(node) if home is None else vote_for_credit(home, credit)
     lines = [f"a server may hold {status.credit:,} fuel at once; at today's asks the stakes cover {status.covered:,}"]
-    if status.voted is not None and status.voted > status.credit:
-        lines.append(f"voted for {status.voted:,}; it holds once {status.quorum} validators have voted for as much")
+    if status.votes:
+        votes = ", ".join(f"server {server} for {vote:,}" for server, vote in status.votes.items())
+        lines.append(f"votes: {votes}; {status.quorum} are needed")
     if status.paced:
         lines.append(
             f"paced: server {', '.join(map(str, status.paced))}. After `edgora node unpace` a server sells its "

@@ -3,7 +3,7 @@
 Credit is the fuel that a server without history may hold at once, so it bounds the largest task.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 import httpx2
@@ -27,8 +27,8 @@ class CreditStatus(msgspec.Struct, frozen=True):
     quorum: int
     paced: Sequence[int]
     """The live servers that state a speed. Their capacity and asks stay as they are, whatever the credit."""
-    voted: int | None = None
-    """What this node has just voted for."""
+    votes: Mapping[str, int]
+    """The votes for more than `credit`, by server number. They lack a quorum."""
 
 
 def fetch_credit(url: str) -> CreditStatus:
@@ -45,7 +45,8 @@ def fetch_credit(url: str) -> CreditStatus:
         )
     adverts = {server.id: server.advert for server in servers.items if server.live and server.advert is not None}
     paced = [number for number, advert in adverts.items() if advert.terms is None or not advert.terms.cores]
-    return CreditStatus(info.params.credit0, info.max_credit, info.quorum, paced)
+    votes = {server: vote for server, vote in info.credit_votes.items() if vote > info.params.credit0}
+    return CreditStatus(info.params.credit0, info.max_credit, info.quorum, paced, votes)
 
 
 def vote_for_credit(home: Path, credit: int | None = None) -> CreditStatus:
@@ -60,4 +61,4 @@ def vote_for_credit(home: Path, credit: int | None = None) -> CreditStatus:
     if wanted <= status.credit:
         return status
     submit_approval(home, RaiseCredit(wanted))
-    return msgspec.structs.replace(fetch_credit(url), voted=wanted)
+    return fetch_credit(url)

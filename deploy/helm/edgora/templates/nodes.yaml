@@ -75,7 +75,14 @@ spec:
             {{- if $.Values.allocators.enabled }}
             - --redis=redis://{{ $.Release.Name }}-redis:6379/0
             {{- end }}
-          {{- include "edgora.trace" $ | nindent 10 }}
+          env:
+            {{- with $.Values.trace.endpoint }}
+            - { name: EDGORA_TRACE, value: otlp }
+            - { name: EDGORA_TRACE_ENDPOINT, value: {{ . | quote }} }
+            {{- end }}
+            {{- range $setting, $value := $.Values.settings }}
+            - { name: {{ $setting }}, value: {{ ternary $value (toJson $value) (kindIs "string" $value) | quote }} }
+            {{- end }}
           ports:
             - { name: rest, containerPort: 8000 }
             - { name: links, containerPort: 7000 }
