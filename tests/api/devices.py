@@ -21,8 +21,9 @@ from edgora.wire.chain.settlement import Voucher
 from edgora.wire.encoding.codec import encode, from_u96, to_u96
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.ledger.blocks import Kind, Tx
-from edgora.wire.market.transactions import Offer, OfferFlag, ResultCode, TaskPayload, VoucherPart
+from edgora.wire.market.transactions import Cancel, LongOffer, Offer, OfferFlag, ResultCode, TaskPayload, VoucherPart
 from edgora.wire.tasks.inputs import TaskInput
+from edgora.wire.tasks.runtimes import WASI
 
 if TYPE_CHECKING:
     from api.world import Platform
@@ -75,14 +76,17 @@ class TestUe:
         )
         return Draft(self, msgspec.structs.replace(offer, **fields), envelope, content)
 
+    def long(self, *, fine_price: int = 100, run_ms: int = 60_000, verify: bool = False, **how: Any) -> "Draft":
+        """An auditable long offer for the runtime wasi, with a reserve for two runs."""
+        draft = self.sealed(flags=OfferFlag.AUDITABLE | (OfferFlag.VERIFY if verify else 0), **how)
+        draft.offer = LongOffer.of(
+            draft.offer, fine_price=fine_price, run_ms=run_ms, runs=2, module_bytes=len(WASM), runtime=WASI
+        )
+        return draft
+
     async def submit(self, **how: Any) -> str:
         """Upload, order; the task's id. Raises AssertionError with the problem if refused."""
-        draft = self.sealed(**how)
-        uploaded = await draft.upload()
-        assert uploaded.status_code in (200, 201), uploaded.text
-        posted = await draft.post(uploaded.json()["stored"])
-        assert posted.status_code == 202, posted.text
-        return str(posted.json()["task"]["id"])
+        return await self.sealed(**how).submit()
 
 
 class Draft:
@@ -101,6 +105,8 @@ class Draft:
         for name in Offer.__struct_fields__:
             value = getattr(self.offer, name)
             body[name] = "0x" + value.hex() if isinstance(value, bytes) else value
+        if isinstance(self.offer, LongOffer):
+            body["long"] = {name: getattr(self.offer, name) for name in LongOffer.__struct_fields__ if name not in body}
         return body
 
     def upload_json(self) -> dict[str, Any]:
@@ -172,6 +178,21 @@ class Draft:
 
     async def post(self, stored: str, *, node: int = 0, **how: Any) -> httpx2.Response:
         return await self.platform.clients[node].post("/v1/tasks", json=self.post_json(stored, **how))
+
+    async def submit(self) -> str:
+        uploaded = await self.upload()
+        assert uploaded.status_code in (200, 201), uploaded.text
+        posted = await self.post(uploaded.json()["stored"])
+        assert posted.status_code == 202, posted.text
+        return str(posted.json()["task"]["id"])
+
+    async def cancel(self) -> httpx2.Response:
+        ledger, key = self.platform.ledger, self.ue.key
+        seq = ledger.executor.next_seq((key.address, 1))
+        tx = Tx(Kind.CANCEL, key.address, 1, seq, ledger.head.height + 500, encode(Cancel(self.id)))
+        signature = "0x" + key.sign(tx.digest(ledger.domain)).hex()
+        order = {"lane": 1, "seq": seq, "valid_until_height": tx.valid_until, "signature": signature}
+        return await self.platform.clients[0].post(f"/v1/tasks/0x{self.id.hex()}/cancel", json=order)
 
     def open_result(self, sealed: dict[str, Any]) -> bytes:
         """The output in a SealedResult, opened and compared with its digest."""

@@ -82,7 +82,7 @@ class TaskSettings(BaseModel):
     """Processor time of a run."""
     fuel: Annotated[int, Field(ge=1)] | None = None
     """Fuel limit of a run."""
-    memory: Annotated[ByteSize, Field(ge=0)] | None = None
+    memory: Annotated[ByteSize, Field(ge=2**20)] | None = None
     """Memory of a run. It is never more than fits into `advert.memory`."""
     output: Annotated[ByteSize, Field(ge=0)] | None = None
     """Size of the output, with the files that the program writes."""

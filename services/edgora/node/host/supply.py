@@ -65,7 +65,7 @@ class Supply:
         self.slots = advert.slots or (PACED_SLOTS if self.paced else unpaced_slots)
         # A quarter stays free for compilers, data in transit, and whatever else the machine runs.
         spare_bytes = machine.memory_bytes // settings.nodes_per_machine * 3 // 4 - _OWN_MEMORY_BYTES
-        self.memory_bytes = advert.memory or max(spare_bytes, _OWN_MEMORY_BYTES)
+        self.memory_bytes = int(advert.memory or 0) or max(spare_bytes, _OWN_MEMORY_BYTES)
         self.limits = _task_limits(settings.tasks, self.memory_bytes)
 
     def advert(self, core_speed: int, engines: Mapping[str, str], credit: int) -> LongAdvert:
@@ -90,7 +90,7 @@ def _task_limits(settings: TaskSettings, memory_bytes: int) -> TaskLimits:
     most = TaskLimits()
 
     def lowered(limit: int, setting: int | None) -> int:
-        return limit if setting is None else min(limit, setting)
+        return limit if setting is None else min(limit, int(setting))  # the wire takes no ByteSize
 
     usable_bytes = memory_bytes * 7 // 8
     # Where both cannot be at their most, memory goes first: more programs need it. Output is held twice.

@@ -139,6 +139,7 @@ class Runs:
                 self.says = f"{len(self._workers)} tasks in progress" if self._workers else "nothing assigned"
                 await self._alarm.wait()
         finally:
+            self._works = {}
             await self._workers.stop()
 
     def _is_relevant(self, event: Event) -> bool:
