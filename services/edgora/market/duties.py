@@ -75,6 +75,8 @@ class RunDuty(NamedTuple):
     promised_ms: int = 0
     """The processor time after which it may be stopped as SLOW at its deadline."""
     cancelled: bool = False
+    reopened: bool = False
+    """Whether another server had the task before."""
 
 
 class AuditDuty(NamedTuple):
@@ -137,6 +139,7 @@ def runs_owed(market: Market, server: int) -> list[RunDuty]:
                     budget_ms,
                     min(promised_ms, budget_ms),
                     bool(run.cancel_ms),
+                    task.reopened,
                 )
             )
     return sorted(owed, key=lambda duty: (duty.offer.deadline_ms, duty.offer_id))

@@ -7,13 +7,16 @@ import numpy as np
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import astuple
 
 from edgora.allocator.live import LiveRound, propose
+from edgora.allocator.policies import live_policy
 from edgora.allocator.registry import policy
 from edgora.allocator.solvers import Found
 from edgora.market.model import rules
 from edgora.wire.encoding.codec import decode, encode, from_u128
 from edgora.wire.errors import Refused
+from edgora.wire.market.instances import LongInstance, LongLiveServer, LongOpenTask
 from edgora.wire.market.transactions import Allocation, LiveServer, OpenTask, Reason, RoundInstance
 
 NOW = 1_800_000_000_000
@@ -55,7 +58,20 @@ def rounds(choose: st.DrawFn, most_tasks: int = 7) -> RoundInstance:
         )
         for j in range(choose(st.integers(0, most_tasks)))
     )
-    return RoundInstance(choose(st.integers(0, 2**40)), NOW, 500, tasks, servers)
+    number = choose(st.integers(0, 2**40))
+    if choose(st.booleans()):
+        return RoundInstance(number, NOW, 500, tasks, servers)
+    run_ms, memory = st.sampled_from([0, 2_000, 2_001, 600_000]), st.sampled_from([0, 5, 1_121, 2**32 - 1])
+    file_bytes, cores = st.sampled_from([0, 2**31]), st.sampled_from([0, 500, 2_500, 2**32 - 1])
+    return LongInstance(
+        number,
+        NOW,
+        500,
+        tuple(
+            LongOpenTask(*astuple(t), choose(rates), choose(run_ms), choose(memory), choose(file_bytes)) for t in tasks
+        ),
+        tuple(LongLiveServer(*astuple(s), choose(rates), choose(cores), choose(memory)) for s in servers),
+    )
 
 
 @given(rounds())
@@ -221,3 +237,16 @@ def test_the_same_policy_object_runs_on_paper_instances_and_live() -> None:
     paper = draw(2)
     assert solve("mta", Mine(), paper).objective == solve("mta", "greedy-global", paper).objective
     assert isinstance(propose(a_round([5, 9, 3]), Mine(), 1.0), Allocation)
+
+
+@pytest.mark.parametrize("name", ["greedy-global", "associated", "exact", "random", "baas:greedy"])
+def test_every_policy_allocates_memory(name: str) -> None:
+    """Two servers of 4 GiB and six tasks of 1.5 GiB, whose fuel would all fit on one."""
+    tasks = tuple(
+        LongOpenTask(bytes([j]) * 32, bytes(20), 0, 10**6, 1, 1, 1, 1_000, NOW + 10**6, (), 30, 1_000, 1_536, 0)
+        for j in range(6)
+    )
+    servers = tuple(LongLiveServer(i, 10**9, 10**12, 16, 1, 10**7, 0, 10**12, 0, 20, 1_000, 4_096) for i in range(2))
+    answer = propose(LongInstance(1, NOW, 500, tasks, servers), live_policy(name), 5.0)
+    assert isinstance(answer, Allocation)
+    assert sorted(server for _, server in answer.pairs) == [0, 0, 1, 1]

@@ -1,4 +1,4 @@
-"""Planted bugs that J1-J8 must catch (market.md 10): `python tests/unit/market/mutants.py [name ...]`.
+"""Planted bugs that J1-J10 must catch (market.md 10): `python tests/unit/market/mutants.py [name ...]`.
 
 The seeded load runs against the changed market with `invariants.Watch` after every block, and nothing else: no model, no
 directed test. A mutant is killed if a watched run finds something; the sound market must survive all of them.
@@ -57,6 +57,27 @@ MUTANTS = {
     ),
     "one Held enough": Edit(
         "edgora.market.tasks.checks", "len(holder_times) > execution.f, ", "len(holder_times) > 0, "
+    ),
+    "memory not allocated": Edit("edgora.market.model.rules", "    if server.memory_mib:\n", "    if False:\n"),
+    "long runs take no seat": Edit("edgora.market.model.rules", "> times.LONG_MS:", "> 10**9:"),
+    "slow on the executor's word": Edit(
+        "edgora.market.audits.slow_runs", "min(claim, _largest(f, timings.values()))", "claim"
+    ),
+    "one auditor refutes": Edit("edgora.market.audits.slow_runs", "len(refuting) > f:", "len(refuting) > 0:"),
+    "one auditor that gives up fines": Edit(
+        "edgora.market.audits.verdicts", "len(gave_up) > execution.f:", "len(gave_up) > 0:"
+    ),
+    "cancel does not cap the charge": Edit(
+        "edgora.market.audits.slow_runs", "if not run.cancel_ms or ended_by_itself:", "if True:"
+    ),
+    "verified by chance only": Edit(
+        "edgora.market.audits.slow_runs", "return is_claim(task) or is_verified(task)", "return is_claim(task)"
+    ),
+    "any engine will do": Edit(
+        "edgora.market.model.execution", "engine is not None and terms.engine(offer.runtime) == engine and ", ""
+    ),
+    "auditors paid beyond the reserve": Edit(
+        "edgora.market.model.costs", "return spare_units // auditors * offer.LINE_FUEL", "return offer.fuel_limit"
     ),
     "batch not frozen": Edit("edgora.market.payments.settlement", "    if reason is None:\n", "    if True:\n"),
 }

@@ -38,7 +38,7 @@ def step(world, load, rng, *, most_ms=400):
     return txs
 
 
-def variant(seed):
+def variant(seed, version=None):
     """Parameters and sizes that a seed stands for."""
     rng = random.Random(seed)
     servers = rng.choice((4, 4, 5, 7))
@@ -51,7 +51,8 @@ def variant(seed):
         file_ms=30_000,
         lambda_bps=rng.choice((1_000, 3_333, 3_333, 10_000)),
     )
-    world = World(ready=False, params=params, servers=servers, version=rng.choice((1, 2)))
+    first_version = rng.choice((1, 2))
+    world = World(ready=False, params=params, servers=servers, version=version or first_version)
     return rng, world, rng.choice((3.0, 10.0, 40.0))
 
 

@@ -245,7 +245,7 @@ def handle_timeout(execution: Execution, task: Task) -> None:
     assert audit is not None
     if audit.is_spared:  # nobody disputed it
         lifecycle.finalise(execution, task)
-    elif execution.now_ms >= execution.resolved_ms(task.offer.deadline_ms, task.offer.run_ms):
+    elif execution.now_ms >= execution.resolved_ms(task.offer.deadline_ms, task.offer.run_ms, task.offer.file_bytes):
         end_without_verdict(execution, task)
     elif audit.number == 0:  # no DRAW came, so the result is audited
         if audit.witness is not None:

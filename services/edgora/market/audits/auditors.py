@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from edgora.market.audits import slow_runs
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import Audit, Auditor, Server, Task, with_run
-from edgora.market.model.rules import pair_weight, room_of
+from edgora.market.model.rules import ceil_div, pair_weight, room_of
 from edgora.market.tasks import lifecycle
 from edgora.market.tasks.checks import AUDIT_EXTRA_MS, AUDIT_RUN_FACTOR, audit_time_ms, can_audit_in_time
 from edgora.wire.encoding.hashing import keccak
@@ -88,9 +88,12 @@ def _audit_duration_ms(execution: Execution, task: Task, auditor: Server) -> int
     if not cores and not offer.run_ms:
         return audit_time_ms(execution, offer.fuel_limit, advert.speed)
     run_time_ms = times.allowed_ms(offer.fuel_limit, offer.run_ms, offer.module_bytes, advert, cores)
-    fetch_ms = times.transfer_ms(offer.input_octets + offer.file_bytes, advert.uplink)
+    assert task.executor is not None
+    sender = execution.state.servers[task.executor].advert or advert
+    uplink = min(advert.uplink, ceil_div(sender.uplink, execution.params.auditors))
+    fetch_ms = times.transfer_ms(offer.input_octets + offer.file_bytes, uplink)
     duration_ms = AUDIT_RUN_FACTOR * (run_time_ms + fetch_ms) + AUDIT_EXTRA_MS
-    return min(duration_ms, times.audit_max_ms(execution.params, offer.run_ms))
+    return min(duration_ms, times.audit_max_ms(execution.params, offer.run_ms, offer.file_bytes))
 
 
 def draw_auditors(execution: Execution, task: Task, number: int, seed: bytes, witness: int | None) -> None:

@@ -289,13 +289,13 @@ class Execution:
         sent_bytes = offer.input_octets + offer.file_bytes
         return self.shortest_ms(offer.fuel_limit, sent_bytes, offer.output_octets, offer.source, offer.run_ms)
 
-    def payable_by_ms(self, deadline_ms: int, run_ms: int = 0) -> int:
+    def payable_by_ms(self, deadline_ms: int, run_ms: int = 0, file_bytes: int = 0) -> int:
         """The latest time at which a task with this deadline can become payable."""
-        return times.payable_by_ms(self.params, deadline_ms, run_ms)
+        return times.payable_by_ms(self.params, deadline_ms, run_ms, file_bytes)
 
-    def resolved_ms(self, deadline_ms: int, run_ms: int = 0) -> int:
+    def resolved_ms(self, deadline_ms: int, run_ms: int = 0, file_bytes: int = 0) -> int:
         """The time by which every task with this deadline is FINAL (its result stands) or has ended without pay."""
-        return times.resolved_ms(self.params, deadline_ms, run_ms)
+        return times.resolved_ms(self.params, deadline_ms, run_ms, file_bytes)
 
     def due_ms(self, task: Task) -> int | None:
         """The time of the task's next timeout, which is 1 ms after a time limit; None if its state has no timeout."""
@@ -312,7 +312,7 @@ class Execution:
                 due = audit.draw_by_ms + 1
             else:
                 due = min((a.by_ms for a in audit.auditors if not a.closed), default=audit.ends_ms) + 1
-            return min(due, self.resolved_ms(offer.deadline_ms, offer.run_ms))
+            return min(due, self.resolved_ms(offer.deadline_ms, offer.run_ms, offer.file_bytes))
         return None
 
     def chain_seen_ms(self) -> int:

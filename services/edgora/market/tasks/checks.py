@@ -224,13 +224,17 @@ def can_audit_in_time(execution: Execution, server: Server, offer: Offer) -> boo
     return run_time_ms <= times.audit_max_ms(execution.params, offer.run_ms)
 
 
+def _min_expiry_ms(execution: Execution, offer: Offer) -> int:
+    return execution.payable_by_ms(offer.deadline_ms, offer.run_ms, offer.file_bytes) + execution.params.margin_ms
+
+
 def _check_lock(execution: Execution, offer: Offer, offer_id: bytes, voucher: VoucherPart | None) -> None:
     require(voucher is None, Code.VOUCHER_UNEXPECTED)
     lock = execution.state.locks.get(lock_key(offer.ue, offer_id))
     if lock is None:
         raise Refusal(Code.LOCK_UNKNOWN)
     require(lock.wei >= offer.max_cost, Code.LOCK_SHORT, gwei_down(lock.wei), gwei_up(offer.max_cost))
-    min_expiry_ms = execution.payable_by_ms(offer.deadline_ms, offer.run_ms) + execution.params.margin_ms
+    min_expiry_ms = _min_expiry_ms(execution, offer)
     require(lock.deadline_s * 1000 >= min_expiry_ms, Code.LOCK_DEADLINE, lock.deadline_s, ceil_div(min_expiry_ms, 1000))
 
 
@@ -262,7 +266,7 @@ def _check_voucher(execution: Execution, offer: Offer, voucher: VoucherPart | No
         gwei_up(account.spent + needed),
         previous_until_s,
     )
-    min_expiry_ms = execution.payable_by_ms(offer.deadline_ms, offer.run_ms) + execution.params.margin_ms
+    min_expiry_ms = _min_expiry_ms(execution, offer)
     require(until_s * 1000 >= min_expiry_ms, Code.VOUCHER_TOO_EARLY, until_s, ceil_div(min_expiry_ms, 1000))
     # The voucher must expire before the UE could get its deposit back by an exit that it requests now.
     max_expiry_ms = execution.now_ms + execution.params.exit_delay_s * 1000 - execution.params.margin_ms

@@ -154,7 +154,7 @@ def _check_task(market: Market, task: Task) -> Iterator[str]:
         yield f"J1: still open, {deadline} cannot be met at {now}"
     if task.state == S.ASSIGNED and now > deadline + params.file_ms:
         yield f"J1: still assigned, filing closed at {deadline + params.file_ms}"
-    audit_ms = max(params.audit_max_ms, 3 * task.offer.run_ms)
+    audit_ms = max(params.audit_max_ms, 3 * task.offer.run_ms, task.offer.run_ms + task.offer.file_bytes // 2_000)
     resolved_ms = deadline + params.file_ms + 2 * (params.draw_ms + audit_ms)  # two draws of auditors
     if task.state in {S.OPEN, S.ASSIGNED, S.DONE} and now >= resolved_ms:
         yield "J6: neither FINAL nor ended when it could become payable"
@@ -319,6 +319,10 @@ class Watch:
             yield from self._check_receipt(event)
         elif isinstance(event, events.TaskSettled):
             yield from self._check_payout(event.offer_id, from_u96(event.paid) + from_u96(event.free))
+        elif isinstance(event, events.AuditorsPaid):
+            task = self._market.task(event.offer_id)
+            if task is not None and self._market.task_cost(task) > task.offer.runs * max_fuel_cost(task):
+                yield f"J4: {_label(task)} costs more with its auditors than it reserved"
         elif isinstance(event, events.TaskRefunded):
             yield from self._check_payout(event.offer_id, from_u96(event.wei))
         elif isinstance(event, events.Verdict):

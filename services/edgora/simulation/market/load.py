@@ -156,7 +156,7 @@ class MarketLoad:
             offer = self._draw_offer(ue, market, now_ms)
             if is_paid_by_lock(offer):
                 # The earliest expiry that the market accepts, rounded down: adding 0 below usually gets a refusal.
-                payable_ms = market.execution.payable_by_ms(offer.deadline_ms, offer.run_ms)
+                payable_ms = market.execution.payable_by_ms(offer.deadline_ms, offer.run_ms, offer.file_bytes)
                 ends_s = (payable_ms + market.params.margin_ms) // 1000
                 self.chain.open(ue.address, ue.offer_id(offer), offer.max_cost, ends_s + rng.choice((0, 1, 60)))
                 self._pending_locks.append((ue, offer))

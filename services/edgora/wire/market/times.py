@@ -36,6 +36,8 @@ _COMPILED_BYTES_PER_MS = 125
 """A quarter of what a core compiles, which leaves time to fetch the module."""
 AUDIT_RUNS = 3
 """The longest audit, in units of the offer's processor time: an auditor may have only a part of a core."""
+_AUDIT_BYTES_PER_MS = 2_000
+"""The least rate at which auditors must get a task's files. They share the executor's uplink."""
 _MAX_STRETCH = 64
 """The most wall time for a unit of processor time. Otherwise an advert of many slots would excuse any delay."""
 
@@ -101,22 +103,23 @@ def allowed_ms(fuel_limit: int, run_ms: int, module_bytes: int, advert: Advert |
     return compile_ms * min(ceil_div(WHOLE_CORE, cores), _MAX_STRETCH) + running_ms
 
 
-def audit_max_ms(params: MarketParams, run_ms: int) -> int:
+def audit_max_ms(params: MarketParams, run_ms: int, file_bytes: int = 0) -> int:
     """The longest time that an auditor gets."""
-    return max(params.audit_max_ms, AUDIT_RUNS * run_ms)
+    return max(params.audit_max_ms, AUDIT_RUNS * run_ms, run_ms + file_bytes // _AUDIT_BYTES_PER_MS)
 
 
-def resolved_ms(params: MarketParams, deadline_ms: int, run_ms: int) -> int:
+def resolved_ms(params: MarketParams, deadline_ms: int, run_ms: int, file_bytes: int = 0) -> int:
     """The time by which the task's result stands, or the task has ended without pay."""
-    return deadline_ms + params.file_ms + 2 * (params.draw_ms + audit_max_ms(params, run_ms))  # up to two draws
+    draw_ms = params.draw_ms + audit_max_ms(params, run_ms, file_bytes)
+    return deadline_ms + params.file_ms + 2 * draw_ms
 
 
-def payable_by_ms(params: MarketParams, deadline_ms: int, run_ms: int) -> int:
+def payable_by_ms(params: MarketParams, deadline_ms: int, run_ms: int, file_bytes: int = 0) -> int:
     """The latest time at which the task can become payable. Its voucher or lock must last `margin_ms` longer."""
-    return resolved_ms(params, deadline_ms, run_ms) + params.batch_ms
+    return resolved_ms(params, deadline_ms, run_ms, file_bytes) + params.batch_ms
 
 
-def latest_deadline_ms(params: MarketParams, now_ms: int, run_ms: int) -> int:
+def latest_deadline_ms(params: MarketParams, now_ms: int, run_ms: int, file_bytes: int = 0) -> int:
     """The latest deadline that the ledger admits with the longest voucher, which is signed in whole seconds."""
     voucher_ms = (now_ms + 1000 * params.exit_delay_s - params.margin_ms) // 1000 * 1000
-    return min(now_ms + MAX_DEADLINE_MS, voucher_ms - params.margin_ms - payable_by_ms(params, 0, run_ms))
+    return min(now_ms + MAX_DEADLINE_MS, voucher_ms - params.margin_ms - payable_by_ms(params, 0, run_ms, file_bytes))

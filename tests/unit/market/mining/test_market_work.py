@@ -384,6 +384,42 @@ def test_a_new_voucher_for_rewards_still_covers_the_deployers_own_tasks(paying):
     assert [event.offer_id for event in of(paying, TaskSettled)] == [task]
 
 
+def won_and_frozen(w: World, ue):
+    """The certified batch with a reward and one task of this UE."""
+    batch(w)
+    send(w, 3, tries(w, 3))
+    offer_id = w.assigned(ue, flags=0)
+    assert fund(w, 2 * 10**15) == "OK"
+    w.finish(offer_id)
+    assert w.certify().code == 0
+    return w.market.batch().record
+
+
+def test_the_chain_pays_or_skips_the_reward_and_the_deployers_own_tasks_together(paying):
+    w = paying
+    assert fund(w, 10**18) == "OK"
+    record = won_and_frozen(w, w.pool)
+    w.chain.accounts[w.pool.address].balance = 10**12  # enough for the task alone
+    earned = w.chain.earned
+    w.attest(w.chain.settle(record.id, record.task_root, record.payload, w.now_s()))
+    assert (w.chain.earned - earned, w.market.account(w.pool.address).spent) == (0, 0)
+    w.chain.accounts[w.pool.address].balance = 10**18
+    w.settle()
+    assert w.market.account(w.pool.address).spent == w.chain.accounts[w.pool.address].spent >= 5 * 10**11
+
+
+def test_the_pool_adds_up_if_its_exit_is_attested_before_a_payment_and_a_deposit(paying):
+    w = paying
+    record = won_and_frozen(w, w.ue)
+    deposit = w.chain.deposit(w.pool.address, 10**16)
+    payment = w.chain.settle(record.id, record.task_root, record.payload, w.now_s())
+    request = w.chain.request_exit(w.pool.address, now_s=0)
+    for fact in (request, w.chain.finish_exit(w.pool.address, w.now_s()), payment, deposit):
+        w.attest(fact)
+    pool = w.market.account(w.pool.address)
+    assert (pool.balance, pool.shortfall, pool.spent) == (0, 0, 1_050_000 * 10**9)
+
+
 def test_where_gas_costs_money_the_winner_gets_the_users_gas_and_the_reward():
     params = PricedParams(**{**asdict(TEST_PARAMS), "credit0": 10**12}, gas_price=10**6)
     w = World(params=params, work=PAYING)

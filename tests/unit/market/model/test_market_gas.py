@@ -16,6 +16,7 @@ from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import BatchFrozen, SettlerPaid, TaskSettled
 from edgora.wire.market.gas import PricedParams, max_settlement_fee, min_task_pay, task_gas
 from edgora.wire.market.transactions import Code, ResultCode, TaskState
+from unit.market.cores import Cores
 from unit.market.test_market_machine import step
 from unit.market.world import TEST_PARAMS, World
 
@@ -45,6 +46,14 @@ def final(w: World, ue=None, **fields) -> bytes:
 
 def last(w: World, kind: type):
     return [event for event in w.events if isinstance(event, kind)][-1]
+
+
+def test_a_long_offer_has_no_least_pay_and_repays_its_gas():
+    w = Cores(PRICED)
+    w.start(fuel_limit=1_000, flags=0, runs=1)
+    assert w.market.account(w.ue.address).reserved == 100_000 + 103_924 * 10**9
+    w.ends(fuel_used=1_000)
+    assert w.bill() - 100_000 == from_u96(last(w, SettlerPaid).wei) > 90_000 * 10**9
 
 
 def test_a_consortium_without_a_gas_price_keeps_its_document(world):
