@@ -1,6 +1,6 @@
 """Has a release execute seeded blocks of earlier rules: `python tests/unit/market/released_blocks.py FOLDER VERSION SEEDS`.
 
-FOLDER holds the release's sources (`git archive COMMIT`). For each seed below SEEDS this prints the digest of everything
+FOLDER holds its sources (`git archive COMMIT`); 398c6e2 needs safe-pysha3. For each seed this prints the digest of all
 that the release computed, and whether today's market computes the same. `test_released_rules.py` keeps a few digests.
 """
 
@@ -28,7 +28,7 @@ from edgora.wire.genesis import Genesis
 from edgora.wire.ledger import BlockContext, OrderedTx
 assert sys.modules[Market.__module__].__file__.startswith(sys.argv[1])
 genesis, blocks = pickle.load(sys.stdin.buffer)
-market, digest = Market(decode(genesis, Genesis)), hashlib.sha256()
+market, digest = Market.from_genesis(decode(genesis, Genesis)), hashlib.sha256()
 for context, txs in blocks:
     applied = market.apply(BlockContext(*context[: len(BlockContext.__struct_fields__)]), [decode(tx, OrderedTx) for tx in txs])
     digest.update(encode([applied.outcomes, sorted(applied.writes.items())]))
