@@ -275,7 +275,7 @@ def test_a_used_chain_is_never_committed_twice() -> None:
     own = SimpleNamespace(id=0, tip=tip)
     state = SimpleNamespace(awaiting_draw={})
     follower = SimpleNamespace(wakeup_on=lambda *_, **__: None)
-    member = SimpleNamespace(market=SimpleNamespace(core=SimpleNamespace(state=state)), follower=follower)
+    member = SimpleNamespace(market=SimpleNamespace(execution=SimpleNamespace(state=state)), follower=follower)
     adverts = Adverts(member, chains, AdvertSettings(), lambda: 1)
     first = chains.tip
     renewed = adverts._tip(own)
@@ -288,7 +288,7 @@ def test_a_used_chain_is_never_committed_twice() -> None:
 
 def adverts_of(file: Any, settings: AdvertSettings, measured: int) -> Adverts:
     """The duty of a registered server without an advert. file: what it does with a new one."""
-    own = SimpleNamespace(id=0, tip=None, registered=True, leaving=False, advert=None)
+    own = SimpleNamespace(id=0, tip=None, registered=True, leaving=False, advert=None, credit=0)
     member: Any = SimpleNamespace(
         index=0,
         own_record=own,

@@ -32,7 +32,8 @@ def member(place: int | None) -> SimpleNamespace:
         signer="key",
         clock=SimpleNamespace(now_ms=lambda: 0),
         market=SimpleNamespace(
-            meta=SimpleNamespace(chain_epoch=0), core=SimpleNamespace(validator_index=lambda _: place, validators=4)
+            meta=SimpleNamespace(chain_epoch=0),
+            execution=SimpleNamespace(validator_index=lambda _: place, validators=4),
         ),
         follower=SimpleNamespace(executor=SimpleNamespace(members=SimpleNamespace(epoch=2)), handover=ended.get),
     )

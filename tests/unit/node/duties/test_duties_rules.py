@@ -1,6 +1,7 @@
 """Rules of single duties with time in the test's hand: turns, depth of facts, reorganisations, registration order."""
 
 import asyncio
+from contextlib import AbstractAsyncContextManager, nullcontext
 from types import SimpleNamespace
 from typing import Any, NamedTuple, cast
 
@@ -38,8 +39,8 @@ def member(index: int = 0, *, chain_id: int = 31_337, registered: bool = False) 
     )
     follower = SimpleNamespace(wakeup_on=lambda *_, **__: asyncio.Event())
     signer = SigningKey.derived("duty")
-    core = SimpleNamespace(validator_index=lambda server: server, validators=4)
-    market = SimpleNamespace(core=core, server=lambda _: SimpleNamespace(registered=registered))
+    execution = SimpleNamespace(validator_index=lambda server: server, validators=4)
+    market = SimpleNamespace(execution=execution, server=lambda _: SimpleNamespace(registered=registered))
     return SimpleNamespace(index=index, genesis=genesis, clock=Clock(), signer=signer, follower=follower, market=market)
 
 
@@ -131,14 +132,19 @@ async def test_an_audit_whose_module_nobody_has_is_not_begun_without_a_pause(mon
     class Wanted(NamedTuple):
         source: int = 1
         module_digest: bytes = bytes(32)
+        module_bytes: int = 0
+        runtime: str = ""
 
     offer: Any = Wanted()
-    duty = AuditDuty(bytes(32), offer, executor=2, by_ms=10**9, needs_proof=False)
+    duty = AuditDuty(bytes(32), offer, executor=2, by_ms=10**9, needs_proof=False, engine="ours")
     begun = 0
 
     class Gone:
         async def sealed_input(self, *_: object) -> object:
             return None
+
+        def files_of(self, *_: object) -> AbstractAsyncContextManager[None]:
+            return nullcontext()
 
         async def fetch_module(self, *_: object) -> bytes:
             nonlocal begun
@@ -146,7 +152,8 @@ async def test_an_audit_whose_module_nobody_has_is_not_begun_without_a_pause(mon
             raise Unavailable("no server holds it")
 
     monkeypatch.setattr("edgora.node.runs.audits.audits_owed", lambda *_: [duty])
-    auditor, bulk, runner = member(), Gone(), SimpleNamespace(has_module=lambda _: False)
+    auditor, bulk, runner = member(), Gone(), SimpleNamespace(has_module=lambda *_: False)
+    auditor.engines, auditor.ledger_ms = {"": "ours"}, auditor.clock.now_ms
     auditor.market.servers = list
     audits = Audits(auditor, cast(Bulk, bulk), cast(TaskRunner, runner))
     running = asyncio.ensure_future(audits.run())
