@@ -23,6 +23,7 @@ from edgora.client.network.steps import (
     OpenLock,
     Pause,
     Race,
+    ReleaseMutex,
     Reply,
     Together,
     Unreachable,
@@ -166,6 +167,9 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
                         answer = await self._together(flows)
                     case AcquireMutex():
                         holds_mutex = await self._signing_mutex.acquire()
+                    case ReleaseMutex() if holds_mutex:
+                        self._signing_mutex.release()
+                        holds_mutex = False
                     case OpenLock():  # locks money on the chain for one task
                         await self._open_lock(step)
                     case _:

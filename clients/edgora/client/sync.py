@@ -28,6 +28,7 @@ from edgora.client.network.steps import (
     OpenLock,
     Pause,
     Race,
+    ReleaseMutex,
     Reply,
     Together,
     Unreachable,
@@ -165,6 +166,9 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
                         answer = self._together(flows)
                     case AcquireMutex():
                         holds_mutex = self._signing_mutex.acquire()
+                    case ReleaseMutex() if holds_mutex:
+                        self._signing_mutex.release()
+                        holds_mutex = False
                     case OpenLock():  # locks money on the contract; unrelated to the mutex
                         self._open_lock(step)
                     case _:
