@@ -176,7 +176,8 @@ class Market(MarketView):
         if kind == Kind.NOOP:
             return Outcome(LedgerCode.OK)
         handler = self._handlers.get(kind)
-        if handler is None or self.execution.version < first_version(kind):
+        since = 2 if kind == Kind.EVIDENCE else first_version(kind)  # version 1 orders evidence, but ignores it
+        if handler is None or self.execution.version < since:
             return Outcome(Code.KIND_UNSUPPORTED, encode((kind,)))
         try:
             return Outcome(LedgerCode.OK, handler(tx, dry))

@@ -1,0 +1,17 @@
+"""Under versions 1 and 2 of the rules the market computes what the releases did, to the byte."""
+
+import pytest
+
+from unit.market.released_blocks import record
+
+
+@pytest.mark.parametrize(
+    ("version", "seed", "digest"),
+    [
+        (1, 0, "ad084171018b93ae"),  # by 398c6e2 and by 600788a8
+        (2, 1, "cdf7a93f5cef9f83"),  # by 600788a8
+    ],
+)
+def test_receipts_and_writes_are_those_of_the_releases(version, seed, digest):
+    """If the seeded load has changed, `released_blocks.py` gets new digests from the releases."""
+    assert record(seed, version)[0] == digest
