@@ -33,6 +33,7 @@ from functools import cache
 from typing import Any, Final, NoReturn, cast
 
 import wasmtime
+from msgspec import structs
 
 from edgora.compute import native
 from edgora.compute.engine import assemble, first_line
@@ -113,6 +114,8 @@ def execute(
         reason = f"it starts with {_size(start)} of memory; the limit is {_size(limit)}"
         log = RunLog(reason, memory_wanted=start) if isinstance(task, ProgramInput) else RunLog(reason)
         return RunResult(ResultCode.MEMORY, reason=reason, log=log)
+    if isinstance(task, ProgramInput):  # the same files under other keys give the same run
+        plaintext = structs.replace(task, keys=()).pack()
     seed = hashlib.sha256(b"edgora random" + digest + hashlib.sha256(plaintext).digest()).digest()
     run = _Run(code, task, sources, seed, limits, watch)
     try:

@@ -297,7 +297,7 @@ def inspect(wasm: bytes, runtime: str = CLASSIC) -> ModuleInfo:
     limits = RUNTIMES[runtime]
     if len(wasm) > limits.module_bytes:
         raise BadModule(
-            f"the module has {len(wasm)} octets; at most {limits.module_bytes} are allowed",
+            f"the module has {len(wasm):,} bytes; at most {limits.module_bytes:,} are allowed",
             fix="build it without debug data, optimise it for size, or send its data as a file",
         )
     declarations = _Declarations(wasm)

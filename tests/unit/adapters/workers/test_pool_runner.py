@@ -2,21 +2,24 @@
 
 import asyncio
 import gc
+from dataclasses import replace
 
 import pytest
 
 from edgora import kernels
 from edgora.adapters.workers.pool_runner import PoolRunner
 from edgora.compute.engine import assemble, compile_module
-from edgora.compute.limits import Limits, RunResult
+from edgora.compute.limits import Limits, Progress, RunResult
 from edgora.compute.sandbox import Sandbox
 from edgora.ports.runner import Job, Runner
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode
-from edgora.wire.tasks.inputs import TaskInput
+from edgora.wire.tasks.inputs import ProgramInput, TaskInput
 from edgora.wire.tasks.module import BadModule, module_digest
+from edgora.wire.tasks.runtimes import WASI
 
 SPIN = kernels.load("spin")
+EMPTY = assemble('(module (memory (export "memory") 1) (func (export "_start") (drop (i32.const 1))))')
 ENDLESS = assemble("""(module (memory (export "memory") 1)
   (func (export "alloc") (param i32) (result i32) (i32.const 8))
   (func (export "run") (param i32 i32) (result i64) (loop $l (br $l)) (i64.const 0)))""")
@@ -219,3 +222,58 @@ def test_a_job_does_not_show_its_input():
 def test_a_runner_has_at_least_one_slot():
     with pytest.raises(ValueError, match="0 slots"):
         PoolRunner(Sandbox(), 0)
+
+
+def program(pages, speed=None):
+    """A job of the runtime `wasi`. With a speed, it holds its memory until the test moves the time."""
+    return Job(module_digest(EMPTY), EMPTY, ProgramInput().pack(), Limits(10**6, pages, 100, 3_600_000), speed, WASI)
+
+
+async def test_jobs_wait_for_memory_and_only_small_ones_pass(time):
+    sandbox = Sandbox(compiler=compile_module, clock=time.clock)
+    sandbox.prepare(EMPTY, WASI)
+    runner = PoolRunner(sandbox, 8, memory_bytes=2 * 2**30, clock=time.clock, sleep=time.sleep)
+    first, second, middling = program(20_000, speed=1), program(20_000), program(4000)
+    runs = [asyncio.create_task(runner.run(job)) for job in (first, second, middling)]
+    await time.sleeping(1)
+    assert (await runner.run(program(16))).code is ResultCode.OK
+    assert [second.progress.stage, middling.progress.stage] == ["queued", "queued"]
+    time.move(1000)
+    assert {result.code for result in await asyncio.gather(*runs)} == {ResultCode.OK}
+    await runner.close()
+
+
+async def test_a_job_that_its_owner_cancels_in_the_queue_costs_nothing(runner, time):
+    busy = [asyncio.create_task(runner.run(spin())) for _ in range(2)]
+    await time.sleeping(2)
+    job = endless()
+    waiting = asyncio.create_task(runner.run(job))
+    await asyncio.sleep(0)
+    job.stop.cancel()
+    result = await waiting
+    assert (result.code, result.fuel_used) == (ResultCode.CANCELLED, 0)
+    time.move(1)
+    await asyncio.gather(*busy)
+
+
+async def test_a_kernel_shows_its_fuel_and_is_cancelled_for_what_it_used(runner):
+    loop, begun = asyncio.get_running_loop(), asyncio.Event()
+
+    class Announced(Progress):
+        def advance(self, fuel, cpu_ms):
+            super().advance(fuel, cpu_ms)
+            loop.call_soon_threadsafe(begun.set)
+
+    job = replace(spin(10**10, speed=None), limits=Limits(10**12, 4, 8, 3_600_000), progress=Announced())
+    running = asyncio.create_task(runner.run(job))
+    await begun.wait()
+    shown = job.progress.fuel
+    job.stop.cancel()
+    result = await running
+    assert result.code is ResultCode.CANCELLED
+    assert 0 < shown <= result.fuel_used < 2 * 10**11
+
+
+async def test_an_unknown_runtime_is_unavailable_here(runner):
+    result = await runner.run(replace(program(1), runtime="python"))
+    assert (result.code, result.reason) == (ResultCode.UNAVAILABLE, "this server has no runtime 'python'")
