@@ -58,7 +58,7 @@ def perform(fds, command, first, second):
     fd, number = fds.get(first, -1), int(second) if second.isdigit() else 0
 
     def status():
-        found = os.stat(first)  # noqa: PTH116
+        found = os.stat(first)
         return -2 if stat.S_ISDIR(found.st_mode) else found.st_size
 
     calls = {
@@ -68,7 +68,7 @@ def perform(fds, command, first, second):
         "seek": lambda: -1 if stat.S_ISDIR(os.fstat(fd).st_mode) else os.lseek(fd, number, os.SEEK_SET),
         "truncate": lambda: os.ftruncate(fd, number),
         "stat": status,
-        "list": lambda: len(os.listdir(first)) + 2,  # noqa: PTH208
+        "list": lambda: len(os.listdir(first)) + 2,
     }
     if command in calls:
         return calls[command]() or 0
