@@ -1,23 +1,39 @@
 """`edgora kernel check`: check offline whether servers would accept a user's module, and what a run of it needs."""
 
+import shlex
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
 from edgora.cli.options import Json
-from edgora.cli.output import cli_command, console, print_json, print_table
-from edgora.cli.use.orders import read_input, read_module
-from edgora.cli.use.submit import print_log
-from edgora.client.kernels import order_for_module
-from edgora.wire.market.transactions import MAX_FUEL, MAX_OUTPUT
-from edgora.wire.tasks.module import ModuleInfo, inspect
+from edgora.cli.output import cli_command, console, print_json, print_table, progress
+from edgora.cli.use.jobs import Env, Files, Job, Memory, OutDir
+from edgora.cli.use.pins import edgora_home
+from edgora.cli.use.programs import build_program, check_out_dir
+from edgora.cli.use.submit import check_writable, print_log
+from edgora.client import Program
+from edgora.client.amounts import format_bytes
+from edgora.client.files import LocalFile, save_files
+from edgora.wire.errors import Refused
+from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.files import CHUNK_BYTES
+from edgora.wire.tasks.inputs import ProgramOutput, TaskInput
+from edgora.wire.tasks.module import ModuleInfo
+from edgora.wire.tasks.runtimes import CLASSIC, PAGE, RUNTIMES, WASI
 from edgora.wire.units import Fuel, Millis, Octets
 
 if TYPE_CHECKING:
     from edgora.compute.limits import RunResult
 
 __all__ = ["app_commands"]
+
+_SHOWN_BYTES: Final = 2**16
+_SHOWN_LINES: Final = 20
+"""The report has the end of standard output, within both limits."""
 
 kernel_app = typer.Typer(no_args_is_help=True, help="Check your own WebAssembly modules.")
 
@@ -26,44 +42,137 @@ kernel_app = typer.Typer(no_args_is_help=True, help="Check your own WebAssembly 
 @cli_command(needs_extra="node")
 def kernel_check(
     file: Annotated[Path, typer.Argument(help="The module (.wasm, .wat).")],
+    words: Annotated[list[str] | None, typer.Argument(metavar="[-- ARGS]", help="The program's arguments.")] = None,
     data: Annotated[Path | None, typer.Option("--input", help="Input file for the trial run; - for stdin.")] = None,
     args: Annotated[str, typer.Option("--args", help="Arguments for the run, separated by spaces.")] = "",
+    files: Files = None,
+    env: Env = None,
+    out: Annotated[
+        Path | None, typer.Option("--out", help="Save the program's file of this name, or else its stdout, here.")
+    ] = None,
+    out_dir: OutDir = None,
+    memory: Memory = None,
     memory_pages: Annotated[
-        int | None,
-        typer.Option("--memory-pages", help="Memory limit in pages of 64 KiB. Default: as in `edgora submit`."),
+        int | None, typer.Option("--memory-pages", help="Like --memory, in pages of 64 KiB.")
     ] = None,
     seconds: Annotated[
         int, typer.Option("--seconds", min=1, max=3600, help="Stop the trial run after this many seconds.")
     ] = 60,
+    classic: Annotated[
+        bool, typer.Option("--classic", help="Use the classic runtime, as a consortium before version 3 does.")
+    ] = False,
     as_json: Json = False,
 ) -> None:
     """Validate a module and run it once on this machine.
 
-    Shows how the run ended, the fuel and memory that it used, and the size of its output. Exits with 0 if the run
-    succeeded, 1 if it failed, and 2 if no server would accept the module.
+    Shows how the run ended, the fuel and memory that it used, and its output. Exits with 0 if the run succeeded, 1 if
+    it failed, and 2 if no server would accept the module.
     """
-    from edgora.compute.limits import Limits
-    from edgora.compute.sandbox import Sandbox
-
-    module = read_module(file)
-    content = b"" if data is None else read_input(data, "input")
-    order = order_for_module(
-        module, content, {"args": args}, fuel_limit=MAX_FUEL, output_octets=MAX_OUTPUT, memory_pages=memory_pages
+    job = Job(
+        file=data,
+        module=file,
+        arg=[f"args={args}"] if args else None,
+        files=files,
+        env=env,
+        memory=memory,
+        memory_pages=memory_pages,
+        words=words or (),
     )
-    info = inspect(order.module)
-    sandbox = Sandbox()
-    sandbox.prepare(order.module)
-    limits = Limits(Fuel(MAX_FUEL), order.memory_pages, Octets(MAX_OUTPUT), Millis(1000 * seconds))
-    result = sandbox.run(order.module, order.plaintext, limits, digest=info.digest)
+    if classic and (files or env):
+        raise Refused("the classic runtime has no files or variables", field="classic", fix="leave --classic out")
+    check_writable(out, None)
+    check_out_dir(out_dir)
+    if memory is not None and memory_pages is not None:
+        raise Refused("--memory and --memory-pages set the same limit", field="memory", fix="give one of them")
+    program = build_program(job)
+    result = _run(program, CLASSIC if classic else WASI, Millis(1000 * seconds))
+    is_packed = result.output and not classic
+    output = ProgramOutput.unpack(result.output) if is_packed else ProgramOutput(result.output)
+    _save(output, out, out_dir, is_ok=not result.code)
     if as_json:
-        print_json(_result_document(info, result))
+        print_json(_result_document(program.info, result, output))
     else:
-        _print_result(file, data, info, result)
+        _print_result(file, program.info, result, output)
+        if not result.code:
+            console.print(f"have it run: {shlex.join(_submit_command(job, out, out_dir))}", soft_wrap=True)
     if result.code:  # 0 is OK
         raise typer.Exit(1)
 
 
-def _result_document(info: ModuleInfo, result: "RunResult") -> dict[str, Any]:
+@dataclass(frozen=True, slots=True)
+class _Chunks:
+    """A file as the sandbox reads it, which is a chunk at a time."""
+
+    file: LocalFile
+
+    @property
+    def size(self) -> int:
+        return self.file.size
+
+    def read(self, offset: int, count: int) -> bytes:
+        index, start = divmod(offset, CHUNK_BYTES)
+        return self.file.read_chunk(index)[start : start + count]
+
+
+def _run(program: Program, runtime: str, wall_ms: Millis) -> "RunResult":
+    from edgora.compute.limits import Limits
+    from edgora.compute.sandbox import Sandbox
+    from edgora.compute.wasi_runtime.compiler import LARGE_MODULE_BYTES
+
+    most = RUNTIMES[runtime]
+    pages = most.memory_pages if program.memory_pages is None else program.memory_pages
+    if pages > most.memory_pages:
+        detail = f"{format_bytes(pages * PAGE)} of memory; at most {format_bytes(most.memory_pages * PAGE)} are allowed"
+        raise Refused(detail, field="memory")
+    limits = Limits(Fuel(most.fuel), pages, Octets(most.output_bytes), wall_ms)
+    sandbox = Sandbox(cache_folder=_code_folder() if len(program.module) >= LARGE_MODULE_BYTES else None)
+    with progress.status(f"compiling {format_bytes(len(program.module))}"):
+        digest = sandbox.prepare(program.module, runtime)
+    if runtime == CLASSIC:
+        plaintext = TaskInput("\0".join(program.args).encode(), program.stdin_bytes()).pack()
+    else:
+        plaintext = program.plaintext()
+    with progress.status("running"):
+        sources = [_Chunks(file) for file in program.files]
+        return sandbox.run(program.module, plaintext, limits, digest=digest, runtime=runtime, files=sources)
+
+
+def _code_folder() -> Path | None:
+    """Return where to keep the machine code of large modules, which take minutes to compile."""
+    with suppress(OSError):
+        for folder in (edgora_home(), edgora_home() / "compiled"):
+            folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        return folder
+    return None
+
+
+def _save(output: ProgramOutput, out: Path | None, out_dir: Path | None, *, is_ok: bool) -> None:
+    files = {file.path: file.content for file in output.files}
+    if out_dir is not None and files:
+        save_files(out_dir, files)
+    if out is not None:
+        content = files.get(out.as_posix().lstrip("/"), files.get(out.name, output.stdout))
+        if content or is_ok:  # else an earlier result stays
+            out.write_bytes(content)
+
+
+def _submit_command(job: Job, out: Path | None, out_dir: Path | None) -> Sequence[str]:
+    options = [
+        ("--module", job.module),
+        *(("--arg", value) for value in job.arg or ()),
+        *(("--file", value) for value in job.files or ()),
+        *(("--env", value) for value in job.env or ()),
+        ("--memory", job.memory),
+        ("--memory-pages", job.memory_pages),
+        ("--out", out),
+        ("--out-dir", out_dir),
+    ]
+    given = [str(word) for option in options if option[1] is not None for word in option]
+    stdin = [] if job.file is None else ["-", "--yes"] if str(job.file) == "-" else [str(job.file)]
+    return ["edgora", "submit", *stdin, *given, *(("--", *job.words) if job.words else ())]
+
+
+def _result_document(info: ModuleInfo, result: "RunResult", output: ProgramOutput) -> dict[str, Any]:
     return {
         "module": f"0x{info.digest.hex()}",
         "form": info.form.value,
@@ -73,30 +182,39 @@ def _result_document(info: ModuleInfo, result: "RunResult") -> dict[str, Any]:
         "code": result.code.name,
         "fuel_used": result.fuel_used,
         "memory_pages": result.memory_pages,
-        "output_octets": len(result.output),
+        "output_octets": len(output.stdout),
         "wall_ms": result.wall_ms,
+        "cpu_ms": result.cpu_ms,
         "reason": result.reason,
         "exit_status": result.log.exit_status,
+        "stdout": output.stdout.decode(errors="replace") if len(output.stdout) <= _SHOWN_BYTES else None,
         "stderr": result.log.stderr.decode(errors="replace"),
+        "files": [file.path for file in output.files],
     }
 
 
-def _print_result(file: Path, data: Path | None, info: ModuleInfo, result: "RunResult") -> None:
+def _print_result(file: Path, info: ModuleInfo, result: "RunResult", output: ProgramOutput) -> None:
+    peak = max(result.log.peak_memory, result.memory_pages * PAGE)
     rows = [
         ("form", "WASI command" if info.form.value == "wasi" else "library with alloc and run"),
         ("size", f"{info.octets:,} bytes"),
-        ("memory", f"{info.memory_pages} pages of 64 KiB at the start, {result.memory_pages} at the end"),
+        ("memory", f"{format_bytes(info.memory_pages * PAGE)} at the start, {format_bytes(peak)} at most"),
         ("trial run", f"{result.code.name} after {result.wall_ms / 1000:.2f} s"),
         ("fuel", f"{result.fuel_used:,}"),
-        ("output", f"{len(result.output):,} bytes"),
+        ("output", f"{len(output.stdout):,} bytes"),
+        *(("file", f"{made.path}: {len(made.content):,} bytes") for made in output.files[:_SHOWN_LINES]),
     ]
+    if len(output.files) > _SHOWN_LINES:
+        rows.append(("", f"and {len(output.files) - _SHOWN_LINES:,} more"))
     print_table(f"module {file}", "what | value", rows)
+    if b"\0" not in (tail := output.stdout[-_SHOWN_BYTES:]):
+        for line in tail.decode(errors="replace").splitlines()[-_SHOWN_LINES:]:
+            console.print(f"stdout: {line.expandtabs()}", highlight=False, soft_wrap=True)
     print_log(result.reason, result.log.stderr.decode(errors="replace"))
-    if not result.code:
-        mfuel = -(-result.fuel_used * 5 // 4_000_000)  # 25 % more than was used, rounded up
-        fuel = mfuel * 1_000_000
-        input_argument = "" if data is None else f" {data}"
-        console.print(f"have it run: edgora submit{input_argument} --module {file} --fuel-limit {fuel}", soft_wrap=True)
+    if result.code is ResultCode.WALL:
+        console.print("fix: give it more --seconds")
+    elif result.log.memory_wanted and result.log.memory_wanted <= RUNTIMES[WASI].memory_pages * PAGE:
+        console.print("fix: give it more --memory, or leave that out")
 
 
 def app_commands(app: typer.Typer) -> None:
