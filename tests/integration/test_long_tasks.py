@@ -113,3 +113,39 @@ def test_a_program_that_is_slow_for_its_fuel_ends_within_the_price_shown(platfor
     agreed = ue.plan(slow)
     result = ue.run(slow, agreed)
     assert result.stdout == (8_000_000).to_bytes(8, "little")
+    assert int(settled(platform, result.task)["amount"]) <= result.cost <= agreed.maximum
+    assert_nobody_is_blamed(platform)
+
+
+def test_a_run_is_stopped_at_its_seconds_and_paid(platform: Embedded, ue: Client) -> None:
+    stalls = "(loop $next (local.set $x (i64.div_u (i64.const -1) (i64.or (local.get $x) (i64.const 3)))) (br $next))"
+    result = ue.run(program(stalls, seconds=0.3))
+    assert result.code is ResultCode.SLOW
+    assert settled(platform, result.task)["confirmed_by"], "an auditor has reached the same state"
+    assert_nobody_is_blamed(platform)
+
+
+def test_memory_and_output_beyond_the_classic_limits(platform: Embedded, ue: Client) -> None:
+    grows = "(if (i32.lt_s (memory.grow (i32.const 16384)) (i32.const 0)) (then unreachable)) " + summing(100)
+    result = ue.run(program(grows, written=20 * MIB))
+    assert result.stdout == sum_below(100).ljust(20 * MIB, b"\0")
+    refused = ue.run(program(grows, memory="100MB"))
+    assert refused.code is ResultCode.MEMORY
+    assert_nobody_is_blamed(platform)
+
+
+def test_a_server_that_is_stopped_in_mid_run_comes_back_and_delivers(platform: Embedded, ue: Client) -> None:
+    cluster, times = platform.cluster, 2**31
+
+    async def restart(index: int) -> None:
+        await cluster.nodes[index].stop()
+        cluster.nodes[index] = await cluster.start_node(index)
+
+    with ThreadPoolExecutor(1) as pool:
+        run = pool.submit(ue.run, program(summing(times), fuel_limit=10**12))
+        executor = running_task(platform, ue)["server"]
+        platform.run(restart(executor))
+        result = run.result()
+    assert result.stdout == sum_below(times)
+    assert settled(platform, result.task)["executor"] == executor
+    assert_nobody_is_blamed(platform)
