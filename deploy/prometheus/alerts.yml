@@ -42,6 +42,13 @@ groups:
         annotations:
           summary: the chain of {{ $labels.instance }} is not the one that the ledger knows
           runbook: docs/observing.md#edgorachaintrouble
+      - alert: EdgoraEngineTrouble # it is normal while a consortium moves to another engine, node by node
+        expr: edgora_engine_trouble == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: an engine of {{ $labels.instance }} is not the consortium's, so it takes no tasks
+          runbook: docs/observing.md#edgoraenginetrouble
       - alert: EdgoraDiskNearlyFull
         expr: edgora:disk_free:ratio < 0.1
         for: 2m

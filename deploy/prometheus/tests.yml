@@ -140,6 +140,20 @@ tests:
               summary: a certified receipt has been unpaid for 6m 40s
               runbook: docs/observing.md#edgorasettlementbehind
 
+  - name: a node keeps another engine
+    interval: 1m
+    input_series:
+      - { series: 'edgora_engine_trouble{instance="node1"}', values: "1x20" }
+    alert_rule_test:
+      - { eval_time: 10m, alertname: EdgoraEngineTrouble, exp_alerts: [] }
+      - eval_time: 16m
+        alertname: EdgoraEngineTrouble
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: node1 }
+            exp_annotations:
+              summary: an engine of node1 is not the consortium's, so it takes no tasks
+              runbook: docs/observing.md#edgoraenginetrouble
+
   - name: a disk fills, a consensus process ends, a replica stops for good
     interval: 5s
     input_series:

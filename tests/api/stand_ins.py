@@ -198,7 +198,8 @@ async def _spin(job: Job) -> RunResult:
 class EchoRunner:
     """A sandbox that gives the data back, reversed. args say how else a run ends: b"trap", b"wall", b"hang".
 
-    What hangs ends when `released` is set. b"spin" computes at SPIN_SPEED until it is stopped or meets a limit.
+    What hangs ends when `released` is set. b"spin" computes at SPIN_SPEED until it is stopped or meets a limit, and
+    b"queue" never begins.
     """
 
     slots = 2
@@ -218,6 +219,11 @@ class EchoRunner:
             await self.released.wait()
         if task.args == b"spin":
             return await _spin(job)
+        if task.args == b"queue":
+            stopped = asyncio.Event()
+            job.stop.listen(stopped.set)
+            await stopped.wait()
+            return RunResult(ResultCode.CANCELLED)
         if task.args == b"wall":
             return RunResult(ResultCode.WALL, b"", Fuel(0), Millis(1), "wall")
         if task.args == b"trap":

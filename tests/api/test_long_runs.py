@@ -133,6 +133,13 @@ async def test_a_run_is_stopped_at_its_seconds_and_an_auditor_repeats_the_stop(p
     assert await faults(platform) == [(0, 0)] * 4
 
 
+async def test_a_run_that_is_kept_from_beginning_makes_no_server_late(platform: Platform) -> None:
+    draft = (await platform.funded_ue()).long(args=b"queue", deadline_ms=platform.clock.now_ms() + 30_000)
+    end = await ended(platform, await draft.submit())
+    assert (end["reopened"], end["result"]["code"], end["amount"]) == (1, "UNAVAILABLE", "0")
+    assert await faults(platform) == [(0, 0)] * 4
+
+
 async def test_a_verified_result_is_held_back_until_another_server_has_it_too(platform: Platform) -> None:
     draft = (await platform.funded_ue()).long(data=b"abc", args=b"hang", verify=True)
     task = await draft.submit()

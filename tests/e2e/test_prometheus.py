@@ -16,6 +16,7 @@ ALERTS = {
     "EdgoraChainTrouble",
     "EdgoraConsensusHalfAway",
     "EdgoraDiskNearlyFull",
+    "EdgoraEngineTrouble",
     "EdgoraNoQuorum",
     "EdgoraNodeDown",
     "EdgoraSettlementBehind",

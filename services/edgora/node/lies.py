@@ -306,7 +306,7 @@ class FalsifyingRunner:
             falsified = msgspec.structs.replace(honest, stdout=_falsified(honest.stdout)).pack()
         else:
             falsified = _falsified(outcome.output)
-        return RunResult(outcome.code, falsified, outcome.fuel_used, outcome.wall_ms, outcome.reason)
+        return replace(outcome, output=falsified)
 
     async def check(self, wasm: bytes, runtime: str = CLASSIC) -> ModuleInfo:
         return await self._runner.check(wasm, runtime)

@@ -1,7 +1,7 @@
 """What a liar's mouth says, against the rules that catch it; and that an honest word passes unchanged."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import msgspec
@@ -22,6 +22,8 @@ from edgora.wire.errors import Refused
 from edgora.wire.ledger.blocks import Header
 from edgora.wire.ledger.pbft import Commit, Message, PrePrepare, TrafficClass, decode_message, encode_message
 from edgora.wire.market.transactions import Code, LiveServer, OpenTask, ResultCode, RoundInstance
+from edgora.wire.tasks.inputs import ProgramInput, ProgramOutput
+from edgora.wire.tasks.runtimes import WASI
 from edgora.wire.units import Fuel, Millis, ModuleDigest, Octets
 
 KEY = SigningKey.derived("liar")
@@ -173,6 +175,20 @@ async def test_an_output_is_wrong_in_one_octet(output: bytes, false: bytes) -> N
     honest = RunResult(ResultCode.OK, output, Fuel(7), Millis(3))
     told = await FalsifyingRunner(Honest(honest), lambda: Lie.FALSE_RESULT).run(job())
     assert (told.code, told.output, told.fuel_used) == (ResultCode.OK, false, 7)
+
+
+async def test_a_false_output_of_a_program_still_unpacks() -> None:
+    honest = RunResult(ResultCode.OK, ProgramOutput(b"abc", 0, ()).pack(), Fuel(7))
+    given = replace(job(), runtime=WASI, plaintext=ProgramInput(("task",)).pack())
+    told = await FalsifyingRunner(Honest(honest), lambda: Lie.FALSE_RESULT).run(given)
+    assert ProgramOutput.unpack(told.output).stdout == b"ab\x9c"
+
+
+async def test_a_run_is_said_to_have_taken_its_whole_budget() -> None:
+    honest = RunResult(ResultCode.OK, b"abc", Fuel(7), cpu_ms=Millis(3))
+    given = replace(job(), limits=replace(job().limits, cpu_ms=900))
+    told = await FalsifyingRunner(Honest(honest), lambda: Lie.FALSE_SLOW).run(given)
+    assert (told.output, told.fuel_used, told.cpu_ms) == (b"abc", 7, 900)
 
 
 @pytest.mark.parametrize("lie", [None, Lie.EQUIVOCATE, Lie.FALSE_ALLOCATION])

@@ -25,6 +25,8 @@ class RunControl:
     """The processor time after which the sandbox stops the run."""
     promised_ms: int = 0
     """The processor time from which a run that meets its deadline counts as slow, and not its server as late."""
+    due_wall_ms: int = 0
+    """A run that meets its deadline after less than this was kept waiting: for its files, its compiler or memory."""
     stop_fuel: int | None = None
     cancelled: bool = False
     progress: Progress = field(default_factory=Progress)
@@ -42,8 +44,11 @@ class RunControl:
         """Return the result as it is filed."""
         if result.code is not ResultCode.CANCELLED or self.cancelled:
             return result
-        code = ResultCode.SLOW if result.cpu_ms >= max(1, self.promised_ms) else ResultCode.WALL
-        reason = f"not done at its deadline, after {result.cpu_ms} ms of processor time"
+        code, reason = ResultCode.WALL, f"not done at its deadline, after {result.cpu_ms} ms of processor time"
+        if result.cpu_ms >= max(1, self.promised_ms):
+            code = ResultCode.SLOW
+        elif result.wall_ms < self.due_wall_ms:  # whoever sends files slowly must not make this server the late one
+            code, reason = ResultCode.UNAVAILABLE, f"it could begin only {result.wall_ms} ms before its deadline"
         return replace(result, code=code, reason=reason, log=structs.replace(result.log, reason=reason))
 
 

@@ -66,6 +66,7 @@ class _Work:
     """One task that this server is working on."""
 
     control: RunControl
+    began_ms: int
     stage: str = "fetching"
     """While it is "running", the sandbox knows better."""
     done: int = 0
@@ -132,7 +133,8 @@ class Runs:
                 self._starts = {offer_id: starts for offer_id, starts in self._starts.items() if offer_id in owed}
                 for offer_id, duty in owed.items():
                     if offer_id not in self._workers and self._claim_start(duty):
-                        work = self._works[offer_id] = _Work(RunControl(duty.budget_ms or None, duty.promised_ms))
+                        control = RunControl(duty.budget_ms or None, duty.promised_ms)
+                        work = self._works[offer_id] = _Work(control, member.ledger_ms())
                         self._workers.start(offer_id, self._serve_traced(duty, work))
                     if duty.cancelled and offer_id in self._works:
                         self._works[offer_id].cancel()
@@ -230,7 +232,7 @@ class Runs:
             if self._member.market.version >= 3:  # our next advert takes the task from us, which costs it no attempt
                 await asyncio.sleep(self._seconds_until(duty.file_by_ms - FILE_LEAD_MS))
             return RunOutcome(ResultCode.UNAVAILABLE, detail=f"this server does not have the engine {duty.engine}")
-        # Files may come at any rate. A server that waited for them until its run cannot end would be the late one.
+        # Files may come at any rate, and a server that has filed nothing in time is the late one.
         latest_ms = min(duty.file_by_ms - FILE_LEAD_MS, offer.deadline_ms)
         try:
             async with asyncio.timeout(self._seconds_until(latest_ms) if offer.files else None) as work.fetch_timeout:
@@ -277,6 +279,20 @@ class Runs:
         servers = [offer.source, *(s.id for s in self._member.market.servers() if s.id != offer.source)]
         return _Fetched(record, files, await self._bulk.fetch_module(offer.module_digest, servers, offer.module_bytes))
 
+    def _plan_stop(self, duty: RunDuty, work: _Work) -> int:
+        """Return when the run must be stopped, and tell its control what such a stop means to the ledger."""
+        market, control = self._member.market, work.control
+        task, end_ms = market.task(duty.offer_id), duty.file_by_ms - FILE_LEAD_MS
+        if task is None or not task.run.cores:
+            return end_ms
+        stop_ms = min(end_ms, duty.offer.deadline_ms)
+        if stop_ms < duty.offer.deadline_ms:  # before the deadline, only the whole budget makes a run slow
+            control.promised_ms = duty.budget_ms
+        if stop_ms > task.run.excused_ms:
+            transfers_ms = max(0, duty.expected_ms - duty.promised_ms) + market.params.slack_ms
+            control.due_wall_ms = stop_ms - work.began_ms - transfers_ms
+        return stop_ms
+
     async def _run_paced(self, duty: RunDuty, work: _Work, fetched: _Fetched) -> RunOutcome:
         """Run the task. If `Pacing` chooses a speed, the result is held back as if this server were that slow."""
         began_ms = self._member.clock.now_ms()
@@ -290,8 +306,7 @@ class Runs:
         timer = None
         if duty.budget_ms:
             # The sandbox's own limit begins only after compiling and queueing, and gives no result to file.
-            terms = self._member.market.terms(self._member.index)
-            stop_ms = min(end_ms, duty.offer.deadline_ms) if terms is not None and terms.cores else end_ms
+            stop_ms = self._plan_stop(duty, work)
             timer = asyncio.get_running_loop().call_later(self._seconds_until(stop_ms), work.control.meet_deadline)
             end_ms = duty.file_by_ms
         wall_ms = end_ms - self._member.ledger_ms()
