@@ -167,7 +167,8 @@ async def test_a_run_that_all_find_slow_is_paid_for_its_time(platform: Platform)
         runner.cpu_ms = 4_000
     end = await ended(platform, await (await platform.funded_ue()).long(fuel_limit=MINUTE_OF_FUEL).submit())
     assert (end["state"], end["result"]["code"], end["result"]["fuel_used"]) == ("SETTLED", "OK", 1_005)
-    assert int(end["amount"]) == 2 * 100 * SPEED, "4 s count as 1 s at the advertised speed, for each of two runs"
+    # 4 s are worth 2 Gfuel. Less the fuel, and the 125 Mfuel that any run may need, that is paid to two servers.
+    assert int(end["amount"]) == 2 * 100 * 1_874_999_000
     assert await faults(platform) == [(0, 0)] * 4
 
 

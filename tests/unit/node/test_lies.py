@@ -179,15 +179,15 @@ async def test_an_output_is_wrong_in_one_octet(output: bytes, false: bytes) -> N
 
 async def test_a_false_output_of_a_program_still_unpacks() -> None:
     honest = RunResult(ResultCode.OK, ProgramOutput(b"abc", 0, ()).pack(), Fuel(7))
-    given = replace(job(), runtime=WASI, plaintext=ProgramInput(("task",)).pack())
-    told = await FalsifyingRunner(Honest(honest), lambda: Lie.FALSE_RESULT).run(given)
+    asked = replace(job(), runtime=WASI, plaintext=ProgramInput(("task",)).pack())
+    told = await FalsifyingRunner(Honest(honest), lambda: Lie.FALSE_RESULT).run(asked)
     assert ProgramOutput.unpack(told.output).stdout == b"ab\x9c"
 
 
 async def test_a_run_is_said_to_have_taken_its_whole_budget() -> None:
     honest = RunResult(ResultCode.OK, b"abc", Fuel(7), cpu_ms=Millis(3))
-    given = replace(job(), limits=replace(job().limits, cpu_ms=900))
-    told = await FalsifyingRunner(Honest(honest), lambda: Lie.FALSE_SLOW).run(given)
+    asked = replace(job(), limits=replace(job().limits, cpu_ms=900))
+    told = await FalsifyingRunner(Honest(honest), lambda: Lie.FALSE_SLOW).run(asked)
     assert (told.output, told.fuel_used, told.cpu_ms) == (b"abc", 7, 900)
 
 
