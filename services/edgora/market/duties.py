@@ -122,9 +122,9 @@ def runs_owed(market: Market, server: int) -> list[RunDuty]:
             closes_ms = task.offer.deadline_ms + market.params.file_ms
             file_by_ms = min(task.file_by_ms or closes_ms, closes_ms)
             offer, run = task.offer, task.run
-            budget_ms = times.budget_ms(offer.fuel_limit, offer.run_ms, run.speed) if run.speed else 0
+            budget_ms = times.budget_ms(offer.fuel_limit, run.run_ms, run.speed) if run.speed else 0
             promised_ms = (
-                times.promised_ms(offer.fuel_limit, offer.run_ms, run.speed, run.cores) if run.cores else budget_ms
+                times.promised_ms(offer.fuel_limit, run.run_ms, run.speed, run.cores) if run.cores else budget_ms
             )
             owed.append(
                 RunDuty(
@@ -176,7 +176,7 @@ def _audit_duty(market: Market, task: Task, server: int, by_ms: int) -> AuditDut
     duty = AuditDuty(task.offer_id, offer, task.executor, by_ms, needs_proof, execution.engine_of(task), advert.speed)
     if not run.speed:
         return duty
-    budget_ms = _AUDIT_BUDGETS * times.budget_ms(offer.fuel_limit, offer.run_ms, budget_speed(task, advert.speed))
+    budget_ms = _AUDIT_BUDGETS * times.budget_ms(offer.fuel_limit, run.run_ms, budget_speed(task, advert.speed))
     stop_ms = times.BASE_MS + ceil_div(1000 * run.spent, max(1, times.spent_fuel(1000, advert.speed)))
     return duty._replace(
         budget_ms=budget_ms,

@@ -18,6 +18,7 @@ from msgspec.structs import replace
 
 from edgora.market.audits import audit, engines
 from edgora.market.mining import grants, rewards, work_rounds
+from edgora.market.model import since
 from edgora.market.model.execution import FORGIVE_MS, Execution
 from edgora.market.model.records import Conviction, Server, Task
 from edgora.market.model.rules import Refusal
@@ -159,7 +160,7 @@ class Market(MarketView):
         execution.now_ms, execution.height = execution.state.meta.time_ms, execution.state.meta.height
         execution.events = []
         if execution.state.terms:  # so that long offers are not refused until the next block names the version
-            execution.version = max(execution.version, 3)
+            execution.version = max(execution.version, since.LONG_FORMS)
         self._rebuild_round_cache()
 
     def _rebuild_round_cache(self) -> None:
@@ -176,8 +177,8 @@ class Market(MarketView):
         if kind == Kind.NOOP:
             return Outcome(LedgerCode.OK)
         handler = self._handlers.get(kind)
-        since = 2 if kind == Kind.EVIDENCE else first_version(kind)  # version 1 orders evidence, but ignores it
-        if handler is None or self.execution.version < since:
+        first = since.EVIDENCE if kind == Kind.EVIDENCE else first_version(kind)
+        if handler is None or self.execution.version < first:
             return Outcome(Code.KIND_UNSUPPORTED, encode((kind,)))
         try:
             return Outcome(LedgerCode.OK, handler(tx, dry))

@@ -67,9 +67,7 @@ MUTANTS = {
     "one auditor that gives up fines": Edit(
         "edgora.market.audits.verdicts", "len(gave_up) > execution.f:", "len(gave_up) > 0:"
     ),
-    "cancel does not cap the charge": Edit(
-        "edgora.market.audits.slow_runs", "if not run.cancel_ms or ended_by_itself:", "if True:"
-    ),
+    "cancel does not cap the charge": Edit("edgora.market.audits.slow_runs", "if not run.cancel_ms:", "if True:"),
     "verified by chance only": Edit(
         "edgora.market.audits.slow_runs", "return is_claim(task) or is_verified(task)", "return is_claim(task)"
     ),

@@ -1,12 +1,22 @@
 """No lie that we know earns more than honest work."""
 
+import pytest
+
 from edgora.simulation.market.strategies import STRATEGIES, compare_strategies
+from edgora.simulation.market.time_strategies import compare_time_strategies
 
 
 def test_lying_earns_less_than_honest_work():
     # Fines fall as audits rise, so a lie is worth the same on average. But a short run then depends less on luck.
-    honest, *lies = compare_strategies(tasks=60, audit_bps=4_000)
+    honest, *lies = compare_strategies(tasks=70, audit_bps=2_000)
     assert honest.gain > 0
+    assert {o.strategy: o.gain - o.honest for o in lies if o.gain >= o.honest} == {}
+
+
+@pytest.mark.slow
+def test_lies_about_time_cancels_and_verification_earn_less_than_honest_work():
+    honest, *lies = compare_time_strategies()
+    assert (honest.gain > 0, honest.fined, honest.caught) == (True, 0, 0)
     assert {o.strategy: o.gain - o.honest for o in lies if o.gain >= o.honest} == {}
 
 

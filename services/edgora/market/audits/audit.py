@@ -42,6 +42,7 @@ from msgspec.structs import replace
 from edgora.market.audits import slow_runs
 from edgora.market.audits.auditors import draw_auditors, hash_to_int, witness_of
 from edgora.market.audits.verdicts import close_auditors, end_without_verdict, evaluate_filings, file_audit
+from edgora.market.model import since
 from edgora.market.model.costs import auditable
 from edgora.market.model.execution import BAN_MS, Execution
 from edgora.market.model.records import Audit, DisputeRecord, Filing, Result, RunProof, Server, Task
@@ -164,7 +165,7 @@ def _handle_unpaid_code(execution: Execution, task: Task, executor: int, code: R
         end_late(execution, task, Reason("DONE_LATE", task.offer_id.hex(), (executor, late_by_ms)))
         return
     source_withheld = code == ResultCode.UNAVAILABLE and executor != task.offer.source
-    if source_withheld and execution.version >= 2 and not task.reopened:
+    if source_withheld and execution.version >= since.WITHHELD_INPUTS and not task.reopened:
         task = replace(task, excluded=(task.offer.source,))  # a source must gain nothing by withholding an input
     if not task.reopened and lifecycle.can_reassign(execution, task, executor):
         lifecycle.reopen(execution, replace(task, result=None), code.name, accused=code in _BAD_TASK_CODES)
@@ -221,7 +222,7 @@ def _skip_audit(execution: Execution, task: Task, seed: bytes) -> None:
     assert audit is not None
     window_ms = min(execution.params.batch_ms, _DISPUTE_WINDOW_MS + task.offer.output_octets // 1024)
     until_ms = result.filed_ms + window_ms
-    if execution.version < 2 or execution.now_ms >= until_ms:
+    if execution.version < since.DISPUTE_WINDOW or execution.now_ms >= until_ms:
         lifecycle.finalise(execution, task)
     else:  # storing the seed makes `Audit.is_spared` true
         execution.state.put_task(replace(task, audit=replace(audit, witness=None, seed=seed, draw_by_ms=until_ms)))

@@ -8,6 +8,7 @@ executor ran the task, and the source is the server that its UE uploaded to. "Ve
 from msgspec.structs import replace
 
 from edgora.market.audits import slow_runs
+from edgora.market.model import since
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import Audit, Auditor, Server, Task, with_run
 from edgora.market.model.rules import ceil_div, pair_weight, room_of
@@ -45,13 +46,13 @@ def _eligible_auditors(execution: Execution, task: Task, audit: Audit, seed: byt
     """The servers that can audit the task, starting at the one that `seed` selects. The source comes last."""
     # Since version 2 the seed selects among live servers only. Among all servers, it would favour a server whose
     # predecessors in the list have left.
-    servers = execution.live() if execution.version >= 2 else list(execution.state.servers.values())
+    servers = execution.live() if execution.version >= since.LIVE_DRAWS else list(execution.state.servers.values())
     first = hash_to_int(seed) % max(1, len(servers))
     # Since version 2 an auditor whose filing (its report) says that it got no key to the input may be drawn again.
     already_filed = {
         a.server
         for a in audit.auditors
-        if a.filing is not None and (execution.version < 2 or a.filing.code != ResultCode.NO_KEY)
+        if a.filing is not None and (execution.version < since.PATIENT_AUDITS or a.filing.code != ResultCode.NO_KEY)
     }
     offer, engine = task.offer, execution.engine_of(task)
     eligible = [
@@ -67,9 +68,10 @@ def _eligible_auditors(execution: Execution, task: Task, audit: Audit, seed: byt
     if slow_runs.is_audited_at_once(task):  # somebody waits for this audit, and a paced server cannot time a run
         open_task = execution.as_open(task)
 
-        def rank(server: Server) -> tuple[bool, bool]:
+        def rank(server: Server) -> tuple[bool, bool, bool]:
             seller = execution.as_seller(server)
-            return not seller.cores, pair_weight(open_task, seller) > room_of(seller)
+            is_stranger = execution.validator_index(server.id) is None  # anybody can register any number of those
+            return not seller.cores, is_stranger, pair_weight(open_task, seller) > room_of(seller)
 
         eligible.sort(key=rank)
     return eligible
@@ -118,7 +120,7 @@ def draw_auditors(execution: Execution, task: Task, number: int, seed: bytes, wi
         seller = execution.as_seller(server)
         weight = pair_weight(execution.as_open(task), seller)
         duration_ms = _audit_duration_ms(execution, task, server)
-        if number == 2 and execution.version >= 2:
+        if number == 2 and execution.version >= since.PATIENT_AUDITS:
             duration_ms = max(duration_ms, _offline_grace_ms(execution))
         by_ms = execution.now_ms + duration_ms
         drawn.append(Auditor(server.id, number, by_ms, weight))
@@ -131,7 +133,9 @@ def draw_auditors(execution: Execution, task: Task, number: int, seed: bytes, wi
 
 
 def _has_old_engine(execution: Execution, task: Task) -> bool:
-    return execution.version >= 3 and execution.engines().get(task.offer.runtime) != execution.engine_of(task)
+    return execution.version >= since.ENGINE_CHANGES and execution.engines().get(
+        task.offer.runtime
+    ) != execution.engine_of(task)
 
 
 def may_stand(execution: Execution, task: Task) -> bool:
@@ -154,6 +158,6 @@ def _offline_grace_ms(execution: Execution) -> int:
     """The time to wait for offline servers to come back: the executor, which has the input's key, or auditors."""
     return (
         execution.params.audit_max_ms
-        if execution.version < 2
+        if execution.version < since.PATIENT_AUDITS
         else min(execution.params.audit_max_ms, _OFFLINE_GRACE_MS)
     )

@@ -37,8 +37,8 @@ _BACKING_FACTOR = Fraction(3, 2)
 """An auditor backs a claim of up to this many times its own figure."""
 _REFUTING_FACTOR = 4
 """It refutes one of more than this many times. Between the two lies what processors and their loads can differ by."""
-_STOP_MS = 2_000
-"""The time that an executor needs to hear of a CANCEL. A run that ends within it is paid in full."""
+_STOP_MS = 500
+"""The time that an executor needs to hear of a CANCEL, stop, and have the result held."""
 
 
 class Judgement(NamedTuple):
@@ -53,9 +53,9 @@ class Judgement(NamedTuple):
 def may_stop(execution: Execution, task: Task, spent: int, done_ms: int) -> bool:
     """Whether a run had its whole budget, or had the promised time when its deadline came."""
     offer, run = task.offer, task.run
-    due_ms = times.budget_ms(offer.fuel_limit, offer.run_ms, run.speed)
+    due_ms = times.budget_ms(offer.fuel_limit, run.run_ms, run.speed)
     if run.cores and done_ms + execution.params.slack_ms >= offer.deadline_ms:
-        due_ms = min(due_ms, times.promised_ms(offer.fuel_limit, offer.run_ms, run.speed, run.cores))
+        due_ms = min(due_ms, times.promised_ms(offer.fuel_limit, run.run_ms, run.speed, run.cores))
     return spent >= times.spent_fuel(due_ms, run.speed)
 
 
@@ -68,7 +68,7 @@ def with_filing(task: Task, spent: int) -> Task:
     task = with_run(task, replace(task.run, spent=spent))
     if is_claim(task) and not auditable(task.offer):  # such a UE takes the executor's word for the fuel as well
         fuel = times.charged_fuel(fuel, spent, task.run.speed)
-    return with_run(task, replace(task.run, charge=min(fuel, _most_fuel(task))))
+    return with_run(task, replace(task.run, charge=_payable(task, fuel)))
 
 
 def with_timing(execution: Execution, task: Task, auditor: int, spent: int) -> Task:
@@ -99,25 +99,27 @@ def overran(task: Task, auditors: Sequence[int]) -> bool:
     offer, run = task.offer, task.run
     figures = [spent for server, spent in run.timings if server in auditors]
     return bool(figures) and max(figures) > times.spent_fuel(
-        times.budget_ms(offer.fuel_limit, offer.run_ms, run.speed), run.speed
+        times.budget_ms(offer.fuel_limit, run.run_ms, run.speed), run.speed
     )
 
 
-def _most_fuel(task: Task) -> int:
-    """The fuel limit. After a CANCEL, what the time until then is worth, so that going on gains nothing."""
+def _payable(task: Task, fuel: int) -> int:
+    """The part of `fuel` that the UE pays for. After a CANCEL it is that until then, so going on gains nothing."""
     assert task.result is not None
-    run = task.run
-    ended_by_itself = task.code not in STOPPED_CODES and task.result.done_ms <= run.cancel_ms + _STOP_MS
-    if not run.cancel_ms or ended_by_itself:
-        return task.offer.fuel_limit
-    return min(task.offer.fuel_limit, (run.cancel_ms - task.assigned_ms) * run.speed // 1000)
+    run, fuel = task.run, min(fuel, task.offer.fuel_limit)
+    if not run.cancel_ms:
+        return fuel
+    paid_ms, took_ms = run.cancel_ms + _STOP_MS - task.assigned_ms, task.result.done_ms - task.assigned_ms
+    fuel = fuel * paid_ms // max(paid_ms, took_ms)
+    # Auditors cannot check how far a classic run got.
+    return min(fuel, paid_ms * run.speed // 1000) if task.code in STOPPED_CODES else fuel
 
 
 def judge(execution: Execution, task: Task, auditors: Sequence[int], *, last: bool) -> Judgement | None:
     """Judge a claim by the auditors that confirmed the result. None if more of them are needed, unless `last`."""
     assert task.executor is not None
     assert task.result is not None
-    f, run, most = execution.f, task.run, _most_fuel(task)
+    f, run = execution.f, task.run
     claim, fuel = run.spent, task.result.filing.fuel_used
     timings = {server: spent for server, spent in run.timings if server in auditors}
     # With the executor's, f + 1 figures are at least this large, so one of them is honest.
@@ -126,20 +128,21 @@ def judge(execution: Execution, task: Task, auditors: Sequence[int], *, last: bo
     noise = times.spent_fuel(times.BASE_MS, run.speed)
     refuting = [server for server, spent in timings.items() if _REFUTING_FACTOR * spent + noise < claim]
     if not backed and len(refuting) > f:
-        wei = to_u96(task.offer.cost(min(claim, most)))
+        wei = to_u96(task.offer.cost(min(claim, task.offer.fuel_limit)))
         penalties = tuple(events.PenaltyPart(task.executor, server, wei) for server in sorted(refuting))
         return Judgement(run.charge, {}, penalties, refuted=True)
     if not backed and not last:
         return None
     agreed = max(found - (claim - found) // 2, found // 2)
-    charge = max(run.charge, min(times.charged_fuel(fuel, agreed, run.speed), most, _reserve_share(task, f + 1)))
+    charge = _payable(task, times.charged_fuel(fuel, agreed, run.speed))
+    charge = max(run.charge, min(charge, _reserve_share(task, f + 1)))
     if not backed and charge == run.charge:
         return Judgement(charge, {}, (), refuted=False)
     timed = {}
     for server in auditors:
         others = _largest(f, (claim, *(spent for other, spent in timings.items() if other != server)))
         earned = _earned(timings.get(server, 0), min(claim, others) if backed else agreed)
-        timed[server] = min(times.charged_fuel(fuel, earned, run.speed), most)
+        timed[server] = _payable(task, times.charged_fuel(fuel, earned, run.speed))
     return Judgement(charge, timed, (), refuted=False)
 
 

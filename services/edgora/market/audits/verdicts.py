@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from edgora.market.audits import slow_runs
 from edgora.market.audits.auditors import draw_auditors, let_stand, may_stand
+from edgora.market.model import since
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import Audit, Filing, Task, with_run
 from edgora.market.payments import stakes
@@ -96,7 +97,9 @@ def evaluate_filings(execution: Execution, task: Task) -> None:
             _apply_verdict(execution, task, filing, agreeing, against, judgement=judgement)
             return
     without_key = _count_without_key(execution, audit)
-    if execution.version >= 2 and without_key:  # auditors that got a key and contradict the executor count, too
+    if (
+        execution.version >= since.PATIENT_AUDITS and without_key
+    ):  # auditors that got a key and contradict the executor count, too
         without_key += sum(filing != result.filing for _, filing in claims)
     gave_up = [a for a, filing in filings.items() if filing.code == ResultCode.WALL] if task.run.cores else []
     if without_key > execution.f:
@@ -122,7 +125,7 @@ def _fine_executor(execution: Execution, task: Task, reason: Reason, auditors: S
     assert executor is not None
     task = _release_auditors(execution, task)
     lifecycle.lose_dispute(execution, executor)
-    fines = stakes.split_fine(execution, task, executor, auditors) if execution.version >= 2 else ()
+    fines = stakes.split_fine(execution, task, executor, auditors) if execution.version >= since.DETERRENT_FINES else ()
     lifecycle.update_reputation(
         execution, task, executor, _WRONG_RESULT_FACTOR * task.offer.desired_ms, penalties=fines
     )
@@ -131,12 +134,12 @@ def _fine_executor(execution: Execution, task: Task, reason: Reason, auditors: S
 
 def _count_without_key(execution: Execution, audit: Audit) -> int:
     """Count the auditors that filed NO_KEY. Since rules version 2 only the second draw counts, once it is over."""
-    if execution.version >= 2 and not (audit.number == 2 and _is_draw_over(execution, audit)):
+    if execution.version >= since.PATIENT_AUDITS and not (audit.number == 2 and _is_draw_over(execution, audit)):
         return 0
     return sum(
         a.filing is not None and a.filing.code == ResultCode.NO_KEY
         for a in audit.auditors
-        if execution.version < 2 or a.number == 2
+        if execution.version < since.PATIENT_AUDITS or a.number == 2
     )
 
 
@@ -184,8 +187,12 @@ def _apply_verdict(
     executor = task.executor
     assert executor is not None
     assert task.audit is not None
-    idle = _idle_auditors(task.audit) if execution.version >= 2 and not slow_runs.overran(task, agreeing) else []
-    if execution.version >= 3:  # a server that has changed its engine could not run the task
+    idle = (
+        _idle_auditors(task.audit)
+        if execution.version >= since.DETERRENT_FINES and not slow_runs.overran(task, agreeing)
+        else []
+    )
+    if execution.version >= since.ENGINE_CHANGES:  # a server that has changed its engine could not run the task
         terms = {server: execution.terms_of(execution.state.servers[server]) for server in idle}
         idle = [server for server in idle if terms[server].engine(task.offer.runtime) == execution.engine_of(task)]
     task = _release_auditors(execution, task)

@@ -13,6 +13,7 @@ from collections.abc import Mapping
 import msgspec
 from msgspec.structs import astuple, replace
 
+from edgora.market.model import since
 from edgora.market.model.records import Account, Server, Task, ValidatorSet
 from edgora.market.model.rules import memory_weight
 from edgora.market.model.state import State
@@ -111,7 +112,7 @@ class Execution:
 
     @property
     def has_work_rounds(self) -> bool:
-        return self.work_params is not None and self.version >= 2
+        return self.work_params is not None and self.version >= since.WORK_ROUNDS
 
     @property
     def credit0(self) -> int:

@@ -7,6 +7,7 @@ the fine, more of the server's results are audited.
 
 from collections.abc import Sequence
 
+from edgora.market.model import since
 from edgora.market.model.costs import MAX_WEI, max_fuel_cost, penalty_shares, price_of
 from edgora.market.model.execution import U48_MAX, Execution
 from edgora.market.model.records import Server, Task
@@ -42,7 +43,7 @@ _MAX_COUNTED_DISPUTES = 400
 def fine(execution: Execution, task: Task) -> int:
     """The fine in wei for a wrong filing about this task. It is at least `audit_pay`, the auditors' reward."""
     pay = execution.params.audit_pay
-    if execution.version < 2:
+    if execution.version < since.DETERRENT_FINES:
         return pay
     deterrent = DETERRENCE_FACTOR * max_fuel_cost(task.offer) * BASIS_POINTS // max(execution.params.audit_bps, 1)
     return max(pay, min(deterrent, MAX_WEI))
@@ -91,7 +92,7 @@ def audit_rates(execution: Execution, drawn: Sequence[Task]) -> dict[int, int]:
     """
     base_rate = execution.params.audit_bps
     rates = {task.executor: base_rate for task in drawn if task.executor is not None}
-    if execution.version < 2 or not base_rate:
+    if execution.version < since.DETERRENT_FINES or not base_rate:
         return rates
     gains = dict.fromkeys(rates, 0)
     in_audit = [execution.state.tasks[offer_id] for offer_id in execution.state.in_audit]

@@ -16,7 +16,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from edgora.crypto.sign import recover
-from edgora.market.model import gas
+from edgora.market.model import gas, since
 from edgora.market.model.costs import MAX_WEI, auditable, gwei_down, gwei_up, is_paid_by_lock
 from edgora.market.model.execution import U48_MAX, Execution
 from edgora.market.model.records import Auditor, Server, Task
@@ -98,7 +98,7 @@ class CheckedOffer(NamedTuple):
 def task(execution: Execution, sender: bytes, payload: TaskPayload) -> CheckedOffer:
     """Check a TASK. Raises Refusal for the first broken rule."""
     offer = payload.offer
-    if isinstance(offer, LongOffer) and execution.version < 3:
+    if isinstance(offer, LongOffer) and execution.version < since.LONG_FORMS:
         raise WireError("a long offer needs version 3 of the rules")  # earlier releases cannot decode it
     require(sender == offer.ue, Code.WRONG_UE)
     _check_limits(execution, offer)
@@ -219,8 +219,6 @@ def can_audit_in_time(execution: Execution, server: Server, offer: Offer) -> boo
         return False
     cores = execution.terms_of(server).cores
     run_time_ms = times.promised_ms(offer.fuel_limit, offer.run_ms, server.advert.speed, cores)
-    if cores and not offer.run_ms:  # its audit is not extended, and must suffice even if the module is slow
-        run_time_ms = times.AUDIT_RUNS * times.budget_ms(offer.fuel_limit, 0, server.advert.speed)
     return run_time_ms <= times.audit_max_ms(execution.params, offer.run_ms)
 
 
@@ -338,7 +336,7 @@ def evidence(execution: Execution, sender: bytes, item: Evidence) -> Server:
 
 
 def advert(execution: Execution, sender: bytes, advert: Advert) -> Server:
-    if isinstance(advert, LongAdvert) and execution.version < 3:
+    if isinstance(advert, LongAdvert) and execution.version < since.LONG_FORMS:
         raise WireError("a long advert needs version 3 of the rules")  # earlier releases cannot decode it
     server = sender_server(execution, sender)
     require(server.registered, Code.SERVER_UNREGISTERED, server.id)
@@ -358,9 +356,9 @@ def advert(execution: Execution, sender: bytes, advert: Advert) -> Server:
             raise Refusal(Code.TIP_MISSING)
     elif server.tip is not None and (waiting := tasks_awaiting_draw(execution, server.id)):
         raise Refusal(Code.TIP_BUSY, len(waiting))
-    if execution.version >= 2 and advert.capacity:  # a capacity of 0 withdraws the server
+    if execution.version >= since.ANY_SERVER_IDS and advert.capacity:  # a capacity of 0 withdraws the server
         _check_server_limit(execution, server)
-    if execution.version >= 3:
+    if execution.version >= since.LONG_FORMS:
         _check_terms(execution, server, advert)
     return server
 
@@ -425,7 +423,7 @@ def _check_executor_filing(execution: Execution, server: Server, task: Task, fil
     require(len(holder_times) > execution.f, Code.HELD_SHORT, len(holder_times), execution.f + 1)
     done_ms = min(execution.now_ms, max(holder_times.values()))
     run_key = None
-    if execution.version >= 2:
+    if execution.version >= since.PROOFS_OF_RUNS:
         run_key = _recover_run_key(execution, server, filing)
         require(run_key is not None, Code.AUDIT_FORM)
     return ExecutorFiling(task, filing, done_ms, tuple(sorted(holder_times)), run_key)

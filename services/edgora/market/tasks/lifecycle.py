@@ -16,7 +16,7 @@ from collections.abc import Mapping, Sequence
 from msgspec.structs import replace
 
 from edgora.market.mining.reputation import record_latency
-from edgora.market.model import gas
+from edgora.market.model import gas, since
 from edgora.market.model.costs import is_paid_by_lock, price_of, spare_fuel, split
 from edgora.market.model.execution import FORGIVE_MS, U48_MAX, Execution
 from edgora.market.model.records import DisputeRecord, Entry, LongTask, Run, Server, Task, with_run
@@ -224,13 +224,14 @@ def assign(execution: Execution, task: Task, executor: int, round_: int, weight:
     params = execution.params
     server = execution.state.servers[executor]
     done_by_ms = execution.now_ms + expected_ms
-    if execution.version >= 3:
+    if execution.version >= since.TIMED_RUNS:
         offer, advert, terms = task.offer, server.advert, execution.terms_of(server)
         assert advert is not None
-        done_by_ms += times.allowed_ms(offer.fuel_limit, offer.run_ms, offer.module_bytes, advert, terms.cores)
+        run_ms = offer.run_ms or (times.short_run_ms(params) if terms.cores else 0)
+        done_by_ms += times.allowed_ms(offer.fuel_limit, run_ms, offer.module_bytes, advert, terms.cores)
         done_by_ms -= times.promised_ms(offer.fuel_limit, offer.run_ms, advert.speed, terms.cores)  # counted twice
         engine = terms.engine(offer.runtime) or ""
-        task = with_run(task, Run(engine, advert.speed, terms.cores, done_by_ms if terms.cores else 0))
+        task = with_run(task, Run(engine, advert.speed, terms.cores, done_by_ms if terms.cores else 0, run_ms))
     file_by_ms = 0 if task.reopened else done_by_ms + params.slack_ms + params.file_ms
     execution.state.put_server(replace(server, used=server.used + weight))
     execution.state.put_task(
@@ -434,7 +435,9 @@ def mark_refunded(execution: Execution, task: Task) -> None:
 def delete_old_tasks(execution: Execution) -> None:
     """Delete finished tasks some time after their deadline. By then the deadline prevents a replay of the offer."""
     retention_ms = (
-        execution.params.keep_ms if execution.version < 2 else min(execution.params.keep_ms, MAX_RETENTION_MS)
+        execution.params.keep_ms
+        if execution.version < since.SHORT_RETENTION
+        else min(execution.params.keep_ms, MAX_RETENTION_MS)
     )
     while (offer_id := execution.state.ends.pop_due(execution.now_ms - retention_ms - 1)) is not None:
         execution.state.delete_task(offer_id)

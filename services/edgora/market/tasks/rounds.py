@@ -15,7 +15,7 @@ from typing import NamedTuple, cast
 
 from msgspec.structs import replace
 
-from edgora.market.model import rules
+from edgora.market.model import rules, since
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import RoundRecord, Task, Voter
 from edgora.market.tasks.lifecycle import assign
@@ -154,7 +154,7 @@ def open_round(execution: Execution, placements: PlacementCache) -> RoundCache |
     """
     params = execution.params
     is_due = execution.now_ms >= execution.state.meta.last_close_ms + params.round_ms
-    always_propose = execution.version < 2 or bool(params.prefer)  # `prefer` names a policy whose proposals always win
+    always_propose = execution.version < since.INSTANT_ROUNDS or bool(params.prefer)
     while (is_due or not always_propose) and (instance := _next_instance(execution, placements)) is not None:
         round_cache = build_round_cache(instance)
         takes_proposals = always_propose or not rules.is_unbeatable(round_cache.table, round_cache.greedy)
@@ -239,7 +239,7 @@ def propose(execution: Execution, round_cache: RoundCache | None, server: int, a
         if round_ is not None and refusal.code not in _FREE_REFUSALS:
             voter = execution.state.voters.get(server) or Voter(server)
             policy = allocation.policy[: rules.MAX_POLICY_OCTETS]
-            if execution.version >= 3:  # the limit is in bytes, and earlier rules cut by characters
+            if execution.version >= since.POLICY_BYTES:
                 policy = policy.encode()[: rules.MAX_POLICY_OCTETS].decode(errors="ignore")
             part = events.RefusedPart(server, policy, refusal.reason)
             execution.state.voters.put(server, replace(voter, tries=voter.tries + 1, refused=(*voter.refused, part)))

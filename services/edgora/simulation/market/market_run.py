@@ -16,7 +16,7 @@ from edgora.simulation.market.load import head_fact
 from edgora.wire.chain.settlement import BURN, Payload, decode_payload, line_amount, split
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.ledger.blocks import BlockContext, Kind, OrderedTx, max_faulty
-from edgora.wire.market.events import SlowRunJudged, Verdict
+from edgora.wire.market.events import SlowRunJudged, TaskEnded, Verdict
 from edgora.wire.market.transactions import Advert, MarketParams, Offer, ResultHash, SettlementPayload
 
 __all__ = ["SERVERS", "Earnings", "MarketRun"]
@@ -110,6 +110,8 @@ class MarketRun(ABC):
                 if isinstance(event, Verdict):
                     for server in event.against:
                         self.verdicts_against[server] += 1
+                elif isinstance(event, TaskEnded) and event.reason.code == "NOT_REPEATABLE":
+                    self.verdicts_against[event.reason.numbers[0]] += 1
                 elif isinstance(event, SlowRunJudged) and event.refuted:
                     self.verdicts_against[event.penalties[0].server] += 1
 

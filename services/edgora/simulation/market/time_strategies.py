@@ -7,6 +7,8 @@ runs differ from server to server. The same market runs once for each strategy o
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from edgora.market import duties
 from edgora.market.duties import AuditDuty, RunDuty
 from edgora.market.payments.stakes import required_stake_at
@@ -34,6 +36,9 @@ _SPEED = 3 * 10**9
 _FINE_ASK, _FINE_PRICE = 20, 24
 _COST_PER_MS = _SPEED * _FINE_PRICE // 1000 // 16
 """A core costs a sixteenth of what ordinary code earns on it: 4 cents an hour, at $3,000 for an ether."""
+_MORE_AUDITS = 10
+"""Some lies fit only a few tasks. With this many times the audits, and fines divided by it, they earn the same on average,
+and a run depends less on luck."""
 _CANCEL_AFTER_MS = 500
 _SLOWNESS_PERCENT = (70, 100, 100, 250, 600, 1_500, 3_000, 100_000)
 _TIMING_PERCENT = (90, 100, 110)
@@ -121,7 +126,7 @@ def _output(outcome: Outcome) -> bytes:
 
 class _CoresRun(MarketRun):
     def __init__(self, strategy: TimeStrategy, seed: int, tasks: int, params: MarketParams) -> None:
-        super().__init__(seed, tasks, params, NEWEST_VERSION, required_stake_at(params, _FINE_ASK))
+        super().__init__(seed, tasks, params, NEWEST_VERSION, _MORE_AUDITS * required_stake_at(params, _FINE_ASK))
         self.strategy = strategy
         self._users = (self._ue, self.consortium.ue(1))
         self.chain.deposit(self._users[1].address, 10**24)
@@ -208,15 +213,12 @@ class _CoresRun(MarketRun):
 
 
 def compare_time_strategies(
-    seed: int = 1,
-    *,
-    tasks: int = 200,
-    strategies: Sequence[TimeStrategy] = TIME_STRATEGIES,
-    audit_bps: int = MarketParams().audit_bps,
+    seed: int = 1, *, tasks: int = 100, strategies: Sequence[TimeStrategy] = TIME_STRATEGIES
 ) -> list[Earnings]:
-    """Return the earnings of each strategy, with the default credit and the stake that a new consortium requires."""
+    """Return the earnings of each strategy, with the default credit and the stake that goes with it."""
     f = max_faulty(SERVERS)
-    params = MarketParams(file_ms=10_000 * (f + 1), auditors=2 * f, audit_bps=audit_bps, credit0=DEFAULT_CREDIT)
+    params = MarketParams(file_ms=10_000 * (f + 1), auditors=2 * f, credit0=DEFAULT_CREDIT)
+    params = replace(params, audit_bps=params.audit_bps * _MORE_AUDITS, audit_pay=params.audit_pay // _MORE_AUDITS)
     runs = {strategy: _CoresRun(strategy, seed, tasks, params) for strategy in (_HONEST, *strategies)}
     for run in runs.values():
         run.run()

@@ -9,7 +9,6 @@ from edgora.wire.market.transactions import MAX_DEADLINE_MS, MAX_RUN_MS, Advert,
 from edgora.wire.units import ceil_div
 
 __all__ = [
-    "AUDIT_RUNS",
     "BASE_MS",
     "LONG_MS",
     "allowed_ms",
@@ -22,6 +21,7 @@ __all__ = [
     "payable_by_ms",
     "promised_ms",
     "resolved_ms",
+    "short_run_ms",
     "spent_fuel",
     "transfer_ms",
 ]
@@ -34,7 +34,7 @@ LONG_MS = 2_000
 """A run that is expected to take longer gets a core to itself. Shorter ones share cores."""
 _COMPILED_BYTES_PER_MS = 125
 """A quarter of what a core compiles, which leaves time to fetch the module."""
-AUDIT_RUNS = 3
+_AUDIT_RUNS = 3
 """The longest audit, in units of the offer's processor time: an auditor may have only a part of a core."""
 _AUDIT_BYTES_PER_MS = 2_000
 """The least rate at which auditors must get a task's files. They share the executor's uplink."""
@@ -105,7 +105,12 @@ def allowed_ms(fuel_limit: int, run_ms: int, module_bytes: int, advert: Advert |
 
 def audit_max_ms(params: MarketParams, run_ms: int, file_bytes: int = 0) -> int:
     """The longest time that an auditor gets."""
-    return max(params.audit_max_ms, AUDIT_RUNS * run_ms, run_ms + file_bytes // _AUDIT_BYTES_PER_MS)
+    return max(params.audit_max_ms, _AUDIT_RUNS * run_ms, run_ms + file_bytes // _AUDIT_BYTES_PER_MS)
+
+
+def short_run_ms(params: MarketParams) -> int:
+    """The processor time of a short offer on a server with cores. Its audits are not extended, and must suffice."""
+    return min(MAX_RUN_MS, ceil_div(params.audit_max_ms, _AUDIT_RUNS))
 
 
 def resolved_ms(params: MarketParams, deadline_ms: int, run_ms: int, file_bytes: int = 0) -> int:

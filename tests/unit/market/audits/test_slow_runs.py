@@ -141,10 +141,12 @@ def test_a_short_offer_shares_its_one_reserved_run_with_the_auditor():
     assert w.bill() == 1_000 * M * 1_000
 
 
-def test_a_short_offer_is_refused_if_a_slow_run_of_it_could_not_be_audited():
-    w = Cores()  # an audit may take 5,000 ms: three budgets of 250 + 1,416 ms
-    assert w.refusal(short=True, fuel_limit=354 * M, price=1) == "OK"
-    assert w.refusal(short=True, fuel_limit=355 * M, price=1) == "NOT_AUDITABLE"
+def test_a_short_offer_gets_only_the_processor_time_that_its_auditors_can_repeat():
+    w = Cores(replace(CORES_PARAMS, audit_max_ms=6_000))
+    w.start(short=True, fuel_limit=6_000 * M, price=1)  # the most that released clients compute to be auditable
+    assert runs_owed(w.market, 0)[0].budget_ms == 2_000
+    w.ends(**STOP, spent=500 * M)
+    assert w.state() == TaskState.DONE
 
 
 def test_a_made_up_result_of_a_run_that_no_auditor_can_finish_is_fined():
@@ -227,16 +229,17 @@ def test_a_cancelled_run_costs_what_it_used(w):
 @pytest.mark.parametrize("filed", [ResultCode.CANCELLED, ResultCode.OK])
 def test_going_on_after_a_cancel_earns_nothing(w, filed):
     w.cancel(after_ms=300)
-    w.run(2_001)
+    w.run(3_700)
     w.ends(code=filed, fuel_used=1_000 * M)
-    assert w.bill() == 300 * M * 100
+    assert w.bill() == 200 * M * 100, "300 + 500 of 4,000 ms"
 
 
-def test_a_run_that_ends_before_its_server_can_hear_of_the_cancel_is_paid_in_full(w):
+@pytest.mark.parametrize(("filed", "charge"), [(ResultCode.OK, 1_000 * M), (ResultCode.CANCELLED, 800 * M)])
+def test_right_after_a_cancel_a_result_is_paid_in_full_and_a_stop_at_most_for_its_time(w, filed, charge):
     w.cancel(after_ms=300)
-    w.run(2_000)
-    w.ends(fuel_used=1_000 * M)
-    assert w.bill() == 1_000 * M * 100
+    w.run(500)
+    w.ends(code=filed, fuel_used=1_000 * M)
+    assert w.bill() == charge * 100
 
 
 def test_a_cancel_that_the_server_does_not_answer_costs_nobody_anything(w):
@@ -268,6 +271,15 @@ def test_a_verified_result_stands_once_f_plus_1_servers_agree_and_costs_as_many_
         assert w.state() == TaskState.DONE
         w.confirm(**RUN)
     assert w.bill() == runs * 100 * M * 100
+
+
+def test_validators_verify_before_servers_that_anybody_can_register():
+    w = Cores(servers=7)
+    w.validators = tuple(key.address for key in w.consortium.keys[:4])
+    for _ in range(6):
+        w.start(flags=VERIFY)
+        w.ends(**RUN)
+        assert w.confirm(**RUN) in {1, 2, 3}
 
 
 def test_a_wrong_result_is_never_verified():
