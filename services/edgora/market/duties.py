@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from edgora.market.audits.auditors import budget_speed
+from edgora.market.audits.auditors import budget_ms_at
 from edgora.market.machine import BatchView, Market
 from edgora.market.model import rules
 from edgora.market.model.records import ENDED_UNPAID, Lock, Task
@@ -176,7 +176,7 @@ def _audit_duty(market: Market, task: Task, server: int, by_ms: int) -> AuditDut
     duty = AuditDuty(task.offer_id, offer, task.executor, by_ms, needs_proof, execution.engine_of(task), advert.speed)
     if not run.speed:
         return duty
-    budget_ms = _AUDIT_BUDGETS * times.budget_ms(offer.fuel_limit, run.run_ms, budget_speed(task, advert.speed))
+    budget_ms = _AUDIT_BUDGETS * budget_ms_at(task, advert.speed)
     stop_ms = times.BASE_MS + ceil_div(1000 * run.spent, max(1, times.spent_fuel(1000, advert.speed)))
     return duty._replace(
         budget_ms=budget_ms,

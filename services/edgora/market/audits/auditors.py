@@ -18,7 +18,7 @@ from edgora.wire.encoding.hashing import keccak
 from edgora.wire.market import events, times
 from edgora.wire.market.transactions import DETERMINISTIC_CODES, STOPPED_CODES, ResultCode
 
-__all__ = ["budget_speed", "draw_auditors", "hash_to_int", "let_stand", "may_stand", "witness_of"]
+__all__ = ["budget_ms_at", "draw_auditors", "hash_to_int", "let_stand", "may_stand", "witness_of"]
 
 _OFFLINE_GRACE_MS = 60_000
 """The minimum duration of a second draw, and the duration of a draw without auditors. `audit_max_ms` caps it."""
@@ -74,19 +74,23 @@ def _eligible_auditors(execution: Execution, task: Task, audit: Audit, seed: byt
             return not seller.cores, is_stranger, pair_weight(open_task, seller) > room_of(seller)
 
         eligible.sort(key=rank)
+    if task.run.cores:  # `run_ms` bounds the executor's time, and says little about a much slower server's
+        most_ms = times.audit_max_ms(execution.params, offer.run_ms, offer.file_bytes)
+        eligible.sort(key=lambda server: server.advert is None or budget_ms_at(task, server.advert.speed) > most_ms)
     return eligible
 
 
-def budget_speed(task: Task, auditor_speed: int) -> int:
-    """The speed from which an auditor's budget follows. A slower executor had more time, so its auditors get more."""
-    return min(auditor_speed, task.run.speed or auditor_speed)
+def budget_ms_at(task: Task, speed: int) -> int:
+    """The executor's budget on an auditor of this speed. A slower one needs more time, and a faster one gets no less."""
+    run = task.run
+    return ceil_div(times.budget_ms(task.offer.fuel_limit, run.run_ms, run.speed) * run.speed, min(speed, run.speed))
 
 
 def _audit_duration_ms(execution: Execution, task: Task, auditor: Server) -> int:
     offer, advert, cores = task.offer, auditor.advert, execution.terms_of(auditor).cores
     assert advert is not None
-    if cores:
-        advert = replace(advert, speed=budget_speed(task, advert.speed))
+    if cores and task.run.speed:  # a slower executor had more time
+        advert = replace(advert, speed=min(advert.speed, task.run.speed))
     if not cores and not offer.run_ms:
         return audit_time_ms(execution, offer.fuel_limit, advert.speed)
     run_time_ms = times.allowed_ms(offer.fuel_limit, offer.run_ms, offer.module_bytes, advert, cores)

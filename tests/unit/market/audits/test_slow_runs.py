@@ -184,6 +184,17 @@ def test_the_auditors_of_a_paced_executor_get_as_much_time_as_it_had():
     assert duty.by_ms - w.now_ms > duty.budget_ms
 
 
+def test_a_much_slower_auditor_is_drawn_last_and_does_not_give_up_too_soon():
+    w = Cores()
+    w.sell(1, 2, speed=100 * M)
+    for _ in range(4):
+        w.start(run_ms=2_000, flags=VERIFY)
+        w.ends(**RUN)
+        assert w.confirm(code=ResultCode.UNAVAILABLE, fuel_used=0) == 3
+        assert audits_owed(w.market, 1)[0].budget_ms == 4 * 10 * 2_000
+        w.confirm(**RUN)
+
+
 def test_an_audit_lasts_long_enough_to_fetch_the_files():
     w = Cores()
     w.start(files=(FileRef(bytes(32), 2 * 10**9),), run_ms=1_000, flags=VERIFY)
