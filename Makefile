@@ -136,7 +136,7 @@ release: $(VENV)/.dev ## wheel, source archive, bill of materials, manual, chart
 
 test-release: $(VENV)/.dev node_modules/.ready ## a release made twice and installed; its chart; servers upgraded to it, from the first one and under load
 	$(BIN)/pytest -q -m 'not docker' tests/e2e/test_release.py tests/e2e/test_wheel.py tests/e2e/test_chart.py \
-	  tests/e2e/test_stored_data.py tests/e2e/test_rolling_upgrade.py
+	  tests/e2e/test_stored_data.py tests/e2e/test_rolling_upgrade.py tests/e2e/test_engine_move.py
 
 quick: $(VENV)/.references node_modules/.ready ## every table and figure of the papers, and their notebooks, with few seeds; PPO
 	@# Two papers at a time, the longest first.

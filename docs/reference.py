@@ -197,7 +197,7 @@ def configuration_page() -> Iterator[str]:
     yield "## Parameters of the consortium"
     yield "They are fixed in the genesis document, so a run folder or volume keeps those that it was made with."
     yield "### [market]"
-    yield "What they do is told in [Market](../protocol/market.md). `auditors` is 2 f at least and `audit_max_ms` 720,000, unless they are set."
+    yield "What they do is told in [Market](../protocol/market.md). `auditors` is 2 f at least and `audit_max_ms` 720,000, unless they are set. Where a server sells its processor, `credit0` is 20,000,000,000,000, or as much as the largest stake covers."
     yield fields_table(gas.PricedParams)
     yield "### [work]"
     yield (

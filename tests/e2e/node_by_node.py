@@ -71,10 +71,10 @@ class Load:
         self._records[record.number] = record
         self._changed.set()
 
-    async def goes_on(self) -> None:
-        """Return once a task is paid that was not even sent when this was called."""
+    async def goes_on(self, *, paid: bool = False) -> None:
+        """Return once a task has a right result, or is even paid, that was not sent when this was called."""
         known = set(self._records)
-        while not any(record.state == "SETTLED" for n, record in self._records.items() if n not in known):
+        while not any(r.state == "SETTLED" if paid else r.verified for n, r in self._records.items() if n not in known):
             self._changed.clear()
             await self._changed.wait()
             if self._run.done():

@@ -19,6 +19,7 @@ from typing import Any, TypeVar
 import docker
 import httpx2
 import msgspec
+import pytest
 
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.adapters.net.loopback import free_port
@@ -37,6 +38,11 @@ VOLUMES = ("genesis", "deployer", "chain", "node0", "node1", "node2", "node3")
 _POLL_S = 0.2
 _POLL_ENGINE_S = 1.0
 _ENDLESS_S = 600.0
+CONTAINER_TIMEOUT = pytest.mark.timeout(_ENDLESS_S, func_only=True)
+"""Containers are no children of pytest, so the time that they wait for a processor counts (tests/patience.py).
+
+Fixtures are left out, because the first one builds the images. Each of their commands has a limit of its own.
+"""
 PATIENCE_MS = 600_000
 """For tasks: a busy machine is no reason to refuse one."""
 

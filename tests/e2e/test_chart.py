@@ -13,7 +13,7 @@ import yaml
 import edgora
 from edgora.cli import app
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]  # the first one downloads Helm
 
 CHART = Path(__file__).parents[2] / "deploy/helm/edgora"
 HELM = ("--from", "helm-python-sdk==0.2.2", "--with", "kubernetes-validate==1.37.0", "--with", "pyyaml")

@@ -7,6 +7,7 @@ import secrets
 import subprocess
 import sys
 from dataclasses import replace
+from pathlib import Path
 from typing import NamedTuple
 
 import httpx2
@@ -14,6 +15,7 @@ import pytest
 import wasmtime
 
 from e2e.stack import (
+    CONTAINER_TIMEOUT,
     NODES,
     ONE_SHOTS,
     PATIENCE_MS,
@@ -28,12 +30,35 @@ from e2e.stack import (
     until,
     volumes_tell,
 )
+from edgora.client import Program
 from edgora.client.kernels import order_for_kernel, order_for_module
 from edgora.kernels.bundled import verify_output
 from edgora.kernels.images import photo
 from edgora.wire import rest
 
-pytestmark = pytest.mark.docker
+pytestmark = [pytest.mark.docker, CONTAINER_TIMEOUT]
+
+
+LAST_BYTES = bytes(
+    wasmtime.wat2wasm("""
+(module
+  (import "wasi_snapshot_preview1" "path_open" (func $open (param i32 i32 i32 i32 i32 i64 i64 i32 i32) (result i32)))
+  (import "wasi_snapshot_preview1" "fd_seek" (func $seek (param i32 i64 i32 i32) (result i32)))
+  (import "wasi_snapshot_preview1" "fd_read" (func $read (param i32 i32 i32 i32) (result i32)))
+  (import "wasi_snapshot_preview1" "fd_write" (func $write (param i32 i32 i32 i32) (result i32)))
+  (memory (export "memory") 4096)
+  (data (i32.const 0) "data.bin")
+  (data (i32.const 16) "\\40\\00\\00\\00\\10\\00\\00\\00")
+  (func (export "_start") (local $i i32)
+    (loop $again (br_if $again (i32.lt_u (local.tee $i (i32.add (local.get $i) (i32.const 1))) (i32.const 1000000000))))
+    (drop (call $open (i32.const 3) (i32.const 0) (i32.const 0) (i32.const 8) (i32.const 0)
+                      (i64.const 6) (i64.const 0) (i32.const 0) (i32.const 24)))
+    (drop (call $seek (i32.load (i32.const 24)) (i64.const -16) (i32.const 2) (i32.const 32)))
+    (drop (call $read (i32.load (i32.const 24)) (i32.const 16) (i32.const 1) (i32.const 32)))
+    (drop (call $write (i32.const 1) (i32.const 16) (i32.const 1) (i32.const 32)))))
+""")
+)
+"""Takes 256 MiB of memory, lasts long enough to get a worker process, and prints the last 16 bytes of data.bin."""
 
 
 async def settles(stack: Stack, first: int = 0) -> rest.Task:
@@ -134,6 +159,19 @@ def test_an_image_holds_what_it_needs(stack: Stack, image: str, present: list[st
 
 async def test_a_photo_is_computed_and_paid(stack: Stack) -> None:
     await settles(stack)
+
+
+async def test_nodes_divide_the_host_and_run_a_program_with_a_file_in_a_worker(stack: Stack, tmp_path: Path) -> None:
+    """Worker processes, the cache of compiled modules and stored files all do without a writable root."""
+    (tmp_path / "data.bin").write_bytes(data := secrets.token_bytes(3 * 2**20))
+    async with stack.client() as client:
+        terms = [server.advert.terms for server in await client.servers()]
+        program = Program(LAST_BYTES, files=[tmp_path / "data.bin"], memory="300MiB", fuel_limit=10**10, verify=True)
+        result = await client.run(program)
+        assert (await client.finish(result.ticket.task)).state == "SETTLED"
+    assert result.stdout == data[-16:]
+    assert 0 < sum(sold.cores for sold in terms) <= 1000 * docker_client().info()["NCPU"]
+    assert max(sold.memory_mib for sold in terms) * 2**20 < stack.containers()["node0"]["HostConfig"]["Memory"]
 
 
 async def test_the_board_names_the_nodes_as_this_host_reaches_them_and_they_answer_its_page(stack: Stack) -> None:

@@ -1,4 +1,4 @@
-"""A consortium moves to another wasmtime, one node at a time, while tasks run and all are audited (operating.md)."""
+"""A consortium moves to another wasmtime, one node at a time, while tasks run and all are audited (upgrades.md)."""
 
 import asyncio
 import json

@@ -9,13 +9,13 @@ from typing import NamedTuple
 import httpx2
 import pytest
 
-from e2e.stack import NODES, PATIENCE_MS, Stack, docker_client, until
+from e2e.stack import CONTAINER_TIMEOUT, NODES, PATIENCE_MS, Stack, docker_client, until
 from edgora.client import AsyncClient, Ticket, Wallet
 from edgora.client.kernels import demo_input, order_for_input
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
 
-pytestmark = pytest.mark.docker
+pytestmark = [pytest.mark.docker, CONTAINER_TIMEOUT]
 
 HEADER = {"X-Edgora-Board": "1"}
 MONEY = 10**15

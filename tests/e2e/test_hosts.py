@@ -17,7 +17,7 @@ from edgora.kernels.images import photo
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.timeout(3_600),
+    pytest.mark.timeout(600),
     pytest.mark.skipif(bool(missing()), reason=missing()),
     pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found"),
 ]

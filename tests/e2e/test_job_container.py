@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from e2e.stack import Stack, until
+from e2e.stack import CONTAINER_TIMEOUT, Stack, until
 
-pytestmark = pytest.mark.docker
+pytestmark = [pytest.mark.docker, CONTAINER_TIMEOUT]
 
 
 def jobs(stack: Stack, *words: str) -> dict[str, Any]:

@@ -31,6 +31,7 @@ from edgora.deploy.setup.founding import read_member
 
 pytestmark = [
     pytest.mark.slow,
+    pytest.mark.timeout(300),
     pytest.mark.asyncio(loop_scope="module"),
     pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found"),
 ]

@@ -8,11 +8,15 @@ import pytest
 from playwright.sync_api import Locator, Page, expect, sync_playwright
 
 from browser import chromium
-from e2e.stack import Stack
+from e2e.stack import CONTAINER_TIMEOUT, Stack
 from e2e.test_faults_in_containers import act
 from edgora.kernels.images import photo
 
-pytestmark = [pytest.mark.docker, pytest.mark.skipif(chromium.found() is None, reason="no Chromium is found")]
+pytestmark = [
+    pytest.mark.docker,
+    CONTAINER_TIMEOUT,
+    pytest.mark.skipif(chromium.found() is None, reason="no Chromium is found"),
+]
 _PATIENCE_MS = 600_000
 
 

@@ -16,7 +16,11 @@ import pytest
 from e2e.local_platform import EDGORA, platform, submit
 from edgora.adapters.chain.anvil_chain import find_anvil, start_anvil
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found")]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.timeout(300),
+    pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found"),
+]
 
 SCENARIOS = Path(__file__).parents[2] / "deploy" / "scenarios"
 

@@ -5,9 +5,9 @@ from pathlib import Path
 import httpx2
 import pytest
 
-from e2e.stack import ROOT, Stack, run_container, until
+from e2e.stack import CONTAINER_TIMEOUT, ROOT, Stack, run_container, until
 
-pytestmark = pytest.mark.docker
+pytestmark = [pytest.mark.docker, CONTAINER_TIMEOUT]
 
 FOLDER = ROOT / "deploy" / "prometheus"
 IMAGE = "prom/prometheus:v2.42.0"

@@ -14,6 +14,8 @@ import pytest
 
 from e2e.stack import docker_client, run, run_container
 
+pytestmark = pytest.mark.timeout(600)  # a release is built, with its images where an engine runs
+
 ROOT = Path(__file__).parents[2]
 UV = (sys.executable, "-m", "uv")
 BILL_IS_VALID = """

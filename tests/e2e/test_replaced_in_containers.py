@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from e2e.stack import PATIENCE_MS, ROOT, SERVICES, Stack, run, until
+from e2e.stack import CONTAINER_TIMEOUT, PATIENCE_MS, ROOT, SERVICES, Stack, run, until
 from edgora.client.kernels import order_for_kernel
 from edgora.wire import rest
 
-pytestmark = pytest.mark.docker
+pytestmark = [pytest.mark.docker, CONTAINER_TIMEOUT]
 
 LOST, NEW = 2, 4
 MARK = "<!-- executed by tests/e2e/test_replaced_in_containers.py -->\n```sh\n"

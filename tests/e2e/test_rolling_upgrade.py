@@ -1,4 +1,4 @@
-"""Servers of both earlier releases come to this one, one after the other, and tasks go on (operating.md).
+"""Servers of both earlier releases come to this one, one after the other, and tasks go on (upgrades.md).
 
 The earlier releases are made from the repository's history, with the libraries that they were released with.
 """
@@ -81,7 +81,7 @@ async def test_servers_are_upgraded_one_after_the_other_while_tasks_go_on(
             await consortium.stop(number)
             await load.goes_on()
             await consortium.start({number: THIS})
-            await load.goes_on()
+            await load.goes_on(paid=number == 1)  # when nodes of all three releases settle together
             if number == 0:
                 status, said = await approve(consortium.plans[number])
                 assert (status, "install this release on every node first" in said) == (2, True), said

@@ -11,11 +11,11 @@ import pytest
 from docker.errors import APIError
 
 from e2e.local_platform import EDGORA
-from e2e.stack import NODES, ROOT, docker_client, run, until
+from e2e.stack import CONTAINER_TIMEOUT, NODES, ROOT, docker_client, run, until
 from edgora.adapters.net.loopback import free_port
 from edgora.kernels.images import photo
 
-pytestmark = pytest.mark.docker
+pytestmark = [pytest.mark.docker, CONTAINER_TIMEOUT]
 
 NAME = f"edgora-swarm-{os.getpid()}"
 LABELS = [f"edgora.node{i}" for i in NODES]

@@ -12,7 +12,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]  # it downloads and installs
 
 ROOT = Path(__file__).parents[2]
 DEMO = (

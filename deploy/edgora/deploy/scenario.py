@@ -144,7 +144,7 @@ class Server(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tr
     capacity: Positive | None = None
     """The most fuel that it takes on at once. If unset, half an hour of each core; paced, 2,000,000,000."""
     slots: Positive | None = None
-    """The tasks that it runs in parallel. If unset, 16; paced, 2."""
+    """The tasks that it runs in parallel. If unset, 4 for each core and at least 16; paced, 2."""
     ask: int | float | None = None
     """Asking price in gwei per Mfuel, with up to three decimals. If unset, 0.02; paced, 20."""
     uplink: Positive = 12_500_000
