@@ -54,6 +54,9 @@ __all__ = [
     "write_results",
 ]
 
+_RESULT_WAIT_MS = 600_000
+"""How long after a kernel's deadline its result is awaited. It may have to be audited first."""
+
 ResultFile = Annotated[
     Path | None,
     typer.Option(
@@ -333,7 +336,8 @@ def _run_kernel(
             tickets.append(client.submit(priced_order, agreed_quote, remark, **waits))
             progress.print(f"{'task':>12}  ", style="cyan", end="")  # aligned with the client's progress lines
             progress.print(hex0x(tickets[-1].task))
-        deliveries = [client.deliver(ticket, **waits) for ticket in tickets]
+        patience_ms = waits.get("patience_ms", _RESULT_WAIT_MS + total.patience_ms)
+        deliveries = [client.deliver(ticket, patience_ms) for ticket in tickets]
     document = write_results(
         client, tickets, deliveries, outputs.out, outputs.proof, raw=outputs.raw, tiles=orders.tiles
     )

@@ -96,10 +96,11 @@ class _Timeline:
         self._is_open = False
         """Whether the cursor stands in a line that is to be replaced."""
         self._counted_s = 0.0
+        self._last = ""
 
     def add(self, pinned: str | None, update: Tell) -> None:
         already_pinned = update.stage == "trust" and pinned is not None and pinned in update.sentence
-        if not update.sentence or already_pinned:
+        if not update.sentence or already_pinned or update.sentence == self._last:
             return
         counts = update.stage in _COUNTING_STAGES
         replaces = counts and progress.is_terminal
@@ -108,6 +109,7 @@ class _Timeline:
                 return
             self._counted_s = time.monotonic()
         self.end()
+        self._last = update.sentence
         progress.print(f"{update.stage:>12}  ", style="cyan", end="")
         if replaces:
             progress.print(update.sentence[: max(0, progress.width - 15)], highlight=False, end="")

@@ -221,7 +221,10 @@ def compute_quote(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Q
     desired_ms = order.desired_ms or min(max(_DESIRED_FACTOR * expected_ms, 1_000), info.limits.desired_ms)
     patience_ms, latest_ms = max(_PATIENCE_MS, 4 * desired_ms), info.limits.deadline_ms
     if is_long:  # the voucher is signed a little later, and must outlast the task
-        latest_ms = min(latest_ms, times.latest_deadline_ms(trust.genesis.market, now_ms, run_ms) - now_ms - 10_000)
+        latest_ms = min(
+            latest_ms,
+            times.latest_deadline_ms(trust.genesis.market, now_ms, run_ms, offer.file_bytes) - now_ms - 10_000,
+        )
         patience_ms = min(max(patience_ms, *(_generous_ms(taker, offer, source) for taker in takers)), latest_ms)
     if order.patience_ms is not None:
         patience_ms = order.patience_ms
@@ -442,7 +445,7 @@ def _check_auditable(offer: Offer, platform: Listing, genesis: Genesis) -> None:
     """Raise RuleRefused unless enough servers could recompute the task within the time limit of an audit."""
     max_ms = platform.info.params.audit_max_ms
     if offer.run_ms:
-        max_ms = times.audit_max_ms(genesis.market, offer.run_ms)
+        max_ms = times.audit_max_ms(genesis.market, offer.run_ms, offer.file_bytes)
     sellers, needed = _auditors(platform)
     fast_enough = sum(
         times.promised_ms(offer.fuel_limit, offer.run_ms, s.advert.speed, s.terms.cores) <= max_ms for s in sellers

@@ -10,6 +10,7 @@ from edgora.client.account.session import CACHE_TTL_MS, Listing, Session, get_li
 from edgora.client.amounts import format_money, format_ms
 from edgora.client.files import Uploaded, find_source
 from edgora.client.keys.trust import hex0x
+from edgora.client.network.nodes import is_reachable
 from edgora.client.network.steps import Flow, ReadJournal, UnixTime
 from edgora.client.programs.history import Known, known_needs
 from edgora.client.programs.ladder import LONG_OUTPUT, Ladder, Limit, Needs, Rung
@@ -27,6 +28,8 @@ __all__ = ["Plan", "plan"]
 
 _FASTEST_CODE = 4
 """Tight loops use fuel up to this many times faster than a server advertises. So much is allowed for each second."""
+_FORWARDED_BYTES = 2**20
+"""A smaller input goes to the nearest server, even if that has to forward it."""
 _OUTPUT_FRAME_BYTES = 16
 """What a `ProgramOutput` adds to stdout. A user's limit on the output does not count it."""
 _CLASSIC_OUTPUT_BYTES, _CLASSIC_GROWTH_PAGES = 2**20, 256
@@ -105,6 +108,8 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
     price = exact_price(quote.price, "price")
     offer = draft_offer(order, price, quote.run_ms, len(platform.info.validators))
     takers = [seller for seller in sellers if seller.terms.fine_ask <= price and seller.objection(offer) is None]
+    if source is None and program.input_bytes > _FORWARDED_BYTES:
+        quote = yield from _sent_to_taker(session, quote, takers)
     ladder, run_ms = _ladder(program, takers or sellers)
     if program.max_cost is not None:
         fuel = _affordable_fuel(quote, program.max_cost)
@@ -136,6 +141,15 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
         first=first,
         ladder=ladder,
     )
+
+
+def _sent_to_taker(session: Session, quote: Quote, takers: Sequence[Seller]) -> Flow[Quote]:
+    """Return the quote with a source that would run the task itself, so that large files travel once."""
+    for taker in sorted(takers, key=lambda seller: (seller.id != quote.source, seller.terms.fine_ask)):
+        url = server_url(session, taker.server)
+        if url is not None and url not in session.demoted and (yield from is_reachable(session, url)):
+            return replace(quote, source=taker.id, source_url=url)
+    return quote
 
 
 def _ladder(program: Program, sellers: Sequence[Seller]) -> tuple[Ladder, int]:

@@ -21,7 +21,7 @@ from edgora.client.programs.ladder import Limit, Rung
 from edgora.client.programs.plans import Plan, plan
 from edgora.client.programs.program import Program
 from edgora.client.programs.results import Result, limit_met, needs_of, result_of
-from edgora.client.tasks.delivery import Delivery, deliver
+from edgora.client.tasks.delivery import Delivery, NoResult, deliver, slow_cost
 from edgora.client.tasks.flow import RETENTION_MS, cancel, resend, submit_with_files
 from edgora.client.tasks.offers import ensure_funds, upload_module
 from edgora.client.tasks.ticket import Ticket, ticket_of
@@ -38,6 +38,9 @@ _AFTER_DEADLINE_MS = 120_000
 """How long after an attempt's deadline its end is still awaited."""
 _LARGE_MODULE_BYTES = 2**20
 _SOURCES_TRIED = 3
+_REPEATS = 2
+"""How often a run goes on after a server has lost one of its attempts."""
+_LASTING_REASONS = frozenset(("CANCELLED", "EXPIRED", "BAD_INPUT", "BAD_MODULE", "NOT_REPEATABLE", None))
 _MEASURED_CODES = PAID_CODES | {ResultCode.SLOW}
 """The endings that say something about what a module needs."""
 _LIMIT_FIELDS = frozenset(("fuel_limit", "memory", "output_octets", "seconds", "price", "deadline", "balance"))
@@ -133,13 +136,14 @@ def _climb(
 ) -> Flow[Result]:
     ended = yield from _take_up(session, state, fields["request"], patience_ms)
     rung, cost, result = agreed.first, state.spent, None
+    lost, is_repeat = 0, False
     while True:
         if ended is None:
             wanted = rung
             rung, is_short_of_deposit = yield from _afford(session, state, program, agreed, wanted)
             if result is not None and rung.fuel <= result.fuel_used and rung != wanted:  # it would get no further
                 return replace(result, fix=_money_fix(state, is_short_of_deposit=is_short_of_deposit))
-            if result is not None:
+            if result is not None and not is_repeat:
                 yield Tell("raised", f"{result.reason}; starting again with {_describe(agreed, rung, result)}")
             try:
                 ticket = yield from _submit(session, state, program, agreed, rung, fields, patience_ms)
@@ -147,10 +151,22 @@ def _climb(
                 if result is None or error.field not in _LIMIT_FIELDS:
                     raise
                 return replace(result, fix=f"a larger attempt is refused: {error.detail}")
-            ended = ticket, (yield from _deliver(session, ticket, patience_ms))
+            try:
+                ended = ticket, (yield from _deliver(session, ticket, patience_ms))
+            except NoResult as error:
+                lost += 1
+                if lost > _REPEATS or error.reason in _LASTING_REASONS or program.patience_ms is not None:
+                    yield from _close(ticket.task)
+                    raise
+                yield Tell("repeated", f"{error.detail}; that costs nothing, and it starts again")
+                session.clear_cache()  # its source may be gone, or may have lost a file
+                is_repeat = True
+                continue
         (ticket, delivery), ended = ended, None
         offer, met, needs = ticket.offer, limit_met(delivery), needs_of(ticket.offer, delivery)
-        state.spent += (offer.max_cost if delivery.was_slow else delivery.cost) + agreed.quote.settling
+        may_be_slow = delivery.certified.spent > 2 * delivery.fuel_used  # whatever speed its server had
+        most = max(delivery.cost, slow_cost(offer, delivery.certified) if may_be_slow else 0)
+        state.spent += most + agreed.quote.settling
         cost += delivery.cost
         result = replace(result_of(ticket, delivery), cost=Wei(cost), attempts=state.attempts)
         if delivery.code in _MEASURED_CODES:
@@ -163,7 +179,7 @@ def _climb(
         above = None if is_out_of_time else agreed.ladder.above(tried, met, needs)
         if above is None:
             return replace(result, fix=_limit_fix(program, agreed, met, delivery.code))
-        rung = above
+        rung, is_repeat = above, False
 
 
 def _take_up(
@@ -281,7 +297,7 @@ def _bring_files(
 def _deliver(session: Session, ticket: Ticket, patience_ms: int | None) -> Flow[Delivery]:
     if patience_ms is None:
         trust, _ = session.known()
-        audit_ms = audit_max_ms(trust.genesis.market, ticket.offer.run_ms)
+        audit_ms = audit_max_ms(trust.genesis.market, ticket.offer.run_ms, ticket.offer.file_bytes)
         patience_ms = max(0, ticket.offer.deadline_ms - (yield UnixTime())) + 2 * audit_ms + _AFTER_DEADLINE_MS
     return (yield from deliver(session, ticket, patience_ms))
 

@@ -35,12 +35,12 @@ from edgora.crypto.seal import Context, Envelope, SealError, open_sealed
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, NotFound, Refused, RuleRefused
 from edgora.wire.ledger.blocks import Kind
-from edgora.wire.market.times import is_slow
+from edgora.wire.market.times import charged_fuel, is_slow
 from edgora.wire.market.transactions import STOPPED_CODES, Dispute, Offer, OfferFlag, ResultCode
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.units import OfferId, Wei
 
-__all__ = ["Delivery", "deliver"]
+__all__ = ["Delivery", "NoResult", "deliver", "slow_cost"]
 
 _DISPUTE_LANE = 2
 """The lane (numbered sequence of transactions) for disputes. By default, tasks use lane 0 and cancellations lane 1."""
@@ -74,6 +74,15 @@ class Delivery:
     """For a verified task, the other servers that computed the same result."""
     was_slow: bool = False
     """Whether the run is charged by its processor time. `cost` is then an upper bound, until auditors have judged."""
+
+
+class NoResult(Refused):
+    """A task has ended without a result, and costs nothing. `reason` is the ledger's code for why."""
+
+    def __init__(self, state: rest.Task) -> None:
+        fix = "nothing was charged; submit it again"
+        super().__init__(f"the task ended without a result: {state.why}", field="task", fix=fix)
+        self.reason = None if state.reason is None else state.reason.code
 
 
 class _ExecutorLied(Untrusted):
@@ -161,8 +170,7 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int) -> Flow[Deliver
         elif state.state in NO_RESULT_STATES or (state.state in PAST_ASSIGNED and not has_result(state)):
             believed = end_reports.record_report()  # one node's word is not enough
             if believed:
-                fix = "nothing was charged; submit it again"
-                raise Refused(f"the task ended without a result: {last_why}", field="task", fix=fix)
+                raise NoResult(state)
         else:
             end_reports.record_denial()
             if (yield Now()) - start_ms > patience_ms:
@@ -280,16 +288,22 @@ def _holder_urls(session: Session, holders: Sequence[int]) -> Flow[list[str]]:
 
 
 def _was_slow(session: Session, offer: Offer, result: CertifiedResult) -> Flow[bool]:
-    if result.code in STOPPED_CODES or not offer.run_ms or result.spent <= result.fuel_used:
+    if result.code is ResultCode.SLOW or not offer.run_ms or result.spent <= 2 * result.fuel_used:
         return result.code is ResultCode.SLOW
     platform = yield from get_listing(session, CACHE_TTL_MS)
     speed = next((s.advert.speed for s in platform.servers if s.id == result.executor and s.advert is not None), 0)
     return is_slow(result.fuel_used, result.spent, speed)
 
 
+def slow_cost(offer: Offer, result: CertifiedResult) -> Wei:
+    """Return the most that a run costs if auditors find it slow. Nobody gets more than the executor claimed."""
+    fuel = charged_fuel(result.fuel_used, result.spent, speed=0)  # a server's speed only lowers it
+    return Wei(offer.runs * offer.cost(min(offer.fuel_limit, fuel)))
+
+
 def _cost(offer: Offer, result: CertifiedResult, confirmed_by: Sequence[int], *, was_slow: bool) -> Wei:
-    if was_slow:  # nobody gets more than the executor claimed
-        return Wei(offer.runs * offer.cost(min(offer.fuel_limit, max(result.fuel_used, result.spent))))
+    if was_slow:
+        return slow_cost(offer, result)
     return Wei(min(offer.runs, 1 + len(confirmed_by)) * offer.cost(result.fuel_used))
 
 

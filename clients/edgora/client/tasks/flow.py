@@ -229,9 +229,10 @@ def _lock_funds(session: Session, prepared: PreparedOffer) -> Flow[int]:
             fix="pay from a deposit, or give the task more time",
         )
     params = trust.genesis.market
-    latest_payment_ms = payable_by_ms(params, prepared.offer.deadline_ms, prepared.offer.run_ms)
+    offer = prepared.offer
+    latest_payment_ms = payable_by_ms(params, offer.deadline_ms, offer.run_ms, offer.file_bytes)
     end_s = -(-latest_payment_ms // 1000) + -(-params.margin_ms // 1000) + CLOCK_SLACK_S  # both rounded up
-    yield OpenLock(prepared.offer.digest(trust.market), prepared.offer.max_cost, end_s)
+    yield OpenLock(offer.digest(trust.market), offer.max_cost, end_s)
     return lag_ms
 
 
@@ -308,7 +309,9 @@ def post_submission(
         yield Tell("ordered", "on the ledger by an earlier signature, whose answer was lost")
         return
     yield WriteJournal(task, "accepted", {"height": accepted.height})
-    yield Tell("ordered", f"on the ledger at height {accepted.height}: {accepted.task.why}")
+    state = accepted.task
+    is_running = state.state == "ASSIGNED" and state.offer.long is not None  # then its progress says more
+    yield Tell("ordered", f"on the ledger at height {accepted.height}" + ("" if is_running else f": {state.why}"))
 
 
 def resend(session: Session, task: bytes, body: bytes) -> Flow[bool]:

@@ -219,5 +219,5 @@ def _store_input(
     )
     trust, _ = session.known()
     trust.check_stored(offer, unhex(stored.stored))
-    yield Tell("stored", f"server {offer.source} keeps the sealed input, {offer.input_octets} octets")
+    yield Tell("stored", f"server {offer.source} keeps the sealed input, {offer.input_octets:,} bytes")
     return stored

@@ -37,6 +37,8 @@ NO_RESULT_STATES = frozenset(("LATE", "FAILED", "DISPUTED", "EXPIRED", "CANCELLE
 _FINAL_STATES = frozenset(("SETTLED", "REFUNDED"))
 _NOT_FOUND_RETRY_MS = 20_000
 """How long NotFound is retried for an accepted task, because the nodes may be behind."""
+_PROGRESS_MS = 500
+"""The least time between two questions for progress. A short task is never asked."""
 
 
 class EndReports:
@@ -109,15 +111,21 @@ def watch(session: Session, task: bytes, until_states: frozenset[str], patience_
     start_ms = yield Now()
     event_node = session.first_node
     end_reports = EndReports(session)
-    is_quiet = False
+    executor: int | None = None
+    progress_ms = start_ms
     while True:
         state = yield from retry_not_found(lambda: get(session, path, rest.Task), patience_ms)
         is_running = state.state == "ASSIGNED" and state.offer.long is not None
-        if state.why != last_why and not (is_running and is_quiet):  # the executor knows better than `why`
+        if is_running:  # `why` only estimates how far it is, and the executor knows
+            if state.executor != executor:
+                executor = state.executor
+                yield Tell("assigned", f"server {executor} has it")
+            if session.reports_progress and (yield Now()) - progress_ms >= _PROGRESS_MS:
+                progress_ms = yield Now()
+                yield from _tell_progress(session, path)
+        elif state.why != last_why:
             last_why = state.why
             yield Tell(state.state.lower(), last_why)
-        if is_running and is_quiet and session.reports_progress:
-            yield from _tell_progress(session, path)
         if state.state in until_states:
             if has_result(state):
                 return state
@@ -131,7 +139,6 @@ def watch(session: Session, task: bytes, until_states: frozenset[str], patience_
             raise timeout_error(state, patience_ms)
         yield from upload_to_executor(session, state)  # acts only if an earlier executor could not get the input
         event = yield NextEvent(f"{event_node}{path}/events", last_event_id, wait_ms=1_000)
-        is_quiet = not isinstance(event, rest.Event)
         if event is None or isinstance(event, Unreachable):
             session.prefer_next()
             if isinstance(event, Unreachable) or event_node in session.demoted:  # a demoted node is asked last
