@@ -35,6 +35,8 @@ from edgora.ue.plan import Arrival, Fleet
 from edgora.ue.workload import DrawnTask, air_bits, draw_task
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, Refused, TooMany, Unavailable
+from edgora.wire.market.terms import WHOLE_CORE
+from edgora.wire.units import ceil_div
 
 __all__ = ["PlanService", "Planner", "TaskCache", "Wave", "Waves"]
 
@@ -208,8 +210,8 @@ class Waves:
             PlanServer(
                 id=s.id,
                 position_m=self.places[s.id],
-                speed=s.advert.speed,
-                slots=s.advert.slots,
+                speed=_slot_speed(s.advert),
+                slots=_parallel_runs(s.advert),
                 uplink=s.advert.uplink,
                 bandwidth_hz=fleet.bandwidth_hz,
                 power_w=planning.server_power_w,
@@ -269,6 +271,18 @@ class Waves:
             power_w=self.fleet.power_w,
             fading=tuple(self.fading[ue][server] for server in servers) if self.fading else (),
         )
+
+
+def _parallel_runs(advert: rest.Advert) -> int:
+    """Return how many tasks a server computes at once: one in each slot if it is paced, else one on each core."""
+    return ceil_div(advert.terms.cores, WHOLE_CORE) if advert.terms and advert.terms.cores else advert.slots
+
+
+def _slot_speed(advert: rest.Advert) -> int:
+    """Return the speed of each of those tasks, in fuel/s."""
+    if advert.terms and advert.terms.cores:
+        return advert.speed * advert.terms.cores // (WHOLE_CORE * _parallel_runs(advert))
+    return advert.speed
 
 
 def _punctuality(server: rest.Server) -> float:

@@ -1,6 +1,7 @@
 """Waves: who takes part in a plan and with what, when the next one is made, and what a failing planner costs."""
 
 import asyncio
+from dataclasses import replace
 from typing import Any
 
 import httpx2
@@ -89,6 +90,16 @@ class Stage:
     async def settled(self) -> None:
         while self.waves._making is not None:
             await asyncio.sleep(0)
+
+
+@pytest.mark.parametrize(("cores", "runs", "speed"), [(500, 1, 1_500_000_000), (1_500, 2, 2_250_000_000)])
+async def test_a_server_that_sells_its_processor_is_planned_by_its_cores(cores: int, runs: int, speed: int) -> None:
+    limits = rest.TaskLimits(fuel=1, run_ms=1, memory_pages=1, output_bytes=1, module_bytes=1, file_bytes=1)
+    terms = rest.Terms(fine_ask=20, cores=cores, memory_mib=1, runtimes={}, limits=limits)
+    stage = Stage([arrival(0)])
+    stage.servers = [replace(listed(0), advert=replace(listed(0).advert, speed=3 * 10**9, slots=16, terms=terms))]
+    [server] = (await stage.waves.build_request(0)).servers
+    assert (server.slots, server.speed) == (runs, speed)
 
 
 async def test_a_request_holds_each_ues_next_tasks_and_the_live_servers() -> None:

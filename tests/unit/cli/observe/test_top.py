@@ -1,6 +1,8 @@
 """`edgora top` and `edgora why` without a platform: rows, documents, screens of every size, nodes that die."""
 
 import io
+import re
+from dataclasses import replace
 from typing import Any
 
 import httpx2
@@ -144,6 +146,26 @@ def test_a_wide_screen_shows_every_panel() -> None:
         "2 under way, oldest since 1m05",
     ):
         assert words in text, words
+
+
+def test_prices_keep_their_decimals_and_a_server_with_another_engine_is_named() -> None:
+    limits = rest.TaskLimits(fuel=1, run_ms=1, memory_pages=1, output_bytes=1, module_bytes=1, file_bytes=1)
+
+    def server(number: int, engine: str) -> rest.Server:
+        terms = rest.Terms(fine_ask=16, cores=1_500, memory_mib=4_096, runtimes={"wasi": engine}, limits=limits)
+        advert = replace(world.server(number).advert, speed=3 * 10**9, ask=1, terms=terms)
+        return world.server(number, advert=advert, earned=str(149 * 10**9))
+
+    long = rest.LongOfferPart(fine_price=27, run_ms=1, runs=1, module_bytes=1, runtime="wasi", files=[])
+    picture = world.picture(
+        info=world.info(0, runtimes=[rest.Runtime(name="wasi", engine="old", limits=limits)]),
+        servers=rest.ServerList(items=[server(0, "old"), server(1, "new")], height=41, time_ms=world.NOW),
+        under_way=[world.task(65, offer=world.offer(price=1, long=long))],
+    )
+    text = "\n".join(drawn(picture, 200))
+    for words in (" 0.027 ", " 0.016 ", "0.000000149000", "1.5 cores at 3.0 Gfuel/s, 4,096 MiB"):
+        assert words in text, words
+    assert re.findall(r"no wasi tasks: it has (\w+)", text) == ["new"]
 
 
 @pytest.mark.parametrize("width", [30, 40, 60, 83, 84, 100, 200])
