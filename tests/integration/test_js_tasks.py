@@ -24,15 +24,18 @@ def node(*arguments: str, folder: Path, **environment: str) -> str:
     return ran.stdout
 
 
-@pytest.fixture(scope="module")
-def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A project that has the package installed."""
-    here = tmp_path_factory.mktemp("project")
+def install_package(here: Path) -> Path:
+    """Make `here` a project that has the package installed."""
     subprocess.run(["npm", "pack", "--silent", ROOT / "clients/edgora/js"], cwd=here, check=True, capture_output=True)
     with tarfile.open(here / f"edgora-{__version__}.tgz") as package:
         package.extractall(here / "node_modules", filter="data")
     (here / "node_modules/package").rename(here / "node_modules/edgora")
     return here
+
+
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return install_package(tmp_path_factory.mktemp("project"))
 
 
 def test_the_page_of_the_manual_computes_and_its_proof_holds(platform: Embedded, folder: Path) -> None:

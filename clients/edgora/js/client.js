@@ -1,6 +1,6 @@
 // `connect`, and the client that it returns. A client acts for one key.
-// A ticket is one submission: one task, or one per strip of a large picture. The journal stores an entry for each
-// ticket and a record for each of its tasks.
+// A ticket is one submission: one task, one per strip of a large picture, or one per attempt of a program. The journal
+// stores an entry for each ticket and a record for each of its tasks.
 
 import { hex0x } from "./wire/bytes.js";
 import { leave, exitStatus, withdraw } from "./account/exits.js";
@@ -8,9 +8,12 @@ import { deposit, totalDeposits } from "./account/funding.js";
 import { Journal } from "./tasks/journal.js";
 import { Wallet } from "./keys/wallet.js";
 import { runLocally } from "./kernels/local.js";
-import { mostFuel, quoteOrders } from "./account/orders.js";
+import { mostFuel, quoteOrders, tooDear } from "./account/orders.js";
 import { mergeStrips } from "./kernels/images.js";
 import { nodeUrls } from "./network/nodes.js";
+import { makePlan } from "./programs/plans.js";
+import { isProgram, readProgram } from "./programs/program.js";
+import { refused } from "./wire/errors.js";
 import { Session } from "./account/session.js";
 import { Ticket } from "./ticket.js";
 import { cancel } from "./tasks/transactions.js";
@@ -21,7 +24,7 @@ import { isImageRequest, decodeOutput, readRequest, prepareOrders } from "./kern
 /** @import { Preferences } from "./account/orders.js" */
 /** @import { Report } from "./account/session.js" */
 /** @import { Options, Settings, InputFile, UE as Interface } from "./types/index.d.ts" */
-/** @import { Request } from "./kernels/request.js" */
+/** @import { Work } from "./ticket.js" */
 
 const DEFAULT_DEPOSIT_WEI = 10n ** 16n;
 const QUOTE_WAIT_MS = 30_000; // how long a quote waits for unavailable nodes
@@ -61,19 +64,27 @@ class UE {
 
   /** @param {string | Octets} kernel @param {InputFile} [file] @param {Options} [options] */
   async quote(kernel, file, options = {}) {
+    const preferences = preferencesOf(options);
+    if (isProgram(kernel, options)) {
+      const program = await readProgram(/** @type {Octets} */ (kernel), file, options);
+      const plan = () => makePlan(this.session, this.journal.storage, program, options, preferences, this.report);
+      return (await this.session.retryUnavailable(plan, QUOTE_WAIT_MS, this.report)).quote;
+    }
     const request = await readRequest(kernel, file, options, this.readPicture);
     prepareOrders(request); // throws early if the request is invalid, before any node is asked
     const quotes = await this.session.retryUnavailable(async () => {
       const { count, build } = prepareOrders(request, isImageRequest(request) ? await mostFuel(this.session) : undefined);
       const orders = Array.from({ length: count }, (_, number) => build(number));
-      return quoteOrders(this.session, orders, preferencesOf(options));
+      return quoteOrders(this.session, orders, preferences);
     }, QUOTE_WAIT_MS, this.report);
     const sum = (/** @type {"fuelLimit" | "expectedMs"} */ name) => quotes.reduce((total, quote) => total + quote[name], 0);
     const { source, sourceUrl, servers, refusals } = quotes[0];
+    const maximum = quotes.reduce((total, quote) => total + quote.maximum, 0n);
+    if (maximum > (preferences.maxCost ?? maximum)) throw tooDear(preferences.maxCost ?? 0n, maximum);
     return {
       price: Math.max(...quotes.map(({ price }) => price)),
       maxPrice: quotes[0].maxPrice,
-      maximum: quotes.reduce((total, { maximum }) => total + maximum, 0n),
+      maximum,
       settling: quotes.reduce((total, { settling }) => total + settling, 0n),
       expectedMs: sum("expectedMs"), fuelLimit: sum("fuelLimit"), tasks: quotes.length, servers, source, sourceUrl, refusals,
     };
@@ -85,14 +96,23 @@ class UE {
     const entry = {
       id: hex0x(crypto.getRandomValues(new Uint8Array(8))).slice(2), ue: this.address, genesisId: this.genesisId,
       kernel: typeof kernel === "string" ? kernel : "", remark: options.remark ?? "", beganMs: Date.now(), count: 1, strips: null,
-      wishes: preferencesOf(options), stage: "open", why: "",
+      wishes: {}, stage: "open", why: "",
     };
-    const request = readRequest(kernel, file, options, this.readPicture).then(async (loaded) => {
-      this.journal.saveInput(entry.id, loaded);
+    const read = async () => {
+      Object.assign(entry, { wishes: preferencesOf(options), isProgram: isProgram(kernel, options) });
+      if (entry.isProgram) {
+        const { maxCost } = entry.wishes;
+        if (options.agreed && (maxCost === undefined || options.agreed.maximum < maxCost)) entry.wishes.maxCost = options.agreed.maximum;
+        return { program: await readProgram(/** @type {Octets} */ (kernel), file, options), options };
+      }
+      const request = await readRequest(kernel, file, options, this.readPicture);
+      this.journal.saveInput(entry.id, request);
+      return request;
+    };
+    return this.#openTicket(entry, read().then(async (work) => {
       await this.journal.saveEntry(entry);
-      return loaded;
-    });
-    return this.#openTicket(entry, request);
+      return work;
+    }));
   }
 
   /** @param {string | Octets} kernel @param {InputFile} [file] @param {Options} [options] */
@@ -109,7 +129,7 @@ class UE {
     return { output, ...decodeOutput(kernel, output) };
   }
 
-  /** @param {TicketEntry} entry @param {Promise<Request | undefined>} request */
+  /** @param {TicketEntry} entry @param {Promise<Work>} request */
   #openTicket(entry, request) {
     // Drop ended tickets to free the memory of their pictures.
     for (const [id, other] of this.#tickets) if (other.entry.stage !== "open") this.#tickets.delete(id);
@@ -183,7 +203,11 @@ class UE {
 const balanceOf = ({ free, reserved, spent }) => ({ free: BigInt(free), reserved: BigInt(reserved), spent: BigInt(spent) });
 
 /** @param {Options} options @returns {Preferences} */
-const preferencesOf = ({ agreed, maxPrice, deadlineMs }) => ({ price: agreed?.price, maxPrice, deadlineMs });
+function preferencesOf({ agreed, maxPrice, deadlineMs, verify, maxCost }) {
+  if (maxPrice !== undefined && !(maxPrice >= 0)) throw refused(`maxPrice is ${maxPrice}`, { field: "maxPrice", fix: "give gwei per Mfuel, such as 0.02" });
+  if (maxCost !== undefined && !/^\d+$/.test(String(maxCost))) throw refused(`maxCost is ${maxCost}`, { field: "maxCost", fix: "give a bigint of wei" });
+  return { price: agreed?.price, maxPrice, deadlineMs, verify, maxCost: maxCost === undefined ? undefined : BigInt(maxCost) };
+}
 
 /**
  * Return the wallet from the given key file, else from storage, else a new one. Every key is stored, so that none is

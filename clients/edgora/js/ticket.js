@@ -1,25 +1,38 @@
 // A ticket tracks one submission. It provides the events and the result, and can be resumed after a reload.
 //
-// A submission is one task, or one per strip of a large picture; `number` counts them from 0. An order describes a task
-// before it is signed. `orders` is null if the journal, which keeps tickets across reloads, has lost the user's file:
+// A submission is one task, one per strip of a large picture, or one per attempt of a program; `number` counts them from 0.
+// An order describes a task before it is signed. `orders` is null if the journal, which keeps tickets across reloads, has lost the user's file:
 // signed tasks can then be finished, but no new one can be made.
 
-import { isTransient, isRefusal, refused } from "./wire/errors.js";
+import { EdgoraError, isTransient, isRefusal, refused } from "./wire/errors.js";
 import { deliver } from "./tasks/delivery.js";
 import { postUntilAccepted, submit } from "./tasks/flow.js";
 import { describeStrip, mergeStrips } from "./kernels/images.js";
 import { mostFuel } from "./account/orders.js";
+import { makePlan, orderOf } from "./programs/plans.js";
+import { reasonOf, written } from "./programs/results.js";
+import { chooseHolder, climb, fileBringer } from "./programs/runs.js";
+import { cancel } from "./tasks/transactions.js";
 import { proofDocument } from "./tasks/proofs.js";
+import { fileBytes } from "./account/sellers.js";
 import { waitMessage } from "./account/session.js";
 import { monotonicMs, pause } from "./network/transport.js";
+import { payableAfterMs } from "./wire/times.js";
 import { finish } from "./tasks/watch.js";
 import { isImageRequest, decodeOutput, prepareOrders } from "./kernels/request.js";
 
 /** @import { TaskRecord } from "./tasks/flow.js" */
 /** @import { TicketEntry, Journal } from "./tasks/journal.js" */
 /** @import { Session, Report } from "./account/session.js" */
-/** @import { Progress, Result, Ticket as Interface } from "./types/index.d.ts" */
+/** @import { Order } from "./account/orders.js" */
+/** @import { Upload } from "./files/upload.js" */
+/** @import { Plan } from "./programs/plans.js" */
+/** @import { Program } from "./programs/program.js" */
+/** @import { Delivery } from "./tasks/delivery.js" */
+/** @import { Options, Progress, Result, Ticket as Interface } from "./types/index.d.ts" */
 /** @import { Request, OrderList } from "./kernels/request.js" */
+
+/** @typedef {Request | Plan | {program: Program, options: Options} | undefined} Work a `Plan` is a program that is resumed */
 
 /** The checks that every result passes before it is returned: a description for each name. */
 export const CHECKS = {
@@ -35,6 +48,7 @@ export const CHECKS = {
 const ORDER_WAIT_MS = 120_000; // for the ledger to accept a task
 const RESULT_WAIT_MS = 600_000;
 const RETRY_MS = 2_000;
+const CANCELLED = "it was cancelled before it was signed";
 
 /** @implements {Interface} */
 export class Ticket {
@@ -50,12 +64,22 @@ export class Ticket {
   #refusal = null;
   /** @type {Promise<{state: string, amount: bigint}> | null} */
   #settled = null;
+  #cancelled = new AbortController();
+  /** @type {Plan | null} */
+  #plan = null;
+  /** @type {Upload[]} */
+  #uploads = [];
+  /** @type {Order["bringFiles"]} */
+  #bringFiles;
+  /** @type {Set<string>} the tasks that have a result, or have ended without one */
+  #over = new Set();
+  #waitMs = RESULT_WAIT_MS; // grows with the deadlines of the tasks
 
   /**
    * @param {Session} session
    * @param {Journal} journal
    * @param {TicketEntry} entry
-   * @param {Promise<Request | undefined>} request the file and what to do with it
+   * @param {Promise<Work>} request the file and what to do with it
    * @param {(progress: Progress) => void} onEvent
    */
   constructor(session, journal, entry, request, onEvent) {
@@ -63,6 +87,7 @@ export class Ticket {
     this.journal = journal;
     this.entry = entry;
     this.onEvent = onEvent;
+    if (entry.cancelled) this.#cancelled.abort(refused(CANCELLED, { field: "ticket" }));
     const submitted = this.#submitTasks(request);
     this.accepted = submitted.then(({ tasks }) => Promise.all(tasks)).then(() => {});
     this.outcome = submitted.then(({ tasks, orders }) => this.#collect(tasks, orders));
@@ -94,6 +119,23 @@ export class Ticket {
     return this.#settled;
   }
 
+  async cancel() {
+    this.#cancelled.abort(refused(CANCELLED, { field: "ticket" }));
+    // The lock waits for a task that is being signed.
+    await this.journal.exclusively(async () => {
+      this.entry.cancelled = true;
+      await this.journal.saveEntry(this.entry);
+      for (const record of await this.journal.records(this.entry)) {
+        if (record?.stage !== "accepted" || this.#over.has(record.task)) continue;
+        await cancel(this.session, record.task).catch(async (error) => {
+          if (!(error instanceof EdgoraError) || !error.rule) throw error;
+          const { state, cancelling } = await this.session.get(`/v1/tasks/${record.task}`);
+          if (["OPEN", "ASSIGNED"].includes(state) && !cancelling) throw error; // otherwise there is nothing left to stop
+        });
+      }
+    });
+  }
+
   get events() {
     this.#hasListener = true;
     this.settled().catch(() => {});
@@ -122,13 +164,13 @@ export class Ticket {
   };
 
   /**
-   * Retry `action` after transient errors, such as a network outage, for up to RESULT_WAIT_MS.
+   * Retry `action` after transient errors, such as a network outage, for as long as a result is awaited.
    * @template T
    * @param {() => Promise<T>} action
    * @returns {Promise<T>}
    */
   async #retry(action) {
-    const deadline = monotonicMs() + RESULT_WAIT_MS;
+    const deadline = monotonicMs() + this.#waitMs;
     for (let lastSentence = ""; ; ) {
       try {
         return await action();
@@ -142,7 +184,7 @@ export class Ticket {
     }
   }
 
-  /** Sign and send the tasks that are not on the ledger yet. @param {Promise<Request | undefined>} pendingRequest */
+  /** Sign and send the tasks that are not on the ledger yet. @param {Promise<Work>} pendingRequest */
   async #submitTasks(pendingRequest) {
     const records = await this.journal.records(this.entry);
     this.tasks = records.flatMap((record) => (record ? [record.task] : []));
@@ -150,6 +192,39 @@ export class Ticket {
     if (!request && records.includes(undefined)) {
       throw refused("the file was lost before everything was signed", { field: "FILE", fix: "submit it again" });
     }
+    if (this.entry.isProgram) {
+      const plan = request && ("program" in request ? await this.#prepareProgram(request) : /** @type {Plan} */ (request));
+      this.#plan = plan ?? null;
+      // Without a plan no attempt can follow, and only the last one matters.
+      const orders = plan ? this.#single(orderOf(plan, plan.first)) : null;
+      const tasks = (plan ? [0] : [...records.keys()]).map((number) => this.#retry(() => this.#submitTask(number, orders)));
+      for (const task of tasks) task.catch(() => {});
+      return { tasks, orders };
+    }
+    return this.#submitRequest(/** @type {Request | undefined} */ (request));
+  }
+
+  /** Plan a program and upload its files. The signing lock is not held meanwhile. @param {{program: Program, options: Options}} work */
+  async #prepareProgram({ program, options }) {
+    const { session, journal, entry } = this;
+    const { signal } = this.#cancelled;
+    const { plan, uploads } = await this.#retry(() => makePlan(session, journal.storage, program, options, entry.wishes, this.#report, signal));
+    this.#uploads = uploads;
+    this.#bringFiles = fileBringer(uploads, this.#report, signal);
+    await this.#retry(() => chooseHolder(session, plan, this.#bringFiles, this.#report));
+    entry.wishes = { ...entry.wishes, price: plan.price, maxCost: undefined }; // the plan keeps to the total
+    await journal.saveEntry(entry);
+    journal.saveInput(entry.id, plan);
+    return plan;
+  }
+
+  /** @param {Order} order an attempt @returns {OrderList} */
+  #single(order) {
+    return { count: 1, build: () => ({ ...order, bringFiles: this.#bringFiles }), strips: null };
+  }
+
+  /** @param {Request | undefined} request */
+  async #submitRequest(request) {
     let maxFuel = this.entry.mostFuel;
     if (request && isImageRequest(request) && !this.tasks.length) {
       prepareOrders(request); // throws early if the request is invalid, before any node is asked
@@ -185,11 +260,14 @@ export class Ticket {
     if (record && record.stage !== "signed") return record;
     const save = async (/** @type {TaskRecord} */ newRecord) => {
       await this.journal.saveRecord(this.id, number, newRecord);
+      if (number >= this.entry.count) await this.journal.saveEntry(Object.assign(this.entry, { count: number + 1 }));
       if (!this.tasks.includes(newRecord.task)) this.tasks.push(newRecord.task);
     };
     if (record) return postUntilAccepted(this.session, record, save, this.#report, ORDER_WAIT_MS);
-    const order = /** @type {OrderList} */ (orders).build(number);
-    return submit(this.session, order, this.entry.wishes, save, this.#report, ORDER_WAIT_MS);
+    this.#cancelled.signal.throwIfAborted();
+    const { build, count } = /** @type {OrderList} */ (orders);
+    const { maxCost } = this.entry.wishes;
+    return submit(this.session, build(number), { ...this.entry.wishes, maxCost: maxCost && maxCost / BigInt(count) }, save, this.#report, ORDER_WAIT_MS);
   }
 
   /**
@@ -202,15 +280,18 @@ export class Ticket {
   async #taskResult(number, task, orders) {
     for (let retriesLeft = orders ? 1 : 0; ; retriesLeft -= 1) {
       const record = await task;
+      if (this.entry.cancelled) await this.cancel().catch(() => {}); // it may have been on its way then
+      await this.#retry(() => this.#allowTimeFor(record));
       const delivery = await this.#retry(() => {
         const wantsEvents = this.#hasListener || this.session.reportsProgress;
-        return deliver(this.session, record, this.kernel === "", wantsEvents, this.#report, RESULT_WAIT_MS);
+        return deliver(this.session, record, this.kernel === "", wantsEvents, this.#report, this.#waitMs);
       });
+      this.#over.add(record.task);
       if (!("why" in delivery)) {
         await this.journal.saveRecord(this.id, number, { ...record, stage: "delivered" });
         return { ...delivery, salt: record.salt };
       }
-      if (!retriesLeft || !delivery.mayRetry) {
+      if (!retriesLeft || !delivery.mayRetry || this.entry.cancelled) {
         throw refused(`the task ended without a result: ${delivery.why}`, { field: "task", fix: "nothing was charged; submit it again" });
       }
       this.#report("again", `nothing was charged, and it is sent again: ${delivery.why}`);
@@ -218,27 +299,53 @@ export class Ticket {
     }
   }
 
+  /** Wait long enough for a task that runs until its deadline and is audited twice. @param {TaskRecord} record */
+  async #allowTimeFor({ submission }) {
+    const { deadline_ms: deadlineMs, long } = JSON.parse(submission).offer;
+    const { info } = await this.session.getListing(Infinity);
+    this.#waitMs = Math.max(this.#waitMs, deadlineMs - info.time_ms + payableAfterMs(info.params, long?.run_ms ?? 0, fileBytes(long ?? {})));
+  }
+
+  /** Follow a program's first attempt with larger ones, as it needs them. @param {(Delivery & {salt: string})[]} delivered */
+  async #attempts(delivered) {
+    if (!this.#plan) return { attempts: delivered, fix: "" };
+    const isSigned = async (/** @type {number} */ number) => Boolean(await this.journal.record(this.id, number));
+    return climb(this.session, this.journal.storage, this.#plan, delivered[0], isSigned, (number, order) => {
+      const orders = this.#single(order);
+      return this.#taskResult(number, this.#retry(() => this.#submitTask(number, orders)), orders);
+    }, this.#report);
+  }
+
   /** @param {Promise<TaskRecord>[]} tasks @param {OrderList | null} orders @returns {Promise<Result>} */
   async #collect(tasks, orders) {
-    const parts = await Promise.all(tasks.map((task, number) => this.#taskResult(number, task, orders)));
+    const { attempts: paid, fix } = await this.#attempts(await Promise.all(tasks.map((task, number) => this.#taskResult(number, task, orders))));
+    const parts = this.entry.isProgram ? paid.slice(-1) : paid;
+    // A reload before the payment needs no plan to find the last attempt.
     this.journal.dropInput(this.id).catch(() => {});
+    this.#plan = null;
     const failed = parts.find(({ certified }) => certified.code); // code 0 is OK
     const { certified, log, output } = failed ?? parts[0];
+    const own = this.kernel === "" ? written(parts[0]) : null;
     const { strips } = this.entry;
     const fullOutput = failed || !strips ? output : mergeStrips(strips, parts.map((part) => part.output));
     const proofs = parts.map((part, number) => {
       const strip = strips && !part.certified.code ? describeStrip(strips, number, part.output) : null;
-      return proofDocument(this.session.trust, part, part.salt, strip);
+      return proofDocument(this.session.trust, part, part.salt, strip, part.offer.long?.runtime && part.output.length ? own : null);
     });
     return {
       code: certified.codeName,
       output: fullOutput,
       ...(failed ? {} : decodeOutput(this.kernel, fullOutput)),
-      log,
-      cost: parts.reduce((sum, { cost }) => sum + cost, 0n),
+      ...own,
+      reason: reasonOf(failed ?? parts[0], own?.exitStatus),
+      fix,
+      log: log && { reason: log.reason, exitStatus: log.exitStatus, stderr: log.stderr },
+      uploaded: this.#uploads.reduce((sum, { sent }) => sum + sent, 0),
+      confirmedBy: [...new Set(parts.flatMap(({ confirmedBy }) => confirmedBy))],
+      cost: paid.reduce((sum, { cost }) => sum + cost, 0n),
       fuelUsed: parts.reduce((sum, part) => sum + part.certified.fuelUsed, 0),
       executors: parts.map((part) => part.certified.executor),
-      tasks: parts.map(({ task }) => task),
+      tasks: paid.map(({ task }) => task),
       checks: /** @type {Record<string, true>} */ (Object.fromEntries(Object.keys(CHECKS).map((name) => [name, true]))),
       proof: proofs.length > 1 ? proofs : proofs[0],
     };
@@ -246,7 +353,7 @@ export class Ticket {
 
   async #finish() {
     const { tasks } = await this.outcome;
-    const finalStates = await Promise.all(tasks.map((task) => this.#retry(() => finish(this.session, task, this.#report, RESULT_WAIT_MS))));
+    const finalStates = await Promise.all(tasks.map((task) => this.#retry(() => finish(this.session, task, this.#report, this.#waitMs))));
     await this.#end(finalStates.some(({ state }) => state === "REFUNDED") ? "refunded" : "settled", "");
     return { state: this.entry.stage.toUpperCase(), amount: finalStates.reduce((sum, task) => sum + BigInt(task.amount), 0n) };
   }

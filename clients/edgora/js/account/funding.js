@@ -3,7 +3,7 @@
 import { bigEndian, concat, fromBigEndian, hex0x, utf8 } from "../wire/bytes.js";
 import { refused, unavailable, outcomeUnknown } from "../wire/errors.js";
 import { keccak } from "../wire/hashing.js";
-import { costWei, maxSettlementFee } from "../wire/prices.js";
+import { maxCost, maxSettlementFee } from "../wire/prices.js";
 import { decode } from "../wire/shapes.js";
 import { sendRequest } from "../network/transport.js";
 import { AccountTotals, Voucher } from "../wire/structures.js";
@@ -93,14 +93,14 @@ async function depositFromWallet(session, wei, wallet, report) {
  *
  * The voucher is valid for as long as the ledger allows, because a later voucher must not expire before an earlier one.
  * @param {Session} session
- * @param {{fuelLimit: number, price: number}} offer
+ * @param {import("../wire/prices.js").Priced} offer
  * @param {any} account
  * @param {number} nodeTimeMs the current time on the nodes' clock
  */
 export async function signVoucher(session, offer, account, nodeTimeMs) {
   const { market, exitDelayS, marginMs } = session.trust;
   const owedBefore = await verifiedOwed(session, BigInt(account.spent) + BigInt(account.reserved));
-  const cap = owedBefore + costWei(offer.fuelLimit, offer.price) + maxSettlementFee(session.trust);
+  const cap = owedBefore + maxCost(offer) + maxSettlementFee(session.trust);
   const latestExpiry = Math.floor((nodeTimeMs + 1000 * exitDelayS - marginMs) / 1000);
   // Leave slack for clock skew, unless the voucher would then expire before the account's current one.
   const validUntil = Math.max(latestExpiry - CLOCK_SLACK_S, Math.min(latestExpiry, account.voucher?.valid_until_s ?? 0));

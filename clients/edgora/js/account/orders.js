@@ -1,14 +1,18 @@
 // Orders, and quotes for them at the servers' current prices.
 //
-// Fuel is the unit of computing. A server's advert states its `ask` (gwei per Mfuel), `speed` (fuel per second), `uplink`
-// (bytes per second) and `forward` (wei per KiB forwarded). The source is the server that gets the input; it forwards
-// the input if another server computes. `listed` are all servers, `live` those that take tasks now.
+// The source is the server that gets the input; it forwards the input if another server computes. People state prices
+// in gwei per Mfuel. Here they are computed as fine prices, whole thousandths of that.
 
-import { EdgoraError, refused, tooLarge, unavailable } from "../wire/errors.js";
 import { maxFaulty } from "../keys/certificates.js";
-import { costWei, minTaskPay, maxSettlementFee } from "../wire/prices.js";
+import { formatCount } from "../wire/amounts.js";
+import { EdgoraError, refused, tooLarge, unavailable } from "../wire/errors.js";
+import { costWei, FINE_PER_WHOLE, maxCost, minTaskPay, maxSettlementFee } from "../wire/prices.js";
+import { allowedMs, auditMaxMs, budgetMs, ceilDiv, MAX_RUN_MS, payableAfterMs, transferMs } from "../wire/times.js";
+import { advertisers, fileBytes, haveTerms, liveSellers, median, upgradeNeeded } from "./sellers.js";
 import { CACHE_TTL_MS } from "./session.js";
 
+/** @import { LongFields } from "../wire/structures.js" */
+/** @import { Seller } from "./sellers.js" */
 /** @import { Octets } from "../wire/bytes.js" */
 /** @import { Session } from "./session.js" */
 
@@ -20,9 +24,18 @@ import { CACHE_TTL_MS } from "./session.js";
  * @property {number} fuelLimit
  * @property {number} outputOctets
  * @property {number} memoryPages
+ * @property {string} [runtime] a program's; kernels run on the classic one
+ * @property {number} [runMs] the most processor time; by default what the fuel can take in an ordinary program
+ * @property {LongFields["files"]} [files]
+ * @property {BringFiles} [bringFiles]
+ * @property {number} [source] the server to prefer, because it has the files
  */
 
-/** @typedef {{price?: number, maxPrice?: number, deadlineMs?: number}} Preferences `price` is from an accepted quote */
+/** @typedef {(server: number, url: string) => Promise<void>} BringFiles uploads what a server lacks of an order's files */
+/**
+ * @typedef {{price?: number, maxPrice?: number, deadlineMs?: number, verify?: boolean, maxCost?: bigint}} Preferences
+ *   `price` is from an accepted quote
+ */
 
 /**
  * @typedef {object} OrderQuote what an order would cost, and how long it would take
@@ -30,7 +43,7 @@ import { CACHE_TTL_MS } from "./session.js";
  * @property {string} sourceUrl
  * @property {number} price gwei per Mfuel, derived from certified asks
  * @property {number} maxPrice no higher price is offered, whatever the servers ask
- * @property {bigint} maximum the highest possible cost in wei: fuel limit x price + `settling`
+ * @property {bigint} maximum the highest possible cost in wei: fuel limit x price for each run that may be paid, + `settling`
  * @property {bigint} settling the settlement cost in wei if the task is alone in its batch; 0 where gas is free
  * @property {number} expectedMs the expected time on the fastest server that would take the task
  * @property {number} desiredMs the time against which the server's reputation is measured
@@ -38,6 +51,7 @@ import { CACHE_TTL_MS } from "./session.js";
  * @property {number} fuelLimit
  * @property {number} servers how many servers would take the task
  * @property {string[]} refusals why each other live server would not
+ * @property {{price: number, long?: LongFields}} terms the offer's price in whole gwei per Mfuel, and its part of version 3
  */
 
 const MAX_PRICE_FACTOR = 2; // the default maximum price, as a multiple of the median ask plus forwarding cost
@@ -45,12 +59,14 @@ const DESIRED_FACTOR = 2; // the desired time, as a multiple of the expected tim
 const MIN_DESIRED_MS = 1_000;
 const DEFAULT_DEADLINE_MS = 60_000; // or DEADLINE_FACTOR times the desired time, if that is longer
 const DEADLINE_FACTOR = 4;
+const WAITING_MS = 30_000; // what a default deadline allows for waiting for a server
+const TRANSFER_FACTOR = 4; // a link that is shared with other transfers is this much slower than advertised
+const SIGNING_MS = 11_000; // the voucher is signed a little later and in whole seconds, and must outlast the task
+export const LEDGER_MS = 100; // what ordering a task and its result takes on an idle platform
+const MAX_FINE_PRICE = 2 ** 32 - 1; // a higher whole price still fits the short offer
 
-/** @param {number} value @param {number} divisor */
-const ceilDiv = (value, divisor) => Math.ceil(value / divisor);
-
-/** The most fuel for one task: the capacity that the server sells, capped by the ledger's `credit` for it. @param {any} server */
-const room = ({ advert, credit }) => (advert ? Math.min(advert.capacity, credit) : 0);
+/** A price in gwei per Mfuel as a fine price, rounded down. @param {number} price */
+export const finePrice = (price) => Math.floor(price * FINE_PER_WHOLE + 1e-4); // 1.001 * 1000 is 1000.9999999999999
 
 /**
  * Return a quote for each order, from adverts cached for at most `maxAgeMs`. Nothing is signed.
@@ -63,9 +79,8 @@ const room = ({ advert, credit }) => (advert ? Math.min(advert.capacity, credit)
 export async function quoteOrders(session, orders, preferences, maxAgeMs) {
   const { info, servers } = await session.getListing(maxAgeMs);
   for (const order of orders) checkLimits(order, info.limits);
-  const live = liveServers(servers);
-  const source = await chooseSource(session, live);
-  return orders.map((order) => computeQuote(session, order, preferences, info, servers, live, source));
+  const source = await chooseSource(session, liveSellers(servers), orders[0].source);
+  return orders.map((order) => computeQuote(session, order, preferences, info, servers, source));
 }
 
 /**
@@ -74,101 +89,131 @@ export async function quoteOrders(session, orders, preferences, maxAgeMs) {
  */
 export async function mostFuel(session) {
   const { info, servers } = await session.getListing(CACHE_TTL_MS);
-  const { speeds, needed } = auditorSpeeds(servers, info);
-  const auditableFuel = Math.floor((speeds[needed - 1] * info.params.audit_max_ms) / 1000);
-  return Math.min(auditableFuel, Math.max(...liveServers(servers).map(room)));
-}
-
-/** Return the servers that take tasks now. Throws if there are none. @param {any[]} listed */
-function liveServers(listed) {
-  const live = listed.filter((server) => server.live && server.advert?.capacity);
-  if (!live.length) throw unavailable("no server has a live advert now", { field: "servers", fix: "ask again in a few seconds" });
-  return live;
+  const { sellers, needed } = auditors(servers, info);
+  const auditable = sellers.map(({ advert, terms }) => Math.floor((advert.speed * (terms.cores ? MAX_RUN_MS : info.params.audit_max_ms)) / 1000));
+  return Math.min(auditable.sort((a, b) => b - a)[needed - 1], Math.max(...liveSellers(servers).map(({ room }) => room)));
 }
 
 /**
  * @param {Session} session
- * @param {Order} order
+ * @param {Order} wanted
  * @param {Preferences} preferences
  * @param {any} info
  * @param {any[]} listed
- * @param {any[]} live
- * @param {any} source
+ * @param {Seller} source
  * @returns {OrderQuote}
  */
-function computeQuote(session, order, preferences, info, listed, live, source) {
-  const { fuelLimit, plaintext, outputOctets } = order;
-  // time to forward the input, compute, and return the output (market.md 4); `slack_ms` is a safety margin on top
-  const durationMs = (/** @type {any} */ { id, advert }) => {
-    const forwardMs = id === source.id ? 0 : ceilDiv(1000 * plaintext.length, source.advert.uplink);
-    return forwardMs + ceilDiv(1000 * fuelLimit, advert.speed) + ceilDiv(1000 * outputOctets, advert.uplink);
+function computeQuote(session, wanted, preferences, info, listed, source) {
+  const live = liveSellers(listed);
+  if (preferences.verify && !haveTerms(listed)) throw upgradeNeeded(info, "a verified result", "verify", "leave it out");
+  const runs = maxFaulty(session.trust.validators.length) + 1;
+  const order = { ...wanted, runMs: haveTerms(listed) ? (wanted.runMs ?? defaultRunMs(wanted, live)) : 0 };
+  const { fuelLimit, runMs, module, runtime = "", files = [] } = order;
+  const inTime = live.filter((seller) => seller.expectedMs(order, source) + info.params.slack_ms <= (preferences.deadlineMs ?? Infinity));
+  const { fine, maxFine } = choosePrice(order, preferences, live, inTime, source, runs);
+  const isLong = runMs > 0 && fine <= MAX_FINE_PRICE;
+  if (!isLong && (runtime || preferences.verify)) throw refused(`the price is above ${MAX_FINE_PRICE / FINE_PER_WHOLE} gwei/Mfuel`, { field: "price" });
+  const terms = {
+    price: ceilDiv(fine, FINE_PER_WHOLE), ...(isLong ? { long: { finePrice: fine, runMs, runs, moduleBytes: module.length, runtime, files } } : {}),
   };
-  const inTime = live.filter((server) => durationMs(server) + info.params.slack_ms <= (preferences.deadlineMs ?? Infinity));
-  const { price, maxPrice } = choosePrice(order, preferences, live, inTime, source, maxFaulty(session.trust.validators.length) + 1);
-  const refusals = live.flatMap((server) => {
-    if (fuelLimit > room(server)) return [`server ${server.id} may hold ${room(server)} fuel at once, ${fuelLimit} are needed`];
-    return server.advert.ask > price ? [`server ${server.id} asks ${server.advert.ask} gwei/Mfuel, above ${price}`] : [];
-  });
-  const takers = live.filter((server) => fuelLimit <= room(server) && server.advert.ask <= price);
-  if (!takers.length) throw noTakerError(fuelLimit, live, refusals);
-  const settling = settlementFee(session.trust, fuelLimit, price);
-  checkAuditable(fuelLimit, listed, info);
-  const expectedMs = Math.min(...takers.map(durationMs));
+  const price = fine / FINE_PER_WHOLE;
+  const refusalOf = (/** @type {Seller} */ seller) => seller.objection(order)?.detail
+    ?? (seller.terms.fineAsk > fine ? `server ${seller.id} asks ${seller.terms.fineAsk / FINE_PER_WHOLE} gwei/Mfuel, above ${price}` : null);
+  const refusals = live.flatMap((seller) => refusalOf(seller) ?? []);
+  const takers = live.filter((seller) => !refusalOf(seller));
+  if (!takers.length) throw noTakerError(order, live, refusals);
+  if (!isLong) checkLeastPay(session.trust, fuelLimit, terms.price);
+  checkAuditable(order, listed, info);
+  const settling = maxSettlementFee(session.trust);
+  const maximum = maxCost({ fuelLimit, ...terms }) + settling;
+  if (maximum > (preferences.maxCost ?? maximum)) throw tooDear(preferences.maxCost ?? 0n, maximum);
+  const expectedMs = Math.min(...takers.map((taker) => taker.expectedMs(order, source) + (taker.terms.cores ? LEDGER_MS : 0)));
   const desiredMs = Math.min(Math.max(DESIRED_FACTOR * expectedMs, MIN_DESIRED_MS), info.limits.desired_ms);
-  const timeToDeadlineMs = preferences.deadlineMs ?? Math.max(DEFAULT_DEADLINE_MS, DEADLINE_FACTOR * desiredMs);
-  if (timeToDeadlineMs > info.limits.deadline_ms) {
-    throw refused(`the deadline is ${timeToDeadlineMs} ms ahead, at most ${info.limits.deadline_ms} are allowed`, {
-      field: "deadline", fix: "ask for less fuel or set an earlier deadline",
-    });
+  let defaultMs = Math.max(DEFAULT_DEADLINE_MS, DEADLINE_FACTOR * desiredMs);
+  let latestMs = info.limits.deadline_ms;
+  if (isLong) {
+    const { exitDelayS, marginMs } = session.trust;
+    latestMs = Math.min(latestMs, 1000 * exitDelayS - 2 * marginMs - payableAfterMs(info.params, runMs, fileBytes(order))) - SIGNING_MS;
+    defaultMs = Math.min(Math.max(defaultMs, ...takers.map((taker) => generousMs(order, taker, source))), latestMs);
   }
-  const quickestMs = Math.min(...listed.filter(({ advert }) => advert).map(durationMs)) + info.params.slack_ms;
-  if (timeToDeadlineMs < quickestMs) {
-    throw new EdgoraError("rule_refused", `the deadline is ${timeToDeadlineMs} ms ahead, the quickest server needs ${quickestMs} ms`, {
-      rule: "DEADLINE_TOO_SOON", field: "deadline", fix: "ask for less fuel or set a later deadline",
-    });
-  }
+  const timeToDeadlineMs = preferences.deadlineMs ?? defaultMs;
+  const quickestMs = Math.min(...advertisers(listed).map((seller) => seller.expectedMs(order, source))) + info.params.slack_ms;
+  checkDeadline(timeToDeadlineMs, quickestMs, latestMs);
   return {
-    source: source.id, sourceUrl: /** @type {string} */ (session.serverUrl(source)), price, maxPrice,
-    maximum: costWei(fuelLimit, price) + settling, settling, expectedMs, desiredMs, timeToDeadlineMs, fuelLimit, servers: takers.length, refusals,
+    source: source.id, sourceUrl: /** @type {string} */ (session.serverUrl(source.server)), price, maxPrice: maxFine / FINE_PER_WHOLE,
+    maximum, settling, expectedMs, desiredMs, timeToDeadlineMs, fuelLimit, servers: takers.length, refusals, terms,
   };
 }
 
+/** @param {bigint} allowed @param {bigint} needed */
+export const tooDear = (allowed, needed) =>
+  refused(`${formatCount(allowed)} wei are allowed, and the task can cost ${formatCount(needed)} wei`, { field: "maxCost", fix: "allow more" });
+
+/** As much processor time as the fuel allows on any server. More would only prolong an audit. @param {Order} order @param {Seller[]} live */
+const defaultRunMs = ({ fuelLimit }, live) =>
+  Math.min(budgetMs(fuelLimit, 0, Math.min(...live.map(({ advert }) => advert.speed))), median(live.map(({ terms }) => terms.limits.runMs)));
+
 /**
- * Return the price to offer and the maximum price.
+ * A time to the deadline that a busy server keeps, even with a module that is slow for its fuel.
+ * @param {Order} order @param {Seller} taker @param {Seller} source
+ */
+function generousMs(order, { advert, terms }, source) {
+  const { fuelLimit, runMs = 0, module, plaintext, outputOctets } = order;
+  const transfersMs = transferMs(plaintext.length + fileBytes(order) + module.length, source.advert.uplink) + transferMs(outputOctets, advert.uplink);
+  return WAITING_MS + allowedMs(fuelLimit, runMs, module.length, advert, terms.cores) + TRANSFER_FACTOR * transfersMs;
+}
+
+/** @param {number} ms the time to the deadline @param {number} quickestMs @param {number} latestMs */
+function checkDeadline(ms, quickestMs, latestMs) {
+  if (ms > latestMs) {
+    throw refused(`the deadline is ${ms} ms ahead, at most ${latestMs} are allowed`, {
+      field: "deadline", fix: "ask for less fuel or set an earlier deadline",
+    });
+  }
+  if (ms < quickestMs) {
+    throw new EdgoraError("rule_refused", `the deadline is ${ms} ms ahead, the quickest server needs ${quickestMs} ms`, {
+      rule: "DEADLINE_TOO_SOON", field: "deadline", fix: "ask for less fuel or set a later deadline",
+    });
+  }
+}
+
+/**
+ * Return the fine price to offer, and the highest allowed.
  *
  * The price is the lowest at which `minTakers` servers would take the task, as far as the maximum allows. If the
  * client offered only the lowest ask, one dishonest server could win every task and compute none.
  * @param {Order} order
  * @param {Preferences} preferences
- * @param {any[]} live
- * @param {any[]} inTime the live servers that would meet the deadline
- * @param {any} source
+ * @param {Seller[]} live
+ * @param {Seller[]} inTime the live servers that would meet the deadline
+ * @param {Seller} source
  * @param {number} minTakers one more than may be dishonest
  */
-function choosePrice({ fuelLimit, plaintext }, preferences, live, inTime, source, minTakers) {
-  if (preferences.price !== undefined) return { price: preferences.price, maxPrice: preferences.price };
-  // The ask plus the cost of forwarding the input, in gwei per Mfuel (1 gwei/Mfuel = 1000 wei/fuel).
+function choosePrice(order, { price, maxPrice }, live, inTime, source, minTakers) {
+  const step = order.runMs ? 1 : FINE_PER_WHOLE; // the short offer has whole prices
+  const limit = price ?? maxPrice;
+  // The ask plus the cost of forwarding the input.
   const totalPrice = (/** @type {number} */ ask, /** @type {number} */ forward) =>
-    ask + ceilDiv(forward * ceilDiv(plaintext.length, 1024), 1000 * fuelLimit);
-  const median = (/** @type {number[]} */ values) => values.sort((a, b) => a - b)[(values.length - 1) >> 1];
-  const medianCost = totalPrice(median(live.map(({ advert }) => advert.ask)), median(live.map(({ advert }) => Number(advert.forward))));
-  const maxPrice = preferences.maxPrice ?? MAX_PRICE_FACTOR * medianCost;
-  const candidates = inTime.filter((server) => fuelLimit <= room(server));
-  const costs = candidates.map(({ id, advert }) => totalPrice(advert.ask, id === source.id ? 0 : Number(source.advert.forward)));
-  const lowestCosts = costs.sort((a, b) => a - b).slice(0, minTakers).filter((price) => price <= maxPrice);
-  return { price: lowestCosts.at(-1) ?? maxPrice, maxPrice };
+    step * ceilDiv(ask + ceilDiv(forward * ceilDiv(order.plaintext.length + fileBytes(order), 1024), order.fuelLimit), step);
+  const maxFine = limit === undefined
+    ? MAX_PRICE_FACTOR * totalPrice(median(live.map(({ terms }) => terms.fineAsk)), median(live.map(({ advert }) => Number(advert.forward))))
+    : step * Math.floor(finePrice(limit) / step);
+  if (price !== undefined) return { fine: maxFine, maxFine };
+  const candidates = inTime.filter((seller) => !seller.objection(order));
+  const costs = candidates.map(({ id, terms }) => totalPrice(terms.fineAsk, id === source.id ? 0 : Number(source.advert.forward)));
+  return { fine: costs.sort((a, b) => a - b).slice(0, minTakers).filter((cost) => cost <= maxFine).at(-1) ?? maxFine, maxFine };
 }
 
 /**
- * Return the task's highest settlement cost. Throws if the task pays less than settling it costs in a full batch.
+ * Throw if a short offer pays less than settling it costs in a full batch.
  * @param {import("../keys/trust.js").Trust} trust
  * @param {number} fuelLimit
  * @param {number} price
  */
-function settlementFee(trust, fuelLimit, price) {
+function checkLeastPay(trust, fuelLimit, price) {
   const maxPay = costWei(fuelLimit, price);
   const minPay = minTaskPay(trust);
-  if (maxPay >= minPay) return maxSettlementFee(trust);
+  if (maxPay >= minPay) return;
   const minPrice = (minPay + 1000n * BigInt(fuelLimit) - 1n) / (1000n * BigInt(fuelLimit)); // rounded up
   throw new EdgoraError("rule_refused", `the task pays ${maxPay} wei at most, and settling it takes ${minPay} wei even in a full batch`, {
     rule: "TASK_TOO_SMALL", field: "price", fix: `offer at least ${minPrice} gwei/Mfuel, or put more work into one task`,
@@ -176,7 +221,7 @@ function settlementFee(trust, fuelLimit, price) {
 }
 
 /** Throw if the order is outside the ledger's fixed limits. @param {Order} order @param {any} limits */
-function checkLimits({ plaintext, module, fuelLimit, outputOctets, memoryPages }, limits) {
+function checkLimits({ plaintext, module, fuelLimit, outputOctets, memoryPages, runtime }, limits) {
   /** @type {[string, number, number][]} */
   const minimums = [["fuel_limit", fuelLimit, 1], ["output_octets", outputOctets, 0], ["memory_pages", memoryPages, 0]];
   for (const [field, value, min] of minimums) {
@@ -189,79 +234,82 @@ function checkLimits({ plaintext, module, fuelLimit, outputOctets, memoryPages }
     ["output_octets", (count) => `the output may have ${count} octets`, outputOctets, limits.output_octets],
     ["memory_pages", (count) => `${count} pages of memory are asked for`, memoryPages, limits.memory_pages],
   ];
-  for (const [field, describe, value, max] of maximums) {
-    const format = (/** @type {number} */ count) => count.toLocaleString("en-US");
-    if (value > max) throw tooLarge(`${describe(format(value))}; at most ${format(max)} are allowed`, { field, fix: "ask for less" });
+  // A program's other limits are in the servers' terms.
+  for (const [field, describe, value, max] of maximums.slice(0, runtime ? 1 : undefined)) {
+    if (value > max) throw tooLarge(`${describe(formatCount(value))}; at most ${formatCount(max)} are allowed`, { field, fix: "ask for less" });
   }
 }
 
 /**
  * Build the error that says why no server takes an order, and how to fix that.
- * @param {number} fuelLimit
- * @param {any[]} live
+ * @param {Order} order
+ * @param {Seller[]} live
  * @param {string[]} refusals
  */
-function noTakerError(fuelLimit, live, refusals) {
-  const largestRoom = Math.max(...live.map(room));
+function noTakerError(order, live, refusals) {
   const detail = `no live server takes it: ${refusals.join("; ")}`;
-  if (fuelLimit > largestRoom) {
-    return refused(detail, { field: "fuel_limit", fix: `no price helps: ask for at most ${largestRoom} fuel, or split the work` });
-  }
-  const lowestAsk = Math.min(...live.filter((server) => fuelLimit <= room(server)).map(({ advert }) => advert.ask));
-  return refused(detail, { field: "price", fix: `offer at least ${lowestAsk} gwei/Mfuel` });
+  const asks = live.filter((seller) => !seller.objection(order)).map(({ terms }) => terms.fineAsk);
+  if (asks.length) return refused(detail, { field: "price", fix: `offer at least ${Math.min(...asks) / FINE_PER_WHOLE} gwei/Mfuel` });
+  const rank = (/** @type {Seller} */ seller) => (seller.has(order.runtime ?? "") ? seller.room : -1);
+  const largest = live.reduce((a, b) => (rank(b) > rank(a) ? b : a));
+  const field = largest.objection(order)?.field;
+  return refused(detail, { field, fix: `no price helps: ask for ${field === "fuel_limit" ? `at most ${largest.room} fuel` : "less"}, or split the work` });
 }
 
 /**
- * Return the speeds of all possible auditors, fastest first, and how many auditors a task needs.
+ * Return all possible auditors, and how many a task needs.
  * @param {any[]} listed
  * @param {any} info
  */
-function auditorSpeeds(listed, info) {
-  const needed = maxFaulty(info.validators.length) + 1;
-  const speeds = listed.flatMap(({ advert }) => (advert ? [advert.speed] : [])).sort((a, b) => b - a);
-  if (speeds.length >= needed) return { speeds, needed };
-  throw unavailable(`${speeds.length} servers have an advert, ${needed} are needed for audits`, { field: "servers" });
+function auditors(listed, info) {
+  const [sellers, needed] = [advertisers(listed), maxFaulty(info.validators.length) + 1];
+  if (sellers.length >= needed) return { sellers, needed };
+  throw unavailable(`${sellers.length} servers have an advert, ${needed} are needed for audits`, { field: "servers" });
 }
 
 /**
  * Throw unless enough servers could recompute the task within the audit time limit.
- * @param {number} fuelLimit
+ * @param {Order} order
  * @param {any[]} listed
  * @param {any} info
  */
-function checkAuditable(fuelLimit, listed, info) {
-  const maxMs = info.params.audit_max_ms;
-  const { speeds, needed } = auditorSpeeds(listed, info);
-  const ableCount = speeds.filter((speed) => ceilDiv(1000 * fuelLimit, speed) <= maxMs).length;
+function checkAuditable(order, listed, info) {
+  const maxMs = auditMaxMs(info.params, order.runMs ?? 0, fileBytes(order));
+  const { sellers, needed } = auditors(listed, info);
+  const ableCount = sellers.filter((seller) => seller.runningMs(order) <= maxMs).length;
   if (ableCount >= needed) return;
-  throw new EdgoraError("rule_refused", `${ableCount} servers could audit ${fuelLimit} fuel in time, ${needed} are needed`, {
+  const speeds = sellers.map(({ advert }) => advert.speed).sort((a, b) => b - a);
+  throw new EdgoraError("rule_refused", `${ableCount} servers could audit ${order.fuelLimit} fuel in time, ${needed} are needed`, {
     rule: "NOT_AUDITABLE", field: "fuel_limit",
     fix: `ask for at most ${Math.floor((speeds[needed - 1] * maxMs) / 1000)} fuel`,
   });
 }
 
 /**
- * Choose the source: the server of the first configured node, or else the least busy one. Servers that failed recently
- * come last.
+ * Choose the source: the preferred server, else that of the first configured node, else the least busy one. Servers that
+ * failed recently come last.
  *
  * A server that has not answered recently is probed first, because one that has just died is still listed.
  * @param {Session} session
- * @param {any[]} live
+ * @param {Seller[]} live
+ * @param {number} [preferred]
  */
-async function chooseSource(session, live) {
-  const reachable = live.filter((server) => session.serverUrl(server));
+async function chooseSource(session, live, preferred) {
+  const reachable = live.filter(({ server }) => session.serverUrl(server));
   if (!reachable.length) throw unavailable("no live server has published its key document yet", { field: "source" });
-  const url = (/** @type {any} */ server) => /** @type {string} */ (session.serverUrl(server));
-  const sortKey = (/** @type {any} */ server) =>
-    [Number(session.isDemoted(url(server))), Number(url(server) !== session.nodes[0]), server.tasks, server.id];
+  const url = (/** @type {Seller} */ { server }) => /** @type {string} */ (session.serverUrl(server));
+  const sortKey = (/** @type {Seller} */ seller) =>
+    [session.isDemoted(url(seller)), seller.id !== preferred, url(seller) !== session.nodes[0], seller.server.tasks, seller.id].map(Number);
   const ranked = [...reachable].sort((a, b) => {
     const [left, right] = [sortKey(a), sortKey(b)];
     return left.map((value, index) => value - right[index]).find((difference) => difference) ?? 0;
   });
   if (session.responsive.has(url(ranked[0]))) return ranked[0];
   try {
-    const [[base]] = await session.askSeveral("GET", "/v1/info", () => null, { among: ranked.map(url), singlePass: true });
-    return ranked.find((server) => url(server) === base);
+    const probe = (/** @type {Seller[]} */ among) => session.askSeveral("GET", "/v1/info", () => null, { among: among.map(url), singlePass: true });
+    // The server that has the files is worth waiting for.
+    const [[base]] = await (ranked[0].id === preferred ? probe([ranked[0]]).catch(() => probe(ranked.slice(1))) : probe(ranked));
+    return /** @type {Seller} */ (ranked.find((seller) => url(seller) === base));
   } catch {
     throw unavailable(`none of the ${reachable.length} live servers answers from here`, {
       field: "source", fix: "check the public URLs that GET /v1/servers shows, or ask again in a few seconds",

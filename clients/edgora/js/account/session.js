@@ -8,6 +8,7 @@ import { isTransient, unavailable, untrusted } from "../wire/errors.js";
 import { Nodes, SILENCE_MESSAGE } from "../network/nodes.js";
 import { EventFeed, monotonicMs, pause } from "../network/transport.js";
 import { serverStateKey } from "../keys/trust.js";
+import { Upload } from "../wire/structures.js";
 
 /** @import { Octets } from "../wire/bytes.js" */
 /** @import { EdgoraError } from "../wire/errors.js" */
@@ -15,13 +16,15 @@ import { serverStateKey } from "../keys/trust.js";
 /** @import { Jwe } from "../keys/sealing.js" */
 /** @import { ProvenValue } from "../keys/trust.js" */
 /** @import { OfferFields } from "../wire/structures.js" */
-/** @import { LedgerEvent } from "../types/index.d.ts" */
+/** @import { Progress } from "../types/index.d.ts" */
 
-/** @typedef {(stage: string, sentence: string, more?: {task?: string, event?: LedgerEvent}) => void} Report reports progress to the user */
+/** @typedef {(stage: string, sentence: string, more?: Omit<Progress, "stage" | "sentence">) => void} Report reports progress to the user */
 /**
  * @typedef {{fetchedMs: number, info: any, servers: any[]}} Listing `info` is as a node reported it; `servers` are certified
  *   by a quorum
  */
+
+/** @typedef {{offer: OfferFields, envelope: Jwe, contentKey: Octets, bringFiles?: import("./orders.js").BringFiles}} SealedInput */
 
 const RETRY_MS = 300;
 export const CACHE_TTL_MS = 60_000; // how long cached data counts as fresh
@@ -45,7 +48,7 @@ export class Session extends Nodes {
   maxOwedWei = 0n;
   /** @type {Set<string>} the URLs of the modules that we have uploaded */
   storedModules = new Set();
-  /** @type {Map<string, {offer: OfferFields, envelope: Jwe, contentKey: Octets}>} sealed inputs by task, to re-upload */
+  /** @type {Map<string, SealedInput>} sealed inputs by task, to re-upload */
   sealedInputs = new Map();
   /** @type {Set<string>} "task executor" pairs: this executor has had the task's input directly from us */
   directUploads = new Set();
@@ -110,10 +113,11 @@ export class Session extends Nodes {
         : { height: 0, servers: items, isProven: false };
     }, { enough: this.weakQuorumSize });
     const { servers, isProven } = answers.map(([, answer]) => answer).reduce(newer);
-    if (isProven) return servers;
+    // One node that left out the terms would have us pay asks that are rounded up, so they come from all answers.
+    if (isProven) return servers.map((/** @type {any} */ server) => this.trust.withTerms(server));
     const proofs = []; // older nodes (release 398c6e2) prove only one value per request
     for (const { id } of this.trust.genesis.servers) proofs.push(await this.fetchStateProof(serverStateKey(id)));
-    return this.trust.verifyServers(servers, proofs, nowMs);
+    return this.trust.verifyServers(servers, proofs, nowMs).map((server) => this.trust.withTerms(server));
   }
 
   /**
@@ -188,6 +192,14 @@ export class Session extends Nodes {
    */
   serverUrl(server) {
     return this.serverUrls[server.id] ?? server.keys?.public_url.replace(/\/+$/, "") ?? null;
+  }
+
+  /**
+   * Return the query parameter with the uploader's signature. Nodes store more for accounts that they know.
+   * @param {Octets} content a module's digest, or the id of an offer or a file
+   */
+  async uploadQuery(content) {
+    return `signature=${hex0x(await this.wallet.sign(Upload.digest({ content }, this.trust.domain)))}`;
   }
 
   /** @returns {Promise<any>} */

@@ -1,5 +1,6 @@
 // How a kernel that ships with this client is called, and what a call costs at most (Python: edgora.kernels).
 
+import { PAGE_BYTES } from "../wire/amounts.js";
 import { concat, fromBase64 } from "../wire/bytes.js";
 import { EdgoraError, refused } from "../wire/errors.js";
 import { SHIPPED } from "./shipped.js";
@@ -29,7 +30,6 @@ import { SHIPPED } from "./shipped.js";
  */
 
 const TYPE_OCTETS = /** @type {Record<string, number>} */ ({ u32: 4, u64: 8, bytes20: 20, bytes32: 32 });
-const PAGE_OCTETS = 65_536;
 
 /** Look up a shipped kernel by name. Throws if there is none. @param {string} name */
 export function getManifest(name) {
@@ -97,7 +97,7 @@ export function callLimits(manifest, args, dataOctets) {
   return {
     fuelLimit: evaluateBound(manifest.fuel, inputOctets, values),
     outputOctets: evaluateBound(manifest.output, inputOctets, values),
-    memoryPages: Math.ceil(evaluateBound(manifest.memory, inputOctets, values) / PAGE_OCTETS),
+    memoryPages: Math.ceil(evaluateBound(manifest.memory, inputOctets, values) / PAGE_BYTES),
   };
 }
 

@@ -43,26 +43,35 @@ function* sections(wasm) {
 }
 
 /**
- * Return the module to upload and the memory pages to offer. A module over 4 MiB loses its custom (debug) sections.
+ * Return a copy of the module to upload, and the pages of memory that it starts with. A module over 4 MiB loses its
+ * custom (debug) sections.
  * @param {Uint8Array} wasm
- * @param {number} [memoryPages] the default is the module's initial memory plus 16 MiB, at most 64 MiB in all
  */
-export function prepareModule(wasm, memoryPages) {
+export function readModule(wasm) {
   if (!MAGIC.slice(0, 4).every((octet, index) => wasm[index] === octet)) {
     throw refused("the module is not a WebAssembly binary", { field: "module", fix: "assemble text to .wasm first" });
   }
   let initialPages = 0;
-  const keptSections = [wasm.slice(0, MAGIC.length)];
+  const keptSections = [wasm.subarray(0, MAGIC.length)];
   for (const { kind, at, start, end } of sections(wasm)) {
-    if (kind !== CUSTOM_SECTION) keptSections.push(wasm.slice(at, end));
+    if (kind !== CUSTOM_SECTION) keptSections.push(wasm.subarray(at, end));
     // The section holds the number of memories, then the first one's flags and initial pages.
     if (kind === MEMORY_SECTION && wasm[start]) [initialPages] = readLeb128(wasm, start + 2);
   }
+  return { module: wasm.length > MAX_MODULE_OCTETS ? concat(...keptSections) : concat(wasm), initialPages };
+}
+
+/**
+ * Return the module to upload and the memory pages to offer, for the classic runtime.
+ * @param {Uint8Array} wasm
+ * @param {number} [memoryPages] the default is the module's initial memory plus 16 MiB, at most 64 MiB in all
+ */
+export function prepareModule(wasm, memoryPages) {
+  const { module, initialPages } = readModule(wasm);
   if (memoryPages !== undefined && memoryPages < initialPages) {
     throw refused(`the module starts with ${initialPages} pages of memory, ${memoryPages} are offered`, {
       field: "memory-pages", fix: `offer ${initialPages} or more, or leave it out`,
     });
   }
-  const module = wasm.length > MAX_MODULE_OCTETS ? concat(...keptSections) : concat(wasm);
   return { module, memoryPages: memoryPages ?? Math.min(initialPages + EXTRA_PAGES, MAX_PAGES) };
 }

@@ -20,7 +20,7 @@ import { TaskInput } from "../wire/structures.js";
  * @property {string} kernel "" for the user's own module
  * @property {Octets | null} module
  * @property {Octets} input the raw pixels (a raster, see images.js) for an image kernel; otherwise the file's bytes
- * @property {Record<string, string | number | bigint> | string} args by name for a kernel; one text for the user's own module
+ * @property {Record<string, string | number | bigint> | string | (string | number)[]} args by name for a kernel; a text or a list for the user's own module
  * @property {number} [fuelLimit]
  * @property {number} [outputOctets]
  * @property {number} [memoryPages]
@@ -88,7 +88,7 @@ export function prepareOrders(request, maxFuel) {
   const { kernel, module, input, args, fuelLimit } = request;
   if (module) return { count: 1, build: () => ownModuleOrder(request, module), strips: null };
   getManifest(kernel); // throws if the kernel is unknown
-  if (typeof args === "string") {
+  if (typeof args === "string" || Array.isArray(args)) {
     throw refused(`${kernel} takes its arguments by name`, { field: "args", fix: "give them as {name: value}" });
   }
   const options = toBigInts(args);
@@ -116,17 +116,17 @@ export function prepareOrders(request, maxFuel) {
   return { count: strips.count, build, strips: strips.count > 1 ? strips : null };
 }
 
-/** @param {Request} request @param {Octets} wasm @returns {Order} */
-function ownModuleOrder({ args, input, fuelLimit, outputOctets = DEFAULT_OUTPUT_OCTETS, memoryPages }, wasm) {
-  if (fuelLimit === undefined) {
-    throw refused("a module of your own needs fuelLimit: its cost is not known", {
-      field: "fuel-limit", fix: "see what a run needs: edgora kernel check MODULE --input FILE",
-    });
-  }
-  if (typeof args !== "string" && Object.keys(args).length) {
-    throw refused("a module of one's own takes its arguments as one text", { field: "args" });
-  }
-  const packedArgs = typeof args === "string" ? args.split(/\s+/).filter(Boolean).join("\0") : "";
+/** The arguments of the user's own module. @param {Request["args"]} args a list, or a text of words */
+export function argumentList(args) {
+  if (typeof args === "string") return args.split(/\s+/).filter(Boolean);
+  if (Array.isArray(args)) return args.map(String);
+  if (Object.keys(args).length) throw refused("a module of one's own takes its arguments as a list or as one text", { field: "args" });
+  return [];
+}
+
+/** A single run on the classic runtime, for a module with a given fuel limit. @param {Request} request @param {Octets} wasm @returns {Order} */
+function ownModuleOrder({ args, input, fuelLimit = 0, outputOctets = DEFAULT_OUTPUT_OCTETS, memoryPages }, wasm) {
+  const packedArgs = argumentList(args).join("\0");
   const plaintext = encode(TaskInput, { args: utf8(packedArgs), data: input });
   return { label: "", plaintext, fuelLimit, outputOctets, ...prepareModule(wasm, memoryPages) };
 }

@@ -6,7 +6,7 @@
 import { base64url, bigEndian, concat, fromBase64url, hex0x, bytesEqual, unhex, utf8 } from "../wire/bytes.js";
 import { badEncoding, EdgoraError, tooLarge } from "../wire/errors.js";
 import { keccak } from "../wire/hashing.js";
-import { OAEP, subtleCrypto } from "./wallet.js";
+import { OAEP, sha256, subtleCrypto } from "./wallet.js";
 
 /** @import { Octets } from "../wire/bytes.js" */
 /** @import { Wallet } from "./wallet.js" */
@@ -17,10 +17,11 @@ import { OAEP, subtleCrypto } from "./wallet.js";
 
 const MAX_PLAINTEXT_OCTETS = 16 * 1024 * 1024;
 const TAG_OCTETS = 16;
+const PREHASHED = 0x8000; // marks the code in a digest over the hash of an output
 const PROTECTED_HEADER = base64url(utf8('{"enc":"A256GCM"}'));
 
 /** @param {string} detail */
-const badSeal = (detail) => new EdgoraError("bad_seal", detail);
+export const badSeal = (detail) => new EdgoraError("bad_seal", detail);
 
 /**
  * Build the AAD that binds an envelope to its chain, consortium, UE, offer nonce and module, as abi.encode does.
@@ -33,10 +34,10 @@ export const sealContext = (trust, { ue, nonce, moduleDigest }) =>
 /** @param {Uint8Array} aad */
 const jweAad = (aad) => utf8(`${PROTECTED_HEADER}.${base64url(aad)}`);
 
-/** @param {Octets} key @param {string} label */
-async function hmac(key, label) {
+/** @param {Octets} key @param {Octets} message */
+export async function hmac(key, message) {
   const hmacKey = await subtleCrypto().importKey("raw", key, { name: "HMAC", hash: "SHA-256" }, false, ["sign"]);
-  return new Uint8Array(await subtleCrypto().sign("HMAC", hmacKey, utf8(label)));
+  return new Uint8Array(await subtleCrypto().sign("HMAC", hmacKey, message));
 }
 
 /**
@@ -91,11 +92,11 @@ export async function seal(plaintext, recipient, aad, random = (octets) => crypt
     /** The digest of iv, ciphertext and tag. It does not depend on the recipients. */
     digest: keccak(iv, sealed),
     /** The commitment to the content key, which goes into the offer. */
-    commit: await hmac(key, "edgora key"),
+    commit: await hmac(key, utf8("edgora key")),
     /** The salt of the result's digest. */
-    salt: await hmac(key, "edgora result"),
+    salt: await hmac(key, utf8("edgora result")),
     /** The secret from which the result's key is derived. */
-    secret: await hmac(key, "edgora result key"),
+    secret: await hmac(key, utf8("edgora result key")),
   };
 }
 
@@ -113,6 +114,17 @@ export function decodeEnvelope(jwe) {
   return { aad, iv, sealed: concat(ciphertext, tag), digest: keccak(iv, ciphertext, tag) };
 }
 
+/** Derive a result's key of 32 bytes, and then its iv of 12. @param {string} secret @param {string} task @param {Uint8Array} digest */
+export async function resultKeyAndIv(secret, task, digest) {
+  const info = concat(utf8("edgora sealed result"), digest);
+  const hkdfKey = await subtleCrypto().importKey("raw", unhex(secret), "HKDF", false, ["deriveBits"]);
+  return new Uint8Array(await subtleCrypto().deriveBits({ name: "HKDF", hash: "SHA-256", salt: unhex(task), info }, hkdfKey, 8 * 44));
+}
+
+/** The digest that servers file for a result. @param {Octets} salt @param {number} code @param {Octets} output */
+export const saltedDigest = async (salt, code, output) =>
+  output.length > MAX_PLAINTEXT_OCTETS ? keccak(salt, bigEndian(code | PREHASHED, 2), await sha256(output)) : keccak(salt, bigEndian(code, 2), output);
+
 /**
  * Decrypt a sealed result. Its key and iv are derived from the input's key (edgora.crypto.results has the format), so
  * the client needs no key from a server. Servers of release 398c6e2 use a random key instead, and wrap it for us as in
@@ -126,10 +138,7 @@ export function decodeEnvelope(jwe) {
  */
 export async function openResult(jwe, wallet, context, digest, task, secret) {
   if (!secret) return openSealed(jwe, wallet, context);
-  const info = concat(utf8("edgora sealed result"), digest);
-  const hkdfKey = await subtleCrypto().importKey("raw", unhex(secret), "HKDF", false, ["deriveBits"]);
-  // 352 bits: a key of 32 bytes, then an iv of 12.
-  const derived = new Uint8Array(await subtleCrypto().deriveBits({ name: "HKDF", hash: "SHA-256", salt: unhex(task), info }, hkdfKey, 352));
+  const derived = await resultKeyAndIv(secret, task, digest);
   const parts = decodeEnvelope(jwe);
   if (!bytesEqual(parts.iv, derived.subarray(32))) return openSealed(jwe, wallet, context); // the server used a random key
   // Only iv, ciphertext and tag are certified. The node may have changed the other fields, so use our own AAD.

@@ -9,16 +9,18 @@ import { bigEndian, concat, hex0x, bytesEqual, unhex, utf8 } from "../wire/bytes
 import { handoverError, receiptError, stateError, transactionError } from "./certificates.js";
 import { EdgoraError, refused, untrusted } from "../wire/errors.js";
 import { keccak } from "../wire/hashing.js";
+import { FINE_PER_WHOLE } from "../wire/prices.js";
 import { contractAddresses } from "./region.js";
-import { isSignedBy } from "./wallet.js";
+import { isSignedBy, recoverSigner, ZERO_ADDRESS } from "./wallet.js";
 import { decode, domainSeparator, encode } from "../wire/shapes.js";
 import {
-  Genesis, Handover, KIND, Offer, ReceiptProof, RESULT_CODES, ResultHash, ServerMetadata, ServerTerms, StateProof, StateProofs, Stored, Tx, TxProof,
+  Computed, Genesis, Handover, KIND, Offer, ReceiptProof, RESULT_CODES, ResultHash, ServerMetadata, ServerTerms, StateProof, StateProofs, Stored,
+  Terms, Tx, TxProof,
 } from "../wire/structures.js";
 
 /** @import { Octets } from "../wire/bytes.js" */
 /** @import { Shape } from "../wire/shapes.js" */
-/** @import { CertificateFields, HandoverFields, OfferFields, ServerTermsFields } from "../wire/structures.js" */
+/** @import { CertificateFields, HandoverFields, OfferFields, ServerTermsFields, TermsFields } from "../wire/structures.js" */
 
 /** @typedef {{key: string, height: bigint, value: Octets | null}} ProvenValue a value of the ledger's state; its key in 0x-hex */
 /**
@@ -35,6 +37,8 @@ import {
  * @property {number} fuelUsed
  * @property {number} executor server id
  * @property {number} height the height of the block that contains the result
+ * @property {number} spent what the executor says that the run's processor time was worth, in fuel
+ * @property {() => Uint8Array} runAddress of the key that proves the run. Only a server that ran the task has that key
  */
 
 /** @template T @param {StatedProof} item @param {Shape<T>} shape */
@@ -64,10 +68,15 @@ export const newestEpoch = (proofs) =>
 /** The key of a server's terms in the ledger's state, in 0x-hex. @param {number} server */
 export const serverStateKey = (server) => hex0x(concat(utf8("m/s/"), bigEndian(server, 2)));
 
+/** The key of the terms that version 3 of the rules adds. @param {number} server */
+const longTermsKey = (server) => hex0x(concat(utf8("m/o/"), bigEndian(server, 2)));
+
 /** What the client has verified about one consortium: its genesis document, validators and servers. */
 export class Trust {
   /** @type {Map<number, {height: bigint, terms: ServerTermsFields}>} the newest proven terms of each server */
   #terms = new Map();
+  /** @type {Map<number, {height: bigint, terms: TermsFields | null}>} the same for the terms of version 3 */
+  #longTerms = new Map();
   /** @type {HandoverFields[]} the verified handovers; entry i ended epoch i */
   #decodedHandovers = [];
   /** @type {string[]} the same handovers in 0x-hex */
@@ -195,8 +204,22 @@ export class Trust {
       if (!proof?.value) throw untrusted(`the node does not prove what server ${id} asks`, { field: "servers" });
       const cached = this.#terms.get(id);
       if (!cached || cached.height <= proof.height) this.#terms.set(id, { height: proof.height, terms: decode(ServerTerms, proof.value) });
+      const long = proven.get(longTermsKey(id));
+      if (long && (this.#longTerms.get(id)?.height ?? 0n) <= long.height) {
+        this.#longTerms.set(id, { height: long.height, terms: long.value && decode(Terms, long.value) });
+      }
     }
     return listed.map((server) => asCertified(server, /** @type {ServerTermsFields} */ (this.#terms.get(server.id)?.terms), nowMs));
+  }
+
+  /**
+   * Set `terms` of a server from `verifyServers` to its newest proven terms of version 3. They are null if it has none,
+   * or if they belong to another advert.
+   * @param {any} server
+   */
+  withTerms(server) {
+    const terms = this.#longTerms.get(server.id)?.terms;
+    return { ...server, terms: terms && Math.ceil(terms.fineAsk / FINE_PER_WHOLE) === server.advert?.ask ? terms : null };
   }
 
   /**
@@ -223,6 +246,48 @@ export class Trust {
    * @returns {CertifiedResult | null}
    */
   certifiedResult(task, cipherDigest, proofs) {
+    for (const { filed, sender, height } of this.#acceptedFilings(task, proofs)) {
+      const executor = this.#serverOf(sender);
+      if (!filed.cipherDigest || hex0x(filed.cipherDigest) !== cipherDigest || executor === undefined) continue;
+      const { code, resultDigest, fuelUsed } = filed;
+      const own = filed.held.find(({ server }) => server === executor);
+      return {
+        code, codeName: RESULT_CODES[code] ?? String(code), resultDigest, cipherDigest: filed.cipherDigest, fuelUsed, executor, height,
+        spent: Number(own?.seenMs ?? 0), runAddress: () => this.#runAddress(filed.offerId, own),
+      };
+    }
+    return null;
+  }
+
+  /**
+   * Return the other servers whose certified filings among `proofs` say that they computed the same result.
+   * @param {string} task
+   * @param {CertifiedResult} result
+   * @param {StatedProof[]} proofs
+   */
+  confirmingServers(task, result, proofs) {
+    const [auditDigest, runAddress] = [keccak(result.resultDigest, result.cipherDigest), result.runAddress()];
+    /** @type {Map<string, number>} by sender */
+    const servers = new Map();
+    for (const { filed, sender } of this.#acceptedFilings(task, proofs)) {
+      const agrees = filed.code === result.code && filed.fuelUsed === result.fuelUsed && bytesEqual(filed.resultDigest, auditDigest);
+      if (!agrees || filed.held.length !== 1) continue;
+      // A server that joined later may be unknown here. The ledger has checked that the number is the sender's.
+      const [part] = filed.held;
+      const isOther = part.server !== result.executor && (this.#serverOf(sender) ?? part.server) === part.server;
+      const hasRun = !bytesEqual(runAddress, ZERO_ADDRESS) && bytesEqual(this.#runAddress(filed.offerId, part), runAddress);
+      if (isOther && hasRun) servers.set(hex0x(sender), part.server);
+    }
+    return [...new Set(servers.values())].sort((a, b) => a - b);
+  }
+
+  /** The signer of a server's proof of its run. @param {Octets} offerId @param {{server: number, signature: Octets}} [part] */
+  #runAddress(offerId, part) {
+    return part ? recoverSigner(Computed.digest({ offerId, server: part.server }, this.domain), part.signature) : ZERO_ADDRESS;
+  }
+
+  /** Verify and yield the task's filings that the ledger accepted. @param {string} task @param {StatedProof[]} proofs */
+  *#acceptedFilings(task, proofs) {
     const filings = proofs.filter(({ name }) => name === "RESULT_HASH");
     for (const item of filings.filter(({ kind }) => kind === "receipt")) {
       const transaction = filings.find(({ kind, tx_hash }) => kind === "tx" && tx_hash === item.tx_hash);
@@ -238,20 +303,8 @@ export class Trust {
       // Skip a filing whose receipt is of another transaction, or that the ledger refused (a code other than 0).
       if (!bytesEqual(Tx.digest(tx, this.domain), receipt.txHash) || receipt.code || tx.kind !== KIND.RESULT_HASH) continue;
       const filed = decode(ResultHash, tx.payload);
-      if (hex0x(filed.offerId) !== task || !filed.cipherDigest || hex0x(filed.cipherDigest) !== cipherDigest) continue;
-      const executor = this.#serverOf(tx.sender);
-      if (executor === undefined) continue;
-      return {
-        code: filed.code,
-        codeName: RESULT_CODES[filed.code] ?? String(filed.code),
-        resultDigest: filed.resultDigest,
-        cipherDigest: filed.cipherDigest,
-        fuelUsed: filed.fuelUsed,
-        executor,
-        height: Number(txProof.headers[0].height),
-      };
+      if (hex0x(filed.offerId) === task) yield { filed, sender: tx.sender, height: Number(txProof.headers[0].height) };
     }
-    return null;
   }
 }
 
@@ -281,19 +334,22 @@ function asCertified(server, { advert, credit, fit, leaving, metaHash, registere
 }
 
 /**
- * Convert an offer to its REST form: names in snake case, bytes as 0x-hex.
- * @param {OfferFields} offer
- * @returns {Record<string, string | number>}
+ * Copy a value with other names for its fields, and other values at its leaves.
+ * @param {any} value @param {(name: string) => string} rename @param {(leaf: any, name: string) => unknown} convert @returns {any}
  */
-export const offerBody = (offer) =>
-  Object.fromEntries(Object.entries(offer).map(([name, value]) => [
-    name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`),
-    value instanceof Uint8Array ? hex0x(value) : Number(value),
-  ]));
+function converted(value, rename, convert, name = "") {
+  if (typeof value !== "object" || value instanceof Uint8Array) return convert(value, name);
+  if (Array.isArray(value)) return value.map((item) => converted(item, rename, convert));
+  const fields = Object.entries(value).filter(([, item]) => item !== null && item !== undefined);
+  return Object.fromEntries(fields.map(([key, item]) => [rename(key), converted(item, rename, convert, key)]));
+}
 
-/** Parse an offer from its REST form. @param {Record<string, string | number>} body @returns {OfferFields} */
+/** Convert an offer to its REST form: names in snake case, bytes as 0x-hex. @param {OfferFields} offer */
+export const offerBody = (offer) =>
+  converted(offer, (name) => name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`),
+    (leaf) => (leaf instanceof Uint8Array ? hex0x(leaf) : typeof leaf === "bigint" ? Number(leaf) : leaf));
+
+/** Parse an offer from its REST form. @param {object} body @returns {OfferFields} */
 export const offerOf = (body) =>
-  decode(Offer, encode(Offer, /** @type {any} */ (Object.fromEntries(Object.entries(body).map(([name, value]) => [
-    name.replace(/_([a-z])/g, (_, letter) => letter.toUpperCase()),
-    typeof value === "string" ? unhex(value) : value,
-  ])))));
+  decode(Offer, encode(Offer, converted(body, (name) => name.replace(/_([a-z])/g, (_, letter) => letter.toUpperCase()),
+    (leaf, name) => (typeof leaf === "string" && name !== "runtime" ? unhex(leaf) : leaf))));

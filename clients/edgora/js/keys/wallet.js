@@ -11,7 +11,7 @@ import * as secp from "../vendor/noble-secp256k1/index.js";
 export const OAEP = { name: "RSA-OAEP", hash: "SHA-256" };
 const HALF_ORDER = 0x7fffffffffffffffffffffffffffffff5d576e7357a4501ddfe92f46681b20a0n; // of secp256k1; a greater s is refused (EIP-2)
 const V_OFFSET = 27; // a signature's last byte, v, is this plus the recovery id (0 or 1)
-const ZERO_ADDRESS = new Uint8Array(20);
+export const ZERO_ADDRESS = new Uint8Array(20);
 const PEM = /^\s*-----BEGIN PRIVATE KEY-----([A-Za-z0-9+/=\s]+)-----END PRIVATE KEY-----\s*$/;
 
 /** Return WebCrypto. Throws on an insecure page, where browsers do not provide it. */
@@ -23,6 +23,9 @@ export function subtleCrypto() {
   });
 }
 
+/** @param {BufferSource} bytes @returns {Promise<Octets>} */
+export const sha256 = async (bytes) => new Uint8Array(await subtleCrypto().digest("SHA-256", bytes));
+
 /** Address of an uncompressed public key. @param {Uint8Array} point */
 const addressOf = (point) => keccak(point.slice(1)).slice(12);
 
@@ -31,7 +34,7 @@ const addressOf = (point) => keccak(point.slice(1)).slice(12);
  * @param {Uint8Array} digest
  * @param {Uint8Array} signature
  */
-function recoverSigner(digest, signature) {
+export function recoverSigner(digest, signature) {
   const recovery = signature[64] - V_OFFSET;
   if (signature.length !== 65 || (recovery !== 0 && recovery !== 1) || fromBigEndian(signature.slice(32, 64)) > HALF_ORDER) return ZERO_ADDRESS;
   try {

@@ -1,6 +1,6 @@
 // HTTP requests to nodes, the nodes' event stream, and clock helpers.
 
-/** @typedef {{status: number, text: string}} Reply */
+/** @typedef {{status: number, text: string, bytes?: import("../wire/bytes.js").Octets}} Reply a part of a file comes as `bytes` */
 /** @typedef {{reason: string}} Unreachable no answer came; the request may still have arrived */
 /** @import { LedgerEvent } from "../types/index.d.ts" */
 
@@ -26,6 +26,9 @@ export async function sendRequest(method, url, timeoutMs, body, headers, cancell
     const signal = cancelled && "any" in AbortSignal ? AbortSignal.any([timeout, cancelled]) : timeout;
     const reply = await fetch(url, { method, body, headers, signal });
     if (reply.status === 502) return { reason: "the proxy says that the node does not answer" };
+    if (reply.headers.get("Content-Type") === "application/octet-stream") {
+      return { status: reply.status, text: "", bytes: new Uint8Array(await reply.arrayBuffer()) };
+    }
     return { status: reply.status, text: await reply.text() };
   } catch (error) {
     const { name, message, cause } = /** @type {Error & {cause?: Error}} */ (error);

@@ -6,17 +6,18 @@
 
 import { hex0x, bytesEqual, unhex } from "../wire/bytes.js";
 import { EdgoraError, isRefusal, untrusted } from "../wire/errors.js";
-import { keccak } from "../wire/hashing.js";
+import { downloadResult, isReference } from "../files/download.js";
 import { uploadToExecutor } from "./inputs.js";
-import { costWei } from "../wire/prices.js";
-import { sealContext, openSealed, openResult, decodeEnvelope } from "../keys/sealing.js";
+import { runCost } from "../wire/prices.js";
+import { sealContext, openSealed, openResult, decodeEnvelope, resultKeyAndIv, saltedDigest } from "../keys/sealing.js";
 import { CACHE_TTL_MS } from "../account/session.js";
-import { decode } from "../wire/shapes.js";
 import { dispute } from "./transactions.js";
 import { monotonicMs, pause } from "../network/transport.js";
 import { newestEpoch, offerOf } from "../keys/trust.js";
 import { retryNotFound, PAST_ASSIGNED, hasResult, EndReports, timeoutError, watch, NO_RESULT_STATES } from "./watch.js";
-import { RunLog } from "../wire/structures.js";
+import { unpack } from "../wire/msgpack.js";
+import { RunFigures, RunLog, VERIFY } from "../wire/structures.js";
+import { isSlow } from "../wire/times.js";
 
 /** @import { TaskRecord } from "./flow.js" */
 /** @import { Session, Report } from "../account/session.js" */
@@ -25,6 +26,8 @@ import { RunLog } from "../wire/structures.js";
 const FIRST_POLL_MS = 600; // the first long-poll timeout if there are several nodes; halved for a node that may be dead
 const MAX_POLL_MS = 10_000;
 const QUIET_MS = 1_000; // how long `watch` waits for an event before it asks another node
+const PROGRAM_LOG_MS = 10_000; // a program's log has its stderr and says which limit to raise, so it is worth waiting for
+const STOPPED_CODES = ["SLOW", "CANCELLED"]; // of runs that have no output, and so none to verify
 
 /** A certified result fails to decrypt or to match its digest, which means that its executor lied. */
 class ExecutorLied extends EdgoraError {
@@ -33,6 +36,11 @@ class ExecutorLied extends EdgoraError {
     super("untrusted", detail, { field: "result" });
   }
 }
+
+/** A node sent the result of a verified task without enough confirmations. It is behind, or withholds them. */
+class Unconfirmed extends EdgoraError {}
+
+/** @typedef {Awaited<ReturnType<typeof verifyAndOpen>>} Delivery */
 
 /**
  * Wait for the result, verify it against the quorum's certificate, and decrypt it. Dispute it if decryption fails.
@@ -77,15 +85,19 @@ export async function deliver(session, record, isOwnModule, wantsEvents, report,
     }
     if (result) {
       try {
-        const delivery = await verifyAndOpen(session, record, result, proofs, isOwnModule);
+        const delivery = await verifyAndOpen(session, record, result, proofs, isOwnModule, report);
         session.sealedInputs.delete(task);
         const { height, executor } = delivery.certified;
-        report("verified", `certified by a quorum at height ${height}, run by server ${executor}`, { task });
+        report("verified", `certified by a quorum at height ${height}, run by server ${[executor, ...delivery.confirmedBy].join(" and by server ")}`, { task });
         return delivery;
       } catch (error) {
         if (error instanceof ExecutorLied && mayDispute) {
           mayDispute = false;
           await disputeAndWait(session, task, error, report, maxWaitMs);
+          continue;
+        }
+        if (error instanceof Unconfirmed && monotonicMs() - start <= maxWaitMs) {
+          await pause(100);
           continue;
         }
         failures += 1;
@@ -154,23 +166,55 @@ async function fetchInParts(session, task) {
  * @param {any} result
  * @param {any} proofs
  * @param {boolean} isOwnModule
+ * @param {Report} report
  */
-async function verifyAndOpen(session, { task, salt, secret, submission }, { envelope }, { items }, isOwnModule) {
+async function verifyAndOpen(session, { task, salt, secret, submission }, { envelope, holders }, { items, confirmations = [] }, isOwnModule, report) {
   const { trust, wallet } = session;
   const offer = offerOf(JSON.parse(submission).offer);
-  await session.learnEpochs(newestEpoch(items));
-  const certified = trust.certifiedResult(task, hex0x(decodeEnvelope(envelope).digest), items);
+  await session.learnEpochs(newestEpoch([...items, ...confirmations]));
+  const parts = decodeEnvelope(envelope);
+  const certified = trust.certifiedResult(task, hex0x(parts.digest), items);
   if (!certified) throw untrusted("the sealed result is not one that was certified for this task", { field: "result" });
   const { executor, code, resultDigest } = certified;
-  const output = await openResult(envelope, wallet, sealContext(trust, offer), resultDigest, task, secret).catch((error) => {
+  const mustAgree = offer.flags & VERIFY && !STOPPED_CODES.includes(certified.codeName) ? (offer.long?.runs ?? 1) : 1;
+  const confirmedBy = mustAgree > 1 ? trust.confirmingServers(task, certified, confirmations) : [];
+  if (1 + confirmedBy.length < mustAgree) {
+    throw new Unconfirmed("untrusted", `${1 + confirmedBy.length} of ${mustAgree} servers have filed the result`, { field: "result" });
+  }
+  const open = async () => {
+    if (!offer.long?.runtime || !secret || !isReference(parts)) return openResult(envelope, wallet, sealContext(trust, offer), resultDigest, task, secret);
+    const key = (await resultKeyAndIv(secret, task, resultDigest)).slice(0, 32);
+    return downloadResult(parts, key, offer.outputOctets, await holderUrls(session, [executor, ...(holders ?? [])]), report);
+  };
+  const output = await open().catch((error) => {
     throw error.code === "bad_seal" ? new ExecutorLied(`server ${executor} sealed a result that does not open: ${error.detail}`) : error;
   });
-  // The certified digest is keccak(salt || result code as two bytes || output). Code 0 means that the run succeeded.
-  if (!bytesEqual(keccak(unhex(salt), Uint8Array.of(0, code), output), resultDigest)) {
+  if (!bytesEqual(await saltedDigest(unhex(salt), code, output), resultDigest)) {
     throw new ExecutorLied(`server ${executor} sealed another result than it filed`);
   }
-  const log = code || isOwnModule ? await fetchRunLog(session, task, executor, offer) : null;
-  return { task, certified, output, cost: costWei(certified.fuelUsed, offer.price), offer, proofs: items, log };
+  const log = code || isOwnModule ? await fetchRunLog(session, task, executor, offer) : null; // code 0 is OK
+  const wasSlow = await ranSlowly(session, offer, certified);
+  // A slow run is paid by its time, and so are its auditors. Nobody gets more than the executor claimed.
+  const paidRuns = Math.min(offer.long?.runs ?? 1, wasSlow ? Infinity : 1 + confirmedBy.length);
+  const paidFuel = wasSlow ? Math.min(offer.fuelLimit, Math.max(certified.fuelUsed, certified.spent)) : certified.fuelUsed;
+  const cost = BigInt(paidRuns) * runCost(offer, paidFuel);
+  return { task, certified, output, cost, wasSlow, offer, proofs: items, confirmations: mustAgree > 1 ? confirmations : [], confirmedBy, log };
+}
+
+/** The URLs of all servers and nodes, those of `holders` first. @param {Session} session @param {number[]} holders */
+async function holderUrls(session, holders) {
+  const { servers } = await session.getListing(CACHE_TTL_MS);
+  return [...servers.filter(({ id }) => holders.includes(id)), ...servers].flatMap((server) => session.serverUrl(server) ?? []).concat(session.nodes);
+}
+
+/**
+ * Whether a run is charged by its processor time.
+ * @param {Session} session @param {OfferFields} offer @param {import("../keys/trust.js").CertifiedResult} result
+ */
+async function ranSlowly(session, { long }, { codeName, fuelUsed, spent, executor }) {
+  if (STOPPED_CODES.includes(codeName) || !long || spent <= fuelUsed) return codeName === "SLOW";
+  const { servers } = await session.getListing(CACHE_TTL_MS);
+  return isSlow(fuelUsed, spent, servers.find(({ id }) => id === executor)?.advert?.speed ?? 0);
 }
 
 /**
@@ -207,9 +251,11 @@ async function fetchRunLog(session, task, executor, offer) {
   try {
     const { servers } = await session.getListing(CACHE_TTL_MS);
     const node = session.serverUrl(servers.find((/** @type {any} */ { id }) => id === executor)) ?? undefined;
-    const envelope = JSON.parse(await session.ask("GET", `/v1/tasks/${task}/log`, { node, singlePass: true, timeoutMs: 2_000 }));
-    const log = decode(RunLog, await openSealed(envelope, session.wallet, sealContext(session.trust, offer)));
-    return { reason: log.reason, exitStatus: log.exitStatus, stderr: new TextDecoder().decode(log.stderr) };
+    const envelope = JSON.parse(await session.ask("GET", `/v1/tasks/${task}/log`, { node, singlePass: true, timeoutMs: offer.long?.runtime ? PROGRAM_LOG_MS : 2_000 }));
+    const fields = unpack(await openSealed(envelope, session.wallet, sealContext(session.trust, offer)));
+    const { reason, exitStatus, stderr } = RunLog.read(fields);
+    const figures = Array.isArray(fields) && fields.length > 3 ? RunFigures.read(fields) : null;
+    return { reason, exitStatus, stderr: new TextDecoder().decode(stderr), figures };
   } catch {
     return null;
   }

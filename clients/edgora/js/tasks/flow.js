@@ -16,7 +16,7 @@ import { fromBigEndian, hex0x, unhex } from "../wire/bytes.js";
 import { EdgoraError, unavailable } from "../wire/errors.js";
 import { signVoucher } from "../account/funding.js";
 import { ensureFunds, prepareOffer } from "./offers.js";
-import { costWei, maxSettlementFee } from "../wire/prices.js";
+import { maxCost, maxSettlementFee } from "../wire/prices.js";
 import { encode } from "../wire/shapes.js";
 import { isSeqConflict, signNextTx, RETRY_PAUSE_MS, TASK_LANE } from "./transactions.js";
 import { monotonicMs, pause } from "../network/transport.js";
@@ -44,7 +44,9 @@ import { KIND, Offer, TaskPayload } from "../wire/structures.js";
 const EXECUTE_WAIT_MS = 5_000; // how long a node waits for the ledger to execute a task
 const DEPOSIT_RETRIES = 4; // how often a refusal for a short deposit is retried with refreshed account data
 // Rules that refuse an offer made from outdated adverts or an outdated clock.
-const STALE_OFFER_RULES = ["DEADLINE_TOO_FAR", "DEADLINE_TOO_SOON", "FUEL_TOO_LARGE", "NOT_AUDITABLE", "PRICE_TOO_LOW", "VOUCHER_TOO_LATE"];
+const STALE_OFFER_RULES = [
+  "DEADLINE_TOO_FAR", "DEADLINE_TOO_SOON", "FINE_PRICE_TOO_LOW", "FUEL_TOO_LARGE", "NO_SERVER_FITS", "NOT_AUDITABLE", "PRICE_TOO_LOW", "VOUCHER_TOO_LATE",
+];
 // Rules that refuse a submission signed from outdated account data, or sent to a node that is behind.
 const TRANSIENT_RULES = ["LOCK_UNKNOWN", "CHAIN_NOT_SEEN", "UNKNOWN_SENDER", "VOUCHER_SHORT"];
 
@@ -162,9 +164,8 @@ async function postSubmission(session, { task, submission: body }, report, maxWa
   });
   try {
     const [[, { height, why }]] = await session.retryUnavailable(send, maxWaitMs, report);
-    const { fuel_limit: fuel, price } = JSON.parse(body).offer;
     session.recordAccepted();
-    session.maxOwedWei += costWei(fuel, price) + maxSettlementFee(session.trust);
+    session.maxOwedWei += maxCost(offerOf(JSON.parse(body).offer)) + maxSettlementFee(session.trust);
     report("ordered", `on the ledger at height ${height}: ${why}`, { task });
   } catch (error) {
     if (!(error instanceof EdgoraError) || error.rule !== "OFFER_SEEN") throw error;

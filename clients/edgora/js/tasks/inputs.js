@@ -6,25 +6,14 @@ import { EdgoraError } from "../wire/errors.js";
 import { reseal } from "../keys/sealing.js";
 import { CACHE_TTL_MS } from "../account/session.js";
 import { offerBody } from "../keys/trust.js";
-import { Offer, Upload } from "../wire/structures.js";
+import { Offer } from "../wire/structures.js";
 
-/** @import { Octets } from "../wire/bytes.js" */
 /** @import { Jwe } from "../keys/sealing.js" */
-/** @import { Session, Report } from "../account/session.js" */
+/** @import { SealedInput, Session, Report } from "../account/session.js" */
 /** @import { OfferFields } from "../wire/structures.js" */
 
 export const UPLOAD_TIMEOUT_MS = 60_000;
 const MAX_CACHED_OCTETS = 64 * 1024 * 1024; // the most bytes of sealed inputs to keep in memory
-
-/**
- * Return the query parameter with the uploader's signature. `content` is a module's digest or an offer's id. Nodes
- * store more for accounts that they know.
- * @param {Session} session
- * @param {Octets} content
- */
-export async function signUploadQuery(session, content) {
-  return `signature=${hex0x(await session.wallet.sign(Upload.digest({ content }, session.trust.domain)))}`;
-}
 
 /**
  * Upload a sealed input to a server.
@@ -37,7 +26,7 @@ export async function signUploadQuery(session, content) {
  */
 export async function uploadInput(session, offer, envelope, accept, options) {
   const id = Offer.digest(offer, session.trust.market);
-  const query = `offer=${hex0x(id)}&${await signUploadQuery(session, id)}`;
+  const query = `offer=${hex0x(id)}&${await session.uploadQuery(id)}`;
   const body = JSON.stringify({ offer: offerBody(offer), envelope, result_key: hex0x(session.wallet.rsaSpki) });
   return session.askSeveral("PUT", `/v1/inputs/${hex0x(offer.inputDigest)}?${query}`, accept, { body, ...options });
 }
@@ -46,7 +35,7 @@ export async function uploadInput(session, offer, envelope, accept, options) {
  * Keep a sealed input in memory for `uploadToExecutor`, until its result arrives. Beyond MAX_CACHED_OCTETS, the oldest
  * inputs are evicted.
  * @param {Session} session
- * @param {{offer: OfferFields, envelope: Jwe, contentKey: Octets}} input
+ * @param {SealedInput} input
  */
 export function cacheInput({ sealedInputs, trust }, input) {
   sealedInputs.set(hex0x(Offer.digest(input.offer, trust.market)), input);
@@ -75,6 +64,7 @@ export async function uploadToExecutor(session, state, report) {
     if (!node) return;
     const envelope = await reseal(input.envelope, input.contentKey, session.trust.serverKey(executor));
     await uploadInput(session, input.offer, envelope, (text) => text, { node, timeoutMs: UPLOAD_TIMEOUT_MS, singlePass: true });
+    await input.bringFiles?.(executor.id, node); // an executor waits for files that are arriving, but not for its input
     session.directUploads.add(uploadKey);
     report("brought", `server ${input.offer.source} forwarded no input; server ${executor.id} has it from here`, { task: state.id });
   } catch (error) {

@@ -5,11 +5,13 @@
 //
 //   key, key/ADDRESS   the current key file, and all ever used (client.js writes them): a lost key is a lost deposit
 //   ticket/ID          a TicketEntry; ticket/ID/N holds the ticket's Nth task as it was signed
-//   input/ID           the request with its file
+//   input/ID           the request with its file, or a program's plan
+//   file/…, needs/…    see files/upload.js and programs/plans.js
 
 /** @import { TaskRecord } from "./flow.js" */
 /** @import { Preferences } from "../account/orders.js" */
 /** @import { Strips } from "../kernels/images.js" */
+/** @import { Plan } from "../programs/plans.js" */
 /** @import { Storage } from "../types/index.d.ts" */
 /** @import { Request } from "../kernels/request.js" */
 
@@ -24,6 +26,8 @@
  * @property {number} count the number of tasks
  * @property {Strips | null} strips the split of a picture that takes several tasks
  * @property {number} [mostFuel] the fuel limit of one strip
+ * @property {boolean} [isProgram] whether the tasks are attempts, each after the one before
+ * @property {boolean} [cancelled]
  * @property {Preferences} wishes the user's price and deadline
  * @property {string} stage "open", or how the ticket ended
  * @property {string} why the reason, if it was refused
@@ -79,16 +83,16 @@ export class Journal {
   /**
    * Store the request in the background. If that fails (storage is full), a reload loses the tasks not yet signed.
    * @param {string} id
-   * @param {Request} request
+   * @param {Request | Plan} request
    */
   saveInput(id, request) {
     const write = Promise.resolve(this.storage.set(`input/${id}`, request)).catch(() => {});
     this.#inputWrites.set(id, write);
   }
 
-  /** @param {string} id @returns {Promise<Request | undefined>} */
+  /** @param {string} id @returns {Promise<Request | Plan | undefined>} */
   async input(id) {
-    return /** @type {Promise<Request | undefined>} */ (this.storage.get(`input/${id}`));
+    return /** @type {Promise<Request | Plan | undefined>} */ (this.storage.get(`input/${id}`));
   }
 
   /** @param {string} id */

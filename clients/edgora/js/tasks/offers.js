@@ -2,15 +2,15 @@
 
 import { fromBigEndian, hex0x, unhex } from "../wire/bytes.js";
 import { deposit } from "../account/funding.js";
-import { keccak } from "../wire/hashing.js";
-import { cacheInput, uploadInput, UPLOAD_TIMEOUT_MS, signUploadQuery } from "./inputs.js";
+import { EdgoraError } from "../wire/errors.js";
+import { moduleDigest } from "../wire/hashing.js";
+import { cacheInput, uploadInput, UPLOAD_TIMEOUT_MS } from "./inputs.js";
 import { quoteOrders } from "../account/orders.js";
 import { sealContext, seal } from "../keys/sealing.js";
 import { CACHE_TTL_MS } from "../account/session.js";
 import { decode, encode } from "../wire/shapes.js";
-import { AUDITABLE, Offer } from "../wire/structures.js";
+import { AUDITABLE, Offer, VERIFY } from "../wire/structures.js";
 
-/** @import { Octets } from "../wire/bytes.js" */
 /** @import { Order, OrderQuote, Preferences } from "../account/orders.js" */
 /** @import { Session, Report } from "../account/session.js" */
 /** @import { OfferFields } from "../wire/structures.js" */
@@ -18,6 +18,9 @@ import { AUDITABLE, Offer } from "../wire/structures.js";
 // Upload timeout for the first source. Twice the usual latency and one second per megabyte are added.
 const FIRST_UPLOAD_TIMEOUT_MS = 500;
 const TOP_UP_TASKS = 10n; // an automatic deposit covers at least this many tasks like the current one
+const MAX_TOP_UP_WEI = 10n ** 18n; // what a faucet gives at once
+const LARGE_MODULE_BYTES = 2 ** 18; // above this, asking whether a server has a module costs less than sending it
+const MODULE_CHECK_MS = 5_000; // for a node to check a program's module
 
 /**
  * Quote the order, and upload its module and sealed input to a source. The offer is not signed yet.
@@ -45,12 +48,13 @@ export async function prepareOffer(session, order, preferences, report, maxWaitM
   });
   uploading.source = quote.sourceUrl;
   // Upload the module before any deposit is made, because the source refuses invalid modules.
-  await uploadModule(session, order.module, quote.sourceUrl, uploadOptions(order.module.length));
+  await uploadModule(session, order, quote.sourceUrl, uploadOptions(order.module.length));
   uploading.source = "";
   // With `useCache`, the caller checks the funds later, mostly with the account from the source's answer.
   const fundedAccount = useCache ? null : await ensureFunds(session, quote.maximum, await session.account(), maxWaitMs, report);
-  const { offer, envelope, contentKey, secrets } = await sealOffer(session, order, quote);
+  const { offer, envelope, contentKey, secrets } = await sealOffer(session, order, quote, preferences);
   uploading.source = quote.sourceUrl;
+  await order.bringFiles?.(quote.source, quote.sourceUrl);
   const [[, { reply, sourceSignature }]] = await uploadInput(session, offer, envelope, (text) => {
     const answer = JSON.parse(text);
     const signature = unhex(answer.stored);
@@ -58,7 +62,7 @@ export async function prepareOffer(session, order, preferences, report, maxWaitM
     return { reply: answer, sourceSignature: signature };
   }, { node: quote.sourceUrl, ...uploadOptions(offer.inputOctets) });
   uploading.source = "";
-  cacheInput(session, { offer, envelope, contentKey });
+  cacheInput(session, { offer, envelope, contentKey, bringFiles: order.bringFiles });
   report("stored", `server ${offer.source} keeps the sealed input, ${offer.inputOctets} octets`);
   // The source's answer may include the account. Take the newer of that and `fundedAccount`; null if neither is known.
   const account = reply.account && reply.account.height >= (fundedAccount?.height ?? 0) ? reply.account : fundedAccount;
@@ -67,15 +71,23 @@ export async function prepareOffer(session, order, preferences, report, maxWaitM
 
 /**
  * @param {Session} session
- * @param {Octets} module
+ * @param {Order} order
  * @param {string} node
  * @param {{timeoutMs: number, singlePass: boolean}} options
  */
-async function uploadModule(session, module, node, options) {
-  const digest = keccak(module);
+async function uploadModule(session, { module, runtime }, node, { timeoutMs, singlePass }) {
+  const digest = moduleDigest(module);
   const path = `/v1/modules/${hex0x(digest)}`;
   if (session.storedModules.has(node + path)) return;
-  await session.ask("PUT", `${path}?${await signUploadQuery(session, digest)}`, { body: module, contentType: "application/wasm", node, ...options });
+  const isThere = module.length > LARGE_MODULE_BYTES && await session.ask("HEAD", path, { node, timeoutMs, singlePass }).then(() => true, (error) => {
+    if (error instanceof EdgoraError && error.code === "not_found") return false;
+    throw error;
+  });
+  if (!isThere) {
+    await session.ask("PUT", `${path}?${runtime ? `runtime=${runtime}&` : ""}${await session.uploadQuery(digest)}`, {
+      body: module, contentType: "application/wasm", node, timeoutMs: timeoutMs + (runtime ? MODULE_CHECK_MS : 0), singlePass,
+    });
+  }
   session.storedModules.add(node + path);
 }
 
@@ -90,23 +102,23 @@ async function uploadModule(session, module, node, options) {
 export async function ensureFunds(session, maximum, account, maxWaitMs, report) {
   const missing = maximum - BigInt(account.free);
   if (missing <= 0n) return account;
-  const wei = missing > TOP_UP_TASKS * maximum ? missing : TOP_UP_TASKS * maximum;
-  return deposit(session, wei, ({ free }) => BigInt(free) >= maximum, undefined, maxWaitMs, report);
+  const plenty = TOP_UP_TASKS * maximum < MAX_TOP_UP_WEI ? TOP_UP_TASKS * maximum : MAX_TOP_UP_WEI;
+  return deposit(session, missing > plenty ? missing : plenty, ({ free }) => BigInt(free) >= maximum, undefined, maxWaitMs, report);
 }
 
-/** @param {Session} session @param {Order} order @param {OrderQuote} quote */
-async function sealOffer(session, order, quote) {
+/** @param {Session} session @param {Order} order @param {OrderQuote} quote @param {Preferences} preferences */
+async function sealOffer(session, order, quote, { verify }) {
   const { trust, wallet } = session;
   const { servers } = await session.getListing(CACHE_TTL_MS);
   const recipient = trust.serverKey(servers.find(({ id }) => id === quote.source) ?? { id: quote.source });
   const nonce = fromBigEndian(crypto.getRandomValues(new Uint8Array(8))) >> 11n; // 53 bits, so exact in JSON
-  const binding = { ue: wallet.address, nonce, moduleDigest: keccak(order.module) };
+  const binding = { ue: wallet.address, nonce, moduleDigest: moduleDigest(order.module) };
   const { envelope, key, octets, digest, commit, salt, secret } = await seal(order.plaintext, recipient, sealContext(trust, binding));
   /** @type {OfferFields} */
   const offer = {
     ...binding, inputDigest: digest, inputOctets: octets, outputOctets: order.outputOctets, memoryPages: order.memoryPages,
-    fuelLimit: order.fuelLimit, price: quote.price, desiredMs: quote.desiredMs, deadlineMs: (await session.nodeTimeMs()) + quote.timeToDeadlineMs,
-    resultKey: wallet.rsaKeyId, keyCommit: commit, source: quote.source, flags: AUDITABLE,
+    fuelLimit: order.fuelLimit, ...quote.terms, desiredMs: quote.desiredMs, deadlineMs: (await session.nodeTimeMs()) + quote.timeToDeadlineMs,
+    resultKey: wallet.rsaKeyId, keyCommit: commit, source: quote.source, flags: AUDITABLE | (verify ? VERIFY : 0),
   };
   // Encoding and decoding checks the offer's fields against their wire types.
   return { offer: decode(Offer, encode(Offer, offer)), envelope, contentKey: key, secrets: { salt: hex0x(salt), secret: hex0x(secret) } };

@@ -85,6 +85,17 @@ export const timeoutError = (state, maxWaitMs) =>
 export const finish = (session, task, report, maxWaitMs) => watch(session, task, FINISHED_STATES, FINISH_QUIET_MS, maxWaitMs, report);
 
 /**
+ * Report how far the executor is. That is only its own word, and the task goes on without it.
+ * @param {Session} session @param {string} task @param {Report} report
+ */
+async function reportRun(session, task, report) {
+  const answers = await session.askSeveral("GET", `/v1/tasks/${task}/progress`, JSON.parse, { timeoutMs: 2_000, singlePass: true }).catch(() => []);
+  for (const [, { stage, sentence, fuel, fuel_limit: fuelLimit, done, total }] of answers) {
+    report("running", sentence, { task, ...(stage === "running" ? { done: fuel, total: fuelLimit } : { done, total }) });
+  }
+}
+
+/**
  * Poll a task on each of its events until its state is one of `untilStates`. `report` is told why the task waits.
  *
  * After `quietMs` without an event another node is asked, so that no single node can hide progress.
@@ -107,10 +118,12 @@ export async function watch(session, task, untilStates, quietMs, maxWaitMs, repo
     wake();
   });
   try {
-    for (;;) {
+    for (let isQuiet = false; ; isQuiet = !gotEvent) {
       gotEvent = false;
       const state = await retryNotFound(() => session.get(`/v1/tasks/${task}`), maxWaitMs);
-      if (state.why !== lastWhy) {
+      if (isQuiet && state.state === "ASSIGNED" && state.offer.long) {
+        await reportRun(session, task, report); // the executor knows better than `why`
+      } else if (state.why !== lastWhy) {
         lastWhy = state.why;
         report(state.state.toLowerCase(), lastWhy, { task });
       }

@@ -19,6 +19,11 @@ export interface Pixels {
 
 export type InputFile = Pixels | Blob | Uint8Array | ArrayBuffer | string;
 
+type Content = Blob | Uint8Array | ArrayBuffer | string;
+
+/** Contents by the path that the program opens; or `File`s, whose path is their `webkitRelativePath` or else their name. */
+export type Files = Record<string, Content> | Iterable<File | [string, Content]> | File;
+
 /**
  * A key-value store for keys and tickets, which must survive a reload. A `Map` works, but is lost when the program
  * ends. Values are structured-cloneable.
@@ -44,8 +49,8 @@ export interface LedgerEvent {
 
 export interface Progress {
   /**
-   * One of trust, waiting, deposit, stored, ordered, brought, again, disputed, verified and exit; or a task's state in
-   * lower case; or a ledger event's type.
+   * One of trust, waiting, deposit, reading, uploading, uploaded, stored, ordered, brought, running, raised, again,
+   * disputed, downloading, verified and exit; or a task's state in lower case; or a ledger event's type.
    */
   stage: string;
   /** A message for the user; "" for a ledger event. */
@@ -54,6 +59,9 @@ export interface Progress {
   ticket?: string;
   task?: string;
   event?: LedgerEvent;
+  /** How far a stage is: bytes of a file, or a run's fuel. While running, it is the server's own word. */
+  done?: number;
+  total?: number;
 }
 
 export interface Settings {
@@ -70,33 +78,52 @@ export interface Settings {
 }
 
 export interface Options {
-  /** The kernel's arguments by name. For your own module, one string of space-separated arguments. */
-  args?: Record<string, string | number | bigint> | string;
-  /** A quote that the user has accepted. The task is offered at that quote's price. */
+  /** The kernel's arguments by name. For your own module, a list, or one string of space-separated arguments. */
+  args?: Record<string, string | number | bigint> | (string | number)[] | string;
+  /** Your own module's environment. It sees no other variables. */
+  env?: Record<string, string>;
+  /** What your own module may read. Each file is encrypted, and uploaded once for all your tasks. */
+  files?: Files;
+  /** The same for files that anybody may read. They are not encrypted, and all users share one copy. */
+  publicFiles?: Files;
+  /** The most processor time for your own module. The default is what the servers allow. */
+  seconds?: number;
+  /** The most memory for your own module, in bytes or as "1GB". By default it is raised as needed. */
+  memory?: number | string;
+  /** The most to pay in all, in wei. */
+  maxCost?: bigint;
+  /** Deliver the result only after f + 1 servers computed the same. Each of them is paid. */
+  verify?: boolean;
+  /** A quote that the user has accepted. The task is offered at that quote's price, and a program keeps to its `maximum`. */
   agreed?: Quote;
-  /** The highest price to offer, in gwei per Mfuel. The default is twice the median ask plus forwarding cost. */
+  /** The highest price to offer, in gwei per Mfuel, such as 0.02. The default is twice the median ask plus forwarding cost. */
   maxPrice?: number;
   /** The deadline, in milliseconds after submission. A later result is not paid for. */
   deadlineMs?: number;
   /** Free text of your own. It is stored with the ticket, and returned by `resume` and `tasks`. */
   remark?: string;
-  /** The most fuel to pay for. Required for your own module. */
+  /**
+   * The most fuel to pay for. By default it is raised as needed. With it, and without env, files, seconds and memory,
+   * your own module is one task on the classic runtime: the only way where the rules are older than version 3.
+   */
   fuelLimit?: number;
   outputOctets?: number;
   memoryPages?: number;
 }
 
 export interface Quote {
-  /** gwei per Mfuel */
+  /** gwei per Mfuel, with up to three decimals */
   price: number;
   /** No higher price is offered, whatever the servers ask. */
   maxPrice: number;
-  /** The highest possible cost, in wei. */
+  /** The highest possible cost, in wei; of a program, for all its attempts together. */
   maximum: bigint;
   /** The part of `maximum` that pays for gas, assuming that each task is settled alone; 0 where gas is free. */
   settling: bigint;
-  /** The expected time on the fastest server that would take the work. */
+  /** The expected time on the fastest server that would take the work; of a program, its last run's or else its first attempt's. */
   expectedMs: number;
+  /** How far a program may go: processor time, and bytes of memory and output. */
+  limits?: { seconds: number; memory: number; output: number };
   fuelLimit: number;
   /** The number of tasks. A large picture is split into strips, one task each. */
   tasks: number;
@@ -110,21 +137,34 @@ export interface Quote {
 }
 
 export interface Result {
-  /** How the run ended: OK, TRAP, OUT_OF_FUEL, MEMORY, OUTPUT. */
+  /** How the run ended: OK, TRAP (a crash, or an exit status other than 0), OUT_OF_FUEL, SLOW, MEMORY, OUTPUT, CANCELLED. */
   code: string;
-  /** The kernel's raw output. */
+  /** Why the run failed, with the numbers of a limit that it met; "" if it did not. */
+  reason: string;
+  /** What would let a program go further. */
+  fix: string;
+  /** The kernel's raw output, or your own module's standard output. */
   output: Octets;
+  /** Of your own module; null if it did not exit by itself. */
+  exitStatus?: number | null;
+  /** The files that your own module wrote outside /tmp, by path. */
+  files?: Map<string, Octets>;
   /** The decoded output of sobel and blur. */
   picture?: Picture;
   /** The decoded output of the other shipped kernels. */
   value?: Record<string, unknown>;
   /** The executor's log of the run, which is not certified. Fetched only for your own module or a failed run. */
   log: { reason: string; exitStatus: number | null; stderr: string } | null;
-  /** The cost of the fuel used, in wei. */
+  /** The cost of all tasks in wei, without gas. If a run was slow for its fuel, the most that it can be. */
   cost: bigint;
   fuelUsed: number;
   executors: number[];
+  /** With `verify`, the other servers that computed the same. */
+  confirmedBy: number[];
+  /** One for each strip of a picture, or each attempt of a program. */
   tasks: string[];
+  /** The bytes of files that had to be sent. */
+  uploaded: number;
   /** The names of the checks that passed. `CHECKS` describes each one. */
   checks: Record<string, true>;
   /** The proof of the result. Save it as JSON for `edgora verify`. */
@@ -142,6 +182,11 @@ export interface Ticket {
   /** Resolves when all tasks are signed and on the ledger. */
   readonly accepted: Promise<void>;
   result(): Promise<Result>;
+  /**
+   * Stop: nothing more is uploaded or signed. A running task costs what it has used, and its result has the code
+   * CANCELLED. Before that, nothing is paid and `result` rejects. Rules older than version 3 refuse to stop a run.
+   */
+  cancel(): Promise<void>;
   /** Wait until the servers are paid, or the money is refunded. */
   settled(): Promise<{ state: string; amount: bigint }>;
   /**
@@ -201,7 +246,7 @@ export interface UE {
   resume(): Promise<Ticket[]>;
   /** All tickets of this key, newest first. */
   tasks(): Promise<PastTask[]>;
-  /** Cancel a task that no server is computing yet. */
+  /** Cancel one task; see `Ticket.cancel`. */
   cancel(task: string): Promise<void>;
   balance(): Promise<Balance>;
   /** Deposit from a wallet, else from the development chain's faucet, and wait until the ledger knows it. */

@@ -12,6 +12,16 @@ export function keccak(...parts) {
   return new Uint8Array(hash.digest());
 }
 
+/** @type {WeakMap<Uint8Array, Octets>} */
+const moduleDigests = new WeakMap();
+
+/** Hash a module that nobody changes. A large one takes seconds, so it is done once. @param {Uint8Array} module */
+export function moduleDigest(module) {
+  const digest = moduleDigests.get(module) ?? keccak(module);
+  moduleDigests.set(module, digest);
+  return digest;
+}
+
 const LEAF_PREFIX = Uint8Array.of(0);
 export const NODE_PREFIX = Uint8Array.of(1);
 

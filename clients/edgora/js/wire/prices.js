@@ -5,6 +5,8 @@
  *   genesis validators
  */
 
+/** @typedef {{fuelLimit: number, price: number, long?: {finePrice: number, runs: number}}} Priced an offer's fields that set its cost */
+
 const BATCH_GAS = 91_500; // the fixed gas of a settlement, shared by its tasks
 const VALIDATOR_GAS = 3_100; // added for each validator beyond MIN_VALIDATORS
 const MIN_VALIDATORS = 4;
@@ -13,6 +15,17 @@ const FULL_BATCH_TASKS = 100;
 
 /** The cost of `units` of fuel or gas, in wei. @param {number} units @param {number} price gwei per million units */
 export const costWei = (units, price) => 1000n * BigInt(units) * BigInt(price);
+
+export const FINE_PER_WHOLE = 1000; // a fine price is in wei per fuel, a thousandth of a gwei per Mfuel
+
+/** The cost of fuel at a fine price. It is paid in whole thousands. @param {number} fuel @param {number} finePrice */
+export const fineCost = (fuel, finePrice) => costWei(Math.ceil(fuel / FINE_PER_WHOLE), finePrice);
+
+/** The cost of one run that uses `fuel`. @param {Priced} offer @param {number} fuel */
+export const runCost = ({ price, long }, fuel) => (long ? fineCost(fuel, long.finePrice) : costWei(fuel, price));
+
+/** The most that executor and auditors can get together. @param {Priced} offer */
+export const maxCost = (offer) => BigInt(offer.long?.runs ?? 1) * runCost(offer, offer.fuelLimit);
 
 /** One task's share of the gas that settles a batch of `tasks` tasks. @param {number} tasks @param {GasTerms} trust */
 const taskGas = (tasks, { genesis }) =>

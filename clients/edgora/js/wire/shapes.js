@@ -65,6 +65,8 @@ export const text = {
     return value;
   },
   write: (value) => value,
+  solidity: "string",
+  word: (value) => keccak(utf8(value)),
 };
 
 /** @type {Shape<Packed>} Any value. Used for fields that this client does not validate. */
@@ -83,6 +85,8 @@ export const list = (shape) => ({
     return value.map(shape.read);
   },
   write: (value) => value.map(shape.write),
+  solidity: `${shape.solidity}[]`,
+  word: (value) => keccak(...value.map(/** @type {Required<Shape<T>>} */ (shape).word)),
 });
 
 /**
@@ -109,14 +113,19 @@ export function structure(name, fields, allowExtra = false) {
  * @template {Fields} F
  * @param {string} name
  * @param {F} fields
+ * @param {string} [innerType] the `type` of a structure that one of the fields holds
  */
-export function typedStructure(name, fields) {
+export function typedStructure(name, fields, innerType = "") {
   const shapes = Object.entries(fields);
-  const typeHash = keccak(utf8(`${name}(${shapes.map(([key, shape]) => `${shape.solidity} ${key}`).join(",")})`));
+  const type = `${name}(${shapes.map(([key, shape]) => `${shape.solidity} ${key}`).join(",")})${innerType}`;
+  const typeHash = keccak(utf8(type));
   /** @param {Structure<F>} value @returns {Octets} */
   const hash = (value) => keccak(typeHash, ...shapes.map(([key, shape]) => /** @type {Required<Shape<any>>} */ (shape).word(value[key])));
   return {
     ...structure(name, fields),
+    type,
+    solidity: name,
+    word: hash,
     hash,
     /**
      * Return the EIP-712 digest to sign for this value in `domain`.

@@ -3,17 +3,22 @@
 
 import { list, octets, optional, structure, text, typedStructure, uint, bigUint, anything } from "./shapes.js";
 
+/** @import { Packed } from "./msgpack.js" */
 /** @template S @typedef {import("./shapes.js").ValueOf<S>} ValueOf */
 
 const address = octets(20);
 const digest = octets(32);
 const signature = octets(65);
+/** @type {import("./shapes.js").Shape<number>} a limit of 64 bits, which need not be exact beyond 2^53 */
+const bigNumber = { read: (value) => Number(bigUint(64).read(value)), write: (value) => value };
 
 // The kinds of transaction.
 export const KIND = { TASK: 2, RESULT_HASH: 4, SETTLEMENT: 5, CANCEL: 11, DISPUTE: 12 };
 export const COMMIT_PHASE = 2; // the vote phase of a commit certificate
 // How a run ended, by code.
-export const RESULT_CODES = ["OK", "TRAP", "OUT_OF_FUEL", "MEMORY", "OUTPUT", "WALL", "BAD_INPUT", "BAD_MODULE", "UNAVAILABLE", "NO_KEY"];
+export const RESULT_CODES = [
+  "OK", "TRAP", "OUT_OF_FUEL", "MEMORY", "OUTPUT", "WALL", "BAD_INPUT", "BAD_MODULE", "UNAVAILABLE", "NO_KEY", "SLOW", "CANCELLED",
+];
 
 // ---- the ledger
 
@@ -52,14 +57,37 @@ export const ReceiptProof = structure("ReceiptProof", {
 
 // ---- the market
 
-/** @typedef {ValueOf<typeof Offer>} OfferFields */
-export const Offer = typedStructure("Offer", {
+const offer = {
   ue: address, nonce: bigUint(64), moduleDigest: digest, inputDigest: digest, inputOctets: uint(32), outputOctets: uint(32),
   memoryPages: uint(16), fuelLimit: uint(48), price: uint(32), desiredMs: uint(32), deadlineMs: uint(48), resultKey: digest,
   keyCommit: digest, source: uint(16), flags: uint(8),
-});
-export const AUDITABLE = 1; // offer flag: auditors may recompute the task
+};
+const FileRef = typedStructure("File", { id: digest, size: uint(64) });
+const longPart = { finePrice: uint(32), runMs: uint(32), runs: uint(8), moduleBytes: uint(32), runtime: text, files: list(FileRef) };
+const ShortOffer = typedStructure("Offer", offer);
+const LongOffer = typedStructure("LongOffer", { ...offer, ...longPart }, FileRef.type);
 
+/** @typedef {ValueOf<typeof LongPart>} LongFields what the offer of version 3 of the rules adds */
+const LongPart = structure("LongOffer", longPart);
+/** @typedef {ValueOf<typeof ShortOffer> & {long?: LongFields}} OfferFields */
+/** An offer of either form. The long one has its further fields in `long`, as in the REST API. */
+export const Offer = {
+  /** @param {Packed} value @returns {OfferFields} */
+  read(value) {
+    const count = Object.keys(offer).length;
+    if (!Array.isArray(value) || value.length <= count) return ShortOffer.read(value);
+    return { ...ShortOffer.read(value.slice(0, count)), long: LongPart.read(value.slice(count)) };
+  },
+  /** @param {OfferFields} value */
+  write: (value) => (value.long ? LongOffer.write({ ...value, ...value.long }) : ShortOffer.write(value)),
+  /** @param {OfferFields} value @param {Uint8Array} domain */
+  digest: (value, domain) => (value.long ? LongOffer.digest({ ...value, ...value.long }, domain) : ShortOffer.digest(value, domain)),
+};
+// The flags of an offer.
+export const AUDITABLE = 1; // auditors may recompute the task
+export const VERIFY = 4; // they always do, and the UE pays them
+
+export const Computed = typedStructure("Computed", { offerId: digest, server: uint(16) });
 export const Stored = typedStructure("Stored", { offerId: digest });
 export const Upload = typedStructure("Upload", { content: digest });
 export const Voucher = typedStructure("Voucher", { cap: bigUint(96), validUntil: uint(40) });
@@ -70,7 +98,8 @@ export const TaskPayload = structure("TaskPayload", { offer: Offer, stored: sign
 export const Cancel = structure("Cancel", { offerId: digest });
 export const Dispute = structure("Dispute", { offerId: digest });
 export const ResultHash = structure("ResultHash", {
-  offerId: digest, code: uint(8), resultDigest: digest, fuelUsed: uint(48), cipherDigest: optional(digest), held: anything,
+  offerId: digest, code: uint(8), resultDigest: digest, fuelUsed: uint(48), cipherDigest: optional(digest),
+  held: list(structure("HeldPart", { server: uint(16), seenMs: bigUint(64), signature })),
 });
 
 // ---- the ledger's state. A last argument `true` reads a record's first fields and ignores the rest.
@@ -94,6 +123,14 @@ export const ServerTerms = structure("ServerTerms", {
   id: uint(16), signer: address, metaHash: digest, registered: anything, leaving: anything, tip: optional(digest),
   advert: optional(Advert), advertMs: uint(48), fit: anything, credit: uint(48),
 }, true);
+
+/** @typedef {ValueOf<typeof Terms>} TermsFields what a server's advert adds under version 3 of the rules */
+export const Terms = structure("Terms", {
+  fineAsk: uint(64), cores: uint(32), memoryMib: uint(32), runtimes: list(list(text)),
+  limits: structure("TaskLimits", {
+    fuel: uint(48), runMs: uint(32), memoryPages: uint(16), outputBytes: uint(32), moduleBytes: uint(32), fileBytes: bigNumber,
+  }, true),
+}, true);
 export const AccountTotals = structure("AccountTotals", {
   ue: address, balance: octets(12), spent: octets(12), reserved: octets(12),
 }, true);
@@ -115,4 +152,11 @@ export const ServerMetadata = structure("ServerMetadata", { endpoint: text, publ
 // ---- plaintexts of sealed envelopes
 
 export const TaskInput = structure("TaskInput", { args: octets(), data: octets() });
-export const RunLog = structure("RunLog", { reason: text, exitStatus: optional(uint(32)), stderr: octets() });
+export const ProgramOutput = structure("ProgramOutput", {
+  stdout: octets(), exitStatus: optional(uint(32)), files: list(structure("OutputFile", { path: text, content: octets() })),
+});
+export const RunLog = structure("RunLog", { reason: text, exitStatus: optional(uint(32)), stderr: octets() }, true);
+// What follows in the log of a program.
+export const RunFigures = structure("RunLog", {
+  reason: anything, exitStatus: anything, stderr: anything, peakMemory: uint(48), memoryWanted: bigNumber, outputWanted: bigNumber, cpuMs: uint(48),
+}, true);

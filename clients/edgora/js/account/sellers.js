@@ -1,0 +1,103 @@
+// Servers as a buyer sees them: what each asks, whether it would take an order, and how long it would need.
+//
+// Fuel is the unit of computing. A server's advert states its `speed` (fuel per second), `uplink` (bytes per second) and
+// `forward` (wei per KiB forwarded). Version 3 of the rules adds `terms`.
+
+import { formatBytes, formatMs, PAGE_BYTES } from "../wire/amounts.js";
+import { refused, unavailable } from "../wire/errors.js";
+import { FINE_PER_WHOLE } from "../wire/prices.js";
+import { ceilDiv, promisedMs, transferMs } from "../wire/times.js";
+
+/** @import { Order } from "./orders.js" */
+/** @import { TermsFields } from "../wire/structures.js" */
+
+const MIB = 2 ** 20;
+const UNLIMITED = { fuel: Infinity, runMs: Infinity, memoryPages: Infinity, outputBytes: Infinity, moduleBytes: Infinity, fileBytes: Infinity };
+
+/** @param {Pick<Order, "files">} order */
+export const fileBytes = ({ files = [] }) => files.reduce((sum, { size }) => sum + size, 0);
+
+/** What a run takes of a server's memory beside the program's (edgora.wire.tasks.runtimes). @param {number} output @param {string} [runtime] */
+export const overheadBytes = (output, runtime) => 2 * output + (runtime ? 96 : 4) * MIB;
+
+/** A server that has an advert. */
+export class Seller {
+  /** @param {any} server as the session lists it */
+  constructor(server) {
+    this.server = server;
+    /** @type {number} */
+    this.id = server.id;
+    this.advert = server.advert;
+    /** @type {TermsFields} without any, it is paced and has the classic runtime */
+    this.terms = server.terms ?? { fineAsk: FINE_PER_WHOLE * server.advert.ask, cores: 0, memoryMib: 0, runtimes: [["", ""]], limits: UNLIMITED };
+    /** The most fuel for one task. `credit` is the limit that the server's record earns. */
+    this.room = Math.min(server.advert.capacity, server.credit, this.terms.limits.fuel);
+  }
+
+  /** @param {string} runtime */
+  has(runtime) {
+    return this.terms.runtimes.some(([name]) => name === runtime);
+  }
+
+  /** The time to fetch the input, use all fuel and return the output (market.md 4). @param {Order} order @param {Seller} source */
+  expectedMs(order, source) {
+    const fetchMs = this.id === source.id ? 0 : transferMs(order.plaintext.length + fileBytes(order), source.advert.uplink);
+    return fetchMs + this.runningMs(order) + transferMs(order.outputOctets, this.advert.uplink);
+  }
+
+  /** @param {Order} order */
+  runningMs({ fuelLimit, runMs = 0 }) {
+    return promisedMs(fuelLimit, runMs, this.advert.speed, this.terms.cores);
+  }
+
+  /** Why the server would not take the order at any price, or null. @param {Order} order */
+  objection(order) {
+    const { id, room, terms: { limits, memoryMib } } = this;
+    const { fuelLimit, runMs = 0, memoryPages, outputOctets, module, runtime = "" } = order;
+    if (!this.has(runtime)) return { field: "runtime", detail: `server ${id} does not have the runtime ${runtime}` };
+    if (fuelLimit > room) return { field: "fuel_limit", detail: `server ${id} may hold ${room} fuel at once, ${fuelLimit} are needed` };
+    /** @type {[string, string, number, number][]} */
+    const bounds = [
+      ["seconds", "processor time", runMs, limits.runMs], ["memory", "memory", PAGE_BYTES * memoryPages, PAGE_BYTES * limits.memoryPages],
+      ["output_octets", "output", outputOctets, limits.outputBytes], ["module", "module", module.length, limits.moduleBytes],
+      ["files", "files", fileBytes(order), limits.fileBytes],
+    ];
+    for (const [field, what, needed, most] of bounds) {
+      const format = field === "seconds" ? formatMs : formatBytes;
+      if (needed > most) return { field, detail: `server ${id} allows ${format(most)} of ${what}, not ${format(needed)}` };
+    }
+    const neededMib = ceilDiv(PAGE_BYTES * memoryPages + overheadBytes(outputOctets, runtime), MIB);
+    if (!memoryMib || neededMib <= memoryMib) return null;
+    return { field: "memory", detail: `server ${id} has ${formatBytes(memoryMib * MIB)} of memory for runs, this one takes ${formatBytes(neededMib * MIB)}` };
+  }
+}
+
+/** The servers that have an advert, even an expired one. @param {any[]} listed */
+export const advertisers = (listed) => listed.filter(({ advert }) => advert).map((server) => new Seller(server));
+
+/** The servers that take tasks now. Throws if there are none. @param {any[]} listed */
+export function liveSellers(listed) {
+  const live = advertisers(listed).filter(({ server, advert }) => server.live && advert.capacity);
+  if (!live.length) throw unavailable("no server has a live advert now", { field: "servers", fix: "ask again in a few seconds" });
+  return live;
+}
+
+/** Whether the platform takes the offers of version 3. A server's certified terms prove it; `info` does not. @param {any[]} listed */
+export const haveTerms = (listed) => listed.some(({ terms }) => terms);
+
+/**
+ * The error for something that came with version 3 of the rules, where no server offers it yet.
+ * @param {any} info @param {string} what @param {string} field @param {string} instead what works without an upgrade
+ */
+export function upgradeNeeded(info, what, field, instead) {
+  const version = info.rules?.version ?? 1;
+  if (version >= 3) {
+    return unavailable(`no server has advertised its terms of version 3 yet, which ${what} needs`, { field: "servers", fix: "ask again in a few seconds" });
+  }
+  return refused(`${what} needs version 3 of the rules, and this consortium follows version ${version}`, {
+    field, fix: `${instead}, or ask its operators to run \`edgora consortium upgrade\``,
+  });
+}
+
+/** The lower median. @param {number[]} values */
+export const median = (values) => [...values].sort((a, b) => a - b)[(values.length - 1) >> 1];

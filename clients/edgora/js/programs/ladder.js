@@ -1,0 +1,79 @@
+// The limits of each attempt to run a program whose needs nobody knows. edgora.client.programs.ladder has the reasons.
+//
+// A task's reserve and the room that it takes on a server follow its limits, so the first attempt is small. An attempt
+// that meets a limit is paid, and the next one gets more. The steps are wide, because each starts from the beginning.
+
+import { PAGE_BYTES } from "../wire/amounts.js";
+
+/** @typedef {{fuel: number, memoryPages: number, outputBytes: number}} Rung the limits of one attempt */
+/** @typedef {{fuel: number, memoryBytes: number, outputBytes: number, runMs: number}} Needs what a run used, or wanted at a limit */
+/**
+ * @typedef {object} Ladder
+ * @property {Rung} top what no attempt exceeds: the user's limits, or else the servers'
+ * @property {Partial<Rung>} fixed the limits that every attempt gets in full
+ * @property {number} speed a server's fuel per second on ordinary code
+ * @property {number} startPages the memory that the module has before it runs
+ * @property {number} inputBytes
+ */
+
+const MIB = 2 ** 20;
+const SHORT = { ms: 300, memory: 64 * MIB, output: 2 * MIB }; // enough for most small programs
+const LONG = { ms: 60_000, memory: 512 * MIB, output: 16 * MIB }; // a long attempt is dear to repeat
+const FUEL_PER_INPUT_BYTE = 100;
+const LEAST_STEP = 4;
+const OUTPUT_STEP = 16; // a program is stopped at its first byte too many, so what it wanted says little
+
+/** @param {Ladder} ladder @param {number} ms */
+const fuelOf = ({ speed }, ms) => Math.ceil((ms * speed) / 1000);
+
+/** An attempt with at least these limits, as far as the top allows. @param {Ladder} ladder @param {number} wanted fuel @returns {Rung} */
+function rung(ladder, wanted, memory = 0, output = 0, isExact = false) {
+  const { top, fixed, startPages } = ladder;
+  const fuel = Math.min(fixed.fuel ?? Math.ceil(wanted), top.fuel);
+  const least = fuel > LEAST_STEP * fuelOf(ladder, SHORT.ms) && !isExact ? LONG : SHORT;
+  const pages = Math.ceil(Math.max(memory, startPages * PAGE_BYTES + SHORT.memory, least.memory) / PAGE_BYTES);
+  return {
+    fuel,
+    memoryPages: fixed.memoryPages ?? Math.min(pages, top.memoryPages),
+    outputBytes: fixed.outputBytes ?? Math.min(Math.max(output, least.output), top.outputBytes),
+  };
+}
+
+/** @param {Ladder} ladder @param {Needs} [known] what the module needed last time @param {boolean} [isSameInput] */
+export function firstRung(ladder, known, isSameInput) {
+  const shortFuel = fuelOf(ladder, SHORT.ms);
+  const fuel = shortFuel + FUEL_PER_INPUT_BYTE * ladder.inputBytes;
+  if (!known) return rung(ladder, fuel);
+  // Processor time is limited to a multiple of what the fuel is worth, so a slow program needs spare fuel.
+  const needed = Math.max(known.fuel, fuelOf(ladder, known.runMs) / 2);
+  if (isSameInput) return rung(ladder, shortFuel + 1.25 * needed, known.memoryBytes, known.outputBytes, true); // runs repeat exactly
+  return rung(ladder, Math.max(fuel, LEAST_STEP * needed), 2 * known.memoryBytes, 2 * known.outputBytes);
+}
+
+/** @param {Ladder} ladder @param {number} fuel */
+function moreFuel(ladder, fuel) {
+  const longFuel = fuelOf(ladder, LONG.ms);
+  return LEAST_STEP * fuel <= longFuel && LEAST_STEP * longFuel <= ladder.top.fuel ? longFuel : ladder.top.fuel;
+}
+
+/**
+ * The attempt after one that met a limit, or null if that limit is at its top.
+ * @param {Ladder} ladder @param {Rung} tried @param {keyof Rung} met @param {Needs} needs
+ */
+export function rungAbove(ladder, tried, met, needs) {
+  const { top } = ladder;
+  const [fuel, had, output] = [tried.fuel, tried.memoryPages * PAGE_BYTES, tried.outputBytes];
+  // A program that lacks memory may also spin until its fuel ends.
+  const memory = met === "memoryPages" || needs.memoryBytes > had ? Math.max(LEAST_STEP * had, 1.25 * needs.memoryBytes) : had;
+  if (tried[met] >= top[met]) return null;
+  if (met === "fuel") return rung(ladder, moreFuel(ladder, fuel), memory, output);
+  if (met === "memoryPages") return needs.memoryBytes > top.memoryPages * PAGE_BYTES ? null : rung(ladder, fuel, memory, output);
+  return needs.outputBytes > top.outputBytes ? null : rung(ladder, fuel, memory, Math.max(OUTPUT_STEP * output, 2 * needs.outputBytes));
+}
+
+/** The fuel of each attempt of a program that never ends. @param {Ladder} ladder @param {Rung} first */
+export function fuelSteps(ladder, first) {
+  const steps = [first.fuel];
+  while (steps[steps.length - 1] < ladder.top.fuel) steps.push(moreFuel(ladder, steps[steps.length - 1]));
+  return steps;
+}

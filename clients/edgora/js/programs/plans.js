@@ -1,0 +1,155 @@
+// The limits, the price and the highest total of a program's run, as they are shown before anything is signed.
+//
+// The storage remembers what a module needed:
+//
+//   needs/MODULE   a KnownRun
+
+import { finePrice, LEDGER_MS, quoteOrders, tooDear } from "../account/orders.js";
+import { haveTerms, liveSellers, median, overheadBytes, upgradeNeeded } from "../account/sellers.js";
+import { CACHE_TTL_MS } from "../account/session.js";
+import { Upload } from "../files/upload.js";
+import { maxFaulty } from "../keys/certificates.js";
+import { sha256 } from "../keys/wallet.js";
+import { formatMs, PAGE_BYTES } from "../wire/amounts.js";
+import { concat, hex0x } from "../wire/bytes.js";
+import { refused, unavailable } from "../wire/errors.js";
+import { moduleDigest } from "../wire/hashing.js";
+import { FINE_PER_WHOLE, fineCost } from "../wire/prices.js";
+import { budgetMs, MAX_RUN_MS } from "../wire/times.js";
+import { firstRung, fuelSteps } from "./ladder.js";
+import { PROGRAM_OPTIONS } from "./program.js";
+
+/** @import { Order, Preferences } from "../account/orders.js" */
+/** @import { Seller } from "../account/sellers.js" */
+/** @import { Report, Session } from "../account/session.js" */
+/** @import { Options, Quote, Storage } from "../types/index.d.ts" */
+/** @import { Octets } from "../wire/bytes.js" */
+/** @import { Ladder, Needs, Rung } from "./ladder.js" */
+/** @import { Program } from "./program.js" */
+
+/** @typedef {{job: string, needs: Needs, ended: boolean}} KnownRun `ended`: the program came to its own end, and met no limit */
+/**
+ * @typedef {object} Plan all that the attempts need but the files' contents. The journal stores it
+ * @property {Octets} module
+ * @property {Octets} plaintext
+ * @property {{id: Octets, size: number}[]} files
+ * @property {number} source
+ * @property {string} job names the module with all that it is given
+ * @property {Ladder} ladder
+ * @property {Rung} first
+ * @property {number} runMs the most processor time of an attempt
+ * @property {boolean} isTimed whether the user set that
+ * @property {number} price gwei per Mfuel
+ * @property {number} runs how many an attempt's reserve covers
+ * @property {bigint} settling
+ * @property {bigint} total the most that all attempts together may cost
+ */
+
+const WASI = "wasi";
+const FASTEST_CODE = 4; // tight loops use fuel up to this many times faster than a server advertises
+const OUTPUT_FRAME_BYTES = 16; // what a ProgramOutput adds to stdout; a user's limit does not count it
+
+/** @param {Octets} module */
+export const needsKey = (module) => `needs/${hex0x(moduleDigest(module))}`;
+
+/** @param {Pick<Plan, "module" | "plaintext" | "files" | "ladder" | "runMs"> & {source?: number}} plan @param {Rung} rung @returns {Order} */
+export const orderOf = ({ module, plaintext, files, source, ladder, runMs }, { fuel, memoryPages, outputBytes }) => ({
+  label: "", module, plaintext, files, source, runtime: WASI, fuelLimit: fuel, memoryPages, outputOctets: outputBytes, runMs: budgetMs(fuel, runMs, ladder.speed),
+});
+
+/** @typedef {Pick<Plan, "price" | "runs" | "settling">} Pricing */
+
+/** The most that an attempt with this much fuel can cost. @param {Pricing} pricing @param {number} fuel */
+export const reserve = ({ price, runs, settling }, fuel) => BigInt(runs) * fineCost(fuel, finePrice(price)) + settling;
+
+/** The most fuel of an attempt that cannot cost more than `wei`. @param {Pricing} pricing @param {bigint} wei */
+export const affordableFuel = (pricing, wei) =>
+  FINE_PER_WHOLE * Math.max(0, Number((wei - pricing.settling) / (reserve(pricing, 1) - pricing.settling || 1n)));
+
+/**
+ * Plan a run. The files are read, but nothing is signed, sent or paid.
+ * @param {Session} session
+ * @param {Storage} storage
+ * @param {Program} program
+ * @param {Options} options
+ * @param {Preferences} preferences
+ * @param {Report} report
+ * @param {AbortSignal} [signal]
+ * @returns {Promise<{plan: Plan, quote: Quote, uploads: Upload[]}>}
+ */
+export async function makePlan(session, storage, program, options, preferences, report, signal) {
+  const { info, servers } = await session.getListing(session.isCacheFresh ? CACHE_TTL_MS : 0);
+  if (!haveTerms(servers)) {
+    session.clearCache(); // the consortium may be upgraded by the next call
+    const option = PROGRAM_OPTIONS.find((name) => options[name] !== undefined);
+    throw option ? upgradeNeeded(info, `the option ${option}`, option, "leave it out and give fuelLimit")
+      : upgradeNeeded(info, "a module without fuelLimit", "fuel-limit", "give what `edgora kernel check MODULE --input FILE` finds");
+  }
+  const sellers = liveSellers(servers).filter((seller) => seller.has(WASI));
+  if (!sellers.length) throw unavailable(`no live server has the runtime ${WASI}`, { field: "runtime", fix: "ask again in a few seconds" });
+  const runs = maxFaulty(session.trust.validators.length) + 1;
+  const { ladder, runMs } = ladderOf(program, sellers, runs);
+  const { module } = program;
+  const quoteFor = async (/** @type {Order} */ order) => (await quoteOrders(session, [order], { ...preferences, maxCost: undefined }, CACHE_TTL_MS))[0];
+  if (program.uploads.length) { // refuse what is too large before it is read
+    const files = program.uploads.map(({ blob }) => ({ id: new Uint8Array(32), size: blob.size }));
+    await quoteFor(orderOf({ module, plaintext: program.plaintext([]), files, ladder, runMs }, firstRung(ladder)));
+  }
+  const uploads = [];
+  for (const file of program.uploads) uploads.push(await Upload.of(session, storage, file, report, signal));
+  const files = uploads.map(({ known, file }) => ({ id: known.id, size: file.blob.size }));
+  const plaintext = program.plaintext(uploads.map(({ known }) => known.key));
+  const holder = uploads.filter(({ known }) => known.server !== undefined).sort((a, b) => b.file.blob.size - a.file.blob.size)[0]?.known.server;
+  const job = hex0x(await sha256(concat(plaintext, ...files.map(({ id }) => id))));
+  const known = /** @type {KnownRun | undefined} */ (await storage.get(needsKey(module)));
+  const first = () => firstRung(ladder, known?.needs, known?.job === job && known.ended);
+  const quote = await quoteFor(orderOf({ module, plaintext, files, source: holder, ladder, runMs }, first()));
+  const { price, maxPrice, settling, source, sourceUrl, refusals } = quote;
+  const pricing = { price, runs, settling };
+  // The price follows from the first attempt. Later ones must fit a server that accepts it.
+  const takers = sellers.filter(({ terms }) => terms.fineAsk <= finePrice(price));
+  const { top: takersTop } = ladderOf(program, takers, 1).ladder;
+  for (const limit of /** @type {const} */ (["fuel", "memoryPages", "outputBytes"])) ladder.top[limit] = Math.min(ladder.top[limit], takersTop[limit]);
+  const { maxCost } = preferences;
+  if (maxCost !== undefined) ladder.top.fuel = Math.min(ladder.top.fuel, affordableFuel(pricing, maxCost));
+  if (!ladder.top.fuel) throw tooDear(maxCost ?? 0n, reserve(pricing, 1));
+  const reserves = fuelSteps(ladder, first()).map((fuel) => reserve(pricing, fuel));
+  // One attempt more, for a program that needs more memory or output.
+  const most = reserves.reduce((sum, wei) => sum + wei, reserves.at(-2) ?? reserves[0]);
+  const total = maxCost !== undefined && maxCost < most ? maxCost : most;
+  const knownMs = known?.ended ? Math.max(known.needs.runMs, takers[0].terms.cores ? 0 : (1000 * known.needs.fuel) / ladder.speed) : null;
+  return {
+    plan: { module, plaintext, files, source, job, ladder, first: first(), runMs, isTimed: program.limits.runMs !== undefined, ...pricing, total },
+    quote: {
+      price, maxPrice, maximum: total, settling, fuelLimit: ladder.top.fuel, tasks: 1, servers: quote.servers, source, sourceUrl, refusals,
+      expectedMs: knownMs === null ? quote.expectedMs : Math.ceil((preferences.verify ? 2 : 1) * (LEDGER_MS + knownMs)),
+      limits: { seconds: budgetMs(ladder.top.fuel, runMs, ladder.speed) / 1000, memory: PAGE_BYTES * ladder.top.memoryPages, output: program.limits.outputBytes ?? ladder.top.outputBytes },
+    },
+    uploads,
+  };
+}
+
+/**
+ * Return the ladder that ends at the user's limits, or else at what `count` of the servers allow, and its processor time.
+ * @param {Program} program @param {Seller[]} sellers @param {number} count
+ */
+function ladderOf({ limits, initialPages, inputBytes }, sellers, count) {
+  const allowed = (/** @type {(seller: Seller) => number} */ limitOf) => sellers.map(limitOf).sort((a, b) => b - a).slice(0, count).at(-1) ?? 0;
+  const speed = median(sellers.map(({ advert }) => advert.speed));
+  const maxRunMs = Math.min(allowed(({ terms }) => terms.limits.runMs), MAX_RUN_MS);
+  const runMs = limits.runMs ?? maxRunMs;
+  if (runMs > maxRunMs) {
+    throw refused(`${formatMs(runMs)} of processor time are asked for; servers allow ${formatMs(maxRunMs)}`, {
+      field: "seconds", fix: `ask for at most ${Math.floor(maxRunMs / 1000)} seconds, or split the work`,
+    });
+  }
+  const maxOutput = allowed(({ terms }) => terms.limits.outputBytes);
+  const outputBytes = limits.outputBytes === undefined ? undefined : Math.max(limits.outputBytes, Math.min(limits.outputBytes + OUTPUT_FRAME_BYTES, maxOutput));
+  const fuel = allowed(({ room, terms }) => Math.min(room, Math.ceil(((terms.cores ? FASTEST_CODE : 1) * speed * runMs) / 1000)));
+  const pagesBeside = (/** @type {number} */ mib) => Math.floor((mib * 2 ** 20 - overheadBytes(outputBytes ?? maxOutput, WASI)) / PAGE_BYTES);
+  const pages = allowed(({ terms }) => Math.min(terms.limits.memoryPages, terms.memoryMib ? pagesBeside(terms.memoryMib) : Infinity));
+  const fixed = { fuel: limits.fuel, memoryPages: limits.memoryPages, outputBytes };
+  // A module that starts above the servers' limit is refused by the quote.
+  const top = { fuel: fixed.fuel ?? fuel, memoryPages: fixed.memoryPages ?? Math.max(pages, initialPages), outputBytes: outputBytes ?? maxOutput };
+  return { ladder: { top, fixed, speed, startPages: initialPages, inputBytes }, runMs };
+}

@@ -1,0 +1,46 @@
+// What a program did, and in words why it failed.
+
+import { formatBytes, formatCount, formatMs, PAGE_BYTES } from "../wire/amounts.js";
+import { badEncoding } from "../wire/errors.js";
+import { decode } from "../wire/shapes.js";
+import { ProgramOutput } from "../wire/structures.js";
+import { isPlainPath } from "./program.js";
+
+/** @import { Delivery } from "../tasks/delivery.js" */
+/** @import { Needs, Rung } from "./ladder.js" */
+
+/** @type {Record<string, keyof Rung | undefined>} a run's processor time follows its fuel */
+const LIMIT_OF = { OUT_OF_FUEL: "fuel", SLOW: "fuel", MEMORY: "memoryPages", OUTPUT: "outputBytes" };
+
+/** @param {Delivery} delivery */
+export const limitMet = ({ certified }) => LIMIT_OF[certified.codeName];
+
+/** @param {Delivery} delivery @returns {Needs} */
+export function needsOf({ offer, certified, output, log }) {
+  const { peakMemory = 0, memoryWanted = 0, outputWanted = 0, cpuMs = 0 } = log?.figures ?? {};
+  const memoryBytes = Math.max(peakMemory, memoryWanted) || offer.memoryPages * PAGE_BYTES;
+  return { fuel: certified.fuelUsed, memoryBytes, outputBytes: Math.max(output.length, outputWanted), runMs: cpuMs };
+}
+
+/** The result's fields for what the user's own module wrote. @param {Delivery} delivery */
+export function written({ offer, output, log }) {
+  if (!offer.long?.runtime || !output.length) return { output, exitStatus: log?.exitStatus ?? null, files: new Map() };
+  const { stdout, exitStatus, files } = decode(ProgramOutput, output);
+  const wrong = files.find(({ path }) => !isPlainPath(path)); // it would lead out of the folder that it is written to
+  if (wrong) throw badEncoding(`the output's file ${JSON.stringify(wrong.path.slice(0, 100))} has no plain relative path`, { field: "result" });
+  return { output: stdout, exitStatus, files: new Map(files.map(({ path, content }) => [path, content])) };
+}
+
+/** Why a run failed, with the numbers of a limit that it met; "" if it did not. @param {Delivery} delivery @param {number | null} [exitStatus] */
+export function reasonOf({ offer, certified, log }, exitStatus) {
+  const { memoryWanted = 0, cpuMs = 0 } = log?.figures ?? {};
+  switch (certified.codeName) {
+    case "OK": return "";
+    case "OUT_OF_FUEL": return `it used all of its ${formatCount(offer.fuelLimit)} fuel${cpuMs ? ` in ${formatMs(cpuMs)}` : ""}`;
+    case "SLOW": return `it used all of its ${formatMs(Math.min(cpuMs || Infinity, offer.long?.runMs ?? 0))} of processor time`;
+    case "MEMORY": return `it had ${formatBytes(offer.memoryPages * PAGE_BYTES)} of memory and wanted ${memoryWanted ? `at least ${formatBytes(memoryWanted)}` : "more"}`;
+    case "OUTPUT": return `it wrote more than its ${formatBytes(offer.outputOctets)} of output`;
+    case "CANCELLED": return `it was cancelled after ${formatCount(certified.fuelUsed)} fuel`;
+    default: return exitStatus ? `exit status ${exitStatus}` : log?.reason || "it crashed";
+  }
+}

@@ -1,0 +1,109 @@
+// Runs a program to its end: attempt after attempt, each a task of its own, within the total that was shown.
+//
+// Before an attempt is signed, its reserve fits into the total less all that earlier attempts can have cost. That sum is
+// not stored: after a reload the run begins again, and each attempt that the journal has is fetched instead of signed.
+
+import { quoteOrders } from "../account/orders.js";
+import { CACHE_TTL_MS } from "../account/session.js";
+import { formatBytes, formatCount, formatMs, PAGE_BYTES } from "../wire/amounts.js";
+import { EdgoraError, isRefusal } from "../wire/errors.js";
+import { maxCost } from "../wire/prices.js";
+import { rungAbove } from "./ladder.js";
+import { affordableFuel, needsKey, orderOf } from "./plans.js";
+import { limitMet, needsOf, reasonOf } from "./results.js";
+
+/** @import { Order } from "../account/orders.js" */
+/** @import { Report, Session } from "../account/session.js" */
+/** @import { Upload } from "../files/upload.js" */
+/** @import { Delivery } from "../tasks/delivery.js" */
+/** @import { Storage } from "../types/index.d.ts" */
+/** @import { Rung } from "./ladder.js" */
+/** @import { Plan } from "./plans.js" */
+
+const SOURCES_TRIED = 3;
+
+/**
+ * Upload the files to the plan's source. If that fails or is full, make another server the source.
+ * @param {Session} session @param {Plan} plan @param {Order["bringFiles"]} bringFiles @param {Report} report
+ */
+export async function chooseHolder(session, plan, bringFiles, report) {
+  for (let triesLeft = SOURCES_TRIED - 1; bringFiles; triesLeft -= 1) {
+    const [{ source, sourceUrl }] = await quoteOrders(session, [orderOf(plan, plan.first)], { price: plan.price }, CACHE_TTL_MS);
+    try {
+      await bringFiles(source, sourceUrl);
+      plan.source = source;
+      return;
+    } catch (error) {
+      if (!triesLeft || !(error instanceof EdgoraError) || !(error.passing || error.code === "no_space")) throw error;
+      report("waiting", `${error.detail}; trying another server`);
+      session.demoteNode(sourceUrl);
+    }
+  }
+}
+
+/** @param {Upload[]} uploads @param {Report} report @param {AbortSignal} signal @returns {Order["bringFiles"]} */
+export const fileBringer = (uploads, report, signal) => !uploads.length ? undefined : async (server, url) => {
+  for (const upload of uploads) await upload.bringTo(server, url, report, signal);
+};
+
+/**
+ * @template {Delivery} D
+ * @param {Session} session
+ * @param {Storage} storage
+ * @param {Plan} plan
+ * @param {D} first the result of the first attempt
+ * @param {(number: number) => Promise<boolean>} isSigned whether the journal has that attempt
+ * @param {(number: number, order: Order) => Promise<D>} attempt
+ * @param {Report} report
+ * @returns {Promise<{attempts: D[], fix: string}>} `fix` says what would let the program go further
+ */
+export async function climb(session, storage, plan, first, isSigned, attempt, report) {
+  const attempts = [first];
+  for (let left = plan.total; ; ) {
+    const last = attempts[attempts.length - 1];
+    const { offer, certified: { codeName, fuelUsed } } = last;
+    const [met, needs] = [limitMet(last), needsOf(last)];
+    left -= (last.wasSlow ? maxCost(offer) : last.cost) + plan.settling;
+    if (codeName !== "CANCELLED") {
+      await Promise.resolve(storage.set(needsKey(plan.module), { job: plan.job, needs, ended: !met })).catch(() => {}); // it only saves attempts
+    }
+    if (!met) return { attempts, fix: "" };
+    const tried = { fuel: offer.fuelLimit, memoryPages: offer.memoryPages, outputBytes: offer.outputOctets };
+    const isOutOfTime = codeName === "SLOW" && (offer.long?.runMs ?? 0) >= plan.runMs;
+    const above = isOutOfTime ? null : rungAbove(plan.ladder, tried, met, needs);
+    const rung = { ...(above ?? tried) };
+    rung.fuel = Math.min(rung.fuel, affordableFuel(plan, left));
+    if (!(await isSigned(attempts.length))) {
+      if (!above) return { attempts, fix: limitFix(plan, met) };
+      const free = session.development ? left : BigInt((await session.account()).free);
+      rung.fuel = Math.min(rung.fuel, affordableFuel(plan, free));
+      if (rung.fuel < above.fuel && rung.fuel <= (met === "fuel" ? tried.fuel : fuelUsed)) { // it would get no further
+        const fix = free < left ? "your deposit does not cover a larger attempt: add to it"
+          : `the total of ${formatCount(plan.total)} wei does not cover a larger attempt: run it again, which starts higher, with a larger maxCost if you gave one`;
+        return { attempts, fix };
+      }
+      report("raised", `${reasonOf(last)}; starting again with ${describe(plan, rung, met)}`);
+    }
+    try {
+      attempts.push(await attempt(attempts.length, orderOf(plan, rung)));
+    } catch (error) {
+      if (!isRefusal(error) || error.code === "untrusted") throw error;
+      return { attempts, fix: `a larger attempt failed: ${error.detail}` }; // the earlier ones are paid, so they are reported
+    }
+  }
+}
+
+/** @param {Plan} plan @param {Rung} rung @param {keyof Rung} met */
+function describe({ ladder, runMs }, { fuel, memoryPages, outputBytes }, met) {
+  if (met === "fuel") return `fuel for about ${formatMs(Math.min((1000 * fuel) / ladder.speed, runMs))}`;
+  return met === "memoryPages" ? `${formatBytes(PAGE_BYTES * memoryPages)} of memory` : `${formatBytes(outputBytes)} of output`;
+}
+
+/** Say whose limit ended the run, and how to raise it. @param {Plan} plan @param {keyof Rung} met */
+function limitFix(plan, met) {
+  const { top, fixed } = plan.ladder;
+  if (met === "fuel" && affordableFuel(plan, plan.total) <= top.fuel) return `that is what ${formatCount(plan.total)} wei cover: allow more with maxCost`;
+  if (fixed[met] !== undefined) return `allow more with ${{ fuel: "fuelLimit", memoryPages: "memory", outputBytes: "outputOctets" }[met]}, or leave it out`;
+  if (met !== "fuel") return `the servers allow ${describe(plan, top, met)}: give the program less to do at once`;
+  return plan.isTimed ? "allow more with seconds" : "the servers allow no more: split the work into several tasks";
+}

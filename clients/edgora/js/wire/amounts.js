@@ -1,0 +1,27 @@
+// Sizes, times and money as people write and read them.
+
+import { refused } from "./errors.js";
+
+export const PAGE_BYTES = 65_536; // of WebAssembly memory
+
+/** Parse a number of bytes, or a size such as "1.5GB" or "512 MiB". @param {number | string} size @param {string} field */
+export function parseBytes(size, field) {
+  const match = /^(\d{1,15}(?:\.\d+)?) ?(?:([kmgt])(i?))?b?$/.exec(String(size).trim().toLowerCase());
+  if (!match) throw refused(`'${size}' is not a size`, { field, fix: "write it as 1GB, 512MiB or a number of bytes" });
+  const [, number, prefix, binary] = match;
+  return Math.round(Number(number) * (binary ? 1024 : 1000) ** (prefix ? "kmgt".indexOf(prefix) + 1 : 0));
+}
+
+const threeDigits = (/** @type {number} */ number) => (number >= 100 ? Math.round(number) : Number(number.toPrecision(3))).toLocaleString("en-US");
+
+/** @param {number} count */
+export function formatBytes(count) {
+  const power = [3, 2, 1].find((each) => count >= 1000 ** each);
+  return power ? `${threeDigits(count / 1000 ** power)} ${" kMG"[power]}B` : `${count} bytes`;
+}
+
+/** @param {number} ms */
+export const formatMs = (ms) => (ms < 120_000 ? `${threeDigits(ms / 1000)} s` : `${threeDigits(ms / 60_000)} min`);
+
+/** @param {number | bigint} count */
+export const formatCount = (count) => count.toLocaleString("en-US");
