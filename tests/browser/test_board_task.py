@@ -90,11 +90,10 @@ def test_money_is_exact(platform: BoardPlatform, page: Page, paid: Any) -> None:
         data["TaskSettled"]["free"],
     ]
     expect(page.locator("#money [data-wei]")).to_have_text([f"{int(wei):,} wei" for wei in wanted])
-    assert int(paid["amount"]) == paid["result"]["fuel_used"] * paid["offer"]["price"] * 1000
+    thousands, price = -(-paid["result"]["fuel_used"] // 1000), paid["offer"]["long"]["fine_price"]
+    assert int(paid["amount"]) == 1000 * thousands * price
     expect(page.locator("#money .disagrees")).to_have_count(0)
-    expect(page.locator("#money")).to_contain_text(
-        f"{paid['result']['fuel_used']:,} fuel x {paid['offer']['price']:,} x 1000"
-    )
+    expect(page.locator("#money")).to_contain_text(f"{1000 * thousands:,} fuel x {price:,} wei")
 
 
 def test_signatures_are_those_of_the_transactions(platform: BoardPlatform, page: Page, paid: Any) -> None:

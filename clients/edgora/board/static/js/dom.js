@@ -180,10 +180,21 @@ export function formatGwei(amount) {
   return `${value < 0n ? "-" : ""}${formatInteger(magnitude / 1_000_000_000n)}${decimals ? `.${decimals}` : ""} gwei`;
 }
 
-// Format an amount of wei as a price: exact below 100 gwei, otherwise rounded up to whole gwei.
+// Format an amount of wei as a price: rounded up to whole gwei from 100 gwei on, and to three decimals from 1 gwei on.
 export function formatPrice(amount) {
   const value = BigInt(amount);
-  return value < 100_000_000_000n ? formatGwei(value) : `${formatInteger((value + 999_999_999n) / 1_000_000_000n)} gwei`;
+  const step = value >= 100_000_000_000n ? 1_000_000_000n : value >= 1_000_000_000n ? 1_000_000n : 1n;
+  return formatGwei(((value + step - 1n) / step) * step);
+}
+
+// Format a fine price, which is in wei per fuel, as a number of gwei per Mfuel: 24 is "0.024".
+export const formatFinePrice = (fine) => formatGwei(BigInt(fine) * 1_000_000n).replace(" gwei", "");
+
+// Format fuel per second to three digits: "3.12 Gfuel/s".
+export function formatSpeed(speed) {
+  const rounded = Number(Number(speed).toPrecision(3));
+  const power = [3, 2, 1].find((each) => rounded >= 1000 ** each) ?? 0;
+  return `${rounded / 1000 ** power} ${["", "k", "M", "G"][power]}fuel/s`;
 }
 
 // Format a duration given in ms, in the unit that suits its length.
@@ -205,6 +216,7 @@ export function formatFuel(amount) {
 export function formatOctets(count) {
   if (count === null || count === undefined) return "none";
   if (count < 1024) return `${count} B`;
+  if (count >= 1024 ** 3) return `${(count / 1024 ** 3).toFixed(2)} GiB`;
   return count < 1024 * 1024 ? `${(count / 1024).toFixed(1)} KiB` : `${(count / 1024 / 1024).toFixed(2)} MiB`;
 }
 

@@ -6,7 +6,8 @@
 // UEs and tasks can be clicked. A token is the small shape that stands for a task. A task's track is its history, its
 // pose is its state at one instant (model.js), and its spot is where it belongs then (layout.js).
 
-import { formatFuel, h, setChildren, setText, shortHex, svg } from "../dom.js";
+import { formatFinePrice, formatSpeed, h, setChildren, setText, shortHex, svg } from "../dom.js";
+import { fineAsk } from "../market/terms.js";
 import { NARROW_WIDTH } from "./layout.js";
 import { PHASE_BY_NAME, tokenClasses } from "./phases.js";
 
@@ -69,7 +70,7 @@ export class Scene {
       setAttr(marker.element, "data-state", state);
       setText(marker.state, state === "gone" ? "does not answer" : state === "idle" ? "sells nothing" : "");
       setText(marker.title, record?.advert
-        ? `server ${id}: ${record.advert.slots} slots of ${formatFuel(record.advert.speed)}/s, asks ${record.advert.ask} gwei/Mfuel; pick to filter by it`
+        ? `server ${id}: ${record.advert.slots} slots, ${formatSpeed(record.advert.speed)}, asks ${formatFinePrice(fineAsk(record.advert))} gwei/Mfuel; pick to filter by it`
         : `server ${id}: no advert; pick to filter by it`);
     }
     for (const [ue, point] of ues) move(this.#ues.get(ue).element, point);

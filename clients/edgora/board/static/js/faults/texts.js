@@ -82,7 +82,7 @@ export function stateText(node) {
   return node.state === "up" ? `up, and lying: ${lie}` : `${description}; it was lying: ${lie}`;
 }
 
-const DISPUTE_CODES = new Set(["LOST_DISPUTE", "NO_VERDICT", "NO_KEY"]);
+const DISPUTE_CODES = new Set(["LOST_DISPUTE", "NO_VERDICT", "NO_KEY", "STOP_REFUTED"]);
 const nodeList = (indexes) => `node${indexes.length === 1 ? "" : "s"} ${indexes.join(", ")}`;
 
 // Describe a ledger event that points to a fault, as {text, task}. Return null for any other event.
@@ -102,6 +102,8 @@ export function describeFault(event) {
       return DISPUTE_CODES.has(data.reason.code) ? { task: data.offer_id, text: `ended without pay: ${data.reason.sentence}` } : null;
     case "TaskReopened":
       return { task: data.offer_id, text: `open again: ${data.reason.sentence}` };
+    case "SlowRunJudged":
+      return data.refuted ? { task: data.offer_id, text: "its server said that the run was slow, and the auditors found that it is not" } : null;
     case "AuditMissed":
       return { task: data.offer_id, text: `node ${data.auditor} did not answer as an auditor` };
     default:

@@ -1,11 +1,12 @@
 // The page of one round: the winner and why it won, all proposals, each task's server and the alternatives to it, and
 // the instance (tasks and servers) that the allocators were given. "Ordered" means included in a block.
 
-import { append, copyableHex, factList, formatDuration, formatFuel, formatGwei, formatInteger,
-  formatOctets, formatWei, h, link, setChildren, table, taskLink, timeWithUtc } from "../dom.js";
+import { append, copyableHex, factList, formatDuration, formatFinePrice, formatFuel, formatGwei, formatInteger,
+  formatOctets, formatSpeed, formatWei, h, link, setChildren, table, taskLink, timeWithUtc } from "../dom.js";
 import { getFromAllNodes, Poller } from "../requests.js";
 import { bars } from "../plot.js";
 import { formatGainOverGreedy, formatPercent, weiToGwei } from "./amounts.js";
+import { coresText, fineAsk, finePrice } from "./terms.js";
 import { winnerText } from "./rounds.js";
 
 const POLL_MS = 1_000;
@@ -104,11 +105,12 @@ function instanceTables(instance) {
     table("Tasks, in order of arrival", ["Task", "UE", "Source", { text: "Fuel limit", class: "num" },
       { text: "Price, gwei/Mfuel", class: "num" }, { text: "Input", class: "num" }, "Deadline"], instance.tasks.map((task) => [
       taskLink(task.offer_id), copyableHex(task.ue, "address"), `server ${task.source}`, formatFuel(task.fuel_limit),
-      formatInteger(task.price), formatOctets(task.input_octets), timeWithUtc(task.deadline_ms),
+      formatFinePrice(finePrice(task)), formatOctets(task.input_octets + (task.file_bytes ?? 0)), timeWithUtc(task.deadline_ms),
     ])),
-    table("Servers", ["Server", { text: "Speed, fuel/s", class: "num" }, { text: "Slots", class: "num" }, { text: "Ask, gwei/Mfuel", class: "num" },
+    table("Servers", ["Server", { text: "Speed", class: "num" }, { text: "Cores", class: "num" },
+      { text: "Slots", class: "num" }, { text: "Ask, gwei/Mfuel", class: "num" },
       { text: "Capacity, fuel", class: "num" }, { text: "Credit, fuel", class: "num" }, { text: "Used, fuel", class: "num" }], instance.servers.map((server) => [
-      `server ${server.id}`, formatInteger(server.speed), server.slots, formatInteger(server.ask),
+      `server ${server.id}`, formatSpeed(server.speed), coresText(server.cores), server.slots, formatFinePrice(fineAsk(server)),
       formatInteger(server.capacity), formatInteger(server.credit), formatInteger(server.used),
     ])),
   ];

@@ -22,6 +22,7 @@ export class TaskLoader {
     this.onChange = onChange;
     this.task = null;
     this.why = null; // what the task waits for, from /v1/tasks/{id}/why
+    this.progress = null; // how far a running task is, by its server's word
     this.tx = null;
     this.round = null;
     this.batch = null;
@@ -113,6 +114,16 @@ export class TaskLoader {
     const why = await this.#tryGet(`/v1/tasks/${this.id}/why`);
     if (why === null) return;
     this.why = why;
+    // Only nodes of version 3 of the rules tell progress, and only they have `cancelling`.
+    const hasProgress = why.state === "ASSIGNED" && this.task?.cancelling !== undefined;
+    if (hasProgress) this.#fetchProgress();
+    else this.progress = null;
+    this.onChange();
+  }
+
+  async #fetchProgress() {
+    const progress = await this.#tryGet(`/v1/tasks/${this.id}/progress`);
+    this.progress = progress?.state === "ASSIGNED" && this.why.state === "ASSIGNED" ? progress : null;
     this.onChange();
   }
 

@@ -1,8 +1,7 @@
 // The "Fuel and money" section of a task: the ledger's exact amounts, and how each is calculated (market.md 6).
 
-import { factList, formatFuel, formatGwei, formatInteger, formatWei, h } from "../dom.js";
-
-export const WEI_PER_PRICE_UNIT = 1000n; // a price of 1 gwei per Mfuel is 1000 wei per fuel
+import { factList, formatFinePrice, formatFuel, formatGwei, formatInteger, formatWei, h } from "../dom.js";
+import { fineAsk, finePrice, paidFuel } from "../market/terms.js";
 
 // `round` allocated the task, and `info` describes the platform; either may be missing. The source, the server that
 // took the upload, gets `lambda_bps` basis points of the cost.
@@ -11,25 +10,33 @@ export function drawMoney({ task, events, round, info }) {
   const final = events.find((event) => event.type === "TaskFinal")?.data;
   const settled = events.find((event) => event.type === "TaskSettled")?.data;
   const refunded = events.find((event) => event.type === "TaskRefunded")?.data;
-  const price = BigInt(offer.price);
-  const maxFuelCost = BigInt(offer.fuel_limit) * price * WEI_PER_PRICE_UNIT;
+  const judged = events.findLast((event) => event.type === "SlowRunJudged")?.data;
+  const auditors = events.filter((event) => event.type === "AuditorsPaid").flatMap((event) => event.data.auditors);
+  const runs = offer.long?.runs ?? 1;
+  const costOf = (fuel) => BigInt(paidFuel(offer, fuel)) * finePrice(offer);
+  const productOf = (fuel) => `${formatInteger(paidFuel(offer, fuel))} fuel x ${formatWei(finePrice(offer))}`;
+  const maxFuelCost = BigInt(runs) * costOf(offer.fuel_limit);
   // Wei reserved for gas, in case the task is settled in a batch of its own.
   const gas = BigInt(info?.params.gas_price ?? 0) ? BigInt(task.maximum) - maxFuelCost : 0n;
   const fuelUsed = task.result?.fuel_used ?? null;
-  const ask = round?.instance?.servers.find((server) => server.id === task.executor)?.ask;
+  const executor = round?.instance?.servers.find((server) => server.id === task.executor);
   const amountLines = (value) => [h("b", { "data-wei": String(value) }, formatWei(value)), h("br"), h("span", { class: "muted" }, formatGwei(value))];
-  const costFormula = () => formulaLine(`${formatInteger(fuelUsed)} fuel x ${formatInteger(offer.price)} x 1000`, BigInt(fuelUsed) * price * WEI_PER_PRICE_UNIT, final.amount);
+  // The ledger may charge a stopped run for less than its filing says.
+  const charged = judged?.charged ?? (["SLOW", "CANCELLED"].includes(task.result?.code) ? null : fuelUsed);
   return factList([
     ["Fuel limit", formatFuel(offer.fuel_limit)],
     ["Fuel used", fuelUsed === null ? "not run yet" : [formatFuel(fuelUsed),
       h("span", { class: "muted" }, ` (${((100 * fuelUsed) / offer.fuel_limit).toFixed(1)} % of the limit)`)]],
-    ["Price", [`${formatInteger(offer.price)} gwei/Mfuel`, ask === undefined ? null : h("span", { class: "muted" }, `; server ${task.executor} asked ${formatInteger(ask)}`)]],
+    ["Fuel charged", judged ? `${formatFuel(judged.charged)}, by the processor time that auditors measured` : null],
+    ["Price", [`${formatFinePrice(finePrice(offer))} gwei/Mfuel`,
+      executor && h("span", { class: "muted" }, `; server ${task.executor} asked ${formatFinePrice(fineAsk(executor))}`)]],
     ["Reserved", [amountLines(task.maximum),
-      formulaLine(`${formatInteger(offer.fuel_limit)} fuel x ${formatInteger(offer.price)} x 1000${gas ? ` + ${formatWei(gas)} for gas` : ""}`, maxFuelCost + gas, task.maximum)]],
-    ["Cost", final ? [amountLines(final.amount), fuelUsed === null ? null : costFormula()] : "none yet"],
+      formulaLine(`${runs > 1 ? `${runs} runs x ` : ""}${productOf(offer.fuel_limit)}${gas ? ` + ${formatWei(gas)} for gas` : ""}`, maxFuelCost + gas, task.maximum)]],
+    ["Cost", final ? [amountLines(final.amount), charged === null ? null : formulaLine(productOf(charged), costOf(charged), final.amount)] : "none yet"],
     ["To the executor", final ? amountLines(final.executor_share) : null],
     ["To the source", final ? [amountLines(final.source_share),
       info ? formulaLine(`floor(cost x ${info.params.lambda_bps} / 10,000)`, (BigInt(final.amount) * BigInt(info.params.lambda_bps)) / 10_000n, final.source_share) : null] : null],
+    ["For auditors", auditors.length ? amountLines(auditors.reduce((sum, { wei }) => sum + BigInt(wei), 0n)) : null],
     ["For settling", BigInt(task.settling ?? 0) ? amountLines(task.settling) : null],
     ["Paid on the chain", settled ? amountLines(settled.paid) : null],
     ["Free again", settled ? amountLines(settled.free) : refunded ? amountLines(refunded.wei) : null],

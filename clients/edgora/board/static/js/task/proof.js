@@ -11,16 +11,17 @@ const PROOF_NAMES = ["TASK", "RESULT_HASH", "SETTLEMENT"];
 function proofDocument({ info, task, proofs, handovers }) {
   // The 64-bit nonce may have been parsed as a string (lossless-json.js). Write it as a JSON integer again,
   // and put that text in place of "OFFER" below. `salt` is null because only the UE knows it.
-  const offer = JSON.stringify(task.offer).replace(/"nonce":"(\d+)"/, '"nonce":$1');
-  const items = proofs.items.filter((item) => PROOF_NAMES.includes(item.name)).map(({ name, kind, tx_hash, proof }) => ({ name, kind, tx_hash, proof }));
-  const proofFile = { version: 1, genesis: info.genesis, task: task.id, offer: "OFFER",
-    cipher_digest: task.result.cipher_digest, salt: null, proofs: items, ...(handovers.length ? { handovers } : {}) };
-  return JSON.stringify(proofFile, null, 2).replace('"OFFER"', offer);
+  const offer = JSON.stringify({ ...task.offer, long: task.offer.long ?? undefined }).replace(/"nonce":"(\d+)"/, '"nonce":$1');
+  const itemsOf = (all = []) => all.filter((item) => PROOF_NAMES.includes(item.name)).map(({ name, kind, tx_hash, proof }) => ({ name, kind, tx_hash, proof }));
+  const confirmations = itemsOf(proofs.confirmations);
+  const proofFile = { version: 1, genesis: info.genesis, task: task.id, offer: "OFFER", cipher_digest: task.result.cipher_digest, salt: null,
+    proofs: itemsOf(proofs.items), ...(handovers.length ? { handovers } : {}), ...(confirmations.length ? { confirmations } : {}) };
+  return JSON.stringify(proofFile, null, 2).replace('"OFFER"', () => offer);
 }
 
 // Fetch the handovers, which prove each epoch's validators, up to the newest epoch that certified one of `proofs`.
 async function fetchHandovers(platform, proofs) {
-  const newestEpoch = Math.max(0, ...proofs.items.map(({ epoch }) => epoch));
+  const newestEpoch = Math.max(0, ...[...proofs.items, ...proofs.confirmations ?? []].map(({ epoch }) => epoch));
   const epochs = await Promise.all(Array.from({ length: newestEpoch }, (_, endedEpoch) => getWithRetry(platform, `/v1/epochs/${endedEpoch + 1}`)));
   return epochs.map(({ handover }) => handover);
 }
@@ -40,7 +41,7 @@ export class ProofPanel {
     const names = [...new Set((proofs?.items ?? []).map((item) => item.name))];
     const info = this.platform.info;
     const ready = Boolean(info && task.result?.cipher_digest && names.includes("TASK") && names.includes("RESULT_HASH"));
-    const key = JSON.stringify([names, ready, proofs === null, task.result?.cipher_digest]);
+    const key = JSON.stringify([names, ready, proofs === null, proofs?.confirmations?.length, task.result?.cipher_digest]);
     if (key === this.shownKey) return; // no redraw, so the buttons keep the focus
     this.shownKey = key;
     const saveButton = h("button", {

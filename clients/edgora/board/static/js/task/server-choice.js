@@ -3,20 +3,21 @@
 // The three best alternatives, with their values and reasons, come from the ledger. Each pair's time and the chosen
 // pair's value are computed here from the round's instance, with the same integer formulas that the replicas use.
 
-import { formatDuration, formatGwei, formatInteger, formatWei, h, link, table } from "../dom.js";
-import { WEI_PER_PRICE_UNIT } from "./money.js";
+import { formatDuration, formatFinePrice, formatGwei, formatWei, h, link, table } from "../dom.js";
+import { fineAsk, finePrice } from "../market/terms.js";
 
 const ceilDiv = (numerator, denominator) => (numerator + denominator - 1n) / denominator;
 
 // Return the time T in ms and the value W in wei of a task-server pair (market.md 4). `source` is the server that the
 // UE uploaded to, which forwards the input.
 function evaluatePair(task, server, source) {
-  const [fuelLimit, price, inputOctets, outputOctets] = [task.fuel_limit, task.price, task.input_octets, task.output_octets].map(BigInt);
+  const [fuelLimit, inputOctets, fileBytes, outputOctets] = [task.fuel_limit, task.input_octets, task.file_bytes ?? 0, task.output_octets].map(BigInt);
   const isLocal = server.id === task.source;
   const forwardingWei = isLocal ? 0n : BigInt(source.forward) * ceilDiv(inputOctets, 1024n);
-  const forwardingMs = isLocal ? 0n : ceilDiv(1000n * inputOctets, BigInt(source.uplink));
-  const timeMs = ceilDiv(1000n * fuelLimit, BigInt(server.speed)) + ceilDiv(1000n * outputOctets, BigInt(server.uplink)) + forwardingMs;
-  return { timeMs: Number(timeMs), value: WEI_PER_PRICE_UNIT * fuelLimit * (price - BigInt(server.ask)) - forwardingWei };
+  const forwardingMs = isLocal ? 0n : ceilDiv(1000n * (inputOctets + fileBytes), BigInt(source.uplink));
+  const runningMs = Math.min(Number(ceilDiv(1000n * fuelLimit, BigInt(server.speed))), (server.cores && task.run_ms) || Infinity);
+  const timeMs = BigInt(runningMs) + ceilDiv(1000n * outputOctets, BigInt(server.uplink)) + forwardingMs;
+  return { timeMs: Number(timeMs), value: fuelLimit * (finePrice(task) - fineAsk(server)) - forwardingWei };
 }
 
 function verdictText(round) {
@@ -41,7 +42,7 @@ export function drawServerChoice({ task, why, round }) {
     const server = servers.get(id);
     return [
       { cell: [link("#/servers", `server ${id}`), isChosen ? " " : null, isChosen ? h("span", { class: "tag", "data-kind": "good" }, "chosen") : null] },
-      { cell: server ? formatInteger(server.ask) : "" }, { cell: metrics ? formatDuration(metrics.timeMs) : "" },
+      { cell: server ? formatFinePrice(fineAsk(server)) : "" }, { cell: metrics ? formatDuration(metrics.timeMs) : "" },
       { cell: value === null ? "" : h("span", { title: formatWei(value), "data-wei": String(value) }, formatGwei(value)) }, reason,
     ];
   };

@@ -8,7 +8,7 @@ import { copyableHex, formatInteger, formatWei, h, link, table, timeWithUtc } fr
 // `tx` is a node's answer about the TASK transaction; `proofs` lists the task's proofs of inclusion. Either may be null.
 // Return {task, stored, voucher, result, held, settlement, certificates}. Parts that are not known yet are null or
 // empty. Signatures are 0x-hex. With `stored`, the server that the UE uploaded to says that it keeps the input. In
-// `held`, servers say that they keep the result; in an entry with `seen_ms` 0, the executor says that it ran the task.
+// `held`, servers say that they keep the result; in its own entry, whose `seen_ms` is no time, the executor says that it ran the task.
 export function decodeSignatures({ tx, proofs }) {
   const signed = { task: null, stored: null, voucher: null, result: null, held: [], settlement: null, certificates: [] };
   if (tx?.tx) {
@@ -49,7 +49,7 @@ function signerIndexes(bitmap) {
   return signers;
 }
 
-export function drawSignatures(signed, offer) {
+export function drawSignatures(signed, { offer, executor }) {
   const rows = [];
   const addRow = (what, signer, when, signature) => rows.push([what, signer, when, copyableHex(signature, "signature")]);
   const blockLink = (height) => (height === null || height === undefined ? "" : link(`#/block/${height}`, `block ${formatInteger(height)}`));
@@ -59,7 +59,8 @@ export function drawSignatures(signed, offer) {
   }
   if (signed.task) addRow("TASK: the offer", ["UE ", copyableHex(signed.task.sender, "UE's address")], blockLink(signed.task.height), signed.task.signature);
   for (const { server, seen_ms: seenMs, signature } of signed.held) {
-    addRow(seenMs ? "Held: the sealed result is kept" : "Computed: proof of the run", `server ${server}`, seenMs ? timeWithUtc(seenMs) : "", signature);
+    const isHolder = server !== executor;
+    addRow(isHolder ? "Held: the sealed result is kept" : "Computed: proof of the run", `server ${server}`, isHolder ? timeWithUtc(seenMs) : "", signature);
   }
   if (signed.result) {
     addRow("RESULT_HASH: code, digest, fuel", ["executor ", copyableHex(signed.result.sender, "executor's address")], blockLink(signed.result.height), signed.result.signature);

@@ -3,8 +3,9 @@
 // A stage's time is the header time of its block. The exception is "Run ended", which is when the executor and the
 // result's holders signed (market.md 5). Steps that the ledger does not record are listed without a time.
 
-import { copyableHex, formatDuration, formatFuel, formatGwei, formatInteger, formatWei, h, link } from "../dom.js";
+import { copyableHex, formatDuration, formatFinePrice, formatFuel, formatGwei, formatInteger, formatWei, h, link } from "../dom.js";
 import { kernelName } from "../kernel-names.js";
+import { finePrice } from "../market/terms.js";
 
 // Return the stages in order, as [{key, title, at, height, notes: [node or text], kind, rank}]. `at` is null if the
 // ledger has no time for the stage. `kind` is "bad" for a setback. `rank` orders stages of the same time. `loader` is a
@@ -41,7 +42,7 @@ const STAGE_BUILDERS = {
   TaskOpened(event, add, { task, signed }) {
     add("ordered", "Ordered on the ledger", event.time_ms, {
       height: event.height, notes: [
-        `${kernelName(task.offer.module_digest)}, at most ${formatFuel(task.offer.fuel_limit)} at ${formatInteger(task.offer.price)} gwei/Mfuel; ${formatWei(task.maximum)} reserved.`,
+        `${kernelName(task.offer.module_digest)}, at most ${formatFuel(task.offer.fuel_limit)} at ${formatFinePrice(finePrice(task.offer))} gwei/Mfuel; ${formatWei(task.maximum)} reserved.`,
         signed.task ? ["signed by the UE ", copyableHex(signed.task.signature, "UE's signature"), ", transaction ", copyableHex(task.tx_hash, "TASK hash")] : null,
       ],
     });
@@ -92,10 +93,26 @@ const STAGE_BUILDERS = {
   ResultDisputed(event, add) {
     add("disputed", "Disputed by its user", event.time_ms, { height: event.height, kind: "bad", notes: ["It is audited, and whoever was wrong pays."] });
   },
+  CancelAsked(event, add) {
+    add(`cancelled-${event.id}`, "Cancelled by its user", event.time_ms, {
+      height: event.height, notes: [`Server ${event.data.executor} stops the run, and is paid for what it has used.`],
+    });
+  },
+  SlowRunJudged(event, add) {
+    const { claimed, charged, refuted } = event.data;
+    add(`timed-${event.id}`, refuted ? "Timed: not slow" : "Timed: slow for its fuel", event.time_ms, {
+      height: event.height, kind: refuted ? "bad" : null,
+      notes: [`Its server said that the processor time was worth ${formatFuel(claimed)}. By the auditors' runs it is paid for ${formatFuel(charged)}.`],
+    });
+  },
   AuditorsPaid(event, add) {
-    const [{ wei: fee }] = event.data.auditors;
     add("auditors", "Auditors paid by the user", event.time_ms, {
-      height: event.height, notes: [`${formatWei(fee)} for ${serverList(event.data.auditors.map((auditor) => auditor.server))}${event.data.auditors.length > 1 ? " each" : ""}: the result was right.`],
+      height: event.height, notes: [`${event.data.auditors.map(({ server, wei }) => `${formatWei(wei)} for server ${server}`).join(", ")}.`],
+    });
+  },
+  AuditDropped(event, add) {
+    add(`dropped-${event.id}`, `Server ${event.data.auditor} is released from its audit`, event.time_ms, {
+      height: event.height, notes: ["It no longer has the task's engine."],
     });
   },
   AuditFiled(event, add) {
@@ -137,7 +154,7 @@ const STAGE_BUILDERS = {
 };
 
 // wire.market.ResultCode by number.
-const RESULT_CODES = ["OK", "TRAP", "OUT_OF_FUEL", "MEMORY", "OUTPUT", "WALL", "BAD_INPUT", "BAD_MODULE", "UNAVAILABLE", "NO_KEY"];
+const RESULT_CODES = ["OK", "TRAP", "OUT_OF_FUEL", "MEMORY", "OUTPUT", "WALL", "BAD_INPUT", "BAD_MODULE", "UNAVAILABLE", "NO_KEY", "SLOW", "CANCELLED"];
 
 function serverList(ids) {
   if (ids.length === 0) return "no server";

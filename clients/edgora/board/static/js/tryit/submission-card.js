@@ -80,20 +80,21 @@ export class SubmissionCard {
     return h("p", {}, `${name || kernel || "own module"}: ${ended}, `, timeElement(beganMs), ". ", tasks.length ? link(`#/task/${tasks[0]}`, "On the ledger") : null);
   }
 
-  #resultContent({ ended, local, result, tasks }) {
+  #resultContent({ ended, kernel, local, result, tasks }) {
     const saveButton = h("button", { type: "button", class: "primary", onclick: () => download(result.fileName, result.file, result.file.type) }, "Save");
     const preview = result.text ? h("pre", { class: "slip-text" }, result.text) : null;
     if (local) return [preview, h("p", {}, `Computed on this device in ${formatDuration(result.tookMs)}. Nothing was sent or paid.`),
       h("div", { class: "slip-actions" }, saveButton)];
-    const { checks, code, cost, executors, log, proof } = result;
+    const { checks, code, cost, executors, fix, log, proof, reason = log?.reason, written = [] } = result;
     const servers = [...new Set(executors)].join(", ");
     return [
-      code === "OK" ? null : h("p", { class: "slip-fault" }, `The run ended with ${code}${log?.reason ? `: ${log.reason}` : ""}`),
+      code === "OK" ? null : h("p", { class: "slip-fault" }, `The run ended with ${code}${reason ? `: ${reason}` : ""}${fix ? `; ${fix}` : ""}`),
       preview, log?.stderr ? h("pre", { class: "slip-text" }, log.stderr) : null,
       h("p", {}, `Computed by server ${servers} for `, h("span", { title: formatGwei(cost) }, formatPrice(cost)),
-        ended === "settled" ? ", paid. " : ". ", link(`#/task/${tasks[0]}`, "On the ledger")),
+        ended === "settled" ? ", paid. " : ". ", link(`#/task/${kernel ? tasks[0] : tasks.at(-1)}`, "On the ledger")),
       h("div", { class: "slip-actions" },
         saveButton,
+        written.map(({ path, file }) => h("button", { type: "button", onclick: () => download(path.split("/").at(-1), file, "application/octet-stream") }, `Save ${path}`)),
         h("button", { type: "button", onclick: () => download("proof.json", JSON.stringify(proof, null, 2)) }, "Save the proof")),
       h("details", { class: "slip-checks" },
         h("summary", {}, "Checked here: ", checks.map((name) => [h("span", { class: "tag", "data-kind": "good" }, `✓ ${name}`), " "])),

@@ -5,7 +5,6 @@ import { optionError, resultName, submitCommand } from "./command.js";
 import { errorText } from "./rpc.js";
 
 const OWN_MODULE = "own"; // the kernel option for the visitor's own WASM module
-const DEFAULT_OWN_FUEL = 100_000_000;
 const QUICK_SIDE = 1_280; // longer side, in pixels, of a "quick" picture: one task of a few seconds
 const DEBOUNCE_MS = 250; // debounce delay between the last change and the quote
 const RETRY_MS = 2_000; // retry delay after a transient failure
@@ -67,7 +66,7 @@ export class TaskForm {
       file !== "any" ? null : [
         field("Module", h("input", { type: "file", id: "try-module", name: "module", accept: ".wasm", onchange: () => this.#onChange() })),
         field("Arguments", textInput("words", { autocomplete: "off" })),
-        field("Most fuel to pay for", textInput("fuel", { inputmode: "numeric", value: DEFAULT_OWN_FUEL })),
+        field("Most fuel to pay for", textInput("fuel", { inputmode: "numeric", placeholder: "as it needs" })),
       ],
       options.map(({ name, meaning, default: defaultValue }) => field(name, textInput(name, { inputmode: "numeric", placeholder: defaultValue ?? "as it fits" }), meaning)));
     this.kernelSelect.title = summary ?? "";
@@ -114,7 +113,7 @@ export class TaskForm {
       const [module] = this.optionFields.querySelector("[name=module]").files;
       const problem = optionError({ name: "fuel", least: 1, most: null }, value("fuel"));
       if (problem) throw new Error(problem);
-      return module ? { ...job, module, name: module.name, args: value("words"), fuelLimit: Number(value("fuel")) } : null;
+      return module ? { ...job, module, name: module.name, args: value("words"), fuelLimit: value("fuel") ? Number(value("fuel")) : undefined } : null;
     }
     const args = {};
     for (const option of options) {
@@ -145,7 +144,7 @@ export class TaskForm {
       setText(this.priceLine, "Asking for the price");
       await this.client.ready;
       // `here`: this device computes. `why` explains an advised place. `missing` is the wei that the deposit lacks.
-      const { here, why, maximum, settling, expectedMs, missing = 0n } = await this.client.call("quote", job);
+      const { here, why, maximum, settling, expectedMs, limits, missing = 0n } = await this.client.call("quote", job);
       if (revision !== this.#revision) return;
       this.#missingWei = missing;
       this.depositButton.hidden = !missing;
@@ -155,7 +154,7 @@ export class TaskForm {
       if (here) return setText(this.priceLine, why || "Free, and nothing is sent.");
       const moneyNote = this.platform.config.development ? " of play money" : "";
       const gasNote = settling ? `, ${formatPrice(settling)} of that for gas` : "";
-      setText(this.priceLine, `At most ${formatPrice(maximum)}${moneyNote}${gasNote}, and ${Math.ceil(expectedMs / 1000)} s of computing, usually far less. Nothing is sent yet. ${why}`);
+      setText(this.priceLine, `At most ${formatPrice(maximum)}${moneyNote}${gasNote}, and ${Math.ceil(limits?.seconds ?? expectedMs / 1000)} s of computing, usually far less. Nothing is sent yet. ${why}`);
     } catch (error) {
       if (revision !== this.#revision) return;
       this.submitRow.hidden = false;

@@ -11,7 +11,7 @@ import { adviseOffloading } from "./privacy.js";
 const MAX_STORED_SUBMISSIONS = 20; // number of recent submissions that stay stored with their pictures
 const RETRY_MS = 1_000;
 // The number of completed steps (STEPS in submission-card.js) for each stage of a task.
-const STEPS_DONE = { stored: 1, ordered: 2, open: 2, assigned: 2, done: 3, verified: 4 };
+const STEPS_DONE = { stored: 1, ordered: 2, open: 2, assigned: 2, running: 2, done: 3, verified: 4 };
 const ALL_STEPS = 5;
 const PREVIEW_OCTETS = 4_000;
 
@@ -169,8 +169,9 @@ async function recordEvents(ticket, submission) {
 
 // Convert a client result to the form in which a submission holds it.
 const submissionResult = async (result, submission) => {
-  const { log, code, cost, executors, tasks, checks, proof } = result;
-  return { ...await outputFile(result, submission), code, log, cost, executors, tasks, proof, checks: Object.keys(checks) };
+  const { log, code, reason, fix, files = [], cost, executors, tasks, checks, proof } = result;
+  const written = [...files].map(([path, content]) => ({ path, file: new Blob([content]) }));
+  return { ...await outputFile(result, submission), code, reason, fix, written, log, cost, executors, tasks, proof, checks: Object.keys(checks) };
 };
 
 // Wrap an output as a file to save, with a text preview if the output is JSON or text.

@@ -1,11 +1,12 @@
 // The servers view: each server's advert, load, earnings and reputation.
 
-import { append, copyableHex, formatGwei, formatInteger, h, setText, timeWithUtc } from "../dom.js";
+import { append, copyableHex, formatDuration, formatFinePrice, formatGwei, formatInteger, formatOctets, formatSpeed, h, setText, timeWithUtc } from "../dom.js";
 import { Poller } from "../requests.js";
 import { bars, lines } from "../plot.js";
 import { LiveTable } from "../live-table.js";
 import { taskCountHistory } from "../market/task-counts.js";
 import { weiToGwei } from "../market/amounts.js";
+import { coresText, fineAsk, runtimeName } from "../market/terms.js";
 
 const POLL_MS = 1_500;
 const MAX_LINES = 6;
@@ -29,6 +30,14 @@ function standingText({ live, bonded, advert }) {
   if (!bonded) return "not bonded";
   if (live) return "live";
   return advert ? "not live: gets no new work" : "no advert";
+}
+
+function machineCells(id, { cores, memory_mib: memoryMib, runtimes, limits }) {
+  return [
+    `server ${id}`, coresText(cores), memoryMib ? formatOctets(memoryMib * 2 ** 20) : "not allocated",
+    Object.entries(runtimes).map(([name, engine], index) => [index ? ", " : "", h("span", { title: `engine ${engine}` }, runtimeName(name))]),
+    formatDuration(limits.run_ms), ...[limits.memory_pages * 65_536, limits.file_bytes, limits.output_bytes, limits.module_bytes].map(formatOctets),
+  ];
 }
 
 class ServersView {
@@ -59,14 +68,18 @@ class ServersView {
       yLabel: "tasks", unit: "", time: true, step: true, whole: true, series: [], empty: "nothing happened yet" });
     this.table = new LiveTable("Servers", [
       "Server", "Standing", { text: "Tasks", class: "num" }, { text: "Load", class: "num" },
-      { text: "Credit, fuel", class: "num" }, { text: "Ask, gwei/Mfuel", class: "num" }, { text: "Speed, fuel/s", class: "num" },
+      { text: "Credit, fuel", class: "num" }, { text: "Ask, gwei/Mfuel", class: "num" }, { text: "Speed", class: "num" },
       { text: "Slots", class: "num" }, { text: "Earned", class: "num" }, { text: "Reputation", class: "num" }, "Advert until", "Address",
     ], { empty: "no server is registered yet", class: "servers" });
+    this.machines = new LiveTable("What the servers run, and their largest task", [
+      "Server", { text: "Cores", class: "num" }, { text: "Memory for runs", class: "num" }, "Runtimes",
+      ...["Processor time", "Memory", "Files", "Output", "Module"].map((text) => ({ text, class: "num" })),
+    ], { empty: "no server has advertised terms of version 3 of the rules", class: "machines" });
     this.note = h("p", { class: "muted" }, "");
     append(root,
       h("div", { class: "view-head" }, h("h1", {}, "Servers"),
         h("p", { class: "muted" }, "Reputation is desired time over actual time: 1 is exactly as promised, more is quicker; late and false results count as four times the desired time.")),
-      this.table.element, this.note,
+      this.table.element, this.note, this.machines.element,
       h("section", { "aria-label": "Plots" },
         h("div", { class: "plots" }, [this.tasksPlot, this.loadPlot, this.earnedPlot, this.scorePlot, this.outcomesPlot].map(({ element }) => element))));
   }
@@ -78,6 +91,8 @@ class ServersView {
       const cells = this.#cells(server);
       return { key: server.id, version: JSON.stringify([server, loadPercent(server)]), cells: () => cells, attrs: { "data-server": server.id } };
     }));
+    this.machines.show(items.filter(({ advert }) => advert?.terms).map(({ id, advert: { terms } }) => (
+      { key: id, version: JSON.stringify(terms), cells: () => machineCells(id, terms), attrs: { "data-server": id } })));
     setText(this.note, `As of height ${formatInteger(height)}. Earned: over the settled tasks that the answering node has seen.`);
     const names = items.map(({ id }) => `server ${id}`);
     const updateBars = (plot, values) => plot.update({ names, series: plot.spec.series.map((series, index) => ({ ...series, values: values[index] })) });
@@ -94,7 +109,7 @@ class ServersView {
     const { advert, reputation } = server;
     return [
       `server ${server.id}`, standingText(server), server.tasks, `${loadPercent(server).toFixed(1)} %`, formatInteger(server.credit),
-      advert ? formatInteger(advert.ask) : "", advert ? formatInteger(advert.speed) : "", advert?.slots ?? "",
+      advert ? formatFinePrice(fineAsk(advert)) : "", advert ? formatSpeed(advert.speed) : "", advert?.slots ?? "",
       formatGwei(server.earned), reputation.score === null ? "no task yet" : reputation.score.toFixed(3),
       advert ? timeWithUtc(advert.until_ms) : "", copyableHex(server.signer, "address"),
     ];

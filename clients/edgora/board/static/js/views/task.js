@@ -4,8 +4,9 @@
 // sentence at the top updates live.
 
 import { announce, append, capitalize, copyableHex, factList, formatClock, formatDuration, formatFuel,
-  formatInteger, formatOctets, h, link, setChildren, setText, shortHex, timeElement, timeWithUtc } from "../dom.js";
+  formatOctets, h, link, setChildren, setText, shortHex, timeElement, timeWithUtc } from "../dom.js";
 import { kernelName } from "../kernel-names.js";
+import { runtimeName } from "../market/terms.js";
 import { drawServerChoice } from "../task/server-choice.js";
 import { drawMoney } from "../task/money.js";
 import { ProofPanel } from "../task/proof.js";
@@ -14,6 +15,7 @@ import { TaskLoader, UNPAID_STATES } from "../task/loader.js";
 import { buildStages, drawStages } from "../task/stages.js";
 
 const TASK_ID = /^0x[0-9a-f]{64}$/;
+const VERIFY = 4; // the offer's flag
 
 export async function mount(root, platform, params) {
   if (!TASK_ID.test(params.id ?? "")) {
@@ -44,6 +46,8 @@ class TaskView {
     this.state = h("span", { class: "tag", id: "task-state" }, "asking");
     this.sentence = h("p", { id: "task-why", class: "task-why" }, "asking a node");
     this.since = h("span", { class: "muted", id: "task-since" }, "");
+    this.progress = h("p", { id: "task-progress", class: "task-progress", hidden: true },
+      this.progressBar = h("progress", { "aria-label": "How far the task is" }), this.progressText = h("span", { class: "muted" }));
     this.waited = h("span", {}, "");
     this.parts = Object.fromEntries(["summary", "stages", "choice", "money", "signed", "certificates"].map((name) => [name, h("div", { id: `task-${name}` })]));
     const section = (title, ...content) => h("section", { "aria-label": title }, h("h2", {}, title), content);
@@ -57,7 +61,7 @@ class TaskView {
     append(root,
       h("p", { class: "crumb" }, link("#/city", "City"), " / task"),
       h("h1", { class: "task-title" }, "Task ", h("code", { title: id }, shortHex(id, 8, 6))),
-      h("div", { class: "panel task-now" }, h("p", { class: "task-now-head" }, this.state, " ", this.since), this.sentence),
+      h("div", { class: "panel task-now" }, h("p", { class: "task-now-head" }, this.state, " ", this.since), this.sentence, this.progress),
       this.loadingNote, this.body);
   }
 
@@ -71,6 +75,7 @@ class TaskView {
     }
     setText(this.sentence, why ? capitalize(withClockTimes(why.sentence)) : loader.notFoundMessage ? `${capitalize(loader.notFoundMessage)}. It is asked for again each second.` : "Asking a node.");
     this.#announceChange(why);
+    this.#showProgress(loader.progress);
     this.tick();
     this.loadingNote.hidden = task !== null || loader.notFoundMessage !== null;
     if (this.loadingNote.hidden) setText(this.loadingNote, "");
@@ -78,15 +83,25 @@ class TaskView {
     this.body.hidden = false;
     const signed = decodeSignatures(loader);
     const info = this.platform.info;
-    this.#updatePart("summary", [task.state, task.executor, task.result], () => this.#summary(task));
+    this.#updatePart("summary", [task.state, task.executor, task.result, task.confirmed_by], () => this.#summary(task));
     this.#updatePart("stages", [loader.events.length, loader.round?.closed_ms, loader.batch, loader.settlement, signed.task?.hash, signed.result?.hash],
       () => drawStages(buildStages(loader, signed), timeWithUtc));
     this.#updatePart("choice", [loader.round?.round, loader.round?.closed_ms, why?.choice, task.round], () => drawServerChoice(loader));
     this.#updatePart("money", [task.amount, task.result, loader.events.length, loader.round?.round, Boolean(info)], () => drawMoney({ ...loader, info }));
-    this.#updatePart("signed", [signed.task?.hash, signed.result?.hash, signed.settlement?.hash, signed.stored], () => drawSignatures(signed, task.offer));
+    this.#updatePart("signed", [signed.task?.hash, signed.result?.hash, signed.settlement?.hash, signed.stored, task.executor], () => drawSignatures(signed, task));
     const proofsFetched = loader.proofs !== null;
     this.#updatePart("certificates", [signed.certificates.length, proofsFetched], () => drawCertificates(signed, proofsFetched));
     this.proof.show(loader);
+  }
+
+  // The bar shows fuel against its limit while the task runs, and otherwise the stage's own count, if it has one.
+  #showProgress(progress) {
+    if (this.progress.hidden !== !progress) this.progress.hidden = !progress;
+    if (!progress) return;
+    const [done, total] = progress.stage === "running" ? [progress.fuel, progress.fuel_limit] : [progress.done, progress.total];
+    if (total) this.progressBar.value = done / total;
+    else this.progressBar.removeAttribute("value");
+    setText(this.progressText, capitalize(progress.sentence));
   }
 
   // Notify screen readers only when the state or the reason codes change. The sentence changes every second while the task runs.
@@ -114,17 +129,22 @@ class TaskView {
 
   #summary(task) {
     const { offer } = task;
+    const { runtime, run_ms: runMs, files = [] } = offer.long ?? {};
+    const confirmedBy = task.confirmed_by?.map((id) => `server ${id}`).join(" and ");
     return factList([
       ["Task id", copyableHex(task.id, "task id")],
       ["UE", copyableHex(offer.ue, "UE's address")],
       ["Kernel", [kernelName(offer.module_digest), " ", copyableHex(offer.module_digest, "module digest")]],
+      ["Runtime", offer.long ? runtimeName(runtime) : null],
       ["Source", `server ${offer.source}`],
       ["Executor", task.executor === null ? "none yet" : `server ${task.executor}`],
       ["Input", [formatOctets(offer.input_octets), ", sealed: ", copyableHex(offer.input_digest, "digest of the sealed input")]],
+      ["Files", files.length ? `${files.length}, ${formatOctets(files.reduce((sum, { size }) => sum + size, 0))} in all` : null],
       ["Deadline", timeWithUtc(offer.deadline_ms)],
       ["Desired", formatDuration(offer.desired_ms)],
-      ["Limits", `${formatFuel(offer.fuel_limit)}, ${formatInteger(offer.memory_pages)} pages, ${formatOctets(offer.output_octets)} out`],
+      ["Limits", `${formatFuel(offer.fuel_limit)}, ${runMs ? `${formatDuration(runMs)} of processor time, ` : ""}${formatOctets(offer.memory_pages * 65_536)} of memory, ${formatOctets(offer.output_octets)} out`],
       ["Result", task.result ? [h("code", {}, task.result.code), " ", copyableHex(task.result.result_digest, "result digest")] : "none yet"],
+      ["Verified", confirmedBy ? `the same on ${confirmedBy}` : offer.flags & VERIFY ? "asked for" : null],
       ["Sealed result", task.result?.cipher_digest ? [copyableHex(task.result.cipher_digest, "digest of the sealed result"),
         ` kept by servers ${task.result.holders.join(", ")} too`] : null],
       ["Result key", copyableHex(offer.result_key, "hash of the result key")],
