@@ -17,8 +17,9 @@ from edgora.client.kernels import from_kernel_output, order_for_kernel, order_fo
 from edgora.client.keys.trust import Trust, hex0x, offer_body
 from edgora.client.proofs import ProofItem
 from edgora.client.tiles import Tiles
+from edgora.crypto.files import SealedBytes
 from edgora.crypto.results import result_secret, seal_result
-from edgora.crypto.seal import ContentKey, Context, result_digest, seal
+from edgora.crypto.seal import ContentKey, Context, result_digest, salted_digest, seal
 from edgora.wire.chain.settlement import Voucher
 from edgora.wire.consortium.genesis import Genesis, as_region, with_work_rounds
 from edgora.wire.encoding.codec import encode, to_u96
@@ -26,8 +27,10 @@ from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.encoding.hashing import keccak, merkle_path, merkle_root
 from edgora.wire.errors import EdgoraError
 from edgora.wire.ledger.blocks import Header, Kind, Receipt, ReceiptProof, SignedTx, Tx, TxProof, tx_leaves
-from edgora.wire.market.transactions import Offer, ResultHash, TaskPayload, VoucherPart
+from edgora.wire.market.transactions import FileRef, LongOffer, Offer, ResultHash, TaskPayload, VoucherPart
 from edgora.wire.market.work import WorkParams
+from edgora.wire.tasks.files import CHUNK_BYTES
+from edgora.wire.tasks.inputs import Extent, InputFile, ProgramInput
 from edgora.wire.units import Address
 from embedded import ECHO, binary
 from unit.client.account.test_quote import INFO, WALLET, asked_for, server
@@ -315,6 +318,22 @@ def results() -> Iterator[Json]:
         }
 
 
+def program(market: Domain) -> Json:
+    """A long offer, a file of two chunks, a program's input, and the digest of an output that is hashed first."""
+    files = (FileRef(keccak(b"file"), 2**31), FileRef(bytes(32), 0))
+    long = LongOffer.of(offer(), fine_price=1_001, run_ms=600_000, runs=2, module_bytes=9, runtime="wasi", files=files)
+    paths = (InputFile("a/\u00fc", Extent(0, 0, 3)), InputFile("b", Extent(1, 0, 0)))
+    return {
+        "offer": {**msgspec.to_builtins(offer_body(long)), "nonce": str(long.nonce)},
+        "packed": hex0x(encode(long)),
+        "task": hex0x(long.digest(market)),
+        "max_cost": str(long.max_cost),
+        "file": hex0x(SealedBytes(b"7" * (CHUNK_BYTES + 1), bytes(32)).manifest.id),
+        "input": hex0x(ProgramInput(("task", "two words"), ("A=b",), b"in", paths, (bytes(32), b"")).pack()),
+        "large": hex0x(salted_digest(bytes(32), 1, bytes(2**24 + 1))),
+    }
+
+
 def _placed(genesis: Genesis) -> list[str]:
     """A genesis document, its id, and where its contract stands."""
     return [hex0x(part) for part in (encode(genesis), genesis.id, genesis.market_address)]
@@ -349,5 +368,6 @@ def vectors(key_file: str) -> bytes:
             "info": INFO,
             "quotes": list(quotes()),
             "results": list(results()),
+            "program": program(genesis.market_domain()),
         }
     )

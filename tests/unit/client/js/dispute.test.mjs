@@ -72,7 +72,7 @@ test("an input that its source does not forward goes to the next executor, as so
     trust: Object.assign(new Trust(vectors.genesis, vectors.genesis_id), { serverKey: () => wallet.rsaSpki }),
     wallet, nodes: ["one"], firstNode: "one", responsive: new Set(), preferNext() {}, serverUrl: ({ id }) => `server ${id}`,
     sealedInputs: new Map([[task, { offer: offerOf(offer), envelope, contentKey: key }]]), directUploads: new Set(),
-    getListing: async () => ({ servers: [{ id: 1 }, { id: 2 }] }),
+    getListing: async () => ({ servers: [{ id: 1 }, { id: 2 }] }), uploadQuery: async () => "",
     askSeveral: async (method, path, accept, options) => [["one", accept(await session.ask(method, path, options ?? {}))]],
     ask: async (method, path, { body, node }) => {
       if (method !== "PUT") return JSON.stringify({ task: state, proofs: { items: [] }, result: null });

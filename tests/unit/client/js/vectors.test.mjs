@@ -11,16 +11,20 @@ const { hex0x, unhex, utf8 } = await load("wire/bytes.js");
 const { EdgoraError } = await load("wire/errors.js");
 const { keccak } = await load("wire/hashing.js");
 const { decodeValue } = await load("kernels/calls.js");
-const { Wallet } = await load("keys/wallet.js");
+const { sha256, Wallet } = await load("keys/wallet.js");
 const { mostFuel, quoteOrders } = await load("account/orders.js");
 const { describeStrip, mergeStrips, chooseStrips, writeRaster } = await load("kernels/images.js");
 const { proofDocument } = await load("tasks/proofs.js");
-const { sealContext, openSealed, openResult, decodeEnvelope, seal } = await load("keys/sealing.js");
+const { sealContext, openSealed, openResult, decodeEnvelope, saltedDigest, seal } = await load("keys/sealing.js");
 const { Session } = await load("account/session.js");
 const { decode, encode } = await load("wire/shapes.js");
 const { Trust, offerBody, offerOf } = await load("keys/trust.js");
 const { Offer, TaskPayload, Tx, Voucher } = await load("wire/structures.js");
 const { readRequest, prepareOrders } = await load("kernels/request.js");
+const { fileCipher, packManifest } = await load("files/chunks.js");
+const { makePlan } = await load("programs/plans.js");
+const { readProgram } = await load("programs/program.js");
+const { maxCost } = await load("wire/prices.js");
 
 const vectors = JSON.parse(readFileSync(process.env.VECTORS, "utf8"));
 const trust = new Trust(vectors.genesis, vectors.genesis_id);
@@ -146,6 +150,28 @@ test("orders for modules of one's own are the same octets", async () => {
   for (const vector of vectors.modules) {
     const options = { args: " one  two", fuelLimit: 1000, outputOctets: 64, memoryPages: vector.pages ?? undefined };
     assert.deepEqual(await outcomeOf(() => orderSummaries(unhex(vector.wasm), "data", options)), expected(vector));
+  }
+});
+
+test("long offers, files and programs are the same bytes", async () => {
+  const { offer: body, packed, task, max_cost: most, file, input, large } = vectors.program;
+  const long = offerOf({ ...body, nonce: BigInt(body.nonce) });
+  assert.deepEqual([hex0x(encode(Offer, long)), hex0x(Offer.digest(long, trust.market)), String(maxCost(long))], [packed, task, most]);
+  assert.deepEqual(offerBody(long).long, body.long);
+  const cipher = await fileCipher(new Uint8Array(32));
+  const hashes = await Promise.all([2 ** 20, 1].map(async (length, index) => sha256(await cipher.seal(index, utf8("7".repeat(length))))));
+  assert.equal(hex0x(await sha256(packManifest(true, 2 ** 20 + 1, hashes))), file);
+  const options = { args: ["two words"], env: { A: "b" }, files: { "./a/ü": "abc" }, publicFiles: [new File([], "b")] };
+  const program = await readProgram(unhex(vectors.modules[0].wasm), "in", options);
+  assert.equal(hex0x(program.plaintext([new Uint8Array(32), new Uint8Array()])), input);
+  assert.equal(hex0x(await saltedDigest(new Uint8Array(32), 1, new Uint8Array(2 ** 24 + 1))), large);
+});
+
+test("before version 3 a program is refused, with what works instead", async () => {
+  const session = { clearCache() {}, getListing: async () => ({ info: { rules: { version: 2 } }, servers: vectors.quotes[0].servers }) };
+  for (const [options, field] of [[{}, "fuel-limit"], [{ env: {}, fuelLimit: 9 }, "env"]]) {
+    const program = await readProgram(unhex(vectors.modules[0].wasm), "", options);
+    await assert.rejects(makePlan(session, new Map(), program, options, {}, () => {}), { field, passing: false, detail: /follows version 2$/ });
   }
 });
 
