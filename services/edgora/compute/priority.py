@@ -9,8 +9,8 @@ __all__ = ["LONG_RUN_MS", "lower_thread_priority"]
 
 LONG_RUN_MS: Final = 200
 """The processor time after which a run counts as long."""
-_NICENESS: Final = 10
-"""Such a thread gets about a tenth of a processor that an ordinary one also wants."""
+_NICENESS: Final = 4
+"""Such a thread weighs 0.4 of an ordinary one. With less, a node that is busy with small tasks would make long ones late."""
 
 
 def lower_thread_priority() -> None:

@@ -1,8 +1,8 @@
 """The runtime `wasi`: ordinary programs, with files, virtual time and large limits.
 
 runtime      the entry point: checks, compiles and runs a module, in this thread or in a worker
-engine       the engine's configuration and id, and why its NaNs are the same everywhere
-instrument   rewrites a module so that the host sees when it is refused memory
+engine       the engine's configuration and id
+instrument   rewrites a module so that the host grows its memory
 compiler     compiles a module to a file, in a child process
 code_cache   the folder of machine code
 execution    one run, and the ways in which it can end

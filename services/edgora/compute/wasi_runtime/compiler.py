@@ -20,6 +20,7 @@ import wasmtime
 
 from edgora.compute.engine import first_line
 from edgora.compute.limits import COMPILE_MEMORY, COMPILE_MS
+from edgora.compute.priority import lower_thread_priority
 from edgora.compute.stop import Stop, Stopped
 from edgora.compute.wasi_runtime.engine import new_engine, validate
 from edgora.compute.wasi_runtime.instrument import instrument
@@ -30,9 +31,9 @@ from edgora.wire.tasks.runtimes import WASI
 __all__ = ["LARGE_MODULE_BYTES", "OverLimits", "compile_here", "compile_in_child", "is_intact", "yield_to_node"]
 
 LARGE_MODULE_BYTES: Final = 2**19
-"""A module of this size compiles for about a second."""
+"""A module of this size compiles for a second or more."""
 _CPU_S_PER_MIB: Final = 20
-"""Several times what the output of C++ compilers needs."""
+"""Three times what Yosys, a large program in C++, needs on a busy machine."""
 _MEMORY_PER_BYTE: Final = 96
 _WALL_PER_CPU: Final = 10
 """The child has a low priority, so a busy machine gives it only a part of a processor."""
@@ -139,7 +140,8 @@ def _child_main() -> int | str:
     resource.setrlimit(resource.RLIMIT_CPU, (cpu_s, cpu_s + 5))  # SIGXCPU first, SIGKILL later
     threading.Thread(target=_exit_with_parent, args=(os.getppid(),), daemon=True).start()
     wasm = sys.stdin.buffer.read()
-    os.nice(10 if len(wasm) >= LARGE_MODULE_BYTES else 0)
+    if len(wasm) >= LARGE_MODULE_BYTES:
+        lower_thread_priority()  # the compiler's threads inherit it
     try:
         compile_here(wasm, target)
     except BadModule as error:

@@ -1,19 +1,8 @@
 """The engine of the `wasi` runtime, and its id. Servers with the same id compute the same bits and the same fuel.
 
-WebAssembly leaves the bits of a NaN open. Making each result canonical would slow floating-point code threefold, and on
-x86-64 it is not needed:
-
-1. One wasmtime with one configuration compiles a module to the same machine code everywhere, because the target is a
-   fixed baseline, not the host. So the instructions and the order of their operands are the same.
-2. Both makers define the NaN of every SSE instruction, and alike: the first operand that is a NaN, made quiet, or else
-   the negative "indefinite" NaN. See Intel's Software Developer's Manual, volume 1, 4.8.3.5 and table 4-7, and AMD's
-   Architecture Programmer's Manual (24592, revision 3.15), volume 1, tables 4-5 and 4-6.
-3. The baseline has an instruction for every operation, so no library computes one. That is why relaxed SIMD takes the
-   baseline's meaning: its "deterministic" multiply-add would call the host's `fma`.
-4. An emulator may depart from the manuals. So the id includes what `nan_results` gives on this machine, and such a
-   server is never asked to agree with the others.
-
-On other processors NaNs are made canonical.
+On x86-64, NaNs are not made canonical; sandbox.md says why their bits are the same everywhere. That needs a fixed target
+with an instruction for every operation. So relaxed SIMD takes the target's meaning: its "deterministic" multiply-add
+would call the host's `fma`.
 """
 
 import hashlib

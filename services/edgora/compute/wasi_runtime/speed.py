@@ -17,7 +17,9 @@ from edgora.compute.wasi_runtime.engine import shared_engine
 
 __all__ = ["measure_speed"]
 
-_LOOPS: Final = """(module (memory 1)
+_MULTIPLY_ADD: Final = """(f64.store offset={0} (local.get $at) (f64.add (f64.load offset={0} (local.get $at))
+  (f64.mul (f64.load offset=2048 (i32.add (local.get $at) (i32.const {0}))) (f64.const 3))))"""
+_LOOPS: Final = f"""(module (memory 1)
   (func $left (param i32) (result i32) (i32.add (local.get 0) (i32.load offset=4 (i32.and (local.get 0) (i32.const 4092)))))
   (func $right (param i32) (result i32) (i32.store (i32.and (local.get 0) (i32.const 4092)) (local.get 0)) (local.get 0))
   (func (export "branches") (local $x i32) (local $sum i32)
@@ -29,9 +31,8 @@ _LOOPS: Final = """(module (memory 1)
       (br $next)))
   (func (export "arithmetic") (local $at i32)
     (loop $next
-      (f64.store (local.get $at) (f64.add (f64.const 1)
-        (f64.mul (f64.load offset=8 (local.get $at)) (f64.add (f64.load offset=16 (local.get $at)) (f64.const -1)))))
-      (local.set $at (i32.and (i32.add (local.get $at) (i32.const 8)) (i32.const 16376)))
+      {"".join(map(_MULTIPLY_ADD.format, range(0, 64, 8)))}
+      (local.set $at (i32.and (i32.add (local.get $at) (i32.const 64)) (i32.const 1984)))
       (br $next))))"""
 _FUEL: Final = {"branches": 15_000_000, "arithmetic": 75_000_000}
 """Each loop runs until this is used up, which takes about 5 ms."""

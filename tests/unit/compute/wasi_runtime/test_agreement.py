@@ -127,13 +127,20 @@ def test_processors_with_other_features_compile_the_same_code_and_agree_or_have_
     assert (here[1] == amd[1]) == (here[2] == amd[2])  # some versions of the emulator choose NaNs as the x87 does
 
 
+RECORDED = dict.fromkeys(("50.0.1", "51.0.0"), ("574352fd7980c259", "36ed8982bf7a6cfb", 1_614_697, "eb9b576ebc346c60"))
+"""By wasmtime: the digest in the engine's id, a hash of all floating-point results, and a C program's fuel and trace."""
+
+
 @on_x86
-def test_every_floating_point_operation_gives_the_bits_that_were_recorded(launch):
-    result = launch(every_float_operation())
-    assert (
-        hashlib.sha256(ProgramOutput.unpack(result.output).stdout).hexdigest()
-        == "36ed8982bf7a6cfb28e080212ea385cb01486da5de6c568d72035bff7a510bec"
-    )
+def test_an_engine_computes_what_it_did_on_another_machine(launch, script):
+    """If a change of the source alters what is computed, the id must change too: raise _BEHAVIOUR_VERSION."""
+    floats = ProgramOutput.unpack(launch(every_float_operation()).output).stdout
+    calls = ["update 0 a", *["read 0 100", "write 0 100"] * 3, "mkdir b", "list .", "malloc - 999999", "random", "time"]
+    run = script(*calls, files={"a": bytes(1000)})
+    found = engine_ids()[WASI].split()[3], hashlib.sha256(floats).hexdigest()[:16], run.fuel_used, run.trace.hex()[:16]
+    if version("wasmtime") not in RECORDED:
+        pytest.skip(f"not recorded for this wasmtime: {found}")
+    assert found == RECORDED[version("wasmtime")]
 
 
 @pytest.mark.parametrize("mib", [8, pytest.param(200, marks=pytest.mark.slow)])
